@@ -3,7 +3,7 @@
 
 import { pollCluster } from "./cluster.js";
 import { byId } from "./dom.js";
-import { given, signOut } from "./key.js";
+import { given, isFramed, signOut } from "./key.js";
 import { ask, Problem } from "./service.js";
 
 /** `inspect` stands for the scope `read`: nodes and exports. */
@@ -22,6 +22,7 @@ export function reset() {
  * @param {string} board The path of the board that is looked at: a token has only some.
  */
 export async function poll(board) {
+  if (isFramed) return false;
   const known = learnt; // An answer for the previous key must not count for the next one.
   if (known.inspect !== false) known.inspect = await isAllowed(pollCluster({ quiet: true }));
   if (!given()) {
@@ -66,6 +67,11 @@ function draw() {
 }
 
 export function start() {
+  if (isFramed) {
+    byId("foot").hidden = true;
+    draw();
+    return;
+  }
   byId("sign").addEventListener("click", () => {
     if (given()) return signOut();
     byId("key-form").hidden = false;

@@ -47,7 +47,7 @@ import { follow } from "./live.js";
 import * as me from "./me.js";
 import { drawRanking, length, reveal, setRanking, shownIndex, TOP, total } from "./ranking.js";
 import * as scores from "./scores.js";
-import { poller } from "./service.js";
+import { paced, poller } from "./service.js";
 import { drawStatus } from "./status.js";
 import { $, number, plural, setData, setText } from "./words.js";
 
@@ -174,6 +174,7 @@ function go() {
 }
 
 const wakeNodes = poller(async () => {
+  if (state() === "limited") return; // The ranking needs the next request that is allowed.
   const inspects = await access.poll(boards.pathOf(boards.view.board));
   boards.draw();
   if (!inspects) return;
@@ -185,7 +186,7 @@ const wakeNodes = poller(async () => {
   drawState();
   // Whoever comes now is shown how it was.
   if (!leads && length() === undefined) await following.recall();
-}, { every: () => (state() === "live" ? NODES_MS : 1000), failed: drawState });
+}, { every: () => (state() === "live" ? paced(NODES_MS) : 1000), failed: drawState });
 
 function wake() {
   following.wake();
@@ -213,9 +214,12 @@ me.start((player) => {
   draw();
   reveal(player);
 });
-scores.start(draw, ({ player, name, board }) => {
-  if (board === boards.view.board) me.become(player, name);
-});
+// A frame must not even resend the scores that its tab has left unsettled.
+if (!key.isFramed) {
+  scores.start(draw, ({ player, name, board }) => {
+    if (board === boards.view.board) me.become(player, name);
+  });
+}
 go();
 me.look();
 wakeNodes();

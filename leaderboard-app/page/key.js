@@ -5,7 +5,10 @@ import { $ } from "./words.js";
 
 const STORED = "api-key";
 
-let key = stored();
+/** In a frame, the outer site decides what lies under the pointer: the page only reads, without a key. */
+export const isFramed = window.top !== window;
+
+let key = isFramed ? "" : stored();
 
 function stored() {
   try {
@@ -23,6 +26,7 @@ export const given = () => key !== "";
 
 /** Takes in why something was refused: the form shows when another key would help. */
 export function missed(code) {
+  if (isFramed) return;
   if (code === "key_required" || code === "scope_required") $("key-form").hidden = false;
 }
 

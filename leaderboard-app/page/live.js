@@ -44,6 +44,8 @@ export function follow({ board, season, from, n }, told) {
           pollUntil = Date.now() + STREAM_AGAIN_MS;
           rest = 0;
         } else {
+          // Under a rate limit, the next request that is allowed opens a stream: it needs no more.
+          if (problem.status === 429 && streams) pollUntil = 0;
           failures += 1;
           rest = patience(failures, problem);
           told.failed(problem);

@@ -3,7 +3,7 @@
 
 import { hasRules, pathOf, rules, view } from "./boards.js";
 import { matches } from "./lookup.js";
-import { ask, Problem } from "./service.js";
+import { ask, paced, Problem } from "./service.js";
 import {
   $, fromTemplate, nameOf, number, plural, points, scoreText, setData, setText, typed, visible,
 } from "./words.js";
@@ -56,7 +56,7 @@ export function changed(rest = REST_MS) {
   due = setTimeout(() => {
     due = 0;
     look();
-  }, Math.max(0, looked + rest - Date.now()));
+  }, Math.max(0, looked + paced(rest) - Date.now()));
 }
 
 /** Another ranking is looked at. */

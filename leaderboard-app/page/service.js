@@ -13,9 +13,13 @@ const PATIENCE_MS_MAX = 60_000; // whatever `Retry-After` says
 const ALL_TRIES_MS = 120_000; // then a person decides
 const KEY_LIFE_MS = 9 * 60_000; // the service remembers a key for ten minutes: never ask later
 const RENEWALS_MAX = 3; // one is enough, unless the cluster drops keys within a round trip
+const LIMITED_POLL_MS = 15_000; // under a rate limit, for all but the ranking
+// Behind a proxy's password, this turns a 401 into a 403, after which the browser keeps the password.
+const FROM_PAGE = { "X-Requested-With": "fetch" };
 
 const sentWith = new WeakMap(); // response -> the API key at the time of its request
 let latestIndex = null; // the highest log index of all answers
+let hasMetRateLimit = false;
 
 /** An answer that is not a success, or no answer at all (`status` 0), in the words of RFC 9457. */
 export class Problem extends Error {
@@ -177,10 +181,11 @@ export async function reach(path, { headers, ...init }) {
   try {
     const { Authorization } = credentials();
     const response = await fetch(`.${path}`, {
-      cache: "no-store", headers: { ...credentials(), ...headers }, ...init,
+      cache: "no-store", headers: { ...FROM_PAGE, ...credentials(), ...headers }, ...init,
     });
     sentWith.set(response, Authorization);
     recordAnswer(response);
+    hasMetRateLimit ||= response.status === 429;
     return response;
   } catch {
     throw unreached(init.signal);
@@ -214,6 +219,9 @@ export function parsed(text) {
     return null; // For instance the error page of a proxy: the status says enough.
   }
 }
+
+/** The rest between reads in the background. A rate limit must leave room for what the visitor does. */
+export const paced = (restMs) => (hasMetRateLimit ? Math.max(restMs, LIMITED_POLL_MS) : restMs);
 
 /** How long to rest after so many failures, by a little chance: not all pages come back at once. */
 export function patience(failures, problem = null) {

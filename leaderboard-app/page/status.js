@@ -32,8 +32,7 @@ export function drawStatus({ state, fresh, since, problem, live, partial }) {
     // No countdown: this is read aloud whenever it changes.
     limited: `Too many requests came from here. This page pauses${
       fresh > 0 ? "; what you see is from before" : ""}.`,
-    locked: key.given() ? "This API key is not valid, or not any more. Give another one."
-      : "Only those with an API key are let in.",
+    locked: lockedWords(),
     error: problem?.words,
   }[state];
   const patience = ["error", "limited", "locked"].includes(state) ? 0 : BANNER_AFTER_MS;
@@ -42,6 +41,12 @@ export function drawStatus({ state, fresh, since, problem, live, partial }) {
   if (!shown) return;
   setText($("banner-text"), words);
   drawId($("banner-request"), state === "error" ? problem?.id : "");
+}
+
+function lockedWords() {
+  if (key.isFramed) return "This ranking is not public.";
+  return key.given() ? "This API key is not valid, or not any more. Give another one."
+    : "Only those with an API key are let in.";
 }
 
 /** The id of a request that went wrong, for whoever looks into the logs: a click copies it. */

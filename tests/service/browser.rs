@@ -1,7 +1,7 @@
 //! Tests of the pages in a real browser, served by real processes: three nodes and a balancer. Some
 //! of them are killed with SIGKILL while a page is open.
 //!
-//! These tests need Chromium and its chromedriver. Where they are missing, the tests are skipped
+//! These tests need Chromium and its chromedriver, and some need nginx. Without these, they are skipped
 //! with a message; with `LEADERBOARD_NO_SKIP=1` they fail. One test takes a package from the npm
 //! registry; if it is not available, the test only prints a line. The logs of the processes are in
 //! `browser/` below the directory that Cargo keeps for tests, `target/tmp`, and a
@@ -24,10 +24,19 @@ use page::Page;
 use studio::Studio;
 use web_driver::ENTER;
 
+/// A table of tests, each with its name and its kind of [`Test`].
+macro_rules! tests {
+    ($($kind:ident $name:ident,)*) => {
+        &[$((stringify!($name), Test::$kind(|page, service| Box::pin($name(page, service))))),*]
+    };
+}
+
 mod axe;
 mod chrome;
 pub(crate) mod launcher;
+mod nginx;
 mod page;
+mod setups;
 mod studio;
 mod support;
 mod web_driver;
@@ -90,6 +99,10 @@ pub(crate) fn trials() -> Vec<Trial> {
         ),
     ];
     trials.extend(support::TESTS.iter().map(|&(name, test)| any_trial(name, test)));
+    let lacks_nginx = nginx::find().is_err() && !must_not_skip();
+    for &(name, test) in setups::TESTS {
+        trials.push(crate::skip_if(lacks_nginx, any_trial(name, test)));
+    }
     trials
 }
 

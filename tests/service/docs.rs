@@ -136,7 +136,7 @@ fn supports_json_flag(curl: &str) -> bool {
     asked.is_ok_and(|told| told.status.success())
 }
 
-fn repo_root() -> PathBuf {
+pub(crate) fn repo_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 

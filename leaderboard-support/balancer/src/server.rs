@@ -183,7 +183,7 @@ fn authorize<B>(
     own: Option<BalancerPath<'_>>,
 ) -> Result<(Caller, Option<Scopes>), Denial> {
     let (method, path, headers) = (request.method(), request.uri().path(), request.headers());
-    if route.is_probe(method) {
+    if route.is_unguarded(method) {
         return Ok(Default::default());
     }
     let required = match own {

@@ -8,9 +8,10 @@ use std::path::PathBuf;
 
 mod authorities;
 mod client_limit;
-mod cors;
+pub(crate) mod cors;
 mod csrf;
 pub(crate) mod denial;
+mod frames;
 pub(crate) mod guard;
 mod keys;
 mod new_key;

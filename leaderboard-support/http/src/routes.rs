@@ -372,6 +372,15 @@ impl Path {
         method.is_safe() && [LIVEZ.pattern, READYZ.pattern].contains(&self.pattern)
     }
 
+    /// Whether the guard lets every such request pass: a probe, or the read of a fixed file. A page
+    /// can wait out a rate limit only after its scripts have loaded.
+    #[doc(hidden)]
+    pub fn is_unguarded(&self, method: &Method) -> bool {
+        let is_static = self.routes.is_empty() && !self.is_unknown();
+        let is_file = is_static || self.pattern == OPENAPI.pattern;
+        self.is_probe(method) || is_file && method.is_safe()
+    }
+
     /// The kind of a request with this method. Nodes may be newer than the balancer, so an unknown
     /// method may be an operator's request.
     pub fn kind(&self, method: &Method) -> Kind {
@@ -425,6 +434,15 @@ mod tests {
         assert_eq!(scopes("/livez"), [None; 4]);
         assert_eq!(scopes("/app.js"), [None; 4]);
         assert_eq!(scopes("/v2"), [read, read, admin, admin], "whatever it is");
+    }
+
+    #[test]
+    fn request_is_unguarded_only_if_it_reads_and_needs_no_key() {
+        for path in paths() {
+            let is_open = path.scopes(&Method::GET).is_none();
+            assert_eq!(path.is_unguarded(&Method::GET), is_open, "{path:?}");
+            assert!(!path.is_unguarded(&Method::POST), "{path:?}");
+        }
     }
 
     #[test]

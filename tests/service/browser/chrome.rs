@@ -41,7 +41,7 @@ impl ChromePaths {
     }
 }
 
-fn find_in_path(names: &[&str]) -> Result<PathBuf, String> {
+pub(super) fn find_in_path(names: &[&str]) -> Result<PathBuf, String> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let directories: Vec<PathBuf> = std::env::split_paths(&path).collect();
     let files = |name| directories.iter().map(move |directory| directory.join(name));

@@ -43,6 +43,21 @@ impl Page {
         self.session.post("url", json!({ "url": url })).await.map(drop)
     }
 
+    /// The directory for what explains a failure.
+    pub(crate) fn keep(&self) -> &Path {
+        &self.keep
+    }
+
+    /// From now on, acts in the first frame of the page.
+    pub(crate) async fn enter_frame(&self) -> Result<()> {
+        self.session.post("frame", json!({ "id": 0 })).await.map(drop)
+    }
+
+    /// The value of an expression in JavaScript, or of its promise.
+    pub(crate) async fn evaluate(&self, expression: &str) -> Result<Value> {
+        self.session.execute_script(&format!("return {expression}"), json!([])).await
+    }
+
     pub(crate) async fn reload(&self) -> Result<()> {
         self.session.post("refresh", json!({})).await.map(drop)
     }

@@ -1,5 +1,6 @@
 //! A racing game on a cluster with API keys and public rankings, and what its server does.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -22,6 +23,7 @@ const DRIVERS: [(&str, &str, i64); 5] = [
 /// The cluster, and a key of each scope.
 pub(super) struct Studio {
     pub(super) launcher: Launcher,
+    pub(super) keys_file: String,
     pub(super) admin: String,
     pub(super) moderator: String,
     pub(super) game: String,
@@ -37,13 +39,26 @@ impl Studio {
         std::fs::write(&file, lines)?;
         let options = ["--nodes=1", "--public-rankings", "--api-keys", &file, "--api-key", &admin];
         let launcher = Launcher::start(keep, &options).await?;
-        let studio = Self { launcher, admin, moderator: moderator?, game: game?, reader: reader? };
+        let studio = Self {
+            launcher,
+            keys_file: file,
+            admin,
+            moderator: moderator?,
+            game: game?,
+            reader: reader?,
+        };
         studio.add_track("monza", Some(3600)).await?;
         for (player, name, score) in DRIVERS {
             studio.lap("monza", player, score).await?;
             studio.name(player, name).await?;
         }
         Ok(studio)
+    }
+
+    /// The HTTP address of the only node.
+    pub(super) fn node_address(&self) -> SocketAddr {
+        let balancer = self.launcher.address();
+        SocketAddr::new(balancer.ip(), balancer.port() + 1)
     }
 
     /// Sends a request below `/v1/` with the admin's key. It must succeed.

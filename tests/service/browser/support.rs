@@ -10,12 +10,6 @@ use super::studio::Studio;
 use super::web_driver::ENTER;
 use super::{Test, axe};
 
-macro_rules! tests {
-    ($($kind:ident $name:ident,)*) => {
-        &[$((stringify!($name), Test::$kind(|page, service| Box::pin($name(page, service))))),*]
-    };
-}
-
 pub(super) const TESTS: &[(&str, Test)] = tests![
     Studio cheater_hidden_in_grace_period_is_not_sealed,
     Studio hiding_just_after_seal_names_rank_that_stays,
@@ -323,11 +317,11 @@ async fn open_desk(page: &Page, studio: &Studio, view: &str) -> Result<()> {
     page.wait_for("body[data-page=ready]").await
 }
 
-async fn sign_in(page: &Page, key: &str) -> Result<()> {
+pub(super) async fn sign_in(page: &Page, key: &str) -> Result<()> {
     page.fill("#key-form:not([hidden]) #key", &format!("{key}{ENTER}")).await
 }
 
-async fn hide(page: &Page, button: &str, reason: &str) -> Result<()> {
+pub(super) async fn hide(page: &Page, button: &str, reason: &str) -> Result<()> {
     page.click(button).await?;
     page.fill("#reason", reason).await?;
     confirm(page).await

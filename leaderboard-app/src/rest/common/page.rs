@@ -16,7 +16,8 @@ use super::accept::prefers_html_to_markdown;
 use super::router::Routes;
 use crate::files::{FILES, HTML, MARKDOWN, manual};
 
-/// The content security policy: only our own files, no inline code, no frames.
+/// The content security policy: only our own files, no inline code, no frames. The guard opens the
+/// ranking to frames on the sites of `--cors-origin`.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
                       connect-src 'self'; base-uri 'none'; form-action 'self'; \
                       frame-ancestors 'none'";

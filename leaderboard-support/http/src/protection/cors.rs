@@ -6,6 +6,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Once;
 
 use bytes::Bytes;
 use http::header::{
@@ -16,12 +17,21 @@ use http::header::{
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 
+use super::frames::{FrameAncestors, RANKING_PAGE};
+
+/// The reason why a preflight is refused where no site is allowed.
+pub const PREFLIGHT_REFUSED: &str = "A page of another site may call the service only if \
+    --cors-origin names that site, as in `--cors-origin http://localhost:3000`.";
+
 const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, PUT, PATCH, DELETE");
 
-/// Headers that a page may send besides those that every page may.
+/// Headers that a page may send besides those that every page may. Never `*`: with
+/// `X-Forwarded-Host`, a page would pass for our own in [`check_origin`](super::check_origin).
 const ACCEPTED: HeaderValue = HeaderValue::from_static(
     "Authorization, Consistency, Content-Type, Idempotency-Key, If-Match, If-None-Match, \
-     Last-Event-ID, Raft-Min-Index, Request-Timeout, X-Request-Id, Idempotency-Since",
+     Last-Event-ID, Raft-Min-Index, Request-Timeout, X-Request-Id, Idempotency-Since, \
+     Raft-Cluster, Import-Id, Import-Offset, Cache-Control, Pragma, X-Requested-With, \
+     traceparent, tracestate",
 );
 
 /// Headers that a page may read besides those that every page may.
@@ -83,16 +93,25 @@ const ANY: HeaderValue = HeaderValue::from_static("*");
 
 /// The sites whose pages may use the service.
 #[derive(Debug)]
-pub(super) struct Cors(Vec<Origin>);
+pub(super) struct Cors {
+    origins: Vec<Origin>,
+    frame_ancestors: FrameAncestors,
+    /// Only the first refused preflight is logged, because anybody can send them.
+    first_refusal: Once,
+}
 
 impl Cors {
     /// `None` if there are no origins.
     pub(super) fn new(origins: &[Origin]) -> Option<Self> {
-        (!origins.is_empty()).then(|| Self(origins.to_vec()))
+        (!origins.is_empty()).then(|| Self {
+            origins: origins.to_vec(),
+            frame_ancestors: FrameAncestors::new(origins.iter().map(Origin::to_string)),
+            first_refusal: Once::new(),
+        })
     }
 
     fn allows_any_origin(&self) -> bool {
-        self.0.iter().any(|Origin(origin)| *origin == ANY)
+        self.origins.iter().any(|Origin(origin)| *origin == ANY)
     }
 
     /// Checks the origin of the page that has sent this request.
@@ -101,14 +120,22 @@ impl Cors {
         let origin = headers.get(ORIGIN);
         let allowed = match origin {
             Some(_) if self.allows_any_origin() => Some(ANY),
-            Some(origin) => self.0.iter().find(|it| it.0 == origin).map(|it| it.0.clone()),
+            Some(origin) => self.origins.iter().find(|it| it.0 == origin).map(|it| it.0.clone()),
             None => None,
         };
         let asks = request.method() == Method::OPTIONS
             && origin.is_some()
             && headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD);
+        if let Some(origin) = origin.filter(|_| asks && allowed.is_none()) {
+            self.first_refusal.call_once(|| {
+                tracing::info!(target: "leaderboard_app::protection", ?origin, "refused a page of \
+                    a site that --cors-origin does not name; further ones are not logged");
+            });
+        }
+        let frame_ancestors =
+            (request.uri().path() == RANKING_PAGE).then(|| self.frame_ancestors.clone());
         let (depends, is_ping) = (!self.allows_any_origin(), is_options_asterisk(request));
-        CorsContext { is_configured: true, depends, allowed, asks, is_ping }
+        CorsContext { is_configured: true, depends, allowed, asks, is_ping, frame_ancestors }
     }
 }
 
@@ -127,6 +154,8 @@ pub struct CorsContext {
     asks: bool,
     /// This is `OPTIONS *`, which asks whether the server answers at all (RFC 9110 §9.3.7).
     is_ping: bool,
+    /// The sites that may show the answer in a frame.
+    frame_ancestors: Option<FrameAncestors>,
 }
 
 /// The response to a CORS preflight, without the headers that `CorsContext::set_headers` adds.
@@ -148,10 +177,13 @@ impl CorsContext {
         self.asks || self.is_ping
     }
 
-    /// Sets the headers that allow the page to read this response, if it may.
+    /// Sets the headers that allow the page to read or frame this response, if it may.
     pub fn set_headers(self, headers: &mut HeaderMap) {
         if !self.is_configured {
             return;
+        }
+        if let Some(frame_ancestors) = &self.frame_ancestors {
+            frame_ancestors.apply(headers);
         }
         if self.depends {
             headers.append(VARY, HeaderValue::from_static("Origin"));

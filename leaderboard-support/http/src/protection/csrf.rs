@@ -27,7 +27,9 @@ pub fn check_origin(
             Err("Without API keys, you can administer the cluster only from a page at localhost \
                  or at an IP address. Open the page there, use the command line, or start the nodes with --api-keys.")
         }
-        _ => Err("The header Origin shows that a page of another site sent the request."),
+        _ => Err("The headers Origin and Host differ, as if a page of another site had sent the \
+            request. A proxy must pass on Host with its port; in nginx, with \
+            `proxy_set_header Host $http_host`."),
     }
 }
 

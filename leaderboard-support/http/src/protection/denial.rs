@@ -6,6 +6,7 @@ use clap::ValueEnum as _;
 use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
+use super::cors::PREFLIGHT_REFUSED;
 use super::scope::{Scope, Scopes};
 use crate::problem::code::Code;
 
@@ -15,6 +16,8 @@ use crate::problem::code::Code;
 pub enum Denial {
     /// The request has no key.
     NoKey,
+    /// The request is a CORS preflight, which never has a key, and no site is allowed.
+    Preflight,
     /// The key is not valid, or no longer.
     UnknownKey,
     /// The key has none of these scopes.
@@ -35,7 +38,9 @@ impl Denial {
 
     pub const fn code(self) -> Code {
         match self {
-            Self::NoKey | Self::UnknownKey | Self::InvalidToken(_) => Code::KeyRequired,
+            Self::NoKey | Self::Preflight | Self::UnknownKey | Self::InvalidToken(_) => {
+                Code::KeyRequired
+            }
             Self::NeedsScope(_) | Self::TokenForbids(_) => Code::ScopeRequired,
             Self::RateLimited(_) => Code::TooManyRequests,
         }
@@ -45,7 +50,7 @@ impl Denial {
     pub fn header(self) -> (HeaderName, HeaderValue) {
         let error = match self {
             Self::RateLimited(seconds) => return (RETRY_AFTER, seconds.into()),
-            Self::NoKey => "",
+            Self::NoKey | Self::Preflight => "",
             Self::UnknownKey | Self::InvalidToken(_) => r#", error="invalid_token""#,
             Self::NeedsScope(_) | Self::TokenForbids(_) => r#", error="insufficient_scope""#,
         };
@@ -60,6 +65,7 @@ impl Denial {
     pub fn detail(self) -> String {
         match self {
             Self::NoKey => "Send an API key, as `Authorization: Bearer KEY`.".to_owned(),
+            Self::Preflight => PREFLIGHT_REFUSED.to_owned(),
             Self::UnknownKey => {
                 "The API key in the header Authorization is not valid; send `Bearer KEY`, once."
                     .to_owned()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use followed_files::Followed;
-use http::header::AUTHORIZATION;
+use http::header::{ACCESS_CONTROL_REQUEST_METHOD, AUTHORIZATION};
 use http::{HeaderMap, HeaderValue, Request};
 use raft_env::net;
 use tokio::sync::watch;
@@ -264,6 +264,7 @@ impl Guard {
             Ok(Principal::Player(token)) => token.authorize_route(required).map(|()| player(token)),
             Err(Denial::NoKey) if is_public => Ok(Caller::default()),
             Err(Denial::NoKey | Denial::UnknownKey) if ring.is_none() => Ok(Caller::default()),
+            Err(Denial::NoKey) => Err(denial_without_key(headers, scopes)),
             Err(denial) => Err(denial),
         }
     }
@@ -313,6 +314,7 @@ impl Guard {
         scopes: Option<Scopes>,
     ) -> impl Future<Output = ()> + Send + 'static {
         let rings = self.keys.as_ref().map(|keys| keys.subscribe());
+        let authorization = authorization.filter(|it| !has_other_scheme(it));
         let rings = rings.filter(|_| authorization.is_some());
         let signing = self.tokens.as_ref().map(|(keys, _)| Arc::clone(keys));
         async move {
@@ -331,12 +333,36 @@ impl Guard {
     }
 }
 
+/// The refusal of a request that needs a key with one of the `scopes`, and has none.
+fn denial_without_key(headers: &HeaderMap, scopes: Scopes) -> Denial {
+    if headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD) {
+        Denial::Preflight
+    } else if headers.contains_key(AUTHORIZATION) && headers.contains_key("x-requested-with") {
+        // A page behind a proxy's password. After a 401, its browser would forget the password.
+        Denial::NeedsScope(scopes)
+    } else {
+        Denial::NoKey
+    }
+}
+
 /// The key in `Authorization: Bearer …` (RFC 6750 §2.1).
 fn extract_api_key(headers: &HeaderMap) -> Result<&[u8], Denial> {
     let mut given = headers.get_all(AUTHORIZATION).iter();
     let value = given.next().ok_or(Denial::NoKey)?;
-    let secret = parse_bearer(value).filter(|_| given.next().is_none());
-    secret.ok_or(Denial::UnknownKey)
+    if given.next().is_some() {
+        return Err(Denial::UnknownKey);
+    }
+    match parse_bearer(value) {
+        Some(secret) => Ok(secret),
+        None if has_other_scheme(value) => Err(Denial::NoKey),
+        None => Err(Denial::UnknownKey),
+    }
+}
+
+/// Whether this header `Authorization` is meant for a proxy, as `Basic …` is. It counts as no key.
+/// A single word is a key whose scheme was forgotten.
+pub fn has_other_scheme(authorization: &HeaderValue) -> bool {
+    parse_bearer(authorization).is_none() && authorization.as_bytes().contains(&b' ')
 }
 
 /// Whether this header `Authorization` has the form of a player token.

@@ -57,8 +57,8 @@ pub struct ProtectionOptions {
     /// Refuse clients that have only TLS 1.2, such as games made with Godot before 4.4
     #[arg(long, env = "LEADERBOARD_NO_TLS12")]
     pub no_tls12: bool,
-    /// Sites whose pages may call the API from a browser (CORS), such as `https://game.example`, or * for
-    /// all. They can't administer the cluster [default: none]
+    /// Sites whose pages may call the API from a browser (CORS) and show the ranking in a frame, such
+    /// as `https://game.example`, or * for all. They can't administer the cluster [default: none]
     #[arg(
         long = "cors-origin",
         env = "LEADERBOARD_CORS_ORIGIN",

@@ -163,7 +163,7 @@ impl Denial {
 
     fn from_model(denial: model::Denial) -> Self {
         match denial {
-            model::Denial::NoKey => Self::NoKey,
+            model::Denial::NoKey | model::Denial::Preflight => Self::NoKey,
             model::Denial::UnknownKey => Self::UnknownKey,
             model::Denial::NeedsScope(scopes) => Self::NeedsScope(Scope::least_of(scopes)),
             model::Denial::InvalidToken(why) => Self::InvalidToken(why),

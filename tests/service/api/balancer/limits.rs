@@ -205,20 +205,20 @@ fn rate_limited_client_gets_retry_after() {
         config.protection.rate_limit = Some("3/m".parse().unwrap());
         let front = TestBalancer::with_config(config).await;
         for _ in 0..3 {
-            assert_eq!(front.get("/").await.status, 200);
+            assert_eq!(front.get("/v1/boards").await.status, 200);
         }
         // The headers of the client make no difference.
         for headers in
             [&[][..], &[("x-forwarded-for", "10.1.1.1")], &[("authorization", "Bearer x")]]
         {
-            let reply = front.request("GET", "/", headers, "").await;
+            let reply = front.request("GET", "/v1/boards", headers, "").await;
             reply.assert_problem(429, "too_many_requests", "not_applied", "safe");
             let wait: u32 = reply.header("retry-after").unwrap().parse().unwrap();
             assert!((1..=20).contains(&wait), "{wait}");
         }
         assert_eq!(node.requests().len(), 3);
-        for probe in ["/livez", "/readyz"] {
-            assert_eq!(front.get(probe).await.status, 200, "{probe}");
+        for exempt in ["/livez", "/readyz", "/", "/app.js", "/openapi.json"] {
+            assert_eq!(front.get(exempt).await.status, 200, "{exempt}");
         }
     });
 }

@@ -270,3 +270,16 @@ async fn allowed_cors_origin_can_submit_but_not_administer() {
     assert_eq!((answer.header("access-control-allow-origin"), answer.header("vary")), (None, None));
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refusal_without_key_suits_browser() {
+    let server = start_with_keys(&KEYS).await;
+    let preflight = [("origin", "http://a"), ("access-control-request-method", "POST")];
+    let answer = server.client.send("OPTIONS", "/add_vote", &preflight, "").await;
+    assert!(answer.status == 401 && answer.text().contains("--cors-origin"), "{answer:?}");
+    let (password, page) = (("authorization", "Basic YTpi"), ("x-requested-with", "fetch"));
+    for (headers, status) in [(&[password][..], 401), (&[page], 401), (&[password, page], 403)] {
+        assert_eq!(server.client.send("GET", "/v1/cluster", headers, "").await.status, status);
+    }
+    server.stop().await;
+}

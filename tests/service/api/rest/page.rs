@@ -80,3 +80,19 @@ async fn error_link_at_node_or_balancer_is_html_only_for_browsers() {
     serving.abort();
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cors_origins_may_frame_only_ranking() {
+    let server = Server::start_in(tempfile::tempdir().unwrap(), |settings| {
+        let origins = ["https://a.example", "http://b;sandbox", "http://localhost:3000"];
+        settings.protection.cors_origins = origins.map(|it| it.parse().unwrap()).into();
+    })
+    .await;
+    for &path in leaderboard_app_http::routes::FILES {
+        let sites = if path == "/" { "https://a.example http://localhost:3000" } else { "'none'" };
+        let answer = server.client.get(&format!("{path}?board=b")).await;
+        let policy = answer.header("content-security-policy").unwrap();
+        assert!(policy.ends_with(&format!("'self'; frame-ancestors {sites}")), "{path}: {policy}");
+    }
+    server.stop().await;
+}
