@@ -100,7 +100,23 @@ pub fn explain_bind_error(option: &str, address: &dyn fmt::Display, error: &io::
     let advice = match error.kind() {
         io::ErrorKind::AddrInUse => "free the port or choose another",
         io::ErrorKind::AddrNotAvailable => "choose an address of this machine",
+        io::ErrorKind::PermissionDenied => {
+            "a port below 1024 needs a privilege: add AmbientCapabilities=CAP_NET_BIND_SERVICE to \
+             the systemd unit, or choose a higher port"
+        }
         _ => "choose another address",
     };
     format!("cannot listen on {address}: {error}; {advice} with {option}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bind_error_at_privileged_port_names_capability() {
+        let denied = io::ErrorKind::PermissionDenied.into();
+        let told = explain_bind_error("--listen", &"0.0.0.0:443", &denied);
+        assert!(told.contains("CAP_NET_BIND_SERVICE") && told.ends_with("with --listen"), "{told}");
+    }
 }

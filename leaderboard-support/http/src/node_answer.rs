@@ -17,9 +17,14 @@ use crate::problem::{Outcome, Retry};
 /// Maximum bytes of a refusal. A longer one is not from a node.
 pub const REFUSAL_BYTES_MAX: usize = 64 << 10;
 
+/// The words by which a [`Stranger`] is found in a list of errors.
+pub const STRANGER_SIGN: &str = "lacks the header Raft-Node";
+
 /// An answer that comes from neither a node nor a balancer. It says nothing about the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it is not a leaderboard node: another server answers with {status}")]
+#[error(
+    "the answer {status} {STRANGER_SIGN}, so it counts as from a proxy or another server, not a leaderboard node"
+)]
 pub struct Stranger {
     pub status: StatusCode,
 }

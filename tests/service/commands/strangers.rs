@@ -70,6 +70,20 @@ fn command_with_only_stranger_fails_and_write_has_unknown_outcome() {
 }
 
 #[test]
+fn command_refused_by_proxy_names_remedy() {
+    for (answer, remedy) in [
+        (ANSWERS[0], "must pass on that header"),
+        (ANSWERS[1], "use https://"),
+        ("HTTP/1.1 401 -\r\ncontent-length: 0\r\n\r\n", "cannot sign in"),
+    ] {
+        for words in ["boards list", "boards delete b --yes"] {
+            let (_, said) = run_at(&format!("{words} --timeout 1s"), &start_server(&[answer]));
+            assert!(said.contains(remedy) && !said.contains("running?"), "{words}: {said}");
+        }
+    }
+}
+
+#[test]
 fn command_behind_proxy_waits_for_balancer_and_takes_its_refusal() {
     let at = start_server(&[
         "HTTP/1.1 502 Bad Gateway\r\ncontent-length: 0\r\n\r\n",

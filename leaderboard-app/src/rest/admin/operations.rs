@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::HOST;
+use http::header::{HOST, ORIGIN};
 use http::{HeaderMap, StatusCode};
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::body::{Request, Response};
@@ -240,10 +240,9 @@ pub(crate) async fn read_params(
 ) -> Result<(Params, Deadline), Problem> {
     let (head, body) = request.into_parts();
     let deadline = Deadline::from_headers(&head.headers, timeout)?;
-    Params::from_query(head.uri.query(), &[])?;
+    let (_, mut params) = Params::of_query_and_body(head.uri.query(), &[], allowed)?;
     let media = MediaType::from_headers(&head.headers)?;
     let body = request::read_body(&head.headers, body, deadline).await?;
-    let mut params = Params::new(allowed);
     // Generated clients declare JSON also when they leave an optional body out.
     let is_left_out = body.is_empty() && !allowed.contains(&"id");
     match media {
@@ -274,8 +273,14 @@ pub(crate) fn refuse_if_stopping(api: &Api) -> Result<(), Problem> {
 /// Refuses requests that a page of another site has sent from a browser.
 pub(crate) fn check_origin(headers: &HeaderMap, is_open: bool) -> Result<(), Problem> {
     let host = headers.get(FORWARDED_HOST).or_else(|| headers.get(HOST));
-    protection::check_origin(headers, host, is_open)
-        .map_err(|detail| Problem::client_error(Code::CrossOrigin, detail))
+    protection::check_origin(headers, host, is_open).map_err(|why| {
+        let [origin, host] = [headers.get(ORIGIN), host]
+            .map(|it| it.and_then(|it| it.to_str().ok()).unwrap_or_default());
+        Problem::client_error(
+            Code::CrossOrigin,
+            format!("{why} Origin is `{origin:.100}`, and Host `{host:.100}`."),
+        )
+    })
 }
 
 fn node_id_param(params: &mut Params, name: &str) -> Result<Option<NodeId>, Problem> {

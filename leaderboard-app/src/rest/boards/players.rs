@@ -100,11 +100,12 @@ pub(super) async fn batch_get_players(
     mut request: Request,
 ) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let mut params = Params::from_query(request.uri().query(), &["season", PARAMETER])?;
+    let (mut params, in_body) =
+        Params::of_query_and_body(request.uri().query(), &["season", PARAMETER], &["players"])?;
     let query = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let body = std::mem::take(request.body_mut());
     let deadline = Deadline::from_headers(request.headers(), api.request_timeout)?;
-    let params = read_object(request.headers(), body, deadline, &["players"]).await?;
+    let params = read_object(request.headers(), body, deadline, in_body, false).await?;
     let players = read_players(params)?;
     let group = |view: RankingView<'_>| {
         let mut seen = HashSet::new();

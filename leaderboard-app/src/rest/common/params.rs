@@ -28,6 +28,8 @@ pub(crate) struct Params {
     allowed: &'static [&'static str],
     /// The given value of each allowed name.
     given: Vec<Option<Value>>,
+    /// The other part of the request, and the names that belong there.
+    elsewhere: Option<(&'static str, &'static [&'static str])>,
 }
 
 /// A value as it was written.
@@ -81,7 +83,7 @@ impl Params {
     }
 
     fn with_prefix(within: String, allowed: &'static [&'static str]) -> Self {
-        Self { within, allowed, given: allowed.iter().map(|_| None).collect() }
+        Self { within, allowed, given: allowed.iter().map(|_| None).collect(), elsewhere: None }
     }
 
     /// The parameters of a read, which has only a query.
@@ -92,6 +94,18 @@ impl Params {
         let mut params = Self::new(allowed);
         params.add_query(query)?;
         Ok(params)
+    }
+
+    /// The parameters of the query, and none yet of a JSON body that takes other names. The refusal
+    /// of a name in the wrong part says where it belongs.
+    pub(crate) fn of_query_and_body(
+        query: Option<&str>,
+        in_query: &'static [&'static str],
+        in_body: &'static [&'static str],
+    ) -> Result<(Self, Self), Problem> {
+        let mut params = Self { elsewhere: Some(("JSON body", in_body)), ..Self::new(in_query) };
+        params.add_query(query)?;
+        Ok((params, Self { elsewhere: Some(("query", in_query)), ..Self::new(in_body) }))
     }
 
     /// Adds the query of the URL.
@@ -154,7 +168,7 @@ impl Params {
                     "`{}{}` is not known here; {}.",
                     self.within,
                     truncate_for_error(name),
-                    self.allowed_names_hint()
+                    self.hint_for_unknown(name)
                 ),
             ));
         };
@@ -168,7 +182,12 @@ impl Params {
         Ok(())
     }
 
-    fn allowed_names_hint(&self) -> String {
+    fn hint_for_unknown(&self, name: &str) -> String {
+        if let Some((part, names)) = self.elsewhere
+            && names.contains(&name)
+        {
+            return format!("it belongs in the {part}");
+        }
         match self.allowed {
             [] => "nothing is".to_owned(),
             names => format!("known are: {}", names.join(", ")),

@@ -50,7 +50,10 @@ impl Problem {
     }
 
     pub(crate) fn unknown_path() -> Self {
-        Self::client_error(Code::UnknownPath, "This path does not exist.")
+        Self::client_error(
+            Code::UnknownPath,
+            "This path does not exist; /docs lists all paths and their parameters.",
+        )
     }
 
     /// A request that can be parsed in more than one way.

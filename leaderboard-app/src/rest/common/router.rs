@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
-use http::header::CONTENT_LENGTH;
+use http::header::{ACCESS_CONTROL_REQUEST_METHOD, CONTENT_LENGTH};
 use http::{HeaderValue, Method, StatusCode};
 use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::model::PREFLIGHT_REFUSED;
 use leaderboard_app_http::routes;
 use leaderboard_app_http::routes::{Path, Route};
 use metrics::{Histogram, Unit};
@@ -68,9 +69,7 @@ impl Routes {
             if handlers.is_empty() {
                 return Err(Problem::unknown_path());
             }
-            let detail =
-                format!("This path does not know {}; see the header Allow.", request.method());
-            return Err(Problem::client_error(Code::MethodNotAllowed, detail));
+            return Err(self.method_not_allowed(path, &request));
         };
         if path.fails_if_none_match(method, request.headers()) {
             let detail = "Only PUT of a board or score takes `If-None-Match: *`. Read first, and send the \
@@ -81,11 +80,27 @@ impl Routes {
         Ok(if is_head { Box::pin(answering.map_ok(without_body)) } else { answering })
     }
 
+    fn method_not_allowed(&self, path: &Path, request: &Request) -> Problem {
+        let detail = if request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD) {
+            PREFLIGHT_REFUSED.to_owned()
+        } else {
+            format!(
+                "This path takes {}, not {}.",
+                self.methods(path).join(" or "),
+                request.method()
+            )
+        };
+        Problem::client_error(Code::MethodNotAllowed, detail)
+    }
+
     /// The methods of a path, for the header `Allow`.
     pub(crate) fn allow_header(&self, path: &Path) -> HeaderValue {
-        let methods = self.0[path.number].iter().map(|(method, _)| method.as_str());
-        let methods = methods.collect::<Vec<_>>().join(",").replace("GET", "GET,HEAD");
+        let methods = self.methods(path).join(",").replace("GET", "GET,HEAD");
         HeaderValue::try_from(methods).expect("letters and commas make a header")
+    }
+
+    fn methods(&self, path: &Path) -> Vec<&str> {
+        self.0[path.number].iter().map(|(method, _)| method.as_str()).collect()
     }
 }
 

@@ -43,7 +43,8 @@ pub(crate) struct WriteOptions {
 }
 
 impl WriteOptions {
-    /// Parses options and body, as [`read_object`] does; `timeout` is for requests that set none.
+    /// Parses options and a JSON body, which may be missing if nothing is `allowed` in it.
+    /// `timeout` is for requests that set none.
     pub(crate) async fn parse(
         request: Request,
         allowed: &'static [&'static str],
@@ -61,8 +62,8 @@ impl WriteOptions {
     ) -> Result<(Params, Self), Problem> {
         let (head, body) = request.into_parts();
         let writing = Self::from_head(&head, timeout)?;
-        Params::from_query(head.uri.query(), &[])?;
-        Ok((read_body_object(&head.headers, body, writing.deadline, allowed, true).await?, writing))
+        let (_, params) = Params::of_query_and_body(head.uri.query(), &[], allowed)?;
+        Ok((read_object(&head.headers, body, writing.deadline, params, true).await?, writing))
     }
 
     /// The same for a change of one ranking, with the season in the query; `None` if there is none.
@@ -88,8 +89,9 @@ impl WriteOptions {
     ) -> Result<(Params, Params, Self), Problem> {
         let (head, body) = request.into_parts();
         let writing = Self::from_head(&head, timeout)?;
-        let query = Params::from_query(head.uri.query(), in_query)?;
-        let params = read_object(&head.headers, body, writing.deadline, allowed).await?;
+        let (query, params) = Params::of_query_and_body(head.uri.query(), in_query, allowed)?;
+        let params =
+            read_object(&head.headers, body, writing.deadline, params, allowed.is_empty()).await?;
         Ok((query, params, writing))
     }
 
@@ -264,26 +266,16 @@ pub(crate) struct Veto {
     pub(crate) problem: Problem,
 }
 
-/// Parses the JSON object in the body, which may be missing if nothing is `allowed` in it.
+/// Adds the JSON object in the body to `params`.
 pub(crate) async fn read_object(
     headers: &HeaderMap,
     body: Body,
     deadline: Deadline,
-    allowed: &'static [&'static str],
-) -> Result<Params, Problem> {
-    read_body_object(headers, body, deadline, allowed, allowed.is_empty()).await
-}
-
-async fn read_body_object(
-    headers: &HeaderMap,
-    body: Body,
-    deadline: Deadline,
-    allowed: &'static [&'static str],
+    mut params: Params,
     is_optional: bool,
 ) -> Result<Params, Problem> {
     let media = MediaType::from_headers(headers)?;
     let body = request::read_body(headers, body, deadline).await?;
-    let mut params = Params::new(allowed);
     match media {
         _ if is_optional && body.is_empty() => {}
         MediaType::Json => params.add_json(&body)?,

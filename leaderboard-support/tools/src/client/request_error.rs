@@ -3,7 +3,7 @@
 use http::{Method, StatusCode};
 use leaderboard_app_http::advice::{self, Argument::Named};
 use leaderboard_app_http::connector::INVALID_CERTIFICATE;
-use leaderboard_app_http::node_answer::Stranger;
+use leaderboard_app_http::node_answer::{STRANGER_SIGN, Stranger};
 
 use super::view::Refusal;
 use crate::exit::{FAILED, Failure};
@@ -25,14 +25,12 @@ impl RequestError {
     /// The error after a stranger's answer. The stranger may be a proxy that has passed the request on.
     pub(super) fn from_stranger(stranger: Stranger, method: &Method) -> Self {
         let is_write = !method.is_safe();
+        let why = format!("{stranger}. {}", advice_for_stranger(stranger.status));
         match stranger.status.is_server_error() {
             // A proxy answers so while the balancer behind it restarts, so waiting may help.
-            true => Self::Refused(Refusal::from_stranger(stranger, is_write)),
-            false if is_write => Self::Broken(stranger.to_string()),
-            false if stranger.status.is_redirection() => {
-                Self::NotSent(format!("{stranger}; a proxy must pass on paths unchanged"))
-            }
-            false => Self::NotSent(stranger.to_string()),
+            true => Self::Refused(Refusal::from_stranger(stranger.status, why, is_write)),
+            false if is_write => Self::Broken(why),
+            false => Self::NotSent(why),
         }
     }
 
@@ -92,6 +90,12 @@ impl RequestError {
                 "no node can be used\n{why}\nA server's certificate must be valid for the host in \
                  --endpoints, and signed by an authority in --ca."
             ),
+            Self::NotSent(why) if !guessing && why.lines().all(|it| it.contains(STRANGER_SIGN)) => {
+                format!(
+                    "no node answers\n{why}\n--endpoints needs the HTTP addresses of nodes, of a \
+                 balancer, or of a proxy in front of them."
+                )
+            }
             Self::NotSent(why) if guessing => format!(
                 "no node answers\n{why}\nIs the cluster running? `leaderboard cluster` starts one on \
                  this machine. For another cluster, use --endpoints HOST:PORT,…."
@@ -134,6 +138,20 @@ const UPGRADE: &str = "Finish the upgrade of all nodes, and repeat the command. 
 
 /// The parameters of options that older nodes lack. Any other unknown one is a mistake in `--rules`.
 const NEWER_PARAMETERS: [&str; 3] = ["`if_score`", "`season_ranks`", "`time_zone`"];
+
+/// What to do if the stranger that answers with this status is a proxy in front of the service.
+fn advice_for_stranger(status: StatusCode) -> &'static str {
+    match status.as_u16() {
+        200..300 => "A proxy must pass on that header",
+        300..=400 => {
+            "If a proxy wants HTTPS, use https:// in --endpoints. It must pass on paths unchanged"
+        }
+        401 | 403 | 407 => "Commands cannot sign in at a proxy: name an address behind it",
+        413 | 429 => "Raise the proxy's limit, or name an address behind it",
+        500.. => "Check that the balancer or node behind the proxy runs",
+        _ => "A proxy must pass on all paths and methods unchanged",
+    }
+}
 
 /// Advice about a refusal.
 fn advice_for_refusal(refusal: &Refusal) -> &'static str {

@@ -3,7 +3,6 @@
 use http::StatusCode;
 pub(crate) use leaderboard_app_http::health::view::{ClusterView, MemberView};
 use leaderboard_app_http::model::Scope;
-use leaderboard_app_http::node_answer::Stranger;
 use serde_json::Value;
 
 use crate::output::escape::sanitize;
@@ -32,13 +31,13 @@ pub(crate) struct Refusal {
 
 impl Refusal {
     /// A stranger's error, which may pass. `unknown`: the request may have changed something.
-    pub(crate) fn from_stranger(stranger: Stranger, unknown: bool) -> Self {
+    pub(crate) fn from_stranger(status: StatusCode, detail: String, unknown: bool) -> Self {
         Self {
             code: NOT_A_NODE.to_owned(),
-            detail: stranger.to_string(),
+            detail,
             may_try_again: !unknown,
             unknown,
-            ..Self::from_response(stranger.status, &Value::Null)
+            ..Self::from_response(status, &Value::Null)
         }
     }
 

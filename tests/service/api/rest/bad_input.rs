@@ -227,3 +227,24 @@ async fn name_key_and_body_size_limits_are_exact() {
     assert_eq!(client.digest().await, digest);
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refusal_of_first_guess_names_way_that_works() {
+    const PREFLIGHT: Headers = &[("origin", "http://a"), ("access-control-request-method", "POST")];
+    let (server, season) = (Server::start().await, r#"{"season":"all"}"#);
+    for (method, target, headers, body, way) in [
+        ("GET", "/add_vote", NONE, "", "takes POST"),
+        ("GET", "/top_n_scores/3", NONE, "", "/docs"),
+        ("OPTIONS", "/add_vote", PREFLIGHT, "", "--cors-origin"),
+        ("DELETE", "/v1/boards/b", &PREFLIGHT[..1], "", "proxy_set_header Host"),
+        ("PUT", "/v1/boards/default/players/a", JSON, season, "in the query"),
+        ("PUT", "/v1/boards/default/hidden/a", JSON, season, "in the query"),
+        ("POST", "/v1/boards/default/players:batchGet", JSON, season, "in the query"),
+        ("POST", "/v1/boards/default/scores?season=all", JSON, "{}", "in the JSON body"),
+        ("POST", "/v1/cluster/leader:transfer?to=1", NONE, "", "in the JSON body"),
+    ] {
+        let answer = server.client.send(method, target, headers, body).await;
+        assert!(answer.json()["detail"].as_str().unwrap().contains(way), "{target}: {answer:?}");
+    }
+    server.stop().await;
+}
