@@ -140,7 +140,7 @@ enum LogFormat {
 /// The definition of the command line, for programs that generate something from it.
 #[must_use]
 pub fn command() -> clap::Command {
-    help::with_sections(Cli::command())
+    help::with_sections(help::with_outcome_warnings(Cli::command()))
 }
 
 /// Runs the command that this process was started with.

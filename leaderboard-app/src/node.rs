@@ -56,8 +56,8 @@ pub struct NodeSettings {
     pub http: SocketAddr,
     /// HTTP addresses of members that do not report their own, for `GET /v1/cluster`.
     pub http_peers: BTreeMap<NodeId, String>,
-    /// Where clients reach this node. It reports this address to the others if it also
-    /// [advertises](NodeConfig::advertise) its Raft address. The default is the address where it
+    /// Where clients reach this node. It reports this address to the others.
+    /// The default is the address where it
     /// listens or, if that is a wildcard, the same port at the host of its Raft address.
     pub advertise_http: Option<String>,
     /// Access control, rate limits and TLS for clients.

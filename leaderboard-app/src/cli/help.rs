@@ -17,7 +17,18 @@ Example: start three nodes, then use them from a second terminal.
 LEADERBOARD_… variables, then the file of --config.
 
 Exit codes: 0 done, 1 failed, 2 bad usage, 3 refused for safety (foreign data
-directory, damaged log), 4 disk failure.";
+directory, damaged log), 4 disk failure. After 1, the outcome of a change may be
+unknown.";
+
+/// The end of the help of each command that changes a cluster.
+const UNKNOWN_OUTCOME: &str = "\
+Exit code 1 does not prove that nothing has changed. If an answer is lost or late, the
+outcome is unknown, and the change may still count. Read the error before you repeat
+the command.";
+
+/// The last words of the commands that connect to a cluster, but change nothing in it.
+const READING_COMMANDS: &str =
+    "bans export find follow hidden list rank review save seasons show status top watch";
 
 /// Longer lines are hard to read, however wide the terminal is.
 pub(super) const COLUMNS_MAX: usize = 100;
@@ -136,6 +147,27 @@ fn option_sections(path: &str) -> &'static [Section] {
 /// The same program, with its commands in groups and its options under headings.
 pub(super) fn with_sections(program: Command) -> Command {
     with_command_groups(with_option_headings(program, "leaderboard"))
+}
+
+/// The same program, with a warning about the exit code for each command that changes a cluster.
+pub(super) fn with_outcome_warnings(program: Command) -> Command {
+    with_outcome_warning(program, false)
+}
+
+fn with_outcome_warning(command: Command, parent_connects: bool) -> Command {
+    let connects = parent_connects || find_option(&command, "endpoints").is_some();
+    if command.has_subcommands() {
+        return command.mut_subcommands(|inner| with_outcome_warning(inner, connects));
+    }
+    if !connects || READING_COMMANDS.split(' ').any(|it| it == command.get_name()) {
+        return command;
+    }
+    let extend = |text: &StyledStr| format!("{text}\n\n{UNKNOWN_OUTCOME}");
+    match (command.get_after_long_help().map(extend), command.get_after_help().map(extend)) {
+        (Some(long), _) => command.after_long_help(long),
+        (None, Some(short)) => command.after_help(short),
+        (None, None) => command.after_help(UNKNOWN_OUTCOME),
+    }
 }
 
 /// clap has only one list of commands, so a template replaces that list. Hiding the commands would

@@ -79,8 +79,8 @@ pub(crate) struct NodeOptions {
     /// use their own --peers]
     #[arg(long, env = "LEADERBOARD_ADVERTISE", value_name = "HOST:PORT", value_parser = parse_address_template)]
     pub(crate) advertise: Option<String>,
-    /// HTTP address that this node reports to the others, shown by GET /v1/cluster. Used only with
-    /// --advertise or --join [default: --http; for a wildcard address, the host of --advertise or --peers]
+    /// HTTP address that this node reports to the others, shown by GET /v1/cluster
+    /// [default: --http; for a wildcard address, the host of --advertise or --peers]
     #[arg(
         long,
         env = "LEADERBOARD_ADVERTISE_HTTP",

@@ -103,3 +103,15 @@ fn options_in_long_list_have_headings() {
         assert!(counts.values().all(|it| *it <= OPTIONS_PER_HEADING_MAX), "{command}: {counts:?}");
     }
 }
+
+#[test]
+fn help_of_change_admits_unknown_outcome() {
+    let warns =
+        |name| printed_help(&format!("leaderboard {name} --help"), 80).contains("Exit code 1 does");
+    for name in ["submit", "import", "players ban", "members add", "backup restore-board"] {
+        assert!(warns(name), "{name}");
+    }
+    for name in ["top", "players bans", "backup verify"] {
+        assert!(!warns(name), "{name}");
+    }
+}

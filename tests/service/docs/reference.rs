@@ -86,7 +86,8 @@ fn render_page() -> Result<String> {
 
     let mut page = format!("{HEAD}\n## Commands\n\n| command | purpose |\n|---|---|\n");
     for (name, command) in &commands {
-        writeln!(page, "| [`{name}`](#{}) | {} |", anchor(name), help_text(command.get_about()))?;
+        page +=
+            &table_row(&format!("[`{name}`](#{})", anchor(name)), &help_text(command.get_about()));
     }
     let mut shared_rows: BTreeMap<Group, Vec<String>> = BTreeMap::new();
     for (name, command) in &commands {
@@ -180,8 +181,13 @@ fn option_row(arg: &Arg) -> Result<String> {
     }
     sentences.extend(described_default.map(|default| format!("Default: {default}")));
     sentences.extend(arg.get_env().map(|name| format!("Variable: `{}`", name.to_string_lossy())));
-    let description = sentences.join(". ").replace('|', "\\|").replace('<', "&lt;");
-    Ok(format!("| `{}` | {description} |\n", syntax(arg)))
+    Ok(table_row(&format!("`{}`", syntax(arg)), &sentences.join(". ")))
+}
+
+/// A bar ends a cell unless it is escaped, even inside backticks.
+fn table_row(name: &str, description: &str) -> String {
+    let cells = [name, &description.replace('<', "&lt;")].map(|cell| cell.replace('|', "\\|"));
+    format!("| {} |\n", cells.join(" | "))
 }
 
 fn describe_choice(choice: &PossibleValue) -> String {

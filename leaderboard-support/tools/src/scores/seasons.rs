@@ -16,7 +16,7 @@ use crate::output::{Output, print_json, print_line, print_progress};
 mod review;
 
 const REVIEW_HELP: &str = "\
-Hidden rows follow the ranked ones, with the rank that they would have in brackets. A
+A hidden row stands at the rank that it would have, which is shown in brackets. A
 row that is hidden at the seal stays hidden for good.
 
 Examples:

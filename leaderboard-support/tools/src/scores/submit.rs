@@ -37,7 +37,10 @@ Examples:
   leaderboard submit race bob 59140 --metadata '{\"car\":\"red\"}' \\
       --season 2026-W51
 
-Exit codes: 0 accepted, 1 not accepted, 2 bad usage.";
+A script that repeats the command must give the same --idempotency-key each time, or
+the score may count twice.
+
+Exit codes: 0 accepted, 1 refused or unknown, 2 bad usage.";
 
 pub(crate) const TOP_HELP: &str = "\
 Examples:
