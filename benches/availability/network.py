@@ -4,27 +4,21 @@ Each machine has an address and a user id. Routing picks a packet's source addre
 option for it. No fault touches OBSERVER, from where the clients and `status` ask.
 """
 
-import asyncio
 import ctypes
-import fcntl
+import math
 import os
-import struct
 import subprocess
 from collections.abc import Iterable
-from pathlib import Path
 
 from . import CannotRun
+from .tunnel import DEVICE, Tunnel
 
 FRONT = 10  # The machine of the balancer, or of etcd's client. The nodes are machines 1, 2, and so on.
 OBSERVER = "127.0.0.1"
 PEER_PORT = 7081
 HTTP_PORT = 8081
 
-TUN = "/dev/net/tun"
 CLONE_NEWNET = 0x40000000
-TUNSETIFF = 0x400454CA
-IFF_TUN = 0x0001
-IFF_NO_PI = 0x1000
 DELAY_TABLE = 200
 
 
@@ -42,6 +36,7 @@ class Network:
         if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
             why = os.strerror(ctypes.get_errno())
             raise CannotRun(f"Cannot make a network namespace: {why}. It needs CAP_SYS_ADMIN and CAP_NET_ADMIN.")
+        self._tunnel: Tunnel | None = None
         self._detours: list[str] = []
         self._is_narrow = False
 
@@ -69,21 +64,19 @@ class Network:
     def drop_new_connections(self, node: int) -> None:
         self._drop([f"ip saddr != {OBSERVER} ip daddr {ip(node)} tcp flags & (syn|ack) == syn"])
 
-    def delay(self, some: list[int], others: list[int], seconds: float) -> None:
-        """Delays the packets in each direction, by a detour through this process: not every kernel has netem."""
-        tunnel = os.open(TUN, os.O_RDWR)
-        fcntl.ioctl(tunnel, TUNSETIFF, struct.pack("16sH22x", b"late", IFF_TUN | IFF_NO_PI))
-        settings = {"late/route_localnet": 1, "late/accept_local": 1, "late/rp_filter": 0, "all/rp_filter": 0}
-        for name, value in settings.items():
-            Path("/proc/sys/net/ipv4/conf", name).write_text(str(value))
-        feed("ip", ["link set late up", f"route replace 127.0.0.0/8 dev late table {DELAY_TABLE}"])
-
-        loop = asyncio.get_running_loop()
-        loop.add_reader(tunnel, lambda: loop.call_later(seconds, os.write, tunnel, os.read(tunnel, 65536)))
+    def delay(self, some: list[int], others: list[int], seconds: float, bytes_per_second: float = math.inf) -> None:
+        """Delays the packets in each direction, and limits the rate of each link."""
+        self._tunnel = self._tunnel or Tunnel()
+        self._tunnel.seconds, self._tunnel.bytes_per_second = seconds, bytes_per_second
+        route = f"route replace 127.0.0.0/8 dev {DEVICE} table {DELAY_TABLE}"
+        feed("ip", [f"link set {DEVICE} up txqueuelen 10000", route])
         self._detours = [
             f"pref 10 from {source} to {target} iif lo lookup {DELAY_TABLE}" for source, target in links(some, others)
         ]
         feed("ip", (f"rule add {rule}" for rule in self._detours))
+
+    def delayed_bytes_to(self, machine: int) -> int:
+        return self._tunnel.bytes_to[ip(machine)] if self._tunnel else 0
 
     def narrow(self, node: int, rate: str) -> None:
         """Lets the node send at this rate at most, with a queue of 100 packets."""

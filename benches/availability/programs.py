@@ -11,6 +11,7 @@ from pathlib import Path
 from . import CannotRun, etcd, network
 from .cluster import System
 from .options import Options
+from .tunnel import TUN
 
 PACKAGES = {"cc": "gcc libc6-dev", "ip": "iproute2", "nft": "nftables", "tc": "iproute2"}
 OLDEST_ETCD = (3, 5, 16)
@@ -27,8 +28,8 @@ def check_machine() -> None:
         raise CannotRun("Run this as root, on Linux: it makes network namespaces, and gives each node a user.")
     if missing := sorted({package for tool, package in PACKAGES.items() if not shutil.which(tool)}):
         raise CannotRun(f"Tools are missing. On Debian, run: apt-get install {' '.join(missing)}")
-    if not os.path.exists(network.TUN):
-        raise CannotRun(f"{network.TUN} is missing. Run `modprobe tun`, or give the container this device.")
+    if not os.path.exists(TUN):
+        raise CannotRun(f"{TUN} is missing. Run `modprobe tun`, or give the container this device.")
     network.Network()  # If the kernel refuses, say so once, and not for each run.
 
 
