@@ -1,5 +1,7 @@
 //! When the driver takes a snapshot, and what it does with the result.
 
+use std::time::Duration;
+
 use raft_core::{Input, Instant as Moment, LogIndex, Snapshot, SnapshotId};
 use raft_wal::Wal;
 
@@ -9,6 +11,10 @@ use crate::error::Fatal;
 use crate::inbox::admin::{Answer, OrderError};
 use crate::inbox::worker_result::WorkerResult;
 use crate::unfit::Unfit;
+
+/// How long the budget may hold writes back for the sake of a peer. That is enough for the peer's
+/// exemption to take effect, and leaves the snapshot most of the second that such a peer may cost.
+const TRIM_DELAY_MAX: Duration = Duration::from_millis(300);
 
 /// The reasons for the next snapshot, and for the one in progress.
 #[derive(Debug, Default)]
@@ -21,6 +27,9 @@ pub(super) struct Compaction {
     trimmed_at: LogIndex,
     /// The bytes of the log that do not count against that budget.
     exempt_bytes: u64,
+    throttled_since: Option<Moment>,
+    /// Whether the budget has held writes back for so long that a trim must wait for no peer.
+    is_trim_urgent: bool,
     /// The callers that wait for the snapshot in progress, and those that wait for the next.
     callers: Vec<Answer<SnapshotId>>,
     next_callers: Vec<Answer<SnapshotId>>,
@@ -36,6 +45,12 @@ impl Compaction {
         // While a snapshot is in progress, requests whose callers have given up must not accumulate.
         self.next_callers.retain(|waiting| !waiting.is_closed());
         self.next_callers.push(caller);
+    }
+
+    pub(super) fn observe_throttling(&mut self, now: Moment, is_throttled: bool) {
+        self.throttled_since = is_throttled.then(|| self.throttled_since.unwrap_or(now));
+        self.is_trim_urgent =
+            self.throttled_since.is_some_and(|at| now.since(at) >= TRIM_DELAY_MAX);
     }
 
     /// Whether an idle group needs turns, because a trim waits for a peer.
@@ -155,7 +170,7 @@ impl Driver {
         lacking <= kept_bytes
             // Beyond the exemption, a snapshot is less for the peer to fetch than the entries.
             || lacking > self.state.compaction.exempt_bytes
-            || self.leadership.is_trim_urgent()
+            || self.state.compaction.is_trim_urgent
     }
 
     /// Gives the host back what the snapshot that has just ended replaces, if it has asked for that.
@@ -183,6 +198,26 @@ impl Driver {
         // They learn that the requested snapshot is gone, and ask again when the leader offers one.
         for order in self.snapshots.take_copy_requests() {
             self.node.step(now, Input::ChunkRead { order, bytes: None });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn trim_is_urgent_only_after_unbroken_throttling() {
+        let mut compaction = Compaction::default();
+        for (ms, is_throttled, is_urgent) in [
+            (0, true, false),
+            (200, true, false),
+            (300, true, true),
+            (400, false, false),
+            (9000, true, false),
+        ] {
+            compaction.observe_throttling(Moment::from_nanos(ms * 1_000_000), is_throttled);
+            assert_eq!(compaction.is_trim_urgent, is_urgent, "at {ms} ms");
         }
     }
 }

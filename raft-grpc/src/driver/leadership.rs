@@ -35,6 +35,7 @@ impl Driver {
         }
         let seen = self.observe(now);
         sim::probe("a status is built");
+        self.state.compaction.observe_throttling(now, seen.is_throttled);
         let was_unfit = self.leadership.unfit();
         let decision = self.leadership.decide(&seen);
         self.publisher.set_stall(self.leadership.stall());

@@ -14,10 +14,6 @@ use super::observation::{LinkSymptoms, Observation};
 use crate::inbox::Progress;
 use crate::unfit::{Unfit, VoterFitness};
 
-/// How long the budget may hold writes back for the sake of a peer. That is enough for the peer's
-/// exemption to take effect, and leaves the snapshot most of the second that such a peer may cost.
-const TRIM_DELAY_MAX: Duration = Duration::from_millis(300);
-
 pub(super) type Voters = BTreeMap<NodeId, Voter>;
 
 #[derive(Debug, Default)]
@@ -26,8 +22,7 @@ pub(super) struct Fitness {
     own: Option<Unfit>,
     /// A copy for the links, which report it.
     reported: Arc<Mutex<Option<Unfit>>>,
-    throttled_since: Option<Moment>,
-    is_trim_urgent: bool,
+    was_throttled: bool,
     held_back: Episode,
     last_at_check: LogPosition,
     base_at_release: LogPosition,
@@ -165,10 +160,6 @@ impl Fitness {
         })
     }
 
-    pub(super) const fn is_trim_urgent(&self) -> bool {
-        self.is_trim_urgent
-    }
-
     pub(super) fn report_verdict(&self) {
         *lock(&self.reported) = self.own;
     }
@@ -222,10 +213,8 @@ impl Fitness {
     /// Whether the budget holds the log back for longer than ordinary backpressure does.
     fn judge_budget(&mut self, seen: &Observation) -> bool {
         let now = seen.now;
-        let was_released = self.throttled_since.is_none() || !seen.is_throttled;
-        self.throttled_since = seen.is_throttled.then(|| self.throttled_since.unwrap_or(now));
-        self.is_trim_urgent =
-            self.throttled_since.is_some_and(|at| now.since(at) >= TRIM_DELAY_MAX);
+        let was_released = !self.was_throttled || !seen.is_throttled;
+        self.was_throttled = seen.is_throttled;
         // Each trim of another group may release this one for a moment, which a leader's backoff can
         // miss. So a short release counts only if the log has grown in it, or has shrunk since the last.
         let (base, last) = (seen.status.base, seen.status.last);

@@ -279,11 +279,6 @@ impl Policy {
         self.watchdog.stall()
     }
 
-    /// Whether the log budget has held writes back for so long that a trim must wait for no peer.
-    pub(crate) const fn is_trim_urgent(&self) -> bool {
-        self.fitness.is_trim_urgent()
-    }
-
     pub(crate) const fn unfit(&self) -> Option<Unfit> {
         self.fitness.own()
     }

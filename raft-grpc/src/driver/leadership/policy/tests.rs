@@ -497,16 +497,3 @@ fn leader_that_is_elected_again_after_lost_quorum_still_steps_down() {
     });
     assert_eq!(all.first(), Some(&(11_000, StepDown(Stall::Replication))));
 }
-
-#[test]
-fn throttling_makes_trim_urgent_long_before_node_is_unfit() {
-    let mut policy = policy();
-    for (ms, is_throttled, is_urgent) in
-        [(0, true, false), (200, true, false), (300, true, true), (400, false, false)]
-    {
-        let mut check = Check::healthy(ms);
-        check.seen.is_throttled = is_throttled;
-        assert_eq!(policy.decide(&check.seen), Decision::Stay);
-        assert_eq!((policy.is_trim_urgent(), policy.unfit()), (is_urgent, None), "at {ms} ms");
-    }
-}

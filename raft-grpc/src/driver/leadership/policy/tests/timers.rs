@@ -30,7 +30,7 @@ fn released_group_sleeps_only_once_its_throttling_is_forgotten() {
         it.keep_log_still();
         it.seen.is_throttled = true;
     });
-    assert_eq!((policy.unfit(), policy.is_trim_urgent()), (None, false));
+    assert_eq!(policy.unfit(), None);
 }
 
 #[test]
