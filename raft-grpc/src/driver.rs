@@ -35,6 +35,7 @@ use crate::telemetry::{facts, trail};
 mod admin_requests;
 pub(crate) mod apply;
 mod bootstrap;
+mod campaign;
 mod catch_up;
 mod cluster_history;
 mod compaction;
@@ -377,11 +378,13 @@ impl Driver {
         // The losses of other histories end when the node learns which one it has joined.
         self.publisher.lost = self.publisher.lost.min(self.node.lost());
         self.poll_bootstrap(now)?;
+        self.schedule_campaign();
         if now >= self.node.deadline() {
             self.node.step(now, Input::Timer);
         }
         self.record_directory_ids(now);
         self.review_leadership(now);
+        self.schedule_campaign(); // A longer head start moves the next turn.
         self.sweep(now);
         Ok(())
     }

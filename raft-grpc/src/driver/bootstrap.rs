@@ -35,8 +35,8 @@ pub(crate) struct Bootstrap {
     pub(super) joined: bool,
     /// Whether the node must neither campaign nor vote for an empty log.
     abstains: bool,
-    /// Whether the bootstrap decides from when the node may campaign.
-    holds_campaign: bool,
+    /// From when the node may campaign, while its log is empty.
+    pub(super) earliest_campaign: Option<Moment>,
     pub(super) due: Moment,
 }
 
@@ -50,7 +50,7 @@ impl Bootstrap {
             began_empty: is_empty,
             joined,
             abstains: is_empty,
-            holds_campaign: true,
+            earliest_campaign: None,
             due: now,
         }
     }
@@ -101,15 +101,11 @@ impl Driver {
         answers.retain(|(id, _)| members.is_voter(*id) && members.directory(*id).is_none());
         if status.last == LogPosition::ZERO && self.bootstrap.began_empty {
             self.bootstrap.due = now.after(EMPTY_INTERVAL);
-            self.bootstrap.holds_campaign = true;
             return self.await_bootstrap_peers(now, members, &answers);
         }
         self.bootstrap.abstains = false;
         self.publisher.set_joining(None);
-        // Only once, because this also cancels the delays of the leadership policy.
-        if std::mem::take(&mut self.bootstrap.holds_campaign) {
-            self.node.campaign_from(now);
-        }
+        self.bootstrap.earliest_campaign = None;
         let is_unnamed = |id: &NodeId| members.directory(*id).is_none();
         // If another group of this host was added, refusals may be from before that.
         let was_added = |it: &Admission| it.has_joined() && it.is_named();
@@ -176,7 +172,7 @@ impl Driver {
             tracing::info!(target: "raft_grpc::driver::members", node = %own, "founds a cluster: waiting{limit} for all \
                 other nodes");
         }
-        self.node.campaign_from(if *abstains { Moment::FAR_FUTURE } else { from });
+        self.bootstrap.earliest_campaign = Some(if *abstains { Moment::FAR_FUTURE } else { from });
         Ok(())
     }
 

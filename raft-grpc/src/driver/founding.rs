@@ -54,7 +54,7 @@ pub(crate) struct Founder {
     has_voted: bool,
     had_term_at_start: bool,
     patience_ends: Moment,
-    campaigns_from: Moment,
+    callers_wait_ends: Moment,
     /// Set while the verdict of a lone founder is on its way to the disk.
     storing: Option<oneshot::Receiver<Result<(), Fatal>>>,
     warns_from: Moment,
@@ -81,7 +81,7 @@ impl Founder {
             has_voted: false,
             had_term_at_start: node.role().1 > Term(0),
             patience_ends: now.after(patience),
-            campaigns_from: now.after(wait),
+            callers_wait_ends: now.after(wait),
             storing: None,
             warns_from: now.after(QUIET_WAIT),
             warned: None,
@@ -93,6 +93,10 @@ impl Founder {
     fn may_have_voted(&self, id: NodeId) -> bool {
         let names_it = |it: &Answer| matches!(&it.state, GroupState::Exists(members) if members.directory(id).is_some());
         self.has_voted || self.had_term_at_start && !self.answers.values().any(names_it)
+    }
+
+    pub(super) fn earliest_campaign(&self) -> Moment {
+        if self.verdict == Verdict::Found { self.callers_wait_ends } else { Moment::FAR_FUTURE }
     }
 
     /// When the verdict may change without a new answer.
@@ -115,7 +119,6 @@ impl Driver {
             self.identity.lock_admission().on_first_entry(self.group);
             self.publisher.set_founding(None);
             self.publisher.set_joining(None);
-            self.node.campaign_from(now);
             return Ok(());
         }
         if let Some(inquiry) = &founder.inquiry {
@@ -156,8 +159,6 @@ impl Driver {
             tracing::warn!(target: "raft_grpc::driver::members", %node, "does not found the group yet: {why}");
         }
         self.publisher.set_founding(wait);
-        let from = now.max(founder.campaigns_from);
-        self.node.campaign_from(if verdict == Verdict::Found { from } else { Moment::FAR_FUTURE });
         match verdict {
             Verdict::Join(why) => self.give_up_founding(why)?,
             // The first leader names the directories in the address book, which may still have

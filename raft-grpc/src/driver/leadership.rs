@@ -4,6 +4,7 @@
 mod apply_lag;
 mod fitness;
 mod handover;
+mod head_start;
 mod observation;
 mod policy;
 mod spread;
@@ -11,6 +12,7 @@ mod watchdog;
 
 use std::time::Duration;
 
+use head_start::Timing;
 use observation::{LinkSymptoms, Observation};
 use policy::Decision;
 pub(crate) use policy::Policy;
@@ -114,12 +116,13 @@ impl Driver {
     }
 
     fn give_others_head_start(&mut self, now: Moment) {
-        let (led_until, timeout) = (self.node.led_until(), self.stretched_election_timeout());
-        if self.node.role().0 != RoleKind::Leader
-            && let Some(earliest) = self.leadership.earliest_campaign(now, led_until, timeout)
-        {
-            // On slow links, the others need that long to be heard.
-            self.node.postpone_campaign(earliest.after(self.node.commit_latency()));
+        if self.node.role().0 != RoleKind::Leader {
+            self.leadership.extend_head_start(Timing {
+                now,
+                led_until: self.node.led_until(),
+                election_timeout: self.stretched_election_timeout(),
+                commit_latency: self.node.commit_latency(),
+            });
         }
     }
 

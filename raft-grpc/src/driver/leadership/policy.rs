@@ -2,15 +2,17 @@
 //!
 //! It has no I/O, clock or randomness. An [`Observation`] goes in, and a [`Decision`] comes out:
 //! the [watchdog](super::watchdog) finds stalls, [fitness](super::fitness) judges this node and the
-//! other voters, and the [handover](super::handover) chooses a successor.
+//! other voters, the [handover](super::handover) chooses a successor, and the
+//! [head start](super::head_start) delays this node's campaign.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use raft_core::{GroupId, Instant as Moment, NodeId, RoleKind, Term};
+use raft_core::{GroupId, Instant as Moment, NodeId};
 
 use super::fitness::{Fitness, Voter};
 use super::handover::{Handover, preference_for};
+use super::head_start::{HeadStart, Timing};
 use super::observation::Observation;
 use super::watchdog::Watchdog;
 use crate::config::NodeConfig;
@@ -26,18 +28,6 @@ const STALL_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// How many election timeouts a stall lasts at least.
 const STALL_ELECTION_TIMEOUTS: u32 = 4;
 
-/// How many election timeouts a node waits, so that other candidates come first. An unfit node comes
-/// last, also after one with priority zero.
-const LOWEST_PRIORITY_DELAY: u32 = 2;
-const UNFIT_DELAY: u32 = 4;
-
-/// A node that has stepped down has the longest log, and wins again if the others' links are too slow for
-/// their head start. So each sign of that doubles the delay, up to so many times.
-const DELAY_DOUBLINGS_MAX: u32 = 2;
-
-/// The longest wait for the votes of others, because the commit latency can outlast the slowness.
-const VOTE_TIME_MAX: Duration = Duration::from_secs(2);
-
 /// The action that the policy wants of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
@@ -52,20 +42,13 @@ pub(super) enum Decision {
 pub(crate) struct Policy {
     /// As configured.
     election_timeout: Duration,
-    /// In 256ths of an election timeout. It keeps several unfit nodes from campaigning at once.
-    jitter: u8,
-    /// Since the probation began.
-    delay_doublings: u32,
-    /// The term at the last check.
-    term: Term,
-    /// When the last election that others began should end: a vote takes as long as a commit.
-    others_campaign_until: Moment,
     check_due: Moment,
     /// Whether role or leader have changed since the last check.
     has_new_role: bool,
     watchdog: Watchdog,
     fitness: Fitness,
     handover: Handover,
+    head_start: HeadStart,
 }
 
 impl Policy {
@@ -76,15 +59,12 @@ impl Policy {
             election_timeout.saturating_mul(STALL_ELECTION_TIMEOUTS).max(STALL_TIMEOUT_MIN);
         Self {
             election_timeout,
-            jitter,
-            delay_doublings: 0,
-            term: Term(0),
-            others_campaign_until: Moment::default(),
             check_due: Moment::default(),
             has_new_role: false,
             watchdog: Watchdog::new(stall_timeout),
             fitness: Fitness::new(stall_timeout),
             handover: Handover::new(config, group, stall_timeout),
+            head_start: HeadStart::new(election_timeout, jitter),
         }
     }
 
@@ -100,30 +80,10 @@ impl Policy {
         self.watchdog.observe(seen);
         self.fitness.judge_self(seen, self.watchdog.unfit());
         self.fitness.judge_voters(seen, self.watchdog.apply_goal());
-        let reason_to_step_down = self.watchdog.reason_to_step_down(seen);
-        self.extend_head_start(seen, reason_to_step_down.is_some());
-        if let Some(stall) = reason_to_step_down {
-            // The others take this node for alive for one more election timeout.
-            self.watchdog.begin_probation(seen.now.after(self.election_timeout));
-            return Decision::StepDown(stall);
-        }
-        self.decide_handover(seen)
-    }
-
-    fn extend_head_start(&mut self, seen: &Observation, steps_down: bool) {
-        let status = &seen.status;
-        let has_new_term = std::mem::replace(&mut self.term, status.term) < status.term;
-        // Their pre-vote has found a majority, but their vote is slow or split.
-        let others_campaign =
-            has_new_term && status.role == RoleKind::Follower && status.leader.is_none();
-        if others_campaign {
-            self.others_campaign_until = seen.now.after(seen.commit_latency.min(VOTE_TIME_MAX));
-        }
-        if self.watchdog.probation_start(seen.now).is_none() {
-            self.delay_doublings = 0;
-        } else if others_campaign || steps_down {
-            self.delay_doublings = DELAY_DOUBLINGS_MAX.min(self.delay_doublings + 1);
-        }
+        let is_on_probation = self.head_start.is_on_probation(seen.now);
+        let reason_to_step_down = self.watchdog.reason_to_step_down(seen, is_on_probation);
+        self.head_start.observe(seen, self.watchdog.stall(), reason_to_step_down.is_some());
+        reason_to_step_down.map_or_else(|| self.decide_handover(seen), Decision::StepDown)
     }
 
     #[expect(clippy::match_same_arms, reason = "each arm has its own reason")]
@@ -183,34 +143,21 @@ impl Policy {
         voters.iter().map(move |(&id, voter)| (id, preference_for(voter, is_any_fit)))
     }
 
-    /// Until when a node that does not lead lets the others campaign first. It does so while it is
-    /// unfit, after it has stepped down or failed to replicate, and always if its priority is zero.
-    pub(super) fn earliest_campaign(
-        &self,
-        now: Moment,
-        led_until: Moment,
-        election_timeout: Duration,
-    ) -> Option<Moment> {
-        let probation_start = self.watchdog.probation_start(now);
-        // The others take a leader for alive for one more election timeout.
-        let failed_at = self.watchdog.led_in_vain_until().map(|it| it.after(self.election_timeout));
-        let timeouts = match self.handover.priority {
-            _ if probation_start.is_some() => UNFIT_DELAY << self.delay_doublings,
-            _ if failed_at.is_some() || self.fitness.own_obstacle().is_some() => UNFIT_DELAY,
-            0 => LOWEST_PRIORITY_DELAY,
-            _ => return None,
-        };
-        let leaderless_from = led_until
-            .max(probation_start.max(failed_at).unwrap_or_default())
-            .max(self.others_campaign_until);
-        let jitter = self.election_timeout / 256 * u32::from(self.jitter);
-        Some(leaderless_from.after(election_timeout.saturating_mul(timeouts)).after(jitter))
+    /// Call this only while the node does not lead.
+    pub(super) fn extend_head_start(&mut self, timing: Timing) {
+        let is_unfit = self.fitness.own_obstacle().is_some();
+        self.head_start.extend(timing, self.handover.priority, is_unfit);
+    }
+
+    /// Until when this node lets the others campaign first.
+    pub(crate) const fn earliest_campaign(&self) -> Moment {
+        self.head_start.end()
     }
 
     /// Takes a new random `jitter`: two nodes with the same one would split the vote at each election.
     pub(crate) fn on_role(&mut self, now: Moment, leader: Option<NodeId>, jitter: u8) {
         self.has_new_role = true;
-        self.jitter = jitter;
+        self.head_start.jitter = jitter;
         self.handover.on_role(now, leader);
         self.fitness.report_verdict();
         self.fitness.forget_voters();

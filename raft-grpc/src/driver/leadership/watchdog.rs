@@ -16,7 +16,8 @@
 //! | 6 | a follower's proposals, on their way here | probes show that large packets pass to or from no majority | `Replication` | steps down, if the others that answer heartbeats are a majority |
 //!
 //! Rows 1 to 3 and 6 apply only to a leader, and take precedence. In rows 2 and 3 the silent voters may
-//! be down, in row 6 all links may be bad, and each step-down interrupts reads, so a node steps down only once in [`PROBATION`].
+//! be down, in row 6 all links may be bad, and each step-down interrupts reads, so a node steps down only once in its
+//! [probation](super::head_start).
 
 use std::time::Duration;
 
@@ -31,10 +32,6 @@ use crate::unfit::Unfit;
 /// timeout.
 const SHARED_STALL_FACTOR: u32 = 3;
 
-/// How long a node that has stepped down lets the others campaign first. It cannot tell whether its
-/// entries would get through again.
-const PROBATION: Duration = Duration::from_secs(30);
-
 /// For how long a leader watches its links after a follower's proposals were lost. A stall shows
 /// within a few seconds.
 const PROBING_TIME: Duration = Duration::from_secs(8);
@@ -48,8 +45,6 @@ pub(super) struct Watchdog {
     commit: Option<StuckIndex>,
     apply: Option<StuckIndex>,
     apply_lag: ApplyLag,
-    deposed_at: Option<Moment>,
-    replication_failure: Option<ReplicationFailure>,
     /// When a follower has last reported lost proposals.
     unreached_at: Option<Moment>,
 }
@@ -68,17 +63,6 @@ impl StuckIndex {
     }
 }
 
-/// This node's entries have reached no majority, and nothing has committed since.
-///
-/// Bad links can cost a leader its quorum before it would step down. It has the longest log, so it
-/// could win again, and each term would restart the wait. So it lets the others campaign first. That
-/// is no probation, which would forbid the next step-down.
-#[derive(Clone, Copy, Debug)]
-struct ReplicationFailure {
-    commit: LogIndex,
-    led_until: Moment,
-}
-
 impl Watchdog {
     pub(super) fn new(stall_timeout: Duration) -> Self {
         Self { stall_timeout, ..Self::default() }
@@ -88,22 +72,6 @@ impl Watchdog {
         self.apply_stall = self.detect_apply_stall(seen);
         self.commit_stall = self.detect_commit_stall(seen);
         self.unreached_at.take_if(|at| !seen.leads() || seen.now.since(*at) > PROBING_TIME);
-        self.track_replication_failure(seen);
-    }
-
-    fn track_replication_failure(&mut self, seen: &Observation) {
-        let commit = seen.status.commit;
-        self.replication_failure.take_if(|it| it.commit != commit);
-        let has_failed =
-            self.replication_failure.is_some() || self.commit_stall == Some(Stall::Replication);
-        if has_failed && seen.leads() {
-            self.replication_failure = Some(ReplicationFailure { commit, led_until: seen.now });
-        }
-    }
-
-    /// When this node last led, if that was during a [`ReplicationFailure`].
-    pub(super) fn led_in_vain_until(&self) -> Option<Moment> {
-        self.replication_failure.map(|it| it.led_until)
     }
 
     pub(super) fn stall(&self) -> Option<Stall> {
@@ -132,11 +100,15 @@ impl Watchdog {
     }
 
     /// Rows 1 to 3, and 6.
-    pub(super) fn reason_to_step_down(&self, seen: &Observation) -> Option<Stall> {
-        if self.is_unreachable(seen) {
+    pub(super) fn reason_to_step_down(
+        &self,
+        seen: &Observation,
+        is_on_probation: bool,
+    ) -> Option<Stall> {
+        if !is_on_probation && self.is_unreachable(seen) {
             return Some(Stall::Replication);
         }
-        self.commit_stall.filter(|&stall| self.should_step_down(stall, seen))
+        self.commit_stall.filter(|&stall| self.should_step_down(stall, seen, is_on_probation))
     }
 
     pub(super) fn on_voter_applied(&mut self, index: LogIndex) {
@@ -145,16 +117,6 @@ impl Watchdog {
 
     pub(super) const fn begin_probing(&mut self, now: Moment) {
         self.unreached_at = Some(now);
-    }
-
-    pub(super) const fn begin_probation(&mut self, at: Moment) {
-        self.replication_failure = None; // The probation has its own delay.
-        self.deposed_at = Some(at);
-    }
-
-    /// When this node stepped down, if that was less than [`PROBATION`] ago.
-    pub(super) fn probation_start(&self, now: Moment) -> Option<Moment> {
-        self.deposed_at.filter(|at| now.since(*at) < PROBATION)
     }
 
     pub(super) fn needs_timer(&self) -> bool {
@@ -166,7 +128,6 @@ impl Watchdog {
         let members = &seen.status.membership;
         let passes_large_packets = |id| seen.is_active(id) && !seen.link(id).loses_large_packets;
         self.unreached_at.is_some()
-            && self.probation_start(seen.now).is_none()
             && !members.is_quorum(|id| id == seen.status.id || passes_large_packets(id))
             && members.is_quorum(|id| seen.is_active(id))
     }
@@ -202,7 +163,7 @@ impl Watchdog {
     }
 
     /// Rows 1 to 3: whether a leader with this stall should step down.
-    fn should_step_down(&self, stall: Stall, seen: &Observation) -> bool {
+    fn should_step_down(&self, stall: Stall, seen: &Observation, is_on_probation: bool) -> bool {
         let &Observation { now, ref status, .. } = seen;
         let Some(standstill) = self.commit else { return false };
         let others_are_majority = |counts: &dyn Fn(NodeId) -> bool| {
@@ -217,7 +178,7 @@ impl Watchdog {
             status.durable <= status.commit
                 && peers.any(|it| it.id == id && matches!(it.pace, PeerPace::Snapshot { .. }))
         };
-        let is_due = self.is_long_stall(standstill, now) && self.probation_start(now).is_none();
+        let is_due = self.is_long_stall(standstill, now) && !is_on_probation;
         match stall {
             // Row 1.
             Stall::Replication if others_are_majority(&answers) => true,

@@ -144,6 +144,13 @@ fn decisions(policy: &mut Policy, trouble: Trouble) -> Vec<(u64, Decision)> {
     decisions
 }
 
+/// The end of the head start, if there has been one, at a node that has never heard another leader.
+fn head_start_end(policy: &mut Policy, seen: &Observation) -> Option<Moment> {
+    let &Observation { now, election_timeout, commit_latency, .. } = seen;
+    policy.extend_head_start(Timing { now, led_until: at(0), election_timeout, commit_latency });
+    Some(policy.earliest_campaign()).filter(|&end| end > at(0))
+}
+
 fn assert_rows(rows: &[Row]) {
     for (name, trouble, expected) in rows {
         assert_eq!(decisions(&mut policy(), *trouble).first(), expected.as_ref(), "{name}");
@@ -382,7 +389,7 @@ fn follower_with_obstacle_lets_others_campaign_first() {
         check.seen.status.role = RoleKind::Follower;
         trouble(&mut check);
         assert_eq!(policy.decide(&check.seen), Decision::Stay);
-        let earliest = policy.earliest_campaign(at(0), at(0), check.seen.election_timeout);
+        let earliest = head_start_end(&mut policy, &check.seen);
         assert_eq!(earliest, expected.map(at));
     }
 }
@@ -431,8 +438,8 @@ fn head_start_of_unfit_node_begins_anew_after_each_election_of_others() {
     check.seen.status.leader = None;
     check.seen.status.term = Term(2);
     policy.decide(&check.seen);
-    let earliest = policy.earliest_campaign(at(9000), at(0), check.seen.election_timeout);
-    assert_eq!(earliest, Some(at(9000 + 2000 + 1200)));
+    let earliest = head_start_end(&mut policy, &check.seen);
+    assert_eq!(earliest, Some(at(9000 + 2000 + 1200 + 4000)));
 }
 
 #[test]
@@ -444,14 +451,14 @@ fn head_start_after_step_down_grows_while_others_campaign() {
         check.seen.status.role = role;
         check.seen.status.term = Term(term);
         policy.decide(&check.seen);
-        policy.earliest_campaign(at(ms), at(0), check.seen.election_timeout)
+        head_start_end(&mut policy, &check.seen)
     };
     assert_eq!(earliest_campaign(0, RoleKind::Leader, 1), None);
     assert_eq!(earliest_campaign(2000, RoleKind::Leader, 1), Some(at(2300 + 1200)));
     assert_eq!(earliest_campaign(3000, RoleKind::Follower, 2), Some(at(3000 + 2400)));
     assert_eq!(earliest_campaign(4000, RoleKind::Follower, 3), Some(at(4000 + 4800)));
     assert_eq!(earliest_campaign(5000, RoleKind::Follower, 4), Some(at(5000 + 4800)));
-    assert_eq!(earliest_campaign(33_000, RoleKind::Follower, 5), None);
+    assert_eq!(earliest_campaign(33_000, RoleKind::Follower, 5), Some(at(5000 + 4800)));
 }
 
 fn lose_entries_beside_silent_voter(check: &mut Check) {
@@ -478,13 +485,13 @@ fn leader_that_loses_quorum_after_lost_entries_lets_others_campaign_first() {
         ("entries commit", |_| {}, None),
     ];
     for (name, then, led_until) in rows {
-        let policy = policy_after(5100, |it| match it.ms {
+        let mut policy = policy_after(5100, |it| match it.ms {
             ..=3000 => lose_entries_beside_silent_voter(it),
             3001..=5000 => then(it),
             _ => lose_role(it),
         });
         // The core counts only the time under other leaders.
-        let earliest = policy.earliest_campaign(at(5100), at(0), policy.election_timeout());
+        let earliest = head_start_end(&mut policy, &Check::healthy(5100).seen);
         assert_eq!(earliest, led_until.map(|ms| at(ms + 300 + 1200)), "{name}");
     }
 }

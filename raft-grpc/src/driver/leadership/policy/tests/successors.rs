@@ -63,6 +63,6 @@ fn unfit_follower_without_new_election_campaigns_after_head_start_and_jitter() {
         it.seen.status.role = RoleKind::Follower;
     });
     policy.on_role(at(1000), None, 128);
-    let earliest = policy.earliest_campaign(at(1000), at(0), policy.election_timeout());
+    let earliest = head_start_end(&mut policy, &Check::healthy(1000).seen);
     assert_eq!(earliest, Some(at(1200 + 150)));
 }
