@@ -12,6 +12,7 @@ mod bandwidth;
 mod churn;
 pub mod clients;
 mod connections;
+mod delays;
 mod disks;
 mod driver;
 mod event;

@@ -17,6 +17,9 @@ const CATCH_UP_COMMITS: u32 = 3;
 /// with few writes would otherwise keep it long after the slowness has ended.
 const MEMORY_TIMEOUTS: u32 = 100;
 
+/// A commit that is so many times quicker than the commit latency shows that the slowness has ended.
+const FAR_QUICKER: u32 = 16;
+
 /// Entries are committed, and not yet on this node's disk.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Overtaken {
@@ -27,7 +30,8 @@ pub(super) struct Overtaken {
 
 impl Node {
     /// How long entries have lately taken from this node's log to their commit, at the most. It is
-    /// at most 16 election timeouts, and zero if nothing has confirmed it for 100.
+    /// at most 16 election timeouts, and zero if nothing has confirmed it for 100. A commit that
+    /// takes less than a sixteenth of it resets it.
     #[must_use]
     pub fn commit_latency(&self) -> Duration {
         self.commit_estimate().get()
@@ -45,6 +49,9 @@ impl Node {
     pub(super) fn measure_commit(&mut self) {
         let Some(took) = self.commit_time.stop_at(self.commit_index.0, self.now) else { return };
         let (mut estimate, timeout) = (self.commit_estimate(), self.config.election_timeout);
+        if took.saturating_mul(FAR_QUICKER) < estimate.get() {
+            estimate = Estimate::default();
+        }
         if took >= estimate.get() / 2 {
             self.commit_time_expiry = self.now.after(timeout.saturating_mul(MEMORY_TIMEOUTS));
         }

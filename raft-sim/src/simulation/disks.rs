@@ -85,6 +85,8 @@ impl<W: Workload> Simulation<W> {
     fn deliver_receipts(&mut self, id: NodeId) -> bool {
         let mut some = false;
         for receipt in self.disk(id).take_receipts() {
+            let now = self.cluster.clock(id);
+            self.delays(id).on_receipt(now);
             self.cluster.step(id, Input::Written(receipt));
             some = true;
         }

@@ -31,6 +31,8 @@ impl<W: Workload> Simulation<W> {
         if !matches!(envelope.message, Message::AppendEntries { .. }) {
             self.trouble.hearing = Some(envelope.clone());
         }
+        let now = self.cluster.clock(to);
+        self.delays(to).on_message(now, &envelope.message);
         self.cluster.step(to, Input::Message(envelope));
         let leader = self.cluster.node(to).contradicted_by();
         assert_eq!(leader, None, "{to} would stop, although no disk was rolled back");
@@ -71,6 +73,8 @@ impl<W: Workload> Simulation<W> {
         if self.random.f64() >= self.options.lazy_poll {
             return self.poll(id);
         }
+        let now = self.cluster.clock(id);
+        self.delays(id).on_input(now);
         if self.unpolled.insert(id) {
             let wait = self.random_delay(Duration::from_millis(2));
             let life = self.cluster.members[&id].lives;
@@ -79,7 +83,6 @@ impl<W: Workload> Simulation<W> {
     }
 
     pub(super) fn poll(&mut self, id: NodeId) {
-        self.unpolled.remove(&id);
         let Effects {
             messages,
             restore,
@@ -93,7 +96,7 @@ impl<W: Workload> Simulation<W> {
             chunks,
             incoming,
             compacted,
-        } = self.cluster.poll(id);
+        } = self.take_output(id);
         if self.is_running(id) {
             events.iter().for_each(|event| self.update_admission(id, event));
             events.iter().for_each(|event| self.check_campaign_deferral(id, event));
@@ -148,6 +151,15 @@ impl<W: Workload> Simulation<W> {
         if !committed.is_empty() {
             self.read_from_stale_leaders(id);
         }
+    }
+
+    fn take_output(&mut self, id: NodeId) -> Effects {
+        self.unpolled.remove(&id);
+        let effects = self.cluster.poll(id);
+        if self.cluster.is_up(id) {
+            self.track_delays(id, &effects);
+        }
+        effects
     }
 
     /// Records and counts an event of a node.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use raft_core::{Consistency, Envelope, Instant, NodeId};
 
 use super::churn::Goal;
+use super::delays::Delays;
 use super::{SimEvent, Simulation};
 use crate::kinds::Kind;
 use crate::machine::Workload;
@@ -63,6 +64,8 @@ pub(super) struct ActiveFaults {
     pub hearing: Option<Envelope>,
     /// When the clock of each node last jumped.
     pub jumped: BTreeMap<NodeId, Instant>,
+    /// What the faults have cost each node.
+    pub delays: BTreeMap<NodeId, Delays>,
     /// The goal of the operators.
     pub goal: Option<Goal>,
 }

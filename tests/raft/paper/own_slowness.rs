@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{
@@ -225,12 +226,34 @@ fn transfer_under_shared_slowness_reaches_its_target() {
     });
 }
 
-#[test]
-fn commit_latency_after_end_of_slowness_is_forgotten() {
+fn cluster_after_slow_commits() -> TimedCluster {
     let mut cluster = TimedCluster { slowness: (1000..=1000, 0..=0), ..TimedCluster::new(1) };
     cluster.run(5000);
     assert!(cluster.nodes.values().all(|node| node.commit_latency().as_secs() >= 1));
-    cluster.slowness = QUICK;
-    cluster.run(35_000);
-    assert!(cluster.nodes.values().all(|node| node.commit_latency().is_zero()));
+    cluster
+}
+
+#[test]
+fn commit_latency_is_reset_only_by_far_quicker_commit() {
+    for (sync, expected) in [(20, 20..=20), (200, 500..=2000)] {
+        let mut cluster = cluster_after_slow_commits();
+        cluster.slowness = (sync..=sync, 0..=0);
+        cluster.run(3000);
+        for node in cluster.nodes.values() {
+            let latency = node.commit_latency().as_millis();
+            assert!(expected.contains(&latency), "{latency} ms with syncs of {sync} ms");
+        }
+    }
+}
+
+#[test]
+fn commit_latency_without_further_commits_is_forgotten() {
+    let cluster = cluster_after_slow_commits();
+    let now = cluster.clock();
+    for mut node in cluster.nodes.into_values() {
+        for (seconds, is_forgotten) in [(25, false), (30, true)] {
+            node.step(now.after(Duration::from_secs(seconds)), Input::Timer);
+            assert_eq!(node.commit_latency().is_zero(), is_forgotten);
+        }
+    }
 }

@@ -1,0 +1,159 @@
+//! The delays that the faults have imposed on each node, by its own clock. The oracles take their
+//! allowances from these: a node's own estimate would excuse any error in that estimate.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use raft_core::{
+    Ballot, BallotKind, Envelope, Event, Instant, LogIndex, LogPosition, Message, NodeId,
+};
+
+use super::Simulation;
+use crate::cluster::Effects;
+use crate::machine::Workload;
+
+/// No delay excuses more than so many election timeouts.
+pub(super) const EXCUSED_TIMEOUTS_MAX: u32 = 16;
+
+/// A commit that is so many times quicker than earlier ones shows that their slowness has ended.
+const FAR_QUICKER: u32 = 16;
+
+/// The delays in one life of a node.
+#[derive(Default)]
+pub(super) struct Delays {
+    life: u64,
+    /// When the first input came that no poll has followed yet.
+    unpolled_since: Option<Instant>,
+    /// When each write without a receipt began.
+    writes: VecDeque<Instant>,
+    last: LogPosition,
+    uncommitted: VecDeque<Append>,
+    /// The longest wait for a commit, unless a quick commit has followed.
+    pub(super) commit: Duration,
+    election: Election,
+}
+
+#[derive(Clone, Copy)]
+struct Append {
+    last: LogIndex,
+    since: Instant,
+    /// No earlier entries were waiting, so a node that times one commit at a time sees this one.
+    is_alone: bool,
+}
+
+/// The longest delays since the node last learnt of a leader.
+#[derive(Default)]
+struct Election {
+    ballots: Vec<(Ballot, Instant)>,
+    answer: Duration,
+    sync: Duration,
+    /// A transfer has no pre-vote, so commits are its evidence.
+    is_transfer: bool,
+}
+
+impl Delays {
+    /// How long the node has reason to expect a vote to take.
+    pub(super) fn vote(&self) -> Duration {
+        let Election { answer, sync, is_transfer, .. } = self.election;
+        (answer + sync).max(if is_transfer { self.commit } else { Duration::ZERO })
+    }
+
+    pub(super) fn on_input(&mut self, now: Instant) {
+        self.unpolled_since.get_or_insert(now);
+    }
+
+    pub(super) fn on_receipt(&mut self, now: Instant) {
+        if let Some(since) = self.writes.pop_front() {
+            self.election.sync = self.election.sync.max(now.since(since));
+        }
+    }
+
+    pub(super) fn on_message(&mut self, now: Instant, message: &Message) {
+        if let Message::RequestVoteReply { ballot, .. } = message
+            && let Some((_, since)) = self.election.ballots.iter().find(|it| it.0 == *ballot)
+        {
+            self.election.answer = self.election.answer.max(now.since(*since));
+        }
+    }
+
+    fn on_event(&mut self, now: Instant, event: &Event, election_timeout: Duration) {
+        match *event {
+            Event::Committed { index } => self.on_commit(now, index),
+            Event::Role { leader, .. } => {
+                self.uncommitted.clear();
+                if leader.is_some() {
+                    self.election = Election::default();
+                }
+            }
+            // The answers of a majority are at least that late.
+            Event::QuorumLost { .. } => self.election.answer = election_timeout,
+            _ => {}
+        }
+    }
+
+    fn on_commit(&mut self, now: Instant, index: LogIndex) {
+        while let Some(&append) = self.uncommitted.front().filter(|it| it.last <= index) {
+            self.uncommitted.pop_front();
+            let took = now.since(append.since);
+            self.commit = self.commit.max(took);
+            if append.is_alone {
+                self.commit = self.commit.min(took * FAR_QUICKER);
+            }
+        }
+    }
+
+    fn on_write(&mut self, since: Instant, last: LogPosition, commit: LogIndex) {
+        self.writes.push_back(since);
+        let has_entries = std::mem::replace(&mut self.last, last) != last;
+        if last.index > commit {
+            let is_alone = has_entries && self.uncommitted.is_empty();
+            self.uncommitted.push_back(Append { last: last.index, since, is_alone });
+        }
+    }
+
+    fn on_sent(&mut self, since: Instant, Envelope { message, .. }: &Envelope) {
+        if let Message::RequestVote { ballot, .. } = message {
+            self.election.ballots.push((*ballot, since));
+        }
+        if let Message::RequestVote { ballot, .. } | Message::RequestVoteReply { ballot, .. } =
+            message
+        {
+            self.election.is_transfer |= ballot.kind == BallotKind::Transfer;
+        }
+    }
+}
+
+impl<W: Workload> Simulation<W> {
+    pub(super) fn delays(&mut self, id: NodeId) -> &mut Delays {
+        let life = self.boot_count(id);
+        let delays = self.trouble.delays.entry(id).or_default();
+        if delays.life != life {
+            *delays = Delays { life, ..Delays::default() };
+        }
+        delays
+    }
+
+    /// Takes the output of a poll, and checks that the faults justify the node's commit latency.
+    pub(super) fn track_delays(&mut self, id: NodeId, effects: &Effects) {
+        let (now, timeout) = (self.cluster.clock(id), self.stretched_election_timeout(id));
+        let node = self.cluster.node(id);
+        let (written, estimate) = (effects.wrote.then(|| node.status()), node.commit_latency());
+        let delays = self.delays(id);
+        let since = delays.unpolled_since.take().unwrap_or(now);
+        for event in &effects.events {
+            delays.on_event(now, event, timeout);
+        }
+        for envelope in &effects.messages {
+            delays.on_sent(since, envelope);
+        }
+        if let Some(status) = written {
+            delays.on_write(since, status.last, status.commit);
+        }
+        let justified = delays.commit;
+        assert!(estimate <= justified, "{id} expects commits in {estimate:?}, not {justified:?}");
+    }
+
+    pub(super) fn stretched_election_timeout(&self, id: NodeId) -> Duration {
+        self.max_election_timeout() + self.cluster.slack.get(&id).copied().unwrap_or_default()
+    }
+}
