@@ -23,8 +23,8 @@ pub enum Event {
         /// The term that it led.
         term: Term,
     },
-    /// Disk stall: a leader stepped down because its disk has not finished, within an election
-    /// timeout, a write that the others have on disk.
+    /// Disk stall: a leader stepped down because its disk has stayed behind those of a majority
+    /// for two seconds and an election timeout.
     #[doc(alias = "disk stall")]
     DiskHangs {
         /// The term that it led.

@@ -1,10 +1,11 @@
 //! A slow disk is judged by comparison. That a sync takes long is no reason to depose a leader: the
 //! next may be as slow. The reason is that a majority has stored entries without it, and stays ahead
-//! for much longer than a commit takes.
+//! for much longer than a commit, or a single slow sync, takes.
 
 use core::time::Duration;
 
 use super::Node;
+use crate::alarm::{Alarm, TimeNormalizer};
 use crate::event::Event;
 use crate::latency::{Decay, Estimate};
 use crate::types::{Instant, LogIndex};
@@ -12,6 +13,10 @@ use crate::types::{Instant, LogIndex};
 /// A node that keeps up needs at most so many commit latencies for what the others have: it may be in
 /// the middle of another sync, and syncs vary.
 const CATCH_UP_COMMITS: u32 = 3;
+
+/// A healthy disk may stall for so long now and then, and so may that of a successor. The commit
+/// latency does not show this tail, because the quicker majority commits meanwhile.
+const STALL_GRACE: Duration = Duration::from_secs(2);
 
 /// The commit latency is forgotten so many election timeouts after a commit last came near it. A group
 /// with few writes would otherwise keep it long after the slowness has ended.
@@ -25,7 +30,16 @@ const FAR_QUICKER: u32 = 16;
 pub(super) struct Overtaken {
     /// The commit index at that time.
     goal: LogIndex,
-    pub(super) since: Instant,
+    since: Instant,
+    /// Goals that are missed in a row share one grace, so that it ends for a steadily slow disk too.
+    grace_ends: Instant,
+}
+
+impl Overtaken {
+    pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer, timeout: Duration) {
+        self.since = self.since.max(core::mem::take(&mut self.grace_ends));
+        forgetting.normalize_timer_start(&mut self.since, timeout, Alarm::Disk);
+    }
 }
 
 impl Node {
@@ -61,10 +75,10 @@ impl Node {
 
     /// Whether this node's disk is clearly slower than those of a majority: it has lacked committed
     /// entries for an election timeout, and for three [commit latencies](Self::commit_latency). A leader
-    /// steps down then.
+    /// steps down if its disk still does not keep up two seconds later.
     #[must_use]
     pub fn is_disk_overtaken(&self, now: Instant) -> bool {
-        now >= self.disk_stall_deadline()
+        self.overtaken.is_some_and(|it| now >= it.since.after(self.catch_up_timeout()))
     }
 
     /// The time in which a node that keeps up stores what the others have.
@@ -75,14 +89,21 @@ impl Node {
     /// Call this when the commit index or the durable index has risen.
     pub(super) fn compare_disk_with_commit(&mut self) {
         let durable = self.log.durable_index();
-        self.overtaken.take_if(|it| it.goal <= durable);
-        if durable < self.commit_index {
-            self.overtaken.get_or_insert(Overtaken { goal: self.commit_index, since: self.now });
+        if self.overtaken.is_some_and(|it| durable < it.goal) {
+            return;
         }
+        self.overtaken = (durable < self.commit_index).then(|| {
+            let missed = self.overtaken.filter(|_| self.is_disk_overtaken(self.now));
+            let grace_ends = missed.map_or(self.now.after(STALL_GRACE), |it| it.grace_ends);
+            Overtaken { goal: self.commit_index, since: self.now, grace_ends }
+        });
     }
 
     pub(super) fn disk_stall_deadline(&self) -> Instant {
-        self.overtaken.map_or(Instant::FAR_FUTURE, |it| it.since.after(self.catch_up_timeout()))
+        let Some(Overtaken { since, grace_ends, .. }) = self.overtaken else {
+            return Instant::FAR_FUTURE;
+        };
+        since.max(grace_ends).after(self.catch_up_timeout())
     }
 
     /// Steps down, because a leader that cannot write sooner or later stops the whole cluster. It

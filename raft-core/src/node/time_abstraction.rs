@@ -40,9 +40,7 @@ impl Node {
         self.commit_time = Stopwatch::default();
         self.commit_time_expiry = Alarm::ORIGIN;
         match (&self.role, &mut self.overtaken) {
-            (Role::Leader(_), Some(it)) => {
-                forgetting.normalize_timer_start(&mut it.since, timeout, Alarm::Disk);
-            }
+            (Role::Leader(_), Some(it)) => it.normalize_time(forgetting, timeout),
             // Only a leader acts on it, and a new leader has all its entries on disk.
             _ => self.overtaken = None,
         }

@@ -7,6 +7,7 @@ use raft_core::{Input, LogPosition, NodeId, RoleKind};
 use raft_wal::Repair;
 use raft_wal::sim::{Fault, FaultRule, Operation};
 
+use super::leader_checks::TOLERATED_STALL;
 use super::{SimEvent, Simulation};
 use crate::kinds::{Kind, Moment};
 use crate::machine::Workload;
@@ -178,7 +179,8 @@ impl<W: Workload> Simulation<W> {
             }
             _ => {
                 let leader = self.pick_leader().filter(|_| self.random.bool());
-                self.inject_slow_syncs(leader.unwrap_or(id), longer, 1 + soon / 8);
+                let each = if self.random.bool() { longer } else { longer + TOLERATED_STALL };
+                self.inject_slow_syncs(leader.unwrap_or(id), each, 1 + soon / 8);
             }
         }
         let kinds = ["cut", "cut", "error", "sync error", "write error", "read error", "full"];

@@ -1,10 +1,15 @@
 //! Duties of a leader that take time to check: it refuses a membership change that depends on
 //! voters that do not answer, and it steps down if its disk hangs.
 
+use std::time::Duration;
+
 use raft_core::{Instant, LogIndex, Membership, NodeId, RoleKind, Status, Term};
 
 use super::Simulation;
 use crate::machine::Workload;
+
+/// One sync of up to this time deposes no leader.
+pub(super) const TOLERATED_STALL: Duration = Duration::from_secs(2);
 
 /// Entries that a leader has committed, and that its own disk lacks.
 #[derive(Clone, Copy, Debug)]
@@ -51,17 +56,15 @@ impl<W: Workload> Simulation<W> {
         }
     }
 
-    /// When its timer expires, a leader must step down if its disk has hung for an election timeout
-    /// and three commit latencies, with entries that are committed without it.
-    pub(super) fn check_disk_stall_step_down(&self, id: NodeId) {
-        let node = self.cluster.node(id);
-        let is_overtaken = node.is_disk_overtaken(self.cluster.clock(id));
-        assert!(!is_overtaken || node.leader() != Some(id), "{id} leads on with a slow disk");
-        let Some(unfinished) = self.unfinished.get(&id) else { return };
-        let PendingWrites { of, durable, since } = *unfinished;
-        let slack = self.cluster.slack.get(&id).copied().unwrap_or_default();
-        let patience =
-            (self.max_election_timeout() + slack).max(self.cluster.node(id).commit_latency() * 3);
+    /// When its timer expires, a leader must step down if its disk has hung with entries that are
+    /// committed without it: for a tolerated stall, and then for an election timeout and three commits.
+    pub(super) fn check_disk_stall_step_down(&mut self, id: NodeId) {
+        let Some(&PendingWrites { of, durable, since }) = self.unfinished.get(&id) else { return };
+        if self.unpolled.contains(&id) {
+            return; // Only its next poll shows how long the latest commit took.
+        }
+        let timeout = self.stretched_election_timeout(id);
+        let patience = TOLERATED_STALL + timeout.max(self.delays(id).commit * 3);
         let hangs = self.cluster.clock(id).since(since) >= patience;
         if !hangs || self.cluster.node(id).role().0 != RoleKind::Leader {
             return;

@@ -15,6 +15,7 @@ mod network;
 mod new_connections;
 mod non_members;
 mod overload;
+mod passing_slowness;
 mod quiescence;
 mod refounding;
 mod removal;

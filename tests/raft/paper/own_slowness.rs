@@ -226,6 +226,39 @@ fn transfer_under_shared_slowness_reaches_its_target() {
     });
 }
 
+/// When a leader steps down whose syncs take these times, while its followers store an entry at each step.
+fn step_down_time(syncs: &[u64]) -> Option<u64> {
+    let (mut node, mut now) = (TestNode::leader(&[1, 2, 3]), 0);
+    let commit = |node: &mut TestNode| {
+        node.propose(&["a"]).unwrap();
+        node.receive_all_acks();
+    };
+    node.stall_disk();
+    commit(&mut node);
+    let mut batch = 1;
+    for sync in syncs {
+        for _ in 0..sync / STEP {
+            node.advance(STEP);
+            now += STEP;
+            if !node.is_leader() {
+                return Some(now);
+            }
+            commit(&mut node);
+        }
+        (0..batch).for_each(|_| node.sync_oldest_write());
+        batch = sync / STEP;
+    }
+    None
+}
+
+#[test]
+fn leader_steps_down_for_hung_or_steadily_slow_disk_but_not_for_single_stalls() {
+    assert_eq!(step_down_time(&[5000]), Some(2300));
+    assert_eq!(step_down_time(&[800; 5]), Some(2300));
+    assert_eq!(step_down_time(&[2100, 1000]), Some(2400));
+    assert_eq!(step_down_time(&[1990, 200, 1990, 200, 200]), None);
+}
+
 fn cluster_after_slow_commits() -> TimedCluster {
     let mut cluster = TimedCluster { slowness: (1000..=1000, 0..=0), ..TimedCluster::new(1) };
     cluster.run(5000);

@@ -93,13 +93,11 @@ impl Policy {
         if !seen.leads() || self.handover.is_paused(seen.now) {
             return Decision::Stay;
         }
-        match self.unfit() {
+        match self.reason_to_give_way() {
             // The entry may be slow everywhere.
             Some(Unfit::StateMachine) if !self.watchdog.is_overtaken() => Decision::Stay,
             // It steps down instead, because the voters that it reaches may share its trouble.
             Some(Unfit::LargePackets) => Decision::Stay,
-            // The core steps down if this disk is overtaken in this term too.
-            Some(Unfit::SlowDisk) => Decision::Stay,
             Some(reason) => match self.handover.best_successor(status, voters) {
                 Some((to, None)) => Decision::HandOverAsUnfit(to, reason),
                 _ => Decision::Stay,
@@ -112,10 +110,15 @@ impl Policy {
         }
     }
 
+    /// A slow disk is left to the core, which steps down unless the disk only stalls now and then.
+    fn reason_to_give_way(&self) -> Option<Unfit> {
+        self.unfit().filter(|&reason| reason != Unfit::SlowDisk)
+    }
+
     /// The core has accepted the handover of the last decision.
     pub(super) fn on_handover_begun(&mut self, seen: &Observation, to: NodeId) {
         self.handover.record_attempt(seen, to);
-        if self.unfit().is_none() {
+        if self.reason_to_give_way().is_none() {
             self.handover.damp_flapping(to, &seen.status.membership);
             // If it does not take over, its time begins again.
             self.fitness.restart_settling(to, seen.now);

@@ -14,6 +14,7 @@
 mod callers;
 mod catch_up;
 mod faults;
+mod stalls;
 
 use std::time::Duration;
 
@@ -86,7 +87,7 @@ impl<'a, S: StateMachine> Drill<'a, S> {
     /// Any drill, for nodes with default settings. Its faults stay.
     pub async fn run(&mut self) {
         let world = self.world;
-        match world.random() % 10 {
+        match world.random() % 12 {
             0..3 if self.budget.is_some() => {
                 self.share(Slowness::of(Work::Snapshot, pick(world, &[1, 2, 3]) * SECOND));
                 let (fault, follower) = (Fault::draw_stuck(world), self.follower());
@@ -106,7 +107,8 @@ impl<'a, S: StateMachine> Drill<'a, S> {
                 self.hold_until_terms_settle().await;
             }
             7 => self.recover_followers_from_shared_hang().await,
-            _ => self.restart_leader_beside_laggard().await,
+            8 | 9 => self.restart_leader_beside_laggard().await,
+            _ => self.hold_rare_slow_syncs().await,
         }
     }
 

@@ -326,6 +326,14 @@ fn preferred_voter_gets_role_only_when_settled() {
             Some((6000, HandOverByPriority(n(3)))),
         ),
         (
+            "the leader's disk stalls often",
+            |it| {
+                it.reports[1].priority = Some(2);
+                it.seen.is_disk_overtaken = it.ms % 1000 >= 700;
+            },
+            Some((6000, HandOverByPriority(n(3)))),
+        ),
+        (
             "it is silent now and then",
             |it| {
                 it.reports[1].priority = Some(2);

@@ -14,7 +14,7 @@ pub(super) fn pick<T: Copy>(world: &World, items: &[T]) -> T {
 }
 
 /// From a millisecond to `max`. The longer times are more common, because the timeouts lie there.
-fn draw_time(world: &World, max: Duration) -> Duration {
+pub(super) fn draw_time(world: &World, max: Duration) -> Duration {
     let halvings = world.random() % pick(world, &[3, 3, 11]);
     let longest_ms = (max.as_millis() as u64 >> halvings).max(1);
     Duration::from_millis(longest_ms - world.random() % longest_ms.div_ceil(2))
