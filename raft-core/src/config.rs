@@ -31,7 +31,7 @@ pub struct Config {
     /// same inputs give the same outputs, byte for byte.
     pub seed: u64,
     /// Election timeout, before jitter: a follower that hears nothing campaigns after a random time
-    /// between this and twice this (§5.2), and a leader that hears from no quorum for this long
+    /// between this and twice this (§5.2), and a leader that hears from no quorum for twice this
     /// steps down. At least four times `heartbeat_interval`; 300 ms unless set. With leases it must
     /// be the same on all members, and may only be changed while leases are off everywhere, because
     /// a lease relies on the time for which the others refuse their votes.

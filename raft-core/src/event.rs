@@ -18,7 +18,7 @@ pub enum Event {
         /// The leader of that term, if known.
         leader: Option<NodeId>,
     },
-    /// A leader stepped down because it heard from no quorum for an election timeout (thesis §6.2).
+    /// A leader stepped down because it heard from no quorum for two election timeouts (thesis §6.2).
     QuorumLost {
         /// The term that it led.
         term: Term,

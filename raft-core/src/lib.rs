@@ -224,7 +224,7 @@
 //! removed and does not know it, does not disturb the cluster. ([Leadership
 //! transfer](#leadership-transfer) is exempt.) This stickiness outlasts a change of term, because a
 //! node may learn of a newer term while the leader of the older one still relies on its lease (see
-//! [Reads](#reads)). A leader steps down when it has heard from no majority for an election timeout
+//! [Reads](#reads)). A leader steps down when it has heard from no majority for two election timeouts
 //! (thesis §6.2, [`Event::QuorumLost`]), or when its disk stays far behind the others'
 //! ([`Event::DiskHangs`]).
 //!

@@ -1,5 +1,5 @@
 //! CheckQuorum (thesis §6.2): a leader that hears from no majority steps down. Reads and leases do not
-//! rely on this, so the timeout may follow the round trip.
+//! rely on this, so the timeout may exceed the election timeout, and follow the round trip.
 
 use core::time::Duration;
 
@@ -9,6 +9,11 @@ use super::role::{Leader, Role};
 use crate::event::Event;
 use crate::latency::Decay;
 use crate::types::{Instant, NodeId};
+
+/// A leader waits for a majority for at least so many election timeouts. When links turn slow, a follower
+/// misses heartbeats for one way of the trip, but the leader misses answers for both. More would prolong
+/// the outage under a leader that is heard but hears nothing, because its followers refuse their votes.
+const QUORUM_TIMEOUTS: u32 = 2;
 
 /// A round trip raises the estimate by at most this part of itself. So slow links lengthen the timeout,
 /// but the retransmissions of a leader that loses packets do not: the others do better without it.
@@ -46,12 +51,16 @@ impl Node {
         self.timeout_for(leader.round_trip.estimate.get())
     }
 
+    pub(super) const fn quorum_timeout_min(&self) -> Duration {
+        self.configured.election.saturating_mul(QUORUM_TIMEOUTS)
+    }
+
     /// The time at which a leader steps down unless it hears from a majority.
     pub(super) fn quorum_deadline(&self, leader: &Leader) -> Instant {
         let heard = |id| leader.peer(id).map_or(self.now, |peer| peer.last_contact);
         self.membership()
             .quorum_value(heard)
-            .after(self.contact_timeout(leader))
+            .after(self.contact_timeout(leader).max(leader.quorum_timeout_min))
             .max(leader.excused_until)
     }
 
@@ -77,7 +86,7 @@ impl Node {
         if self.has_late_quorum() {
             let timeout = self.config.election_timeout;
             // The answers took longer than that, and so will the votes.
-            self.backoff.on_round_trip(from, timeout, timeout);
+            self.backoff.on_round_trip(from, self.quorum_timeout_min(), timeout);
             // Late in the range of the timeout, because perhaps only this node's links are bad.
             self.election_deadline = self.now.after(timeout).after(timeout / 4 * 3);
         }

@@ -16,7 +16,7 @@ use crate::types::{Instant, NodeId};
 /// The timeouts as configured, on which the other members rely.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Timeouts {
-    election: Duration,
+    pub(super) election: Duration,
     heartbeat: Duration,
     pub(super) lease: Option<Duration>,
 }

@@ -3,6 +3,7 @@
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use super::Node;
 use super::backoff::{Backoff, Wait};
@@ -68,6 +69,8 @@ pub(super) struct Leader {
     pub(super) round: Round,
     /// Times heartbeats until a majority has answered.
     pub(super) round_trip: Stopwatch,
+    /// The shortest silence of a majority that ends this role.
+    pub(super) quorum_timeout_min: Duration,
     /// Until then the caller vouches for a majority.
     pub(super) excused_until: Instant,
     pub(super) heartbeat_due: Instant,
@@ -199,6 +202,7 @@ impl Node {
             opening: last.next(),
             round: Round(1),
             round_trip,
+            quorum_timeout_min: self.quorum_timeout_min(),
             excused_until: Instant::default(),
             heartbeat_due: self.now.after(self.config.heartbeat_interval),
             gave_way: false,

@@ -6,6 +6,8 @@
 //! passed, or its [`Alarm`] will ring, each alarm at its own moment. So the caller decides which
 //! alarm rings next, without moving any other, and can try every order in which alarms can ring.
 
+use core::time::Duration;
+
 use super::Node;
 use super::role::Role;
 use crate::alarm::{Alarm, TimeNormalizer};
@@ -51,6 +53,8 @@ impl Node {
                 forgetting.normalize_deadline(&mut leader.heartbeat_due, Alarm::Heartbeat);
                 leader.lease.clear();
                 leader.round_trip = Stopwatch::default();
+                // One alarm makes the peers silent and ends the quorum.
+                leader.quorum_timeout_min = Duration::ZERO;
                 leader.excused_until = Alarm::ORIGIN;
                 if let Some(transfer) = &mut leader.transfer {
                     forgetting.normalize_deadline(&mut transfer.deadline, Alarm::Transfer);

@@ -86,7 +86,7 @@ impl Delays {
                 }
             }
             // The answers of a majority are at least that late.
-            Event::QuorumLost { .. } => self.election.answer = election_timeout,
+            Event::QuorumLost { .. } => self.election.answer = 2 * election_timeout,
             _ => {}
         }
     }

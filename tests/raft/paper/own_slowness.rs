@@ -43,6 +43,8 @@ struct TimedCluster {
     /// The beginning and the end of each node's last sync.
     syncs: BTreeMap<NodeId, (u64, u64)>,
     committed: LogIndex,
+    /// No message reaches this node.
+    deaf: Option<NodeId>,
 }
 
 impl TimedCluster {
@@ -56,9 +58,9 @@ impl TimedCluster {
             (id, Node::new(config, empty, Instant::default()).expect("the defaults are valid"))
         };
         let nodes = members.nodes().map(start).collect();
-        let (agenda, links, syncs, committed) = Default::default();
+        let (agenda, links, syncs, committed, deaf) = Default::default();
         let mut cluster =
-            Self { now: 0, random, slowness: QUICK, nodes, agenda, links, syncs, committed };
+            Self { now: 0, random, slowness: QUICK, nodes, agenda, links, syncs, committed, deaf };
         cluster.run(2000);
         cluster
     }
@@ -119,7 +121,7 @@ impl TimedCluster {
             }
             self.agenda.entry(*end).or_default().push((id, Input::Written(write.into_receipt())));
         }
-        for envelope in output.messages {
+        for envelope in output.messages.into_iter().filter(|it| Some(it.to) != self.deaf) {
             let arrival = self.links.entry((id, envelope.to)).or_default();
             *arrival = (self.now + self.random.u64(self.slowness.1.clone())).max(*arrival);
             self.agenda.entry(*arrival).or_default().push((envelope.to, Input::Message(envelope)));
@@ -176,12 +178,39 @@ fn shared_slowness_elects_leader_that_stays() {
 }
 
 #[test]
+fn spikes_of_latency_within_quorum_timeout_cost_no_term() {
+    for seed in 1..=4 {
+        let mut cluster = TimedCluster::new(seed);
+        let term = cluster.term();
+        for _ in 0..3 {
+            cluster.slowness = (0..=0, 250..=250);
+            cluster.run(2000);
+            cluster.slowness = QUICK;
+            cluster.run(1010);
+        }
+        assert_eq!(cluster.term(), term, "seed {seed}");
+    }
+}
+
+/// Its heartbeats keep the followers from campaigning until it steps down.
+#[test]
+fn deaf_leader_is_replaced_within_four_election_timeouts() {
+    for seed in 1..=10 {
+        let mut cluster = TimedCluster::new(seed);
+        cluster.deaf = cluster.leader();
+        let pause = cluster.run(2000);
+        assert!(pause <= 4 * ELECTION_TIMEOUT, "seed {seed}: {pause} ms");
+    }
+}
+
+#[test]
 fn sudden_slow_links_cost_one_short_election() {
     for seed in 1..=20 {
-        let mut cluster = TimedCluster { slowness: (0..=0, 200..=200), ..TimedCluster::new(seed) };
+        let mut cluster = TimedCluster { slowness: (0..=0, 350..=350), ..TimedCluster::new(seed) };
         let (leader, term) = (cluster.leader(), cluster.term());
-        let pause = cluster.run(3000);
-        assert!(pause <= 1800, "seed {seed}: {pause} ms");
+        let pause = cluster.run(4000);
+        // The late answers, the wait for the others, the votes, and a commit.
+        assert!(pause <= 3 * 700 + 2 * ELECTION_TIMEOUT, "seed {seed}: {pause} ms");
         assert_eq!((cluster.leader(), cluster.term()), (leader, term.map(Term::next)));
     }
 }
@@ -192,7 +221,7 @@ fn late_answers_to_former_leader_replace_pre_vote_only_from_majority() {
         [([2, 2], (RoleKind::PreCandidate, 1)), ([2, 3], (RoleKind::Candidate, 2))]
     {
         let mut node = TestNode::leader(&[1, 2, 3, 4, 5]);
-        node.advance(ELECTION_TIMEOUT);
+        node.advance(2 * ELECTION_TIMEOUT);
         for from in answers {
             node.receive_ack(from, 1);
         }

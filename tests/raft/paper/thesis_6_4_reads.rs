@@ -158,7 +158,7 @@ fn deposed_leader_fails_pending_reads() {
     assert_eq!(stand.reads, [failed]);
     let mut cut_off = TestNode::leader(&[1, 2, 3]);
     cut_off.read(Linearizable).unwrap();
-    cut_off.advance(ELECTION_TIMEOUT);
+    cut_off.advance(2 * ELECTION_TIMEOUT);
     assert_eq!(cut_off.reads, [failed], "never served from what may be old");
 }
 
@@ -298,7 +298,20 @@ fn lease_read_requires_opt_in() {
     assert_eq!(stand.reads, [served_read(2, 1)]);
 }
 
-/// §6.4.1: the same holds for a follower's reads. The leader's lease answers a request only if all
+/// §6.4.1: the others may elect a leader after one election timeout, while this one still waits for them.
+#[test]
+fn leader_that_outlasts_stickiness_of_followers_has_no_lease() {
+    let mut stand = TestNode::leader_with_config(lease_config(0), voters(&[1, 2, 3]));
+    stand.advance(ELECTION_TIMEOUT);
+    // A late answer keeps the quorum, but its promise has run out.
+    stand.receive(2, 1, append_accepted(1, 1, Round(1)));
+    stand.read(Lease).unwrap();
+    stand.advance(2 * ELECTION_TIMEOUT - 1);
+    assert!(stand.is_leader());
+    assert_eq!(stand.reads, []);
+}
+
+/// §6.4.1: a lease is optional also for a follower's reads. The leader's lease answers a request only if all
 /// reads that share it allow that.
 #[test]
 fn follower_lease_read_requires_opt_in() {
@@ -468,7 +481,7 @@ fn leader_without_quorum_steps_down() {
     }
     assert!(stand.is_leader());
     stand.clear_output();
-    for _ in 0..5 {
+    for _ in 0..11 {
         stand.advance(HEARTBEAT);
         stand.receive_ack(4, 1);
     }

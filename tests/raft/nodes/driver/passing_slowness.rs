@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use node_tests::simulated::{Cluster, advance_time, id, simulate, wait_until, world};
 use raft_grpc::{Consistency, Term};
-use raft_testkit::Work;
+use raft_testkit::{Link, Work};
 
 const SECOND: Duration = Duration::from_secs(1);
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
@@ -84,5 +84,21 @@ fn handover_that_fails_after_end_of_slowness_pauses_writes_briefly() {
         (1..=3).for_each(|it| cluster.machine(it).end_slowness());
         let pause = use_for(&cluster, leader, WRITE_INTERVAL);
         assert!(pause < 2 * SECOND, "{pause:?}");
+    });
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn spikes_of_latency_cost_no_term() {
+    simulate(|| {
+        let (cluster, leader) = settled_cluster();
+        let before = term(&cluster);
+        for _ in 0..4 {
+            cluster.set_links(Link::delayed(SECOND / 4), |_, _| true);
+            use_for(&cluster, leader, SECOND);
+            world().heal();
+            use_for(&cluster, leader, SECOND);
+        }
+        assert_eq!(term(&cluster), before);
     });
 }

@@ -108,6 +108,7 @@ impl<'a, S: StateMachine> Drill<'a, S> {
             }
             7 => self.recover_followers_from_shared_hang().await,
             8 | 9 => self.restart_leader_beside_laggard().await,
+            10 => self.hold_latency_spikes().await,
             _ => self.hold_rare_slow_syncs().await,
         }
     }

@@ -40,6 +40,10 @@ impl Slowness {
         }
     }
 
+    pub(super) fn of_links(round_trip: Duration) -> Self {
+        Self { round_trip, ..Self::default() }
+    }
+
     /// Slowness for which the promise holds even if all nodes have it.
     pub(super) fn draw(world: &World) -> Self {
         let time = |parts: u32| draw_time(world, Promise::LATENCY_MAX / parts);

@@ -11,6 +11,9 @@ use super::faults::{Slowness, draw_time};
 
 const WATCH: Duration = Duration::from_secs(15);
 
+/// The longest round trip that may come suddenly, and cost no term.
+const SPIKE_MAX: Duration = Duration::from_millis(500);
+
 impl<S: StateMachine> Drill<'_, S> {
     /// Each disk stalls at its own moments.
     pub(super) async fn hold_rare_slow_syncs(&mut self) {
@@ -23,6 +26,16 @@ impl<S: StateMachine> Drill<'_, S> {
         };
         let disks = join_all(group.voters().into_iter().map(disk));
         self.hold_term_during(Slowness::of(Work::Sync, stall), disks).await;
+    }
+
+    /// All links turn slow at the same moments.
+    pub(super) async fn hold_latency_spikes(&mut self) {
+        let (world, group) = (self.world, self.group);
+        let peak = Slowness::of_links(draw_time(world, SPIKE_MAX));
+        let time = draw_time(world, Duration::from_secs(4));
+        self.tell(&format!("all have spikes of {peak:?} for {time:?}"));
+        let begin = || group.voters().into_iter().for_each(|id| peak.inject(world, group, id));
+        self.hold_term_during(peak, recur(world, time, begin, || world.heal())).await;
     }
 
     /// The pauses may be those of steady slowness at the `peak`.

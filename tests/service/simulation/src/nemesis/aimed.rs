@@ -175,13 +175,13 @@ impl Nemesis {
         let Some(other) = self.site.pick(&others) else { return };
         self.begin_fault(Kind::DeafLeader, None, || ());
         if let Some(fault) = self.faults.last_mut() {
-            fault.until = self.site.world.now() + 4 * cluster.election_timeout;
+            fault.until = self.site.world.now() + 5 * cluster.election_timeout;
             let cut = |from: &Rc<Server>| (from.machine.clone(), leader.machine.clone(), Link::CUT);
             fault.links = others.iter().map(cut).collect();
         }
         self.apply_link_faults();
         cluster.start_writer(&leader, Duration::ZERO, 1);
-        cluster.start_writer(&other, cluster.election_timeout.mul_f64(2.5), 12);
+        cluster.start_writer(&other, cluster.election_timeout.mul_f64(3.5), 12);
     }
 
     /// The balancer repeats these writes elsewhere, and the first copies arrive much later.
