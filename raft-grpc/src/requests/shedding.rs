@@ -54,7 +54,7 @@ struct Queue {
     /// A commit index that the state machine has not reached, and when it was seen.
     unapplied: Option<(LogIndex, Instant)>,
     /// What passes as one batch. It is a congestion window, because a narrow link or another node's
-    /// state machine may be too slow for [`BATCH_BYTES`]: timeouts halve it, answers restore it.
+    /// state machine may be too slow for [`BATCH_BYTES`]: timeouts halve it, timely answers restore it.
     batch_bytes: u64,
 }
 
@@ -84,6 +84,7 @@ pub(crate) struct Permit<'a> {
     epoch: u64,
     bytes: u64,
     begun: Instant,
+    budget: Duration,
     applied_before: u64,
 }
 
@@ -100,7 +101,7 @@ impl LoadShedder {
         let mut queue = lock(&self.0);
         queue.observe_state_machine(progress, begun);
         queue.congestion.expire(begun);
-        let is_congested = !queue.congestion.longest().is_zero();
+        let is_congested = queue.is_congested();
         if queue.leader.replace(leader) != Some(leader) {
             (queue.epoch, queue.waiting, queue.base_latency) = (queue.epoch + 1, 0, None);
             queue.last = queue.last.filter(|_| is_congested).map(Sample::inherited);
@@ -117,7 +118,7 @@ impl LoadShedder {
         }
         queue.waiting += bytes;
         let (epoch, applied_before) = (queue.epoch, queue.applied);
-        Ok(Permit { shedder: self, epoch, bytes, begun, applied_before })
+        Ok(Permit { shedder: self, epoch, bytes, begun, budget, applied_before })
     }
 
     /// The next leader counts as a new one, even if the same node wins.
@@ -137,6 +138,10 @@ impl Queue {
             }
             _ => self.unapplied = (applied < commit).then_some((commit, now)),
         }
+    }
+
+    fn is_congested(&self) -> bool {
+        !self.congestion.longest().is_zero()
     }
 
     fn is_one_batch_with(&self, bytes: u64, budget: Duration) -> bool {
@@ -199,14 +204,19 @@ impl Permit<'_> {
         let latency = self.begun.elapsed();
         let mut queue = lock(&self.shedder.0);
         let is_current = queue.epoch == self.epoch;
-        if !is_current && queue.base_latency.is_some() {
+        // A proposal to an earlier leader may have met an outage, so it only confirms known congestion.
+        if !is_current && (queue.base_latency.is_some() || !queue.is_congested()) {
             return;
         }
         match answer {
             Ok(_) if is_current => {
                 queue.applied += self.bytes;
-                queue.batch_bytes = (queue.batch_bytes + self.bytes).min(BATCH_BYTES);
-                queue.base_latency = Some(queue.base_latency.map_or(latency, |it| it.min(latency)));
+                let base_latency = queue.base_latency.map_or(latency, |it| it.min(latency));
+                queue.base_latency = Some(base_latency);
+                // A window that grew until the next timeout would fill a narrow link with dead entries.
+                if latency.saturating_sub(base_latency) <= self.budget / 2 {
+                    queue.batch_bytes = (queue.batch_bytes + self.bytes).min(BATCH_BYTES);
+                }
             }
             // The queue is at least that slow. A timeout far below the last sample says nothing.
             Err(Failure::Final(ProposeError::Unknown(Unknown::Timeout)))
@@ -292,6 +302,30 @@ mod tests {
             assert_eq!(batch.len(), admitted);
             time_out(batch.pop().unwrap()).await;
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn batch_grows_only_with_answers_that_have_not_queued_for_long() {
+        for (wait, admitted) in [(Duration::ZERO, 34), (BUDGET * 3 / 4, 33)] {
+            let shedder = LoadShedder::default();
+            time_out(admit(&shedder, 1).unwrap()).await;
+            let mut batch = burst_at(&shedder, 2);
+            apply(batch.pop().unwrap()).await;
+            advance(wait).await;
+            apply(batch.pop().unwrap()).await;
+            drop(batch);
+            assert_eq!(burst_at(&shedder, 3).len(), admitted);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn timeout_from_before_outage_sheds_nothing_after_it() {
+        let shedder = LoadShedder::default();
+        let stranded = admit(&shedder, 1).unwrap();
+        shedder.on_leader_lost();
+        drop(burst_at(&shedder, 2));
+        time_out(stranded).await;
+        assert_eq!(burst_at(&shedder, 3).len(), 100);
     }
 
     #[tokio::test(start_paused = true)]
