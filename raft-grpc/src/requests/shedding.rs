@@ -20,7 +20,8 @@ use crate::error::{NotApplied, ProposeError, Unknown};
 use crate::inbox::pending::{Answer, Failure};
 
 /// Overload can cause elections, so what it has shown outlasts the leader. But the leader may have
-/// been the cause, so a sample from an earlier one counts as at least this many bytes.
+/// been the cause, so a sample from an earlier one counts as at least this many bytes, unless
+/// late answers have measured the capacity.
 const INHERITED_BYTES_MIN: u64 = 64 << 10;
 
 /// So many bytes take hardly longer to send and to sync than one proposal does.
@@ -47,6 +48,9 @@ struct Queue {
     /// The shortest latency with that leader, which has the least queueing in it.
     base_latency: Option<Duration>,
     last: Option<Sample>,
+    /// The bytes that were applied while the last applied proposal waited, if it queued for long. A
+    /// leader that hangs leaves no such measure.
+    capacity_bytes: Option<u64>,
     /// The delays of queues that were too long for some budget.
     congestion: RecentDelays,
     /// How long committed entries have waited for the state machine.
@@ -104,7 +108,7 @@ impl LoadShedder {
         let is_congested = queue.is_congested();
         if queue.leader.replace(leader) != Some(leader) {
             (queue.epoch, queue.waiting, queue.base_latency) = (queue.epoch + 1, 0, None);
-            queue.last = queue.last.filter(|_| is_congested).map(Sample::inherited);
+            queue.last = queue.last.filter(|_| is_congested).map(|it| queue.inherited(it));
             if !is_congested {
                 queue.batch_bytes = BATCH_BYTES;
             }
@@ -138,6 +142,12 @@ impl Queue {
             }
             _ => self.unapplied = (applied < commit).then_some((commit, now)),
         }
+    }
+
+    /// More than the capacity would flood a narrow link, and cost the new leader its role too.
+    fn inherited(&self, sample: Sample) -> Sample {
+        let bytes_min = self.capacity_bytes.unwrap_or(u64::MAX).min(INHERITED_BYTES_MIN);
+        Sample { bytes: sample.bytes.max(bytes_min), ..sample }
     }
 
     fn is_congested(&self) -> bool {
@@ -192,12 +202,6 @@ impl RecentDelays {
     }
 }
 
-impl Sample {
-    fn inherited(self) -> Self {
-        Self { bytes: self.bytes.max(INHERITED_BYTES_MIN), ..self }
-    }
-}
-
 impl Permit<'_> {
     /// Takes a sample from the proposal's answer.
     pub(crate) fn finish(self, answer: &Answer) {
@@ -213,8 +217,10 @@ impl Permit<'_> {
                 queue.applied += self.bytes;
                 let base_latency = queue.base_latency.map_or(latency, |it| it.min(latency));
                 queue.base_latency = Some(base_latency);
+                let is_late = latency.saturating_sub(base_latency) > self.budget / 2;
+                queue.capacity_bytes = is_late.then(|| queue.applied - self.applied_before);
                 // A window that grew until the next timeout would fill a narrow link with dead entries.
-                if latency.saturating_sub(base_latency) <= self.budget / 2 {
+                if !is_late {
                     queue.batch_bytes = (queue.batch_bytes + self.bytes).min(BATCH_BYTES);
                 }
             }
@@ -232,7 +238,7 @@ impl Permit<'_> {
         // one, it shows no high rate either.
         let bytes = (queue.applied - self.applied_before).max(self.bytes.min(INHERITED_BYTES_MIN));
         let sample = Sample { latency, bytes, taken: self.begun + latency };
-        queue.last = Some(if is_current { sample } else { sample.inherited() });
+        queue.last = Some(if is_current { sample } else { queue.inherited(sample) });
     }
 }
 
