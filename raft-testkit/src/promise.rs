@@ -12,7 +12,7 @@ use std::time::Duration;
 ///    node that has a working link to the leader.
 /// 2. Trouble at a node that neither leads nor is needed costs no term, and adds no pause over
 ///    [1 s](Self::ADDED_PAUSE_MAX) at the others.
-/// 3. Slowness that all nodes share costs no new term later than
+/// 3. Steady slowness that all nodes share costs no new term later than
 ///    [10 s + 10 *d*](Self::settling_time) after it began.
 ///
 /// The syncs with which a log begins or deletes a segment come on top of the pauses.
