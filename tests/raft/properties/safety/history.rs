@@ -16,7 +16,7 @@ pub(super) struct State {
     pub(super) applied: LogIndex,
     /// The entries after `base`.
     pub(super) log: Vec<Entry>,
-    base: LogIndex,
+    pub(super) base: LogIndex,
 }
 
 impl State {

@@ -37,7 +37,7 @@ enum Step {
         at: Who,
         lease: bool,
     },
-    /// The disk finishes writes only at `Sync`, until `Heal`.
+    /// The disk finishes writes only at `Sync`, until a `Heal` finds one waiting.
     Stall(Who),
     Sync {
         at: Who,
