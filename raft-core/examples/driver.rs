@@ -160,7 +160,9 @@ impl<H: Host> Driver<H> {
     }
 
     fn receive(&mut self, origin: Origin, envelope: Envelope) {
+        // A leftover of another cluster must not take the place of a member that has not started yet.
         if let Some(directory) = origin.directory
+            && (origin.cluster.is_none() || origin.cluster == self.node.cluster_id())
             && self.node.membership().contains(envelope.from)
         {
             self.directories.entry(envelope.from).or_insert(directory);

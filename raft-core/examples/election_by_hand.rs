@@ -204,13 +204,12 @@ impl Cluster {
     }
 
     fn take_snapshot(&mut self, at: usize) {
-        let base = loop {
-            let node = &self.replicas[at].node;
-            match node.snapshot_base(node.status().applied) {
-                Some(base) => break base,
-                None => self.deliver_all(), // A write is not durable yet: finish it, and ask again.
-            }
-        };
+        let ask = |node: &Node| node.snapshot_base(node.status().applied);
+        let base = ask(&self.replicas[at].node).or_else(|| {
+            self.deliver_all(); // A write may not be durable yet: finish it, and ask again.
+            ask(&self.replicas[at].node)
+        });
+        let Some(base) = base else { return }; // Nothing is applied yet.
         let replica = &mut self.replicas[at];
         let snapshot = Snapshot { base, length: replica.words.len() as u64, digest: 0 };
         *replica.file(snapshot.id()) = replica.words.clone().into_bytes();

@@ -65,8 +65,9 @@
 //!    [`Config::directory`]. Send [`Node::origin`] with each message, and pass both to
 //!    [`Node::receive`]. That checks only the directories that the log names, and no node records
 //!    them by itself: at the leader, pass [`Membership::named`] to [`Node::change_membership`].
-//!    Until then, a member that returns with an empty disk can elect a leader that lacks committed
-//!    entries. Name the cluster in the first change, by [`Node::cluster_id`] or else the leader's
+//!    Until every member's log has that entry, one that returns with an empty disk can elect a leader
+//!    that lacks committed entries.
+//!    Name the cluster in the first change, by [`Node::cluster_id`] or else the leader's
 //!    directory: in a cluster without a name, each node that is ever the only voter makes up its own.
 //! 4. **Report lost data.** A node that has lost its whole disk is a new member: remove the old one,
 //!    and add the node with [`Config::joined`]. After repairing a log, set [`Restored::lost`] and a
@@ -110,11 +111,12 @@
 //! |---|---|---|
 //! | **required** | the loop | [`new`](Node::new), [`step`](Node::step), [`deadline`](Node::deadline), [`poll`](Node::poll) |
 //! | **required** | messages | [`origin`](Node::origin), [`receive`](Node::receive) |
+//! | **required** | recording directories | [`membership`](Node::membership), [`cluster_id`](Node::cluster_id) |
 //! | **required** | snapshots | [`snapshot_base`](Node::snapshot_base) |
 //! | **required** | when to stop | [`contradicted_by`](Node::contradicted_by) |
 //! | **requests** | of clients | [`propose`](Node::propose), [`read`](Node::read) |
 //! | **requests** | of operators; the first also records directories | [`change_membership`](Node::change_membership), [`transfer_leadership`](Node::transfer_leadership), [`step_down`](Node::step_down) |
-//! | optional | looking at the node | [`status`](Node::status), [`role`](Node::role), [`leader`](Node::leader), [`membership`](Node::membership), [`cluster_id`](Node::cluster_id), [`last`](Node::last), [`entry`](Node::entry), [`position_at`](Node::position_at), [`lost`](Node::lost) |
+//! | optional | looking at the node | [`status`](Node::status), [`role`](Node::role), [`leader`](Node::leader), [`last`](Node::last), [`entry`](Node::entry), [`position_at`](Node::position_at), [`lost`](Node::lost) |
 //! | optional | its measurements | [`led_until`](Node::led_until), [`election_latency`](Node::election_latency), [`commit_latency`](Node::commit_latency), [`is_disk_overtaken`](Node::is_disk_overtaken) |
 //! | optional | guards against lost and rolled-back disks | [`note_committed`](Node::note_committed), [`mark_joined`](Node::mark_joined) |
 //! | optional | steering elections | [`campaign_from`](Node::campaign_from), [`postpone_campaign`](Node::postpone_campaign), [`note_applied`](Node::note_applied), [`note_preference`](Node::note_preference) |
@@ -128,6 +130,8 @@
 //! The feature `serde`, which needs no `std`, covers what a driver sends ([`Envelope`], [`Origin`],
 //! [`PeerReport`]) and stores ([`Restored`] and its parts, [`DirectoryId`]).
 //! Each value reads back equal, also in a binary format, and later releases read these forms.
+//! Only a [`PeerReport`] may gain fields. So in a format without field names, encode it on its own,
+//! and take the default for one that you cannot read.
 //! Numbers of 128 bits are 32 hexadecimal digits; seeds need all 64 bits of a JSON number.
 //!
 //! Reading refuses what a constructor refuses, such as the id 0 or a membership without voters.

@@ -117,6 +117,24 @@ fn cluster_with_emptied_voter(tune: fn(&mut Config)) -> Cluster {
     cluster
 }
 
+#[test]
+fn leftover_of_other_cluster_does_not_take_place_of_late_member() {
+    let late = raft_sim::cluster::n(3);
+    let mut cluster = Cluster::new(1, defaults);
+    cluster.jobs.clear();
+    for id in cluster.roles().into_iter().filter(|&id| id != late) {
+        cluster.start_empty(id);
+    }
+    cluster.cut_off = Some(late);
+    cluster.settle();
+    cluster.cut_off = None;
+    cluster.settle();
+    cluster.jobs.clear();
+    cluster.start_empty(late);
+    cluster.propose(cluster.leader().unwrap(), "kept");
+    assert_eq!(cluster.final_text(), "kept");
+}
+
 fn without_directory(config: &mut Config) {
     config.directory = None;
 }
