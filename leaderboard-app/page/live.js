@@ -2,7 +2,7 @@
 // had, asked for again and again. `docs/stream.md` of the service describes the events.
 
 import { pathOf } from "./boards.js";
-import { ask, parsed, patience, Problem, reach, recordIndex, refusal } from "./service.js";
+import { ask, paced, parsed, patience, Problem, reach, recordIndex, refusal } from "./service.js";
 
 const HEAD_MS_MAX = 6000; // until the first bytes of a stream are here
 const SILENCE_MS_MAX = 8000; // a stream gives a sign of life every five seconds
@@ -62,7 +62,7 @@ export function follow({ board, season, from, n }, told) {
     list = null;
     told.alive(leader);
     told.list(found);
-    return POLL_MS;
+    return paced(POLL_MS);
   }
 
   /** Tells what some node has, however old that is: it takes no leader. */

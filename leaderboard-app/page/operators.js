@@ -33,7 +33,7 @@ import * as key from "./key.js";
 import { drawNodes } from "./nodes.js";
 import * as orders from "./orders.js";
 import { drawScene, play } from "./scene.js";
-import { poller } from "./service.js";
+import { paced, poller } from "./service.js";
 import { drawStatus } from "./status.js";
 import { learn } from "./timeline.js";
 import { $, duration, number, plural, setData, setLines, setText } from "./words.js";
@@ -91,7 +91,7 @@ const wake = poller(async () => {
   drawBalancer(cluster.view);
   drawState();
 }, {
-  every: () => EVERY_MS,
+  every: () => paced(EVERY_MS),
   failed(problem) {
     page.since ||= Date.now();
     page.problem = problem;

@@ -13,13 +13,13 @@ const PATIENCE_MS_MAX = 60_000; // whatever `Retry-After` says
 const ALL_TRIES_MS = 120_000; // then a person decides
 const KEY_LIFE_MS = 9 * 60_000; // the service remembers a key for ten minutes: never ask later
 const RENEWALS_MAX = 3; // one is enough, unless the cluster drops keys within a round trip
-const LIMITED_POLL_MS = 15_000; // under a rate limit, for all but the ranking
+const LIMITED_POLL_MS = 15_000; // under a rate limit
 // Behind a proxy's password, this turns a 401 into a 403, after which the browser keeps the password.
 const FROM_PAGE = { "X-Requested-With": "fetch" };
 
 const sentWith = new WeakMap(); // response -> the API key at the time of its request
 let latestIndex = null; // the highest log index of all answers
-let hasMetRateLimit = false;
+let limitedUntil = 0; // some minutes after the last 429
 
 /** An answer that is not a success, or no answer at all (`status` 0), in the words of RFC 9457. */
 export class Problem extends Error {
@@ -185,7 +185,7 @@ export async function reach(path, { headers, ...init }) {
     });
     sentWith.set(response, Authorization);
     recordAnswer(response);
-    hasMetRateLimit ||= response.status === 429;
+    if (response.status === 429) limitedUntil = Date.now() + 20 * LIMITED_POLL_MS;
     return response;
   } catch {
     throw unreached(init.signal);
@@ -199,6 +199,8 @@ const unreached = (signal) => new Problem(0, signal.aborted
 /** What a response says that is not what was asked for. */
 export function refusal(response, body, quiet = false) {
   const told = body !== null && typeof body === "object" ? body : {};
+  // Behind a proxy's password, a missing key gets 403: after a 401, the browser would forget the password.
+  if (told.code === "scope_required" && sentWith.get(response) === undefined) told.code = "key_required";
   // A late refusal of the previous key says nothing about this one.
   if (!quiet && sentWith.get(response) === credentials().Authorization) missed(told.code);
   const title = response.ok ? "The answer could not be understood" : `Error ${response.status}`;
@@ -221,7 +223,7 @@ export function parsed(text) {
 }
 
 /** The rest between reads in the background. A rate limit must leave room for what the visitor does. */
-export const paced = (restMs) => (hasMetRateLimit ? Math.max(restMs, LIMITED_POLL_MS) : restMs);
+export const paced = (restMs) => (Date.now() < limitedUntil ? Math.max(restMs, LIMITED_POLL_MS) : restMs);
 
 /** How long to rest after so many failures, by a little chance: not all pages come back at once. */
 export function patience(failures, problem = null) {

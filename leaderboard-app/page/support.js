@@ -20,7 +20,7 @@
 
 import { byId, fill } from "./dom.js";
 import * as key from "./key.js";
-import { poller, Problem } from "./service.js";
+import { paced, poller, Problem } from "./service.js";
 import * as dialog from "./support-dialog.js";
 import { bannedView, hiddenView, searchView } from "./support-lists.js";
 import { address, updateCountdowns } from "./support-parts.js";
@@ -109,7 +109,7 @@ function setState(state, problem) {
   byId("sign").hidden = !key.given();
 }
 
-const refresh = poller(show, { every: () => REFRESH_MS, failed });
+const refresh = poller(show, { every: () => paced(REFRESH_MS), failed });
 
 function navigate() {
   dialog.dismiss();

@@ -18,6 +18,7 @@ use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderValue, Response};
 use leaderboard_app_http::body::Body;
 use leaderboard_app_http::headers::{JOIN, RAFT_CLUSTER, RAFT_LEADER, SHARED_STREAM};
+use leaderboard_app_http::model::has_other_scheme;
 use percent_encoding::percent_decode_str;
 use raft_env::sim;
 use raft_env::sync::lock;
@@ -140,7 +141,8 @@ impl Streams {
         let key = Key {
             target,
             has_token,
-            authorization: authorization.clone().filter(|_| !has_token),
+            // A proxy's password is no key, and may differ for each viewer.
+            authorization: authorization.clone().filter(|it| !has_token && !has_other_scheme(it)),
             cluster: request.headers.get(RAFT_CLUSTER).and_then(copy),
         };
         let (subscription, is_new) = self.subscribe(key)?;
