@@ -150,3 +150,27 @@ fn campaign_waits_for_latest_time_that_caller_has_set() {
     stand.node.campaign_from(early);
     assert_eq!(stand.node.deadline(), early);
 }
+
+/// No pre-vote has measured anything then.
+#[test]
+fn election_after_transfer_gets_two_commit_latencies() {
+    let mut stand = follower(&[]);
+    stand.receive(2, 3, append(at(0, 0), entries(1, &[3]), 0));
+    stand.pause(SLOW);
+    stand.receive(2, 3, heartbeat(at(1, 3), 1));
+    stand.receive(2, 3, Message::TimeoutNow);
+    assert!(stand.millis_until_timer() >= 2 * SLOW);
+}
+
+#[test]
+fn commit_latency_is_reset_only_below_sixteenth() {
+    for (quick, is_reset) in [(49, true), (50, false)] {
+        let mut stand = TestNode::leader(&[1, 2, 3]);
+        for took in [800, quick] {
+            stand.propose(&["a"]).unwrap();
+            stand.pause(took);
+            stand.receive_all_acks();
+        }
+        assert_eq!(stand.node.commit_latency() == Duration::from_millis(quick), is_reset);
+    }
+}

@@ -17,7 +17,7 @@ fn leader() -> TestNode {
 /// Commits an empty entry with these followers, and returns whether a snapshot has become due.
 fn commit(stand: &mut TestNode, followers: &[u64]) -> bool {
     stand.clear_output();
-    stand.propose(&[""]).unwrap();
+    stand.propose(&[""]).expect("it leads");
     stand.lead_for(HEARTBEAT, followers);
     stand.snapshot_due
 }

@@ -16,10 +16,10 @@ fn outcomes(stand: &TestNode) -> Vec<String> {
 /// leads again, and has proposed `4@3`. It knows none of the outcomes.
 fn reelected_leader(truncated: usize) -> TestNode {
     let mut stand = TestNode::leader(&[1, 2, 3]);
-    stand.propose(&vec!["old"; truncated]).unwrap();
+    stand.propose(&vec!["old"; truncated]).expect("it leads");
     stand.receive(2, 2, append(at(1, 1), entries(2, &[2]), 1));
     stand.win_election();
-    assert_eq!(stand.propose(&["new"]).unwrap().first, at(4, 3));
+    assert_eq!(stand.propose(&["new"]).expect("it leads").first, at(4, 3));
     stand
 }
 

@@ -28,7 +28,7 @@ fn leader() -> TestNode {
 }
 
 fn commit_with(stand: &mut TestNode, followers: &[u64]) {
-    stand.propose(&["a"]).unwrap();
+    stand.propose(&["a"]).expect("it leads");
     stand.lead_for(HEARTBEAT, followers);
 }
 

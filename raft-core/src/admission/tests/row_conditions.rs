@@ -30,6 +30,13 @@ fn initial_learner_need_not_join() {
     assert_eq!(Peer::new(1, &log).admits(&Peer::new(3, &log)), Ok(()));
 }
 
+/// Row 4.
+#[test]
+fn learner_with_entries_need_not_join() {
+    let log = [(9, members(&[1, 2], &[3]))];
+    assert_eq!(Peer::new(1, &log).admits(&Peer::new(3, &log)), Ok(()));
+}
+
 /// Row 5.
 #[test]
 fn only_voter_is_displaced_only_with_own_history_and_if_listed() {
