@@ -27,7 +27,7 @@ pub(super) struct Delays {
     /// When each write without a receipt began.
     writes: VecDeque<Instant>,
     last: LogPosition,
-    uncommitted: VecDeque<Append>,
+    uncommitted: Vec<Append>,
     /// The longest wait for a commit, unless a quick commit has followed.
     pub(super) commit: Duration,
     election: Election,
@@ -92,8 +92,8 @@ impl Delays {
     }
 
     fn on_commit(&mut self, now: Instant, index: LogIndex) {
-        while let Some(&append) = self.uncommitted.front().filter(|it| it.last <= index) {
-            self.uncommitted.pop_front();
+        // After a truncation, later appends can have lower indexes.
+        for append in self.uncommitted.extract_if(.., |it| it.last <= index) {
             let took = now.since(append.since);
             self.commit = self.commit.max(took);
             if append.is_alone {
@@ -107,7 +107,7 @@ impl Delays {
         let has_entries = std::mem::replace(&mut self.last, last) != last;
         if last.index > commit {
             let is_alone = has_entries && self.uncommitted.is_empty();
-            self.uncommitted.push_back(Append { last: last.index, since, is_alone });
+            self.uncommitted.push(Append { last: last.index, since, is_alone });
         }
     }
 
