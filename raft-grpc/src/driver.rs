@@ -507,7 +507,7 @@ impl Driver {
                     self.publisher.set_voters(self.leadership.voters());
                 }
                 Event::SnapshotFetched { snapshot, .. } => {
-                    self.catch_up.on_download_begun(snapshot)
+                    self.catch_up.on_download_begun(snapshot);
                 }
                 Event::SnapshotInstalled { snapshot } => self.catch_up.on_installed(snapshot),
                 Event::TransferFailed { .. } => self.leadership.on_transfer_failed(),

@@ -88,7 +88,7 @@ impl Transfer {
             let mut config = Config::new(n(node as u64 + 1), seed);
             config.snapshot_chunk_bytes_max = CHUNK;
             config.snapshot_window_bytes = setup.windows[node];
-            Node::new(config, restored, Instant::default()).unwrap()
+            Node::new(config, restored, Instant::default()).expect("a sound start")
         });
         let report = nodes[RECEIVER].report();
         nodes[SENDER].note_report(n(2), report);

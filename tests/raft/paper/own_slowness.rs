@@ -259,7 +259,7 @@ fn transfer_under_shared_slowness_reaches_its_target() {
 fn step_down_time(syncs: &[u64]) -> Option<u64> {
     let (mut node, mut now) = (TestNode::leader(&[1, 2, 3]), 0);
     let commit = |node: &mut TestNode| {
-        node.propose(&["a"]).unwrap();
+        node.propose(&["a"]).expect("it leads");
         node.receive_all_acks();
     };
     node.stall_disk();

@@ -469,7 +469,7 @@ fn partitioned_leader_serves_no_stale_read() {
     }
 }
 
-/// §6.2: a leader without answers from a majority for an election timeout steps down, so that
+/// §6.2: a leader without answers from a majority for two election timeouts steps down, so that
 /// clients try other nodes. A leader with a majority stays, even if some servers are silent.
 #[test]
 fn leader_without_quorum_steps_down() {

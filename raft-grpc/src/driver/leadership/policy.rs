@@ -86,7 +86,6 @@ impl Policy {
         reason_to_step_down.map_or_else(|| self.decide_handover(seen), Decision::StepDown)
     }
 
-    #[expect(clippy::match_same_arms, reason = "each arm has its own reason")]
     fn decide_handover(&mut self, seen: &Observation) -> Decision {
         let (status, voters) = (&seen.status, self.fitness.voters());
         let preferred = self.handover.poll_preferred(seen, voters);

@@ -29,6 +29,30 @@ fn light_load_on_slow_disks_is_not_shed() {
 }
 
 #[test]
+fn light_load_on_disks_that_are_slow_after_hanging_is_soon_admitted_again() {
+    simulate(|| {
+        let cluster = Cluster::new(3).with_config(send_few_heartbeats).start_all();
+        let leader = cluster.leader();
+        assert_eq!(cluster.propose(leader, 1), Ok(1));
+        let node = cluster.node(leader).with_timeout(Duration::from_secs(5));
+        let write_for = |seconds: u32, sync_ms| {
+            let sync = Duration::from_millis(sync_ms);
+            for number in 1..=3 {
+                cluster.machine(number).slow_down(Work::Sync, sync..=sync);
+            }
+            let write = |_| {
+                advance_time(Duration::from_millis(100));
+                node.submit(vec![0; 100].into())
+            };
+            Vec::from_iter((0..10 * seconds).map(write))
+        };
+        let _troubled = (write_for(7, 7500), write_for(12, 1600));
+        let errors = write_for(5, 1600).into_iter().filter_map(|it| block_on(it).err());
+        assert_eq!(Vec::from_iter(errors), []);
+    });
+}
+
+#[test]
 fn slow_syncs_are_published_while_recent_and_logged_once() {
     simulate(|| {
         let cluster = Cluster::start_new(1);

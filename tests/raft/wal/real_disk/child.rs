@@ -41,7 +41,7 @@ pub(crate) struct Plan {
 impl Plan {
     pub(crate) fn wal_config(&self) -> WalConfig {
         configure(config_for_directory(&self.dir, self.allocates()), |it| {
-            it.segment_bytes = self.segment_bytes
+            it.segment_bytes = self.segment_bytes;
         })
     }
 
