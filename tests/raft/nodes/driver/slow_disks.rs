@@ -29,6 +29,7 @@ fn light_load_on_slow_disks_is_not_shed() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn light_load_on_disks_that_are_slow_after_hanging_is_soon_admitted_again() {
     simulate(|| {
         let cluster = Cluster::new(3).with_config(send_few_heartbeats).start_all();
