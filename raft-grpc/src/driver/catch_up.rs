@@ -103,6 +103,8 @@ impl CatchUp {
         if is_placeholder_snapshot(snapshot) {
             return; // Requesting it only makes the leader copy its state.
         }
+        let SnapshotId { position, length, .. } = snapshot;
+        tracing::info!(node = %self.id, "fetches a snapshot as of {position}: {length} bytes");
         self.downloads = self.downloads.saturating_add(1);
         if self.downloads <= DOWNLOADS_MAX {
             return;
@@ -110,8 +112,9 @@ impl CatchUp {
         let advice = if self.has_refused {
             "Its state machine is too slow for the writes, or `restore_backlog_bytes_max` too low"
         } else {
-            "Check its link and its disk. At the leader, raise `snapshot_bytes_per_second_max` for a \
-             quicker transfer, or `trailing_bytes_max` for a longer log; on hosts, `log_bytes_max` too"
+            "Check its link and its disk. On all nodes, raise `snapshot_bytes_per_second_max` for a \
+             quicker transfer, or `snapshot_after_bytes` for a longer log (with many groups, also \
+             `log_bytes_max`)"
         };
         self.warn(format_args!("it fetches {} snapshots in a row. {advice}", self.downloads));
     }

@@ -16,7 +16,11 @@ fn state(case: CatchUp) -> Counter {
     Counter { padding: case.state_bytes as usize, ..Counter::default() }
 }
 
-async fn start(world: &World, case: CatchUp, change: fn(&mut NodeConfig)) -> SimCluster<Counter> {
+async fn start(
+    world: &World,
+    case: CatchUp,
+    change: impl Fn(&mut NodeConfig) + 'static,
+) -> SimCluster<Counter> {
     CatchUp::lower_limits(world);
     let configure = move |config: &mut NodeConfig| {
         case.configure(config);
@@ -119,13 +123,19 @@ fn follower_with_hung_restore_stops_at_limit_names_it_and_recovers() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn follower_under_too_low_cap_names_setting() {
-    World::run(1, async |world| {
-        let case = CatchUp { state_bytes: 100 << 10, ..CatchUp::default() };
-        let cluster = start(&world, case, |it| it.snapshot_bytes_per_second_max = 8 << 10).await;
-        Drill::new(&world, &Group::Alone(&cluster), None).lag_for(case, 40 * SECOND).await;
-        assert_eq!(count_warnings(&world, "snapshot_bytes_per_second_max"), 1);
-    });
+fn follower_under_too_low_cap_names_setting_that_helps() {
+    for (snapshot_after_bytes, warnings) in [(64 << 10, 1), (512 << 10, 0)] {
+        World::run(1, async |world| {
+            let case = CatchUp { state_bytes: 100 << 10, ..CatchUp::default() };
+            let change = move |config: &mut NodeConfig| {
+                config.snapshot_bytes_per_second_max = 8 << 10;
+                config.snapshot_after_bytes = snapshot_after_bytes;
+            };
+            let cluster = start(&world, case, change).await;
+            Drill::new(&world, &Group::Alone(&cluster), None).lag_for(case, 40 * SECOND).await;
+            assert_eq!(count_warnings(&world, "snapshot_after_bytes"), warnings);
+        });
+    }
 }
 
 #[test]
