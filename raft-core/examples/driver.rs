@@ -1,7 +1,7 @@
 //! A complete driver around `raft-core`, to copy: writes, linearizable reads, snapshots and
 //! restarts, for a fixed set of members. The replicated state is a text to which commands append.
 //!
-//! Keep [`Driver`], and give it your own state machine, [`Disk`] and [`Host`]. In the demonstration
+//! Keep `Driver`, and give it your own state machine, `Disk` and `Host`. In the demonstration
 //! at the end, nodes are threads and the network is channels. `cargo run -p raft-core --example
 //! driver` cuts off one leader and kills another. The project's tests run this file under random faults.
 
