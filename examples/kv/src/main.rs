@@ -38,6 +38,9 @@ struct Options {
     /// The address of all nodes; node I has the ports 7000 + I and 9000 + I
     #[arg(long, default_value = "127.0.0.1")]
     address: IpAddr,
+    /// Add this to all ports, if another program has one of them; the same at all nodes
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=50_000))]
+    port_offset: u16,
     /// The directory for the data
     #[arg(long, default_value = "kv-data")]
     data: PathBuf,
@@ -64,7 +67,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error + Send + Sync>> {
     let metrics = PrometheusBuilder::new().install_recorder()?;
 
     let id = options.id;
-    let raft = move |id| address_of(options.address, 7000, id);
+    let raft = move |id| address_of(options.address, 7000 + options.port_offset, id);
     let members = (1..=options.nodes).filter_map(NodeId::new);
     let peers = members.map(|id| Ok((id, raft(id)?.to_string())));
     let peers = peers.collect::<Result<BTreeMap<_, _>, String>>()?;
@@ -91,7 +94,8 @@ async fn run(options: Options) -> Result<(), Box<dyn Error + Send + Sync>> {
         .route("/metrics", get(|| async move { metrics.render() }))
         .with_state(node.clone())
         .nest("/admin", recipes::admin::admin(node.clone()));
-    let listener = tokio::net::TcpListener::bind(address_of(options.address, 9000, id)?).await?;
+    let http = address_of(options.address, 9000 + options.port_offset, id)?;
+    let listener = tokio::net::TcpListener::bind(http).await?;
     let stop = node.clone();
     let http = axum::serve(listener, routes).with_graceful_shutdown(async move {
         // Hands leadership over, so that the others go on at once.

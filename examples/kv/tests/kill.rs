@@ -7,7 +7,7 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use raft_grpc::{BackupReader, NodeConfig, NodeId, StateMachine as _};
@@ -31,12 +31,26 @@ fn private_loopback_ip() -> String {
     if TcpListener::bind((&*private, 0)).is_ok() { private } else { "127.0.0.1".to_owned() }
 }
 
+/// An offset at which the ports of four nodes are free. They then lie above the ports that people
+/// choose, and below those that the system gives to connections.
+static PORT_OFFSET: LazyLock<u16> = LazyLock::new(|| {
+    let is_free = |port| TcpListener::bind((private_loopback_ip(), port)).is_ok();
+    let ports = || (7001..=7004).chain(9001..=9004);
+    (10_000..20_000).step_by(10).find(|offset| ports().all(|port| is_free(port + offset))).unwrap()
+});
+
+/// The address of a node: `base` is 7000 for Raft, and 9000 for HTTP.
+fn address_of(base: u16, id: u64) -> String {
+    format!("{}:{}", private_loopback_ip(), u64::from(base + *PORT_OFFSET) + id)
+}
+
 /// The tests share the ports, so they take turns.
 static PORTS: Mutex<()> = Mutex::new(());
 
 fn node_command(id: u64, data: &Path) -> Command {
     let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"));
     kv.args(["--id", &id.to_string(), "--address", &private_loopback_ip(), "--data"]).arg(data);
+    kv.arg(format!("--port-offset={}", *PORT_OFFSET));
     kv
 }
 
@@ -46,7 +60,7 @@ fn start(id: u64, data: &Path) -> Node {
 
 /// The status and the body of the answer, if there is one.
 fn request(id: u64, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
-    let mut stream = TcpStream::connect((private_loopback_ip(), 9000 + id as u16)).ok()?;
+    let mut stream = TcpStream::connect(address_of(9000, id)).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
     let length = body.len();
     write!(
@@ -215,7 +229,7 @@ fn bootstrap_with_existing_data(data: &Path) -> Result<(), Box<dyn std::error::E
     change.commit()?;
     drop(database);
     existing_data::export(&store::Store::open(&file).map_err(|it| it.to_string())?, data)?;
-    let address = |id: NodeId| (id, format!("{}:700{}", private_loopback_ip(), id.get()));
+    let address = |id: NodeId| (id, address_of(7000, id.get()));
     let peers = BTreeMap::from_iter((1..=3).filter_map(NodeId::new).map(address));
     for (&id, address) in &peers {
         let log = data.join(format!("{id}/raft"));
@@ -230,7 +244,7 @@ fn bootstrap_with_existing_data(data: &Path) -> Result<(), Box<dyn std::error::E
 #[test]
 fn existing_data_reaches_member_and_backup_of_admin_routes() {
     let _turn = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
-    let (data, ip) = (tempfile::tempdir().unwrap(), private_loopback_ip());
+    let data = tempfile::tempdir().unwrap();
     bootstrap_with_existing_data(data.path()).unwrap();
     let _nodes = [1, 2, 3].map(|id| start(id, data.path()));
     let _new =
@@ -243,7 +257,7 @@ fn existing_data_reaches_member_and_backup_of_admin_routes() {
     ] {
         assert_eq!(request(1, method, path, "").unwrap().0, status, "{method} {path}");
     }
-    retry_until_success(&[1], "PUT", "/admin/members/4", &format!("{ip}:7004"));
+    retry_until_success(&[1], "PUT", "/admin/members/4", &address_of(7000, 4));
     retry_until_success(&[1], "DELETE", "/admin/members/3", "");
     while retry_until_success(&[1], "POST", "/admin/transfer/4", "") != "n4 leads\n" {}
     assert_eq!(retry_until_success(&[4], "GET", "/keys/color", ""), "blue");
@@ -256,7 +270,7 @@ fn existing_data_reaches_member_and_backup_of_admin_routes() {
     let voters = members.as_array().unwrap().iter().filter(|it| it["voter"] == true);
     assert_eq!(Vec::from_iter(voters.map(|it| it["id"].as_u64().unwrap())), [1, 2, 4]);
 
-    let mut stream = TcpStream::connect(format!("{ip}:9004")).unwrap();
+    let mut stream = TcpStream::connect(address_of(9000, 4)).unwrap();
     stream.write_all(b"GET /admin/backup HTTP/1.0\r\n\r\n").unwrap();
     let mut answer = BufReader::new(stream);
     assert!(answer.by_ref().lines().any(|line| line.unwrap().is_empty()));

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use mini_leaderboard::http;
 use tokio::sync::{Mutex, watch};
@@ -26,33 +27,38 @@ fn kill(signal: &str, process: &str) -> bool {
     Command::new("sh").args(["-c", &command]).status().is_ok_and(|it| it.success())
 }
 
-/// The tests share the ports, so they take turns.
+/// The tests would choose the same ports, so they take turns.
 static PORTS: Mutex<()> = Mutex::const_new(());
 
-/// The balancer's address, as soon as the nodes of the previous test have left their ports.
-async fn free_balancer_address() -> SocketAddr {
+/// An address for the balancer at which the ports of all processes are free.
+fn free_balancer_address() -> SocketAddr {
     // An address of the loopback network for this process alone. macOS has only 127.0.0.1.
     let [_, a, b, c] = std::process::id().to_be_bytes();
     let private = Ipv4Addr::new(127, 100 + a, b, c);
     let ip = if TcpListener::bind((private, 0)).is_ok() { private } else { Ipv4Addr::LOCALHOST };
-    let deadline = Instant::now() + Duration::from_secs(10);
-    for port in (8000..=8003).chain(7101..=7103) {
-        while let Err(error) = TcpListener::bind((ip, port)) {
-            assert!(Instant::now() < deadline, "stop the program at {ip}:{port}: {error}");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    }
-    (ip, 8000).into()
+    let is_free = |offset: &u16| {
+        (8000..=8003).chain(7101..=7103).all(|port| TcpListener::bind((ip, port + offset)).is_ok())
+    };
+    // Above the ports that people choose, and below those that the system gives to connections.
+    let offset = (10_000..20_000).step_by(10).find(is_free).unwrap();
+    (ip, 8000 + offset).into()
+}
+
+fn program(balancer: SocketAddr, data: &Path) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_mini-leaderboard"));
+    command.arg(format!("--address={}", balancer.ip()));
+    command.arg(format!("--port-offset={}", balancer.port() - 8000));
+    command.arg("--data").arg(data).stdout(Stdio::piped());
+    command
 }
 
 #[tokio::test]
 async fn first_start_with_early_vote_logs_no_warning() {
     let _turn = PORTS.lock().await;
-    let (balancer, data) = (free_balancer_address().await, tempfile::tempdir().unwrap());
+    let (balancer, data) = (free_balancer_address(), tempfile::tempdir().unwrap());
     let log = tempfile::NamedTempFile::new().unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mini-leaderboard"));
-    command.args(["--address", &balancer.ip().to_string(), "--data"]).arg(data.path());
-    command.stdout(Stdio::piped()).stderr(log.reopen().unwrap());
+    let mut command = program(balancer, data.path());
+    command.stderr(log.reopen().unwrap());
     let mut cluster = Process(command.spawn().unwrap());
     // The fourth line says that the balancer listens.
     BufReader::new(cluster.0.stdout.take().unwrap()).lines().nth(3).unwrap().unwrap();
@@ -68,14 +74,11 @@ async fn first_start_with_early_vote_logs_no_warning() {
 #[tokio::test]
 async fn votes_while_each_node_is_killed_count_once() {
     let _turn = PORTS.lock().await;
-    let balancer = free_balancer_address().await;
+    let balancer = free_balancer_address();
     let data = tempfile::tempdir().unwrap();
     let start = |arguments: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_mini-leaderboard"));
-        command.args(["--address", &balancer.ip().to_string(), "--data"]).arg(data.path());
-        Process(
-            command.args(arguments).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap(),
-        )
+        let mut command = program(balancer, data.path());
+        Process(command.args(arguments).stderr(Stdio::null()).spawn().unwrap())
     };
     let mut cluster = start(&[]);
     let lines = BufReader::new(cluster.0.stdout.take().unwrap()).lines();
@@ -100,7 +103,7 @@ async fn votes_while_each_node_is_killed_count_once() {
     let run = async {
         // A leader keeps its role until it dies, so at least one of the three leads at its turn.
         for (number, line) in (1..=3).zip(&lines) {
-            let node = SocketAddr::new(balancer.ip(), 8000 + number);
+            let node = SocketAddr::new(balancer.ip(), balancer.port() + number);
             await_votes().await;
             assert!(kill("KILL", line.rsplit(' ').next().unwrap()));
             await_votes().await;

@@ -107,8 +107,10 @@ async fn hosts_on_own_servers_elect_leader() {
     let private = format!("127.{}.{b}.{c}", 100 + a);
     // macOS has only one such address.
     let ip = if TcpListener::bind((&*private, 0)).is_ok() { &private } else { "127.0.0.1" };
-    let address = |id| format!("{ip}:720{id}");
-    let peers = BTreeMap::from([1, 2, 3].map(|id| (n(id), address(id))));
+    // Below the ports that the system gives to connections.
+    let addresses = (16_000..17_000).map(|port| format!("{ip}:{port}"));
+    let free = addresses.filter(|address| TcpListener::bind(address).is_ok());
+    let peers = BTreeMap::from_iter([1, 2, 3].map(n).into_iter().zip(free));
     let dir = tempfile::tempdir().unwrap();
     let mut running = Vec::new();
     for (&id, address) in &peers {
