@@ -25,11 +25,16 @@ pub(super) fn link_faults(
         let why = link.error.as_ref().map(|error| format!(" ({error})")).unwrap_or_default();
         let (from, at) = (format_node_list(&down), sanitize(&format!("{}{why}", link.address)));
         found.push(if own.is_none() && up.is_empty() {
-            format!(
+            let report = format!(
                 "node {id} is down or cut off: {from} cannot reach it at {at}. Start it, or check \
-                 the network; if it is gone for good, run `{}`",
-                advice::remove_member(id)
-            )
+                 the network"
+            );
+            // Only a leader can change the members.
+            if views.iter().any(|view| view.leader.is_some()) {
+                format!("{report}; if it is gone for good, run `{}`", advice::remove_member(id))
+            } else {
+                report
+            }
         } else {
             format!(
                 "the network fails: {from} cannot reach node {id} at {at}, although it runs. Check \

@@ -108,7 +108,8 @@ fn report_replication_faults(
     let is_led = views.iter().any(|view| view.leader.is_some());
     if !is_led {
         let text = "there is no leader: an election is in progress, or no majority is running and \
-                    connected";
+                    connected. If most nodes are lost for good, delete nothing, and follow \
+                    docs/recovery.md in the manual";
         found.push(Cause::NoLeader.to_finding(text.to_owned()));
     }
     // Only members are asked, so a stall of such a leader would go unnoticed.

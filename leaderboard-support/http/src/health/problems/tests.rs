@@ -109,6 +109,20 @@ fn each_fault_yields_one_matching_diagnosis() {
 }
 
 #[test]
+fn lost_node_yields_advice_to_remove_it_only_while_a_node_leads() {
+    let down = |id| json!({ "id": id, "address": "a:1", "connected": false });
+    for (leader, links, advice, futile) in [
+        (json!(1), json!([down(3)]), "members remove 3", "recovery.md"),
+        (json!(null), json!([down(2), down(3)]), "recovery.md", "members remove"),
+    ] {
+        let survivor = view(1, &json!({ "leader": leader, "links": links }));
+        let said = Vec::from_iter(diagnose(&[&survivor], &[]).into_iter().map(|it| it.text));
+        let said = said.join("\n");
+        assert!(said.contains(advice) && !said.contains(futile), "{said}");
+    }
+}
+
+#[test]
 fn no_free_inodes_is_a_problem_only_with_low_space() {
     for (space, kind) in [("ample", Severity::Note), ("low", Severity::Lasting)] {
         let view = view(1, &json!({ "log": { "space": space }, "disk": { "free_inodes": 0 } }));
