@@ -18,6 +18,48 @@ pub(crate) const SEPARATORS: [Separator; 4] =
 pub(crate) const ONLY_TWO_CELLS: &str = "the separators colon, equals, dash and space cut a line \
     only in two, a player and a score: for more columns, put commas or tabs between them";
 
+/// The signs that the lines of a file have more than two cells.
+#[derive(Default)]
+pub(crate) struct ExtraCells {
+    /// The first name that looks like several cells, of which one is a number: `ada:58`.
+    joined_name: Option<String>,
+    /// Whether some line surely has two cells. `ada:58:30` may have a time, or three cells.
+    has_plain_line: bool,
+    has_score: bool,
+}
+
+impl ExtraCells {
+    pub(crate) fn observe(&mut self, lines: Lines, row: &BadRow) {
+        if row.score.is_empty() {
+            return;
+        }
+        self.has_score = true;
+        let separator = lines.separator.text();
+        let name = &row.player;
+        if name.contains(separator) && name.split(separator).map(str::trim).any(is_number) {
+            self.joined_name.get_or_insert_with(|| name.clone());
+        } else if !row.score.contains(separator) {
+            self.has_plain_line = true;
+        }
+    }
+
+    pub(crate) fn notice(&self, options: &Options) -> Option<String> {
+        if self.has_plain_line {
+            return None;
+        }
+        let sign = match &self.joined_name {
+            Some(name) => format!(
+                "the names have the separator and a number in them, as {} has",
+                quoted(name)
+            ),
+            None if !self.has_score => "no line has a name, the separator and a score".to_owned(),
+            None if options.expects_times || options.scale.is_some() => return None,
+            None => "each line has either a time or more than two cells".to_owned(),
+        };
+        Some(format!("Warning: {sign}; {ONLY_TWO_CELLS}"))
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lines {
     separator: Separator,
@@ -78,12 +120,6 @@ impl Lines {
                 || name.ends_with(" -")
                 || score.starts_with(','));
         (is_number(score) && !name.is_empty() && !is_other_separator).then_some((name, score))
-    }
-
-    /// Whether a name looks like several cells, of which one is a number: `ada:58`.
-    pub(crate) fn hides_column(self, name: &str) -> bool {
-        let separator = self.separator.text();
-        name.contains(separator) && name.split(separator).map(str::trim).any(is_number)
     }
 
     /// The option that chooses this reading, and the first player that it gives.

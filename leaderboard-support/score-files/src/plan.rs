@@ -8,7 +8,7 @@ use leaderboard_app_state::types;
 use super::census::Census;
 use super::columns::Columns;
 use super::header::Header;
-use super::lines::ONLY_TWO_CELLS;
+use super::lines::ExtraCells;
 use super::namesakes::Namesakes;
 use super::notation::{Evidence, Notation};
 use super::options::Options;
@@ -17,7 +17,7 @@ use super::rivals::Rivals;
 use super::rows::{Input, Rows};
 use super::scaling::read_score;
 use super::totals::Totals;
-use super::{Cells, RowError, fatal_error, quoted};
+use super::{Cells, RowError, fatal_error};
 
 /// All that the reading of a row takes from other rows.
 #[derive(Clone, Debug, Default)]
@@ -96,8 +96,7 @@ struct Findings {
     census: Census,
     /// The line and the player of the first row with a score.
     first_row: Option<(u64, String)>,
-    /// Whether some row with a score has a name that hides no column.
-    has_plain_name: bool,
+    extra_cells: ExtraCells,
 }
 
 impl Findings {
@@ -117,8 +116,8 @@ impl Findings {
         if self.first_row.is_none() && (has_score || is_readable) && !cells.row.player.is_empty() {
             self.first_row = Some((cells.row.line, cells.row.player.clone()));
         }
-        if !self.has_plain_name && (has_score || is_readable) {
-            self.has_plain_name = !rows.hides_column(&cells.row.player);
+        if let Some(lines) = rows.lines() {
+            self.extra_cells.observe(lines, &cells.row);
         }
         let Some(columns) = rows.columns() else { return };
         if has_score {
@@ -139,12 +138,9 @@ impl Findings {
         let (mut questions, mut notices) = (Vec::new(), Vec::new());
         if let Some((line, player)) = &self.first_row {
             notices.extend(rows.first_row_notice(*line, player, &options));
-            if !self.has_plain_name {
-                notices.push(format!(
-                    "Warning: every name has the separator and a number in it, as {} has; {ONLY_TWO_CELLS}",
-                    quoted(player)
-                ));
-            }
+        }
+        if rows.lines().is_some() {
+            notices.extend(self.extra_cells.notice(&options));
         }
         if let Some(columns) = rows.columns() {
             let mut left = self.rivals.judge(columns, &options, self.namesakes.has_repeats());

@@ -115,9 +115,12 @@ impl<R> Rows<R> {
         Some(format!("In line {line}, {} counts as a player; {remedy}", quoted(player)))
     }
 
-    /// Whether this name may have swallowed a column, because its line was cut only in two.
-    pub(crate) fn hides_column(&self, name: &str) -> bool {
-        matches!(self, Self::Text(_, Layout::Lines(lines)) if lines.hides_column(name))
+    /// The layout, if it cuts each line only in two.
+    pub(crate) const fn lines(&self) -> Option<Lines> {
+        match self {
+            Self::Text(_, Layout::Lines(lines)) => Some(*lines),
+            _ => None,
+        }
     }
 
     pub(crate) const fn is_comma_separated(&self) -> bool {

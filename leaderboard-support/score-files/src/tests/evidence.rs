@@ -553,3 +553,22 @@ fn line_with_three_cells_is_cut_in_two_with_warning_or_refused() {
         assert!(refusal.contains("only in two"), "{refusal}");
     }
 }
+
+#[test]
+fn third_cell_that_is_no_plain_number_yields_warning() {
+    for (file, chosen, warns) in [
+        ("p-a:58:3\np-b:54:12", "separator=colon", true),
+        ("p-a:58:3\np-b:54:12", "separator=colon scale=1", true),
+        ("p-a:58:30\np-b:54:12", "separator=colon", true),
+        ("p-a:58:30\np-b:54:12", "separator=colon scale=1", false),
+        ("p-a:58:red\np-b:54:blue", "separator=colon", true),
+        ("p-a 58 2026-01-01\np-b 54 2026-01-02", "separator=space", true),
+    ] {
+        let said = match Survey::with_options(Input::Text(Cursor::new(file)), options(chosen), drop)
+        {
+            Ok(survey) => survey.reading,
+            Err(refusal) => refusal.to_string(),
+        };
+        assert_eq!(said.contains("only in two"), warns, "{file} with {chosen}: {said}");
+    }
+}

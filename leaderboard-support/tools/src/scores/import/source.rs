@@ -55,7 +55,7 @@ pub(super) struct ReadingArgs {
     #[arg(long, value_name = "COLUMN")]
     score_column: Option<String>,
     /// Separator between the cells of a line. Colon, equals, dash and space cut a line only in two:
-    /// a player and a score [default: detected from the content]
+    /// a player and a score. A dash needs a space on each side [default: detected from the content]
     #[arg(long, value_name = "NAME")]
     separator: Option<Separator>,
     /// In a JSON file with several lists, the path of the list or object that has the rows, such as
