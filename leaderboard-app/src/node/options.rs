@@ -235,9 +235,9 @@ pub(crate) struct NodeOptions {
         value_parser = parse_duration_or_zero
     )]
     pub(crate) scrub_interval: Duration,
-    /// Start although the log is damaged and no other voter has the lost entries. Acknowledged
-    /// writes may be lost: the node keeps the entries before the damage, and sets the remaining
-    /// files aside. Applies to one start, so it has no variable
+    /// Start a cluster's only voter although its log is damaged; with several voters, this has no
+    /// effect. Acknowledged writes may be lost: the node keeps the entries before the damage, and
+    /// sets the remaining files aside. Applies to one start, so it has no variable
     #[arg(long)]
     pub(crate) accept_data_loss: bool,
     /// API keys, limits and TLS for clients
