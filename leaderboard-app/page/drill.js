@@ -1,7 +1,7 @@
 // Only with `leaderboard cluster`, the launcher, which lets whoever sits at its machine do harm to the
 // nodes that it has started: buttons for that, and the score of what is written meanwhile.
 
-import { ask, poller, Problem } from "./service.js";
+import { ask, paced, poller, Problem } from "./service.js";
 import { note } from "./timeline.js";
 import { $, fromTemplate, node, number, setData, setText } from "./words.js";
 
@@ -28,7 +28,7 @@ function harm(victim) {
 
 function start() {
   wake = poller(async () => take(await ask(PATH)), {
-    every: () => EVERY_MS,
+    every: () => paced(EVERY_MS),
     // The launcher listens to nobody else than whoever sits at its machine.
     failed: ({ status }) => { if (status === 404) $("drill").hidden = true; },
   });

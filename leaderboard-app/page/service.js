@@ -72,6 +72,8 @@ export async function ask(path, { timeout = REQUEST_MS_MAX, quiet = false, heade
   const signal = AbortSignal.timeout(timeout + GRACE_MS);
   const within = { ...headers, "Request-Timeout": `${timeout}ms` };
   const response = await reach(path, { signal, headers: within, ...init });
+  // Not for streams: their 429 may mean too many viewers, and then polls must be quick.
+  if (response.status === 429) limitedUntil = Date.now() + 20 * LIMITED_POLL_MS;
   const text = await response.text().catch(() => { throw unreached(signal); });
   const body = parsed(text);
   if (response.ok && body !== null) return { body, text, headers: response.headers };
@@ -185,7 +187,6 @@ export async function reach(path, { headers, ...init }) {
     });
     sentWith.set(response, Authorization);
     recordAnswer(response);
-    if (response.status === 429) limitedUntil = Date.now() + 20 * LIMITED_POLL_MS;
     return response;
   } catch {
     throw unreached(init.signal);
