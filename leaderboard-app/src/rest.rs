@@ -221,7 +221,7 @@ impl Rest {
         // Before the API key, which another cluster would not know.
         cluster_check::check_cluster_header(&self.api, request, route)?;
         let (method, headers) = (request.method(), request.headers());
-        if route.is_unguarded(method) {
+        if route.is_unguarded(method, &request.body().size_hint()) {
             return Ok(None);
         }
         let required = route.requires(method, request.uri().path());

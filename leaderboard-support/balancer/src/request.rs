@@ -27,7 +27,7 @@ use leaderboard_app_http::headers::{
     UNKNOWN_CLUSTER,
 };
 use leaderboard_app_http::keyed_hash::KeyedHash;
-use leaderboard_app_http::model::has_other_scheme;
+use leaderboard_app_http::model::is_proxy_login;
 use leaderboard_app_http::protection::is_player_token;
 use leaderboard_app_http::routes::Kind;
 use leaderboard_app_http::{hex, routes};
@@ -193,7 +193,7 @@ impl ClientRequest {
     /// Players cannot open one, because a few such connections could use up a node's budget for all.
     pub(crate) fn mux_key(&self) -> Option<&HeaderValue> {
         let own = self.headers.get(AUTHORIZATION).filter(|key| !is_player_token(key));
-        own.filter(|it| !has_other_scheme(it)).or(self.nodes_key.as_ref())
+        own.filter(|it| !is_proxy_login(it)).or(self.nodes_key.as_ref())
     }
 
     /// The time until the deadline.

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use http::header::{AUTHORIZATION, VIA};
 use http::{HeaderValue, Request, Response};
-use hyper::body::{Body as _, Incoming};
+use hyper::body::{Body, Incoming};
 use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::connector::Connector;
@@ -175,7 +175,7 @@ impl Handler for ClientHandler {
 
 /// Nodes check access too, but those that listen only on this machine may have no keys. Returns the
 /// scopes that allow the request, and the name of its key only if the log is to record that.
-fn authorize<B>(
+fn authorize<B: Body>(
     shared: &Shared,
     request: &Request<B>,
     route: &routes::Path,
@@ -183,7 +183,7 @@ fn authorize<B>(
     own: Option<BalancerPath<'_>>,
 ) -> Result<(Caller, Option<Scopes>), Denial> {
     let (method, path, headers) = (request.method(), request.uri().path(), request.headers());
-    if route.is_unguarded(method) {
+    if route.is_unguarded(method, &request.body().size_hint()) {
         return Ok(Default::default());
     }
     let required = match own {

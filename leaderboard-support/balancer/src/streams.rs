@@ -18,7 +18,7 @@ use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderValue, Response};
 use leaderboard_app_http::body::Body;
 use leaderboard_app_http::headers::{JOIN, RAFT_CLUSTER, RAFT_LEADER, SHARED_STREAM};
-use leaderboard_app_http::model::has_other_scheme;
+use leaderboard_app_http::model::is_proxy_login;
 use percent_encoding::percent_decode_str;
 use raft_env::sim;
 use raft_env::sync::lock;
@@ -142,7 +142,7 @@ impl Streams {
             target,
             has_token,
             // A proxy's password is no key, and may differ for each viewer.
-            authorization: authorization.clone().filter(|it| !has_token && !has_other_scheme(it)),
+            authorization: authorization.clone().filter(|it| !has_token && !is_proxy_login(it)),
             cluster: request.headers.get(RAFT_CLUSTER).and_then(copy),
         };
         let (subscription, is_new) = self.subscribe(key)?;

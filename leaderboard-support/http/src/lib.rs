@@ -72,7 +72,7 @@ pub mod model {
     pub use crate::problem::code::Code;
     pub use crate::protection::cors::PREFLIGHT_REFUSED;
     pub use crate::protection::denial::{Denial, missing_scope};
-    pub use crate::protection::guard::{Caller, has_other_scheme};
+    pub use crate::protection::guard::{Caller, is_proxy_login};
     pub use crate::protection::options::ProtectionOptions;
     pub use crate::protection::permissions::Requirement;
     pub use crate::protection::scope::{Scope, Scopes};

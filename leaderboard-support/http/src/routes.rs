@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 
 use http::header::IF_NONE_MATCH;
 use http::{HeaderMap, Method};
+use hyper::body::SizeHint;
 
 use crate::headers::IMPORT_ID;
 use crate::protection::permissions::Requirement;
@@ -373,12 +374,13 @@ impl Path {
     }
 
     /// Whether the guard lets every such request pass: a probe, or the read of a fixed file. A page
-    /// can wait out a rate limit only after its scripts have loaded.
+    /// can wait out a rate limit only after its scripts have loaded. Neither needs a body, and a
+    /// balancer would buffer one.
     #[doc(hidden)]
-    pub fn is_unguarded(&self, method: &Method) -> bool {
+    pub fn is_unguarded(&self, method: &Method, body: &SizeHint) -> bool {
         let is_static = self.routes.is_empty() && !self.is_unknown();
         let is_file = is_static || self.pattern == OPENAPI.pattern;
-        self.is_probe(method) || is_file && method.is_safe()
+        body.exact() == Some(0) && (self.is_probe(method) || is_file && method.is_safe())
     }
 
     /// The kind of a request with this method. Nodes may be newer than the balancer, so an unknown
@@ -437,11 +439,15 @@ mod tests {
     }
 
     #[test]
-    fn request_is_unguarded_only_if_it_reads_and_needs_no_key() {
+    fn request_is_unguarded_only_if_it_reads_without_key_and_body() {
+        let empty = SizeHint::with_exact(0);
         for path in paths() {
             let is_open = path.scopes(&Method::GET).is_none();
-            assert_eq!(path.is_unguarded(&Method::GET), is_open, "{path:?}");
-            assert!(!path.is_unguarded(&Method::POST), "{path:?}");
+            assert_eq!(path.is_unguarded(&Method::GET, &empty), is_open, "{path:?}");
+            assert!(!path.is_unguarded(&Method::POST, &empty), "{path:?}");
+            for body in [SizeHint::with_exact(1), SizeHint::new()] {
+                assert!(!path.is_unguarded(&Method::GET, &body), "{path:?}");
+            }
         }
     }
 

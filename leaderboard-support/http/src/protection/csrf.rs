@@ -18,19 +18,32 @@ pub fn check_origin(
     let Some(origin) = headers.get(ORIGIN) else { return Ok(()) };
     let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
     match (origin, host) {
-        (Some((_, origin)), Some(host))
-            if origin.as_bytes().eq_ignore_ascii_case(host.as_bytes()) =>
-        {
+        (Some((scheme, origin)), Some(host)) if is_same_host(scheme, origin, host) => {
             if !is_open || is_safe_from_dns_rebinding(origin) {
                 return Ok(());
             }
             Err("Without API keys, you can administer the cluster only from a page at localhost \
                  or at an IP address. Open the page there, use the command line, or start the nodes with --api-keys.")
         }
-        _ => Err("The headers Origin and Host differ, as if a page of another site had sent the \
-            request. A proxy must pass on Host with its port; in nginx, with \
-            `proxy_set_header Host $http_host`."),
+        _ => {
+            Err("A page of another site cannot do this, even with --cors-origin: use the command \
+            line, or a server of your own. If this is the service's own page, a proxy must pass on \
+            Host with its port, also in any X-Forwarded-Host; in nginx, with \
+            `proxy_set_header Host $http_host`.")
+        }
     }
+}
+
+/// A browser leaves the default port of the scheme out, but a proxy may add it.
+fn is_same_host(scheme: &str, origin: &str, host: &HeaderValue) -> bool {
+    let default_port = match scheme {
+        "http" => ":80",
+        "https" => ":443",
+        _ => "",
+    };
+    let is_origin = |host: &[u8]| host.eq_ignore_ascii_case(origin.as_bytes());
+    let host = host.as_bytes();
+    is_origin(host) || host.strip_suffix(default_port.as_bytes()).is_some_and(is_origin)
 }
 
 /// Whether this is `localhost` or an IP address, which nobody can point elsewhere.
@@ -39,4 +52,26 @@ fn is_safe_from_dns_rebinding(host: &str) -> bool {
     let name = name.map_or(host, |(name, _)| name);
     let address = name.trim_start_matches('[').trim_end_matches(']');
     name.eq_ignore_ascii_case("localhost") || address.parse::<IpAddr>().is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn host_matches_origin_only_with_same_or_default_port() {
+        for (origin, host, is_allowed) in [
+            ("https://a.example", "A.example", true),
+            ("https://a.example", "a.example:443", true),
+            ("http://a.example", "a.example:80", true),
+            ("http://a.example", "a.example:443", false),
+            ("https://a.example:8443", "a.example", false),
+            ("https://a.example:8443", "a.example:443", false),
+            ("https://b.example", "a.example:443", false),
+        ] {
+            let headers = HeaderMap::from_iter([(ORIGIN, HeaderValue::from_static(origin))]);
+            let verdict = check_origin(&headers, Some(&HeaderValue::from_static(host)), false);
+            assert_eq!(verdict.is_ok(), is_allowed, "{origin} at {host}");
+        }
+    }
 }

@@ -314,7 +314,7 @@ impl Guard {
         scopes: Option<Scopes>,
     ) -> impl Future<Output = ()> + Send + 'static {
         let rings = self.keys.as_ref().map(|keys| keys.subscribe());
-        let authorization = authorization.filter(|it| !has_other_scheme(it));
+        let authorization = authorization.filter(|it| !is_proxy_login(it));
         let rings = rings.filter(|_| authorization.is_some());
         let signing = self.tokens.as_ref().map(|(keys, _)| Arc::clone(keys));
         async move {
@@ -354,15 +354,18 @@ fn extract_api_key(headers: &HeaderMap) -> Result<&[u8], Denial> {
     }
     match parse_bearer(value) {
         Some(secret) => Ok(secret),
-        None if has_other_scheme(value) => Err(Denial::NoKey),
+        None if is_proxy_login(value) => Err(Denial::NoKey),
         None => Err(Denial::UnknownKey),
     }
 }
 
-/// Whether this header `Authorization` is meant for a proxy, as `Basic …` is. It counts as no key.
-/// A single word is a key whose scheme was forgotten.
-pub fn has_other_scheme(authorization: &HeaderValue) -> bool {
-    parse_bearer(authorization).is_none() && authorization.as_bytes().contains(&b' ')
+/// Whether a browser has sent this header `Authorization` to sign in at a proxy. It counts as no
+/// key. Any other, such as `Token …`, is a key with the wrong scheme.
+pub fn is_proxy_login(authorization: &HeaderValue) -> bool {
+    let scheme = authorization.as_bytes().split(|byte| *byte == b' ').next().unwrap_or_default();
+    ["basic", "digest", "negotiate", "ntlm"]
+        .iter()
+        .any(|it| scheme.eq_ignore_ascii_case(it.as_bytes()))
 }
 
 /// Whether this header `Authorization` has the form of a player token.

@@ -142,14 +142,14 @@ const NEWER_PARAMETERS: [&str; 3] = ["`if_score`", "`season_ranks`", "`time_zone
 /// What to do if the stranger that answers with this status is a proxy in front of the service.
 fn advice_for_stranger(status: StatusCode) -> &'static str {
     match status.as_u16() {
-        200..300 => "A proxy must pass on that header",
+        200..300 => "If it is a proxy, it must pass on that header",
         300..=400 => {
             "If a proxy wants HTTPS, use https:// in --endpoints. It must pass on paths unchanged"
         }
         401 | 403 | 407 => "Commands cannot sign in at a proxy: name an address behind it",
         413 | 429 => "Raise the proxy's limit, or name an address behind it",
         500.. => "Check that the balancer or node behind the proxy runs",
-        _ => "A proxy must pass on all paths and methods unchanged",
+        _ => "If it is a proxy, it must pass on all paths and methods unchanged",
     }
 }
 

@@ -219,6 +219,7 @@ fn rate_limited_client_gets_retry_after() {
         assert_eq!(node.requests().len(), 3);
         for exempt in ["/livez", "/readyz", "/", "/app.js", "/openapi.json"] {
             assert_eq!(front.get(exempt).await.status, 200, "{exempt}");
+            assert_eq!(front.request("GET", exempt, &[], "a body").await.status, 429, "{exempt}");
         }
     });
 }

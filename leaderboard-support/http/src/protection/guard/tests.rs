@@ -50,9 +50,14 @@ async fn admission_requires_one_valid_key_with_scope() {
     assert_eq!(asked(None, &["nonsense"]), Ok(()));
     assert_eq!(asked(votes, &[]), Err(Denial::NoKey));
     assert_eq!(asked(votes, &["Basic play"]), Err(Denial::NoKey));
-    for bad in
-        [&["Bearer"][..], &["Bearer "], &["Basic a", "Bearer play"], &["play"], &["Bearer no"]]
-    {
+    for bad in [
+        &["Bearer"][..],
+        &["Bearer "],
+        &["Basic a", "Bearer play"],
+        &["play"],
+        &["Token play"],
+        &["Bearer no"],
+    ] {
         assert_eq!(asked(look, bad), Err(Denial::UnknownKey), "{bad:?}");
     }
     let twice = &["Bearer play", "Bearer play"];
