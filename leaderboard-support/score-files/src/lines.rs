@@ -52,7 +52,11 @@ impl ExtraCells {
                 "the names have the separator and a number in them, as {} has",
                 quoted(name)
             ),
-            None if !self.has_score => "no line has a name, the separator and a score".to_owned(),
+            // A separator that was detected fits the lines, so something else has stopped the file.
+            None if !self.has_score => {
+                let separator = options.separator?.text();
+                format!("no line has a name, {separator:?} and a score")
+            }
             None if options.expects_times || options.scale.is_some() => return None,
             None => "each line has either a time or more than two cells".to_owned(),
         };

@@ -561,6 +561,7 @@ fn third_cell_that_is_no_plain_number_yields_warning() {
         ("p-a:58:3\np-b:54:12", "separator=colon scale=1", true),
         ("p-a:58:30\np-b:54:12", "separator=colon", true),
         ("p-a:58:30\np-b:54:12", "separator=colon scale=1", false),
+        ("1. p-a 58\n2. p-b 54", "", false),
         ("p-a:58:red\np-b:54:blue", "separator=colon", true),
         ("p-a 58 2026-01-01\np-b 54 2026-01-02", "separator=space", true),
     ] {
