@@ -182,7 +182,8 @@ export async function download(path) {
 export async function reach(path, { headers, ...init }) {
   try {
     const { Authorization } = credentials();
-    const response = await fetch(`.${path}`, {
+    // Not relative to the page's address, which may have a password that `fetch` refuses.
+    const response = await fetch(new URL(`.${path}`, location.origin + location.pathname), {
       cache: "no-store", headers: { ...FROM_PAGE, ...credentials(), ...headers }, ...init,
     });
     sentWith.set(response, Authorization);

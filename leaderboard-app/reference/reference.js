@@ -168,7 +168,8 @@ function show(whole) {
 }
 
 try {
-  const response = await fetch("openapi.json");
+  // Not relative to the page's address, which may have a password that `fetch` refuses.
+  const response = await fetch(new URL("openapi.json", location.origin + location.pathname));
   if (!response.ok) throw new Error(`${response.status}`);
   show(await response.json());
 } catch (error) {

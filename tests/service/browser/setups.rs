@@ -59,9 +59,7 @@ async fn public_ranking_behind_password_stays_live(page: &Page, studio: &Studio)
     let directives = format!("auth_basic scores; auth_basic_user_file passwords; {block}");
     let _nginx = nginx::start(page.keep(), proxy, &directives).await?;
 
-    // The visitor gives the password once.
-    page.open(&format!("http://guest:secret@{proxy}/livez")).await?;
-    page.open(&format!("http://{proxy}/?board=monza")).await?;
+    page.open(&format!("http://guest:secret@{proxy}/?board=monza")).await?;
     page.wait_for("body[data-may=''] #rows > [data-player=u1]").await?;
     studio.lap("monza", "u6", 30_000).await?;
     page.wait_for("#rows > [data-player=u6][data-rank='1']").await?;
