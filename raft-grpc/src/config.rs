@@ -133,6 +133,7 @@ pub struct NodeConfig {
     /// [restores](crate::StateMachine::restore) a snapshot of its leader; 512 MiB unless set, and never
     /// less than that snapshot has. Beyond it the follower refuses entries, logs a warning, and may
     /// need one snapshot after another: see [the guide](crate::guide::operations#catching-up).
+    /// After the restore, the follower keeps that room for the entries that it has missed meanwhile.
     #[doc(alias("catch up", "backpressure"))]
     pub restore_backlog_bytes_max: u64,
     /// Log budget of a [`Host`](crate::Host): the bytes of the entries of all groups that run, each counted as

@@ -2,7 +2,8 @@
 //!
 //! Committed entries stay in memory until they are applied, so a follower with too many takes no more
 //! commands. To its leader they seem lost. A restore has a limit of its own: what the follower
-//! refuses meanwhile, the leader may compact, and then one restore would follow the other.
+//! refuses meanwhile, the leader may compact, and then one restore would follow the other. That limit
+//! outlasts a quick restore, because the entries that were written during the download arrive later.
 
 use std::fmt;
 use std::time::Duration;
@@ -27,8 +28,13 @@ pub(crate) struct CatchUp {
     id: NodeId,
     backlog_bytes_max: u64,
     restore_backlog_bytes_max: u64,
-    /// The end of the last installed snapshot, until it is restored and the backlog has drained.
+    /// The commit index in the last message of a leader.
+    leader_commit: LogIndex,
+    /// The end of the last installed snapshot, until it is restored.
     restoring: Option<LogIndex>,
+    /// What the leader had committed at that installation, until it is applied and the backlog has
+    /// drained.
+    goal: Option<LogIndex>,
     /// How many snapshots the node has begun to fetch since it was last current.
     downloads: u32,
     /// Whether it has refused entries since then, because its state machine is behind.
@@ -44,7 +50,9 @@ impl CatchUp {
             id: config.id,
             backlog_bytes_max: backlog as u64,
             restore_backlog_bytes_max: config.restore_backlog_bytes_max,
+            leader_commit: LogIndex(0),
             restoring: None,
+            goal: None,
             downloads: 0,
             has_refused: false,
             warnings: Throttle::new(WARNING_INTERVAL),
@@ -58,13 +66,14 @@ impl CatchUp {
     pub(super) fn admit(&mut self, node: &Node, queued_bytes: u64, message: &mut Message) -> bool {
         match message {
             Message::AppendEntries { entries, commit, .. } => {
+                self.leader_commit = *commit;
                 let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));
                 if let Some(first_command) = entries.iter().position(is_command)
                     && self.is_full(node)
                 {
                     *entries = entries[..first_command].to_vec().into();
                     self.on_refusal(node);
-                } else if self.restoring.is_none() && *commit <= node.last().index {
+                } else if self.goal.is_none() && *commit <= node.last().index {
                     (self.downloads, self.has_refused) = (0, false);
                 }
                 true
@@ -78,9 +87,11 @@ impl CatchUp {
     }
 
     fn is_full(&self, node: &Node) -> bool {
-        let limit = match self.restoring {
-            Some(_) => self.restore_backlog_bytes_max,
-            None => self.backlog_bytes_max,
+        let limit = match (self.restoring, self.goal) {
+            (Some(_), _) => self.restore_backlog_bytes_max,
+            // A node with little memory may keep less than usual, but only for the restore's sake.
+            (None, Some(_)) => self.restore_backlog_bytes_max.max(self.backlog_bytes_max),
+            (None, None) => self.backlog_bytes_max,
         };
         let backlog = node.unapplied_bytes();
         // Entries that are shorter than a snapshot are the cheaper way to catch up.
@@ -119,15 +130,17 @@ impl CatchUp {
         self.warn(format_args!("it fetches {} snapshots in a row. {advice}", self.downloads));
     }
 
-    pub(super) const fn on_installed(&mut self, snapshot: SnapshotId) {
+    pub(super) fn on_installed(&mut self, snapshot: SnapshotId) {
         self.restoring = Some(snapshot.position.index);
+        self.goal = Some(snapshot.position.index.max(self.leader_commit));
     }
 
     pub(super) fn on_applied(&mut self, node: &Node, applied: LogIndex) {
+        self.restoring.take_if(|end| applied >= *end);
         // Well below the usual limit, so that the next entries do not meet it.
         let has_drained = || node.unapplied_bytes() <= self.backlog_bytes_max / 2;
-        if self.restoring.is_some_and(|end| applied >= end) && has_drained() {
-            self.restoring = None;
+        if self.goal.is_some_and(|goal| applied >= goal) && has_drained() {
+            self.goal = None;
         }
     }
 
@@ -197,6 +210,26 @@ mod tests {
             apply(&mut limits, &mut node, index);
         }
         assert_eq!(fill(&mut limits, &mut node), 64);
+    }
+
+    #[test]
+    fn higher_limit_outlasts_quick_restore_until_writes_of_download_are_applied() {
+        let (mut limits, mut node) = follower();
+        let command = &Payload::Command(Bytes::from(vec![0; 1 << 20]));
+        // A heartbeat during the download says that 1,000 entries are committed.
+        offer(&mut limits, &mut node, &[]);
+        limits.on_installed(SnapshotId { position: node.last(), length: 1, digest: 0 });
+        limits.on_applied(&node, node.last().index);
+        assert_eq!((0..100).map(|_| offer(&mut limits, &mut node, &[command])).sum::<u64>(), 100);
+
+        offer(&mut limits, &mut node, &[&Payload::Noop; 900]);
+        for index in (1..=1000).map(LogIndex) {
+            assert!(limits.goal.is_some());
+            node.step(Instant::default(), Input::Applied(index));
+            node.poll(&mut Output::default());
+            limits.on_applied(&node, index);
+        }
+        assert_eq!(limits.goal, None);
     }
 
     #[test]
