@@ -137,11 +137,9 @@ fn millis(gap: Duration) -> f64 {
 }
 
 fn print_gaps(what: &str, mut gaps: Vec<Duration>) {
+    let Some(last) = gaps.len().checked_sub(1) else { return };
     gaps.sort_unstable();
-    let at = |share: f64| {
-        gaps.get(((gaps.len().saturating_sub(1)) as f64 * share).round() as usize)
-            .map_or(f64::NAN, |gap| millis(*gap))
-    };
+    let at = |share: f64| millis(gaps[(last as f64 * share).round() as usize]);
     println!(
         "{} {what}: shortest {:.0} ms, median {:.0} ms, p90 {:.0} ms, p99 {:.0} ms, longest {:.0} ms",
         gaps.len(),
