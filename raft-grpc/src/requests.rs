@@ -166,12 +166,13 @@ impl Requests {
         let _in_flight = self.begin_request()?;
         let mut pause = PAUSE_MIN;
         let mut redirected = None;
+        let begin = Instant::now();
         loop {
             let leader = match redirected {
                 Some(leader) => leader,
                 None => self.wait_for_leader(deadline).await?,
             };
-            let hint = match self.propose_at(leader, command.clone(), deadline).await {
+            let hint = match self.propose_at(leader, command.clone(), begin, deadline).await {
                 Ok(applied) => return Ok(applied),
                 Err(Failure::Final(error)) => return Err(error),
                 // The command is in no log, so another node may be asked.
@@ -186,11 +187,18 @@ impl Requests {
         }
     }
 
-    async fn propose_at(&self, leader: NodeId, command: Bytes, deadline: Instant) -> Answer {
+    async fn propose_at(
+        &self,
+        leader: NodeId,
+        command: Bytes,
+        begin: Instant,
+        deadline: Instant,
+    ) -> Answer {
         trail::log_sent_to(leader);
         let (proposal, ticket) = Proposal::local(command);
         let permit =
             self.shedder.admit(leader, proposal.size_bytes(), deadline, self.apply_progress())?;
+        let permit = permit.after_waiting(begin.elapsed());
         let answer = if leader == self.id {
             self.inbox.try_push_proposal(proposal).map_err(|refused| match refused {
                 SendError::Full(_) => Failure::from(NotApplied::Busy),

@@ -90,6 +90,8 @@ pub(crate) struct Permit<'a> {
     begun: Instant,
     budget: Duration,
     applied_before: u64,
+    /// Whether an outage has taken much of the caller's time.
+    is_from_outage: bool,
 }
 
 impl LoadShedder {
@@ -122,7 +124,15 @@ impl LoadShedder {
         }
         queue.waiting += bytes;
         let (epoch, applied_before) = (queue.epoch, queue.applied);
-        Ok(Permit { shedder: self, epoch, bytes, begun, budget, applied_before })
+        Ok(Permit {
+            shedder: self,
+            epoch,
+            bytes,
+            begun,
+            budget,
+            applied_before,
+            is_from_outage: false,
+        })
     }
 
     /// The next leader counts as a new one, even if the same node wins.
@@ -203,6 +213,13 @@ impl RecentDelays {
 }
 
 impl Permit<'_> {
+    /// Notes how long the proposal has looked for a leader. A short wait does not count, because
+    /// overload may cause one election after the other, and must still be noticed.
+    pub(crate) fn after_waiting(mut self, time: Duration) -> Self {
+        self.is_from_outage = is_standing(time, self.budget);
+        self
+    }
+
     /// Takes a sample from the proposal's answer.
     pub(crate) fn finish(self, answer: &Answer) {
         let latency = self.begun.elapsed();
@@ -224,6 +241,8 @@ impl Permit<'_> {
                     queue.batch_bytes = (queue.batch_bytes + self.bytes).min(BATCH_BYTES);
                 }
             }
+            // All that have waited through an outage arrive at once, and with little time left.
+            Err(_) if self.is_from_outage && !queue.is_congested() => return,
             // The queue is at least that slow. A timeout far below the last sample says nothing.
             Err(Failure::Final(ProposeError::Unknown(Unknown::Timeout)))
                 if queue.last.is_none_or(|last| last.latency / 2 < latency) =>
@@ -332,6 +351,15 @@ mod tests {
         drop(burst_at(&shedder, 2));
         time_out(stranded).await;
         assert_eq!(burst_at(&shedder, 3).len(), 100);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn timeout_after_long_wait_for_leader_sheds_nothing() {
+        for (wait, admitted) in [(BUDGET / 4, 32), (BUDGET / 2, 100)] {
+            let shedder = LoadShedder::default();
+            time_out(admit(&shedder, 1).unwrap().after_waiting(wait)).await;
+            assert_eq!(burst_at(&shedder, 2).len(), admitted);
+        }
     }
 
     #[tokio::test(start_paused = true)]

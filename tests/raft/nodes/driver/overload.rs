@@ -189,6 +189,12 @@ fn random_slowness_and_outages_below_half_of_capacity_are_not_shed() {
                     _ => load.offer(&cluster, seconds),
                 });
             }
+            // On slow links, an election can outlast the faults. The load goes on meanwhile.
+            let deadline = world().now() + Duration::from_secs(30);
+            while cluster.node(load.node).status().raft.leader.is_none() {
+                assert!(world().now() < deadline, "seed {seed}: no leader after {history:?}");
+                writes.extend(load.offer(&cluster, 1));
+            }
             writes.extend(load.offer(&cluster, 2));
             let seen = count_outcomes(writes);
             assert!(seen.applied >= load.per_second as usize * 2, "seed {seed}: {seen:?}");
