@@ -32,7 +32,7 @@ pub(crate) struct CatchUp {
     leader_commit: LogIndex,
     /// The end of the last installed snapshot, until it is restored.
     restoring: Option<LogIndex>,
-    /// What the leader had committed at that installation, until it is applied and the backlog has
+    /// The leader's commit index at that installation, until it is applied and the backlog has
     /// drained.
     goal: Option<LogIndex>,
     /// How many snapshots the node has begun to fetch since it was last current.
