@@ -65,7 +65,6 @@ impl Forwarder {
         let wait = if had_no_place { Duration::ZERO } else { request.time_left() / 2 };
         let wait_end = Instant::now() + wait;
         if may_share {
-            node.trunk().start_opening(request.mux_key());
             // A far node needs most of a request's time for a trunk, but may have an idle connection.
             let has_shortcut = async {
                 sleep_until(wait_end).await;
@@ -73,7 +72,7 @@ impl Forwarder {
             };
             tokio::select! {
                 biased;
-                () = node.trunk().wait_while_opening() => {}
+                () = node.trunk().try_open(request.mux_key()) => {}
                 true = has_shortcut => {}
                 _ = timeout_at(request.deadline, self.wait_connect_overdue(node)) => {
                     return Err(AttemptResult::Withdrawn(NO_CONNECTION));

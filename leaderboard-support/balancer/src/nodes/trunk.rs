@@ -51,11 +51,14 @@ pub(crate) struct TrunkSlot {
 #[derive(Debug)]
 enum State {
     Closed,
-    /// The node takes connections, but the upgrade has failed. If it `needs_key`, a request with a
-    /// key may try again at once.
+    /// The node takes connections, but the upgrade has failed.
     Refused {
         until: Instant,
-        needs_key: bool,
+    },
+    /// The node has refused the upgrade with this key, so a request with another may try at once.
+    Denied {
+        until: Instant,
+        key: Option<HeaderValue>,
     },
     Opening {
         /// When the node first passed a probe meanwhile. Until then it may have been frozen.
@@ -121,9 +124,20 @@ impl TrunkSlot {
         self.state.borrow().trunk()
     }
 
-    /// Begins to open the trunk with this API key, if that is due. Any client's key will do, because
-    /// each request on it carries its own.
-    pub(crate) fn start_opening(&self, key: Option<&HeaderValue>) {
+    /// Opens the trunk with this API key if that is due, and waits for an opening that is not
+    /// doubtful. Any client's key will do, because each request on the trunk carries its own.
+    pub(crate) async fn try_open(&self, key: Option<&HeaderValue>) {
+        self.start_opening(key);
+        self.wait_while_opening().await;
+        // One client's wrong key must not send all waiting requests to separate connections. Only
+        // once, so that many wrong keys hold up no request for long.
+        if matches!(*self.state.borrow(), State::Denied { .. }) {
+            self.start_opening(key);
+        }
+        self.wait_while_opening().await;
+    }
+
+    fn start_opening(&self, key: Option<&HeaderValue>) {
         let is_due = self.state.send_if_modified(|state| {
             let now = Instant::now();
             *state = match state {
@@ -131,10 +145,12 @@ impl TrunkSlot {
                 State::Open(trunk) if trunk.client.is_closed() => {
                     State::Opening { answers_since: None }
                 }
-                State::Refused { needs_key: true, .. } if key.is_some() => {
+                State::Denied { key: denied, .. } if key.is_some() && key != denied.as_ref() => {
                     State::Opening { answers_since: None }
                 }
-                State::Refused { until, .. } if now >= *until => State::Doubtful,
+                State::Refused { until } | State::Denied { until, .. } if now >= *until => {
+                    State::Doubtful
+                }
                 _ => return false,
             };
             true
@@ -147,8 +163,7 @@ impl TrunkSlot {
         }
     }
 
-    /// Waits for the end of the current opening, unless that is doubtful.
-    pub(crate) async fn wait_while_opening(&self) {
+    async fn wait_while_opening(&self) {
         let mut state = self.state.subscribe();
         if matches!(*state.borrow_and_update(), State::Opening { .. }) {
             let _ = state.changed().await;
@@ -201,20 +216,23 @@ impl State {
     }
 }
 
-async fn open(dialer: &Dialer, key: Option<HeaderValue>) -> State {
-    let (end, has_key) = (Instant::now() + OPEN_TIMEOUT, key.is_some());
+async fn open(dialer: &Dialer, mut key: Option<HeaderValue>) -> State {
+    let end = Instant::now() + OPEN_TIMEOUT;
     // The waiting requests get the error from the dialer.
     let Ok(Ok(connection)) = timeout_at(end, dialer.connect()).await else { return State::Closed };
-    let refused = |pause, needs_key| State::Refused { until: Instant::now() + pause, needs_key };
-    match timeout_at(end, MuxClient::open_on(connection, &dialer.address, key)).await {
+    match timeout_at(end, MuxClient::open_on(connection, &dialer.address, key.clone())).await {
         Ok(Ok(Some(client))) => {
             debug!(target: "leaderboard_app::balancer::line", node = %dialer.address, "a trunk is open");
             State::Open(Arc::new(Trunk { client, ping: watch::Sender::new(Ping::Unsent) }))
         }
-        Ok(Ok(None)) => refused(PAUSE_WITHOUT_MUX, false),
-        Ok(Err(error)) if !has_key && error.kind() == ErrorKind::PermissionDenied => {
-            refused(PAUSE_WITHOUT_MUX, true)
+        Ok(Ok(None)) => State::Refused { until: Instant::now() + PAUSE_WITHOUT_MUX },
+        Ok(Err(error)) if error.kind() == ErrorKind::PermissionDenied => {
+            let pause = if key.is_some() { PAUSE } else { PAUSE_WITHOUT_MUX };
+            if let Some(key) = &mut key {
+                key.set_sensitive(true); // `Debug` must not show it.
+            }
+            State::Denied { until: Instant::now() + pause, key }
         }
-        Ok(Err(_)) | Err(_) => refused(PAUSE, false),
+        Ok(Err(_)) | Err(_) => State::Refused { until: Instant::now() + PAUSE },
     }
 }

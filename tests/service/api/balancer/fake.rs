@@ -27,6 +27,9 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::mux;
 use super::mux::Transport;
 
+/// A fake node opens no trunk for an API key that begins like this.
+pub(crate) const WRONG_KEY: &str = "Bearer wrong";
+
 /// A request as a fake node saw it.
 #[derive(Clone, Debug)]
 pub(crate) struct SeenRequest {
@@ -306,6 +309,10 @@ async fn handle(
         }
         if !desk.knows_trunks.load(Ordering::Relaxed) {
             return Ok(empty_response(StatusCode::NOT_FOUND));
+        }
+        let key = request.headers().get("authorization");
+        if key.is_some_and(|key| key.as_bytes().starts_with(WRONG_KEY.as_bytes())) {
+            return Ok(empty_response(StatusCode::UNAUTHORIZED));
         }
         let (response, trunk) = mux::accept_upgrade(&mut request);
         *upgrade.lock().unwrap() = Some(trunk);

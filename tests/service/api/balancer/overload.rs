@@ -8,7 +8,7 @@ use service_tests::response::TestResponse;
 use service_tests::worlds::simulate;
 use tokio::time::{Instant, sleep};
 
-use super::fake::{Action, Node};
+use super::fake::{Action, Node, WRONG_KEY};
 use super::harness::TestBalancer;
 use super::mux::{Transport, both_ways};
 
@@ -70,6 +70,30 @@ fn burst_waits_for_the_trunk_and_opens_no_other_connection() {
         assert!(node.requests().iter().all(|seen| seen.trunk == Some(1)));
         assert!(node.connection_count() <= before + 3, "the trunk, and probes");
     });
+}
+
+#[test]
+fn burst_during_or_after_upgrade_with_wrong_key_waits_for_the_trunk() {
+    for pause in [MOMENT / 20, 2 * MOMENT, 5 * MOMENT] {
+        simulate(async move {
+            let node = Node::replying_with_name("a").await;
+            node.set_mux_support(true);
+            let front = TestBalancer::with_flags(&[&node], "").await;
+            node.set_delay(MOMENT / 2);
+            let get = async |key| {
+                front.request("GET", "/v1/boards", &[("authorization", key)], "").await;
+            };
+            let burst = async {
+                sleep(pause).await;
+                join_all((0..BURST).map(|_| get("Bearer right"))).await
+            };
+            tokio::join!(get(WRONG_KEY), burst);
+            let mut right = node.requests();
+            right.retain(|seen| seen.header("authorization") != Some(WRONG_KEY));
+            assert_eq!(right.len(), BURST);
+            assert!(right.iter().all(|seen| seen.trunk == Some(1)), "after {pause:?}");
+        });
+    }
 }
 
 #[test]
