@@ -237,6 +237,7 @@ impl<'a, S: StateMachine> Drill<'a, S> {
             apply.max(trim.checked_div(self.commands_per_budget()).unwrap_or_default());
         let drawn = Duration::from_millis(pick(self.world, &[50, 100, 200, 500]));
         self.callers.interval = drawn.max(2 * per_command);
+        self.callers.timeout_min = 3 * self.shared.latency();
     }
 
     fn commands_per_budget(&self) -> u32 {

@@ -16,12 +16,17 @@ const STEP: Duration = Duration::from_millis(10);
 /// A write that was refused is no load, so it is repeated after this time.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
+/// The default of `NodeConfig::request_timeout`.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// A caller at each voter.
 pub(super) struct Callers<'a, S: StateMachine> {
     world: &'a World,
     group: &'a Group<'a, S>,
     /// The time between two writes of all callers together.
     pub(super) interval: Duration,
+    /// How long the promise asks a caller to wait for each attempt.
+    pub(super) timeout_min: Duration,
     next_write: Duration,
     writes: usize,
     callers: BTreeMap<NodeId, Caller<'a>>,
@@ -65,7 +70,8 @@ impl Caller<'_> {
 impl<'a, S: StateMachine> Callers<'a, S> {
     pub(super) fn new(world: &'a World, group: &'a Group<'a, S>) -> Self {
         let callers = group.voters().into_iter().map(|id| (id, Caller::default())).collect();
-        Self { world, group, interval: STEP, next_write: world.now(), writes: 0, callers }
+        let (interval, timeout_min) = (STEP, Duration::ZERO);
+        Self { world, group, interval, timeout_min, next_write: world.now(), writes: 0, callers }
     }
 
     pub(super) async fn step(&mut self) {
@@ -77,7 +83,12 @@ impl<'a, S: StateMachine> Callers<'a, S> {
         }
         for (place, (&id, caller)) in self.callers.iter_mut().enumerate() {
             if caller.retry_at.take_if(|at| *at <= now).is_some() || turn == Some(place) {
-                caller.pending.push((now, self.group.propose(id).boxed_local()));
+                let write = if self.timeout_min > REQUEST_TIMEOUT {
+                    self.group.propose_within(id, self.timeout_min).boxed_local()
+                } else {
+                    self.group.propose(id).boxed_local()
+                };
+                caller.pending.push((now, write));
                 caller.pauses.get_or_insert(Pauses::since(now));
             }
             caller.collect_answers(now);
