@@ -17,6 +17,9 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const WARM_UP: Duration = Duration::from_secs(15);
 const MEASURED: Duration = Duration::from_secs(10);
 
+/// A simulated connection carries 64 KiB in a round trip, and a write of a [`Load`] takes 150 bytes.
+const WRITES_PER_ROUND_TRIP: u32 = (64 << 10) / 150;
+
 /// The proposals after the warm-up that are applied, and those with an unknown outcome.
 fn overload(cluster: &Cluster, clients: usize) -> (usize, usize) {
     let client = |number: usize| {
@@ -178,12 +181,15 @@ fn random_slowness_and_outages_below_half_of_capacity_are_not_shed() {
                 let kinds = if history.iter().any(|&(it, _, _)| it == "outage") { 3 } else { 4 };
                 let fault = ["sync", "link", "outage", "apply"][draw(kinds) as usize];
                 let seconds = 2 + draw(10);
+                // What has waited through one fault is load in the next: up to a timeout's writes.
+                let per_second = load.per_second * if history.is_empty() { 1 } else { 2 };
+                let half_busy = Duration::from_micros(500_000 / per_second);
+                let round_trip = slow.min(half_busy * WRITES_PER_ROUND_TRIP);
                 history.push((fault, slow, seconds));
                 let time_of = |kind, time| if kind == fault { time } else { Duration::ZERO };
-                let half_busy = Duration::from_micros(500_000 / load.per_second);
                 slow_down_all(&cluster, Work::Sync, time_of("sync", slow));
                 slow_down_all(&cluster, Work::Apply, time_of("apply", half_busy));
-                cluster.set_links(Link::delayed(time_of("link", slow / 2)), |_, _| true);
+                cluster.set_links(Link::delayed(time_of("link", round_trip / 2)), |_, _| true);
                 writes.extend(match fault {
                     "outage" => load.offer_in_outage(&mut cluster, seconds),
                     _ => load.offer(&cluster, seconds),
