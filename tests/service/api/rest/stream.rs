@@ -256,7 +256,12 @@ async fn subscriber_resumes_on_any_node_under_load() {
     let target = format!("{DEFAULT}?n=10");
     let mut last = subscribe(Endpoint(cluster.address(0)), &target).await;
     last.next_event().await.unwrap();
-    for hop in 1..=30 {
+    let first_seen = last.seen.unwrap();
+    for hop in 1.. {
+        // How many changes a hop sees depends on the machine.
+        if had.len() > 30 && last.seen.unwrap() > first_seen + 200 {
+            break;
+        }
         let Subscriber { list, seen, .. } = last;
         had.insert(seen.unwrap(), list.clone());
         last = Subscriber::start(cluster.address(hop % 3), &target, seen).await.unwrap();
@@ -269,7 +274,7 @@ async fn subscriber_resumes_on_any_node_under_load() {
     }
     end.send(()).unwrap();
     let log = changing.await.unwrap();
-    assert!(had.len() > 30 && log.len() > 100, "{} lists, {} changes", had.len(), log.len());
+    assert!(log.len() > 100, "{} changes", log.len());
     assert_lists_match_log(&log, &had);
 }
 
