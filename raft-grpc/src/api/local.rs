@@ -2,12 +2,13 @@
 //! examples and for experiments. The nodes are real, with real logs and real connections.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use raft_core::{NodeId, RoleKind};
+use raft_env::net::reserve_port;
 use raft_state_machine::StateMachine;
 
 use crate::api::group::NodeTask;
@@ -202,14 +203,13 @@ impl<S: StateMachine> std::fmt::Debug for LocalCluster<S> {
 }
 
 /// An address that no other program takes while its node is stopped: on Linux all of 127/8 is this
-/// machine. Where only 127.0.0.1 is, all nodes share it, and another program may take the port.
+/// machine. Where only 127.0.0.1 is, all nodes share it.
 fn free_address() -> Result<SocketAddr, StartError> {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let count = COUNT.fetch_add(1, Ordering::Relaxed);
     let [_, a, b, c] = std::process::id().wrapping_mul(251).wrapping_add(count).to_be_bytes();
     let private = Ipv4Addr::new(127, a.max(1), b, c.clamp(1, 254));
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let listener = TcpListener::bind((private, 0)).or_else(|_| TcpListener::bind(address));
-    let bound = listener.and_then(|listener| listener.local_addr());
-    bound.map_err(|source| StartError::Listen { address, source })
+    let reserved = reserve_port(private).or_else(|_| reserve_port(Ipv4Addr::LOCALHOST));
+    reserved.map_err(|source| StartError::Listen { address, source })
 }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -481,19 +480,10 @@ fn spawn(under: &[String], arguments: &[String], log: &Path) -> Result<Child> {
     Ok(command.spawn()?)
 }
 
-/// Free addresses. All are bound at once, so that they differ, then released.
+/// Free addresses that differ in their ports.
 pub fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
     let ip = private_loopback_ip();
-    let mut taken = Vec::new();
-    for _ in 0..count {
-        // A process that another test is spawning holds a copy of the socket until it executes.
-        // Only a socket that listens would keep a server from the port meanwhile.
-        let socket = TcpSocket::new_v4()?;
-        socket.set_reuseaddr(true)?;
-        socket.bind((ip, 0).into())?;
-        taken.push(socket);
-    }
-    Ok(taken.iter().map(TcpSocket::local_addr).collect::<std::io::Result<_>>()?)
+    Ok((0..count).map(|_| raft_env::net::reserve_port(ip)).collect::<std::io::Result<_>>()?)
 }
 
 /// [`free_addresses`] for a pattern.

@@ -2,11 +2,12 @@
 //! and its own address, so that its port stays free while it is down.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
+use raft_env::net::reserve_port;
 use raft_grpc::{
     Consistency, Fatal, NodeConfig, NodeId, NodeTask, ProposeError, RaftHandle, RoleKind,
     StartError, StateMachine,
@@ -23,15 +24,14 @@ use crate::logs;
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An address that no other program uses: on Linux the whole of 127/8 is this machine. Where only
-/// 127.0.0.1 is, all nodes share it, and another program may take the port.
+/// 127.0.0.1 is, all nodes share it.
 pub fn free_address() -> SocketAddr {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     raise_open_files_limit();
     let number = std::process::id().wrapping_mul(251) + COUNT.fetch_add(1, Ordering::Relaxed);
     let [_, a, b, c] = number.to_be_bytes();
-    let listener = TcpListener::bind((Ipv4Addr::new(127, a.max(1), b, c.max(1)), 0))
-        .or_else(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
-    listener.and_then(|it| it.local_addr()).expect("an address of this machine")
+    let reserved = reserve_port(Ipv4Addr::new(127, a.max(1), b, c.max(1)));
+    reserved.or_else(|_| reserve_port(Ipv4Addr::LOCALHOST)).expect("an address of this machine")
 }
 
 /// The nodes of all tests that run at once need more than the 256 files of a terminal of macOS.
