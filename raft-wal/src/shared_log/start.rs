@@ -102,6 +102,9 @@ fn resume(
     journal: Option<JournalHeader>,
     config: &WalConfig,
 ) -> Result<Started, OpenError> {
+    // After a failed sync of the first start, a power cut can bring back a `JOURNAL` of the earlier
+    // version. Only a group in the log shows that some start has made the new one durable.
+    let journal = journal.filter(|_| !found.groups.by_id.is_empty());
     let directory = whole_directory(&shared);
     remove_temporary_files(&directory, &names_in(&shared))?;
     restore_segment_names(&shared)?;

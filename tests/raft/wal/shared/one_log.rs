@@ -304,6 +304,35 @@ fn power_cut_or_failure_loses_no_acknowledged_write() {
     assert!(seed_count(120) < 120 || allocated_files_torn.into_inner().unwrap() > 0);
 }
 
+/// After a failed sync of the directory, `JOURNAL` may exist only in the memory of the system.
+#[test]
+fn failed_first_start_then_full_disk_then_power_cut_loses_no_write() {
+    for seed in 0..4 {
+        for operation in 0.. {
+            let disk = SimDisk::new(seed);
+            disk.inject(Fault::Error, operation);
+            if open_host(&disk).is_ok() {
+                break;
+            }
+            disk.restart();
+            disk.clear_faults();
+            leave_free(&disk, 0);
+            let on_full_disk = open_host(&disk).inspect_err(expect_disk_failure);
+            disk.set_capacity(None);
+            let log = on_full_disk.or_else(|_| open_host(&disk)).unwrap();
+            let (open, _) = Open::new(&log, 1, &config()).unwrap();
+            open.append(1, 10);
+            assert!(open.is_acknowledged());
+            disk.crash();
+            drop((open, log));
+
+            let case = format!("seed {seed}, operation {operation}");
+            let (_, restored) = Open::new(&open_host(&disk).expect(&case), 1, &config()).unwrap();
+            assert_eq!(restored.entries.len(), 1, "{case}");
+        }
+    }
+}
+
 #[test]
 fn damage_in_one_place_costs_no_vote_and_only_named_groups_entries() {
     let limping = Mutex::new(0);
