@@ -238,14 +238,39 @@ impl<S: StateMachine> SimCluster<S> {
         id: NodeId,
         command: impl Into<Bytes>,
     ) -> Result<Applied, ProposeError> {
+        self.propose_recorded(id, command.into(), None).await
+    }
+
+    /// [`propose`](Self::propose) with another timeout.
+    ///
+    /// # Errors
+    /// The same as for [`propose`](Self::propose).
+    pub async fn propose_within(
+        &self,
+        id: NodeId,
+        command: impl Into<Bytes>,
+        timeout: Duration,
+    ) -> Result<Applied, ProposeError> {
+        self.propose_recorded(id, command.into(), Some(timeout)).await
+    }
+
+    async fn propose_recorded(
+        &self,
+        id: NodeId,
+        command: Bytes,
+        timeout: Option<Duration>,
+    ) -> Result<Applied, ProposeError> {
         self.journal.lock_records().has_proposals = true;
         if self.node(id).is_down() {
             return Err(NotApplied::ShuttingDown.into());
         }
-        let (command, journal) = (command.into(), self.journal.clone());
+        let journal = self.journal.clone();
         journal.lock_records().attempts.record_attempt(id, self.world.now());
         let propose = async move |node: RaftHandle<_>| {
-            let outcome = node.propose(command.clone()).await;
+            let outcome = match timeout {
+                Some(timeout) => node.propose_within(command.clone(), timeout).await,
+                None => node.propose(command.clone()).await,
+            };
             journal.record_outcome(id, &command, &outcome);
             outcome
         };

@@ -217,11 +217,38 @@ impl<S: StateMachine> SimHosts<S> {
         group: GroupId,
         command: impl Into<Bytes>,
     ) -> Result<Applied, ProposeError> {
+        self.propose_recorded(id, group, command.into(), None).await
+    }
+
+    /// [`propose`](Self::propose) with another timeout.
+    ///
+    /// # Errors
+    /// The same as for [`propose`](Self::propose).
+    pub async fn propose_within(
+        &self,
+        id: NodeId,
+        group: GroupId,
+        command: impl Into<Bytes>,
+        timeout: Duration,
+    ) -> Result<Applied, ProposeError> {
+        self.propose_recorded(id, group, command.into(), Some(timeout)).await
+    }
+
+    async fn propose_recorded(
+        &self,
+        id: NodeId,
+        group: GroupId,
+        command: Bytes,
+        timeout: Option<Duration>,
+    ) -> Result<Applied, ProposeError> {
         self.host(id).handle(group).ok_or(NotApplied::ShuttingDown)?;
-        let (command, journal) = (command.into(), self.journal(group));
+        let journal = self.journal(group);
         journal.lock_records().attempts.record_attempt(id, self.world.now());
         let propose = async move |node: RaftHandle<_>| {
-            let outcome = node.propose(command.clone()).await;
+            let outcome = match timeout {
+                Some(timeout) => node.propose_within(command.clone(), timeout).await,
+                None => node.propose(command.clone()).await,
+            };
             journal.record_outcome(id, &command, &outcome);
             outcome
         };

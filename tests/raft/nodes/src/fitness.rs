@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use raft_grpc::{GroupId, NodeId, NodeStatus, NotApplied, ProposeError, StateMachine, Unknown};
-use raft_testkit::{Link, Machine, Observed, SimCluster, SimHosts, World};
+use raft_grpc::{GroupId, NodeId, NodeStatus, ProposeError, StateMachine};
+use raft_testkit::{Link, Machine, SimCluster, SimHosts, World};
 
 /// Longer than the MTU of [`Trouble::LargePackets`], and not quick.
 pub const COMMAND: &[u8] = &[0; 2000];
@@ -74,24 +74,12 @@ impl<S: StateMachine> Group<'_, S> {
         }
     }
 
-    /// The testkit does not record this write, so prefer [`Self::propose`].
     pub async fn propose_within(&self, id: NodeId, timeout: Duration) -> Result<(), ProposeError> {
-        let command = COMMAND.into();
         let outcome = match *self {
-            Self::Alone(cluster) => {
-                cluster
-                    .call(id, async move |node| node.propose_within(command, timeout).await)
-                    .await
-            }
-            Self::OnHosts(hosts, group) => {
-                let propose = hosts.call(id, async move |host| {
-                    let node = host.group::<Observed<S>>(group).ok_or(NotApplied::ShuttingDown)?;
-                    node.propose_within(command, timeout).await
-                });
-                propose.await
-            }
+            Self::Alone(cluster) => cluster.propose_within(id, COMMAND, timeout).await,
+            Self::OnHosts(hosts, group) => hosts.propose_within(id, group, COMMAND, timeout).await,
         };
-        outcome.unwrap_or(Err(Unknown::ShuttingDown.into())).map(drop)
+        outcome.map(drop)
     }
 
     pub async fn write(&self, id: NodeId) -> bool {
