@@ -129,8 +129,7 @@ impl TrunkSlot {
     pub(crate) async fn try_open(&self, key: Option<&HeaderValue>) {
         self.start_opening(key);
         self.wait_while_opening().await;
-        // One client's wrong key must not send all waiting requests to separate connections. Only
-        // once, so that many wrong keys hold up no request for long.
+        // One client's wrong key must not send all waiting requests to separate connections.
         if matches!(*self.state.borrow(), State::Denied { .. }) {
             self.start_opening(key);
         }
@@ -138,6 +137,7 @@ impl TrunkSlot {
     }
 
     fn start_opening(&self, key: Option<&HeaderValue>) {
+        let mut is_second_key = false;
         let is_due = self.state.send_if_modified(|state| {
             let now = Instant::now();
             *state = match state {
@@ -146,6 +146,7 @@ impl TrunkSlot {
                     State::Opening { answers_since: None }
                 }
                 State::Denied { key: denied, .. } if key.is_some() && key != denied.as_ref() => {
+                    is_second_key = denied.is_some();
                     State::Opening { answers_since: None }
                 }
                 State::Refused { until } | State::Denied { until, .. } if now >= *until => {
@@ -158,7 +159,11 @@ impl TrunkSlot {
         if is_due {
             let (state, dialer, key) = (self.state.clone(), Arc::clone(&self.dialer), key.cloned());
             tokio::spawn(async move {
-                state.send_replace(open(&dialer, key).await);
+                state.send_replace(match open(&dialer, key).await {
+                    // Otherwise two wrong keys would take turns without any pause.
+                    State::Denied { until, .. } if is_second_key => State::Refused { until },
+                    next => next,
+                });
             });
         }
     }

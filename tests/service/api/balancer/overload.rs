@@ -97,6 +97,23 @@ fn burst_during_or_after_upgrade_with_wrong_key_waits_for_the_trunk() {
 }
 
 #[test]
+fn wrong_keys_in_turn_cost_two_upgrades_per_pause() {
+    simulate(async {
+        let node = Node::replying_with_name("a").await;
+        node.set_mux_support(true);
+        let front = TestBalancer::with_flags(&[&node], "").await;
+        let (begun, before) = (Instant::now(), node.connection_count());
+        for number in 0..BURST {
+            let key = format!("{WRONG_KEY}{}", number % 2);
+            front.request("GET", "/v1/boards", &[("authorization", &key)], "").await;
+        }
+        let pauses = begun.elapsed().as_millis() as u64 / 250 + 1;
+        let opened = node.connection_count() - before;
+        assert!(opened <= 2 * pauses + 3, "{opened} for upgrades, requests and probes");
+    });
+}
+
+#[test]
 fn node_whose_upgrade_hangs_is_used_after_two_probes() {
     simulate(async {
         let node = Node::replying_with_name("a").await;
