@@ -262,6 +262,7 @@ async fn subscriber_resumes_on_any_node_under_load() {
         if had.len() > 30 && last.seen.unwrap() > first_seen + 200 {
             break;
         }
+        assert!(!changing.is_finished(), "the writes have failed");
         let Subscriber { list, seen, .. } = last;
         had.insert(seen.unwrap(), list.clone());
         last = Subscriber::start(cluster.address(hop % 3), &target, seen).await.unwrap();
