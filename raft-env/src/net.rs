@@ -76,7 +76,7 @@ impl Stream {
 pub fn reserve_port(ip: Ipv4Addr) -> io::Result<SocketAddr> {
     static COUNT: AtomicUsize = AtomicUsize::new(0);
     let count = RESERVABLE_PORTS.len();
-    // Programs that run at once have close process ids, and should begin far from each other.
+    // Programs that run at once have close process ids, and should not begin at the same ports.
     let first = std::process::id() as usize % count * 1009;
     for _ in 0..count {
         let offset = (first + COUNT.fetch_add(1, Ordering::Relaxed)) % count;

@@ -234,6 +234,9 @@ fn proc_net_address(address: SocketAddr) -> Option<String> {
 #[cfg(test)]
 #[cfg(target_os = "linux")]
 mod tests {
+    use std::net::Ipv4Addr;
+
+    use raft_env::net::reserve_port;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::time::timeout;
 
@@ -255,7 +258,7 @@ mod tests {
                 });
             }
         });
-        let relay = TcpListener::bind(any).await.unwrap().local_addr().unwrap();
+        let relay = reserve_port(Ipv4Addr::LOCALHOST).unwrap();
         let relays = Relays::start([RelayRoute { node: 1, relay, listens }]).await.unwrap();
         relays.set_pid(2, std::process::id());
         (relays, TcpStream::connect(relay).await.unwrap())
@@ -295,10 +298,9 @@ mod tests {
 
     #[tokio::test]
     async fn relay_listens_only_while_node_listens() {
-        let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let node = TcpListener::bind(any).await.unwrap();
-        let listens = node.local_addr().unwrap();
-        let relay = TcpListener::bind(any).await.unwrap().local_addr().unwrap();
+        let listens = reserve_port(Ipv4Addr::LOCALHOST).unwrap();
+        let node = TcpListener::bind(listens).await.unwrap();
+        let relay = reserve_port(Ipv4Addr::LOCALHOST).unwrap();
         let _relays = Relays::start([RelayRoute { node: 1, relay, listens }]).await.unwrap();
         drop(node);
         let until = async |listens| {

@@ -20,7 +20,7 @@ use leaderboard_app_http::greeting::GREETING_VIA;
 use leaderboard_app_http::headers::{COALESCE_BY, COALESCE_BY_VALUE};
 use raft_env::net::{Listener, Stream};
 use serde_json::json;
-use service_tests::cluster::unique_loopback;
+use service_tests::cluster::free_address_array;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -157,7 +157,8 @@ impl Node {
     pub(crate) async fn start(
         behaviour: impl Fn(&SeenRequest) -> Action + Send + Sync + 'static,
     ) -> Self {
-        let listener = Listener::bind(unique_loopback()).await.unwrap();
+        let [address] = free_address_array();
+        let listener = Listener::bind(address).await.unwrap();
         let desk = Arc::new(SharedState {
             seen: Mutex::default(),
             behaviour: Mutex::new(Arc::new(behaviour)),
