@@ -201,6 +201,21 @@ pub(crate) fn remove_best_effort(disk: &dyn Disk, name: &str) {
     }
 }
 
+/// After a failed sync of the directory a name may exist only in the memory of the system, and later
+/// syncs skip it. This has the next sync write it again, and needs no room. A crash can leave the file
+/// under the `other` name, where it may also be at the beginning.
+pub(crate) fn rename_there_and_back(
+    disk: &dyn Disk,
+    name: &str,
+    other: &str,
+) -> Result<(), DiskError> {
+    match disk.rename(name, other) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        renamed => renamed.map_err(DiskError::context("rename", name))?,
+    }
+    disk.rename(other, name).map_err(DiskError::context("rename", other))
+}
+
 pub(crate) fn random_u64(disk: &dyn Disk) -> Result<u64, DiskError> {
     disk.random().map_err(DiskError::context("draw", "a random number"))
 }

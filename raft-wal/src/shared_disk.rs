@@ -86,7 +86,9 @@ impl SharedDisk {
     /// The same as for [`open`](Self::open), except for the lock.
     pub fn open_disk(disk: Arc<dyn Disk>) -> Result<Self, OpenError> {
         let directory = journal::replay_journal(disk.as_ref())?;
-        Self::without_replay(disk, directory)
+        let shared = Self::without_replay(disk, directory)?;
+        tombstone::sync_finished_deletions(shared.shared.disk.as_ref())?;
+        Ok(shared)
     }
 
     /// The same as [`open_disk`](Self::open_disk).

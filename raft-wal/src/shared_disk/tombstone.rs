@@ -8,8 +8,8 @@ use raft_core::{
     DirectoryId, GroupId, HardState, Incarnation, LogIndex, LogPosition, NodeId, Restored, Term,
 };
 
-use super::group::GroupNames;
-use crate::disk::{Disk, NamedFile, remove, sync_directory};
+use super::group::{GroupNames, owner_of, without_prefix};
+use crate::disk::{Disk, NamedFile, remove, rename_there_and_back, sync_directory};
 use crate::error::{DiskError, OpenError};
 use crate::format::{SECTOR_BYTES, put_u32, put_u64, u32_at, u64_at};
 use crate::identity::{IDENTITY_FILE, is_temp_file_name};
@@ -275,10 +275,28 @@ pub(super) fn finish_deletions(directory: &dyn Disk) -> Result<(), DiskError> {
             remove(directory, name)?;
         } else if let Some(Ok(number)) = name.strip_prefix(DELETING).map(str::parse) {
             let group = GroupId(number);
+            // The leading zero keeps it a tombstone meanwhile.
+            let (padded, deleting) = (format!("{DELETING}0{number}"), file_name(DELETING, group));
+            rename_there_and_back(directory, &deleting, &padded)?;
+            sync_directory(directory)?;
             remove_files(directory, group, &GroupNames::of(group).select(&names))?;
         }
     }
     Ok(())
+}
+
+/// Makes the end of each deletion durable, after [`finish_deletions`]. If its last sync has failed, a
+/// power cut could begin it again, and remove the group's next log.
+pub(super) fn sync_finished_deletions(directory: &dyn Disk) -> Result<(), DiskError> {
+    let names = directory.list().map_err(DiskError::context("list", "the directory"))?;
+    let mut groups = BTreeSet::from_iter(names.iter().filter_map(|name| deleted_group(name)));
+    for name in names.iter().filter(|name| is_of_log(without_prefix(name))) {
+        groups.remove(&owner_of(name));
+    }
+    for &group in &groups {
+        rename_there_and_back(directory, &file_name(DELETED, group), &file_name(DELETING, group))?;
+    }
+    if groups.is_empty() { Ok(()) } else { sync_directory(directory) }
 }
 
 /// Whether a log has made this file of a group: group 0 sees those of other programs too.

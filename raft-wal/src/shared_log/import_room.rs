@@ -25,10 +25,11 @@ struct LogSize {
 }
 
 /// Allocates the space for a moment, because a [`Disk`] does not tell how much is free. The directory
-/// must have no temporary files.
+/// must have no temporary files. The room of `replaced`, an unused segment, counts as free.
 pub(super) fn check(
     directory: &dyn Disk,
     names: &[String],
+    replaced: Option<&str>,
     config: &WalConfig,
 ) -> Result<(), DiskError> {
     let logs = log_sizes(directory, names);
@@ -38,6 +39,9 @@ pub(super) fn check(
     let mut bytes = needed_bytes(&logs, usual_segment_bytes(config.segment_bytes, 0));
     if !names.iter().any(|name| name == JOURNAL_FILE) {
         bytes += 2 * HEADERS_BYTES;
+    }
+    if let Some(name) = replaced.filter(|name| names.iter().any(|it| it == name)) {
+        bytes = bytes.saturating_sub(NamedFile::open(directory, name)?.byte_len()?);
     }
     // Earlier releases remove a file of this name too, if a crash leaves it.
     let allocated = NamedFile::create(directory, TEMPORARY_JOURNAL_FILE.to_owned())

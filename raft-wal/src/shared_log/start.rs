@@ -16,7 +16,7 @@ use super::segments::{
     Segment, Segments, segment_bytes_for, segment_name, tight_segment_bytes, usual_segment_bytes,
 };
 use crate::config::WalConfig;
-use crate::disk::{Disk, random_u64, remove, sync_directory};
+use crate::disk::{Disk, random_u64, remove, rename_there_and_back, sync_directory};
 use crate::error::{DiskError, OpenError, is_disk_full};
 use crate::format::journal::JournalHeader;
 use crate::format::shared::{SHARED_FORMAT_VERSION, SegmentHeader};
@@ -66,21 +66,21 @@ fn take_over(
     let is_single = names.iter().all(|name| name != JOURNAL_FILE && without_prefix(name) == name);
     if is_single {
         remove_temporary_files(disk.as_ref(), names)?;
-        import_room::check(disk.as_ref(), names, config)?;
+        import_room::check(disk.as_ref(), names, None, config)?;
     }
     let shared = SharedDisk::open_disk(disk)?;
     shared.check_owner(config)?;
     let directory = whole_directory(&shared);
     // An interrupted first start has left these, without any group.
-    let unused = recovery::segment_ids(names)?;
-    remove_all(&directory, unused.iter().copied().map(file_name))?;
+    let mut unused = recovery::segment_ids(names)?;
+    // The new segment replaces the last one, so that no removed segment can come back as a later one.
+    let id = unused.pop().unwrap_or(1);
+    remove_all(&directory, unused.into_iter().map(file_name))?;
     remove_temporary_files(&directory, &names_in(&shared))?;
     // Only the replay of the journal has completed the logs of several groups.
     if !is_single {
-        import_room::check(&directory, &names_in(&shared), config)?;
+        import_room::check(&directory, &names_in(&shared), Some(&file_name(id)), config)?;
     }
-    // The id is used again, so that no removed segment can come back as a later one.
-    let id = unused.last().copied().unwrap_or(1);
     let groups = Groups::default();
     let current = begin_segment(&shared, id, &groups, config)?;
     // Only now, because a start takes a directory with this version and without a segment for damaged.
@@ -262,24 +262,23 @@ fn superseded_files(shared: &SharedDisk, found: &Found) -> Vec<String> {
     names
 }
 
-/// After a failed sync of the directory a name may exist only in the memory of the system, and later syncs
-/// skip it. Renaming has it written again, and needs no room.
 fn make_name_durable(directory: &dyn Disk, segment: u64) -> Result<(), DiskError> {
     let name = file_name(segment);
-    let other = format!("{name}{RENAMED_SUFFIX}");
-    for (from, to) in [(&name, &other), (&other, &name)] {
-        directory.rename(from, to).map_err(DiskError::context("rename", from))?;
-    }
+    rename_there_and_back(directory, &name, &format!("{name}{RENAMED_SUFFIX}"))?;
     sync_directory(directory)
 }
 
-/// Finishes an interrupted [`make_name_durable`]. It needs no sync, because a start reads either name.
+/// Finishes an interrupted [`make_name_durable`]. It needs no sync, because a start reads either name,
+/// and prefers the usual one.
 fn restore_segment_names(shared: &SharedDisk) -> Result<(), DiskError> {
-    for other in GroupNames::of_shared_log().select(&names_in(shared)) {
-        if let Some(name) = other.strip_suffix(RENAMED_SUFFIX) {
-            segment_disk(shared)
-                .rename(&other, name)
-                .map_err(DiskError::context("rename", &other))?;
+    let (disk, names) =
+        (segment_disk(shared), GroupNames::of_shared_log().select(&names_in(shared)));
+    for other in &names {
+        let Some(name) = other.strip_suffix(RENAMED_SUFFIX) else { continue };
+        if names.iter().any(|it| it == name) {
+            remove(disk.as_ref(), other)?; // A first start has used its id again.
+        } else {
+            disk.rename(other, name).map_err(DiskError::context("rename", other))?;
         }
     }
     Ok(())

@@ -73,6 +73,59 @@ fn interrupted_deletion_leaves_whole_log_or_tombstone() {
     }
 }
 
+/// Calls `check` with each disk that a failed deletion of group 5 leaves, after a restart without a
+/// power cut. A change of a name may then exist only in the memory of the system.
+fn for_failed_deletions(check: impl Fn(&SimDisk, &str)) {
+    for seed in 0..test_size::quick_or_full(4, 32) {
+        for place in 0.. {
+            let disk = SimDisk::new(seed);
+            let shared = open_shared(&disk);
+            fill(&shared, 5);
+            disk.inject(Fault::Error, place);
+            if shared.delete_group(GroupId(5)).is_ok() {
+                break;
+            }
+            disk.clear_faults();
+            disk.restart();
+            check(&disk, &format!("seed {seed}, operation {place}"));
+        }
+    }
+}
+
+#[test]
+fn power_cut_in_start_after_failed_deletion_keeps_vote() {
+    for_failed_deletions(|failed, context| {
+        for place in 0.. {
+            let disk = failed.fork(place);
+            disk.inject(Fault::PowerCut, place);
+            let is_through = SharedDisk::open_disk(Arc::new(disk.for_this_life())).is_ok();
+            disk.clear_faults();
+            disk.crash();
+            let shared = open_shared(&disk);
+            let kept = match shared.tombstone(GroupId(5)).unwrap() {
+                Some(tombstone) => tombstone.hard_state,
+                None => open_log(&shared, 5).restored.hard_state,
+            };
+            assert_eq!(kept, vote(), "{context}, power cut at {place}");
+            if is_through {
+                break;
+            }
+        }
+    });
+}
+
+#[test]
+fn new_log_after_failed_deletion_survives_power_cut() {
+    for_failed_deletions(|disk, context| {
+        let shared = open_shared(disk);
+        if shared.files_of(GroupId(5)) == GroupFiles::Deleted {
+            fill(&shared, 5);
+            disk.crash();
+            assert!(is_whole(&open_log(&open_shared(disk), 5).restored), "{context}");
+        }
+    });
+}
+
 #[test]
 fn second_deletion_keeps_promises_of_first() {
     let disk = SimDisk::new(1);

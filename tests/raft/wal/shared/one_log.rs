@@ -13,8 +13,8 @@ use raft_core::{
 use raft_wal::inspect::Inspector;
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{
-    Completion, GroupFiles, OpenError, SharedLog, SharedLogSummary, Space, Wal, WalConfig,
-    WalError, snapshot_digest,
+    Completion, Disk as _, GroupFiles, OpenError, SharedDisk, SharedLog, SharedLogSummary, Space,
+    Wal, WalConfig, WalError, snapshot_digest,
 };
 use wal_tests::{LogModel, Random, command_entry, config, configure, members, wait_until};
 
@@ -304,32 +304,55 @@ fn power_cut_or_failure_loses_no_acknowledged_write() {
     assert!(seed_count(120) < 120 || allocated_files_torn.into_inner().unwrap() > 0);
 }
 
-/// After a failed sync of the directory, `JOURNAL` may exist only in the memory of the system.
+/// An empty directory, and those that a power cut can leave of first starts that have failed.
+fn unused_directories() -> [SimDisk; 3] {
+    let disk = SimDisk::new(1);
+    drop(SharedDisk::open_disk(Arc::new(disk.for_this_life())).unwrap());
+    let earlier_journal = disk.read("JOURNAL").unwrap();
+    for _ in 0..2 {
+        drop(open_host(&disk).unwrap());
+    }
+    disk.put("JOURNAL", earlier_journal);
+    let (renamed, segment) = (disk.fork(1), "shared.segment-00000000000000000002");
+    renamed.rename(segment, &format!("{segment}.renamed")).unwrap();
+    renamed.sync_directory().unwrap();
+    [SimDisk::new(1), disk, renamed]
+}
+
+/// After a failed sync of the directory, a change of a name may exist only in the memory of the system.
 #[test]
 fn failed_first_start_then_full_disk_then_power_cut_loses_no_write() {
-    for seed in 0..4 {
-        for operation in 0.. {
-            let disk = SimDisk::new(seed);
-            disk.inject(Fault::Error, operation);
-            if open_host(&disk).is_ok() {
-                break;
+    for (number, unused) in unused_directories().iter().enumerate() {
+        for seed in 0..4 {
+            for operation in 0.. {
+                let disk = unused.fork(seed);
+                disk.inject(Fault::Error, operation);
+                let has_started = open_host(&disk).is_ok();
+                disk.restart();
+                disk.clear_faults();
+                leave_free(&disk, 0);
+                let case = format!("directory {number}, seed {seed}, operation {operation}");
+                assert_first_write_survives_power_cut(&disk, &case);
+                if has_started {
+                    break;
+                }
             }
-            disk.restart();
-            disk.clear_faults();
-            leave_free(&disk, 0);
-            let on_full_disk = open_host(&disk).inspect_err(expect_disk_failure);
-            disk.set_capacity(None);
-            let log = on_full_disk.or_else(|_| open_host(&disk)).unwrap();
-            let (open, _) = Open::new(&log, 1, &config()).unwrap();
-            open.append(1, 10);
-            assert!(open.is_acknowledged());
-            disk.crash();
-            drop((open, log));
-
-            let case = format!("seed {seed}, operation {operation}");
-            let (_, restored) = Open::new(&open_host(&disk).expect(&case), 1, &config()).unwrap();
-            assert_eq!(restored.entries.len(), 1, "{case}");
         }
+    }
+}
+
+fn assert_first_write_survives_power_cut(disk: &SimDisk, case: &str) {
+    let on_full_disk = open_host(disk).inspect_err(expect_disk_failure);
+    disk.set_capacity(None);
+    let log = on_full_disk.or_else(|_| open_host(disk)).expect(case);
+    let (open, _) = Open::new(&log, 1, &config()).unwrap();
+    open.append(1, 10);
+    assert!(open.is_acknowledged());
+    disk.crash();
+    drop((open, log));
+    for _ in 0..2 {
+        let (_, restored) = Open::new(&open_host(disk).expect(case), 1, &config()).unwrap();
+        assert_eq!(restored.entries.len(), 1, "{case}");
     }
 }
 
