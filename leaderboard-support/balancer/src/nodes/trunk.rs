@@ -145,8 +145,8 @@ impl TrunkSlot {
                 State::Open(trunk) if trunk.client.is_closed() => {
                     State::Opening { answers_since: None }
                 }
-                State::Denied { key: denied, .. } if key.is_some() && key != denied.as_ref() => {
-                    is_second_key = denied.is_some();
+                State::Denied { key: denied, until } if key.is_some() && key != denied.as_ref() => {
+                    is_second_key = denied.is_some() && now < *until;
                     State::Opening { answers_since: None }
                 }
                 State::Refused { until } | State::Denied { until, .. } if now >= *until => {
