@@ -16,7 +16,7 @@ use crate::identity::{IDENTITY_FILE, is_temp_file_name};
 use crate::inspect::Inspector;
 
 /// The names of a tombstone, before the number of the group: while it is written, while the files
-/// of the group are removed, and after that.
+/// of the group are removed, and after that. Those files get the first prefix before they go.
 const TEMPORARY: &str = "deleting.tmp-";
 const DELETING: &str = "deleting-";
 const DELETED: &str = "deleted-";
@@ -270,17 +270,20 @@ fn write(
 /// Finishes the deletions that the end of the last run has interrupted.
 pub(super) fn finish_deletions(directory: &dyn Disk) -> Result<(), DiskError> {
     let names = directory.list().map_err(DiskError::context("list", "the directory"))?;
+    let real_names = names.iter().map(|name| name.strip_prefix(TEMPORARY).unwrap_or(name));
+    let real_names = Vec::from_iter(BTreeSet::from_iter(real_names.map(str::to_owned)));
     for name in &names {
-        if name.starts_with(TEMPORARY) {
-            remove(directory, name)?;
-        } else if let Some(Ok(number)) = name.strip_prefix(DELETING).map(str::parse) {
+        if let Some(Ok(number)) = name.strip_prefix(DELETING).map(str::parse) {
             let group = GroupId(number);
             // The leading zero keeps it a tombstone meanwhile.
             let (padded, deleting) = (format!("{DELETING}0{number}"), file_name(DELETING, group));
             rename_there_and_back(directory, &deleting, &padded)?;
             sync_directory(directory)?;
-            remove_files(directory, group, &GroupNames::of(group).select(&names))?;
+            remove_files(directory, group, &GroupNames::of(group).select(&real_names))?;
         }
+    }
+    for name in names.iter().filter(|name| name.starts_with(TEMPORARY)) {
+        remove(directory, name)?;
     }
     Ok(())
 }
@@ -289,7 +292,8 @@ pub(super) fn finish_deletions(directory: &dyn Disk) -> Result<(), DiskError> {
 /// power cut could begin it again, and remove the group's next log.
 pub(super) fn sync_finished_deletions(directory: &dyn Disk) -> Result<(), DiskError> {
     let names = directory.list().map_err(DiskError::context("list", "the directory"))?;
-    let mut groups = BTreeSet::from_iter(names.iter().filter_map(|name| deleted_group(name)));
+    let group_of = |name: &String| deleted_group(name).filter(|it| *name == deleted_file_name(*it));
+    let mut groups = BTreeSet::from_iter(names.iter().filter_map(group_of));
     for name in names.iter().filter(|name| is_of_log(without_prefix(name))) {
         groups.remove(&owner_of(name));
     }
@@ -306,10 +310,23 @@ pub(crate) fn is_of_log(name: &str) -> bool {
 }
 
 fn remove_files(directory: &dyn Disk, group: GroupId, names: &[String]) -> Result<(), DiskError> {
+    // A removal cannot be repeated after a failed sync, because its name is forgotten, so the file could
+    // come back into the group's next log. A rename can.
+    let mut set_aside = Vec::new();
     for name in names.iter().filter(|name| is_of_log(name)) {
-        remove(directory, &GroupNames::of(group).physical(name))?;
+        let real = GroupNames::of(group).physical(name);
+        if is_temp_file_name(name) {
+            remove(directory, &real)?;
+        } else {
+            let temporary = format!("{TEMPORARY}{real}");
+            rename_there_and_back(directory, &temporary, &real)?;
+            set_aside.push(temporary);
+        }
     }
     sync_directory(directory)?;
+    for name in &set_aside {
+        remove(directory, name)?;
+    }
     let deleting = file_name(DELETING, group);
     let renamed = directory.rename(&deleting, &file_name(DELETED, group));
     renamed.map_err(DiskError::context("rename", &deleting))?;

@@ -26,9 +26,13 @@ pub(super) fn vote() -> HardState {
 
 /// Writes the vote and the entries, with one sync for each.
 fn fill(shared: &SharedDisk, group: u64) {
+    fill_with(shared, group, 100);
+}
+
+fn fill_with(shared: &SharedDisk, group: u64, entry_bytes: usize) {
     let mut log = open_log(shared, group).log;
     for index in 1..=ENTRIES {
-        let write = Write::detached(Some(vote()), None, vec![command_entry(index, 3, 100)]);
+        let write = Write::detached(Some(vote()), None, vec![command_entry(index, 3, entry_bytes)]);
         log.append(&[write.for_group(GroupId(group))]).unwrap();
         log.sync().unwrap();
     }
@@ -80,7 +84,8 @@ fn for_failed_deletions(check: impl Fn(&SimDisk, &str)) {
         for place in 0.. {
             let disk = SimDisk::new(seed);
             let shared = open_shared(&disk);
-            fill(&shared, 5);
+            // More segments than the next log has, which would replace those of the same names.
+            fill_with(&shared, 5, config().segment_bytes as usize / 3);
             disk.inject(Fault::Error, place);
             if shared.delete_group(GroupId(5)).is_ok() {
                 break;
