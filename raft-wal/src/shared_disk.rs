@@ -111,8 +111,17 @@ impl SharedDisk {
     ///
     /// # Errors
     /// [`OpenError::GroupInUse`] while the previous disk of this group, or a file created on it,
-    /// still exists: two logs would overwrite each other's files.
+    /// still exists: two logs would overwrite each other's files. The same after a deletion has failed
+    /// halfway, until it is repeated: the next start would finish it, and remove what was written.
     pub fn group(&self, group: GroupId) -> Result<Arc<dyn Disk>, OpenError> {
+        let disk = self.claim(group)?;
+        if tombstone::is_deleting(&self.shared.names(), group) {
+            return Err(OpenError::GroupInUse { group });
+        }
+        Ok(disk)
+    }
+
+    fn claim(&self, group: GroupId) -> Result<Arc<dyn Disk>, OpenError> {
         let mut in_use = lock(&self.groups);
         if in_use.get(&group).is_some_and(|it| it.strong_count() > 0) {
             return Err(OpenError::GroupInUse { group });
@@ -192,9 +201,9 @@ impl SharedDisk {
     /// power fails, the next start has either the whole log or the tombstone.
     ///
     /// # Errors
-    /// [`OpenError::GroupInUse`] as for [`group`](Self::group), or if the disk fails.
+    /// [`OpenError::GroupInUse`] while the group's [disk](Self::group) is in use, or if the disk fails.
     pub fn delete_group(&self, group: GroupId) -> Result<(), OpenError> {
-        let _claim = self.group(group)?;
+        let _claim = self.claim(group)?;
         let directory = GroupDisk::unclaimed(&self.shared, GroupNames::whole_directory());
         tombstone::delete(&directory, group, self.group_view(group))
     }

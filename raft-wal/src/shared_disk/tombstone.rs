@@ -234,14 +234,17 @@ pub(super) fn delete(
     group: GroupId,
     log: Arc<dyn Disk>,
 ) -> Result<(), OpenError> {
-    let names = log.list().map_err(DiskError::context("list", "the directory"))?;
+    let mut names = log.list().map_err(DiskError::context("list", "the directory"))?;
     let deleting = file_name(DELETING, group);
     // An earlier attempt may have removed a part of the log.
     let has_begun = match directory.open(&deleting) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => false,
         opened => opened.map(|_| true).map_err(DiskError::context("open", &deleting))?,
     };
-    if !has_begun {
+    if has_begun {
+        let all = directory.list().map_err(DiskError::context("list", "the directory"))?;
+        names.extend(GroupNames::of(group).select(&set_aside_names(&all)));
+    } else {
         let earlier = match read(directory, group) {
             Err(OpenError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => None,
             earlier => Some(earlier?),
@@ -270,8 +273,7 @@ fn write(
 /// Finishes the deletions that the end of the last run has interrupted.
 pub(super) fn finish_deletions(directory: &dyn Disk) -> Result<(), DiskError> {
     let names = directory.list().map_err(DiskError::context("list", "the directory"))?;
-    let real_names = names.iter().map(|name| name.strip_prefix(TEMPORARY).unwrap_or(name));
-    let real_names = Vec::from_iter(BTreeSet::from_iter(real_names.map(str::to_owned)));
+    let real_names = [names.clone(), set_aside_names(&names)].concat();
     for name in &names {
         if let Some(Ok(number)) = name.strip_prefix(DELETING).map(str::parse) {
             let group = GroupId(number);
@@ -286,6 +288,11 @@ pub(super) fn finish_deletions(directory: &dyn Disk) -> Result<(), DiskError> {
         remove(directory, name)?;
     }
     Ok(())
+}
+
+/// The former names of the files that [`remove_files`] has renamed, but not removed.
+fn set_aside_names(names: &[String]) -> Vec<String> {
+    names.iter().filter_map(|name| name.strip_prefix(TEMPORARY)).map(str::to_owned).collect()
 }
 
 /// Makes the end of each deletion durable, after [`finish_deletions`]. If its last sync has failed, a

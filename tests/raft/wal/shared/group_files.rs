@@ -132,6 +132,31 @@ fn new_log_after_failed_deletion_survives_power_cut() {
 }
 
 #[test]
+fn repeated_deletion_leaves_only_tombstone_and_no_log_opens_meanwhile() {
+    for group in [0, 5] {
+        for place in 0.. {
+            let disk = SimDisk::new(1);
+            let shared = open_shared(&disk);
+            fill(&shared, group);
+            let operations_before = disk.stats().operations;
+            disk.inject(Fault::Interrupted, place);
+            let is_through = shared.delete_group(GroupId(group)).is_ok();
+            let has_failed_nothing = disk.stats().operations - operations_before <= place;
+            disk.clear_faults();
+            let has_begun = disk.names().contains(&format!("deleting-{group}"));
+            assert_eq!(shared.group(GroupId(group)).is_err(), has_begun, "operation {place}");
+            // A failed sync ends the use of the disk.
+            if is_through || shared.delete_group(GroupId(group)).is_ok() {
+                assert_eq!(disk.names(), ["JOURNAL", &format!("deleted-{group}")], "{place}");
+            }
+            if has_failed_nothing {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
 fn second_deletion_keeps_promises_of_first() {
     let disk = SimDisk::new(1);
     let shared = open_shared(&disk);
