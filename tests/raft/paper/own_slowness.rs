@@ -242,6 +242,8 @@ fn failover_after_end_of_slowness_takes_configured_time() {
     });
 }
 
+/// This is likely, but no promise: with syncs of 0 to 2 s, the seeds 155 and 887 of the first thousand
+/// meet a sync far above the measured ones. One transfer ends at another voter, and one times out.
 #[test]
 fn transfer_under_shared_slowness_reaches_its_target() {
     with_each_slowness(|cluster| {
