@@ -181,7 +181,7 @@ fn random_slowness_and_outages_below_half_of_capacity_are_not_shed() {
                 let kinds = if history.iter().any(|&(it, _, _)| it == "outage") { 3 } else { 4 };
                 let fault = ["sync", "link", "outage", "apply"][draw(kinds) as usize];
                 let seconds = 2 + draw(10);
-                // What has waited through one fault is load in the next: up to a timeout's writes.
+                // The backlog of one fault is load in the next: up to the writes of one timeout.
                 let per_second = load.per_second * if history.is_empty() { 1 } else { 2 };
                 let half_busy = Duration::from_micros(500_000 / per_second);
                 let round_trip = slow.min(half_busy * WRITES_PER_ROUND_TRIP);
