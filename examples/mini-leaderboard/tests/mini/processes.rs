@@ -13,7 +13,7 @@ use tokio::sync::{Mutex, watch};
 use crate::{assert_counted_once, vote_for};
 
 /// Ends with the test. By SIGTERM, so that the cluster's process also ends its nodes.
-struct Process(Child);
+pub(crate) struct Process(pub(crate) Child);
 
 impl Drop for Process {
     fn drop(&mut self) {
@@ -28,10 +28,10 @@ fn kill(signal: &str, process: &str) -> bool {
 }
 
 /// The tests would choose the same ports, so they take turns.
-static PORTS: Mutex<()> = Mutex::const_new(());
+pub(crate) static PORTS: Mutex<()> = Mutex::const_new(());
 
 /// An address for the balancer at which the ports of all processes are free.
-fn free_balancer_address() -> SocketAddr {
+pub(crate) fn free_balancer_address() -> SocketAddr {
     // An address of the loopback network for this process alone. macOS has only 127.0.0.1.
     let [_, a, b, c] = std::process::id().to_be_bytes();
     let private = Ipv4Addr::new(127, 100 + a, b, c);
@@ -44,7 +44,7 @@ fn free_balancer_address() -> SocketAddr {
     (ip, 8000 + offset).into()
 }
 
-fn program(balancer: SocketAddr, data: &Path) -> Command {
+pub(crate) fn program(balancer: SocketAddr, data: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_mini-leaderboard"));
     command.arg(format!("--address={}", balancer.ip()));
     command.arg(format!("--port-offset={}", balancer.port() - 8000));
