@@ -19,11 +19,16 @@ use super::group_files::{is_whole, open_log, open_shared, vote};
 const ENTRIES: u64 = 6;
 
 fn released(name: &str) -> SimDisk {
+    unpack("journals-0.1.2.tar.gz", name)
+}
+
+/// One directory of an archive beside this file.
+pub(super) fn unpack(archive: &str, name: &str) -> SimDisk {
     let (dir, disk) = (tempfile::tempdir().unwrap(), SimDisk::new(1));
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/shared/journals-0.1.2.tar.gz");
+    let archive = format!("{}/shared/{archive}", env!("CARGO_MANIFEST_DIR"));
     assert!(
         Command::new("tar")
-            .args(["-xzf", archive, "-C"])
+            .args(["-xzf", &archive, "-C"])
             .arg(dir.path())
             .status()
             .unwrap()
@@ -35,11 +40,11 @@ fn released(name: &str) -> SimDisk {
     disk
 }
 
-fn open_host(disk: &SimDisk) -> Result<SharedLog, OpenError> {
+pub(super) fn open_host(disk: &SimDisk) -> Result<SharedLog, OpenError> {
     SharedLog::open_on(Arc::new(disk.for_this_life()), &config(), u64::MAX)
 }
 
-fn import(log: &SharedLog, group: u64) -> Result<Restored, OpenError> {
+pub(super) fn import(log: &SharedLog, group: u64) -> Result<Restored, OpenError> {
     Ok(log.claim(GroupId(group))?.open(&config(), drop)?.restored)
 }
 

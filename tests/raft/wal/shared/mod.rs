@@ -2,6 +2,7 @@
 
 mod budget;
 mod group_files;
+mod half_deleted;
 mod journals;
 mod one_log;
 mod shared_disk;
