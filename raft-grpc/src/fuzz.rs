@@ -24,6 +24,9 @@ use crate::links::convert::{
 use crate::links::handshake::{Identity, Process, Reason, Refusal};
 use crate::links::wire;
 
+#[cfg(feature = "typed")]
+pub use crate::typed::fuzz::bytes as typed;
+
 const SEED: u64 = 1;
 
 fn id(number: u64) -> NodeId {

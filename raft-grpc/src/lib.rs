@@ -122,6 +122,8 @@ mod links;
 mod requests;
 mod status;
 mod telemetry;
+#[cfg(feature = "typed")]
+pub mod typed;
 mod unfit;
 
 pub use api::backup::{BackupReader, restore_backup};

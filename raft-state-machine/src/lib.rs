@@ -197,6 +197,13 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// node assumes a bug or a snapshot of an unknown version, and stops. After [`NoRoom`] it tries
     /// again.
     fn restore(&self, snapshot: &mut dyn io::Read) -> Result<Self, RestoreError>;
+
+    /// For `raft_grpc::typed`, which starts its comparisons here. A node calls this once, on the
+    /// runtime, before it applies an entry. A wrapper around a state machine must pass it on.
+    #[doc(hidden)]
+    fn on_node_start(&self, node: &dyn std::any::Any) {
+        let _ = node;
+    }
 }
 
 /// Out of disk space: the error of a state machine whose disk is full, and which **has undone**

@@ -212,4 +212,8 @@ impl<S: StateMachine> StateMachine for Observed<S> {
     fn restore(&self, snapshot: &mut dyn io::Read) -> Result<Self, RestoreError> {
         Ok(Self::new(self.id, self.state.restore(snapshot)?, self.journal.clone()))
     }
+
+    fn on_node_start(&self, node: &dyn std::any::Any) {
+        self.state.on_node_start(node);
+    }
 }

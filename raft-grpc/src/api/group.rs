@@ -354,16 +354,9 @@ impl RecoveredGroup<'_> {
     ) -> (RaftHandle<S>, NodeTask) {
         let (bootstrap, founder) = self.join_network(network);
         let (links, identity) = (Arc::clone(&network.links), Arc::clone(&network.identity));
-        let priority = self.start.config.leader_priority;
-        let (publisher, StatusReceivers { status, leadership, events }) = Publisher::new(
-            &identity,
-            &self.node,
-            &links,
-            &self.wal,
-            self.lost,
-            self.start.label,
-            priority,
-        );
+        let (label, priority) = (self.start.label, self.start.config.leader_priority);
+        let (publisher, StatusReceivers { status, leadership, events }) =
+            Publisher::new(&identity, &self.node, &links, &self.wal, self.lost, label, priority);
         let requests = Arc::new(self.requests(network, leadership, &status, S::knows));
         let (state, policy, orders) = self.register(network, requests.accepts, &status);
         let Self { start, clock, inbox, applied, wal, mut node, joined, verdicts, .. } = self;
@@ -400,8 +393,6 @@ impl RecoveredGroup<'_> {
             workers: workers.clone(),
             state,
         };
-        let task = Teardown { group, stop_tokens, network: Arc::clone(network), registration }
-            .after(driver, event_loop);
         let shared = Shared {
             time: Arc::clone(&network.links.time),
             requests,
@@ -414,8 +405,13 @@ impl RecoveredGroup<'_> {
             request_timeout: config.request_timeout,
             draining,
             stopped,
+            #[cfg(feature = "typed")]
+            extension: OnceLock::new(),
         };
-        (RaftHandle::new(shared, machine), task)
+        let handle = RaftHandle::new(shared, machine);
+        handle.announce_start(label, workers.snapshots.clone());
+        let teardown = Teardown { group, stop_tokens, network: Arc::clone(network), registration };
+        (handle, teardown.after(driver, event_loop))
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use raft_core::{LogIndex, NodeId, SnapshotId, Timestamp};
+use raft_env::pool::Pool;
 use raft_state_machine::{CommandId, StateMachine};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -31,6 +32,7 @@ use crate::links::handshake::Identity;
 use crate::requests::{Requests, send_to_leader};
 use crate::status::NodeStatus;
 use crate::telemetry::events::{EventReader, Events, NodeEvent};
+use crate::telemetry::meters::GroupLabel;
 
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +82,18 @@ pub(crate) struct Shared {
     pub(crate) draining: CancellationToken,
     /// Cancelled when the node has stopped.
     pub(crate) stopped: CancellationToken,
+    /// The node-local data of a layer above this one.
+    #[cfg(feature = "typed")]
+    pub(crate) extension: std::sync::OnceLock<Box<dyn std::any::Any + Send + Sync>>,
+}
+
+/// The argument of `StateMachine::on_node_start`.
+#[cfg_attr(not(feature = "typed"), expect(dead_code, reason = "only that feature reads it"))]
+pub(crate) struct StartingNode {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) label: GroupLabel,
+    /// For long work in the background.
+    pub(crate) pool: Pool,
 }
 
 impl<S: StateMachine> Clone for RaftHandle<S> {
@@ -98,6 +112,17 @@ impl<S: StateMachine> std::fmt::Debug for RaftHandle<S> {
 impl<S: StateMachine> RaftHandle<S> {
     pub(crate) fn new(shared: Shared, machine: Arc<dyn StateAccess<S>>) -> Self {
         Self { shared: Arc::new(shared), machine }
+    }
+
+    /// Shows the node to its state machine. Call this before the driver runs, while the lock is free.
+    pub(crate) fn announce_start(&self, label: GroupLabel, pool: Pool) {
+        let node = StartingNode { shared: Arc::clone(&self.shared), label, pool };
+        self.machine.blocking_guard().on_node_start(&node);
+    }
+
+    #[cfg(feature = "typed")]
+    pub(crate) fn shared(&self) -> &Shared {
+        &self.shared
     }
 
     /// For `raft-testkit`: a handle to the same node that shows the state machine inside a wrapper.
@@ -578,7 +603,7 @@ impl<S: StateMachine> RaftHandle<S> {
 }
 
 /// The deadline after `timeout`, which is capped at a year so that the sum cannot overflow.
-fn deadline_in(timeout: Duration) -> Instant {
+pub(crate) fn deadline_in(timeout: Duration) -> Instant {
     const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
     Instant::now() + timeout.min(YEAR)
 }

@@ -32,7 +32,7 @@ impl GroupLabel {
         }
     }
 
-    fn labels(self) -> Vec<Label> {
+    pub(crate) fn labels(self) -> Vec<Label> {
         self.value().map(|value| Label::new("group", value)).into_iter().collect()
     }
 
@@ -40,7 +40,7 @@ impl GroupLabel {
         self.labels().into_iter().chain([Label::new(key, value.to_string())]).collect()
     }
 
-    fn gauge(self, register: impl FnOnce() -> Gauge) -> Gauge {
+    pub(crate) fn gauge(self, register: impl FnOnce() -> Gauge) -> Gauge {
         if self == Self::Other { Gauge::noop() } else { register() }
     }
 }

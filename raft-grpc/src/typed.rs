@@ -1,0 +1,82 @@
+//! A typed state machine: replicates a Rust struct. Needs the feature `typed`.
+//!
+//! Derive serde for the state and its commands, and implement [`Replicated::apply`]. [`Typed`] is
+//! then the [`StateMachine`](crate::StateMachine) that you start, and [`RaftHandle::call`] writes.
+//!
+//! ```
+//! use raft_grpc::typed::{Context, Replicated, Typed};
+//! use raft_grpc::{Consistency, LocalCluster};
+//! use serde::{Deserialize, Serialize};
+//!
+//! #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+//! struct Counter {
+//!     count: u64,
+//! }
+//!
+//! #[derive(Debug, PartialEq, Serialize, Deserialize)]
+//! enum Command {
+//!     Add(u64),
+//! }
+//!
+//! impl Replicated for Counter {
+//!     type Command = Command;
+//!     type Response = u64;
+//!
+//!     fn apply(&mut self, Command::Add(step): Command, _: Context) -> u64 {
+//!         self.count = self.count.saturating_add(step);
+//!         self.count
+//!     }
+//! }
+//!
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let dir = tempfile::tempdir()?;
+//! let cluster = LocalCluster::start(dir.path(), 3, |_| Typed::<Counter>::default()).await?;
+//! let nodes = cluster.nodes();
+//! assert_eq!(nodes[0].call(Command::Add(10)).await?, 10);
+//! assert_eq!(nodes[2].read(Consistency::Linearizable).await?.count, 10);
+//! cluster.shutdown().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! **The log is dropped only for a snapshot that reads back. A node that cannot read a command or a
+//! snapshot whole stops, with its data intact. Nodes whose states differ say so.**
+//!
+//! One rule is left to you: **a released command never changes its effect.** The
+//! [guide](crate::guide::typed) has the types that work, upgrades, alarms and the format.
+
+mod alarms;
+mod budget;
+mod cache;
+mod call;
+mod cbor;
+mod codec;
+mod comparison;
+mod convert;
+mod digest;
+mod format;
+#[cfg(any(test, feature = "fuzz"))]
+pub(crate) mod fuzz;
+mod local;
+mod machine;
+
+mod mailbox;
+mod parts;
+mod replicated;
+mod responses;
+mod rounds;
+#[doc(hidden)]
+pub mod testing;
+
+pub use cache::Cache;
+pub use call::CallError;
+pub use codec::FormatError;
+pub use comparison::Comparison;
+pub use convert::convert_backup;
+pub use format::{decode_call, encode_call};
+pub use machine::Typed;
+pub use replicated::{Context, Replicated};
+
+#[cfg(doc)]
+use crate::RaftHandle;

@@ -1,0 +1,142 @@
+//! Publishes the result of comparisons: to the program, the log and the metrics.
+
+use std::collections::BTreeSet;
+use std::sync::Once;
+use std::time::Duration;
+
+use metrics::{Counter, Gauge, Histogram, Unit};
+use raft_core::{GroupId, NodeId};
+use tokio::sync::watch;
+
+use super::comparison::Comparison;
+use crate::telemetry::meters::GroupLabel;
+
+const LOG_TARGET: &str = "raft_grpc::typed";
+
+pub(super) struct Alarms {
+    node: NodeId,
+    group: GroupId,
+    published: watch::Sender<Comparison>,
+    /// A small `HashSet` often has the same order by chance, so that notice would come again and again.
+    has_logged_order: bool,
+    diverged: Gauge,
+    reordered: Gauge,
+    unwritable: Gauge,
+    /// The groups beyond a host's limit have no gauges.
+    raised: Counter,
+    check_seconds: Histogram,
+}
+
+impl Alarms {
+    pub(super) fn new(node: NodeId, group: GroupId, label: GroupLabel) -> Self {
+        describe_metrics();
+        let gauge = |name: &'static str| label.gauge(|| metrics::gauge!(name, label.labels()));
+        let alarms = Self {
+            node,
+            group,
+            published: watch::Sender::default(),
+            has_logged_order: false,
+            diverged: gauge("raft_state_diverged"),
+            reordered: gauge("raft_state_reordered"),
+            unwritable: gauge("raft_state_unwritable"),
+            raised: metrics::counter!("raft_state_alarms_total", label.labels()),
+            check_seconds: metrics::histogram!("raft_state_check_seconds", label.labels()),
+        };
+        alarms.raised.increment(0);
+        alarms.set_gauges(&Comparison::default());
+        alarms
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<Comparison> {
+        self.published.subscribe()
+    }
+
+    pub(super) fn record_check(&self, cost: Duration) {
+        self.check_seconds.record(cost);
+    }
+
+    pub(super) fn publish(&mut self, now: &Comparison) {
+        let before = self.published.borrow().clone();
+        if before == *now {
+            return;
+        }
+        self.log_changes(&before, now);
+        self.set_gauges(now);
+        let is_raised = !now.different.is_subset(&before.different)
+            || now.unwritable.is_some() && before.unwritable.is_none();
+        self.raised.increment(u64::from(is_raised));
+        self.published.send_replace(now.clone());
+    }
+
+    fn log_changes(&mut self, before: &Comparison, now: &Comparison) {
+        let (node, group, index) = (self.node, self.group.0, now.index.unwrap_or_default().0);
+        if !now.different.is_subset(&before.different) {
+            let others = names(&now.different);
+            tracing::error!(
+                target: LOG_TARGET, %node, group, index,
+                "this node's state differs from that of {others}. Unless an upgrade is under way, \
+                 `apply` is not deterministic, or a released command has changed its effect: see \
+                 \"Alarms\" in the guide to typed state machines"
+            );
+        } else if now.different.is_empty() && !before.different.is_empty() {
+            tracing::info!(target: LOG_TARGET, %node, group, index, "the states agree again");
+        }
+        if !now.reordered.is_empty() && !std::mem::replace(&mut self.has_logged_order, true) {
+            let others = names(&now.reordered);
+            tracing::warn!(
+                target: LOG_TARGET, %node, group, index,
+                "this node's state has a list in another order than that of {others}. That is \
+                 harmless for a `HashSet`, and a fault for a `Vec`; with a `BTreeSet` you can tell"
+            );
+        }
+        match (&before.unwritable, &now.unwritable) {
+            (None, Some(why)) => tracing::error!(
+                target: LOG_TARGET, %node, group, index,
+                "snapshots and backups will fail, and the log will grow, until this is mended: {why}"
+            ),
+            (Some(_), None) => {
+                tracing::info!(target: LOG_TARGET, %node, group, index, "the state reads back again");
+            }
+            _ => {}
+        }
+    }
+
+    fn set_gauges(&self, now: &Comparison) {
+        self.diverged.set(u8::from(!now.different.is_empty()));
+        self.reordered.set(u8::from(!now.reordered.is_empty()));
+        self.unwritable.set(u8::from(now.unwritable.is_some()));
+    }
+}
+
+impl Drop for Alarms {
+    /// Otherwise a group that was deleted would alert for ever.
+    fn drop(&mut self) {
+        self.set_gauges(&Comparison::default());
+    }
+}
+
+fn names(nodes: &BTreeSet<NodeId>) -> String {
+    Vec::from_iter(nodes.iter().map(ToString::to_string)).join(", ")
+}
+
+fn describe_metrics() {
+    use metrics::{describe_counter, describe_gauge, describe_histogram};
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        describe_gauge!("raft_state_diverged", "1 while a member's state differs from this node's");
+        describe_gauge!(
+            "raft_state_reordered",
+            "1 while a member's state differs from this node's only in the order of a list"
+        );
+        describe_gauge!("raft_state_unwritable", "1 while this node's state does not read back");
+        describe_counter!(
+            "raft_state_alarms_total",
+            "Times that a member's state began to differ, or this node's state not to read back"
+        );
+        describe_histogram!(
+            "raft_state_check_seconds",
+            Unit::Seconds,
+            "Processor time to copy, hash and read back the state for a comparison"
+        );
+    });
+}

@@ -1,0 +1,46 @@
+//! The share of processor time that comparisons may take.
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use raft_env::sync::lock;
+use rustix::time::{ClockId, clock_gettime};
+
+/// A check earns a pause of so many times its cost. The promise is 2 % of one processor, and
+/// marks and reports cost something too.
+const PAUSE_PER_COST: u32 = 64;
+
+/// A node takes a mark a little before the pause that it has asked for is over: its report may have
+/// been quicker than the next mark.
+const REFUSAL_PER_COST: u32 = 56;
+
+/// When the checks so far are paid for. All groups of the process share this, because a thousand
+/// groups would otherwise take a thousand shares.
+static PAID_AT: Mutex<Option<Instant>> = Mutex::new(None);
+
+/// Runs `work`, and returns the processor time that it has taken. A busy machine adds nothing to
+/// that. In a simulation it is zero, so that a seed replays.
+pub(super) fn processor_time<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    if raft_env::is_simulated() {
+        return (work(), Duration::ZERO);
+    }
+    let now = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
+    let begin = now();
+    (work(), now().saturating_sub(begin))
+}
+
+/// Charges a check to the process, and returns how long its group should wait for the next one.
+pub(super) fn charge(cost: Duration) -> Duration {
+    if cost.is_zero() {
+        return Duration::ZERO;
+    }
+    let (now, mut paid_at) = (Instant::now(), lock(&PAID_AT));
+    let next = paid_at.map_or(now, |paid_at| paid_at.max(now)) + cost * PAUSE_PER_COST;
+    *paid_at = Some(next);
+    next - now
+}
+
+/// For how long a node ignores marks after a check. A node that catches up meets many in a row.
+pub(super) fn refusal_after(cost: Duration) -> Duration {
+    cost * REFUSAL_PER_COST
+}

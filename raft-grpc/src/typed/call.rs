@@ -1,0 +1,217 @@
+//! Typed calls: one id for all attempts, and an error that speaks of all of them.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::LogIndex;
+use raft_state_machine::{CommandId, IdRefusal};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+use super::codec::FormatError;
+use super::comparison::Comparison;
+use super::format::{Outcome, decode_outcome, encode_command, join_call};
+use super::local::NodeLocal;
+use super::machine::Typed;
+use super::replicated::Replicated;
+use crate::api::handle::{Consistency, RaftHandle, deadline_in};
+#[cfg(doc)]
+use crate::config::NodeConfig;
+use crate::error::{NotApplied, ProposeError, ReadError};
+use crate::inbox::pending::Applied;
+
+/// A call lasts for so many request timeouts, because one attempt may wait at a leader that has died.
+const TIMEOUTS_PER_CALL: u32 = 3;
+
+/// The bounds of the exponential backoff between two attempts.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Why a [call](RaftHandle::call) has no response. [`may_have_effect`](Self::may_have_effect) tells
+/// whether its command may have counted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CallError {
+    /// The command would not read back equal, so it was not sent.
+    #[error("the command has no effect: {0}")]
+    Unwritable(FormatError),
+    /// No attempt was applied, and none will be.
+    #[error("the command has no effect: {0}")]
+    NotApplied(NotApplied),
+    /// The command may have taken effect, or may yet. [`call_with_id`](RaftHandle::call_with_id)
+    /// repeats it safely, at any node.
+    #[error("the command may have counted; a retry is safe with its id {id}. Last attempt: {last}")]
+    #[non_exhaustive]
+    Unknown {
+        /// The id of its attempts.
+        id: CommandId,
+        /// The error of the last attempt.
+        last: ProposeError,
+    },
+    /// The id is too old, or not from this group. An earlier attempt may have taken effect, and only
+    /// the state can tell.
+    #[error("the command may have counted, and only the state can tell: {0}")]
+    IdRefused(IdRefusal),
+    /// The command has taken effect, once. Its response is too large, does not read back, or is no
+    /// longer kept.
+    #[error("the command has counted, but its response is lost: {0}")]
+    ResponseLost(String),
+}
+
+impl CallError {
+    /// Whether the command may have counted, or may still. If not, a new call is safe.
+    #[must_use]
+    pub const fn may_have_effect(&self) -> bool {
+        !matches!(self, Self::Unwritable(_) | Self::NotApplied(_))
+    }
+
+    /// Whether a retry may succeed soon, here or at another node. If the command
+    /// [may have an effect](Self::may_have_effect), the retry needs the same id.
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Self::NotApplied(why) => ProposeError::from(why.clone()).is_transient(),
+            Self::Unknown { last, .. } => last.is_transient(),
+            Self::Unwritable(_) | Self::IdRefused(_) | Self::ResponseLost(_) => false,
+        }
+    }
+}
+
+/// The calls of a [typed state machine](crate::typed).
+impl<A: Replicated> RaftHandle<Typed<A>> {
+    /// Replicates a command, and returns its response. Works on any node. Retries by itself, for up
+    /// to three times [`NodeConfig::request_timeout`], and **the command takes effect at most once**.
+    ///
+    /// The first call after a start waits until the node has applied the whole log. Later calls cost
+    /// no more messages than [`propose`](Self::propose). The command may take effect even if the
+    /// future is dropped.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub async fn call(&self, command: A::Command) -> Result<A::Response, CallError> {
+        self.call_with_retries(None, &command).await
+    }
+
+    /// [`call`](Self::call) for a caller that retries by itself, such as a client in another process.
+    /// It takes one id from [`new_command_id`](Self::new_command_id) for all attempts of one command.
+    /// A repeated id has no effect, and gets the first response, whatever the command is.
+    ///
+    /// # Errors
+    /// Never [`CallError::NotApplied`], because an earlier call with this id may have counted.
+    pub async fn call_with_id(
+        &self,
+        id: CommandId,
+        command: A::Command,
+    ) -> Result<A::Response, CallError> {
+        self.call_with_retries(Some(id), &command).await
+    }
+
+    /// How this node's state compares with those of the other members, and whether it reads back.
+    #[must_use]
+    pub fn comparison(&self) -> Comparison {
+        self.watch_comparison().borrow().clone()
+    }
+
+    /// A receiver that gets the [comparison](Self::comparison) whenever it changes. It closes when
+    /// the node stops.
+    #[must_use]
+    pub fn watch_comparison(&self) -> watch::Receiver<Comparison> {
+        NodeLocal::of(self.shared()).comparison.clone()
+    }
+
+    /// `in_doubt` is the id of an earlier attempt that may have counted. While there is none, each
+    /// attempt gets a new id, which is then not too old. Once there is one, all attempts keep it.
+    async fn call_with_retries(
+        &self,
+        mut in_doubt: Option<CommandId>,
+        command: &A::Command,
+    ) -> Result<A::Response, CallError> {
+        let command = encode_command::<A>(command).map_err(CallError::Unwritable)?;
+        let deadline = deadline_in(self.shared().request_timeout.saturating_mul(TIMEOUTS_PER_CALL));
+        let (mut pause, mut refused_at) = (PAUSE_MIN, LogIndex(0));
+        loop {
+            let caught_up = self.catch_up_once(deadline).await;
+            let id = in_doubt.unwrap_or_else(|| self.local_id(refused_at));
+            let attempt = match caught_up {
+                Ok(()) => self.attempt(join_call(id, &command), deadline).await,
+                Err(why) => Err(why.into()),
+            };
+            let last = match attempt {
+                Ok(Applied { position, response }) => match decode_outcome::<A>(&response) {
+                    Outcome::Response(response) => return Ok(response),
+                    Outcome::Lost(why) => return Err(CallError::ResponseLost(why)),
+                    Outcome::Refused(why) if in_doubt.is_some() => {
+                        return Err(CallError::IdRefused(why));
+                    }
+                    // This node lags far. The only copy with this id has had no effect.
+                    Outcome::Refused(_) => {
+                        refused_at = position.index;
+                        NotApplied::Busy.into()
+                    }
+                },
+                Err(error) => error,
+            };
+            if !last.is_retry_safe() {
+                in_doubt = Some(id);
+            }
+            let retry_at = Instant::now() + with_jitter(pause);
+            if !is_transient_here(&last) || retry_at >= deadline {
+                return Err(match (in_doubt, last) {
+                    (None, ProposeError::NotApplied(why)) => CallError::NotApplied(why),
+                    (_, last) => CallError::Unknown { id, last },
+                });
+            }
+            sleep_until(retry_at).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    /// An id that costs no message.
+    fn local_id(&self, at_least: LogIndex) -> CommandId {
+        // The applied index is 0 after a start, and the status may be a second old.
+        let commit = self.shared().status.borrow().raft.commit;
+        let applied = *self.shared().applied.borrow();
+        CommandId::new(commit.max(applied).max(at_least), raft_env::random())
+    }
+
+    /// Keeps a release that cannot read the log from adding to it. The earlier release could not
+    /// read those commands, so neither would start any more.
+    async fn catch_up_once(&self, deadline: Instant) -> Result<(), NotApplied> {
+        let has_caught_up = &NodeLocal::of(self.shared()).has_caught_up;
+        if has_caught_up.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let read = self.read_within(Consistency::Linearizable, self.attempt_timeout(deadline));
+        read.await.map(drop).map_err(|error| match error {
+            ReadError::NoLeader => NotApplied::NoLeader,
+            ReadError::NotAMember => NotApplied::NotAMember,
+            ReadError::Busy => NotApplied::Busy,
+            ReadError::Timeout => NotApplied::Timeout,
+            ReadError::ShuttingDown => NotApplied::ShuttingDown,
+            ReadError::LogMissing => NotApplied::LogMissing,
+        })?;
+        has_caught_up.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn attempt(&self, call: Bytes, deadline: Instant) -> Result<Applied, ProposeError> {
+        self.propose_within(call, self.attempt_timeout(deadline)).await
+    }
+
+    fn attempt_timeout(&self, deadline: Instant) -> Duration {
+        deadline.saturating_duration_since(Instant::now()).min(self.shared().request_timeout)
+    }
+}
+
+/// Whether a retry at this same node may succeed.
+fn is_transient_here(error: &ProposeError) -> bool {
+    use NotApplied::{LogMissing, NotAMember, ShuttingDown};
+    error.is_transient()
+        && !matches!(error, ProposeError::NotApplied(ShuttingDown | NotAMember | LogMissing))
+}
+
+/// Between half of the pause and all of it, so that callers who failed together do not return together.
+fn with_jitter(pause: Duration) -> Duration {
+    pause / 2 + pause * (raft_env::random() % 512) as u32 / 1024
+}

@@ -1,0 +1,190 @@
+//! Values as CBOR, with a check in each direction: nothing is written that does not read back equal,
+//! and nothing is read of which a part would be dropped.
+
+use std::fmt::{self, Debug, Write as _};
+use std::io;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::cbor::{Nesting, has_nan};
+use super::parts::{Edits, find_missing};
+
+/// A reason may quote the input, which may have a megabyte.
+const REASON_CHARS_MAX: usize = 500;
+
+/// After so many bytes the encoder checks its depth. A level has at least one byte, so this bounds
+/// its recursion.
+const UNCHECKED_BYTES_MAX: usize = 64;
+
+/// Why a value cannot be written so that it reads back, or why bytes cannot be read whole. Its text
+/// names the type.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("`{type_name}` {reason}")]
+#[non_exhaustive]
+pub struct FormatError {
+    type_name: &'static str,
+    reason: String,
+}
+
+impl FormatError {
+    pub(super) fn unwritable<T>(why: impl fmt::Display) -> Self {
+        Self::new::<T>(format_args!("cannot be written: {why}"))
+    }
+
+    pub(super) fn unreadable<T>(why: impl fmt::Display) -> Self {
+        Self::new::<T>(format_args!("cannot be read: {why}"))
+    }
+
+    fn new<T>(reason: fmt::Arguments<'_>) -> Self {
+        // Users' text must not begin a line in the log.
+        let printable = |it: char| if it.is_control() { char::REPLACEMENT_CHARACTER } else { it };
+        let reason = reason.to_string().chars().take(REASON_CHARS_MAX).map(printable).collect();
+        Self { type_name: std::any::type_name::<T>(), reason }
+    }
+}
+
+/// A value that can be stored, and compared with what is read back.
+pub(super) trait Data: Debug + PartialEq + Serialize + DeserializeOwned {}
+
+impl<T: Debug + PartialEq + Serialize + DeserializeOwned> Data for T {}
+
+/// The rules for one kind of value.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Codec {
+    /// How many lists, maps, structs and variants with content may lie around each other.
+    pub(super) depth_max: usize,
+    pub(super) edits: Edits,
+}
+
+impl Codec {
+    /// Appends a value to `head`, unless it would read back as another.
+    pub(super) fn write<T: Data>(self, head: Vec<u8>, value: &T) -> Result<Vec<u8>, FormatError> {
+        let start = head.len();
+        let bytes = self.encode(head, value)?;
+        self.check_reads_back(value, &bytes[start..])?;
+        Ok(bytes)
+    }
+
+    /// Checks that [`read`](Self::read) gives `value` for its encoding.
+    pub(super) fn check_reads_back<T: Data>(
+        self,
+        value: &T,
+        encoded: &[u8],
+    ) -> Result<(), FormatError> {
+        let back: T = decode(encoded)?;
+        if !is_equal(value, &back, encoded) {
+            return Err(FormatError::unwritable::<T>(
+                "it reads back as another value. Look for `Some(None)`, `Some(())`, `Some` of a JSON \
+                 null, untagged variants of one shape, and a skipped field that is no `Cache`",
+            ));
+        }
+        self.check_nothing_dropped(&back, encoded)
+    }
+
+    /// Reads a value, unless a part of it would be dropped. New fields with defaults are fine.
+    pub(super) fn read<T: Data>(self, bytes: &[u8]) -> Result<T, FormatError> {
+        let value = self.read_leniently(bytes)?;
+        self.check_nothing_dropped(&value, bytes)?;
+        Ok(value)
+    }
+
+    /// Reads a value, and ignores unknown fields.
+    pub(super) fn read_leniently<T: Data>(self, bytes: &[u8]) -> Result<T, FormatError> {
+        Nesting::new(self.depth_max).finish(bytes).map_err(FormatError::unreadable::<T>)?;
+        decode(bytes)
+    }
+
+    /// Whether the bytes are one item of CBOR that is not too deep.
+    pub(super) fn is_item(self, bytes: &[u8]) -> bool {
+        Nesting::new(self.depth_max).finish(bytes).is_ok()
+    }
+
+    fn check_nothing_dropped<T: Data>(self, value: &T, stored: &[u8]) -> Result<(), FormatError> {
+        // The defaults of new fields may lie deeper than anything that was stored.
+        let deeper = Self { depth_max: 2 * self.depth_max, ..self };
+        let kept = deeper.encode(Vec::with_capacity(stored.len()), value)?;
+        let Some(part) = find_missing(stored, &kept, self.edits) else { return Ok(()) };
+        Err(FormatError::unreadable::<T>(format_args!(
+            "this release would drop or change {part}. If that is newer, upgrade. If you have \
+             renamed or removed it, see `Replicated::RENAMED` and `REMOVED`"
+        )))
+    }
+
+    /// Appends a value to `head`, and checks only its depth.
+    pub(super) fn encode<T: Data>(self, head: Vec<u8>, value: &T) -> Result<Vec<u8>, FormatError> {
+        let nesting = Nesting::new(self.depth_max);
+        let mut writer = DepthLimit { checked: head.len(), bytes: head, nesting };
+        ciborium::into_writer(value, &mut writer).map_err(|error| match error {
+            ciborium::ser::Error::Io(why) => FormatError::unwritable::<T>(why),
+            ciborium::ser::Error::Value(why) => FormatError::unwritable::<T>(why),
+        })?;
+        let DepthLimit { bytes, checked, nesting } = writer;
+        nesting.finish(&bytes[checked..]).map_err(FormatError::unwritable::<T>)?;
+        Ok(bytes)
+    }
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {
+    // ciborium refuses a key that is longer than this buffer, which must also hold one character.
+    let mut scratch = vec![0; bytes.len().max(4)];
+    ciborium::de::from_reader_with_buffer(bytes, &mut scratch).map_err(|error| match error {
+        ciborium::de::Error::Semantic(_, why) => FormatError::unreadable::<T>(why),
+        _ => FormatError::unreadable::<T>("the bytes have another shape"),
+    })
+}
+
+/// A writer that stops the serializer before too deep a value overflows the stack.
+struct DepthLimit {
+    bytes: Vec<u8>,
+    /// How many of them `nesting` has taken.
+    checked: usize,
+    nesting: Nesting,
+}
+
+impl io::Write for DepthLimit {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_all(bytes).map(|()| bytes.len())
+    }
+
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.bytes.extend_from_slice(bytes);
+        let unchecked = &self.bytes[self.checked..];
+        if unchecked.len() > UNCHECKED_BYTES_MAX {
+            self.checked += self.nesting.advance(unchecked).map_err(io::Error::other)?;
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// `==`, but a NaN equals itself. `encoded` is the encoding of `value`.
+///
+/// With a NaN, `Debug` decides: unlike serde, it shows skipped fields and untagged variants.
+pub(super) fn is_equal<T: Data>(value: &T, other: &T, encoded: &[u8]) -> bool {
+    value == other || has_nan(encoded) && debug_digest(value) == debug_digest(other)
+}
+
+/// The pieces of the text are summed, so that the order of a `HashMap` does not count.
+fn debug_digest(value: &impl Debug) -> u64 {
+    struct Sum(u64);
+
+    impl fmt::Write for Sum {
+        fn write_str(&mut self, piece: &str) -> fmt::Result {
+            self.0 = self.0.wrapping_add(xxh3_64(piece.as_bytes()));
+            Ok(())
+        }
+    }
+
+    let mut sum = Sum(0);
+    let _ = write!(sum, "{value:?}"); // `Sum` does not fail.
+    sum.0
+}
+
+#[cfg(test)]
+pub(super) mod tests;

@@ -1,0 +1,238 @@
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use proptest::prelude::*;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::*;
+use crate::typed::Cache;
+use crate::typed::digest::Digest;
+use crate::typed::fuzz::{Tagged, Untagged, Value};
+
+const CODEC: Codec = Codec { depth_max: 64, edits: Edits { renamed: &[], removed: &[] } };
+
+macro_rules! data {
+    ($($item:item)*) => { $(#[derive(Debug, PartialEq, Serialize, Deserialize)] $item)* };
+}
+
+fn write<T: Data>(value: &T) -> Result<Vec<u8>, FormatError> {
+    CODEC.write(Vec::new(), value)
+}
+
+/// Reads with one type what another has written.
+fn reread<New: Data>(codec: Codec, old: &impl Data) -> Result<New, String> {
+    codec.read(&write(old).unwrap()).map_err(|error| error.to_string())
+}
+
+pub(crate) fn any_value() -> impl Strategy<Value = Value> {
+    use prop::collection::{btree_map, btree_set, vec};
+    let (double, single) = (prop::num::f64::ANY, prop::num::f32::ANY);
+    let leaf = prop_oneof![
+        Just(Value::Unit),
+        any::<bool>().prop_map(Value::Flag),
+        (any::<u128>(), 0..128).prop_map(|(bits, shift)| Value::Unsigned(bits >> shift)),
+        (any::<i128>(), 0..128).prop_map(|(bits, shift)| Value::Signed(bits >> shift)),
+        (double, single).prop_map(|(double, single)| Value::Float(double, single)),
+        Just(Value::Float(f64::NAN, 0.0)),
+        any::<(String, char)>().prop_map(|(text, letter)| Value::Text(text, letter)),
+        btree_set(any::<u8>(), 0..4).prop_map(Value::Set),
+        (200..300_u16).prop_map(|number| Value::Untagged(Untagged::Second(number))),
+    ];
+    leaf.prop_recursive(6, 40, 4, |inner| {
+        let tagged = |it| Value::Tagged(Box::new(it));
+        let maybe = prop::option::of(prop::option::weighted(0.8, inner.clone().prop_map(Box::new)));
+        let record = (inner.clone().prop_map(Box::new), any::<Option<u8>>(), 0..8_u8);
+        prop_oneof![
+            maybe.prop_map(Value::Maybe),
+            vec(inner.clone(), 0..4).prop_map(Value::List),
+            btree_map((any::<i8>(), "[ab]{0,2}"), inner.clone(), 0..4).prop_map(Value::Map),
+            inner.clone().prop_map(move |value| tagged(Tagged::Inner { value })),
+            btree_map("[abt]", inner, 0..3).prop_map(move |rest| tagged(Tagged::Flat { rest })),
+            record.prop_map(|(first, second, n)| Value::Record { first, second, skipped: n / 7 }),
+        ]
+    })
+}
+
+/// Whether a value has none of the parts that the guide lists as refused.
+fn is_plain(value: &Value) -> bool {
+    match value {
+        Value::Maybe(Some(None)) | Value::Tagged(_) => false,
+        Value::Untagged(Untagged::Second(number)) => *number > 255,
+        Value::Maybe(Some(Some(inner))) => is_plain(inner),
+        Value::List(items) => items.iter().all(is_plain),
+        Value::Map(pairs) => pairs.values().all(is_plain),
+        Value::Record { first, skipped, .. } => *skipped == 0 && is_plain(first),
+        _ => true,
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(test_size::quick_or_full(500, 10_000)))]
+
+    #[test]
+    fn random_value_reads_back_equal_or_is_refused(value in any_value()) {
+        match write(&value) {
+            // The texts, because a NaN equals nothing. This type has no `HashMap`.
+            Ok(bytes) => {
+                let back: Value = CODEC.read(&bytes).unwrap();
+                prop_assert_eq!(format!("{back:?}"), format!("{value:?}"));
+            }
+            Err(error) => prop_assert!(!is_plain(&value), "{}", error),
+        }
+    }
+
+    #[test]
+    fn random_values_have_equal_digests_only_if_their_bytes_are(a in any_value(), b in any_value()) {
+        let [a, b] = [a, b].map(|value| CODEC.encode(Vec::new(), &value).unwrap());
+        prop_assume!(!has_nan(&a));
+        prop_assert_eq!(Digest::of(&a) == Digest::of(&b), a == b);
+    }
+}
+
+#[test]
+fn nan_switches_no_check_off() {
+    data! { struct Skips { #[serde(skip)] count: u8 } }
+    let nan = || HashMap::<u8, f64>::from_iter((0..50).map(|key| (key, f64::NAN)));
+    write(&(nan(), Some(Some(1)), Skips { count: 0 }, Untagged::First(1))).unwrap();
+    write(&(nan(), Some(None::<u8>))).unwrap_err();
+    write(&(nan(), Skips { count: 1 })).unwrap_err();
+    write(&(nan(), Untagged::Second(1))).unwrap_err();
+}
+
+#[test]
+fn full_cache_reads_back_also_beside_nan() {
+    data! { struct Cached { rating: f64, #[serde(skip)] rank: Cache<u8> } }
+    for rating in [1.0, f64::NAN] {
+        let cached = Cached { rating, rank: Cache::default() };
+        cached.rank.get_or_init(|| 1);
+        write(&cached).unwrap();
+    }
+}
+
+#[test]
+fn json_with_long_key_reads_back() {
+    write(&json!({ "x".repeat(10_000): [null, 0.1, -2, "y".repeat(10_000)] })).unwrap();
+}
+
+#[test]
+fn depth_limit_is_exact_in_both_directions() {
+    let nested = |depth| (0..depth).fold(json!(1), |inner, _| json!([inner]));
+    CODEC.read::<serde_json::Value>(&write(&nested(64)).unwrap()).unwrap();
+    assert!(write(&nested(65)).unwrap_err().to_string().contains("more than 64 levels"));
+    for depth in [65, 1_000_000] {
+        let bytes = [vec![0x81; depth], vec![1]].concat();
+        CODEC.read::<serde_json::Value>(&bytes).unwrap_err();
+    }
+}
+
+#[test]
+fn very_deep_value_is_refused_before_stack_overflows() {
+    data! { enum Chain { End, Link(Box<Chain>) } }
+    let mut chain = (0..100_000).fold(Chain::End, |inner, _| Chain::Link(Box::new(inner)));
+    write(&chain).unwrap_err();
+    while let Chain::Link(inner) = chain {
+        chain = *inner;
+    }
+}
+
+data! {
+    struct One { a: u32 }
+    struct Two { a: u32, #[serde(default)] b: u32 }
+    struct Renamed { #[serde(default)] c: u32 }
+    struct Aliased { #[serde(alias = "a")] c: u32 }
+    struct Flat<T> { x: u32, #[serde(flatten)] rest: T }
+    #[serde(tag = "type")] enum Inner<T> { Only(T) }
+    enum Before { Add(u32), Clear }
+    enum After { Take(u32), #[serde(alias = "Add")] Plus(u32), #[serde(alias = "Clear")] Reset }
+    enum CatchAll { Add(u32), #[serde(other)] Other }
+}
+
+#[test]
+fn dropped_field_is_refused_and_named_wherever_it_lies() {
+    let two = || Two { a: 1, b: 0 };
+    let errors = [
+        reread::<One>(CODEC, &two()).unwrap_err(),
+        reread::<Vec<Option<One>>>(CODEC, &vec![None, Some(two())]).unwrap_err(),
+        reread::<Flat<One>>(CODEC, &Flat { x: 0, rest: two() }).unwrap_err(),
+        reread::<Inner<One>>(CODEC, &Inner::Only(two())).unwrap_err(),
+        reread::<HashMap<u8, One>>(CODEC, &HashMap::from([(1, two()), (2, two())])).unwrap_err(),
+    ];
+    for error in errors {
+        assert!(error.contains("tests::One") && error.contains("`b`"), "{error}");
+    }
+}
+
+#[test]
+fn edits_that_lose_something_are_refused() {
+    reread::<Renamed>(CODEC, &One { a: 0 }).unwrap_err();
+    reread::<CatchAll>(CODEC, &Before::Clear).unwrap_err();
+    reread::<Before>(CODEC, &After::Take(1)).unwrap_err();
+    reread::<(u8, u8)>(CODEC, &(1, 2, 2)).unwrap_err();
+    reread::<BTreeSet<u8>>(CODEC, &vec![1, 1]).unwrap_err();
+    reread::<f32>(CODEC, &0.1_f64).unwrap_err();
+    reread::<u8>(CODEC, &256).unwrap_err();
+}
+
+#[test]
+fn edits_that_lose_nothing_are_accepted() {
+    assert_eq!(reread(CODEC, &One { a: 1 }), Ok(Two { a: 1, b: 0 }));
+    assert_eq!(reread(CODEC, &(7_u8, 0.1_f32)), Ok((Some(7_u128), f64::from(0.1_f32))));
+    let ones = HashMap::<String, One>::from_iter((0..50).map(|a| (a.to_string(), One { a })));
+    assert_eq!(reread::<BTreeMap<String, Two>>(CODEC, &ones).unwrap().len(), 50);
+    let set = (HashSet::<u8>::from_iter(0..50), One { a: 1 });
+    assert_eq!(reread::<(HashSet<u8>, Two)>(CODEC, &set).unwrap().0, set.0);
+}
+
+#[test]
+fn declared_rename_needs_alias_and_list() {
+    let renamed = &[("a", "c"), ("Add", "Plus"), ("Clear", "Reset")];
+    let codec = Codec { edits: Edits { renamed, removed: &[] }, ..CODEC };
+    assert_eq!(reread(codec, &One { a: 1 }), Ok(Aliased { c: 1 }));
+    assert_eq!(reread(codec, &Aliased { c: 1 }), Ok(Aliased { c: 1 }));
+    assert_eq!(reread(codec, &[Before::Add(1), Before::Clear]), Ok([After::Plus(1), After::Reset]));
+    // A user's text that is an old name stays as it is.
+    assert_eq!(
+        reread(codec, &("a".to_owned(), One { a: 1 })),
+        Ok(("a".to_owned(), Aliased { c: 1 }))
+    );
+    reread::<Renamed>(codec, &One { a: 1 }).unwrap_err();
+    assert!(reread::<Aliased>(CODEC, &One { a: 1 }).unwrap_err().contains("RENAMED"));
+}
+
+#[test]
+fn declared_removal_drops_only_that_field() {
+    let removing = |removed| Codec { edits: Edits { renamed: &[], removed }, ..CODEC };
+    assert_eq!(reread(removing(&["b"]), &Two { a: 1, b: 2 }), Ok(One { a: 1 }));
+    reread::<Renamed>(removing(&["b"]), &Two { a: 1, b: 2 }).unwrap_err();
+}
+
+#[test]
+fn error_about_long_text_with_line_breaks_is_one_short_line() {
+    let error = reread::<Before>(CODEC, &"x\n".repeat(10_000)).unwrap_err();
+    assert!(error.len() < 2_000 && !error.contains('\n'), "{error}");
+}
+
+#[test]
+fn digest_tells_order_of_lists_from_content() {
+    let digest = |value: serde_json::Value| Digest::of(&write(&value).unwrap());
+    let (first, swapped) = (digest(json!({ "a": [1, 2] })), digest(json!({ "a": [2, 1] })));
+    assert!(first.unordered == swapped.unordered && first.ordered != swapped.ordered);
+    let others = [
+        json!({ "a": [1, 2] }),
+        json!({ "a": [1, 1, 2] }),
+        json!({ "a": [[1], 2] }),
+        json!({ "a": [1, [2]] }),
+        json!({ "a": 1, "b": 2 }),
+        json!({ "a": 2, "b": 1 }),
+        json!({ "a": "b" }),
+        json!({ "b": "a" }),
+    ];
+    assert_eq!(BTreeSet::from(others.map(|it| digest(it).unordered)).len(), 8);
+}
+
+#[test]
+fn digest_ignores_order_of_maps_and_sign_of_nan() {
+    let map = |nan| HashMap::<u8, f64>::from_iter((0..50).map(|key| (key, nan)));
+    let [first, second] = [f64::NAN, -f64::NAN].map(|nan| write(&map(nan)).unwrap());
+    assert_eq!(Digest::of(&first), Digest::of(&second));
+}

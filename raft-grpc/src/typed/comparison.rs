@@ -1,0 +1,54 @@
+//! The result of the comparisons of states, as one node knows it.
+
+use std::collections::BTreeSet;
+
+use raft_core::{LogIndex, NodeId};
+
+use super::codec::FormatError;
+use super::digest::Digest;
+
+/// Divergence check: how this node's state compares with those of the other members, and whether it
+/// reads back. A member is in one of the three sets, as of the last index at which both took a digest.
+///
+/// Comparisons follow writes, so all of this is empty from a start until about ten seconds after
+/// the node has applied or loaded something. The [guide](crate::guide::typed#alarms) says what to do.
+#[doc(alias("divergence", "consistency check"))]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Comparison {
+    /// The index at which this node has last checked its state.
+    pub index: Option<LogIndex>,
+    /// The members with the same state.
+    pub equal: BTreeSet<NodeId>,
+    /// The members whose state differs only in the order of a list. Serde writes a `HashSet` as a
+    /// list, and then this is harmless. For a `Vec` it is a fault.
+    pub reordered: BTreeSet<NodeId>,
+    /// The members with another state.
+    pub different: BTreeSet<NodeId>,
+    /// Why this node's state does not read back. While that lasts, it has no new snapshot or backup.
+    pub unwritable: Option<FormatError>,
+}
+
+impl Comparison {
+    /// Whether a member has another state, or this node's state does not read back.
+    #[must_use]
+    pub fn is_alarm(&self) -> bool {
+        !self.different.is_empty() || self.unwritable.is_some()
+    }
+
+    pub(super) fn record(&mut self, member: NodeId, own: Digest, other: Digest) {
+        self.retain_members(|id| id != member);
+        let set = match (own.unordered == other.unordered, own.ordered == other.ordered) {
+            (true, true) => &mut self.equal,
+            (true, false) => &mut self.reordered,
+            (false, _) => &mut self.different,
+        };
+        set.insert(member);
+    }
+
+    pub(super) fn retain_members(&mut self, keep: impl Fn(NodeId) -> bool) {
+        for set in [&mut self.equal, &mut self.reordered, &mut self.different] {
+            set.retain(|&id| keep(id));
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! The bytes of commands, responses and snapshots, version 1. They are a promise: the guide describes
+//! them, and `tests/raft/nodes/typed/format.rs` pins them.
+
+use std::time::Duration;
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use raft_core::{LogIndex, NodeId};
+use raft_state_machine::{CommandId, IdRefusal, RESPONSE_BYTES_MAX};
+
+use super::codec::{Codec, FormatError};
+use super::digest::Digest;
+use super::parts::Edits;
+use super::replicated::Replicated;
+use super::responses::Responses;
+
+/// The first byte of a command or a snapshot. Neither JSON nor the guide's recipes begin so.
+const VERSION_1: u8 = 0xf1;
+
+// The second byte.
+const CALL: u8 = 0;
+const MARK: u8 = 1;
+const REPORT: u8 = 2;
+const SNAPSHOT: u8 = 3;
+
+// The first byte of a response.
+const VALUE: u8 = 0;
+const LOST: u8 = 1;
+const TOO_OLD: u8 = 2;
+const AHEAD_OF_LOG: u8 = 3;
+
+/// A state may be deeper than a command, because it holds what commands have brought.
+const COMMAND_DEPTH_MAX: usize = 64;
+const STATE_DEPTH_MAX: usize = 120;
+
+/// Enough for most commands and responses, so that their buffers need not grow.
+const SHORT_BYTES: usize = 128;
+
+pub(super) const fn command_codec<A: Replicated>() -> Codec {
+    Codec { depth_max: COMMAND_DEPTH_MAX, ..state_codec::<A>() }
+}
+
+/// Also that of responses.
+pub(super) const fn state_codec<A: Replicated>() -> Codec {
+    Codec { depth_max: STATE_DEPTH_MAX, edits: Edits { renamed: A::RENAMED, removed: A::REMOVED } }
+}
+
+/// A command of the log.
+pub(super) enum Logged<C> {
+    Call(CommandId, C),
+    /// Begins a comparison: each node takes the digest of its state at this entry.
+    Mark,
+    Report(Report),
+}
+
+/// The digest that one node has taken at a mark.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Report {
+    pub(super) mark: LogIndex,
+    pub(super) node: NodeId,
+    pub(super) digest: Digest,
+    /// The time that the node asks for until the next mark.
+    pub(super) pause: Duration,
+}
+
+pub(super) const MARK_COMMAND: Bytes = Bytes::from_static(&[VERSION_1, MARK]);
+
+impl Report {
+    const BYTES: usize = 40;
+
+    pub(super) fn encode(&self) -> Bytes {
+        let Self { mark, node, digest, pause } = *self;
+        let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
+        let mut bytes = vec![VERSION_1, REPORT];
+        for number in [mark.0, node.get(), digest.unordered, digest.ordered, pause_ms] {
+            bytes.put_u64(number);
+        }
+        bytes.into()
+    }
+
+    fn decode(mut bytes: &[u8]) -> Option<Self> {
+        if bytes.len() != Self::BYTES {
+            return None;
+        }
+        let [mark, node, unordered, ordered, pause_ms] = [(); 5].map(|()| bytes.get_u64());
+        Some(Self {
+            mark: LogIndex(mark),
+            node: NodeId::new(node)?,
+            digest: Digest { unordered, ordered },
+            pause: Duration::from_millis(pause_ms),
+        })
+    }
+}
+
+/// The bytes that [`call_with_id`](crate::RaftHandle::call_with_id) proposes, for code that takes
+/// bytes, such as a simulated client's `propose`.
+///
+/// # Errors
+/// If the command would not read back equal.
+pub fn encode_call<A: Replicated>(
+    id: CommandId,
+    command: &A::Command,
+) -> Result<Bytes, FormatError> {
+    Ok(join_call(id, &encode_command::<A>(command)?))
+}
+
+pub(super) fn encode_command<A: Replicated>(command: &A::Command) -> Result<Vec<u8>, FormatError> {
+    command_codec::<A>().write(Vec::with_capacity(SHORT_BYTES), command)
+}
+
+/// A call with this id and this CBOR.
+pub(super) fn join_call(id: CommandId, command: &[u8]) -> Bytes {
+    [&[VERSION_1, CALL][..], &id.to_bytes(), command].concat().into()
+}
+
+/// Reads a command of the log, as a [change feed](crate::RaftHandle::committed_entries) gets it.
+/// `None` for one of the commands by which nodes compare their states.
+///
+/// The log has each attempt of a call, also those that had no effect because of their id.
+///
+/// # Errors
+/// If this release cannot read all of it.
+pub fn decode_call<A: Replicated>(
+    bytes: &[u8],
+) -> Result<Option<(CommandId, A::Command)>, FormatError> {
+    Ok(match decode_logged::<A>(bytes)? {
+        Logged::Call(id, command) => Some((id, command)),
+        Logged::Mark | Logged::Report(_) => None,
+    })
+}
+
+pub(super) fn decode_logged<A: Replicated>(
+    bytes: &[u8],
+) -> Result<Logged<A::Command>, FormatError> {
+    if let Some((id, command)) = split_call(bytes) {
+        return Ok(Logged::Call(id, command_codec::<A>().read(command)?));
+    }
+    let own = match bytes {
+        [VERSION_1, MARK] => Some(Logged::Mark),
+        [VERSION_1, REPORT, report @ ..] => Report::decode(report).map(Logged::Report),
+        _ => None,
+    };
+    own.ok_or_else(|| foreign_bytes::<A::Command>(bytes))
+}
+
+/// The id and the CBOR of a call.
+pub(super) fn split_call(bytes: &[u8]) -> Option<(CommandId, &[u8])> {
+    let (id, command) = bytes.strip_prefix(&[VERSION_1, CALL])?.split_first_chunk()?;
+    Some((CommandId::from_bytes(*id), command))
+}
+
+fn foreign_bytes<T>(bytes: &[u8]) -> FormatError {
+    FormatError::unreadable::<T>(match bytes.first() {
+        Some(VERSION_1..) => "the bytes are damaged, or a newer release of raft-grpc wrote them",
+        _ => {
+            "no typed state machine wrote these bytes. To move a cluster over from another state \
+             machine, see `raft_grpc::typed::convert_backup`"
+        }
+    })
+}
+
+/// The answer of the state machine to one attempt of a call.
+pub(super) enum Outcome<R> {
+    Response(R),
+    /// The command has taken effect, and this is why there is no response.
+    Lost(String),
+    Refused(IdRefusal),
+}
+
+pub(super) fn encode_response<A: Replicated>(response: &A::Response) -> Vec<u8> {
+    let mut head = Vec::with_capacity(SHORT_BYTES);
+    head.push(VALUE);
+    match state_codec::<A>().write(head, response) {
+        Ok(bytes) if bytes.len() <= RESPONSE_BYTES_MAX => bytes,
+        Ok(bytes) => encode_loss(&format!(
+            "it has {} bytes, and the limit is {RESPONSE_BYTES_MAX}",
+            bytes.len()
+        )),
+        Err(error) => encode_loss(&error.to_string()),
+    }
+}
+
+pub(super) fn encode_loss(reason: &str) -> Vec<u8> {
+    [&[LOST], reason.as_bytes()].concat()
+}
+
+pub(super) fn encode_refusal(refusal: IdRefusal) -> Vec<u8> {
+    vec![if refusal == IdRefusal::AheadOfLog { AHEAD_OF_LOG } else { TOO_OLD }]
+}
+
+/// The CBOR of a response that has a value.
+pub(super) fn split_response(bytes: &[u8]) -> Option<&[u8]> {
+    bytes.strip_prefix(&[VALUE])
+}
+
+pub(super) fn decode_outcome<A: Replicated>(bytes: &[u8]) -> Outcome<A::Response> {
+    match bytes {
+        // A newer leader may have added a field. No state depends on it.
+        [VALUE, value @ ..] => match state_codec::<A>().read_leniently(value) {
+            Ok(response) => Outcome::Response(response),
+            Err(error) => Outcome::Lost(error.to_string()),
+        },
+        [TOO_OLD] => Outcome::Refused(IdRefusal::TooOld),
+        [AHEAD_OF_LOG] => Outcome::Refused(IdRefusal::AheadOfLog),
+        _ => Outcome::Lost(String::from_utf8_lossy(bytes.get(1..).unwrap_or_default()).into()),
+    }
+}
+
+pub(super) fn encode_snapshot<A: Replicated>(
+    state: &A,
+    responses: &Responses,
+) -> Result<Vec<u8>, FormatError> {
+    let mut head = vec![VERSION_1, SNAPSHOT];
+    responses.write_to(&mut head);
+    state_codec::<A>().write(head, state)
+}
+
+pub(super) fn decode_snapshot<A: Replicated>(bytes: &[u8]) -> Result<(A, Responses), FormatError> {
+    let (responses, state) = split_snapshot(bytes).ok_or_else(|| foreign_bytes::<A>(bytes))?;
+    Ok((state_codec::<A>().read(state)?, responses))
+}
+
+/// The responses of a snapshot, and the CBOR of its state.
+pub(super) fn split_snapshot(bytes: &[u8]) -> Option<(Responses, &[u8])> {
+    let mut rest = bytes.strip_prefix(&[VERSION_1, SNAPSHOT])?;
+    Some((Responses::read_from(&mut rest)?, rest))
+}

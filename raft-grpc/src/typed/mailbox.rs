@@ -1,0 +1,118 @@
+//! The way from `apply` to the task that compares states. `apply` never waits for that task.
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use raft_core::{LogIndex, LogPosition, NodeId};
+use raft_env::sync::lock;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use super::budget::processor_time;
+use super::digest::Digest;
+use super::format::Report;
+
+/// Far more than a group has members.
+const REPORTS_MAX: usize = 1024;
+
+/// A copy of the state at a mark.
+pub(super) struct Marked<A> {
+    pub(super) index: LogIndex,
+    pub(super) state: A,
+    /// The processor time that the copy has taken.
+    pub(super) cost: Duration,
+}
+
+/// The news since the task has last looked.
+pub(super) struct Mail<A> {
+    pub(super) marked: Option<Marked<A>>,
+    /// The digests of the last mark at which this node took a copy.
+    pub(super) digests: BTreeMap<NodeId, Digest>,
+    /// The longest pause that a node has asked for.
+    pub(super) pause: Duration,
+    /// Whether the state may have changed since that copy.
+    pub(super) is_changed: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Mailbox<A> {
+    slots: Mutex<Slots<A>>,
+    arrived: Notify,
+}
+
+#[derive(Default)]
+struct Slots<A> {
+    marked: Option<Marked<A>>,
+    digests: BTreeMap<NodeId, Digest>,
+    pause: Duration,
+    is_changed: bool,
+    last_mark: Option<LogIndex>,
+    /// The end of the log at the start. Rounds up to there are over, and were perhaps of another release.
+    replay_end: LogPosition,
+    /// From when a mark is taken. `None` while a check runs, and without a node, as in a rescue.
+    open_from: Option<Instant>,
+}
+
+impl<A: Clone> Mailbox<A> {
+    pub(super) fn on_change(&self) {
+        if !std::mem::replace(&mut lock(&self.slots).is_changed, true) {
+            self.arrived.notify_one();
+        }
+    }
+
+    pub(super) fn on_mark(&self, position: LogPosition, state: &A) {
+        let (index, mut slots) = (position.index, lock(&self.slots));
+        if position <= slots.replay_end
+            || slots.open_from.take_if(|from| *from <= Instant::now()).is_none()
+        {
+            return;
+        }
+        // The task runs on the runtime, and must not wait for the copy.
+        drop(slots);
+        let (state, cost) = processor_time(|| state.clone());
+        let mut slots = lock(&self.slots);
+        slots.marked = Some(Marked { index, state, cost });
+        (slots.last_mark, slots.is_changed) = (Some(index), false);
+        slots.digests.clear();
+        self.arrived.notify_one();
+    }
+
+    pub(super) fn on_report(&self, position: LogPosition, report: Report) {
+        let mut slots = lock(&self.slots);
+        if position <= slots.replay_end {
+            return;
+        }
+        slots.pause = slots.pause.max(report.pause);
+        if slots.last_mark == Some(report.mark) && slots.digests.len() < REPORTS_MAX {
+            slots.digests.insert(report.node, report.digest);
+        }
+        self.arrived.notify_one();
+    }
+
+    /// Begins to take the marks after this position.
+    pub(super) fn open(&self, replay_end: LogPosition) {
+        let mut slots = lock(&self.slots);
+        (slots.replay_end, slots.open_from) = (replay_end, Some(Instant::now()));
+    }
+
+    /// Ends a check: takes the next mark that comes at this time or later.
+    pub(super) fn reopen_at(&self, time: Instant) {
+        lock(&self.slots).open_from = Some(time);
+    }
+
+    pub(super) fn take(&self) -> Mail<A> {
+        let mut slots = lock(&self.slots);
+        Mail {
+            marked: slots.marked.take(),
+            digests: std::mem::take(&mut slots.digests),
+            pause: std::mem::take(&mut slots.pause),
+            is_changed: slots.is_changed,
+        }
+    }
+
+    /// Returns when there may be news.
+    pub(super) async fn wait(&self) {
+        self.arrived.notified().await;
+    }
+}

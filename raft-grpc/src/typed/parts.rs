@@ -1,0 +1,112 @@
+//! Finds a part of one item of CBOR that another item lacks.
+//!
+//! Serde skips unknown fields without a word, and hides that even from a deserializer if a type is
+//! flattened or internally tagged. So a node encodes again what it has read, and looks here for
+//! anything that is missing.
+//!
+//! A *part* is a token together with the names of the fields around it. Places in lists do not
+//! count, because a `HashSet` changes them.
+
+use std::collections::HashMap;
+
+use super::cbor::{Token, has_member, next_token};
+use super::digest::{Digest, hash_token, mix};
+
+/// How much of a path an error shows.
+const NAMES_SHOWN_MAX: usize = 6;
+const NAME_BYTES_SHOWN_MAX: usize = 40;
+
+/// The differences that a release has declared.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Edits {
+    pub(super) renamed: &'static [(&'static str, &'static str)],
+    pub(super) removed: &'static [&'static str],
+}
+
+/// The path, such as `scores.alice.bonus`, of the first part of `stored` that `kept` lacks. Both
+/// must have passed [`Nesting`](super::cbor::Nesting), which bounds the recursion.
+pub(super) fn find_missing(stored: &[u8], kept: &[u8], edits: Edits) -> Option<String> {
+    // The common cases need no memory.
+    if stored == kept || Digest::of(stored).unordered == Digest::of(kept).unordered {
+        return None;
+    }
+    let mut counts = HashMap::<u64, u64>::new();
+    let count = |part| {
+        *counts.entry(part).or_default() += 1;
+        true
+    };
+    Walk { input: kept, edits, names: Vec::new(), visit: count }.item(0);
+    let use_up = |part| {
+        let left = counts.get_mut(&part).filter(|left| **left > 0);
+        left.map(|left| *left -= 1).is_some()
+    };
+    let mut walk = Walk { input: stored, edits, names: Vec::new(), visit: use_up };
+    (!walk.item(0)).then(|| show_path(&walk.names))
+}
+
+struct Walk<'a, F> {
+    input: &'a [u8],
+    edits: Edits,
+    /// The names around the current item.
+    names: Vec<&'a [u8]>,
+    /// Takes the hash of a part, and returns whether to go on.
+    visit: F,
+}
+
+impl<F: FnMut(u64) -> bool> Walk<'_, F> {
+    /// Visits the parts of one item. Returns false, and keeps `names`, where `visit` has stopped it.
+    fn item(&mut self, path: u64) -> bool {
+        let Some(token) = next_token(&mut self.input) else { return true };
+        let path = mix(path, self.hash_renamed(token));
+        if !(self.visit)(path) {
+            return false;
+        }
+        let (mut left, is_map) = match token {
+            Token::List(length) => (length, false),
+            Token::Map(length) => (length, true),
+            Token::Tag(_) => (Some(1), false),
+            Token::Scalar(_) | Token::Nan | Token::Text(_) | Token::Break => return true,
+        };
+        while has_member(&mut left, &mut self.input) {
+            if !(if is_map { self.pair(path) } else { self.item(path) }) {
+                return false;
+            }
+        }
+        true
+    }
+
+    fn pair(&mut self, path: u64) -> bool {
+        let mut after_key = self.input;
+        let Some(key @ Token::Text(name)) = next_token(&mut after_key) else {
+            // Such a key may be a struct that has gained a field, so it is not part of the path.
+            return self.item(mix(path, 0)) && self.item(mix(path, 1));
+        };
+        self.input = after_key;
+        if self.edits.removed.iter().any(|removed| removed.as_bytes() == name) {
+            Digest::take(&mut self.input);
+            return true;
+        }
+        self.names.push(name);
+        let goes_on = self.item(mix(path, self.hash_renamed(key)));
+        if goes_on {
+            self.names.pop();
+        }
+        goes_on
+    }
+
+    /// Both items are renamed, so a user's text that looks like an old name still finds itself.
+    fn hash_renamed(&self, token: Token<'_>) -> u64 {
+        let mut renamed = self.edits.renamed.iter();
+        let new = renamed.find(|(old, _)| token == Token::Text(old.as_bytes()));
+        hash_token(new.map_or(token, |(_, new)| Token::Text(new.as_bytes())))
+    }
+}
+
+fn show_path(names: &[&[u8]]) -> String {
+    if names.is_empty() {
+        return "the value".into();
+    }
+    let innermost = &names[names.len().saturating_sub(NAMES_SHOWN_MAX)..];
+    let cut = innermost.iter().map(|name| &name[..name.len().min(NAME_BYTES_SHOWN_MAX)]);
+    format!("`{}`", Vec::from_iter(cut.map(String::from_utf8_lossy)).join("."))
+}

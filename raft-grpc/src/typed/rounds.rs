@@ -1,0 +1,170 @@
+//! Rounds in which the nodes compare their states, and check that they read back.
+//!
+//! Some time after a change, the leader proposes a *mark*. At that entry each node copies its state,
+//! hashes the copy in the background, and proposes a *report* with the digest. So all nodes compare
+//! at one index, however late they are, and need no other messages. Every node reports, because only
+//! then does each know whether it is in the minority. Marks and reports change nothing, so they
+//! cause no further round, and an idle group stays idle.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft_core::{NodeId, RoleKind};
+use raft_env::pool::Pool;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use super::alarms::Alarms;
+use super::budget;
+use super::codec::FormatError;
+use super::comparison::Comparison;
+use super::digest::Digest;
+use super::format::{MARK_COMMAND, Report, state_codec};
+use super::local::NodeLocal;
+use super::mailbox::{Mail, Mailbox, Marked};
+use super::replicated::Replicated;
+use crate::api::handle::{Shared, StartingNode, deadline_in};
+use crate::error::catch_panic;
+
+/// From a change until the mark. A follower waits this long again for the leader's mark, and then
+/// proposes its own: the leader sees no change in a follower that has restarted.
+const DELAY: Duration = Duration::from_secs(10);
+
+/// No report can switch the comparisons off.
+const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// Runs the rounds of this node until it stops.
+pub(super) fn spawn<A: Replicated>(node: &StartingNode, mailbox: Arc<Mailbox<A>>) {
+    let StartingNode { shared, label, pool } = node;
+    let alarms = Alarms::new(shared.requests.id, shared.requests.group, *label);
+    NodeLocal::install(shared, alarms.subscribe());
+    mailbox.open(shared.status.borrow().raft.last);
+    let rounds = Rounds {
+        node: Arc::clone(shared),
+        pool: pool.clone(),
+        mailbox,
+        alarms,
+        comparison: Comparison::default(),
+        digest: None,
+        changed_at: None,
+        paused_until: Instant::now(),
+    };
+    let (draining, stopped) = (shared.draining.clone(), shared.stopped.clone());
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            () = draining.cancelled() => {}
+            () = stopped.cancelled() => {}
+            () = rounds.run() => {}
+        }
+    });
+}
+
+struct Rounds<A> {
+    node: Arc<Shared>,
+    pool: Pool,
+    mailbox: Arc<Mailbox<A>>,
+    alarms: Alarms,
+    comparison: Comparison,
+    /// This node's digest at its last mark.
+    digest: Option<Digest>,
+    /// Since when a change waits for a mark.
+    changed_at: Option<Instant>,
+    /// The end of the longest pause that a node has asked for.
+    paused_until: Instant,
+}
+
+impl<A: Replicated> Rounds<A> {
+    async fn run(mut self) {
+        loop {
+            let Mail { marked, digests, pause, is_changed } = self.mailbox.take();
+            self.paused_until = self.paused_until.max(Instant::now() + pause.min(PAUSE_MAX));
+            if marked.is_some() {
+                self.changed_at = None;
+            }
+            if is_changed {
+                self.changed_at.get_or_insert_with(Instant::now);
+            }
+            if let Some(marked) = marked {
+                self.check_and_report(marked).await;
+            }
+            self.compare(digests);
+            self.wait_or_mark().await;
+        }
+    }
+
+    async fn check_and_report(&mut self, marked: Marked<A>) {
+        let (mark, copy_cost) = (marked.index, marked.cost);
+        let (done, outcome) = oneshot::channel();
+        self.pool.spawn(move || drop(done.send(budget::processor_time(|| check(marked.state)))));
+        // Only the pool of a node that ends drops its work.
+        let Ok((Checked { digest, unwritable }, cost)) = outcome.await else { return };
+        let cost = cost + copy_cost;
+        let pause = budget::charge(cost);
+        self.paused_until = self.paused_until.max(Instant::now() + pause);
+        self.mailbox.reopen_at(Instant::now() + budget::refusal_after(cost));
+        self.alarms.record_check(cost);
+        (self.digest, self.comparison.index) = (digest, Some(mark));
+        self.comparison.unwritable = unwritable;
+        self.alarms.publish(&self.comparison);
+
+        let Some(digest) = digest else { return };
+        let report = Report { mark, node: self.node.requests.id, digest, pause };
+        if !self.propose(report.encode()).await {
+            // The others may not have heard of this state, so it needs another round.
+            self.mailbox.on_change();
+        }
+    }
+
+    fn compare(&mut self, digests: impl IntoIterator<Item = (NodeId, Digest)>) {
+        if let Some(own) = self.digest {
+            for (member, other) in digests {
+                self.comparison.record(member, own, other);
+            }
+        }
+        let members = self.node.status.borrow().raft.membership.clone();
+        self.comparison.retain_members(|id| id != self.node.requests.id && members.contains(id));
+        self.alarms.publish(&self.comparison);
+    }
+
+    /// Waits for mail, or proposes a mark if one is due first.
+    async fn wait_or_mark(&mut self) {
+        let Some(changed_at) = self.changed_at else { return self.mailbox.wait().await };
+        let due = self.paused_until.max(changed_at + DELAY);
+        if timeout_at(due, self.mailbox.wait()).await.is_ok() {
+            return;
+        }
+        let leads = self.node.status.borrow().raft.role == RoleKind::Leader;
+        if !leads && timeout_at(due + DELAY, self.mailbox.wait()).await.is_ok() {
+            return;
+        }
+        // If this node does not get to take the mark, the change waits anew.
+        self.changed_at = None;
+        self.propose(MARK_COMMAND).await;
+    }
+
+    async fn propose(&self, command: Bytes) -> bool {
+        let deadline = deadline_in(self.node.request_timeout);
+        self.node.requests.propose(command, deadline).await.is_ok()
+    }
+}
+
+struct Checked {
+    /// `None` if the state cannot even be encoded.
+    digest: Option<Digest>,
+    unwritable: Option<FormatError>,
+}
+
+/// Takes the digest, and checks what a snapshot would. A panic in the user's code stops nothing.
+fn check<A: Replicated>(state: A) -> Checked {
+    let mut digest = None;
+    let outcome = catch_panic("a comparison", || {
+        let (codec, state) = (state_codec::<A>(), state);
+        let encoded = codec.encode(Vec::new(), &state)?;
+        digest = Some(Digest::of(&encoded));
+        codec.check_reads_back(&state, &encoded)
+    });
+    let outcome = outcome.unwrap_or_else(|panic| Err(FormatError::unwritable::<A>(panic)));
+    Checked { digest, unwritable: outcome.err() }
+}

@@ -1,0 +1,64 @@
+//! For the upgrade test of `raft-testkit`; no part of the stable API. Each function describes a
+//! difference, or returns `None`.
+
+use super::codec::{Codec, Data, FormatError, is_equal};
+use super::format::{self, command_codec, state_codec};
+use super::parts::{Edits, find_missing};
+use super::replicated::Replicated;
+
+const UNTYPED: &str = "the recording is not of a typed state machine";
+
+/// Compares two states of this release.
+pub fn state_difference<A: Replicated>(first: &A, second: &A) -> Option<String> {
+    let encode = |state| state_codec::<A>().encode(Vec::new(), state);
+    let (left, right) = match (encode(first), encode(second)) {
+        (Ok(left), Ok(right)) => (left, right),
+        (Err(why), _) | (_, Err(why)) => return Some(why.to_string()),
+    };
+    if is_equal(first, second, &left) {
+        return None;
+    }
+    let part = find_missing(&left, &right, Edits::default())
+        .or_else(|| find_missing(&right, &left, Edits::default()));
+    Some(format!("they differ in {}", part.as_deref().unwrap_or("an order or a skipped field")))
+}
+
+/// Compares a recorded response with that of this release, which may have more fields.
+pub fn response_difference<A: Replicated>(recorded: &[u8], new: &[u8]) -> Option<String> {
+    let codec = state_codec::<A>();
+    let values =
+        [recorded, new].map(|it| format::split_response(it).filter(|it| codec.is_item(it)));
+    match values {
+        [Some(recorded), Some(new)] => {
+            find_missing(recorded, new, codec.edits).map(|part| format!("it differs in {part}"))
+        }
+        [None, None] => None,
+        _ => Some("only one of the two can be written".into()),
+    }
+}
+
+/// Compares a recorded command with the form in which this release writes it.
+pub fn command_form_difference<A: Replicated>(recorded: &[u8]) -> Option<String> {
+    let Some((_, command)) = format::split_call(recorded) else { return Some(UNTYPED.into()) };
+    let difference = form_difference::<A::Command>(command_codec::<A>(), command);
+    difference.unwrap_or_else(|error| Some(error.to_string()))
+}
+
+/// Compares a recorded snapshot with the form in which this release writes its state.
+pub fn snapshot_form_difference<A: Replicated>(recorded: &[u8]) -> Option<String> {
+    let Some((_, state)) = format::split_snapshot(recorded) else { return Some(UNTYPED.into()) };
+    form_difference::<A>(state_codec::<A>(), state).unwrap_or_else(|error| Some(error.to_string()))
+}
+
+fn form_difference<T: Data>(codec: Codec, recorded: &[u8]) -> Result<Option<String>, FormatError> {
+    let new = codec.encode(Vec::new(), &codec.read::<T>(recorded)?)?;
+    let name = std::any::type_name::<T>();
+    // The old release knows nothing of this release's edits.
+    let added = find_missing(&new, recorded, Edits::default());
+    let removed = || find_missing(recorded, &new, Edits::default());
+    Ok(match added {
+        Some(part) => Some(format!("`{name}` now has {part}, which the old release would drop")),
+        None => removed()
+            .map(|part| format!("`{name}` now lacks {part}, which the old release may need")),
+    })
+}
