@@ -19,7 +19,7 @@ use raft_grpc::{
 
 use crate::boot_tasks::BootTasks;
 use crate::lasting::timeouts;
-use crate::observed::{Journal, Observed};
+use crate::observed::{Journal, Observed, users_handle};
 use crate::reference::Boot;
 use crate::{Machine, World};
 use node::{Factory, Node};
@@ -227,6 +227,15 @@ impl<S: StateMachine> SimCluster<S> {
         self.world.until(|| !node.is_starting()).await;
         let handle = node.handle()?;
         node.machine.spawn(work(handle)).await
+    }
+
+    /// [`call`](Self::call) with the type of handle that your program has, as a typed `call` needs it.
+    pub async fn with_handle<T: 'static>(
+        &self,
+        id: NodeId,
+        work: impl AsyncFnOnce(RaftHandle<S>) -> T + 'static,
+    ) -> Option<T> {
+        self.call(id, async move |node| work(users_handle(node)).await).await
     }
 
     /// Proposes a command at a node.

@@ -23,7 +23,7 @@ use raft_grpc::{
 };
 
 use crate::lasting::timeouts;
-use crate::observed::{Journal, Observed};
+use crate::observed::{Journal, Observed, users_handle};
 use crate::reference::{Boot, Sample};
 use crate::{Machine, World};
 use process::{Excuse, Program, SimHost};
@@ -195,6 +195,17 @@ impl<S: StateMachine> SimHosts<S> {
     ) -> Option<T> {
         let (host, machine) = (self.host(id).running()?, self.machine(id));
         machine.spawn(async move { work(&host).await }).await
+    }
+
+    /// Runs `work` in the process of a host, with the handle of a group. `None` if the group does not
+    /// run there, or the process ends first. The handle must not leave the process.
+    pub async fn with_handle<T: 'static>(
+        &self,
+        id: NodeId,
+        group: GroupId,
+        work: impl AsyncFnOnce(RaftHandle<S>) -> T + 'static,
+    ) -> Option<T> {
+        self.call_group(id, group, async move |node| work(users_handle(node)).await).await
     }
 
     async fn call_group<T: 'static>(

@@ -14,6 +14,7 @@ mod observed;
 mod process;
 mod promise;
 mod random_slowness;
+mod recording;
 mod reference;
 mod reset_filter;
 mod slowness;
@@ -32,6 +33,7 @@ pub use observed::Observed;
 #[doc(hidden)]
 pub use observed::PlantedFailure;
 pub use promise::{Pauses, Promise};
+pub use recording::{Recording, UpgradeError};
 pub use reference::Boot;
 pub use slowness::Work;
 pub use sockets::Dns;

@@ -79,7 +79,7 @@ pub(crate) fn compare<S: StateMachine, T: PartialEq + Debug>(
 }
 
 /// The first line in which the two views differ, when each item has a line.
-fn first_difference<T: Debug>(seen: &T, expected: &T) -> String {
+pub(crate) fn first_difference<T: Debug>(seen: &T, expected: &T) -> String {
     let [seen, expected] = [seen, expected].map(|view| format!("{view:#?}"));
     let lines = seen.lines().zip(expected.lines()).find(|(seen, expected)| seen != expected);
     let (seen, expected) = lines.unwrap_or_default();

@@ -13,7 +13,6 @@ use raft_grpc::{
 
 use super::SimCluster;
 use crate::Link;
-use crate::observed::users_handle;
 use crate::random_slowness::slow_down_at_random;
 use crate::reference::Sample;
 
@@ -79,8 +78,8 @@ impl<S: StateMachine> Client<'_, S> {
         work: impl AsyncFnOnce(RaftHandle<S>) -> T + 'static,
     ) -> Option<T> {
         self.cluster.sleep_ms(1..20).await;
-        let work = async move |node| work(users_handle(node)).await;
-        self.cluster.call(self.cluster.random_member(), work).await.filter(|_| self.gets_answer())
+        let answer = self.cluster.with_handle(self.cluster.random_member(), work).await;
+        answer.filter(|_| self.gets_answer())
     }
 
     fn gets_answer(&self) -> bool {

@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{join, join_all, select};
 use raft_grpc::{
-    Applied, Consistency, GroupConfig, GroupId, NodeId, NotApplied, ProposeError, ReadError,
-    StateMachine, Unknown,
+    Applied, Consistency, GroupConfig, GroupId, NodeId, NotApplied, ProposeError, RaftHandle,
+    ReadError, StateMachine, Unknown,
 };
 
 use super::SimHosts;
@@ -72,6 +72,15 @@ impl<S: StateMachine> GroupClient<'_, S> {
         let id = self.next_host().await.ok_or(ReadError::ShuttingDown)?;
         let query = self.hosts.query(id, self.group, consistency, question);
         self.hosts.world.timeout(CLIENT_TIMEOUT, query).await.unwrap_or(Err(ReadError::Timeout))
+    }
+
+    /// Runs code of your program in the process of a voter, as [`SimHosts::with_handle`] does. This
+    /// has no timeout of its own.
+    pub async fn call<T: 'static>(
+        &self,
+        work: impl AsyncFnOnce(RaftHandle<S>) -> T + 'static,
+    ) -> Option<T> {
+        self.hosts.with_handle(self.next_host().await?, self.group, work).await
     }
 
     async fn next_host(&self) -> Option<NodeId> {
