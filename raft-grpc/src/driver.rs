@@ -210,7 +210,9 @@ impl Driver {
         }
         self.state.full_disk.wake_on_room(&self.wal, &self.inbox.waker);
         self.inbox.end_turn(self.backpressure(&self.state.full_disk), due.is_none());
-        ControlFlow::Continue(due.map(|due| instant + due.since(now).min(SLEEP_MAX)))
+        let due = due.map(|due| instant + due.since(now).min(SLEEP_MAX));
+        // An idle group sleeps through the backoff of its snapshots.
+        ControlFlow::Continue(due.into_iter().chain(self.state.compaction.retry_due).min())
     }
 
     /// Returns whether the node was asked to stop.

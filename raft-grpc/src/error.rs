@@ -75,7 +75,8 @@ pub enum NotApplied {
         /// The limit.
         max: u64,
     },
-    /// This node, or the leader, runs a version of the program that does not know this command.
+    /// The state machine of this node, or of the leader, does not [know](crate::StateMachine::knows)
+    /// this command: it is of a newer version, or invalid.
     #[error("a node does not know this command yet; upgrade all nodes first")]
     UnknownCommand,
     /// This node is stopping.
@@ -455,14 +456,29 @@ pub enum Fatal {
         by: NodeId,
     },
     /// The log has a command that the state machine of this program does not
-    /// [know](crate::StateMachine::knows): another node runs a newer version. This node has applied
-    /// all entries before it, and a newer version of the program continues there.
+    /// [know](crate::StateMachine::knows): a newer release has written it, or an older one whose
+    /// format has changed since, or it is invalid. This node has applied all entries before it, and
+    /// a release that knows the command continues there.
     #[error(
-        "the entry {position} is of a newer version of this program; start that one here: nothing is lost"
+        "this program does not know the command in entry {position}: it is of a newer version, of an older \
+         format, or invalid. Nothing is lost: keep the data directory, and start a version that knows it"
     )]
     UnknownCommand {
         /// The entry, which was not applied.
         position: LogPosition,
+    },
+    /// The same as [`UnknownCommand`](Self::UnknownCommand), if the state machine
+    /// [gives a reason](crate::StateMachine::why_unknown).
+    #[error(
+        "this program cannot read the command in entry {position}: {reason}. Nothing is lost: keep the data \
+         directory, and start the version that wrote the command, or another one that reads it"
+    )]
+    #[non_exhaustive]
+    UnreadableCommand {
+        /// The entry, which was not applied.
+        position: LogPosition,
+        /// The state machine's reason, cut to 1 KiB.
+        reason: String,
     },
     /// The state machine cannot restore a snapshot whose checksums are right: either the state
     /// machine has a bug, or a version that this program does not know wrote the snapshot.
@@ -500,6 +516,16 @@ pub(crate) fn is_disk_full_error(error: &(dyn std::error::Error + 'static)) -> b
     error.is::<NoRoom>()
         || wrapped.is_some_and(|wrapped| is_disk_full_error(wrapped))
         || error.source().is_some_and(is_disk_full_error)
+}
+
+/// The text of a state machine's error, for a status or a message. It may quote any amount of data.
+pub(crate) fn bounded_text(error: impl std::fmt::Display) -> String {
+    const BYTES_MAX: usize = 1 << 10;
+    let text = error.to_string();
+    text.char_indices()
+        .take_while(|(at, it)| at + it.len_utf8() <= BYTES_MAX)
+        .map(|it| it.1)
+        .collect()
 }
 
 /// Runs code of the state machine, and turns its panic into an error that says where it was.

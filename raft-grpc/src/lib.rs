@@ -120,6 +120,7 @@ pub mod guide;
 mod inbox;
 mod links;
 mod requests;
+mod snapshot_failure;
 mod status;
 mod telemetry;
 #[cfg(feature = "typed")]
@@ -161,6 +162,7 @@ pub use raft_state_machine::{
 };
 pub use raft_wal::inspect::Inspector;
 pub use raft_wal::{OpenError, SharedDiskStats, Space, WalError, WalStats};
+pub use snapshot_failure::SnapshotFailure;
 pub use status::{FoundingWait, Joining, LogStatus, NodeStatus, Stall};
 pub use telemetry::events::{Events, NodeEvent};
 #[doc(hidden)]

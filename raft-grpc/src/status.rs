@@ -18,6 +18,7 @@ use crate::links::groups::dispatch::StatusSource;
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::links::peer::PeerLink;
+use crate::snapshot_failure::SnapshotFailure;
 use crate::telemetry::events::{EventBuffer, EventReader, event_buffer};
 use crate::telemetry::meters::{
     GroupLabel, StatusGauges, missing_logs_counter, peer_data_loss_counter,
@@ -51,6 +52,10 @@ pub struct NodeStatus {
     pub stall: Option<Stall>,
     /// Set while this node finds itself unfit to lead.
     pub unfit: Option<Unfit>,
+    /// Set from a failed snapshot until the next one that succeeds. The log
+    /// [grows meanwhile](crate::guide::operations#when-snapshots-fail).
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub snapshot_failure: Option<SnapshotFailure>,
     /// Its [priority](crate::NodeConfig::leader_priority).
     pub leader_priority: u8,
     /// The other voters, in order of their ids; empty unless this node leads.
@@ -281,6 +286,7 @@ impl Publisher {
             founding: None,
             stall: None,
             unfit: None,
+            snapshot_failure: None,
             leader_priority,
             voters: Vec::new(),
             peers: Vec::new(),
@@ -342,6 +348,14 @@ impl Publisher {
             Some(reason) => tracing::warn!(node = %self.id, "is not fit to lead: {reason}"),
             None => tracing::info!(node = %self.id, "is fit again"),
         }
+    }
+
+    /// Publishes the outcome of a snapshot, and counts a failure.
+    pub(crate) fn set_snapshot_failure(&self, failure: Option<&SnapshotFailure>) {
+        self.gauges.record_snapshot(failure.is_some());
+        self.status.send_if_modified(|it| {
+            std::mem::replace(&mut it.snapshot_failure, failure.cloned()).as_ref() != failure
+        });
     }
 
     pub(crate) fn set_voters(&self, voters: impl Iterator<Item = VoterFitness> + Clone) {

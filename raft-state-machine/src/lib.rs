@@ -53,10 +53,17 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// The response is at most [`RESPONSE_BYTES_MAX`] long; for a longer one the proposer gets
     /// `Unknown::ResponseTooLarge`.
     ///
-    /// This method cannot fail: if a command is invalid, the response says so. Any client may have
-    /// proposed the bytes, so it must not panic on malformed ones. A panic stops the node
-    /// (`Fatal::StateMachinePanicked`), and because every node applies the same command, it stops
-    /// the cluster.
+    /// This method cannot fail: if a command breaks a rule of yours, the response says so. A panic
+    /// stops the node (`Fatal::StateMachinePanicked`), and because every node applies the same
+    /// command, it stops the cluster.
+    ///
+    /// **Never skip a command that you cannot read.** It may be an acknowledged write of another
+    /// release, and the next snapshot makes its loss final. Refuse it in
+    /// [`knows`](StateMachine::knows): only commands that pass there come here.
+    ///
+    /// **A released command never changes its effect.** After an upgrade, each node replays the log
+    /// from its own snapshot with the new code, so the nodes would differ. That holds for the fix of
+    /// a bug too. Let a new command switch the new behaviour on.
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes;
 
     /// [`apply`](StateMachine::apply) for a state machine whose database can fail. The node calls
@@ -69,21 +76,28 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
         Ok(self.apply(entry))
     }
 
-    /// Version check for rolling upgrades: whether this version of the program knows this kind of
-    /// command, valid or not. Later versions must know every command that this version knows.
+    /// Validation and version check: whether this release reads all of the command. Decode it as
+    /// `apply` does, and refuse unknown versions, variants and fields. Any client may have sent the
+    /// bytes, so this must not panic. Later releases must know every command that this one knows.
     ///
-    /// During a rolling upgrade a new node may propose a command that an old node does not know. A
-    /// node never applies an unknown command, because its state would diverge from that of the
+    /// A node never applies an unknown command, because its state would diverge from that of the
     /// others: it refuses the command from callers (`NotApplied::UnknownCommand`), and stops if it
-    /// finds the command in the log (`Fatal::UnknownCommand`). No data is lost; a newer version of
-    /// the program continues there.
+    /// finds the command in the log (`Fatal::UnknownCommand`). No data is lost; a release that knows
+    /// the command continues there.
     ///
-    /// By default all commands are known. Implement this if your commands begin with a version or a
-    /// kind.
+    /// By default all commands are known, which is right only if any bytes are a command.
     #[doc(alias = "supports_command")]
     fn knows(command: &[u8]) -> bool {
         let _ = command;
         true
+    }
+
+    /// The reason why [`knows`](StateMachine::knows) is false, such as the parser's error. A node
+    /// calls this only for such a command in its log. With a reason, it stops with
+    /// `Fatal::UnreadableCommand` in place of `Fatal::UnknownCommand`.
+    fn why_unknown(command: &[u8]) -> Option<String> {
+        let _ = command;
+        None
     }
 
     /// Whether this command may be applied inline: applying it takes only microseconds, and neither
@@ -104,6 +118,10 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// to clone (an `Arc`, a persistent map) and do the work in the [`Capture`], which runs on its
     /// own thread while the node applies further commands. Equal states should have equal bytes:
     /// then a node can fetch the snapshot of another node.
+    ///
+    /// **The capture should check that its bytes read back** as an equal state, and fail otherwise:
+    /// the node deletes its log for a snapshot, and reads it only at a later start. After a failure
+    /// it keeps the log, and reports the error in `NodeStatus::snapshot_failure`.
     fn snapshot(&self) -> Capture;
 
     /// Ends a batch of up to a few hundred commands. `applied` is the last entry, which may be one
@@ -252,7 +270,7 @@ impl Capture {
     /// Writes the captured state to `to`.
     ///
     /// # Errors
-    /// The errors of `to`.
+    /// The errors of `to`, and that of a state which cannot be written.
     pub fn write(self, to: &mut dyn io::Write) -> io::Result<()> {
         (self.0)(to)
     }

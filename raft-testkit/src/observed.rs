@@ -161,6 +161,10 @@ impl<S: StateMachine> StateMachine for Observed<S> {
         S::knows(command)
     }
 
+    fn why_unknown(command: &[u8]) -> Option<String> {
+        S::why_unknown(command)
+    }
+
     fn is_quick(command: &[u8]) -> bool {
         S::is_quick(command)
     }

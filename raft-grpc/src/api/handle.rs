@@ -526,7 +526,8 @@ impl<S: StateMachine> RaftHandle<S> {
         send_to_leader(requests, orders, identity, wanted, deadline_in(timeout)).await
     }
 
-    /// Takes a snapshot on this node now, whether it leads or not.
+    /// Takes a snapshot on this node now, whether it leads or not, and also during the backoff after
+    /// a [failed one](NodeStatus::snapshot_failure).
     ///
     /// # Errors
     /// See [`OrderError`].

@@ -1,6 +1,6 @@
 //! A backup from the directory of a stopped node, for a cluster that has lost its majority.
 
-use std::fmt;
+use std::{fmt, io};
 
 use raft_core::{GroupId, LogPosition, Restored, Timestamp};
 use raft_state_machine::{Capture, StateMachine};
@@ -8,9 +8,9 @@ use raft_wal::OpenError;
 use raft_wal::inspect::{Inspector, Recovered};
 
 use crate::common::clock::wall_clock;
-use crate::common::saved_state::check_cluster_id;
+use crate::common::saved_state::{check_cluster_id, saved_cluster_id};
 use crate::driver::apply::Machine;
-use crate::error::Fatal;
+use crate::error::{Fatal, catch_panic};
 
 /// A state, with what [`restore_backup`](crate::restore_backup) needs to know about it.
 /// [`write_to`](Self::write_to) saves it.
@@ -68,7 +68,8 @@ pub enum RescueError {
 /// complete (§5.4.1).
 ///
 /// # Errors
-/// If a node would not start with this directory and this state machine, except as above.
+/// If a node would not start with this directory and this state machine, except as above. A panic
+/// of the state machine is an error too: here, or for its capture when the backup is written.
 #[doc(alias("disaster_recovery", "quorum loss"))]
 pub fn rescue_backup<S: StateMachine>(
     directory: Inspector,
@@ -79,8 +80,7 @@ pub fn rescue_backup<S: StateMachine>(
     let Recovered { identity, restored, snapshots, is_end_unknown, .. } =
         directory.salvage()?.ok_or(RescueError::NoLog)?;
     if let Some(own) = restored.configurations().pop().and_then(|(_, members)| members.cluster()) {
-        let checked = machine.saved_cluster().and_then(|saved| check_cluster_id(saved, Some(own)));
-        checked.map_err(Fatal::State)?;
+        check_cluster_id(saved_cluster_id(&machine)?, Some(own)).map_err(Fatal::State)?;
     }
     let Restored { base, entries, snapshot, lost, .. } = restored;
     let (last, latest) =
@@ -89,10 +89,10 @@ pub fn rescue_backup<S: StateMachine>(
     let Machine { state, applied: position, .. } = machine.replay(entries)?;
     // The files of the state machine may be ahead of the log, and have no timestamps.
     let timestamp = if position > last { latest.max(wall_clock()) } else { latest };
-    let capture = state.snapshot();
+    let capture = catch_panic("snapshot", || state.snapshot())?;
     let state = Capture::new(move |to| {
         let _open = state; // The capture may read its files.
-        capture.write(to)
+        catch_panic("its capture", || capture.write(to)).map_err(io::Error::other)?
     });
     let lost =
         if is_end_unknown { LogPosition::new(position.term, position.index.next()) } else { lost };

@@ -29,7 +29,7 @@ use tokio::time::Instant;
 
 use crate::common::saved_state::{self, Captured};
 use crate::common::state_lock::{StateLock, StateWriteGuard};
-use crate::error::{Fatal, Unknown, catch_panic, is_disk_full_error};
+use crate::error::{Fatal, Unknown, bounded_text, catch_panic, is_disk_full_error};
 use crate::inbox::Inbox;
 use crate::inbox::pending::{Answer, Applied, Waiter};
 use crate::inbox::worker_result::WorkerResult;
@@ -78,7 +78,8 @@ impl<S: StateMachine> Machine<S> {
     pub(crate) fn replay(self, entries: Vec<Entry>) -> Result<Self, Fatal> {
         let (machine, mut batch) =
             (StateLock::new(self), Batch { entries, waiters: VecDeque::new() });
-        apply_batch(&machine, &mut batch, &watch::Sender::default())?;
+        let apply = || apply_batch(&machine, &mut batch, &watch::Sender::default());
+        catch_unwind(AssertUnwindSafe(apply)).unwrap_or(Err(Fatal::StateMachinePanicked))?;
         Ok(machine.into_inner())
     }
 }
@@ -495,8 +496,10 @@ fn apply_locked<S: StateMachine>(
     let (mut now, mut latest, mut unknown) = (machine.applied, machine.latest, None);
     for entry in entries {
         let position = entry.position();
-        if matches!(&entry.payload, Payload::Command(command) if !S::knows(command)) {
-            unknown = Some(position);
+        if let Payload::Command(command) = &entry.payload
+            && !S::knows(command)
+        {
+            unknown = Some((position, command));
             break;
         }
         let response = match apply_entry(&mut machine.state, entry) {
@@ -523,7 +526,14 @@ fn apply_locked<S: StateMachine>(
     for (waiter, answer) in answers {
         waiter.answer(answer);
     }
-    unknown.map_or(Ok(()), |position| Err(Fatal::UnknownCommand { position }))
+    unknown.map_or(Ok(()), |(position, command)| Err(unknown_command::<S>(position, command)))
+}
+
+fn unknown_command<S: StateMachine>(position: LogPosition, command: &[u8]) -> Fatal {
+    match S::why_unknown(command) {
+        Some(reason) => Fatal::UnreadableCommand { position, reason: bounded_text(reason) },
+        None => Fatal::UnknownCommand { position },
+    }
 }
 
 /// Keeps readers from a batch that is half applied.

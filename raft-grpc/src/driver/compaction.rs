@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use raft_core::{Input, Instant as Moment, LogIndex, Snapshot, SnapshotId};
 use raft_wal::Wal;
+use tokio::time::Instant;
 
 use super::Driver;
 use crate::common::saved_state;
 use crate::error::Fatal;
 use crate::inbox::admin::{Answer, OrderError};
 use crate::inbox::worker_result::WorkerResult;
+use crate::snapshot_failure::SnapshotFailure;
 use crate::unfit::Unfit;
 
 /// How long the budget may hold writes back for the sake of a peer. That is enough for the peer's
@@ -19,7 +21,7 @@ const TRIM_DELAY_MAX: Duration = Duration::from_millis(300);
 /// The reasons for the next snapshot, and for the one in progress.
 #[derive(Debug, Default)]
 pub(super) struct Compaction {
-    /// Whether to take a snapshot as soon as no other is in progress.
+    /// Whether to take a snapshot as soon as no other is in progress, and no backoff delays it.
     is_due: bool,
     /// Whether the snapshot in progress is for the budget of the host.
     is_trimming: bool,
@@ -30,6 +32,8 @@ pub(super) struct Compaction {
     throttled_since: Option<Moment>,
     /// Whether the budget has held writes back for so long that a trim must wait for no peer.
     is_trim_urgent: bool,
+    /// The end of the backoff, if the last turn has left a due snapshot waiting for it.
+    pub(super) retry_due: Option<Instant>,
     /// The callers that wait for the snapshot in progress, and those that wait for the next.
     callers: Vec<Answer<SnapshotId>>,
     next_callers: Vec<Answer<SnapshotId>>,
@@ -55,20 +59,24 @@ impl Compaction {
 
     /// Whether an idle group needs turns, because a trim waits for a peer.
     pub(super) fn needs_timer(&self, wal: &Wal) -> bool {
-        self.exempt_bytes > 0 || wal.trim_request().is_some() && !self.is_trimming
+        self.exempt_bytes > 0
+            || wal.trim_request().is_some() && !self.is_trimming && self.retry_due.is_none()
     }
 
-    fn answer_callers(&mut self, snapshot: Option<SnapshotId>, else_why: &'static str) {
+    fn answer_callers(&mut self, outcome: Result<SnapshotId, &'static str>) {
         for answer in self.callers.drain(..) {
             // The caller may have given up.
-            let _ = answer.send(snapshot.ok_or(OrderError::NoSnapshot(else_why)));
+            let _ = answer.send(outcome.map_err(OrderError::NoSnapshot));
         }
     }
 }
 
 impl Driver {
     pub(super) fn begin_snapshot_if_due(&mut self) {
-        if self.state.compaction.is_due && self.snapshots.begin_snapshot(&self.apply) {
+        let Compaction { is_due, retry_due, next_callers, .. } = &mut self.state.compaction;
+        // A caller does not wait for the backoff: it may have mended the cause.
+        *retry_due = self.snapshots.paused_until().filter(|_| *is_due && next_callers.is_empty());
+        if *is_due && retry_due.is_none() && self.snapshots.begin_snapshot(&self.apply) {
             let is_trimming = self.should_trim();
             let compaction = &mut self.state.compaction;
             compaction.is_due = false;
@@ -93,9 +101,11 @@ impl Driver {
                 None
             }
             WorkerResult::SnapshotTaken(cut) => {
-                let taken = cut.as_ref().map(Snapshot::id);
-                self.state.compaction.answer_callers(taken, "there is no room on the disk");
-                if cut.is_some() && self.snapshots.is_copying() {
+                // First, so that a caller finds the cause in the status.
+                self.publisher.set_snapshot_failure(cut.as_ref().err());
+                let taken = cut.as_ref().map(Snapshot::id).map_err(SnapshotFailure::summary);
+                self.state.compaction.answer_callers(taken);
+                if cut.is_ok() && self.snapshots.is_copying() {
                     // Another one now would replace the copy before a peer has fetched it.
                     self.state.compaction.is_due = !self.state.compaction.next_callers.is_empty();
                 }
@@ -121,7 +131,7 @@ impl Driver {
     pub(super) fn advance_snapshots(&mut self, now: Moment) {
         if !self.snapshots.start_writing(&self.node, &self.apply) {
             let newest = self.node.status().snapshot;
-            self.state.compaction.answer_callers(newest, "there is nothing to keep yet");
+            self.state.compaction.answer_callers(newest.ok_or("there is nothing to keep yet"));
             self.finish_trim();
         }
         self.serve_state_copy_requests(now);

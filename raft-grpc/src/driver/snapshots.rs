@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use backoff::{AFTER_COPY_FOR_PEER, AFTER_DISK, AFTER_STATE_MACHINE, Backoff};
 use metrics::Histogram;
 use raft_core::{ChunkOrder, Incoming, Input, LogBase, LogIndex, Node, NodeId, Snapshot};
 use raft_env::pool::{JobQueue, Pool, Worker};
@@ -21,6 +22,14 @@ use crate::driver::apply::ApplyQueue;
 use crate::error::{Fatal, catch_panic};
 use crate::inbox::Inbox;
 use crate::inbox::worker_result::WorkerResult;
+use crate::snapshot_failure::SnapshotFailure;
+
+mod backoff;
+
+type Outcome = Result<Snapshot, SnapshotFailure>;
+
+/// The error of a cancelled snapshot. The driver has ended by then, and does not report it.
+const STOPPING: &str = "the node stops";
 
 /// The size of the buffer before the snapshot file.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -41,6 +50,7 @@ pub(crate) struct Snapshots {
     store: SnapshotStore,
     results: Arc<Inbox>,
     cutting: SnapshotProgress,
+    backoff: Backoff,
     copies: StateCopies,
     /// Tells the threads to stop.
     cancelled: Arc<AtomicBool>,
@@ -58,25 +68,18 @@ struct StateCopies {
     awaiting: Vec<ChunkOrder>,
     /// Whether the snapshot in progress is a copy.
     in_progress: bool,
-    /// After a failure: how long to wait, and until when.
-    pause: Duration,
-    not_before: Option<Instant>,
+    /// It delays only copies, so that syncs still shorten the log.
+    backoff: Backoff,
 }
 
 impl StateCopies {
-    /// Exponential backoff: if a peer waits for a copy that was not possible now, delays the next
-    /// attempt.
+    /// If a peer waits for a copy that was not possible now, delays the next attempt.
     fn back_off(&mut self) {
-        if self.awaiting.is_empty() {
-            return;
+        if !self.awaiting.is_empty() {
+            self.backoff.on_failure(&AFTER_COPY_FOR_PEER);
         }
-        self.pause = (self.pause * 2).clamp(PAUSES.0, PAUSES.1);
-        self.not_before = Some(Instant::now() + self.pause);
     }
 }
-
-/// The bounds of the backoff after a failure to copy the state.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
 
 /// The progress of a new snapshot.
 enum SnapshotProgress {
@@ -148,6 +151,7 @@ impl Snapshots {
             store,
             results,
             cutting: SnapshotProgress::Idle,
+            backoff: Backoff::default(),
             copies: StateCopies::default(),
             cancelled,
             pool: pool.clone(),
@@ -195,10 +199,14 @@ impl Snapshots {
         std::mem::take(&mut self.copies.awaiting)
     }
 
-    /// Whether the backoff after a failed copy is over. A copy mostly fails because the disk is
-    /// full.
+    /// The end of the pause after a failed snapshot, while it lasts.
+    pub(crate) fn paused_until(&self) -> Option<Instant> {
+        self.backoff.until()
+    }
+
+    /// Whether no failure delays a copy. A copy mostly fails because the disk is full.
     pub(crate) fn is_copy_backoff_over(&self) -> bool {
-        self.copies.not_before.is_none_or(|moment| Instant::now() >= moment)
+        self.paused_until().or(self.copies.backoff.until()).is_none()
     }
 
     /// Whether the snapshot in progress is a copy.
@@ -264,15 +272,19 @@ impl Snapshots {
     }
 
     /// Ends the snapshot, and returns the input for the node.
-    pub(crate) fn finish_snapshot(&mut self, cut: Option<Snapshot>, node: &Node) -> Option<Input> {
+    pub(crate) fn finish_snapshot(&mut self, cut: Outcome, node: &Node) -> Option<Input> {
         self.cutting = SnapshotProgress::Idle;
-        if std::mem::take(&mut self.copies.in_progress) {
-            match &cut {
-                Some(_) => (self.copies.pause, self.copies.not_before) = (Duration::ZERO, None),
-                None => self.copies.back_off(),
+        let was_copy = std::mem::take(&mut self.copies.in_progress);
+        match &cut {
+            Ok(_) if was_copy => (self.backoff, self.copies.backoff) = Default::default(),
+            Ok(_) => self.backoff = Backoff::default(),
+            Err(_) if was_copy && self.is_copy_requested() => self.copies.back_off(),
+            Err(SnapshotFailure::Disk { .. }) => self.backoff.on_failure(&AFTER_DISK),
+            Err(SnapshotFailure::StateMachine { .. }) => {
+                self.backoff.on_failure(&AFTER_STATE_MACHINE);
             }
         }
-        let snapshot = cut?;
+        let snapshot = cut.ok()?;
         // The node need not know about a snapshot that only replaces a damaged one.
         let is_new = node.status().snapshot != Some(snapshot.id());
         is_new.then_some(Input::SnapshotCut(snapshot))
@@ -316,18 +328,13 @@ impl SnapshotJob {
             Ok(None) => Ok(WorkerResult::SyncFellShort),
             Err(error) if error.is_disk_full() => {
                 tracing::warn!(target: "raft_grpc::snapshots", node = %self.id, "no snapshot as of {position}, and the log grows: {error}");
-                Ok(WorkerResult::SnapshotTaken(None))
+                Ok(WorkerResult::SnapshotTaken(Err(SnapshotFailure::disk(error))))
             }
             Err(error) => Err(error),
         }
     }
 
-    fn write(
-        self,
-        capture: Capture,
-        has_state: bool,
-        started: Instant,
-    ) -> Result<Option<Snapshot>, Fatal> {
+    fn write(self, capture: Capture, has_state: bool, started: Instant) -> Result<Outcome, Fatal> {
         let Self { id, store, base, cancelled, seconds } = self;
         let position = base.position;
         let written = store.create(base).and_then(|writer| {
@@ -341,32 +348,33 @@ impl SnapshotJob {
             let CancellableWriter { writer, failed, start, .. } = out;
             match (failed, outcome) {
                 (Some(error), _) => Err(error),
-                (None, Ok(())) if cancelled.load(Ordering::Relaxed) => Ok(None),
-                (None, Ok(())) if has_state && start == MARKER => {
-                    tracing::error!(target: "raft_grpc::snapshots", node = %id, "no snapshot: the state machine wrote what only this library may write");
-                    Ok(None)
+                (None, _) if cancelled.load(Ordering::Relaxed) => {
+                    Ok(Err(SnapshotFailure::state_machine(STOPPING)))
                 }
-                (None, Ok(())) => writer.finish().map(Some),
+                (None, Ok(())) if has_state && start == MARKER => {
+                    let error = "the state machine wrote what only this library may write";
+                    tracing::error!(target: "raft_grpc::snapshots", node = %id, "no snapshot: {error}");
+                    Ok(Err(SnapshotFailure::state_machine(error)))
+                }
+                (None, Ok(())) => writer.finish().map(Ok),
                 (None, Err(error)) => {
-                    if !cancelled.load(Ordering::Relaxed) {
-                        tracing::error!(target: "raft_grpc::snapshots", node = %id, "the state machine cannot write a snapshot: {error}");
-                    }
-                    Ok(None)
+                    tracing::error!(target: "raft_grpc::snapshots", node = %id, "the state machine cannot write a snapshot: {error}");
+                    Ok(Err(SnapshotFailure::of_capture(&error)))
                 }
             }
         });
         match written {
-            Ok(Some(snapshot)) => {
+            Ok(Ok(snapshot)) => {
                 let (length, took) = (snapshot.length, started.elapsed());
                 seconds.record(took);
                 tracing::info!(target: "raft_grpc::snapshots", node = %id, "took a snapshot as \
                     of {position}: {length} bytes in {took:.1?}");
-                Ok(Some(snapshot))
+                Ok(Ok(snapshot))
             }
-            Ok(None) => Ok(None),
+            Ok(failed) => Ok(failed),
             Err(error) if error.is_shortage() => {
                 tracing::warn!(target: "raft_grpc::snapshots", node = %id, "no snapshot as of {position}, and the log grows: {error}");
-                Ok(None)
+                Ok(Err(SnapshotFailure::disk(error)))
             }
             Err(error) => Err(error.into()),
         }
@@ -400,7 +408,7 @@ impl CancellableWriter<'_> {
 impl io::Write for CancellableWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.cancelled.load(Ordering::Relaxed) {
-            return Err(io::Error::other("the node stops"));
+            return Err(io::Error::other(STOPPING));
         }
         let room = MARKER.len() + 1 - self.start.len();
         self.start.extend(bytes.iter().take(room));

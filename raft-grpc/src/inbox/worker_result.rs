@@ -5,6 +5,7 @@ use raft_core::{ChunkOrder, LogIndex, Snapshot, SnapshotId};
 
 use crate::common::saved_state::Captured;
 use crate::error::Fatal;
+use crate::snapshot_failure::SnapshotFailure;
 
 /// A result of a worker thread.
 pub(crate) enum WorkerResult {
@@ -12,8 +13,8 @@ pub(crate) enum WorkerResult {
     Captured(LogIndex, Captured),
     /// The state machine's sync has not reached the index of the snapshot.
     SyncFellShort,
-    /// A new snapshot is durable. `None` if it could not be written; the log grows on.
-    SnapshotTaken(Option<Snapshot>),
+    /// A new snapshot is durable. After a failure, the log grows on.
+    SnapshotTaken(Result<Snapshot, SnapshotFailure>),
     /// A chunk of a snapshot that a peer requested.
     ChunkRead(ChunkOrder, Option<Bytes>),
     /// So many bytes of an incoming snapshot are stored.

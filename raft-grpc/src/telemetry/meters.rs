@@ -53,6 +53,8 @@ pub(crate) struct StatusGauges {
     leader_changes: Counter,
     commit_index: Gauge,
     applied_index: Gauge,
+    snapshots_failed: Counter,
+    snapshot_failing: Gauge,
     /// The newest leader that this node knows.
     leader: Option<(Term, NodeId)>,
     /// The peers whose lag was reported last.
@@ -80,12 +82,16 @@ impl StatusGauges {
             leader_changes,
             commit_index: group.gauge(|| metrics::gauge!("raft_commit_index", group.labels())),
             applied_index: group.gauge(|| metrics::gauge!("raft_applied_index", group.labels())),
+            snapshots_failed: metrics::counter!("raft_snapshots_failed_total", group.labels()),
+            snapshot_failing: group
+                .gauge(|| metrics::gauge!("raft_snapshot_failing", group.labels())),
             leader: None,
             lagging: Vec::new(),
             group,
         };
         gauges.set_stall(None);
         gauges.set_unfit(None);
+        gauges.record_snapshot(false);
         for cause in STALL_CAUSES {
             gauges.step_down_counter(cause).increment(0);
         }
@@ -105,6 +111,12 @@ impl StatusGauges {
             let gauge = self.group.gauge(|| metrics::gauge!("raft_unfit", labels()));
             gauge.set(u8::from(now == Some(reason)));
         }
+    }
+
+    /// The gauge keeps an alert on between two attempts, which can be hours apart.
+    pub(crate) fn record_snapshot(&self, has_failed: bool) {
+        self.snapshots_failed.increment(u64::from(has_failed));
+        self.snapshot_failing.set(u8::from(has_failed));
     }
 
     pub(crate) fn count_step_down(&self, cause: &str) {
@@ -156,6 +168,7 @@ impl Drop for StatusGauges {
     /// Otherwise a node that has ended would seem to lead for ever.
     fn drop(&mut self) {
         self.is_leader.set(0.0);
+        self.snapshot_failing.set(0.0);
         self.set_stall(None);
         self.set_unfit(None);
         self.lagging.iter().for_each(|id| self.lag_gauge(*id).set(f64::NAN));
@@ -331,7 +344,7 @@ fn describe_metrics() {
 
 /// Describes the metrics of requests and of the state machine.
 fn describe_request_metrics() {
-    use metrics::{describe_counter, describe_histogram};
+    use metrics::{describe_counter, describe_gauge, describe_histogram};
     describe_histogram!(
         "raft_proposal_seconds",
         Unit::Seconds,
@@ -349,4 +362,6 @@ fn describe_request_metrics() {
         "Time to apply entries that were committed together"
     );
     describe_histogram!("snapshot_seconds", Unit::Seconds, "Time to write a snapshot");
+    describe_counter!("raft_snapshots_failed_total", "Snapshots that this node could not write");
+    describe_gauge!("raft_snapshot_failing", "1 from a failed snapshot until one succeeds");
 }

@@ -3,6 +3,7 @@
 mod budget;
 mod checkpoints;
 mod damage;
+mod failed_snapshots;
 mod failover;
 mod forwarding;
 mod group_life;

@@ -89,7 +89,8 @@ pub enum OrderError {
     /// This node is stopping.
     #[error("the node is shutting down; ask another one")]
     ShuttingDown,
-    /// The state machine has nothing to snapshot yet, or the disk has no space for the snapshot.
+    /// The state machine has nothing to snapshot yet, or the snapshot has failed:
+    /// [`NodeStatus::snapshot_failure`](crate::NodeStatus::snapshot_failure) then has the cause.
     #[error("no snapshot was taken: {0}")]
     NoSnapshot(&'static str),
     /// This node has no address for a host that a group is to [move to](crate::RaftHandle::move_to).

@@ -5,10 +5,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use metrics_exporter_prometheus::PrometheusBuilder;
 use node_tests::real::{TEST_TIMEOUT, configure_for_test, id};
 use raft_grpc::{
-    AppliedEntry, Capture, Consistency, LocalCluster, LogPosition, NoRoom, NodeConfig, NotApplied,
-    ReadError, RestoreError, StateMachine, SyncState, restore_backup,
+    AppliedEntry, Capture, Consistency, DirectoryId, Inspector, LocalCluster, LogPosition, NoRoom,
+    NodeConfig, NotApplied, ReadError, RestoreError, SnapshotFailure, StateMachine, SyncState,
+    rescue_backup, restore_backup,
 };
 
 const SOON: Duration = Duration::from_millis(100);
@@ -58,6 +60,10 @@ impl StateMachine for Database {
 
     fn try_saved(&self) -> io::Result<LogPosition> {
         self.maybe_fail("saved").map(|()| LogPosition::ZERO)
+    }
+
+    fn saved_cluster(&self) -> io::Result<Option<DirectoryId>> {
+        self.maybe_fail("saved_cluster").map(|()| None)
     }
 
     fn sync(&self) -> Option<SyncState> {
@@ -162,6 +168,62 @@ async fn snapshot_fails_on_full_disk_and_succeeds_later() {
     set_fault(&fault, "", "");
     cluster.node(id(1)).snapshot(TEST_TIMEOUT).await.unwrap();
     cluster.shutdown().await.unwrap();
+}
+
+/// The recorder is that of this thread, on which the whole runtime runs.
+#[tokio::test]
+async fn full_disk_of_state_machine_shows_in_status_and_metrics_until_next_snapshot() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    let assert_metrics = |failed: usize, failing: u8| {
+        let text = recorder.handle().render();
+        assert!(text.contains(&format!("\nraft_snapshots_failed_total {failed}\n")), "{text}");
+        assert!(text.contains(&format!("\nraft_snapshot_failing {failing}\n")), "{text}");
+    };
+    let (cluster, fault, _dir) = single_node().await;
+    let node = cluster.node(id(1));
+    assert_metrics(0, 0);
+    let faults = [("full", "sync"), ("full", "its capture"), ("error", "its capture")];
+    for (failed, (what, place)) in (1..).zip(faults) {
+        set_fault(&fault, what, place);
+        let said = node.snapshot(TEST_TIMEOUT).await.unwrap_err().to_string();
+        assert_eq!(said, "no snapshot was taken: there is no room on the disk");
+        assert!(matches!(node.status().snapshot_failure, Some(SnapshotFailure::Disk { .. })));
+        assert_metrics(failed, 1);
+        set_fault(&fault, "", "");
+        node.snapshot(TEST_TIMEOUT).await.unwrap();
+        assert_eq!(node.status().snapshot_failure, None);
+        assert_metrics(failed, 0);
+    }
+    cluster.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn rescue_returns_panic_of_state_machine_as_error() {
+    // Only the log of several nodes names the cluster.
+    let (dir, fault) = (tempfile::tempdir().unwrap(), Fault::default());
+    let cluster =
+        LocalCluster::start_with(dir.path(), 2, |_| Database::default(), configure_for_test);
+    let cluster = cluster.await.unwrap();
+    let node = cluster.node(id(1));
+    node.watch_status().wait_for(|it| it.raft.membership.cluster().is_some()).await.unwrap();
+    node.propose_within(Bytes::new(), TEST_TIMEOUT).await.unwrap();
+    node.snapshot(TEST_TIMEOUT).await.unwrap();
+    let last = node.propose_within(Bytes::new(), TEST_TIMEOUT).await.unwrap().position;
+    node.watch_status().wait_for(|it| it.raft.durable >= last.index).await.unwrap();
+    cluster.shutdown().await.unwrap();
+    for place in
+        ["saved_cluster", "saved", "restore", "apply", "end_batch", "snapshot", "its capture"]
+    {
+        set_fault(&fault, "panic", place);
+        let directory = Inspector::open(dir.path().join(id(1).to_string())).unwrap();
+        let words = match rescue_backup(directory, Database::with_fault(&fault)) {
+            Ok(backup) => backup.write_to(&mut Vec::new()).unwrap_err().to_string(),
+            Err(error) => error.to_string(),
+        };
+        let cause = if place == "apply" { ";".to_owned() } else { format!(" in {place}: boom") };
+        assert!(words.starts_with(&format!("the state machine panicked{cause}")), "{words}");
+    }
 }
 
 #[tokio::test]

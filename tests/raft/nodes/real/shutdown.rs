@@ -163,6 +163,11 @@ impl<const VERSION: u8> StateMachine for VersionedMachine<VERSION> {
         command.first().is_none_or(|version| *version <= VERSION)
     }
 
+    fn why_unknown(command: &[u8]) -> Option<String> {
+        assert!(!Self::knows(command));
+        (VERSION == 0).then(|| format!("version {} {}", command[0], "€".repeat(1000)))
+    }
+
     fn snapshot(&self) -> Capture {
         unreachable!("nothing here is that long")
     }
@@ -202,6 +207,24 @@ fn unknown_command_stops_old_node_until_upgrade() {
         RunningNode::start(config(), VersionedMachine::<2>::default()).expect("the log is sound");
     let read = cluster.block_on(new.handle.read(Consistency::Linearizable)).expect("it leads");
     assert_eq!(read.0, commands);
+}
+
+#[test]
+fn unknown_command_with_reason_stops_node_with_that_reason() {
+    let cluster = Cluster::new(1);
+    let config = || cluster.configs[0].clone();
+    let new = RunningNode::start(config(), VersionedMachine::<1>::default()).unwrap();
+    let written = cluster.block_on(new.handle.propose(Bytes::from_static(b"\x01"))).unwrap();
+    cluster.block_on(new.handle.shutdown());
+    drop(new);
+    let old = RunningNode::start(config(), VersionedMachine::<0>::default()).unwrap();
+    let end = cluster.block_on(old.wait_for_exit());
+    let Err(fatal @ Fatal::UnreadableCommand { position, reason, .. }) = &*end else {
+        panic!("{end:?}")
+    };
+    assert_eq!(*position, written.position);
+    assert!(reason.starts_with("version 1 €") && reason.len() <= 1024, "{reason}");
+    assert!(fatal.to_string().contains(&format!("{reason}. Nothing is lost")), "{fatal}");
 }
 
 #[test]

@@ -1,0 +1,37 @@
+//! Exponential backoff after a failed snapshot: each attempt may cost a copy of the whole state.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The shortest pause and the longest.
+pub(super) type Pauses = RangeInclusive<Duration>;
+
+/// Room can come at any moment, so these are no longer than the log's own pauses between trims.
+pub(super) const AFTER_DISK: Pauses = Duration::from_millis(100)..=Duration::from_secs(30);
+
+/// A state machine that keeps failing usually needs a new release, whose start ends the pause.
+pub(super) const AFTER_STATE_MACHINE: Pauses =
+    Duration::from_millis(100)..=Duration::from_secs(300);
+
+/// The copy of a state on disk is large, and no write waits for it.
+pub(super) const AFTER_COPY_FOR_PEER: Pauses = Duration::from_secs(5)..=Duration::from_secs(300);
+
+#[derive(Default)]
+pub(super) struct Backoff {
+    pause: Duration,
+    not_before: Option<Instant>,
+}
+
+impl Backoff {
+    pub(super) fn on_failure(&mut self, pauses: &Pauses) {
+        self.pause = (self.pause * 2).clamp(*pauses.start(), *pauses.end());
+        self.not_before = Some(Instant::now() + self.pause);
+    }
+
+    /// The end of the pause, while it lasts.
+    pub(super) fn until(&self) -> Option<Instant> {
+        self.not_before.filter(|end| Instant::now() < *end)
+    }
+}
