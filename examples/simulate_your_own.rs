@@ -32,17 +32,17 @@ struct Counter {
     last: BTreeMap<u64, (u64, u64)>,
 }
 
-/// Parses numbers. A command is `CLIENT NUMBER AMOUNT`, a response the sum, and `new` or `known`.
-fn parse_numbers(text: &[u8]) -> Vec<u64> {
-    let text = String::from_utf8_lossy(text);
-    text.split_whitespace().filter_map(|word| word.parse().ok()).collect()
+/// Parses exactly `N` numbers. A command is `CLIENT NUMBER AMOUNT`, a response the sum, and `new` or `known`.
+fn parse_numbers<const N: usize>(text: &[u8]) -> Result<[u64; N], RestoreError> {
+    let numbers: Vec<u64> =
+        str::from_utf8(text)?.split(' ').map(str::parse).collect::<Result<_, _>>()?;
+    Ok(numbers[..].try_into()?)
 }
 
 impl StateMachine for Counter {
     fn apply(&mut self, _at: LogPosition, _time: Timestamp, command: &Bytes) -> Bytes {
-        let [client, number, amount] = parse_numbers(command)[..] else {
-            return Bytes::from_static(b"not a command");
-        };
+        // To skip a command would lose it. On a real node, `knows` refuses what cannot be read.
+        let [client, number, amount] = parse_numbers(command).expect("the workload has written it");
         if let Some((_, sum)) = self.last.get(&client).filter(|(last, _)| *last >= number) {
             return format!("{sum} known").into();
         }
@@ -63,9 +63,13 @@ impl StateMachine for Counter {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        let mut lines = snapshot.split(|&byte| byte == b'\n').map(parse_numbers);
-        self.sum = lines.next().and_then(|line| line.first().copied()).ok_or("there is no sum")?;
-        self.last = lines.filter(|it| it.len() == 3).map(|it| (it[0], (it[1], it[2]))).collect();
+        let mut lines = snapshot.split(|&byte| byte == b'\n');
+        [self.sum] = parse_numbers(lines.next().unwrap_or_default())?;
+        self.last.clear();
+        for line in lines {
+            let [client, number, sum] = parse_numbers(line)?;
+            self.last.insert(client, (number, sum));
+        }
         Ok(())
     }
 

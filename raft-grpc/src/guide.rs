@@ -5,6 +5,7 @@
 //! [Replicate a database]: crate::guide::database
 //! [Many groups]: crate::guide::groups
 //! [backup]: crate::guide::operations#backup
+//! [failed snapshots]: crate::guide::operations#when-snapshots-fail
 //!
 #![doc = include_str!("../docs/guide.md")]
 
@@ -30,6 +31,7 @@ pub mod groups {}
 /// [library guide]: crate::guide
 /// [backup]: crate::guide::operations#backup
 /// [exactly once]: crate::guide#commands-that-take-effect-exactly-once
+/// [upgrades]: crate::guide#prepare-for-upgrades
 /// [tick]: crate::guide#timers
 /// [full log]: crate::guide::operations#shutdown-and-failures
 /// [admin routes]: crate::guide::operations#admin-routes

@@ -24,7 +24,7 @@ const VALUE_BYTES: usize = 16 << 10;
 const TOGETHER: u64 = 256;
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// The same commands as [`Store`], in memory.
+/// The puts of [`Store`], in memory.
 #[derive(Default)]
 struct MemoryStore(Arc<BTreeMap<Bytes, Bytes>>);
 
@@ -36,6 +36,10 @@ impl StateMachine for MemoryStore {
             Arc::make_mut(&mut self.0).insert(Bytes::copy_from_slice(key), value);
         }
         Bytes::new()
+    }
+
+    fn knows(command: &[u8]) -> bool {
+        matches!(store::parse(command), Some((_, Some(_))))
     }
 
     fn snapshot(&self) -> Capture {

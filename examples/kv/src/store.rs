@@ -35,7 +35,8 @@ const RESERVE_BYTES: u64 = 16 << 20;
 /// The command that puts a value under a key.
 #[must_use]
 pub fn put(key: &str, value: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(key.len()).expect("a request is far smaller").to_be_bytes();
+    // The node refuses a longer key as too large.
+    let length = u32::try_from(key.len()).unwrap_or(u32::MAX).to_be_bytes();
     [b"P", &length[..], key.as_bytes(), value].concat()
 }
 
@@ -131,10 +132,10 @@ impl Store {
         }
         {
             let mut values = change.open_table(VALUES)?;
-            for (key, value) in self.batch.iter().filter_map(|command| parse(command)) {
-                match value {
-                    Some(value) => values.insert(key, value)?,
-                    None => values.remove(key)?,
+            for command in &self.batch {
+                match parse(command).expect("`knows` has read it") {
+                    (key, Some(value)) => values.insert(key, value)?,
+                    (key, None) => values.remove(key)?,
                 };
             }
         }
@@ -160,6 +161,10 @@ impl StateMachine for Store {
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
         self.batch.push(entry.command.clone());
         Bytes::new()
+    }
+
+    fn knows(command: &[u8]) -> bool {
+        parse(command).is_some()
     }
 
     fn end_batch(&mut self, applied: LogPosition) -> io::Result<()> {
@@ -210,6 +215,7 @@ impl StateMachine for Store {
         read().map_err(io::Error::other)
     }
 
+    /// Keys and values are copied as they are, so they read back without a check.
     fn snapshot(&self) -> Capture {
         let open = || -> Result<_, RestoreError> {
             let read = self.database.begin_read()?;

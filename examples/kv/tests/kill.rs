@@ -278,3 +278,12 @@ fn existing_data_reaches_member_and_backup_of_admin_routes() {
     let restored = empty.restore(&mut BackupReader::new(answer).unwrap()).unwrap();
     assert_eq!(restored.get("color").unwrap().unwrap(), b"blue");
 }
+
+#[test]
+fn command_of_unknown_kind_or_cut_short_is_not_known() {
+    let put = store::put("key", b"");
+    assert!(store::Store::knows(&put) && store::Store::knows(&store::delete("key")));
+    for command in [&b""[..], b"Xkey", &put[..put.len() - 1]] {
+        assert!(!store::Store::knows(command), "{command:?}");
+    }
+}

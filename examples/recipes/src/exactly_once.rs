@@ -8,9 +8,9 @@ use raft_grpc::{
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use crate::versions::{decode, encode, knows};
+use crate::versions::{decode, encode};
 
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Add {
     pub id: CommandId,
     pub step: u64,
@@ -27,7 +27,7 @@ pub struct Counter {
 
 impl StateMachine for Counter {
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
-        let Some(Add { id, step }) = decode(&entry.command) else { return Bytes::new() };
+        let Add { id, step } = decode(&entry.command).expect("`knows` has read it");
         let answer = self.once.apply(id, entry.position.index, || {
             self.count = self.count.wrapping_add(step);
             encode_answer(Ok(self.count))
@@ -36,24 +36,29 @@ impl StateMachine for Counter {
     }
 
     fn knows(command: &[u8]) -> bool {
-        knows(command)
+        decode::<Add>(command).is_ok()
+    }
+
+    fn why_unknown(command: &[u8]) -> Option<String> {
+        decode::<Add>(command).err().map(|error| error.to_string())
     }
 
     fn snapshot(&self) -> Capture {
         let copy = self.clone();
-        Capture::new(move |to| to.write_all(&encode(&copy)))
+        Capture::new(move |to| to.write_all(&encode(&copy)?))
     }
 
     fn restore(&self, snapshot: &mut dyn Read) -> Result<Self, RestoreError> {
         let mut bytes = Vec::new();
         snapshot.read_to_end(&mut bytes)?;
-        Ok(decode(&bytes).ok_or("a snapshot of an unknown version")?)
+        Ok(decode(&bytes)?)
     }
 }
 
 /// Without a version: a stored answer is state, so a command must get the same in every release.
 pub fn encode_answer(answer: Answer) -> Bytes {
-    serde_json::json!(answer).to_string().into()
+    // The caller cannot read `null`, and gets an error. A panic here would stop all nodes.
+    serde_json::to_value(answer).unwrap_or_default().to_string().into()
 }
 
 /// Tries for ten seconds. After an error, the command may have counted: repeat the call with the
@@ -62,10 +67,11 @@ pub async fn add(
     node: &RaftHandle<Counter>,
     command: Add,
 ) -> Result<Answer, Box<dyn Error + Send + Sync>> {
+    let command = encode(&command)?;
     let deadline = Instant::now() + Duration::from_secs(10);
     let mut is_in_doubt = false;
     loop {
-        match node.propose(encode(&command)).await {
+        match node.propose(command.clone()).await {
             Ok(applied) => {
                 let answer: Answer = serde_json::from_slice(&applied.response)?;
                 // A refusal speaks only of the last attempt, and the caller knows of no other.

@@ -1,4 +1,4 @@
-use std::time::Duration;
+use std::{error::Error, time::Duration};
 
 use raft_grpc::{Consistency, NodeStatus, RaftHandle, RoleKind, StateMachine, Term};
 use tokio::time::sleep;
@@ -18,14 +18,19 @@ async fn watch_lease(node: &RaftHandle<Lock>, term: Term, is_dead: &impl Fn(u64)
         if let Ok(Some(lease)) = node.query(Consistency::Stale, |lock| lock.lease).await {
             // After an error, the next round finds the same work.
             if node.time() >= lease.until {
-                let _ = node.propose(encode(&Command::Tick)).await;
+                let _ = propose(node, Command::Tick).await;
             } else if is_dead(lease.holder) {
                 let revoke = Command::Revoke { token: lease.token, decided_in: term };
-                let _ = node.propose(encode(&revoke)).await;
+                let _ = propose(node, revoke).await;
             }
         }
         sleep(INTERVAL).await;
     }
+}
+
+async fn propose(node: &RaftHandle<Lock>, command: Command) -> Result<(), Box<dyn Error>> {
+    node.propose(encode(&command)?).await?;
+    Ok(())
 }
 
 /// Starts `duty` once in each term in which this node leads, and drops it when the node learns that

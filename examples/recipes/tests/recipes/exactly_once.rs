@@ -9,14 +9,14 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use raft_grpc::{
     AppliedEntry, Capture, CommandId, Consistency, ExactlyOnce, IdRefusal, LogIndex, LogPosition,
-    NotApplied, RestoreError, StateMachine,
+    RestoreError, StateMachine,
 };
 use raft_testkit::{Boot, Client, Link, SimCluster, World};
 use recipes::exactly_once::{Add, Answer, Counter, add, encode_answer};
 use recipes::exactly_once_on_disk::{Tables, apply_once};
-use recipes::versions::{decode, encode};
+use recipes::versions::decode;
 
-use crate::{FAULTS, for_each_seed, ms, n};
+use crate::{FAULTS, encode, for_each_seed, ms, n};
 
 /// Few, so that ids get too old.
 const KEPT: u64 = 4;
@@ -98,19 +98,6 @@ fn retry_after_long_power_cut_gets_first_answer() {
         cluster.heal();
         let again = cluster.propose(n(2), command).await.unwrap();
         assert_eq!(again.response, encode_answer(Ok(1)));
-    });
-}
-
-#[test]
-fn command_of_newer_version_is_refused_and_invalid_one_answered() {
-    World::run(1, async |world| {
-        let cluster = SimCluster::start(&world, 1, |_| Counter::default());
-        let refusal = cluster.propose(n(1), vec![2]).await.unwrap_err();
-        assert_eq!(refusal, NotApplied::UnknownCommand.into());
-        assert!(!refusal.is_transient());
-        for invalid in [vec![], vec![0], vec![1, b'{']] {
-            assert_eq!(cluster.propose(n(1), invalid).await.unwrap().response, "");
-        }
     });
 }
 
@@ -212,7 +199,8 @@ fn add_too_old_after_unknown_attempt_may_have_counted() {
         let leader = cluster.leader().await;
         let follower = n(1 + leader.get() % 3);
         // Opens the connection to the leader.
-        let after = cluster.propose(follower, Vec::new()).await.unwrap().position.index;
+        let nothing = encode(&Add { id: CommandId::new(LogIndex(0), 0), step: 0 });
+        let after = cluster.propose(follower, nothing).await.unwrap().position.index;
         let command = Add { id: CommandId::new(after, 0), step: 1 };
         // The first attempt arrives, and its answer does not.
         world.set_link(&cluster.machine(leader), &cluster.machine(follower), Link::CUT);

@@ -8,9 +8,9 @@ use raft_grpc::{Consistency, GroupId, LogIndex, NodeId, RaftHandle, RoleKind, Te
 use raft_testkit::{Client, SimCluster, SimHosts, World};
 use recipes::leader_duties::{run_duties, while_leading};
 use recipes::lock::{Command, Lease, Lock};
-use recipes::versions::{decode, encode};
+use recipes::versions::decode;
 
-use crate::{FAULTS, for_each_seed, ms, n};
+use crate::{FAULTS, encode, for_each_seed, ms, n};
 
 async fn acquire(cluster: &SimCluster<Lock>, holder: u64, millis: u64) -> Lease {
     let command = encode(&Command::Acquire { holder, millis });
@@ -101,7 +101,10 @@ fn revocation_under_faults_acts_only_in_its_term() {
             let Ok(applied) = client.propose(encode(&revoke)).await else { return };
             if lease.holder == holder {
                 let is_late = applied.position.term != decided_in;
-                assert_eq!(decode(&applied.response) == Some(lease), is_late);
+                assert_eq!(
+                    decode::<Option<Lease>>(&applied.response).unwrap() == Some(lease),
+                    is_late
+                );
                 late.update(|it| it + u64::from(is_late));
             }
         };

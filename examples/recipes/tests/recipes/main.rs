@@ -3,6 +3,7 @@
 
 mod database;
 mod exactly_once;
+mod faults;
 mod groups;
 mod guide;
 mod leases;
@@ -12,8 +13,10 @@ mod released;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use bytes::Bytes;
 use raft_grpc::NodeId;
 use raft_testkit::World;
+use serde::{Serialize, de::DeserializeOwned};
 
 /// How long a random run injects faults.
 const FAULTS: Duration = Duration::from_secs(4);
@@ -33,6 +36,10 @@ fn for_each_seed(test: impl AsyncFn(&World) + Copy) {
         }
     }
     assert!(failed.is_empty(), "replay these with SEED=: {failed:?}");
+}
+
+fn encode<T: Serialize + DeserializeOwned + PartialEq>(value: &T) -> Bytes {
+    recipes::versions::encode(value).unwrap()
 }
 
 fn n(number: u64) -> NodeId {

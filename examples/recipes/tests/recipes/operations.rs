@@ -15,10 +15,10 @@ use raft_testkit::{Client, Observed, SimCluster, SimHosts, World};
 use recipes::exactly_once::{self, Add, encode_answer};
 use recipes::first_program::Counter;
 use recipes::lock::{Command, Lease, Lock};
-use recipes::versions::{decode, encode};
+use recipes::versions::decode;
 use recipes::{backup, change_feed, found_group, members, move_group, rescue};
 
-use crate::{FAULTS, for_each_seed, ms, n};
+use crate::{FAULTS, encode, for_each_seed, ms, n};
 
 const ADD_ONE: &[u8] = &1_u64.to_be_bytes();
 

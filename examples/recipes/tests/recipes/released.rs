@@ -4,13 +4,14 @@
 use std::fs;
 
 use raft_grpc::{
-    BackupReader, CommandId, Consistency, ExactlyOnce, IdRefusal, LocalCluster, LogIndex,
-    LogPosition, NodeConfig, Term,
+    AppliedEntry, BackupReader, CommandId, Consistency, ExactlyOnce, IdRefusal, LocalCluster,
+    LogIndex, LogPosition, NodeConfig, StateMachine, Term, Timestamp,
 };
 use recipes::backup;
 use recipes::exactly_once::{Add, Counter, add};
+use recipes::lock::{Command, Lock};
 
-use crate::n;
+use crate::{encode, n};
 
 /// With the default limits, and without answers.
 const EMPTY: (&str, &str) = (
@@ -72,6 +73,35 @@ fn command_id_of_release_0_1_4_keeps_its_text_and_bytes() {
     assert_eq!(serde_json::to_value(id).unwrap(), text);
     assert_eq!(serde_json::from_value::<CommandId>(text.into()).unwrap(), id);
     assert_eq!(id.to_bytes(), [0, 0, 0, 0, 0, 0, 4, 17, 0, 58, 156, 14, 123, 33, 216, 100]);
+}
+
+#[test]
+fn commands_and_lock_of_release_0_1_4_keep_their_bytes() {
+    let add = b"\x01{\"id\":\"1-0000000000000014\",\"step\":20}";
+    assert_eq!(encode(&Add { id: CommandId::new(LogIndex(1), 20), step: 20 }), &add[..]);
+    let (token, decided_in) = (LogIndex(7), Term(2));
+    let lease = r#"{"holder":1,"token":7,"until":1500}"#;
+    let versioned = |json: &str| format!("\x01{json}");
+    let snapshot = versioned(&format!(r#"{{"lease":{lease}}}"#));
+    let mut lock = Lock::default().restore(&mut snapshot.as_bytes()).unwrap();
+    let mut written = Vec::new();
+    lock.snapshot().write(&mut written).unwrap();
+    assert_eq!(written, snapshot.as_bytes());
+    for (command, json, answer) in [
+        (
+            Command::Acquire { holder: 2, millis: 5 },
+            r#"{"Acquire":{"holder":2,"millis":5}}"#,
+            lease,
+        ),
+        (Command::Renew { token, millis: 5 }, r#"{"Renew":{"token":7,"millis":5}}"#, lease),
+        (Command::Tick, r#""Tick""#, lease),
+        (Command::Revoke { token, decided_in }, r#"{"Revoke":{"token":7,"decided_in":2}}"#, "null"),
+    ] {
+        assert_eq!(encode(&command), versioned(json));
+        let position = LogPosition::new(decided_in, LogIndex(8));
+        let entry = AppliedEntry::new(position, Timestamp(1000), versioned(json).into());
+        assert_eq!(lock.apply(&entry), versioned(answer));
+    }
 }
 
 /// The recipe saved a counter that had added 100, 20 and 3, each with that number as the id's nonce.
