@@ -183,7 +183,7 @@ fn apply<S: StateMachine>(
 ) -> Result<Bytes, UpgradeError> {
     let stop = |reason| UpgradeError::Command { command: number, reason };
     if !S::knows(command) {
-        return Err(stop("this release does not know it".into()));
+        return Err(stop(S::why_unknown(command).unwrap_or_else(|| "it is not known".into())));
     }
     let position = LogPosition::new(Term(1), LogIndex(number as u64));
     let timestamp = Timestamp(FIRST_TIMESTAMP + number as u64 * MILLIS_PER_COMMAND);

@@ -57,6 +57,10 @@ impl<A: Replicated> StateMachine for Typed<A> {
         format::decode_logged::<A>(command).is_ok()
     }
 
+    fn why_unknown(command: &[u8]) -> Option<String> {
+        format::decode_logged::<A>(command).err().map(|error| error.to_string())
+    }
+
     fn snapshot(&self) -> Capture {
         capture(self.state.clone(), self.responses.clone())
     }
