@@ -21,27 +21,28 @@ const UNCHECKED_BYTES_MAX: usize = 64;
 /// Why a value cannot be written so that it reads back, or why bytes cannot be read whole. Its text
 /// names the type.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{type_name}` {reason}")]
+#[error("`{type_name}` {failure}: {reason}")]
 #[non_exhaustive]
 pub struct FormatError {
     type_name: &'static str,
+    failure: &'static str,
     reason: String,
 }
 
 impl FormatError {
     pub(super) fn unwritable<T>(why: impl fmt::Display) -> Self {
-        Self::new::<T>(format_args!("cannot be written: {why}"))
+        Self::new::<T>("cannot be written", why)
     }
 
     pub(super) fn unreadable<T>(why: impl fmt::Display) -> Self {
-        Self::new::<T>(format_args!("cannot be read: {why}"))
+        Self::new::<T>("cannot be read", why)
     }
 
-    fn new<T>(reason: fmt::Arguments<'_>) -> Self {
+    fn new<T>(failure: &'static str, reason: impl fmt::Display) -> Self {
         // Users' text must not begin a line in the log.
         let printable = |it: char| if it.is_control() { char::REPLACEMENT_CHARACTER } else { it };
         let reason = reason.to_string().chars().take(REASON_CHARS_MAX).map(printable).collect();
-        Self { type_name: std::any::type_name::<T>(), reason }
+        Self { type_name: std::any::type_name::<T>(), failure, reason }
     }
 }
 
@@ -73,14 +74,16 @@ impl Codec {
         value: &T,
         encoded: &[u8],
     ) -> Result<(), FormatError> {
-        let back: T = decode(encoded)?;
-        if !is_equal(value, &back, encoded) {
-            return Err(FormatError::unwritable::<T>(
-                "it reads back as another value. Look for `Some(None)`, `Some(())`, `Some` of a JSON \
-                 null, untagged variants of one shape, and a skipped field that is no `Cache`",
-            ));
-        }
-        self.check_nothing_dropped(&back, encoded)
+        let checked = decode(encoded).and_then(|back: T| {
+            if !is_equal(value, &back, encoded) {
+                return Err(FormatError::unreadable::<T>(
+                    "it becomes another value. Look for `Some(None)`, `Some(())`, `Some` of a JSON \
+                     null, untagged variants of one shape, and a skipped field that is no `Cache`",
+                ));
+            }
+            self.check_nothing_dropped(&back, encoded)
+        });
+        checked.map_err(|error| FormatError { failure: "does not read back", ..error })
     }
 
     /// Reads a value, unless a part of it would be dropped. New fields with defaults are fine.

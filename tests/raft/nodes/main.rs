@@ -3,6 +3,7 @@
 
 mod driver;
 mod real;
+mod typed;
 
 /// Tests of the simulator itself.
 mod testkit {

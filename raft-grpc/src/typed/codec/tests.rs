@@ -84,8 +84,7 @@ proptest! {
     #[test]
     fn random_values_have_equal_digests_only_if_their_bytes_are(a in any_value(), b in any_value()) {
         let [a, b] = [a, b].map(|value| CODEC.encode(Vec::new(), &value).unwrap());
-        prop_assume!(!has_nan(&a));
-        prop_assert_eq!(Digest::of(&a) == Digest::of(&b), a == b);
+        prop_assert!(has_nan(&a) || (Digest::of(&a) == Digest::of(&b)) == (a == b));
     }
 }
 

@@ -1,0 +1,4 @@
+//! Tests of typed state machines.
+
+mod format;
+mod recording;

@@ -1,0 +1,192 @@
+//! The upgrade test of `raft-testkit` finds the edits that lose data or split nodes.
+
+use std::io::{ErrorKind, Read};
+
+use bytes::Bytes;
+use raft_grpc::typed::{Context, Replicated};
+use raft_grpc::{AppliedEntry, Capture, RestoreError, StateMachine};
+use raft_testkit::{Recording, UpgradeError};
+use serde::{Deserialize, Serialize};
+
+/// A release of a counter: its fields, those of its command, and `apply`.
+macro_rules! release {
+    ($name:ident { $($fields:tt)* } $command:ident { $($arguments:tt)* }
+     $response:ty, $apply:expr $(, $items:item)*) => {
+        #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+        struct $name { $($fields)* }
+
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        struct $command { $($arguments)* }
+
+        impl Replicated for $name {
+            type Command = $command;
+            type Response = $response;
+            $($items)*
+
+            fn apply(&mut self, command: $command, _: Context) -> $response {
+                let apply: fn(&mut Self, $command) -> $response = $apply;
+                apply(self, command)
+            }
+        }
+    };
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Total {
+    total: u64,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct TotalAndStep {
+    total: u64,
+    step: u64,
+}
+
+fn add(total: &mut u64, step: u64) -> Total {
+    *total += step;
+    Total { total: *total }
+}
+
+release!(First { total: u64 } Add { step: u64 } Total, |it, by| add(&mut it.total, by.step));
+
+fn first_release() -> Recording {
+    Recording::record_typed::<First>((1..=10).map(|step| Add { step })).unwrap()
+}
+
+fn replayed<A: Replicated>() -> String {
+    first_release().replay_typed::<A>().unwrap_err().to_string()
+}
+
+fn stops_old_nodes<A: Replicated>() -> String {
+    first_release().replay_typed::<A>().unwrap();
+    first_release().check_rolling_upgrade::<A>().unwrap_err().to_string()
+}
+
+#[test]
+fn recording_of_version_1_keeps_its_bytes_and_replays() {
+    let pinned = concat!(env!("CARGO_MANIFEST_DIR"), "/typed/counter-0.1.7.recording");
+    let loaded = Recording::load(pinned).unwrap();
+    loaded.replay_typed::<First>().unwrap();
+    loaded.check_rolling_upgrade::<First>().unwrap();
+
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("recording");
+    first_release().save(&path).unwrap();
+    assert_eq!(std::fs::read(&path).unwrap(), std::fs::read(pinned).unwrap());
+    assert_eq!(first_release().save(&path).unwrap_err().kind(), ErrorKind::AlreadyExists);
+}
+
+#[test]
+fn recording_that_is_cut_changed_or_empty_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("recording");
+    first_release().save(&path).unwrap();
+    let whole = std::fs::read(&path).unwrap();
+    for at in (0..whole.len()).step_by(29) {
+        let mut changed = whole.clone();
+        changed[at] ^= 1;
+        for damaged in [&changed, &whole[..at]] {
+            std::fs::write(&path, damaged).unwrap();
+            assert_eq!(Recording::load(&path).unwrap_err().kind(), ErrorKind::InvalidData);
+        }
+    }
+    assert_eq!(Recording::record_typed::<First>([]), Err(UpgradeError::Empty));
+}
+
+#[test]
+fn renamed_field_is_found_in_command_and_in_state() {
+    release!(Points { total: u64 } AddPoints { #[serde(default)] points: u64 } Total,
+        |it, by| add(&mut it.total, by.points));
+    release!(Sum { #[serde(default)] sum: u64 } AddToSum { step: u64 } Total,
+        |it, by| add(&mut it.sum, by.step));
+    let (command, state) = (replayed::<Points>(), replayed::<Sum>());
+    assert!(command.contains("command 1") && command.contains("AddPoints"), "{command}");
+    assert!(state.contains("snapshot after command 3") && state.contains("`total`"), "{state}");
+}
+
+#[test]
+fn old_command_with_new_effect_is_found() {
+    release!(Counts { total: u64, #[serde(default)] votes: u64 } Vote { step: u64 } Total,
+        |it, by| { it.votes += 1; add(&mut it.total, by.step) });
+    // Only the last command has another effect.
+    release!(Capped { total: u64 } AddCapped { step: u64 } Total,
+        |it, by| add(&mut it.total, by.step.min(9)));
+    assert!(replayed::<Counts>().contains("they differ in `votes`"));
+    assert!(replayed::<Capped>().contains("they differ in `total`"));
+}
+
+#[test]
+fn response_may_gain_field_but_not_change() {
+    release!(Longer { total: u64 } AddLonger { step: u64 } TotalAndStep,
+        |it, by| TotalAndStep { total: add(&mut it.total, by.step).total, step: by.step });
+    release!(Before { total: u64 } AddBefore { step: u64 } Total,
+        |it, by| Total { total: add(&mut it.total, by.step).total - by.step });
+    first_release().replay_typed::<Longer>().unwrap();
+    let changed = first_release().replay_typed::<Before>();
+    assert!(matches!(changed, Err(UpgradeError::Response { command: 1, .. })), "{changed:?}");
+}
+
+#[test]
+fn new_field_stops_old_nodes_unless_left_out() {
+    release!(InCommand { total: u64 } AddBonus { step: u64, bonus: Option<u64> } Total,
+        |it, by| add(&mut it.total, by.step + by.bonus.unwrap_or(0)));
+    release!(InState { total: u64, cap: Option<u64> } AddInState { step: u64 } Total,
+        |it, by| add(&mut it.total, by.step));
+    release!(
+        LeftOut { total: u64, #[serde(skip_serializing_if = "Option::is_none")] cap: Option<u64> }
+        AddLeftOut { step: u64, #[serde(skip_serializing_if = "Option::is_none")] bonus: Option<u64> }
+        Total, |it, by| add(&mut it.total, by.step + by.bonus.unwrap_or(0)));
+    assert!(stops_old_nodes::<InCommand>().contains("now has `bonus`"));
+    assert!(stops_old_nodes::<InState>().contains("now has `cap`"));
+    first_release().replay_typed::<LeftOut>().unwrap();
+    first_release().check_rolling_upgrade::<LeftOut>().unwrap();
+}
+
+#[test]
+fn declared_rename_replays_but_stops_old_nodes() {
+    release!(Aliased { #[serde(alias = "total")] sum: u64 } AddAliased { step: u64 } Total,
+        |it, by| add(&mut it.sum, by.step),
+        const RENAMED: &[(&str, &str)] = &[("total", "sum")];);
+    assert!(stops_old_nodes::<Aliased>().contains("now has `sum`"));
+}
+
+/// A counter on bytes. It skips commands that do not begin with `KIND`.
+#[derive(Default)]
+struct Raw<const KIND: u8, const COUNTS_VOTES: bool> {
+    total: u8,
+    votes: u8,
+}
+
+impl<const KIND: u8, const COUNTS_VOTES: bool> StateMachine for Raw<KIND, COUNTS_VOTES> {
+    fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
+        if let [kind, step] = entry.command[..]
+            && kind == KIND
+        {
+            self.total += step;
+            self.votes += u8::from(COUNTS_VOTES);
+        }
+        vec![self.total].into()
+    }
+
+    fn snapshot(&self) -> Capture {
+        vec![self.total, self.votes].into()
+    }
+
+    fn restore(&self, snapshot: &mut dyn Read) -> Result<Self, RestoreError> {
+        let mut bytes = [0; 2];
+        snapshot.read_exact(&mut bytes)?;
+        Ok(Self { total: bytes[0], votes: bytes[1] })
+    }
+}
+
+#[test]
+fn state_machine_on_bytes_with_skipped_command_or_new_effect_is_found() {
+    fn replay<const KIND: u8, const COUNTS_VOTES: bool>() -> Result<(), UpgradeError> {
+        let commands = (1..=10).map(|step| vec![1, step]);
+        let recording = Recording::record(Raw::<1, false>::default(), commands)?;
+        recording.replay(Raw::<KIND, COUNTS_VOTES>::default, |it| (it.total, it.votes))
+    }
+    assert_eq!(replay::<1, false>(), Ok(()));
+    assert!(matches!(replay::<2, false>(), Err(UpgradeError::Diverges { after: 3, .. })));
+    assert!(matches!(replay::<1, true>(), Err(UpgradeError::Diverges { after: 3, .. })));
+}
