@@ -1,6 +1,9 @@
 // The pages link to each other's files, which rustdoc does not have. The first definition of a
 // link wins, so these replace the definitions at the end of each page.
 
+//! [Typed state machines]: crate::guide::typed
+//! [upgrades]: crate::guide::typed#upgrades
+//! [upgrade test]: crate::guide::typed#test-an-upgrade
 //! [operations]: crate::guide::operations
 //! [Replicate a database]: crate::guide::database
 //! [Many groups]: crate::guide::groups
@@ -8,6 +11,15 @@
 //! [failed snapshots]: crate::guide::operations#when-snapshots-fail
 //!
 #![doc = include_str!("../docs/guide.md")]
+
+/// [library guide]: crate::guide
+/// [Replicate a database]: crate::guide::database
+/// [members]: crate::guide::operations#members
+/// [backup]: crate::guide::operations#backup
+/// [When snapshots fail]: crate::guide::operations#when-snapshots-fail
+///
+#[doc = include_str!("../docs/typed.md")]
+pub mod typed {}
 
 /// [fencing]: crate::guide#what-clocks-can-do-to-a-lease
 /// [own server]: crate::guide#your-own-server-network-or-disk

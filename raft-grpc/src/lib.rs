@@ -1,9 +1,13 @@
 //! Raft over gRPC: replicates a deterministic state machine to a few nodes, with linearizable
 //! reads.
 //!
-//! You implement a [`StateMachine`]; [`start`] runs a node in this process and returns a
-//! [`RaftHandle`]. The protocol is in [`raft_core`] and the log in [`raft_wal`]; this crate adds
-//! the network between the nodes and the event loop that drives a node.
+//! **The short way is a [typed state machine](guide#a-first-state-machine)**, with the feature
+//! `typed`: you derive serde, and write one function. For a database or a format of your own, you
+//! implement a [`StateMachine`] on bytes, as below.
+//!
+//! [`start`] runs a node in this process and returns a [`RaftHandle`]. The protocol is in
+//! [`raft_core`] and the log in [`raft_wal`]; this crate adds the network between the nodes and the
+//! event loop that drives a node.
 //!
 //! ```
 //! use bytes::Bytes;
@@ -48,7 +52,8 @@
 //!
 //! | to | use |
 //! |---|---|
-//! | write a state machine | [`StateMachine`], [`AppliedEntry`], [`Capture`], [`RestoreError`] |
+//! | replicate a struct | the module `typed`, and its [guide](guide::typed) |
+//! | write a state machine on bytes | [`StateMachine`], [`AppliedEntry`], [`Capture`], [`RestoreError`] |
 //! | try it on several nodes in one process | [`LocalCluster`] |
 //! | run a node | [`start`], [`NodeConfig`], [`PeerSecurity`], [`NodeTask`]; [`StartError`], [`Fatal`] |
 //! | write | [`RaftHandle::propose`], [`Applied`]; [`ProposeError`] |

@@ -1,37 +1,11 @@
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::io::Read;
 use std::process::ExitCode;
-use std::time::Duration;
 
-use bytes::Bytes;
-use raft_grpc::{
-    AppliedEntry, Capture, Consistency, NodeConfig, NodeId, PeerSecurity, RestoreError,
-    StateMachine, TlsFiles,
-};
+use raft_grpc::typed::Typed;
+use raft_grpc::{NodeConfig, NodeId, PeerSecurity, TlsFiles};
 
-#[derive(Default)]
-pub struct Counter {
-    pub count: u64,
-}
-
-impl StateMachine for Counter {
-    fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
-        let step = entry.command.as_ref().try_into().map_or(0, u64::from_be_bytes);
-        self.count = self.count.wrapping_add(step);
-        Bytes::copy_from_slice(&self.count.to_be_bytes())
-    }
-
-    fn snapshot(&self) -> Capture {
-        self.count.to_be_bytes().to_vec().into()
-    }
-
-    fn restore(&self, snapshot: &mut dyn Read) -> Result<Self, RestoreError> {
-        let mut count = [0; 8];
-        snapshot.read_exact(&mut count)?;
-        Ok(Self { count: u64::from_be_bytes(count) })
-    }
-}
+use crate::scoreboard::{Board, Command};
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -60,19 +34,19 @@ async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
         certificate: "certs/n1.pem".into(),
         key: "certs/n1.key".into(),
     });
-    let (node, task) = raft_grpc::start(config, Counter::default()).await?;
+    let (node, task) = raft_grpc::start(config, Typed::<Board>::default()).await?;
 
-    // Waits until two nodes run and have elected a leader.
-    let minute = Duration::from_secs(60);
-    let applied =
-        node.propose_within(Bytes::copy_from_slice(&10_u64.to_be_bytes()), minute).await?;
-    println!("entry {} gave {:?}", applied.position, applied.response);
-    println!("the count is {}", node.read(Consistency::Linearizable).await?.count);
+    // Hand clones of `node` to your server. A call needs a leader, and so two nodes that run.
+    match node.call(Command::Add { player: "alice".into(), points: 10 }).await {
+        Ok(score) => println!("alice has {score}"),
+        Err(error) => eprintln!("{error}"),
+    }
 
     // On Ctrl-C, hands leadership over and ends.
     tokio::spawn(async move {
         let _ = tokio::signal::ctrl_c().await;
         node.shutdown().await;
     });
+    // If the node has to stop, this says why.
     Ok(task.wait().await?)
 }

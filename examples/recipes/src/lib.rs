@@ -1,5 +1,6 @@
-//! Each module is one block of code in `docs/library.md`, `library-operations.md`, `database.md` or
-//! `groups.md`, except `admin`, which the guide only names.
+//! Each module is one block of code in `docs/library.md`, `typed.md`, `library-operations.md`,
+//! `database.md` or `groups.md`, except `admin`, which the guide only names. `upgrade_test.rs` is a
+//! module of the tests.
 //! `cargo test --test recipes` runs them, and with `UPDATE_GOLDENFILES=1` copies them into those pages.
 #![allow(missing_docs, reason = "the guide explains them")]
 
@@ -7,6 +8,7 @@ pub mod admin;
 pub mod async_calls;
 pub mod backup;
 pub mod change_feed;
+pub mod counter;
 pub mod exactly_once;
 pub mod exactly_once_on_disk;
 pub mod existing_data;
@@ -18,6 +20,8 @@ pub mod lock;
 pub mod long_query;
 pub mod members;
 pub mod move_group;
+pub mod move_over;
 pub mod own_server;
 pub mod rescue;
+pub mod scoreboard;
 pub mod versions;

@@ -11,8 +11,8 @@ use raft_grpc::{
 };
 use raft_testkit::{SimCluster, World};
 use recipes::async_calls::Executor;
+use recipes::counter::Counter;
 use recipes::exactly_once_on_disk::{AnswerTables, Key, Tables, try_apply_once};
-use recipes::first_program::Counter;
 use recipes::long_query::long_query;
 use tokio::runtime::Handle;
 

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use raft_grpc::{Consistency, GroupId, Host, NodeId};
 use raft_testkit::{GroupClient, SimHosts, World};
-use recipes::first_program::Counter;
+use recipes::counter::Counter;
 use recipes::{found_group, move_group};
 
 use crate::{FAULTS, for_each_seed, ms, n};

@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::process::Command;
 
 use raft_grpc::{LocalCluster, NodeConfig, PeerSecurity, TlsFiles};
-use recipes::first_program::Counter;
+use recipes::counter::Counter;
 use recipes::{found_group, own_server};
 
 use crate::{ms, n};
@@ -15,7 +15,8 @@ const GUIDE: &str = "../../docs/library.md";
 const OPERATIONS: &str = "../../docs/library-operations.md";
 const DATABASE: &str = "../../docs/database.md";
 const GROUPS: &str = "../../docs/groups.md";
-const PAGES: [&str; 4] = [GUIDE, OPERATIONS, DATABASE, GROUPS];
+const TYPED: &str = "../../docs/typed.md";
+const PAGES: [&str; 5] = [GUIDE, TYPED, OPERATIONS, DATABASE, GROUPS];
 
 /// A block of Rust begins with this, and the name of its file.
 const FILE_COMMENT: &str = "// examples/recipes/src/";
@@ -54,6 +55,7 @@ fn guide_links_between_pages_have_targets_for_rustdoc() {
     for (file, path) in [
         ("library.md", "crate::guide"),
         ("library-operations.md", "crate::guide::operations"),
+        ("typed.md", "crate::guide::typed"),
         ("database.md", "crate::guide::database"),
         ("groups.md", "crate::guide::groups"),
     ] {

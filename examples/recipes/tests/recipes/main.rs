@@ -9,6 +9,9 @@ mod guide;
 mod leases;
 mod operations;
 mod released;
+mod typed;
+#[path = "../../src/upgrade_test.rs"]
+mod upgrade_test;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;

@@ -12,8 +12,8 @@ use raft_grpc::{
     NodeConfig, NodeId, OrderError, RaftHandle, StateMachine,
 };
 use raft_testkit::{Client, Observed, SimCluster, SimHosts, World};
+use recipes::counter::Counter;
 use recipes::exactly_once::{self, Add, encode_answer};
-use recipes::first_program::Counter;
 use recipes::lock::{Command, Lease, Lock};
 use recipes::versions::decode;
 use recipes::{backup, change_feed, found_group, members, move_group, rescue};
