@@ -73,8 +73,8 @@ pub enum UpgradeError {
     Response { command: usize, difference: String },
     /// This release writes an old command or state in a form that the recorded release may not read.
     #[error(
-        "old nodes would stop during a rolling upgrade: {difference}. Leave a new field out while it \
-         has its default, with `skip_serializing_if`, or upgrade all nodes at once"
+        "old nodes would stop during a rolling upgrade: {difference}. Leave a field that no release has \
+         stored yet out while it has its default (`skip_serializing_if`), or upgrade all nodes at once"
     )]
     #[non_exhaustive]
     StopsOldNodes { difference: String },

@@ -6,9 +6,11 @@ use std::time::{Duration, Instant};
 use raft_env::sync::lock;
 use rustix::time::{ClockId, clock_gettime};
 
-/// A check earns a pause of so many times its cost. The promise is 2 % of one processor, and
-/// marks and reports cost something too.
+/// A round earns a pause of so many times its cost, which leaves a margin to the promised 2 %.
 const PAUSE_PER_COST: u32 = 64;
+
+/// About what the entries of a round cost a node. It is all the cost of a small group.
+const ENTRIES_COST: Duration = Duration::from_millis(1);
 
 /// A node takes a mark a little before the pause that it has asked for is over: its report may have
 /// been quicker than the next mark.
@@ -31,11 +33,12 @@ pub(super) fn processor_time<T>(work: impl FnOnce() -> T) -> (T, Duration) {
 
 /// Charges a check to the process, and returns how long its group should wait for the next one.
 pub(super) fn charge(cost: Duration) -> Duration {
-    if cost.is_zero() {
+    if raft_env::is_simulated() {
         return Duration::ZERO;
     }
     let (now, mut paid_at) = (Instant::now(), lock(&PAID_AT));
-    let next = paid_at.map_or(now, |paid_at| paid_at.max(now)) + cost * PAUSE_PER_COST;
+    let next =
+        paid_at.map_or(now, |paid_at| paid_at.max(now)) + (cost + ENTRIES_COST) * PAUSE_PER_COST;
     *paid_at = Some(next);
     next - now
 }

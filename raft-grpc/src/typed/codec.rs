@@ -111,7 +111,7 @@ impl Codec {
         let Some(part) = find_missing(stored, &kept, self.edits) else { return Ok(()) };
         Err(FormatError::unreadable::<T>(format_args!(
             "this release would drop or change {part}. If that is newer, upgrade. If you have \
-             renamed or removed it, see `Replicated::RENAMED` and `REMOVED`"
+             edited it, undo that, or declare it in `Replicated::RENAMED`, `REMOVED` or `CONVERTED`"
         )))
     }
 

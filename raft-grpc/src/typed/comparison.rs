@@ -10,7 +10,7 @@ use super::digest::Digest;
 /// Divergence check: how this node's state compares with those of the other members, and whether it
 /// reads back. A member is in one of the three sets, as of the last index at which both took a digest.
 ///
-/// Comparisons follow writes, so all of this is empty from a start until about ten seconds after
+/// Comparisons follow writes, so all of this is empty from a start until 10 to 25 s after
 /// the node has applied or loaded something. The [guide](crate::guide::typed#alarms) says what to do.
 #[doc(alias("divergence", "consistency check"))]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -41,7 +41,8 @@ pub(super) const fn command_codec<A: Replicated>() -> Codec {
 
 /// Also that of responses.
 pub(super) const fn state_codec<A: Replicated>() -> Codec {
-    Codec { depth_max: STATE_DEPTH_MAX, edits: Edits { renamed: A::RENAMED, removed: A::REMOVED } }
+    let edits = Edits { renamed: A::RENAMED, removed: A::REMOVED, converted: A::CONVERTED };
+    Codec { depth_max: STATE_DEPTH_MAX, edits }
 }
 
 /// A command of the log.

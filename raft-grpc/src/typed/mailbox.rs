@@ -31,7 +31,7 @@ pub(super) struct Mail<A> {
     pub(super) digests: BTreeMap<NodeId, Digest>,
     /// The longest pause that a node has asked for.
     pub(super) pause: Duration,
-    /// Whether the state may have changed since that copy.
+    /// Whether a round is needed: the state may have changed since that copy, or a mark was left out.
     pub(super) is_changed: bool,
 }
 
@@ -63,10 +63,13 @@ impl<A: Clone> Mailbox<A> {
 
     pub(super) fn on_mark(&self, position: LogPosition, state: &A) {
         let (index, mut slots) = (position.index, lock(&self.slots));
-        if position <= slots.replay_end
-            || slots.open_from.take_if(|from| *from <= Instant::now()).is_none()
-        {
+        if position <= slots.replay_end {
             return;
+        }
+        if slots.open_from.take_if(|from| *from <= Instant::now()).is_none() {
+            // The state of the proposer may have changed, and it needs this node's digest to tell.
+            drop(slots);
+            return self.on_change();
         }
         // The task runs on the runtime, and must not wait for the copy.
         drop(slots);
@@ -114,5 +117,36 @@ impl<A: Clone> Mailbox<A> {
     /// Returns when there may be news.
     pub(super) async fn wait(&self) {
         self.arrived.notified().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::Term;
+
+    use super::*;
+
+    fn position(index: u64) -> LogPosition {
+        LogPosition::new(Term(1), LogIndex(index))
+    }
+
+    /// The mark that the mailbox has taken, and whether it wants another round.
+    fn mark(mailbox: &Mailbox<()>, index: u64) -> (Option<u64>, bool) {
+        mailbox.on_mark(position(index), &());
+        let mail = mailbox.take();
+        (mail.marked.map(|it| it.index.0), mail.is_changed)
+    }
+
+    #[test]
+    fn mark_during_check_or_pause_causes_another_round() {
+        let mailbox = Mailbox::default();
+        mailbox.open(position(5));
+        assert_eq!(mark(&mailbox, 5), (None, false), "a replay");
+        assert_eq!(mark(&mailbox, 6), (Some(6), false));
+        assert_eq!(mark(&mailbox, 7), (None, true), "the check runs");
+        mailbox.reopen_at(Instant::now());
+        assert_eq!(mark(&mailbox, 8), (Some(8), false));
+        mailbox.reopen_at(Instant::now() + Duration::from_secs(3600));
+        assert_eq!(mark(&mailbox, 9), (None, true), "the pause");
     }
 }

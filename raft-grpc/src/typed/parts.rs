@@ -7,7 +7,7 @@
 //! A *part* is a token together with the names of the fields around it. Places in lists do not
 //! count, because a `HashSet` changes them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use super::cbor::{Token, has_member, next_token};
 use super::digest::{Digest, hash_token, mix};
@@ -21,6 +21,29 @@ const NAME_BYTES_SHOWN_MAX: usize = 40;
 pub(super) struct Edits {
     pub(super) renamed: &'static [(&'static str, &'static str)],
     pub(super) removed: &'static [&'static str],
+    pub(super) converted: &'static [&'static str],
+}
+
+/// One name for all that renames connect, also in a chain. Both items get these names, so a user's
+/// text that looks like one of them still finds itself.
+struct Synonyms(BTreeMap<&'static [u8], &'static [u8]>);
+
+impl Synonyms {
+    fn new(renamed: &[(&'static str, &'static str)]) -> Self {
+        let mut common = BTreeMap::new();
+        for (old, new) in renamed {
+            let [from, to] =
+                [old, new].map(|name| *common.entry(name.as_bytes()).or_insert(name.as_bytes()));
+            for name in common.values_mut().filter(|name| **name == from) {
+                *name = to;
+            }
+        }
+        Self(common)
+    }
+
+    fn common<'a>(&self, name: &'a [u8]) -> &'a [u8] {
+        self.0.get(name).copied().unwrap_or(name)
+    }
 }
 
 /// The path, such as `scores.alice.bonus`, of the first part of `stored` that `kept` lacks. Both
@@ -30,23 +53,24 @@ pub(super) fn find_missing(stored: &[u8], kept: &[u8], edits: Edits) -> Option<S
     if stored == kept || Digest::of(stored).unordered == Digest::of(kept).unordered {
         return None;
     }
-    let mut counts = HashMap::<u64, u64>::new();
+    let (synonyms, mut counts) = (&Synonyms::new(edits.renamed), HashMap::<u64, u64>::new());
     let count = |part| {
         *counts.entry(part).or_default() += 1;
         true
     };
-    Walk { input: kept, edits, names: Vec::new(), visit: count }.item(0);
+    Walk { input: kept, edits, synonyms, names: Vec::new(), visit: count }.item(0);
     let use_up = |part| {
         let left = counts.get_mut(&part).filter(|left| **left > 0);
         left.map(|left| *left -= 1).is_some()
     };
-    let mut walk = Walk { input: stored, edits, names: Vec::new(), visit: use_up };
+    let mut walk = Walk { input: stored, edits, synonyms, names: Vec::new(), visit: use_up };
     (!walk.item(0)).then(|| show_path(&walk.names))
 }
 
 struct Walk<'a, F> {
     input: &'a [u8],
     edits: Edits,
+    synonyms: &'a Synonyms,
     /// The names around the current item.
     names: Vec<&'a [u8]>,
     /// Takes the hash of a part, and returns whether to go on.
@@ -82,23 +106,40 @@ impl<F: FnMut(u64) -> bool> Walk<'_, F> {
             return self.item(mix(path, 0)) && self.item(mix(path, 1));
         };
         self.input = after_key;
-        if self.edits.removed.iter().any(|removed| removed.as_bytes() == name) {
-            Digest::take(&mut self.input);
-            return true;
-        }
         self.names.push(name);
-        let goes_on = self.item(mix(path, self.hash_renamed(key)));
+        let path = mix(path, self.hash_renamed(key));
+        let goes_on = if self.is_at_any(self.edits.removed) {
+            Digest::take(&mut self.input);
+            true
+        } else if self.is_at_any(self.edits.converted) {
+            // The field itself must still be there.
+            Digest::take(&mut self.input);
+            (self.visit)(path)
+        } else {
+            self.item(path)
+        };
         if goes_on {
             self.names.pop();
         }
         goes_on
     }
 
-    /// Both items are renamed, so a user's text that looks like an old name still finds itself.
+    /// Whether the names around the current item end as one of these paths does.
+    fn is_at_any(&self, paths: &[&str]) -> bool {
+        let is_same = |wanted: &str, name: &[u8]| {
+            wanted == "*" || self.synonyms.common(wanted.as_bytes()) == self.synonyms.common(name)
+        };
+        paths.iter().any(|path| {
+            let mut names = self.names.iter().rev();
+            path.rsplit('.').all(|wanted| names.next().is_some_and(|name| is_same(wanted, name)))
+        })
+    }
+
     fn hash_renamed(&self, token: Token<'_>) -> u64 {
-        let mut renamed = self.edits.renamed.iter();
-        let new = renamed.find(|(old, _)| token == Token::Text(old.as_bytes()));
-        hash_token(new.map_or(token, |(_, new)| Token::Text(new.as_bytes())))
+        match token {
+            Token::Text(text) => hash_token(Token::Text(self.synonyms.common(text))),
+            _ => hash_token(token),
+        }
     }
 }
 

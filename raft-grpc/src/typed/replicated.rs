@@ -25,9 +25,17 @@ pub trait Replicated:
     /// `#[serde(rename = "old")]` keeps the stored one.
     const RENAMED: &'static [(&'static str, &'static str)] = &[];
 
-    /// Fields that earlier releases have stored, and that this release drops on purpose. A name
-    /// applies to all types in the state and in the commands.
+    /// Fields that earlier releases have stored, and that this release drops on purpose.
+    ///
+    /// `"bonus"` means every field of that name, in the state and in the commands. To mean only
+    /// some, give the end of their path, as the error shows it, with `*` for any key:
+    /// `"scores.*.bonus"`.
     const REMOVED: &'static [&'static str] = &[];
+
+    /// Fields whose value this release stores in another form than an earlier one, such as a struct
+    /// in place of a number. Their `Deserialize` must read both forms, and nothing checks that it
+    /// reads all of them. The names are as in [`REMOVED`](Self::REMOVED).
+    const CONVERTED: &'static [&'static str] = &[];
 
     /// Carries out a command. Every node calls this with the same commands in the same order, and
     /// again after a restart, so:

@@ -31,6 +31,9 @@ use crate::error::catch_panic;
 /// proposes its own: the leader sees no change in a follower that has restarted.
 const DELAY: Duration = Duration::from_secs(10);
 
+/// Spreads the marks of a host's groups, and keeps two followers from proposing theirs together.
+const JITTER_MS: u64 = 5000;
+
 /// No report can switch the comparisons off.
 const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
 
@@ -48,6 +51,7 @@ pub(super) fn spawn<A: Replicated>(node: &StartingNode, mailbox: Arc<Mailbox<A>>
         comparison: Comparison::default(),
         digest: None,
         changed_at: None,
+        jitter: Duration::ZERO,
         paused_until: Instant::now(),
     };
     let (draining, stopped) = (shared.draining.clone(), shared.stopped.clone());
@@ -71,6 +75,7 @@ struct Rounds<A> {
     digest: Option<Digest>,
     /// Since when a change waits for a mark.
     changed_at: Option<Instant>,
+    jitter: Duration,
     /// The end of the longest pause that a node has asked for.
     paused_until: Instant,
 }
@@ -83,8 +88,9 @@ impl<A: Replicated> Rounds<A> {
             if marked.is_some() {
                 self.changed_at = None;
             }
-            if is_changed {
-                self.changed_at.get_or_insert_with(Instant::now);
+            if is_changed && self.changed_at.is_none() {
+                self.changed_at = Some(Instant::now());
+                self.jitter = Duration::from_millis(raft_env::random() % JITTER_MS);
             }
             if let Some(marked) = marked {
                 self.check_and_report(marked).await;
@@ -131,7 +137,7 @@ impl<A: Replicated> Rounds<A> {
     /// Waits for mail, or proposes a mark if one is due first.
     async fn wait_or_mark(&mut self) {
         let Some(changed_at) = self.changed_at else { return self.mailbox.wait().await };
-        let due = self.paused_until.max(changed_at + DELAY);
+        let due = self.paused_until.max(changed_at + DELAY) + self.jitter;
         if timeout_at(due, self.mailbox.wait()).await.is_ok() {
             return;
         }

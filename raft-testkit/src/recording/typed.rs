@@ -26,7 +26,7 @@ impl Recording {
     }
 
     /// [`replay`](Self::replay) for a typed state machine. It compares whole states. A response may
-    /// have gained fields.
+    /// have gained fields or items, and the order of its lists does not count.
     ///
     /// # Errors
     /// The first disagreement.

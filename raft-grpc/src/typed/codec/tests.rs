@@ -9,7 +9,8 @@ use crate::typed::Cache;
 use crate::typed::digest::Digest;
 use crate::typed::fuzz::{Tagged, Untagged, Value};
 
-const CODEC: Codec = Codec { depth_max: 64, edits: Edits { renamed: &[], removed: &[] } };
+const NO_EDITS: Edits = Edits { renamed: &[], removed: &[], converted: &[] };
+const CODEC: Codec = Codec { depth_max: 64, edits: NO_EDITS };
 
 macro_rules! data {
     ($($item:item)*) => { $(#[derive(Debug, PartialEq, Serialize, Deserialize)] $item)* };
@@ -185,7 +186,7 @@ fn edits_that_lose_nothing_are_accepted() {
 #[test]
 fn declared_rename_needs_alias_and_list() {
     let renamed = &[("a", "c"), ("Add", "Plus"), ("Clear", "Reset")];
-    let codec = Codec { edits: Edits { renamed, removed: &[] }, ..CODEC };
+    let codec = Codec { edits: Edits { renamed, ..NO_EDITS }, ..CODEC };
     assert_eq!(reread(codec, &One { a: 1 }), Ok(Aliased { c: 1 }));
     assert_eq!(reread(codec, &Aliased { c: 1 }), Ok(Aliased { c: 1 }));
     assert_eq!(reread(codec, &[Before::Add(1), Before::Clear]), Ok([After::Plus(1), After::Reset]));
@@ -200,9 +201,50 @@ fn declared_rename_needs_alias_and_list() {
 
 #[test]
 fn declared_removal_drops_only_that_field() {
-    let removing = |removed| Codec { edits: Edits { renamed: &[], removed }, ..CODEC };
+    let removing = |removed| Codec { edits: Edits { removed, ..NO_EDITS }, ..CODEC };
     assert_eq!(reread(removing(&["b"]), &Two { a: 1, b: 2 }), Ok(One { a: 1 }));
     reread::<Renamed>(removing(&["b"]), &Two { a: 1, b: 2 }).unwrap_err();
+}
+
+#[test]
+fn declared_removal_with_path_drops_only_there() {
+    data! { struct Both<Kept, Dropped> { keeps: Kept, drops: BTreeMap<String, Dropped> } }
+    let codec = Codec { edits: Edits { removed: &["drops.*.b"], ..NO_EDITS }, ..CODEC };
+    let old = Both { keeps: Two { a: 1, b: 2 }, drops: [("x".into(), Two { a: 3, b: 4 })].into() };
+    reread::<Both<Two, One>>(codec, &old).unwrap();
+    assert!(reread::<Both<One, One>>(codec, &old).unwrap_err().contains("`keeps.b`"));
+}
+
+#[test]
+fn renames_in_chain_or_from_one_name_are_accepted() {
+    data! { struct Third { #[serde(alias = "a", alias = "c")] d: u32 } }
+    for renamed in [&[("a", "c"), ("c", "d")], &[("c", "d"), ("a", "c")], &[("a", "c"), ("a", "d")]]
+    {
+        let codec = Codec { edits: Edits { renamed, ..NO_EDITS }, ..CODEC };
+        let both = reread(codec, &(One { a: 1 }, One { a: 2 }));
+        assert_eq!(both, Ok((Third { d: 1 }, Aliased { c: 2 })));
+    }
+}
+
+#[test]
+fn declared_conversion_changes_form_but_keeps_field() {
+    data! {
+        #[serde(untagged)] enum Either { Old(u32), New(Vec<u32>) }
+        #[serde(from = "Either")] struct List(Vec<u32>);
+        struct Converted { a: List }
+    }
+    impl From<Either> for List {
+        fn from(stored: Either) -> Self {
+            match stored {
+                Either::Old(number) => Self(vec![number]),
+                Either::New(list) => Self(list),
+            }
+        }
+    }
+    let codec = Codec { edits: Edits { converted: &["a"], ..NO_EDITS }, ..CODEC };
+    assert_eq!(reread(codec, &One { a: 1 }), Ok(Converted { a: List(vec![1]) }));
+    assert!(reread::<Converted>(CODEC, &One { a: 1 }).unwrap_err().contains("CONVERTED"));
+    reread::<Renamed>(codec, &One { a: 1 }).unwrap_err();
 }
 
 #[test]
