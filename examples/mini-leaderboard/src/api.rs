@@ -4,17 +4,18 @@ use std::fmt::Display;
 
 use hyper::{Method, StatusCode};
 use raft_grpc::Consistency::Linearizable;
-use raft_grpc::RaftHandle;
-use raft_grpc::net::Listener;
+use raft_grpc::typed::{CallError, Typed};
+use raft_grpc::{IdRefusal, RaftHandle, net::Listener};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::http::{self, IDEMPOTENCY_KEY, Request};
-use crate::state::{Answer, Leaderboard, Vote};
+use crate::state::{Command, Leaderboard};
 
 const NAME_BYTES_MAX: usize = 64;
+const TOO_OLD: &str = "the id is too old, and the vote may have counted; check the score";
 
-type Node = RaftHandle<Leaderboard>;
+type Node = RaftHandle<Typed<Leaderboard>>;
 type Failure = (StatusCode, String);
 
 #[derive(Deserialize)]
@@ -63,12 +64,9 @@ async fn add_vote(node: &Node, request: &Request) -> Result<Value, Failure> {
     let id = id.and_then(|id| id.trim_matches('"').parse().ok());
     let id = id.ok_or_else(|| bad_request("Idempotency-Key must be an id from GET /vote_id"))?;
 
-    let vote = Vote { id, player, score };
-    let applied = node.propose(json!(vote).to_string().into()).await.map_err(in_doubt)?;
-    match serde_json::from_slice(&applied.response).map_err(in_doubt)? {
-        Answer::Ok((player, score)) => Ok(json!({ "player": player, "score": score })),
-        Answer::Err(why) => Err((StatusCode::CONFLICT, why)),
-    }
+    let answer = node.call_with_id(id, Command::Vote { player, score }).await.map_err(no_answer)?;
+    let (player, score) = answer.map_err(conflict)?;
+    Ok(json!({ "player": player, "score": score }))
 }
 
 async fn top(node: &Node, n: usize) -> Result<Value, Failure> {
@@ -93,7 +91,18 @@ fn unavailable(why: impl Display) -> Failure {
     (StatusCode::SERVICE_UNAVAILABLE, why.to_string())
 }
 
-/// This copy of the vote, or an earlier one, may have counted. Its id makes a retry safe.
-fn in_doubt(why: impl Display) -> Failure {
-    (StatusCode::GATEWAY_TIMEOUT, why.to_string())
+fn conflict(why: impl Display) -> Failure {
+    (StatusCode::CONFLICT, why.to_string())
+}
+
+fn no_answer(error: CallError) -> Failure {
+    match error {
+        CallError::Unwritable(_) => bad_request(error),
+        // The client cannot know how often the balancer has sent the vote.
+        CallError::IdRefused(IdRefusal::TooOld) => conflict(TOO_OLD),
+        CallError::IdRefused(why) => conflict(why),
+        CallError::ResponseLost(_) => conflict(error),
+        // This copy of the vote, or an earlier one, may have counted. Its id makes a retry safe.
+        _ => (StatusCode::GATEWAY_TIMEOUT, error.to_string()),
+    }
 }

@@ -2,5 +2,9 @@
 
 pub mod api;
 pub mod balancer;
+pub mod convert;
 pub mod http;
 pub mod state;
+
+/// The name of the cluster. A node refuses directories and peers that have another name.
+pub const CLUSTER: &str = "mini-typed";

@@ -1,29 +1,25 @@
-//! The replicated state. Every node applies the same votes in the same order.
+//! The replicated state. Every node applies the same commands in the same order.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::io::Read;
 
-use bytes::Bytes;
-use raft_grpc::{
-    AppliedEntry, Capture, CommandId, ExactlyOnce, IdRefusal, RestoreError, StateMachine,
-};
+use raft_grpc::typed::{Context, Replicated};
 use serde::{Deserialize, Serialize};
 
-const TOO_OLD: &str = "the id is too old, and the vote may have counted; check the score";
-
-/// The only command.
-#[derive(Serialize, Deserialize)]
-pub struct Vote {
-    /// The same in all copies of this vote.
-    pub id: CommandId,
-    /// Who gets the points.
-    pub player: String,
-    /// How many.
-    pub score: u64,
+/// A change of the board. **A released command never changes its effect**, because a node applies
+/// it again after a restart. New behaviour gets a new variant.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub enum Command {
+    /// Adds to a player's score.
+    Vote {
+        /// The player who gets the points.
+        player: String,
+        /// How many.
+        score: u64,
+    },
 }
 
-/// The player and the new score, or why this copy of a vote has not counted.
+/// The player and the new score, or why the vote has not counted.
 pub type Answer = Result<(String, u64), String>;
 
 /// A player's place on the board.
@@ -34,11 +30,10 @@ pub struct Row {
     score: u64,
 }
 
-/// The state machine.
+/// The state. Its names and those of the commands are stored, so the upgrade test guards them.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Leaderboard {
     scores: BTreeMap<String, u64>,
-    once: ExactlyOnce,
 }
 
 impl Leaderboard {
@@ -56,39 +51,18 @@ impl Leaderboard {
     }
 }
 
-impl StateMachine for Leaderboard {
-    fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
-        // No panic, whatever the bytes are: they are in every node's log.
-        let Ok(Vote { id, player, score }) = serde_json::from_slice(&entry.command) else {
-            return encode(&Err("this is no vote".into()));
-        };
-        let answer = self.once.apply(id, entry.position.index, || {
-            let total = self.scores.entry(player.clone()).or_default();
-            let Some(sum) = total.checked_add(score) else {
-                return encode(&Err("the score would be too large".into()));
-            };
-            *total = sum;
-            encode(&Ok((player, sum)))
-        });
-        match answer {
-            Ok(answer) => answer,
-            // The client cannot know how often the balancer has sent the vote.
-            Err(IdRefusal::TooOld) => encode(&Err(TOO_OLD.into())),
-            Err(refusal) => encode(&Err(refusal.to_string())),
+impl Replicated for Leaderboard {
+    type Command = Command;
+    type Response = Answer;
+
+    fn apply(&mut self, command: Command, _: Context) -> Answer {
+        match command {
+            Command::Vote { player, score } => {
+                let total = self.scores.entry(player.clone()).or_default();
+                // A panic would stop every node, so an overflow is an answer.
+                *total = total.checked_add(score).ok_or("the score would be too large")?;
+                Ok((player, *total))
+            }
         }
     }
-
-    fn snapshot(&self) -> Capture {
-        // Votes wait only for the copy. Another thread writes it.
-        let copy = self.clone();
-        Capture::new(move |to| Ok(serde_json::to_writer(to, &copy)?))
-    }
-
-    fn restore(&self, snapshot: &mut dyn Read) -> Result<Self, RestoreError> {
-        Ok(serde_json::from_reader(snapshot)?)
-    }
-}
-
-fn encode(answer: &Answer) -> Bytes {
-    serde_json::json!(answer).to_string().into()
 }

@@ -4,6 +4,7 @@
 mod processes;
 mod released;
 mod simulation;
+mod upgrade;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

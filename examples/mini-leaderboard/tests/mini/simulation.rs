@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mini_leaderboard::http::{self, IDEMPOTENCY_KEY, Request};
 use mini_leaderboard::{api, balancer, state::Leaderboard};
-use raft_grpc::{Consistency, ExactlyOnce, net::Listener};
+use raft_grpc::{Consistency, ExactlyOnce, StateMachine, net::Listener, typed::Typed};
 use raft_testkit::{Link, Machine, SimCluster, World};
 use serde_json::{Value, json};
 
@@ -15,8 +15,10 @@ use crate::{ask, assert_counted_once, vote, vote_for};
 
 const PORT: u16 = 8000;
 
+type Board = Typed<Leaderboard>;
+
 struct Site {
-    cluster: SimCluster<Leaderboard>,
+    cluster: SimCluster<Board>,
     front: Machine,
     balancer: SocketAddr,
     client: Machine,
@@ -24,12 +26,12 @@ struct Site {
 
 impl Site {
     async fn start(world: &World) -> Self {
-        Self::start_with(world, Leaderboard::default()).await
+        Self::start_with(world, Board::default).await
     }
 
-    async fn start_with(world: &World, board: Leaderboard) -> Self {
+    async fn start_with(world: &World, board: fn() -> Board) -> Self {
         let listen = || async { Listener::bind(([0; 4], PORT).into()).await.unwrap() };
-        let cluster = SimCluster::start(world, 3, move |_| board.clone());
+        let cluster = SimCluster::start(world, 3, move |_| board());
         cluster.spawn_at_boot(move |node| async move { api::serve(listen().await, node).await });
         let address = |id| SocketAddr::new(cluster.machine(id).ip(), PORT);
         let nodes = cluster.members().into_iter().map(address).collect();
@@ -49,6 +51,25 @@ impl Site {
     }
 }
 
+/// With the ids and the answers, which the nodes must agree on too.
+fn snapshot(board: &Board) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    board.snapshot().write(&mut bytes).unwrap();
+    bytes
+}
+
+/// A board without room for ids, so that an id is too old as soon as it has counted.
+fn forgetful_board() -> Board {
+    // The ids follow the first two bytes of a snapshot.
+    let empty = snapshot(&Board::default());
+    let (head, mut rest) = empty.split_at(2);
+    ExactlyOnce::read_from(&mut rest).unwrap();
+    let mut bytes = head.to_vec();
+    ExactlyOnce::with_limits(0, 0).write_to(&mut bytes).unwrap();
+    bytes.extend(rest);
+    Board::default().restore(&mut &bytes[..]).unwrap()
+}
+
 #[test]
 fn votes_under_random_faults_count_once() {
     let seeds = std::env::var("MINI_SEEDS").map_or(1, |it| it.parse().unwrap());
@@ -56,13 +77,13 @@ fn votes_under_random_faults_count_once() {
         World::run(seed, async |world| {
             let Site { cluster, balancer, client, .. } = Site::start(&world).await;
             let acknowledged = RefCell::new(BTreeSet::new());
-            let run =
-                cluster.run_with_faults(Duration::from_secs(4), Leaderboard::clone, async |_| {
-                    let player = world.random().to_string();
-                    let vote = async move { vote_for(balancer, &player).await.then_some(player) };
-                    let counted = client.spawn(vote).await.unwrap();
-                    acknowledged.borrow_mut().extend(counted);
-                });
+            let view = |board: &Board| (Leaderboard::clone(board), snapshot(board));
+            let run = cluster.run_with_faults(Duration::from_secs(4), view, async |_| {
+                let player = world.random().to_string();
+                let vote = async move { vote_for(balancer, &player).await.then_some(player) };
+                let counted = client.spawn(vote).await.unwrap();
+                acknowledged.borrow_mut().extend(counted);
+            });
             run.await;
             client.spawn(assert_counted_once(balancer, acknowledged.take())).await.unwrap();
         });
@@ -113,9 +134,7 @@ fn vote_whose_answers_are_all_lost_can_be_repeated_with_its_id() {
 #[test]
 fn vote_too_old_at_balancers_retry_is_told_as_perhaps_counted() {
     World::run(1, async |world| {
-        // Without room for answers, an id is too old as soon as it has counted.
-        let forgetful = json!({ "scores": {}, "once": ExactlyOnce::with_limits(0, 0) });
-        let site = Site::start_with(&world, serde_json::from_value(forgetful).unwrap()).await;
+        let site = Site::start_with(&world, forgetful_board).await;
         // The vote outlasts the balancer's first attempt.
         for id in site.cluster.members() {
             site.cluster.machine(id).stall_threads(Some("apply"));
@@ -127,6 +146,22 @@ fn vote_too_old_at_balancers_retry_is_told_as_perhaps_counted() {
             site.cluster.heal();
         });
         assert!(status == 409 && said.to_string().contains("the vote may have counted"), "{said}");
+        assert_eq!(site.ask(http::get("/player_rankings?player=ann")).await.1["score"], 1);
+    });
+}
+
+#[test]
+fn vote_that_overflows_or_has_foreign_id_is_conflict_and_adds_nothing() {
+    World::run(1, async |world| {
+        let site = Site::start(&world).await;
+        assert_eq!(site.ask(vote("player=ann&score=1")).await.0, 200);
+        let overflow = site.ask(vote(&format!("player=ann&score={}", u64::MAX))).await;
+        assert_eq!(overflow, (409, json!({ "error": "the score would be too large" })));
+
+        let mut foreign = vote("player=ann&score=1");
+        foreign.headers_mut().insert(IDEMPOTENCY_KEY, "999-0000000000000001".parse().unwrap());
+        let ahead = "the command's id is ahead of the log: take its index from this Raft group";
+        assert_eq!(site.ask(foreign).await, (409, json!({ "error": ahead })));
         assert_eq!(site.ask(http::get("/player_rankings?player=ann")).await.1["score"], 1);
     });
 }

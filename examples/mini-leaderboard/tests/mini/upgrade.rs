@@ -1,0 +1,47 @@
+//! The upgrade test: this code must do with the commands and snapshots of each release what that
+//! release did. `RECORD=1 cargo test --test mini upgrade` adds the recording of a release.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use mini_leaderboard::state::{Command, Leaderboard};
+use raft_testkit::Recording;
+
+const ADVICE: &str = "Read \"Change the state\" in README.md. In a new project that has no data \
+    yet, delete tests/mini/recordings, and run `RECORD=1 cargo test --test mini upgrade`";
+
+/// A recording tests only what it has, so use every command, and provoke every refusal.
+fn commands() -> Vec<Command> {
+    let votes = [("ann", 5), ("bob", 7), ("ann", 1), ("zoë", 0), ("bob", u64::MAX), ("bob", 300)];
+    votes.map(|(player, score)| Command::Vote { player: player.into(), score }).into()
+}
+
+#[test]
+fn recordings_of_all_releases_replay() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/mini/recordings");
+    let mut files = recordings(&directory);
+    for file in &files {
+        if let Err(why) = Recording::load(file).unwrap().replay_typed::<Leaderboard>() {
+            panic!("this code breaks the data of {}: {why}.\n{ADVICE}", file.display());
+        }
+    }
+    if std::env::var_os("RECORD").is_some() {
+        let file = directory.join(format!("{:04}.recording", files.len() + 1));
+        fs::create_dir_all(&directory).unwrap();
+        Recording::record_typed::<Leaderboard>(commands()).unwrap().save(&file).unwrap();
+        files.push(file);
+    }
+    // Only the last release shares a cluster with this code.
+    let last = files.last().unwrap_or_else(|| panic!("there is no recording.\n{ADVICE}"));
+    if let Err(why) = Recording::load(last).unwrap().check_rolling_upgrade::<Leaderboard>() {
+        panic!("this code cannot run beside that of {}: {why}.\n{ADVICE}", last.display());
+    }
+}
+
+/// The oldest first.
+fn recordings(directory: &Path) -> Vec<PathBuf> {
+    let files = fs::read_dir(directory).into_iter().flatten().map(|file| file.unwrap().path());
+    let mut files = Vec::from_iter(files.filter(|it| it.extension() == Some("recording".as_ref())));
+    files.sort();
+    files
+}
