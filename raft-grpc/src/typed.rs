@@ -54,6 +54,7 @@ mod cbor;
 mod codec;
 mod comparison;
 mod convert;
+mod debug_text;
 mod digest;
 mod format;
 #[cfg(any(test, feature = "fuzz"))]

@@ -47,6 +47,7 @@ pub const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// For its own snapshots, a node has either one `Capture` or one `SyncState` at a time. The capture of
 /// a backup can overlap both. Either may be dropped without being run, also on the runtime. The apply
 /// thread need not be the same for each call, and is not part of an async runtime.
+#[diagnostic::on_unimplemented(note = "if it implements `Replicated`, use `Typed<{Self}>`")]
 pub trait StateMachine: Send + Sync + Sized + 'static {
     /// Applies one committed command and returns the response for its proposer.
     ///

@@ -54,6 +54,10 @@ pub enum UpgradeError {
     #[error("a node would stop at command {command}: {reason}")]
     #[non_exhaustive]
     Command { command: usize, reason: String },
+    /// The response to this `command` does not read back, or is too large.
+    #[error("the caller of command {command} would get no response: {reason}")]
+    #[non_exhaustive]
+    ResponseLost { command: usize, reason: String },
     /// This release cannot read, or write again, the snapshot `after` this command.
     #[error("the snapshot after command {after} fails: {reason}")]
     #[non_exhaustive]
@@ -61,8 +65,8 @@ pub enum UpgradeError {
     /// A node that begins at the snapshot `after` this command differs from one that applies all.
     #[error(
         "a node that begins at the snapshot after command {after} differs from one that applies all \
-         commands: {difference}. An old command has a new effect, or a stored field is not read. Let \
-         a new command switch new behaviour on"
+         commands: {difference}. An old command has a new effect, a stored field is not read, or \
+         `apply` is not deterministic. New behaviour needs a new command"
     )]
     #[non_exhaustive]
     Diverges { after: usize, difference: String },

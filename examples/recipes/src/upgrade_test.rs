@@ -18,7 +18,7 @@ fn recordings_of_all_releases_replay() -> Result<(), Box<dyn Error>> {
         let path = concat!("tests/recordings/", env!("CARGO_PKG_VERSION"));
         Recording::record_typed::<Board>(commands())?.save(path)?;
     }
-    for file in fs::read_dir("tests/recordings")? {
+    for file in fs::read_dir("tests/recordings").map_err(|why| format!("set RECORD=1: {why}"))? {
         let recording = Recording::load(file?.path())?;
         recording.replay_typed::<Board>()?;
         // Only for the releases that will run in one cluster with this one.

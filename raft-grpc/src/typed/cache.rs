@@ -33,9 +33,18 @@ use std::sync::OnceLock;
 /// # assert_eq!(scores.best(), None);
 /// # scores.push(7);
 /// # assert_eq!(scores.best(), Some(7));
+/// # assert_eq!(*scores.clone().best.get_mut_or_init(|| Some(1)), Some(1));
 /// ```
 #[non_exhaustive]
 pub struct Cache<T>(OnceLock<T>);
+
+impl<T> Cache<T> {
+    /// The value, for a command that updates it. Calls `compute` if the cache is empty.
+    pub fn get_mut_or_init(&mut self, compute: impl FnOnce() -> T) -> &mut T {
+        self.0.get_or_init(compute);
+        self.0.get_mut().expect("it was just filled")
+    }
+}
 
 impl<T> Default for Cache<T> {
     fn default() -> Self {

@@ -1,18 +1,22 @@
 //! Values as CBOR, with a check in each direction: nothing is written that does not read back equal,
 //! and nothing is read of which a part would be dropped.
 
-use std::fmt::{self, Debug, Write as _};
+use std::fmt::{self, Debug};
 use std::io;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::cbor::{Nesting, has_nan};
+use super::debug_text;
 use super::parts::{Edits, find_missing};
 
 /// A reason may quote the input, which may have a megabyte.
 const REASON_CHARS_MAX: usize = 500;
+
+const AFTER_EDIT: &str = ". If you have edited the type, undo that, or see \"Upgrades\" in the guide to \
+    typed state machines: a new field needs `serde(default)`, a new name `serde(rename)`, and other \
+    edits `Replicated::RENAMED` with `serde(alias)`, `REMOVED` or `CONVERTED`";
 
 /// After so many bytes the encoder checks its depth. A level has at least one byte, so this bounds
 /// its recursion.
@@ -76,10 +80,12 @@ impl Codec {
     ) -> Result<(), FormatError> {
         let checked = decode(encoded).and_then(|back: T| {
             if !is_equal(value, &back, encoded) {
-                return Err(FormatError::unreadable::<T>(
-                    "it becomes another value. Look for `Some(None)`, `Some(())`, `Some` of a JSON \
-                     null, untagged variants of one shape, and a skipped field that is no `Cache`",
-                ));
+                let field = debug_text::differing_field(value, &back);
+                let part = field.map_or("it".into(), |name| format!("the field `{name}`"));
+                return Err(FormatError::unreadable::<T>(format_args!(
+                    "{part} gets another value. Look for `Some(None)`, `Some(())`, `Some` of a JSON \
+                     null, untagged variants of one shape, and a skipped field that is no `Cache`"
+                )));
             }
             self.check_nothing_dropped(&back, encoded)
         });
@@ -88,9 +94,9 @@ impl Codec {
 
     /// Reads a value, unless a part of it would be dropped. New fields with defaults are fine.
     pub(super) fn read<T: Data>(self, bytes: &[u8]) -> Result<T, FormatError> {
-        let value = self.read_leniently(bytes)?;
-        self.check_nothing_dropped(&value, bytes)?;
-        Ok(value)
+        let value = self.read_leniently(bytes);
+        let whole = value.and_then(|it| self.check_nothing_dropped(&it, bytes).map(|()| it));
+        whole.map_err(|error| FormatError { reason: error.reason + AFTER_EDIT, ..error })
     }
 
     /// Reads a value, and ignores unknown fields.
@@ -109,10 +115,7 @@ impl Codec {
         let deeper = Self { depth_max: 2 * self.depth_max, ..self };
         let kept = deeper.encode(Vec::with_capacity(stored.len()), value)?;
         let Some(part) = find_missing(stored, &kept, self.edits) else { return Ok(()) };
-        Err(FormatError::unreadable::<T>(format_args!(
-            "this release would drop or change {part}. If that is newer, upgrade. If you have \
-             edited it, undo that, or declare it in `Replicated::RENAMED`, `REMOVED` or `CONVERTED`"
-        )))
+        Err(FormatError::unreadable::<T>(format_args!("this release would drop or change {part}")))
     }
 
     /// Appends a value to `head`, and checks only its depth.
@@ -167,26 +170,8 @@ impl io::Write for DepthLimit {
 }
 
 /// `==`, but a NaN equals itself. `encoded` is the encoding of `value`.
-///
-/// With a NaN, `Debug` decides: unlike serde, it shows skipped fields and untagged variants.
 pub(super) fn is_equal<T: Data>(value: &T, other: &T, encoded: &[u8]) -> bool {
-    value == other || has_nan(encoded) && debug_digest(value) == debug_digest(other)
-}
-
-/// The pieces of the text are summed, so that the order of a `HashMap` does not count.
-fn debug_digest(value: &impl Debug) -> u64 {
-    struct Sum(u64);
-
-    impl fmt::Write for Sum {
-        fn write_str(&mut self, piece: &str) -> fmt::Result {
-            self.0 = self.0.wrapping_add(xxh3_64(piece.as_bytes()));
-            Ok(())
-        }
-    }
-
-    let mut sum = Sum(0);
-    let _ = write!(sum, "{value:?}"); // `Sum` does not fail.
-    sum.0
+    value == other || has_nan(encoded) && debug_text::is_same(value, other)
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use super::cbor::{Token, has_member, next_token};
 use super::digest::{Digest, hash_token, mix};
 
 /// How much of a path an error shows.
-const NAMES_SHOWN_MAX: usize = 6;
+const NAMES_SHOWN_MAX: usize = 12;
 const NAME_BYTES_SHOWN_MAX: usize = 40;
 
 /// The differences that a release has declared.
@@ -58,13 +58,14 @@ pub(super) fn find_missing(stored: &[u8], kept: &[u8], edits: Edits) -> Option<S
         *counts.entry(part).or_default() += 1;
         true
     };
-    Walk { input: kept, edits, synonyms, names: Vec::new(), visit: count }.item(0);
+    Walk { input: kept, edits, synonyms, names: Vec::new(), last: None, visit: count }.item(0);
     let use_up = |part| {
         let left = counts.get_mut(&part).filter(|left| **left > 0);
         left.map(|left| *left -= 1).is_some()
     };
-    let mut walk = Walk { input: stored, edits, synonyms, names: Vec::new(), visit: use_up };
-    (!walk.item(0)).then(|| show_path(&walk.names))
+    let mut walk =
+        Walk { input: stored, edits, synonyms, names: Vec::new(), last: None, visit: use_up };
+    (!walk.item(0)).then(|| describe(&walk.names, walk.last))
 }
 
 struct Walk<'a, F> {
@@ -73,6 +74,8 @@ struct Walk<'a, F> {
     synonyms: &'a Synonyms,
     /// The names around the current item.
     names: Vec<&'a [u8]>,
+    /// The token at which the walk was stopped.
+    last: Option<Token<'a>>,
     /// Takes the hash of a part, and returns whether to go on.
     visit: F,
 }
@@ -83,6 +86,7 @@ impl<F: FnMut(u64) -> bool> Walk<'_, F> {
         let Some(token) = next_token(&mut self.input) else { return true };
         let path = mix(path, self.hash_renamed(token));
         if !(self.visit)(path) {
+            self.last = Some(token);
             return false;
         }
         let (mut left, is_map) = match token {
@@ -124,14 +128,19 @@ impl<F: FnMut(u64) -> bool> Walk<'_, F> {
         goes_on
     }
 
-    /// Whether the names around the current item end as one of these paths does.
+    /// Whether the names around the current item are one of these paths.
     fn is_at_any(&self, paths: &[&str]) -> bool {
-        let is_same = |wanted: &str, name: &[u8]| {
-            wanted == "*" || self.synonyms.common(wanted.as_bytes()) == self.synonyms.common(name)
-        };
         paths.iter().any(|path| {
-            let mut names = self.names.iter().rev();
-            path.rsplit('.').all(|wanted| names.next().is_some_and(|name| is_same(wanted, name)))
+            let mut names = self.names.iter().rev().map(|name| self.synonyms.common(name));
+            for wanted in path.rsplit('.') {
+                match (wanted, names.next()) {
+                    ("**", _) => return true,
+                    ("*", Some(_)) => {}
+                    (_, name) if name == Some(self.synonyms.common(wanted.as_bytes())) => {}
+                    _ => return false,
+                }
+            }
+            names.next().is_none()
         })
     }
 
@@ -143,11 +152,18 @@ impl<F: FnMut(u64) -> bool> Walk<'_, F> {
     }
 }
 
-fn show_path(names: &[&[u8]]) -> String {
-    if names.is_empty() {
-        return "the value".into();
-    }
+fn describe(names: &[&[u8]], token: Option<Token<'_>>) -> String {
+    let show = |name: &[u8]| {
+        String::from_utf8_lossy(&name[..name.len().min(NAME_BYTES_SHOWN_MAX)]).into_owned()
+    };
     let innermost = &names[names.len().saturating_sub(NAMES_SHOWN_MAX)..];
-    let cut = innermost.iter().map(|name| &name[..name.len().min(NAME_BYTES_SHOWN_MAX)]);
-    format!("`{}`", Vec::from_iter(cut.map(String::from_utf8_lossy)).join("."))
+    let place = match innermost {
+        [] => "the value".into(),
+        _ => format!("`{}`", Vec::from_iter(innermost.iter().map(|name| show(name))).join(".")),
+    };
+    match token {
+        // It may be the name of a variant.
+        Some(Token::Text(text)) => format!("{place} (\"{}\")", show(text)),
+        _ => place,
+    }
 }

@@ -27,14 +27,14 @@ pub trait Replicated:
 
     /// Fields that earlier releases have stored, and that this release drops on purpose.
     ///
-    /// `"bonus"` means every field of that name, in the state and in the commands. To mean only
-    /// some, give the end of their path, as the error shows it, with `*` for any key:
-    /// `"scores.*.bonus"`.
+    /// Each is a path from the state or from a command, as the error shows it: `"total"` or
+    /// `"Add.bonus"`. Lists, and keys that are no text, are not part of it. `*` stands for any key,
+    /// as in `"scores.*.bonus"`. `"**.bonus"` means every field of that name, for a recursive type.
     const REMOVED: &'static [&'static str] = &[];
 
     /// Fields whose value this release stores in another form than an earlier one, such as a struct
     /// in place of a number. Their `Deserialize` must read both forms, and nothing checks that it
-    /// reads all of them. The names are as in [`REMOVED`](Self::REMOVED).
+    /// reads all of them. The paths are as in [`REMOVED`](Self::REMOVED).
     const CONVERTED: &'static [&'static str] = &[];
 
     /// Carries out a command. Every node calls this with the same commands in the same order, and

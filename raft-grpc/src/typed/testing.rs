@@ -2,7 +2,7 @@
 //! difference, or returns `None`.
 
 use super::codec::{Codec, Data, FormatError, is_equal};
-use super::format::{self, command_codec, state_codec};
+use super::format::{self, Outcome, command_codec, state_codec};
 use super::parts::{Edits, find_missing};
 use super::replicated::Replicated;
 
@@ -23,6 +23,15 @@ pub fn state_difference<A: Replicated>(first: &A, second: &A) -> Option<String> 
     Some(format!("they differ in {}", part.as_deref().unwrap_or("an order or a skipped field")))
 }
 
+/// The reason why a call has no response.
+pub fn response_loss<A: Replicated>(response: &[u8]) -> Option<String> {
+    match format::decode_outcome::<A>(response) {
+        Outcome::Response(_) => None,
+        Outcome::Lost(why) => Some(why),
+        Outcome::Refused(why) => Some(why.to_string()),
+    }
+}
+
 /// Compares a recorded response with that of this release, which may have more fields.
 pub fn response_difference<A: Replicated>(recorded: &[u8], new: &[u8]) -> Option<String> {
     let codec = state_codec::<A>();
@@ -32,8 +41,7 @@ pub fn response_difference<A: Replicated>(recorded: &[u8], new: &[u8]) -> Option
         [Some(recorded), Some(new)] => {
             find_missing(recorded, new, codec.edits).map(|part| format!("it differs in {part}"))
         }
-        [None, None] => None,
-        _ => Some("only one of the two can be written".into()),
+        _ => response_loss::<A>(new).or_else(|| Some(UNTYPED.into())),
     }
 }
 

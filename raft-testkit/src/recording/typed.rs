@@ -10,7 +10,7 @@ impl Recording {
     /// [`record`](Self::record) for a typed state machine.
     ///
     /// # Errors
-    /// If there is no command, or a command or the state does not read back.
+    /// If there is no command, or a command, a response or the state does not read back.
     pub fn record_typed<A: Replicated>(
         commands: impl IntoIterator<Item = A::Command>,
     ) -> Result<Self, UpgradeError> {
@@ -22,7 +22,13 @@ impl Recording {
                 reason: why.to_string(),
             })?);
         }
-        Self::record(Typed::<A>::default(), calls)
+        let recording = Self::record(Typed::<A>::default(), calls)?;
+        for (command, step) in (1..).zip(&recording.steps) {
+            if let Some(reason) = testing::response_loss::<A>(&step.response) {
+                return Err(UpgradeError::ResponseLost { command, reason });
+            }
+        }
+        Ok(recording)
     }
 
     /// [`replay`](Self::replay) for a typed state machine. It compares whole states. A response may

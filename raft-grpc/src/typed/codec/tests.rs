@@ -100,6 +100,18 @@ fn nan_switches_no_check_off() {
 }
 
 #[test]
+fn value_that_changes_is_named_by_its_field() {
+    data! {
+        struct Job { id: u8, patch: Option<Option<u8>>, owner: String }
+        struct Queue { jobs: HashMap<String, Job>, next: u8 }
+    }
+    let job = |id| Job { id, patch: (id == 7).then_some(None), owner: "a".into() };
+    let queue = Queue { jobs: (0..50).map(|id| (id.to_string(), job(id))).collect(), next: 0 };
+    let error = write(&queue).unwrap_err().to_string();
+    assert!(error.contains("Queue` does not read back: the field `patch`"), "{error}");
+}
+
+#[test]
 fn full_cache_reads_back_also_beside_nan() {
     data! { struct Cached { rating: f64, #[serde(skip)] rank: Cache<u8> } }
     for rating in [1.0, f64::NAN] {
@@ -165,7 +177,7 @@ fn dropped_field_is_refused_and_named_wherever_it_lies() {
 #[test]
 fn edits_that_lose_something_are_refused() {
     reread::<Renamed>(CODEC, &One { a: 0 }).unwrap_err();
-    reread::<CatchAll>(CODEC, &Before::Clear).unwrap_err();
+    assert!(reread::<CatchAll>(CODEC, &Before::Clear).unwrap_err().contains("\"Clear\""));
     reread::<Before>(CODEC, &After::Take(1)).unwrap_err();
     reread::<(u8, u8)>(CODEC, &(1, 2, 2)).unwrap_err();
     reread::<BTreeSet<u8>>(CODEC, &vec![1, 1]).unwrap_err();
@@ -213,6 +225,9 @@ fn declared_removal_with_path_drops_only_there() {
     let old = Both { keeps: Two { a: 1, b: 2 }, drops: [("x".into(), Two { a: 3, b: 4 })].into() };
     reread::<Both<Two, One>>(codec, &old).unwrap();
     assert!(reread::<Both<One, One>>(codec, &old).unwrap_err().contains("`keeps.b`"));
+    let removing = |removed| Codec { edits: Edits { removed, ..NO_EDITS }, ..CODEC };
+    reread::<Both<One, One>>(removing(&["b"]), &old).unwrap_err();
+    reread::<Both<One, One>>(removing(&["**.b"]), &old).unwrap();
 }
 
 #[test]

@@ -127,6 +127,13 @@ fn response_may_gain_field_but_not_change() {
 }
 
 #[test]
+fn response_that_does_not_read_back_is_not_recorded() {
+    release!(Lossy {} Nothing {} Option<()>, |_, _| Some(()));
+    let lost = Recording::record_typed::<Lossy>([Nothing {}]);
+    assert!(matches!(lost, Err(UpgradeError::ResponseLost { command: 1, .. })), "{lost:?}");
+}
+
+#[test]
 fn new_field_stops_old_nodes_unless_left_out() {
     release!(InCommand { total: u64 } AddBonus { step: u64, bonus: Option<u64> } Total,
         |it, by| add(&mut it.total, by.step + by.bonus.unwrap_or(0)));
