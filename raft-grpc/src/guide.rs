@@ -19,6 +19,7 @@
 /// [When snapshots fail]: crate::guide::operations#when-snapshots-fail
 ///
 #[doc = include_str!("../docs/typed.md")]
+#[expect(clippy::test_attr_in_doctest, reason = "the tests of `examples/recipes` run it")]
 pub mod typed {}
 
 /// [fencing]: crate::guide#what-clocks-can-do-to-a-lease
