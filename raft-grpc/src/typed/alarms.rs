@@ -62,9 +62,10 @@ impl Alarms {
         }
         self.log_changes(&before, now);
         self.set_gauges(now);
-        let is_raised = !now.different.is_subset(&before.different)
-            || now.unwritable.is_some() && before.unwritable.is_none();
-        self.raised.increment(u64::from(is_raised));
+        // By members, so that the count does not depend on which reports arrive together.
+        let members = now.different.difference(&before.different).count() as u64;
+        let own = now.unwritable.is_some() && before.unwritable.is_none();
+        self.raised.increment(members + u64::from(own));
         self.published.send_replace(now.clone());
     }
 
