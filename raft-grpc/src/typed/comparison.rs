@@ -46,6 +46,10 @@ impl Comparison {
         set.insert(member);
     }
 
+    pub(super) fn members(&self) -> impl Iterator<Item = NodeId> {
+        self.equal.iter().chain(&self.reordered).chain(&self.different).copied()
+    }
+
     pub(super) fn retain_members(&mut self, keep: impl Fn(NodeId) -> bool) {
         for set in [&mut self.equal, &mut self.reordered, &mut self.different] {
             set.retain(|&id| keep(id));

@@ -26,6 +26,7 @@ use super::mailbox::{Mail, Mailbox, Marked};
 use super::replicated::Replicated;
 use crate::api::handle::{Shared, StartingNode, deadline_in};
 use crate::error::catch_panic;
+use crate::status::NodeStatus;
 
 /// From a change until the mark. A follower waits this long again for the leader's mark, and then
 /// proposes its own: the leader sees no change in a follower that has restarted.
@@ -136,7 +137,7 @@ impl<A: Replicated> Rounds<A> {
 
     /// Waits for mail, or proposes a mark if one is due first.
     async fn wait_or_mark(&mut self) {
-        let Some(changed_at) = self.changed_at else { return self.mailbox.wait().await };
+        let Some(changed_at) = self.changed_at else { return self.wait_while_idle().await };
         let due = self.paused_until.max(changed_at + DELAY) + self.jitter;
         if timeout_at(due, self.mailbox.wait()).await.is_ok() {
             return;
@@ -148,6 +149,18 @@ impl<A: Replicated> Rounds<A> {
         // If this node does not get to take the mark, the change waits anew.
         self.changed_at = None;
         self.propose(MARK_COMMAND).await;
+    }
+
+    /// The removal of a member changes no state, so no round would end its alarm.
+    async fn wait_while_idle(&self) {
+        let mut status = self.node.status.clone();
+        let has_lost_member =
+            |it: &NodeStatus| self.comparison.members().any(|id| !it.raft.membership.contains(id));
+        tokio::select! {
+            biased;
+            () = self.mailbox.wait() => {}
+            true = async { status.wait_for(has_lost_member).await.is_ok() } => {}
+        }
     }
 
     async fn propose(&self, command: Bytes) -> bool {
