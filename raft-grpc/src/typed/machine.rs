@@ -47,8 +47,8 @@ impl<A: Replicated> StateMachine for Typed<A> {
         let context = Context::new(entry.position, entry.timestamp);
         match format::decode_logged::<A>(&entry.command).map_err(io::Error::other)? {
             Logged::Call(id, command) => return Ok(self.apply_call(id, command, context).into()),
-            Logged::Mark => self.mailbox.on_mark(entry.position, &self.state),
-            Logged::Report(report) => self.mailbox.on_report(entry.position, report),
+            Logged::Mark => self.mailbox.on_mark(entry.position.index, &self.state),
+            Logged::Report(report) => self.mailbox.on_report(report),
         }
         Ok(Bytes::new())
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use raft_core::{LogIndex, LogPosition, NodeId};
+use raft_core::{LogIndex, NodeId};
 use raft_env::sync::lock;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -48,9 +48,9 @@ struct Slots<A> {
     pause: Duration,
     is_changed: bool,
     last_mark: Option<LogIndex>,
-    /// The end of the log at the start. Rounds up to there are over, and were perhaps of another release.
-    replay_end: LogPosition,
-    /// From when a mark is taken. `None` while a check runs, and without a node, as in a rescue.
+    /// Whether the node has caught up since its start. Never without a node, as in a rescue.
+    is_open: bool,
+    /// From when a mark is taken. `None` until the mailbox is open, and while a check runs.
     open_from: Option<Instant>,
 }
 
@@ -61,9 +61,9 @@ impl<A: Clone> Mailbox<A> {
         }
     }
 
-    pub(super) fn on_mark(&self, position: LogPosition, state: &A) {
-        let (index, mut slots) = (position.index, lock(&self.slots));
-        if position <= slots.replay_end {
+    pub(super) fn on_mark(&self, index: LogIndex, state: &A) {
+        let mut slots = lock(&self.slots);
+        if !slots.is_open {
             return;
         }
         if slots.open_from.take_if(|from| *from <= Instant::now()).is_none() {
@@ -81,9 +81,9 @@ impl<A: Clone> Mailbox<A> {
         self.arrived.notify_one();
     }
 
-    pub(super) fn on_report(&self, position: LogPosition, report: Report) {
+    pub(super) fn on_report(&self, report: Report) {
         let mut slots = lock(&self.slots);
-        if position <= slots.replay_end {
+        if !slots.is_open {
             return;
         }
         slots.pause = slots.pause.max(report.pause);
@@ -93,10 +93,10 @@ impl<A: Clone> Mailbox<A> {
         self.arrived.notify_one();
     }
 
-    /// Begins to take the marks after this position.
-    pub(super) fn open(&self, replay_end: LogPosition) {
+    /// Begins to take marks and reports.
+    pub(super) fn open(&self) {
         let mut slots = lock(&self.slots);
-        (slots.replay_end, slots.open_from) = (replay_end, Some(Instant::now()));
+        (slots.is_open, slots.open_from) = (true, Some(Instant::now()));
     }
 
     /// Ends a check: takes the next mark that comes at this time or later.
@@ -122,17 +122,11 @@ impl<A: Clone> Mailbox<A> {
 
 #[cfg(test)]
 mod tests {
-    use raft_core::Term;
-
     use super::*;
-
-    fn position(index: u64) -> LogPosition {
-        LogPosition::new(Term(1), LogIndex(index))
-    }
 
     /// The mark that the mailbox has taken, and whether it wants another round.
     fn mark(mailbox: &Mailbox<()>, index: u64) -> (Option<u64>, bool) {
-        mailbox.on_mark(position(index), &());
+        mailbox.on_mark(LogIndex(index), &());
         let mail = mailbox.take();
         (mail.marked.map(|it| it.index.0), mail.is_changed)
     }
@@ -140,8 +134,8 @@ mod tests {
     #[test]
     fn mark_during_check_or_pause_causes_another_round() {
         let mailbox = Mailbox::default();
-        mailbox.open(position(5));
         assert_eq!(mark(&mailbox, 5), (None, false), "a replay");
+        mailbox.open();
         assert_eq!(mark(&mailbox, 6), (Some(6), false));
         assert_eq!(mark(&mailbox, 7), (None, true), "the check runs");
         mailbox.reopen_at(Instant::now());

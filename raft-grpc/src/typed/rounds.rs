@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{NodeId, RoleKind};
+use raft_core::{Consistency, NodeId, RoleKind};
 use raft_env::pool::Pool;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::alarms::Alarms;
 use super::budget;
@@ -35,6 +35,9 @@ const DELAY: Duration = Duration::from_secs(10);
 /// Spreads the marks of a host's groups, and keeps two followers from proposing theirs together.
 const JITTER_MS: u64 = 5000;
 
+/// Between two attempts to catch up.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
 /// No report can switch the comparisons off.
 const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
 
@@ -43,7 +46,6 @@ pub(super) fn spawn<A: Replicated>(node: &StartingNode, mailbox: Arc<Mailbox<A>>
     let StartingNode { shared, label, pool } = node;
     let alarms = Alarms::new(shared.requests.id, shared.requests.group, *label);
     NodeLocal::install(shared, alarms.subscribe());
-    mailbox.open(shared.status.borrow().raft.last);
     let rounds = Rounds {
         node: Arc::clone(shared),
         pool: pool.clone(),
@@ -83,6 +85,7 @@ struct Rounds<A> {
 
 impl<A: Replicated> Rounds<A> {
     async fn run(mut self) {
+        self.open_after_catching_up().await;
         loop {
             let Mail { marked, digests, pause, is_changed } = self.mailbox.take();
             self.paused_until = self.paused_until.max(Instant::now() + pause.min(PAUSE_MAX));
@@ -99,6 +102,20 @@ impl<A: Replicated> Rounds<A> {
             self.compare(digests);
             self.wait_or_mark().await;
         }
+    }
+
+    /// Skips the rounds from before this start, in this node's log or only in the leader's. Their
+    /// reports may be of another release, and the others no longer wait for this node's.
+    async fn open_after_catching_up(&self) {
+        // A group without a state has nothing to compare, and sends nothing.
+        self.mailbox.wait().await;
+        let Shared { requests, request_timeout, .. } = &*self.node;
+        let read =
+            || requests.read_linearizable(Consistency::Linearizable, deadline_in(*request_timeout));
+        while read().await.is_err() {
+            sleep(RETRY_PAUSE).await;
+        }
+        self.mailbox.open();
     }
 
     async fn check_and_report(&mut self, marked: Marked<A>) {
