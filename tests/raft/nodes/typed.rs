@@ -1,4 +1,17 @@
-//! Tests of typed state machines.
+//! Tests of typed state machines, through their public interface. `SEED=7` runs them in another world.
+//!
+//! A round of comparisons costs half a second of processor time, so the quick suite has only a sample.
 
+mod board;
+mod calls;
+mod cluster;
+mod divergence;
+mod edits;
+mod faults;
 mod format;
+mod idle;
+mod real;
 mod recording;
+mod unwritable;
+mod upgrades;
+mod values;

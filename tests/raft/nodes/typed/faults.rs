@@ -1,0 +1,229 @@
+//! Calls count at most once under random faults. `SEED=7` runs one seed with its whole trace.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use node_tests::seeds::{PrintTrace, run_seeds, variable};
+use raft_grpc::typed::{CallError, Context, Replicated, Typed};
+use raft_grpc::{CommandId, Consistency, DirectoryId, GroupId, NodeConfig, RaftHandle};
+use raft_testkit::{SimCluster, SimHosts, World};
+use serde::{Deserialize, Serialize};
+
+use super::cluster::{DIVERGED, REORDERED, SECOND, UNWRITABLE};
+
+/// The command that begins a round. The nodes of a random run seldom live for the ten seconds after
+/// which they would propose it themselves.
+const MARK: Bytes = Bytes::from_static(&[0xf1, 1]);
+
+/// The number of each call that has counted, in order.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Calls(Vec<u64>);
+
+impl Replicated for Calls {
+    type Command = u64;
+    /// Its place in the list.
+    type Response = usize;
+
+    fn apply(&mut self, number: u64, _: Context) -> usize {
+        self.0.push(number);
+        self.0.len() - 1
+    }
+}
+
+type Handle = RaftHandle<Typed<Calls>>;
+
+fn view(state: &Typed<Calls>) -> Calls {
+    Calls::clone(state)
+}
+
+/// The answers that the callers of one run have got.
+#[derive(Default)]
+struct Oracle {
+    last_number: Cell<u64>,
+    /// Numbers and their places, by the id of the group. A restore makes a new group.
+    acknowledged: RefCell<BTreeMap<DirectoryId, Vec<(u64, usize)>>>,
+    not_applied: RefCell<BTreeSet<u64>>,
+    /// How often a node has found another one equal, at a new index.
+    comparisons: Cell<u64>,
+}
+
+impl Oracle {
+    /// Makes a call in the process of a node. Returns its id if the outcome is unknown.
+    async fn call(&self, node: &Handle, number: u64, id: Option<CommandId>) -> Option<CommandId> {
+        let outcome = match id {
+            Some(id) => node.call_with_id(id, number).await,
+            None => node.call(number).await,
+        };
+        match outcome {
+            Ok(place) => {
+                let group = node.status().cluster_id?;
+                self.acknowledged.borrow_mut().entry(group).or_default().push((number, place));
+                None
+            }
+            Err(CallError::Unknown { id, .. }) => Some(id),
+            Err(error) if !error.may_have_effect() => {
+                assert_eq!(id, None, "{error}");
+                self.not_applied.borrow_mut().insert(number);
+                None
+            }
+            // The group was restored from an older backup.
+            Err(CallError::IdRefused(_)) if id.is_some() => None,
+            Err(error) => panic!("{error}"),
+        }
+    }
+
+    /// Checks the state of a node against all answers so far. Returns how many responses that were.
+    async fn check(&self, node: &Handle) -> Option<usize> {
+        let group = node.status().cluster_id?;
+        let acknowledged = self.acknowledged.borrow().get(&group).cloned().unwrap_or_default();
+        let Calls(list) = view(&*node.read_within(Consistency::Linearizable, SECOND).await.ok()?);
+        let mut seen = BTreeSet::new();
+        for number in &list {
+            assert!(seen.insert(number), "the call {number} counts twice");
+            assert!(!self.not_applied.borrow().contains(number), "{number} was \"not applied\"");
+        }
+        for &(number, place) in &acknowledged {
+            assert_eq!(list.get(place), Some(&number), "the acknowledged call at {place}");
+        }
+        Some(acknowledged.len())
+    }
+
+    async fn count_comparisons(self: Rc<Self>, node: Handle) {
+        let (mut comparison, mut counted) = (node.watch_comparison(), None);
+        while comparison.changed().await.is_ok() {
+            let now = comparison.borrow_and_update().clone();
+            if !now.equal.is_empty() && std::mem::replace(&mut counted, now.index) != now.index {
+                self.comparisons.update(|it| it + 1);
+            }
+        }
+    }
+
+    #[track_caller]
+    fn assert_rounds_without_alarm(&self, world: &World) {
+        let trace = world.trace();
+        for line in [DIVERGED, UNWRITABLE, REORDERED] {
+            assert_eq!(trace.lines().find(|it| it.contains(line)), None);
+        }
+        assert!(self.comparisons.get() > 0, "no round has taken place");
+    }
+}
+
+/// One request of a client, which a random node carries out.
+#[derive(Clone, Copy)]
+enum Request {
+    Call(u64, Option<CommandId>),
+    NewId,
+    Mark,
+    Check,
+}
+
+impl Request {
+    async fn serve(self, oracle: Rc<Oracle>, node: Handle) -> Option<CommandId> {
+        match self {
+            Self::Call(number, id) => return oracle.call(&node, number, id).await,
+            Self::NewId => return node.new_command_id().await.ok(),
+            Self::Mark => drop(node.propose(MARK).await),
+            Self::Check => drop(oracle.check(&node).await),
+        }
+        None
+    }
+}
+
+/// `dice` is below 16. `send` returns `None` if the answer is lost.
+async fn session(
+    oracle: &Oracle,
+    dice: u64,
+    send: impl AsyncFn(Request) -> Option<Option<CommandId>>,
+) {
+    oracle.last_number.update(|it| it + 1);
+    let number = oracle.last_number.get();
+    let first = match dice {
+        0 => Request::Mark,
+        1 => Request::Check,
+        2..7 => Request::NewId,
+        _ => Request::Call(number, None),
+    };
+    let Some(id) = send(first).await.flatten() else { return };
+    // Some clients repeat a call that has succeeded, as they would after a lost answer.
+    for _ in 0..4 {
+        if send(Request::Call(number, Some(id))).await == Some(None) && dice != 2 {
+            break;
+        }
+    }
+}
+
+/// With short timeouts, many calls end in an error. With the default, they outlast most faults.
+fn configure(seed: u64) -> impl Fn(&mut NodeConfig) {
+    move |config| {
+        if !seed.is_multiple_of(4) {
+            config.request_timeout = Duration::from_millis(40 << (seed % 4));
+        }
+    }
+}
+
+fn run_time() -> Duration {
+    // A seed that is asked for must replay that of the gate.
+    if test_size::is_full() || variable("SEED").is_some() { 6 * SECOND } else { SECOND }
+}
+
+#[test]
+fn calls_count_once_under_random_faults() {
+    run_seeds(test_size::share(16), |seed| {
+        World::run(seed, async |world| {
+            let _print = PrintTrace::of_single_seed(&world);
+            let cluster = SimCluster::start_with(&world, 3, |_| Typed::default(), configure(seed));
+            let oracle = Rc::new(Oracle::default());
+            let counting = Rc::clone(&oracle);
+            cluster.spawn_at_boot(move |node| Rc::clone(&counting).count_comparisons(node));
+            let run = cluster.run_with_faults(run_time(), view, async |client| {
+                let send = async |request: Request| {
+                    let oracle = Rc::clone(&oracle);
+                    client.call(async move |node| request.serve(oracle, node).await).await
+                };
+                session(&oracle, client.random(0..16), send).await;
+            });
+            run.await;
+            let checking = Rc::clone(&oracle);
+            let check = async move |node| checking.check(&node).await;
+            let checked = cluster.with_handle(cluster.leader().await, check).await;
+            let checked = checked.flatten().expect("a healed cluster passes the check");
+            assert!(checked > 0, "no call was acknowledged");
+            oracle.assert_rounds_without_alarm(&world);
+        });
+    });
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn calls_count_once_on_hosts_under_random_faults() {
+    run_seeds(test_size::share(16), |seed| {
+        World::run(seed, async |world| {
+            let _print = PrintTrace::of_single_seed(&world);
+            let hosts = SimHosts::start_with(&world, 4, |_, _| Typed::default(), configure(seed));
+            let oracle = Rc::new(Oracle::default());
+            let counting = Rc::clone(&oracle);
+            hosts.spawn_at_boot(move |_, node| Rc::clone(&counting).count_comparisons(node));
+            // The run may found only groups of one voter, which compare nothing.
+            hosts.found(GroupId(0), &hosts.hosts()[..3]).await;
+            let run = hosts.run_with_faults(run_time(), view, async |client| {
+                let send = async |request: Request| {
+                    let oracle = Rc::clone(&oracle);
+                    client.call(async move |node| request.serve(oracle, node).await).await
+                };
+                session(&oracle, client.random(0..16), send).await;
+            });
+            run.await;
+            for group in hosts.groups() {
+                let checking = Rc::clone(&oracle);
+                let check = async move |node| checking.check(&node).await;
+                let checked = hosts.with_handle(hosts.voters(group)[0], group, check).await;
+                checked.flatten().expect("a healed group passes the check");
+            }
+            assert!(!oracle.acknowledged.borrow().is_empty(), "no call was acknowledged");
+            oracle.assert_rounds_without_alarm(&world);
+        });
+    });
+}

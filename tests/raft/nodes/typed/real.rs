@@ -1,0 +1,65 @@
+//! Typed nodes on the kernel's sockets and files.
+
+use std::io::Cursor;
+
+use node_tests::real::{TEST_TIMEOUT, configure_for_test, free_address, id};
+use raft_grpc::typed::Typed;
+use raft_grpc::{
+    BackupReader, Consistency, GroupConfig, GroupId, Host, Inspector, LocalCluster, NodeConfig,
+    RaftHandle, StateMachine as _, rescue_backup,
+};
+
+use super::board::{Board, Command};
+
+async fn add(node: &RaftHandle<Typed<Board>>, amount: u64) -> u64 {
+    node.call(Command::Add { amount }).await.unwrap().total
+}
+
+#[tokio::test]
+async fn local_cluster_serves_calls_restarts_and_is_rescued() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = LocalCluster::start_with(dir.path(), 3, |_| Typed::default(), configure_for_test);
+    let mut cluster = start.await.unwrap();
+    for (total, node) in (1..).zip(cluster.nodes()) {
+        assert_eq!(add(&node, 1).await, total);
+    }
+    cluster.node(id(3)).snapshot(TEST_TIMEOUT).await.unwrap();
+    cluster.stop(id(3)).await.unwrap();
+    cluster.restart(id(3), Typed::default()).await.unwrap();
+    let node = cluster.node(id(3));
+    assert_eq!(add(&node, 1).await, 4);
+    assert_eq!(node.read(Consistency::Linearizable).await.unwrap().total, 4);
+
+    assert_eq!(node.take_state().await.unwrap().total, 4);
+    let mut comparison = node.watch_comparison();
+    let ended = tokio::time::timeout(TEST_TIMEOUT, comparison.wait_for(|_| false)).await;
+    assert!(matches!(ended, Ok(Err(_))), "the background task ends with its node");
+    cluster.shutdown().await.unwrap();
+
+    let directory = Inspector::open(dir.path().join(id(3).to_string())).unwrap();
+    let (rescued, mut bytes) = (rescue_backup(directory, Typed::<Board>::default()), Vec::new());
+    rescued.unwrap().state.write(&mut bytes).unwrap();
+    assert_eq!(Typed::<Board>::default().restore(&mut &bytes[..]).unwrap().total, 4);
+}
+
+#[tokio::test]
+async fn host_serves_calls_and_restores_backup_as_another_group() {
+    let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
+    let peers = [(id(1), address.to_string())].into();
+    let mut config = NodeConfig::new("test", id(1), dir.path().join("host"), address, peers);
+    configure_for_test(&mut config);
+    let host = Host::start(config).await.unwrap();
+    let found = host.start_group_with(GroupId(1), GroupConfig::found([id(1)]), Typed::default());
+    let (first, _task) = found.await.unwrap();
+    assert_eq!(add(&first, 5).await, 5);
+
+    let mut file = Vec::new();
+    first.backup().await.unwrap().write_to(&mut file).unwrap();
+    let backup = BackupReader::new(Cursor::new(file)).unwrap();
+    let (position, timestamp) = (backup.position, backup.timestamp);
+    host.restore_group(GroupId(2), [id(1)], position, timestamp, backup).await.unwrap();
+    let (second, _task) = host.start_group(GroupId(2), Typed::default()).await.unwrap();
+    assert_eq!([add(&second, 10).await, add(&first, 1).await], [15, 6]);
+    assert_eq!(add(&host.group(GroupId(2)).unwrap(), 1).await, 16);
+    host.shutdown().await;
+}
