@@ -97,7 +97,7 @@ fn conflict(why: impl Display) -> Failure {
 
 fn no_answer(error: CallError) -> Failure {
     match error {
-        CallError::Unwritable(_) => bad_request(error),
+        CallError::Unencodable(_) => bad_request(error),
         // The client cannot know how often the balancer has sent the vote.
         CallError::IdRefused(IdRefusal::TooOld) => conflict(TOO_OLD),
         CallError::IdRefused(why) => conflict(why),

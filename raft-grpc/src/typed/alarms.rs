@@ -21,7 +21,7 @@ pub(super) struct Alarms {
     has_logged_order: bool,
     diverged: Gauge,
     reordered: Gauge,
-    unwritable: Gauge,
+    unencodable: Gauge,
     /// The groups beyond a host's limit have no gauges.
     raised: Counter,
     check_seconds: Histogram,
@@ -38,7 +38,7 @@ impl Alarms {
             has_logged_order: false,
             diverged: gauge("raft_state_diverged"),
             reordered: gauge("raft_state_reordered"),
-            unwritable: gauge("raft_state_unwritable"),
+            unencodable: gauge("raft_state_unencodable"),
             raised: metrics::counter!("raft_state_alarms_total", label.labels()),
             check_seconds: metrics::histogram!("raft_state_check_seconds", label.labels()),
         };
@@ -64,7 +64,7 @@ impl Alarms {
         self.set_gauges(now);
         // By members, so that the count does not depend on which reports arrive together.
         let members = now.different.difference(&before.different).count() as u64;
-        let own = now.unwritable.is_some() && before.unwritable.is_none();
+        let own = now.unencodable.is_some() && before.unencodable.is_none();
         self.raised.increment(members + u64::from(own));
         self.published.send_replace(now.clone());
     }
@@ -90,7 +90,7 @@ impl Alarms {
                  harmless for a `HashSet`, and a fault for a `Vec`; with a `BTreeSet` you can tell"
             );
         }
-        match (&before.unwritable, &now.unwritable) {
+        match (&before.unencodable, &now.unencodable) {
             (None, Some(why)) => tracing::error!(
                 target: LOG_TARGET, %node, group, index,
                 "snapshots and backups will fail, and the log will grow, until this is mended: {why}"
@@ -105,7 +105,7 @@ impl Alarms {
     fn set_gauges(&self, now: &Comparison) {
         self.diverged.set(u8::from(!now.different.is_empty()));
         self.reordered.set(u8::from(!now.reordered.is_empty()));
-        self.unwritable.set(u8::from(now.unwritable.is_some()));
+        self.unencodable.set(u8::from(now.unencodable.is_some()));
     }
 }
 
@@ -129,7 +129,7 @@ fn describe_metrics() {
             "raft_state_reordered",
             "1 while a member's state differs from this node's only in the order of a list"
         );
-        describe_gauge!("raft_state_unwritable", "1 while this node's state does not read back");
+        describe_gauge!("raft_state_unencodable", "1 while this node's state does not read back");
         describe_counter!(
             "raft_state_alarms_total",
             "Times that a member's state began to differ, or this node's state not to read back"

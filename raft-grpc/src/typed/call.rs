@@ -35,7 +35,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 pub enum CallError {
     /// The command would not read back equal, so it was not sent.
     #[error("the command has no effect: {0}")]
-    Unwritable(FormatError),
+    Unencodable(FormatError),
     /// No attempt was applied, and none will be.
     #[error("the command has no effect: {0}")]
     NotApplied(NotApplied),
@@ -63,7 +63,7 @@ impl CallError {
     /// Whether the command may have counted, or may still. If not, a new call is safe.
     #[must_use]
     pub const fn may_have_effect(&self) -> bool {
-        !matches!(self, Self::Unwritable(_) | Self::NotApplied(_))
+        !matches!(self, Self::Unencodable(_) | Self::NotApplied(_))
     }
 
     /// Whether a retry may succeed soon, here or at another node. If the command
@@ -73,7 +73,7 @@ impl CallError {
         match self {
             Self::NotApplied(why) => ProposeError::from(why.clone()).is_transient(),
             Self::Unknown { last, .. } => last.is_transient(),
-            Self::Unwritable(_) | Self::IdRefused(_) | Self::ResponseLost(_) => false,
+            Self::Unencodable(_) | Self::IdRefused(_) | Self::ResponseLost(_) => false,
         }
     }
 }
@@ -127,7 +127,7 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
         mut in_doubt: Option<CommandId>,
         command: &A::Command,
     ) -> Result<A::Response, CallError> {
-        let command = encode_command::<A>(command).map_err(CallError::Unwritable)?;
+        let command = encode_command::<A>(command).map_err(CallError::Unencodable)?;
         let deadline = deadline_in(self.shared().request_timeout.saturating_mul(TIMEOUTS_PER_CALL));
         let (mut pause, mut refused_at) = (PAUSE_MIN, LogIndex(0));
         loop {

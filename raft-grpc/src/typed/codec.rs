@@ -34,7 +34,7 @@ pub struct FormatError {
 }
 
 impl FormatError {
-    pub(super) fn unwritable<T>(why: impl fmt::Display) -> Self {
+    pub(super) fn unencodable<T>(why: impl fmt::Display) -> Self {
         Self::new::<T>("cannot be written", why)
     }
 
@@ -123,11 +123,11 @@ impl Codec {
         let nesting = Nesting::new(self.depth_max);
         let mut writer = DepthLimit { checked: head.len(), bytes: head, nesting };
         ciborium::into_writer(value, &mut writer).map_err(|error| match error {
-            ciborium::ser::Error::Io(why) => FormatError::unwritable::<T>(why),
-            ciborium::ser::Error::Value(why) => FormatError::unwritable::<T>(why),
+            ciborium::ser::Error::Io(why) => FormatError::unencodable::<T>(why),
+            ciborium::ser::Error::Value(why) => FormatError::unencodable::<T>(why),
         })?;
         let DepthLimit { bytes, checked, nesting } = writer;
-        nesting.finish(&bytes[checked..]).map_err(FormatError::unwritable::<T>)?;
+        nesting.finish(&bytes[checked..]).map_err(FormatError::unencodable::<T>)?;
         Ok(bytes)
     }
 }

@@ -26,14 +26,14 @@ pub struct Comparison {
     /// The members with another state.
     pub different: BTreeSet<NodeId>,
     /// Why this node's state does not read back. While that lasts, it has no new snapshot or backup.
-    pub unwritable: Option<FormatError>,
+    pub unencodable: Option<FormatError>,
 }
 
 impl Comparison {
     /// Whether a member has another state, or this node's state does not read back.
     #[must_use]
     pub fn is_alarm(&self) -> bool {
-        !self.different.is_empty() || self.unwritable.is_some()
+        !self.different.is_empty() || self.unencodable.is_some()
     }
 
     pub(super) fn record(&mut self, member: NodeId, own: Digest, other: Digest) {

@@ -123,14 +123,14 @@ impl<A: Replicated> Rounds<A> {
         let (done, outcome) = oneshot::channel();
         self.pool.spawn(move || drop(done.send(budget::processor_time(|| check(marked.state)))));
         // Only the pool of a node that ends drops its work.
-        let Ok((Checked { digest, unwritable }, cost)) = outcome.await else { return };
+        let Ok((Checked { digest, unencodable }, cost)) = outcome.await else { return };
         let cost = cost + copy_cost;
         let pause = budget::charge(cost);
         self.paused_until = self.paused_until.max(Instant::now() + pause);
         self.mailbox.reopen_at(Instant::now() + budget::refusal_after(cost));
         self.alarms.record_check(cost);
         (self.digest, self.comparison.index) = (digest, Some(mark));
-        self.comparison.unwritable = unwritable;
+        self.comparison.unencodable = unencodable;
         self.alarms.publish(&self.comparison);
 
         let Some(digest) = digest else { return };
@@ -189,7 +189,7 @@ impl<A: Replicated> Rounds<A> {
 struct Checked {
     /// `None` if the state cannot even be encoded.
     digest: Option<Digest>,
-    unwritable: Option<FormatError>,
+    unencodable: Option<FormatError>,
 }
 
 /// Takes the digest, and checks what a snapshot would. A panic in the user's code stops nothing.
@@ -201,6 +201,6 @@ fn check<A: Replicated>(state: A) -> Checked {
         digest = Some(Digest::of(&encoded));
         codec.check_reads_back(&state, &encoded)
     });
-    let outcome = outcome.unwrap_or_else(|panic| Err(FormatError::unwritable::<A>(panic)));
-    Checked { digest, unwritable: outcome.err() }
+    let outcome = outcome.unwrap_or_else(|panic| Err(FormatError::unencodable::<A>(panic)));
+    Checked { digest, unencodable: outcome.err() }
 }

@@ -12,6 +12,6 @@ mod format;
 mod idle;
 mod real;
 mod recording;
-mod unwritable;
+mod unencodable;
 mod upgrades;
 mod values;

@@ -23,7 +23,7 @@ pub(super) const SECOND: Duration = Duration::from_secs(1);
 
 // Parts of the log lines of the two alarms, and of the notice.
 pub(super) const DIVERGED: &str = "this node's state differs from that of";
-pub(super) const UNWRITABLE: &str = "snapshots and backups will fail";
+pub(super) const UNENCODABLE: &str = "snapshots and backups will fail";
 pub(super) const REORDERED: &str = "has a list in another order";
 
 /// Lets the round pass that the leader begins 10 to 15 s after a change of its state.
@@ -38,7 +38,7 @@ pub(super) fn wait_for_round_of_follower() {
 
 #[track_caller]
 pub(super) fn assert_no_alarm_logged() {
-    assert_eq!([DIVERGED, UNWRITABLE].map(|line| count_lines_with(&[line])), [0, 0]);
+    assert_eq!([DIVERGED, UNENCODABLE].map(|line| count_lines_with(&[line])), [0, 0]);
 }
 
 /// Asserts that each of these nodes has found all the others equal, and has no alarm.

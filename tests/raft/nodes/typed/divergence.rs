@@ -40,7 +40,7 @@ fn assert_reported_once_and_stops_nothing(cluster: &Cluster) {
     wait_for_round();
     assert_third_is_minority(&nodes);
     for (node, others) in nodes.iter().zip([1, 1, 2]) {
-        let names = ["raft_state_diverged", "raft_state_alarms_total", "raft_state_unwritable"];
+        let names = ["raft_state_diverged", "raft_state_alarms_total", "raft_state_unencodable"];
         assert_eq!(names.map(|name| node.metric(name)), [1, others, 0]);
         assert!(count_lines_with(&["ERROR", DIVERGED, &format!("node={}", node.id())]) > 0);
         assert_eq!(node.state().total, 3);

@@ -12,7 +12,7 @@ use raft_grpc::{CommandId, Consistency, DirectoryId, GroupId, NodeConfig, RaftHa
 use raft_testkit::{SimCluster, SimHosts, World};
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{DIVERGED, REORDERED, SECOND, UNWRITABLE};
+use super::cluster::{DIVERGED, REORDERED, SECOND, UNENCODABLE};
 
 /// The command that begins a round. The nodes of a random run seldom live for the ten seconds after
 /// which they would propose it themselves.
@@ -104,7 +104,7 @@ impl Oracle {
     #[track_caller]
     fn assert_rounds_without_alarm(&self, world: &World) {
         let trace = world.trace();
-        for line in [DIVERGED, UNWRITABLE, REORDERED] {
+        for line in [DIVERGED, UNENCODABLE, REORDERED] {
             assert_eq!(trace.lines().find(|it| it.contains(line)), None);
         }
         assert!(self.comparisons.get() > 0, "no round has taken place");

@@ -87,7 +87,7 @@ fn idle_group_of_hosts_quiesces_also_after_restart_and_with_alarms() {
         nodes[2] = cluster.start(3);
         assert_quiet_after_round(&nodes[0]);
         for comparison in nodes.each_ref().map(Node::comparison) {
-            assert!(!comparison.different.is_empty() && comparison.unwritable.is_some());
+            assert!(!comparison.different.is_empty() && comparison.unencodable.is_some());
         }
     });
 }
@@ -99,7 +99,7 @@ fn shutdown_ends_comparisons_and_their_alarm() {
         let nodes = Cluster::new().start_all::<Board>();
         nodes[0].call(Command::SetLimit(None)).unwrap();
         wait_for_round();
-        assert_eq!(nodes[1].metric("raft_state_unwritable"), 1);
+        assert_eq!(nodes[1].metric("raft_state_unencodable"), 1);
         nodes[1].add(1);
         nodes[1].run(async |node| {
             let mut comparison = node.watch_comparison();
@@ -107,6 +107,6 @@ fn shutdown_ends_comparisons_and_their_alarm() {
             node.shutdown().await;
             comparison.changed().await.expect_err("its task has ended");
         });
-        assert_eq!(nodes[1].metric("raft_state_unwritable"), 0);
+        assert_eq!(nodes[1].metric("raft_state_unencodable"), 0);
     });
 }

@@ -197,7 +197,7 @@ fn nan_switches_no_check_off() {
     simulate(|| {
         let nodes = Cluster::new().start_all::<Shelf>();
         let refused = put(&nodes[0], 1, Record { choice: Some(None), ..with_nan() });
-        assert!(matches!(refused, Err(CallError::Unwritable(_))), "{refused:?}");
+        assert!(matches!(refused, Err(CallError::Unencodable(_))), "{refused:?}");
 
         put_many(&nodes[0]);
         put(&nodes[0], 1, with_nan()).unwrap();
@@ -207,7 +207,7 @@ fn nan_switches_no_check_off() {
         for node in &nodes {
             let comparison = node.comparison();
             assert!(comparison.different.len() == 2, "{comparison:?}");
-            assert!(comparison.unwritable.is_some(), "{comparison:?}");
+            assert!(comparison.unencodable.is_some(), "{comparison:?}");
         }
         assert!(matches!(nodes[0].snapshot(), Err(OrderError::NoSnapshot(_))));
     });
@@ -246,7 +246,7 @@ fn skipped_field_that_affects_state_raises_alarm_and_enters_no_snapshot() {
         nodes[0].call(Command::PickStreak).unwrap();
         wait_for_round();
         for node in &nodes {
-            let why = node.comparison().unwritable.expect("an alarm").to_string();
+            let why = node.comparison().unencodable.expect("an alarm").to_string();
             assert!(why.contains("values::Shelf`") && why.contains("skipped field"), "{why}");
         }
         assert!(matches!(nodes[0].snapshot(), Err(OrderError::NoSnapshot(_))));

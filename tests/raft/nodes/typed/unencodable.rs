@@ -6,7 +6,7 @@ use raft_grpc::{NodeConfig, OrderError, SnapshotFailure};
 use serde_json::Value;
 
 use super::board::{Board, Command, Next, NextCommand, nest};
-use super::cluster::{Cluster, Node, SECOND, UNWRITABLE, assert_all_equal, wait_for_round};
+use super::cluster::{Cluster, Node, SECOND, UNENCODABLE, assert_all_equal, wait_for_round};
 
 /// Beyond the limit of a state.
 const TOO_DEEP: usize = 124;
@@ -24,7 +24,7 @@ fn too_deep_command_is_refused_before_log() {
         let last = leader.last_index();
         for node in [&leader, &follower] {
             let error = node.call(Command::SetTree(nest(Value::Null, 70))).unwrap_err();
-            assert!(matches!(error, CallError::Unwritable(_)), "{error}");
+            assert!(matches!(error, CallError::Unencodable(_)), "{error}");
             assert!(error.to_string().contains("board::Command`"), "{error}");
             assert!(!error.may_have_effect() && !error.is_transient());
         }
@@ -36,8 +36,8 @@ fn too_deep_command_is_refused_before_log() {
 fn assert_alarm(node: &Node<Board>) {
     let comparison = node.comparison();
     assert!(comparison.is_alarm() && comparison.different.is_empty(), "{comparison:?}");
-    assert!(comparison.unwritable.unwrap().to_string().contains("board::Board`"));
-    let names = ["raft_state_unwritable", "raft_state_alarms_total", "raft_state_diverged"];
+    assert!(comparison.unencodable.unwrap().to_string().contains("board::Board`"));
+    let names = ["raft_state_unencodable", "raft_state_alarms_total", "raft_state_diverged"];
     assert_eq!(names.map(|name| node.metric(name)), [1, 1, 0]);
 }
 
@@ -59,7 +59,7 @@ fn spoil_and_mend(cluster: &Cluster, command: Command) -> Next {
     nodes[0].call(command).unwrap();
     wait_for_round();
     nodes.iter().for_each(assert_alarm);
-    assert_eq!(count_lines_with(&["ERROR", UNWRITABLE, "board::Board`"]), 3);
+    assert_eq!(count_lines_with(&["ERROR", UNENCODABLE, "board::Board`"]), 3);
 
     (1..=12).for_each(|total| assert_eq!(nodes[1].add(1), total, "writes go on"));
     nodes.iter().for_each(assert_no_snapshot_or_backup);
@@ -121,8 +121,8 @@ fn failed_snapshots_back_off_and_alarm_clears_when_value_goes() {
 
         node.call(Command::ClearLimit).unwrap();
         wait_for_round();
-        assert_eq!(node.comparison().unwritable, None);
-        assert_eq!(node.metric("raft_state_unwritable"), 0);
+        assert_eq!(node.comparison().unencodable, None);
+        assert_eq!(node.metric("raft_state_unencodable"), 0);
         assert_eq!(count_lines_with(&["INFO", "the state reads back again"]), 3);
         wait_until("a retry that nobody has asked for", || node.status().raft.snapshot.is_some());
         assert_eq!(node.status().snapshot_failure, None);
@@ -131,7 +131,7 @@ fn failed_snapshots_back_off_and_alarm_clears_when_value_goes() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn unwritable_group_beyond_budget_of_host_takes_no_writes_until_release_is_mended() {
+fn unencodable_group_beyond_budget_of_host_takes_no_writes_until_release_is_mended() {
     const BUDGET: u64 = 8 << 10;
     simulate(|| {
         let cluster = Cluster::with_config(|config| config.log_bytes_max = BUDGET).on_hosts();
