@@ -49,6 +49,7 @@ fn repeated_id_gets_first_response_at_any_node_also_after_restart() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn call_whose_answer_is_lost_retries_with_its_id() {
     simulate(|| {
         let cluster = Cluster::new();

@@ -243,6 +243,7 @@ fn edited_command_stops_node_with_its_type_and_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn edited_state_refuses_start_with_its_type_and_loses_nothing() {
     for (command, name) in [
         (Command::SetTitle("lunch".into()), "title"),

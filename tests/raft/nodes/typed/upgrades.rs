@@ -150,6 +150,7 @@ fn vote_with_staggered_snapshots(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn old_command_with_new_effect_raises_alarm_without_any_write() {
     simulate(|| {
         let cluster = Cluster::new();

@@ -175,6 +175,7 @@ fn hash_set_survives_restart_and_gives_only_notice() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn nan_survives_snapshots_and_restarts_without_alarm() {
     simulate(|| {
         let cluster = Cluster::new();
