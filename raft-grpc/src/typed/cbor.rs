@@ -22,6 +22,7 @@ pub(super) type Length = Option<u64>;
 const BREAK: u8 = 0xff;
 
 /// Takes the next token. `None` if it is cut or malformed; `input` then stays as it is.
+#[inline]
 pub(super) fn next_token<'a>(input: &mut &'a [u8]) -> Option<Token<'a>> {
     let (&first, mut rest) = input.split_first()?;
     let (major, info) = (first >> 5, first & 31);

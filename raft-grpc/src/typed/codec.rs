@@ -111,6 +111,11 @@ impl Codec {
     }
 
     fn check_nothing_dropped<T: Data>(self, value: &T, stored: &[u8]) -> Result<(), FormatError> {
+        // Without an edit or a `HashMap`, the bytes are the same, and no buffer is needed.
+        let mut rest = Expected(stored);
+        if ciborium::into_writer(value, &mut rest).is_ok() && rest.0.is_empty() {
+            return Ok(());
+        }
         // The defaults of new fields may lie deeper than anything that was stored.
         let deeper = Self { depth_max: 2 * self.depth_max, ..self };
         let kept = deeper.encode(Vec::with_capacity(stored.len()), value)?;
@@ -133,12 +138,29 @@ impl Codec {
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {
-    // ciborium refuses a key that is longer than this buffer, which must also hold one character.
-    let mut scratch = vec![0; bytes.len().max(4)];
-    ciborium::de::from_reader_with_buffer(bytes, &mut scratch).map_err(|error| match error {
+    // ciborium refuses a key that is longer than its buffer.
+    let mut short = [0; 128];
+    let scratch =
+        if bytes.len() <= short.len() { &mut short[..] } else { &mut vec![0; bytes.len()] };
+    ciborium::de::from_reader_with_buffer(bytes, scratch).map_err(|error| match error {
         ciborium::de::Error::Semantic(_, why) => FormatError::unreadable::<T>(why),
         _ => FormatError::unreadable::<T>("the bytes have another shape"),
     })
+}
+
+/// A writer that takes only these bytes.
+struct Expected<'a>(&'a [u8]);
+
+impl io::Write for Expected<'_> {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 = self.0.strip_prefix(bytes).ok_or(io::ErrorKind::InvalidData)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// A writer that stops the serializer before too deep a value overflows the stack.
