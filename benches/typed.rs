@@ -3,7 +3,7 @@
 //!     cargo bench -p raft-grpc --features typed --bench typed [-- writes | state PLAYERS]
 //!
 //! `writes` compares its rate with that of raw bytes without ids. `state` measures a checked snapshot,
-//! and the processor time that comparisons take. Without arguments all run, for about five minutes.
+//! and the processor time that comparisons take. Without arguments all run, for about twelve minutes.
 
 use std::collections::BTreeMap;
 use std::error::Error;

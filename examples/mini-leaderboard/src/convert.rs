@@ -97,7 +97,13 @@ fn reason_to_skip(data: &Path, directories: &[PathBuf]) -> Result<Option<&'stati
     let converting = data.join(CONVERTING);
     match (has_old, other, unreadable) {
         (true, None, _) => check_movable(data).map(|()| None),
-        (_, Some((it, name)), _) if has_old || name != CLUSTER => {
+        (true, Some((it, name)), _) if name == CLUSTER => Err(format!(
+            "{it} is of the new program, and may have newer votes than the old directories beside \
+             it. If so, move the old ones elsewhere, and convert nothing. If it has no votes, move \
+             it elsewhere"
+        )
+        .into()),
+        (_, Some((it, name)), _) if name != CLUSTER => {
             Err(format!("{it} is of another cluster, {name:?}: move it elsewhere").into())
         }
         (_, _, Some(why)) => Err(why.into()),

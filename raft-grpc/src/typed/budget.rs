@@ -7,14 +7,14 @@ use raft_env::sync::lock;
 use rustix::time::{ClockId, clock_gettime};
 
 /// A round earns a pause of so many times its cost, which leaves a margin to the promised 2 %.
-const PAUSE_PER_COST: u32 = 64;
+const PAUSE_PER_COST: u32 = 80;
 
 /// About what the entries of a round cost a node. It is all the cost of a small group.
 const ENTRIES_COST: Duration = Duration::from_millis(1);
 
 /// A node takes a mark a little before the pause that it has asked for is over: its report may have
 /// been quicker than the next mark.
-const REFUSAL_PER_COST: u32 = 56;
+const REFUSAL_PER_COST: u32 = 70;
 
 /// When the checks so far are paid for. All groups of the process share this, because a thousand
 /// groups would otherwise take a thousand shares.

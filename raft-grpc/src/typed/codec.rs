@@ -42,6 +42,10 @@ impl FormatError {
         Self::new::<T>("cannot be read", why)
     }
 
+    fn on_read_back(self) -> Self {
+        Self { failure: "does not read back", ..self }
+    }
+
     fn new<T>(failure: &'static str, reason: impl fmt::Display) -> Self {
         // Users' text must not begin a line in the log.
         let printable = |it: char| if it.is_control() { char::REPLACEMENT_CHARACTER } else { it };
@@ -72,24 +76,27 @@ impl Codec {
         Ok(bytes)
     }
 
+    /// [`write`](Self::write) for a value that is only [read leniently](Self::read_leniently).
+    pub(super) fn write_for_lenient_reader<T: Data>(
+        self,
+        head: Vec<u8>,
+        value: &T,
+    ) -> Result<Vec<u8>, FormatError> {
+        let start = head.len();
+        let bytes = self.encode(head, value)?;
+        decode_equal(value, &bytes[start..]).map_err(FormatError::on_read_back)?;
+        Ok(bytes)
+    }
+
     /// Checks that [`read`](Self::read) gives `value` for its encoding.
     pub(super) fn check_reads_back<T: Data>(
         self,
         value: &T,
         encoded: &[u8],
     ) -> Result<(), FormatError> {
-        let checked = decode(encoded).and_then(|back: T| {
-            if !is_equal(value, &back, encoded) {
-                let field = debug_text::differing_field(value, &back);
-                let part = field.map_or("it".into(), |name| format!("the field `{name}`"));
-                return Err(FormatError::unreadable::<T>(format_args!(
-                    "{part} gets another value. Look for `Some(None)`, `Some(())`, `Some` of a JSON \
-                     null, untagged variants of one shape, and a skipped field that is no `Cache`"
-                )));
-            }
-            self.check_nothing_dropped(&back, encoded)
-        });
-        checked.map_err(|error| FormatError { failure: "does not read back", ..error })
+        let back = decode_equal(value, encoded);
+        let checked = back.and_then(|back| self.check_nothing_dropped(&back, encoded));
+        checked.map_err(FormatError::on_read_back)
     }
 
     /// Reads a value, unless a part of it would be dropped. New fields with defaults are fine.
@@ -135,6 +142,20 @@ impl Codec {
         nesting.finish(&bytes[checked..]).map_err(FormatError::unencodable::<T>)?;
         Ok(bytes)
     }
+}
+
+/// Decodes the encoding of `value`, which must give that value.
+fn decode_equal<T: Data>(value: &T, encoded: &[u8]) -> Result<T, FormatError> {
+    let back = decode(encoded)?;
+    if is_equal(value, &back, encoded) {
+        return Ok(back);
+    }
+    let field = debug_text::differing_field(value, &back);
+    let part = field.map_or("it".into(), |name| format!("the field `{name}`"));
+    Err(FormatError::unreadable::<T>(format_args!(
+        "{part} gets another value. Look for `Some(None)`, `Some(())`, `Some` of a JSON null, \
+         untagged variants of one shape, and a skipped field that is no `Cache`"
+    )))
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {

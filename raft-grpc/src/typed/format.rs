@@ -170,7 +170,7 @@ pub(super) enum Outcome<R> {
 pub(super) fn encode_response<A: Replicated>(response: &A::Response) -> Vec<u8> {
     let mut head = Vec::with_capacity(SHORT_BYTES);
     head.push(VALUE);
-    match state_codec::<A>().write(head, response) {
+    match state_codec::<A>().write_for_lenient_reader(head, response) {
         Ok(bytes) if bytes.len() <= RESPONSE_BYTES_MAX => bytes,
         Ok(bytes) => encode_loss(&format!(
             "it has {} bytes, and the limit is {RESPONSE_BYTES_MAX}",

@@ -83,11 +83,16 @@ struct Walk<'a, F> {
 impl<F: FnMut(u64) -> bool> Walk<'_, F> {
     /// Visits the parts of one item. Returns false, and keeps `names`, where `visit` has stopped it.
     fn item(&mut self, path: u64) -> bool {
+        let whole = self.input;
         let Some(token) = next_token(&mut self.input) else { return true };
         let path = mix(path, self.hash_renamed(token));
         if !(self.visit)(path) {
-            self.last = Some(token);
-            return false;
+            // Only the old form is excused. A struct that is still a struct must keep its fields.
+            let is_old_form = self.is_at_any(self.edits.converted);
+            self.input = whole;
+            Digest::take(&mut self.input);
+            self.last = (!is_old_form).then_some(token);
+            return is_old_form;
         }
         let (mut left, is_map) = match token {
             Token::List(length) => (length, false),
@@ -117,8 +122,7 @@ impl<F: FnMut(u64) -> bool> Walk<'_, F> {
             true
         } else if self.is_at_any(self.edits.converted) {
             // The field itself must still be there.
-            Digest::take(&mut self.input);
-            (self.visit)(path)
+            (self.visit)(path) && self.item(path)
         } else {
             self.item(path)
         };
@@ -132,15 +136,15 @@ impl<F: FnMut(u64) -> bool> Walk<'_, F> {
     fn is_at_any(&self, paths: &[&str]) -> bool {
         paths.iter().any(|path| {
             let mut names = self.names.iter().rev().map(|name| self.synonyms.common(name));
-            for wanted in path.rsplit('.') {
+            let below_any = path.strip_prefix("**.");
+            for wanted in below_any.unwrap_or(path).rsplit('.') {
                 match (wanted, names.next()) {
-                    ("**", _) => return true,
                     ("*", Some(_)) => {}
                     (_, name) if name == Some(self.synonyms.common(wanted.as_bytes())) => {}
                     _ => return false,
                 }
             }
-            names.next().is_none()
+            below_any.is_some() || names.next().is_none()
         })
     }
 

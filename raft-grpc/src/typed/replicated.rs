@@ -34,7 +34,7 @@ pub trait Replicated:
 
     /// Fields whose value this release stores in another form than an earlier one, such as a struct
     /// in place of a number. Their `Deserialize` must read both forms, and nothing checks that it
-    /// reads all of them. The paths are as in [`REMOVED`](Self::REMOVED).
+    /// keeps all of the old one. The paths are as in [`REMOVED`](Self::REMOVED).
     const CONVERTED: &'static [&'static str] = &[];
 
     /// Carries out a command. Every node calls this with the same commands in the same order, and

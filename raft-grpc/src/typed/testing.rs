@@ -2,6 +2,7 @@
 //! difference, or returns `None`.
 
 use super::codec::{Codec, Data, FormatError, is_equal};
+use super::digest::Digest;
 use super::format::{self, Outcome, command_codec, state_codec};
 use super::parts::{Edits, find_missing};
 use super::replicated::Replicated;
@@ -15,7 +16,9 @@ pub fn state_difference<A: Replicated>(first: &A, second: &A) -> Option<String> 
         (Ok(left), Ok(right)) => (left, right),
         (Err(why), _) | (_, Err(why)) => return Some(why.to_string()),
     };
-    if is_equal(first, second, &left) {
+    // Beside a NaN, `is_equal` does not see which key has which value.
+    if is_equal(first, second, &left) && Digest::of(&left).unordered == Digest::of(&right).unordered
+    {
         return None;
     }
     let part = find_missing(&left, &right, Edits::default())

@@ -342,7 +342,7 @@ async fn old_directory_without_votes_is_refused_and_not_chosen() {
 async fn new_directory_beside_old_ones_is_not_replaced() {
     let data = LOG.unpack();
     replace_second(CLUSTER, data.path(), &[]).await;
-    assert_changes_nothing(data.path(), false, "is of another cluster");
+    assert_changes_nothing(data.path(), false, "may have newer votes");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use raft_grpc::typed::{CallError, Typed};
-use raft_grpc::{CommandId, Consistency, IdRefusal, LocalCluster, NodeConfig};
+use raft_grpc::{CommandId, Consistency, IdRefusal, Inspector, LocalCluster, NodeConfig};
 use recipes::exactly_once::{Add, Counter, add};
 use recipes::scoreboard::{self, Board, Command};
 use recipes::{backup, move_over};
@@ -50,7 +50,8 @@ async fn moved_cluster_has_all_writes_and_doubts_earlier_ids() {
     assert!(refusal.to_string().contains("convert_backup"), "{refusal}");
 
     let to_board = |old: Counter| Board { scores: [("total".into(), old.count)].into() };
-    let converted = move_over::convert(&directories, to_board).unwrap();
+    let inspectors = directories.map(|it| Inspector::open(it).unwrap());
+    let converted = move_over::convert(inspectors.into(), to_board).unwrap();
     assert!(converted.position.index > earlier.after());
     backup::save(converted, dir.path()).unwrap();
 

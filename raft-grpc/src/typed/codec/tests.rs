@@ -226,7 +226,9 @@ fn declared_removal_with_path_drops_only_there() {
     reread::<Both<Two, One>>(codec, &old).unwrap();
     assert!(reread::<Both<One, One>>(codec, &old).unwrap_err().contains("`keeps.b`"));
     let removing = |removed| Codec { edits: Edits { removed, ..NO_EDITS }, ..CODEC };
-    reread::<Both<One, One>>(removing(&["b"]), &old).unwrap_err();
+    for other in [&["b"], &["drops.**"], &["drops.**.b"], &["**"]] {
+        reread::<Both<One, One>>(removing(other), &old).unwrap_err();
+    }
     reread::<Both<One, One>>(removing(&["**.b"]), &old).unwrap();
 }
 
@@ -259,6 +261,9 @@ fn declared_conversion_changes_form_but_keeps_field() {
     let codec = Codec { edits: Edits { converted: &["a"], ..NO_EDITS }, ..CODEC };
     assert_eq!(reread(codec, &One { a: 1 }), Ok(Converted { a: List(vec![1]) }));
     assert!(reread::<Converted>(CODEC, &One { a: 1 }).unwrap_err().contains("CONVERTED"));
+    data! { struct Holds<T> { a: T } }
+    let newer = reread::<Holds<One>>(codec, &Holds { a: Two { a: 1, b: 2 } });
+    assert!(newer.unwrap_err().contains("`a.b`"));
     reread::<Renamed>(codec, &One { a: 1 }).unwrap_err();
 }
 
