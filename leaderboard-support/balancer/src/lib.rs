@@ -127,9 +127,11 @@ impl Options {
         {
             return Err(BalancerError::ListensOnNode(listen));
         }
-        let patience = Patience { with_attempts: self.try_timeout.is_none(), with_far_nodes: true };
+        let has_try_timeout = self.try_timeout.is_some();
         let balancer = Balancer::bind(BalancerConfig::from_options(self, listen)?).await?;
-        Balancer { patience, ..balancer }.serve(shutdown).1.await;
+        let balancer = balancer.with_default_timing();
+        let balancer = if has_try_timeout { balancer.with_exact_try_timeout() } else { balancer };
+        balancer.serve(shutdown).1.await;
         Ok(())
     }
 }
@@ -170,6 +172,20 @@ impl Balancer {
         }
         let guard = Guard::open(&config.protection, address)?;
         Ok(Self { config, patience: Patience::default(), guard, authorities, listener, address })
+    }
+
+    /// The same, with the timing of the command: it waits longer for slow leaders and far nodes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_default_timing(self) -> Self {
+        Self { patience: Patience { with_attempts: true, with_far_nodes: true }, ..self }
+    }
+
+    /// The same, but an attempt ends after exactly the try timeout, as with `--try-timeout`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_exact_try_timeout(self) -> Self {
+        Self { patience: Patience { with_attempts: false, ..self.patience }, ..self }
     }
 
     /// The address that it listens on, with the actual port if port 0 was configured.

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use leaderboard_app::balancer::BalancerConfig;
 use service_tests::worlds::simulate;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::fake::{Action, Node, ProbeReply, SeenRequest};
-use super::harness::TestBalancer;
+use super::harness::{TestBalancer, test_config};
 use super::mux::{Transport, both_ways};
 
 both_ways!(simulate:
@@ -102,5 +103,19 @@ fn late_node_is_down_only_while_a_quick_one_is_at_hand() {
         nodes[1].kill().await;
         sleep(3 * SECOND).await;
         front.wait_for_health(&[true, false]).await;
+    });
+}
+
+#[test]
+fn balancer_of_a_program_keeps_exactly_its_timeouts() {
+    simulate(async {
+        let node = Node::start(answer(1)).await;
+        let config = BalancerConfig { probe_timeout: SECOND / 2, ..test_config(&[&node]) };
+        let exact = TestBalancer::with_timing(config.clone(), |as_bound| as_bound).await;
+        let patient = TestBalancer::with_config(config).await;
+        node.set_delay(SECOND);
+        exact.wait_for_health(&[false]).await;
+        sleep(5 * SECOND).await;
+        assert_eq!(patient.ejections().await, 0);
     });
 }

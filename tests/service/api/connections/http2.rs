@@ -60,8 +60,11 @@ impl TlsFront {
             connections_max: limits.connections.try_into().unwrap(),
             ..BalancerConfig::new(([127, 0, 0, 1], 0).into(), vec![node.into()])
         };
-        let (address, serving) =
-            Balancer::bind(config).await.unwrap().serve(std::future::pending());
+        let (address, serving) = Balancer::bind(config)
+            .await
+            .unwrap()
+            .with_default_timing()
+            .serve(std::future::pending());
         tokio::spawn(serving);
         Self { address, directory }
     }
