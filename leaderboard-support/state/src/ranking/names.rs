@@ -16,13 +16,15 @@ use crate::hash_index::HashIndex;
 use crate::ranking::arc_allocation_size;
 
 mod display;
+mod fold;
 mod search;
 
 #[doc(hidden)]
 pub use display::DISPLAY_NAME_BYTES_MAX;
 pub(crate) use display::DisplayName;
 #[doc(hidden)]
-pub use search::{Matches, fold_name};
+pub use fold::fold_name;
+pub use search::Matches;
 
 /// A name of up to 16 bytes, padded with zeros, which no name contains; or [`IS_LONG`] for a
 /// longer name. So most names are found with a single access to memory.

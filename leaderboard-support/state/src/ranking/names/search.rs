@@ -4,12 +4,11 @@
 //! tag stands for all bytes before them. So the names with any beginning are one range of keys. Each later
 //! word has one more key, with its first 12 bytes.
 
-use unicode_normalization::UnicodeNormalization as _;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Names;
+use super::fold::{fold_name, is_alphanumeric};
 use crate::ranking::ordered_index::{Key, OrderedIndex};
-use crate::spelling::is_invisible;
 
 const CHUNK_BYTES: usize = 12;
 
@@ -91,41 +90,6 @@ impl Names {
     }
 }
 
-/// A name as searches compare it: in one case and width, and without accents. Only the index holds this,
-/// and no digest or snapshot does.
-#[must_use]
-pub fn fold_name(name: &str) -> String {
-    if name.is_ascii() && !name.contains("  ") && !name.contains(|it: char| it.is_ascii_control()) {
-        return name.to_ascii_lowercase();
-    }
-    let mut folded = String::with_capacity(name.len());
-    // By way of capitals, so that `ß` finds `SS`, `σ` finds `ς`, and `i` finds `ı`.
-    for letter in name.nfkd().flat_map(char::to_uppercase).flat_map(char::to_lowercase) {
-        match letter {
-            // Latin, Greek and Cyrillic accents.
-            '\u{300}'..='\u{36f}'
-            // The marks of Hebrew, without the punctuation between them.
-            | '\u{591}'..='\u{5bd}' | '\u{5bf}' | '\u{5c1}' | '\u{5c2}' | '\u{5c4}' | '\u{5c5}' | '\u{5c7}'
-            // The marks of Arabic, and the stroke that only stretches a word.
-            | '\u{610}'..='\u{61a}' | '\u{640}' | '\u{64b}'..='\u{65f}' | '\u{670}' | '\u{6d6}'..='\u{6dc}'
-            | '\u{6df}'..='\u{6e4}' | '\u{6e7}' | '\u{6e8}' | '\u{6ea}'..='\u{6ed}' => {}
-            // Unicode does not decompose these.
-            '\u{671}' => folded.push('\u{627}'),
-            'ø' => folded.push('o'),
-            'ł' => folded.push('l'),
-            'đ' | 'ð' => folded.push('d'),
-            'ħ' => folded.push('h'),
-            'æ' => folded.push_str("ae"),
-            'œ' => folded.push_str("oe"),
-            '’' => folded.push('\''),
-            _ if letter.is_whitespace() => folded.extend((!folded.ends_with(' ')).then_some(' ')),
-            _ if is_invisible(letter) => {}
-            _ => folded.push(letter),
-        }
-    }
-    folded.nfc().collect()
-}
-
 /// The keys of a player's name. A word that occurs twice gives its key twice.
 pub(super) fn index_keys(name: &str, player: u32) -> Vec<Key> {
     let folded = fold_name(name);
@@ -149,19 +113,19 @@ fn chunks(folded: &str) -> impl Iterator<Item = (u32, &[u8])> {
 
 /// The signs before the first letter or digit, where a word has its key, and the rest. Signs alone stay whole.
 fn split_signs(text: &str) -> (&str, &str) {
-    text.split_at(text.find(char::is_alphanumeric).unwrap_or(0))
+    text.split_at(text.find(is_alphanumeric).unwrap_or(0))
 }
 
 /// The rest of a name from each later word on. In scripts without spaces, each character begins one.
 fn from_later_words(folded: &str) -> impl Iterator<Item = &str> {
     let begins_word = |before: char, letter: char| {
         let is_east_asian = before.max(letter) >= '\u{2e80}';
-        letter.is_alphanumeric() && (!before.is_alphanumeric() || is_east_asian)
+        (is_east_asian || !is_alphanumeric(before)) && is_alphanumeric(letter)
     };
     let pairs = folded.chars().zip(folded.char_indices().skip(1));
     let starts = pairs.clone().filter(move |&(before, (_, letter))| begins_word(before, letter));
     // For a search by signs alone, such as an emoji.
-    let signs = pairs.filter(|&(before, (_, sign))| before == ' ' && !sign.is_alphanumeric());
+    let signs = pairs.filter(|&(before, (_, sign))| before == ' ' && !is_alphanumeric(sign));
     starts.chain(signs).map(|(_, (at, _))| &folded[at..]).take(LATER_WORDS_MAX)
 }
 
