@@ -79,7 +79,8 @@ impl Usage {
             _ if begins_restore(action) => self.has_capacity_for(growth, 2 * (pending + bytes)),
             // Keys can be trimmed, and must not protect a cheater meanwhile.
             Action::Ban { .. } | Action::HidePlayer { .. } | Action::HideScores { .. } => {
-                let used_bytes = self.used_bytes.saturating_sub(state.keys - state.large_keys);
+                let lasting = peak_bytes_for_state(state.boards) + state.large_keys;
+                let used_bytes = self.used_bytes.saturating_sub(peak_bytes(state) - lasting);
                 Self { used_bytes, ..self }.has_capacity_for(growth, pending)
             }
             _ => self.has_capacity_for(growth, pending),
@@ -138,6 +139,12 @@ impl Drop for Reservation<'_> {
 /// copy, and a backup a third.
 const fn peak_bytes_for_state(bytes: u64) -> u64 {
     bytes * 3
+}
+
+/// The memory that boards and keys need. A received snapshot is a second copy of both, in place of
+/// a backup's copy of the boards: the backup then keeps the old state.
+const fn peak_bytes(Footprint { boards, keys, .. }: Footprint) -> u64 {
+    peak_bytes_for_state(boards) + keys + keys.saturating_sub(boards)
 }
 
 /// The most bytes of log after the last snapshot, and before it, that fit a limit.
@@ -212,12 +219,13 @@ impl MemoryBudget {
         keys - large_keys > usage.max_bytes / 32 && usage.free_bytes() < usage.max_bytes / 8
     }
 
-    /// Whether idempotency keys have taken the room of a copy of the boards. Those of large requests
+    /// Whether idempotency keys leave no room to install a snapshot. Those of large requests
     /// are never trimmed, so they stop only other large requests.
     fn idempotency_keys_over_budget(&self, is_large: bool) -> bool {
         let (Usage { used_bytes, max_bytes, .. }, footprint) = *self.lock_measurement();
         let keys = footprint.keys - if is_large { 0 } else { footprint.large_keys };
-        keys > max_bytes / 8 && used_bytes - footprint.boards >= max_bytes
+        let only_for_backup = footprint.boards.saturating_sub(footprint.keys);
+        keys > max_bytes / 8 && used_bytes - only_for_backup >= max_bytes
     }
 
     /// Whether keys have brought the state so close to what a node holds with a snapshot that not even a deletion may
@@ -253,7 +261,7 @@ impl MemoryBudget {
             let _ = self.outgrown.set(format!(
                 "the state has outgrown this node: it needs room for the program, and for {} of boards and \
                  keys with their copies for snapshots, but may use {}. Raise --memory-max, or give it more memory",
-                format_bytes(peak_bytes_for_state(footprint.boards) + footprint.keys),
+                format_bytes(peak_bytes(footprint)),
                 format_bytes(self.own.bytes)
             ));
         }
@@ -261,7 +269,7 @@ impl MemoryBudget {
         let (after, before) = log_size_limits(max_bytes);
         let log = self.log_bytes.min(after + before) * 3 / 2;
         let base = BASE_BYTES.min(max_bytes / 2);
-        let used_bytes = base + log + peak_bytes_for_state(footprint.boards) + footprint.keys;
+        let used_bytes = base + log + peak_bytes(footprint);
         let usage = Usage { used_bytes, max_bytes, limiting_node, full: used_bytes >= max_bytes };
         *self.lock_measurement() = (usage, footprint);
         let free = usage.free_bytes().saturating_sub(self.pending.load(Relaxed));
@@ -304,7 +312,7 @@ impl MemoryBudget {
             Ok(Reservation { memory: self, bytes, calendar_bytes: 0 })
         };
         let key_bytes = key.map_or(0, |key| KEY_BYTES + key.as_str().len() as u64);
-        let cost = bytes + key_bytes;
+        let cost = bytes + 2 * key_bytes;
         if self.credit.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(cost)).is_ok() {
             return admitted(bytes);
         }
@@ -514,12 +522,19 @@ mod tests {
             (0..60).flat_map(|b| (0..200).flat_map(move |s| [0, 20, 64].map(|l| (b, s, l))))
         {
             let footprint = Footprint { boards, keys: small + large_keys, large_keys };
-            let used_bytes = 76 + peak_bytes_for_state(boards) + footprint.keys;
+            let used_bytes = 76 + peak_bytes(footprint);
             *memory.lock_measurement() =
                 (Usage { used_bytes, max_bytes: 200, ..Usage::default() }, footprint);
             assert!(
                 !memory.idempotency_keys_over_budget(false)
                     || memory.should_trim_idempotency_keys()
+            );
+            // What a node accepts, it can install beside what it has.
+            let installing = 76 + 2 * (boards + footprint.keys);
+            assert!(used_bytes >= installing);
+            assert_eq!(
+                memory.idempotency_keys_over_budget(true),
+                footprint.keys > 25 && installing >= 200
             );
             assert!(!memory.has_no_room_for_any_key() || memory.should_trim_idempotency_keys());
             assert!(!memory.should_trim_idempotency_keys() || used_bytes > 175 && small > 6);
