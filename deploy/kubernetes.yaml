@@ -189,11 +189,10 @@ spec:
                 secretKeyRef: {name: leaderboard, key: balancer-key}
           ports:
             - {name: http, containerPort: 8080}
-          # The balancer passes /livez on to a node, so only the port tells whether it runs.
-          livenessProbe:
-            tcpSocket: {port: http}
-          # Without a majority of the nodes, it still serves stale reads.
-          readinessProbe:
+          # No liveness or readiness probe: they would queue with the clients of a busy balancer, and
+          # Kubernetes would then restart or withdraw all replicas together.
+          # A new pod gets clients once it reaches a node, and may wait an hour for that.
+          startupProbe:
             exec:
               command:
                 - sh
@@ -201,6 +200,7 @@ spec:
                 - for s in http https; do curl -fsSk -m 2 --noproxy '*' $s://$0 && exit; done; exit 1
                 - 127.0.0.1:8080/readyz?level=stale
             periodSeconds: 2
+            failureThreshold: 1800
             timeoutSeconds: 5
           # Connections keep arriving until the Service has dropped the pod.
           lifecycle:

@@ -28,7 +28,7 @@ groups:
         annotations:
           causes: no_answer request_refused
           summary: The balancer {{ $labels.instance }} does not answer
-          action: Restart it. Its clients cannot reach the cluster.
+          action: If its process has ended or is idle, restart it. If it is busy, add balancers, because scrapes queue with its clients.
 
       - alert: LeaderboardMemoryFull
         expr: leaderboard_memory_full > 0
@@ -100,6 +100,15 @@ groups:
         annotations:
           summary: The balancer {{ $labels.instance }} itself fails more than 1 % of its requests
           action: Run `leaderboard status` at this balancer. If that finds nothing and `balancer_requests_dropped_total` grows, reduce the load or add capacity.
+
+      # Callers who give up in these queues reach no other metric.
+      - alert: LeaderboardBalancerBusy
+        expr: max by (job, instance) (rate(http_intake_busy_seconds_total{job="leaderboard-balancer"}[2m])) > 0.7
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: Clients queue for the balancer {{ $labels.instance }}, and may time out
+          action: Add balancers, or give it more processors, and more memory if it is at its --connections-max. A restart does not help.
 
       - alert: LeaderboardBalancerRefusesWrites
         expr: leaderboard_finding{cause="balancer_unconfirmed"} > 0

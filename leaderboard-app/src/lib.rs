@@ -20,6 +20,7 @@ mod member_metadata;
 pub mod node;
 mod rest;
 mod tasks;
+mod turns;
 
 pub use leaderboard_app_http::threads::Threads;
 pub use leaderboard_app_state::calendar::Window;

@@ -31,6 +31,7 @@ use crate::rest::common::memory_monitor;
 use crate::tasks::command_version::CommandVersion;
 use crate::tasks::disk_space::DiskMonitor;
 use crate::tasks::{divergence, season_clock, summary, time_zones};
+use crate::turns::Turns;
 use crate::{member_metadata, rest};
 
 mod handler;
@@ -232,7 +233,7 @@ impl Node {
         let joining = joining::Addresses::from_config(&raft, own.clone());
         http_peers.extend(own.map(|own| (node, own)));
         let (request_timeout, data_dir) = (raft.request_timeout, raft.data_dir.clone());
-        let service = Arc::new(Service::new_in_startup(node, Arc::clone(&guard)));
+        let service = Arc::new(Service::new_in_startup(node, Arc::clone(&guard), connections_max));
         let (drain, draining) = watch::channel(false);
         let (stop_serving, stop) = oneshot::channel();
         // Not yet a task, so that a failed or cancelled start releases the port.
@@ -245,7 +246,9 @@ impl Node {
             () = &mut serving => unreachable!("only `stop_serving` ends the server"),
         };
         let stopping = watch::Sender::new(false);
-        let streams = Streams::new(raft.clone(), stopping.subscribe(), connections_max);
+        let turns = Arc::new(Turns::new(service.answers.clone()));
+        let limits = (connections_max, memory.own_bytes());
+        let streams = Streams::new(raft.clone(), Arc::clone(&turns), stopping.subscribe(), limits);
         let api = Arc::new(Api {
             raft: raft.clone(),
             node,
@@ -267,6 +270,8 @@ impl Node {
             health: std::sync::Mutex::default(),
             guard: Arc::clone(&guard),
             pages: PageCache::default(),
+            answers: service.answers.clone(),
+            turns,
             summaries: summary::SummaryCache::new(raft.clone()),
         });
         spawn_background_tasks(&api, data_dir, joining);

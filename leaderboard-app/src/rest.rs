@@ -35,7 +35,7 @@ mod openapi;
 pub(crate) mod starting;
 
 pub(crate) use admin::backup::BACKUPS_MAX;
-pub(crate) use admin::events::LISTENERS_MAX;
+pub(crate) use admin::events::{LISTENERS_MAX, is_event_stream};
 use admin::{backup, cluster, events, log, metrics, operations, reset_time};
 pub(crate) use boards::EXPORTS_MAX;
 use boards::{rankings, stream, votes};
@@ -43,7 +43,7 @@ use common::api::Api;
 use common::audit::Audit;
 use common::problem::Problem;
 use common::router::{RequestMetrics, Routes};
-use common::{cluster_check, page};
+use common::{cluster_check, cost, page};
 
 /// The formats that a `PATCH` may have (RFC 5789 §3.1).
 const ACCEPT_PATCH: HeaderName = HeaderName::from_static("accept-patch");
@@ -125,22 +125,27 @@ impl Rest {
         let span = debug_span!("request", %method, route = route.pattern, path, id = name);
         let visit = self.guard.cors_context(&request);
         let (key, scopes) = (request.headers().get(AUTHORIZATION).cloned(), route.scopes(method));
+        let is_public_read = route.is_public_read(method);
         let admitted = self.admit(&mut request, route, peer);
         let token = admitted.as_ref().ok().cloned().flatten();
         let mut reservation = None;
         let answering = admitted.and_then(|_| {
             self.check_origin(&request, scopes)?;
             reservation = self.reserve(&request, route, peer, token.as_deref())?;
+            cost::admit_write(&self.api, route, &request)?;
             self.routes.dispatch(&self.api, route, request)
         });
-        let response = match answering {
+        let mut response = match answering {
             _ if visit.is_preflight() => Ok(preflight_response()),
             Ok(answering) => answering.instrument(span.clone()).await,
             Err(problem) => Err(problem),
         };
+        if is_public_read {
+            response = response.and_then(|response| cost::admit_answer(&self.api, response));
+        }
         let leader = self.api.raft.leader();
         let mut response = response.unwrap_or_else(|problem| problem.render(leader));
-        if (self.guard.has_keys() || token.is_some()) && events::is_event_stream(&response) {
+        if (self.guard.has_keys() || token.is_some()) && is_event_stream(&response) {
             response =
                 events::end_stream_when(response, self.guard.until_revoked(token, key, scopes));
         }

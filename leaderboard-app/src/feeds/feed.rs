@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::list::{ListedPlayer, NotFound, Subscription, TopList};
+use crate::turns::{Turns, Work};
 
 /// The pause after a step with a change: there are at most ten per second.
 const STEP: Duration = Duration::from_millis(100);
@@ -195,7 +196,12 @@ impl Feed {
 
     /// Publishes steps until the ranking or the node is gone. `crowd` is the factor by which to
     /// slow down, and `is_over` decides whether to end when no client follows.
-    pub(crate) async fn run(&self, crowd: impl Fn() -> u32, is_over: impl Fn() -> bool) {
+    pub(crate) async fn run(
+        &self,
+        turns: &Turns,
+        crowd: impl Fn() -> u32,
+        is_over: impl Fn() -> bool,
+    ) {
         let mut applied = self.raft.watch_applied();
         let mut digest = None;
         let mut rest_until = Instant::now();
@@ -217,18 +223,17 @@ impl Feed {
                 () = sleep_until(quiet_until) => true,
             };
             let leader = if is_due { confirmed_leader(&self.raft).await } else { None };
-            let told = match self
-                .read_state()
-                .await
-                .map(|state| self.publish_if_changed(state, &mut digest))
-            {
-                Ok(Ok(told)) => told,
-                Ok(Err(missing)) => {
-                    return self.publish_final(ResyncReason::from(missing).encode());
-                }
-                // The state machine hangs or has failed. The clients continue at another node.
-                Err(_) => return,
-            };
+            // As a light read, because a step needs no room: its subscribers count its message.
+            let in_turn = turns.take_with_state(Work::LightRead, &self.raft, READ_TIMEOUT).await;
+            let told =
+                match in_turn.map(|(state, _turn)| self.publish_if_changed(state, &mut digest)) {
+                    Ok(Ok(told)) => told,
+                    Ok(Err(missing)) => {
+                        return self.publish_final(ResyncReason::from(missing).encode());
+                    }
+                    // The state machine hangs or has failed, or the node is overloaded. The clients continue at another node.
+                    Err(_) => return,
+                };
             if is_due && !told {
                 let step = self.latest_step().next_unchanged(*self.looked.borrow(), leader);
                 self.step.send_replace(Arc::new(step));

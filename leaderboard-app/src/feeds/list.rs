@@ -64,6 +64,11 @@ impl From<NotFound> for ResyncReason {
 }
 
 impl Subscription {
+    /// The size of the list, in rows without metadata.
+    pub(crate) const fn weight(&self) -> usize {
+        leaderboard_app_http::weight::of_list(self.rows, self.with_metadata)
+    }
+
     /// Finds the ranking in this state.
     pub(crate) fn find_ranking<'a>(
         &self,

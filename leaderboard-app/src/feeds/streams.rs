@@ -10,14 +10,30 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::feed::{Feed, State, Step};
 use super::list::{NotFound, Subscription};
+use crate::turns::Turns;
 
 /// Rankings are updated at full speed if clients follow fewer than this; with more, less often.
 const FEEDS_AT_FULL_SPEED: usize = 64;
+
+/// The followed lists may have one row for so many bytes of the node's memory. A row takes up to
+/// about 500 bytes, as an entry and in a message.
+const MEMORY_PER_ROW: u64 = 4 << 10;
+const ROWS_MIN: u64 = 32_000;
+
+/// Why a ranking cannot be followed.
+#[derive(Debug)]
+pub(crate) enum Refusal {
+    NotFound(NotFound),
+    /// Other lists have as many rows as the node's memory allows.
+    NoRoom,
+}
 
 /// All rankings of a node that clients follow.
 pub(crate) struct Streams {
     raft: RaftHandle<Leaderboard>,
     stopping: watch::Receiver<bool>,
+    turns: Arc<Turns>,
+    rows: Arc<Semaphore>,
     places: Arc<Semaphore>,
     pub(crate) places_max: usize,
     feeds: Mutex<HashMap<Subscription, Arc<Feed>>>,
@@ -27,12 +43,16 @@ impl Streams {
     /// Leaves a quarter of the node's connections to everything else.
     pub(crate) fn new(
         raft: RaftHandle<Leaderboard>,
+        turns: Arc<Turns>,
         stopping: watch::Receiver<bool>,
-        connections_max: usize,
+        (connections_max, memory_max): (usize, u64),
     ) -> Arc<Self> {
         let places_max = (connections_max - connections_max / 4).min(Semaphore::MAX_PERMITS);
+        let rows = (memory_max / MEMORY_PER_ROW).clamp(ROWS_MIN, Semaphore::MAX_PERMITS as u64);
         Arc::new(Self {
             raft,
+            turns,
+            rows: Arc::new(Semaphore::new(rows as usize)),
             stopping,
             places: Arc::new(Semaphore::new(places_max)),
             places_max,
@@ -55,16 +75,22 @@ impl Streams {
         self: &Arc<Self>,
         wanted: Subscription,
         state: &State<'_>,
-    ) -> Result<(Arc<Feed>, watch::Receiver<Arc<Step>>), NotFound> {
+    ) -> Result<(Arc<Feed>, watch::Receiver<Arc<Step>>), Refusal> {
         let mut feeds = self.lock_feeds();
         // A feed that has ended will be removed in a moment.
         if let Some(feed) = feeds.get(&wanted).filter(|feed| !feed.latest_step().is_last) {
             return Ok((Arc::clone(feed), feed.subscribe()));
         }
-        let feed = Arc::new(Feed::new(wanted.clone(), self.raft.clone(), state)?);
+        let rows = Arc::clone(&self.rows).try_acquire_many_owned(wanted.weight() as u32);
+        let _rows = rows.map_err(|_| Refusal::NoRoom)?;
+        let feed =
+            Feed::new(wanted.clone(), self.raft.clone(), state).map_err(Refusal::NotFound)?;
+        let feed = Arc::new(feed);
         let steps = feed.subscribe();
         feeds.insert(wanted, Arc::clone(&feed));
-        tokio::spawn(RunningFeed { streams: Arc::clone(self), feed: Arc::clone(&feed) }.run());
+        tokio::spawn(
+            RunningFeed { streams: Arc::clone(self), feed: Arc::clone(&feed), _rows }.run(),
+        );
         Ok((feed, steps))
     }
 
@@ -89,18 +115,19 @@ impl Streams {
 struct RunningFeed {
     streams: Arc<Streams>,
     feed: Arc<Feed>,
+    _rows: OwnedSemaphorePermit,
 }
 
 impl RunningFeed {
     async fn run(self) {
-        let Self { streams, feed } = &self;
+        let Self { streams, feed, .. } = &self;
         let mut stopping = streams.stopping.clone();
         let crowd = || {
             let more = streams.lock_feeds().len() / FEEDS_AT_FULL_SPEED;
             u32::try_from(more).unwrap_or(u32::MAX).saturating_add(1)
         };
         tokio::select! {
-            () = feed.run(crowd, || streams.remove_feed(feed, true)) => {}
+            () = feed.run(&streams.turns, crowd, || streams.remove_feed(feed, true)) => {}
             _ = stopping.wait_for(|stopping| *stopping) => {}
         }
     }

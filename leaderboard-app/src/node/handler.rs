@@ -7,33 +7,50 @@ use std::time::Duration;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use leaderboard_app_http::body::Body;
+use leaderboard_app_http::budget::{AnswerBudget, BodyBudget};
 use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::connection::slots::BusyGuard;
 use leaderboard_app_http::mux::{MuxServer, is_mux_upgrade};
 use leaderboard_app_http::protection::Guard;
+use leaderboard_app_http::routes;
 use leaderboard_app_http::server::Handler;
 use raft_grpc::NodeId;
 use tokio::sync::{SetOnce, watch};
 use tokio::time::timeout;
 
-use crate::rest::{Rest, starting};
+use crate::rest::{Rest, is_event_stream, starting};
 
 /// How long a request waits for a node that starts, so that clients do not notice a quick start.
 /// It is less than the time limit of the balancer's probes.
 const STARTUP_TIMEOUT: Duration = Duration::from_millis(250);
 
+/// The room for the bodies of requests on separate connections: so much for each connection, but
+/// enough for the lists of two balancers.
+const BODY_BYTES_PER_CONNECTION: usize = 16 << 10;
+const BODY_BYTES_MIN: usize = 16 << 20;
+
 /// The shared state of the connections of a node.
 pub(super) struct Service {
     node: NodeId,
     pub(super) guard: Arc<Guard>,
+    pub(super) answers: AnswerBudget,
+    bodies: Arc<BodyBudget>,
     /// Empty while the node loads its log and snapshot.
     started: SetOnce<(Arc<Rest>, MuxServer)>,
 }
 
 impl Service {
-    pub(super) fn new_in_startup(node: NodeId, guard: Arc<Guard>) -> Self {
-        Self { node, guard, started: SetOnce::new() }
+    pub(super) fn new_in_startup(node: NodeId, guard: Arc<Guard>, connections_max: usize) -> Self {
+        let body_bytes = connections_max.saturating_mul(BODY_BYTES_PER_CONNECTION);
+        let bodies = BodyBudget::new(body_bytes.max(BODY_BYTES_MIN));
+        Self {
+            node,
+            guard,
+            answers: AnswerBudget::new(connections_max),
+            bodies,
+            started: SetOnce::new(),
+        }
     }
 
     /// Passes requests to the routes from now on, also on connections that are open.
@@ -46,7 +63,8 @@ impl Service {
         let rest = Arc::new(rest);
         let for_mux = Arc::clone(&rest);
         let answer = move |request, peer| Arc::clone(&for_mux).handle(request, peer);
-        let opened = self.started.set((rest, MuxServer::new(answer, head_timeout, drain)));
+        let mux = MuxServer::new(answer, head_timeout, drain);
+        let opened = self.started.set((rest, mux.with_answer_budget(self.answers.clone())));
         assert!(opened.is_ok(), "a node starts once");
     }
 }
@@ -66,7 +84,7 @@ impl Handler for ClientHandler {
         request: &mut Request<Incoming>,
         busy: impl FnOnce() -> BusyGuard,
     ) -> Option<Response<Body>> {
-        let Service { node, guard, started } = &*self.service;
+        let Service { node, guard, started, .. } = &*self.service;
         is_mux_upgrade(request).then(|| {
             let Some((rest, mux_server)) = started.get() else {
                 return starting::respond_during_startup(*node, guard, request, None);
@@ -81,7 +99,7 @@ impl Handler for ClientHandler {
         mut request: Request<TrackedBody<Incoming>>,
         refusal: Option<FramingError>,
     ) -> Response<Body> {
-        let Service { node, guard, started } = &*self.service;
+        let Service { node, guard, started, answers, bodies } = &*self.service;
         if !started.initialized() {
             let _ = timeout(STARTUP_TIMEOUT, started.wait()).await;
         }
@@ -90,7 +108,14 @@ impl Handler for ClientHandler {
                 starting::respond_during_startup(*node, guard, &mut request, refusal)
             }
             (Some((rest, _)), None) => {
-                Arc::clone(rest).handle(request.map(Body::new), self.peer).await
+                let mut request = request.map(Body::new);
+                let _lease = bodies.meter(request.body_mut());
+                let is_write = routes::find(request.uri().path()).kind(request.method()).is_write();
+                let response = Arc::clone(rest).handle(request, self.peer).await;
+                match is_event_stream(&response) {
+                    true => response.map(|events| answers.hold_events(events)),
+                    false => response.map(|body| answers.hold(body, usize::MAX, is_write)),
+                }
             }
             (Some((rest, _)), Some(refusal)) => rest.framing_error_response(refusal),
         }

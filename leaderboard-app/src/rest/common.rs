@@ -5,6 +5,7 @@ pub(crate) mod api;
 pub(crate) mod audit;
 pub(crate) mod backup_monitor;
 pub(crate) mod cluster_check;
+pub(crate) mod cost;
 pub(crate) mod download;
 pub(crate) mod etag;
 pub(crate) mod facts;

@@ -21,6 +21,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
+use leaderboard_app_http::budget::AnswerBudget;
 use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, RAFT_CLUSTER, REQUEST_ID};
 use raft_env::sim;
 use tokio::time::{Instant, sleep, timeout};
@@ -40,7 +41,7 @@ use crate::nodes::cluster::{ClusterClaim, NO_CLUSTER};
 use crate::nodes::node::Node;
 use crate::nodes::outliers::OutlierDetection;
 use crate::nodes::probe::Prober;
-use crate::problem::wrong_cluster;
+use crate::problem::{Code, Problem, wrong_cluster};
 use crate::request::ClientRequest;
 
 /// The balancer starts no retry with less time left than this.
@@ -94,6 +95,7 @@ pub(crate) struct Forwarder {
     patience: Patience,
     writes: WritesTo,
     admission: Admission,
+    answers: AnswerBudget,
     retries: RetryCounters,
     budgets: RetryBudgets,
     failover: Failover,
@@ -116,6 +118,7 @@ impl Forwarder {
             patience,
             writes: config.writes,
             admission: Admission::new(config.connections_max as usize),
+            answers: AnswerBudget::new(config.connections_max as usize),
             retries: RetryCounters::default(),
             budgets: RetryBudgets::new(config.retry_budget_percent, Instant::now()),
             failover: Failover::default(),
@@ -140,6 +143,10 @@ impl Forwarder {
         &self.admission
     }
 
+    pub(crate) fn answers(&self) -> &AnswerBudget {
+        &self.answers
+    }
+
     pub(crate) fn retry_counters(&self) -> &RetryCounters {
         &self.retries
     }
@@ -152,11 +159,9 @@ impl Forwarder {
     pub(crate) async fn forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         self.budgets.for_request(request.is_write()).record_request(request.arrived);
         let _request = self.admission.track_request();
-        let turn = match request.coalescing_key() {
-            Some(key) if self.nodes.allow_coalescing() => {
-                self.coalescer.wait_for_turn(key, request.deadline).await
-            }
-            _ => Turn::Alone,
+        let turn = match request.coalescing_key(|| self.nodes.allow_coalescing()) {
+            Some(key) => self.coalescer.wait_for_turn(key, request.deadline).await,
+            None => Turn::Alone,
         };
         let mut response = match turn {
             Turn::Shared(response) if is_as_good_as_own(&response, request) => {
@@ -207,10 +212,15 @@ impl Forwarder {
 
     async fn admit_and_forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         let lane = request.lane(self.nodes.index());
-        let Some(_place) = self.admission.enter(lane, request.arrived, request.deadline).await
-        else {
+        let places = self.admission.enter(lane, request.weight, request.arrived, request.deadline);
+        let Some(_places) = places.await else {
             return self.admission.drop_request(lane).response().map(ReplyBody::from);
         };
+        // Before the first attempt, because the answer to a write that has run is never refused.
+        if request.is_write() && request.weight > 1 && !self.answers.admits_heavy_write() {
+            let refusal = Problem::new(Code::Overloaded, AnswerBudget::FULL);
+            return refusal.response().map(ReplyBody::from);
+        }
         self.forward_with_retries(request, lane).await
     }
 

@@ -8,6 +8,7 @@ use http::Request;
 use http::header::{CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
 use hyper::body::Incoming;
 use leaderboard_app_http::body::{Body, Response};
+use leaderboard_app_http::budget::BodyBudget;
 use leaderboard_app_http::headers::IDEMPOTENCY_KEY;
 use leaderboard_app_http::protection::Proxies;
 use leaderboard_app_http::routes;
@@ -15,7 +16,7 @@ use leaderboard_app_http::routes::Kind;
 
 use crate::config::BalancerConfig;
 use crate::request::origin::Origin;
-use crate::request::{self, BodyBudget, ClientRequest, KeyGenerator};
+use crate::request::{self, ClientRequest, KeyGenerator};
 
 const BODY_BYTES_MAX: usize = 64 << 10;
 

@@ -11,11 +11,11 @@ pub(crate) enum Lane {
     Write,
     /// Waits for a leader.
     Read,
-    /// A weak read, or a static file: waits for nothing.
+    /// A weak read, a static file, or the probe for weak reads: waits for nothing.
     Stale,
     /// A weak read that waits until its node has applied a committed index.
     Session,
-    /// A weak read of an index that may never come.
+    /// A weak read of an index that may never come, or with a cursor.
     Future,
     /// The start of a stream or an export. After an outage, all viewers return together.
     Stream,

@@ -6,7 +6,7 @@ pub(crate) mod session;
 
 use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -18,6 +18,7 @@ use http::uri::PathAndQuery;
 use http::{Method, Request, Version};
 use http_body_util::BodyExt;
 use hyper::body::Body;
+use leaderboard_app_http::budget::{BodyBudget, BodyLease};
 use leaderboard_app_http::connection::framing::{HEADERS_MAX, NODE_HEAD_BYTES_MAX};
 use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::duration::parse_request_timeout;
@@ -30,7 +31,7 @@ use leaderboard_app_http::keyed_hash::KeyedHash;
 use leaderboard_app_http::model::is_proxy_login;
 use leaderboard_app_http::protection::is_player_token;
 use leaderboard_app_http::routes::Kind;
-use leaderboard_app_http::{hex, routes};
+use leaderboard_app_http::{hex, routes, weight};
 use tokio::time::{Instant, timeout_at};
 
 use self::origin::Origin;
@@ -46,9 +47,6 @@ const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
 /// method and the version.
 const LATER_HEADERS: usize = 7;
 const LATER_HEAD_BYTES: usize = 543;
-
-/// The longest body of a score with its metadata, with room to spare.
-const SMALL_BODY_BYTES: usize = 8 << 10;
 
 /// The kinds of requests that retries tell apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +66,8 @@ pub(crate) struct ClientRequest {
     pub(crate) method: Method,
     kind: Kind,
     is_page: bool,
+    /// See [`weight`].
+    pub(crate) weight: usize,
     pub(crate) target: PathAndQuery,
     /// End-to-end headers and the balancer's own, without the time limit of an attempt.
     pub(crate) headers: HeaderMap,
@@ -101,6 +101,7 @@ impl ClientRequest {
             method: Method::GET,
             kind: Kind::Stream,
             is_page: false,
+            weight: 1,
             target,
             names_cluster: headers.contains_key(RAFT_CLUSTER),
             is_relayed: false,
@@ -121,7 +122,7 @@ impl ClientRequest {
 
     /// Whether the request may change something, so that sending it twice needs an idempotency key.
     pub(crate) fn is_write(&self) -> bool {
-        matches!(self.kind, Kind::Write | Kind::Upload | Kind::AdminRequest)
+        self.kind.is_write()
     }
 
     /// Whether the request is a write, or asks whether writes can be served.
@@ -134,15 +135,16 @@ impl ClientRequest {
         self.is_write() || self.level() == Level::Leader
     }
 
-    /// The coalescing key of a read of a page. `None` if a node must see this very request:
-    /// it counts those of each player for a rate limit.
-    pub(crate) fn coalescing_key(&self) -> Option<Bytes> {
-        if !self.is_page
-            || !self.body.is_empty()
-            || !self.announces_timeout
-            || self.headers.contains_key(PLAYER_TOKEN_REQUIRED)
-            || self.headers.get_all(AUTHORIZATION).iter().any(is_player_token)
-        {
+    /// The coalescing key of a read of a page, or of the probe that precedes a score. `None` if a node
+    /// must see this very request: it counts those of each player for a rate limit, and shares no
+    /// page unless it `allows_pages`. It counts no probe.
+    pub(crate) fn coalescing_key(&self, allows_pages: impl Fn() -> bool) -> Option<Bytes> {
+        let is_probe = self.method == Method::GET && self.is_stale_probe();
+        let is_shared_page = self.is_page
+            && !self.headers.contains_key(PLAYER_TOKEN_REQUIRED)
+            && !self.headers.get_all(AUTHORIZATION).iter().any(is_player_token)
+            && allows_pages();
+        if !(is_probe || is_shared_page) || !self.body.is_empty() || !self.announces_timeout {
             return None;
         }
         // Each browser has seen another index, and a linearizable read reflects them all.
@@ -156,7 +158,8 @@ impl ClientRequest {
         };
         let mut key = Vec::with_capacity(128);
         key.extend_from_slice(self.target.as_str().as_bytes());
-        for name in &PAGE_VARY {
+        // A probe ignores credentials, and each player has others.
+        for name in PAGE_VARY.iter().filter(|name| !is_probe || *name != AUTHORIZATION) {
             key.push(b'\n'); // No target and no value has these separators.
             for value in self.headers.get_all(name) {
                 if name != RAFT_MIN_INDEX || !is_implied(value) {
@@ -293,6 +296,7 @@ where
         method,
         kind,
         is_page,
+        weight: weight::of_request(route, kind, target.query(), body.len()),
         target,
         needs_since,
         names_cluster,
@@ -393,10 +397,9 @@ where
         if all.len() + data.len() > max {
             return Err(too_large());
         }
-        if !lease.try_grow(data.len()) {
-            let detail = "too many request bodies are being held; try again in a second";
-            return Err(Problem::new(Code::Overloaded, detail));
-        }
+        lease
+            .try_grow(data.len())
+            .map_err(|why| Problem::new(Code::Overloaded, why.to_string()))?;
         all.extend_from_slice(&data);
     }
     Ok(all.freeze())
@@ -458,47 +461,6 @@ impl KeyGenerator {
     }
 }
 
-/// The bytes of all request bodies that are held, and their limit.
-#[derive(Debug)]
-pub(crate) struct BodyBudget {
-    held: AtomicUsize,
-    bytes_max: usize,
-}
-
-impl BodyBudget {
-    pub(crate) fn new(bytes_max: usize) -> Arc<Self> {
-        Arc::new(Self { held: AtomicUsize::new(0), bytes_max })
-    }
-}
-
-/// One body's share of the limit. It grows with the received bytes, not with the announced length,
-/// so that clients which only announce a body take nothing from others.
-#[derive(Debug)]
-struct BodyLease {
-    bodies: Arc<BodyBudget>,
-    bytes: usize,
-}
-
-impl BodyLease {
-    fn new(bodies: Arc<BodyBudget>) -> Self {
-        Self { bodies, bytes: 0 }
-    }
-
-    fn try_grow(&mut self, bytes: usize) -> bool {
-        self.bytes += bytes;
-        let BodyBudget { held, bytes_max } = &*self.bodies;
-        // Uploads cannot take the room of ordinary writes.
-        let reserve = if self.bytes > SMALL_BODY_BYTES { bytes_max / 4 } else { 0 };
-        held.fetch_add(bytes, Ordering::Relaxed) + bytes <= bytes_max - reserve
-    }
-}
-
-impl Drop for BodyLease {
-    fn drop(&mut self) {
-        self.bodies.held.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -545,18 +507,5 @@ mod tests {
             (0..1000).map(|_| keys.next().to_str().unwrap().to_owned()).collect();
         assert_eq!(keys.len(), 1000);
         assert!(keys.iter().all(|key| key.len() == 35 && key.starts_with("lb-")));
-    }
-
-    #[test]
-    fn body_buffers_share_memory_budget_until_dropped() {
-        let bodies = BodyBudget::new(100);
-        let mut first = BodyLease::new(Arc::clone(&bodies));
-        let mut second = BodyLease::new(Arc::clone(&bodies));
-        assert!(first.try_grow(60));
-        assert!(!second.try_grow(60));
-        drop(second);
-        assert!(first.try_grow(40));
-        drop(first);
-        assert_eq!(bodies.held.load(Ordering::Relaxed), 0);
     }
 }

@@ -9,6 +9,8 @@ use std::sync::atomic::Ordering;
 use http::header::{AUTHORIZATION, VIA};
 use http::{HeaderValue, Request, Response};
 use hyper::body::{Body, Incoming};
+use leaderboard_app_http::body::Body as Content;
+use leaderboard_app_http::budget::{AnswerBudget, BodyBudget};
 use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::connector::Connector;
@@ -35,7 +37,7 @@ use crate::nodes::members::MemberDiscovery;
 use crate::nodes::probe::Prober;
 use crate::problem::{self, Code, Problem};
 use crate::request::origin::Origin;
-use crate::request::{self, BodyBudget, KeyGenerator};
+use crate::request::{self, KeyGenerator};
 use crate::status::StatusHandler;
 use crate::status::launcher;
 use crate::streams::{self, Streams};
@@ -287,8 +289,12 @@ async fn forward(
         true => Box::pin(shared.streams.follow(&mut request, token.is_some())).await?,
         false => shared.forwarder.forward(&mut request).await,
     };
+    let answers = shared.forwarder.answers();
     if !streams::is_event_stream(&answer) {
-        return Ok(answer);
+        if !answers.admits_answer(answer.body().length()) && route.is_public_read(&request.method) {
+            return Err(Problem::new(Code::Overloaded, AnswerBudget::FULL));
+        }
+        return Ok(answer.map(|body| body.counted(answers, request.is_write())));
     }
     // Event streams end at shutdown, and when their key is revoked. Clients then reconnect,
     // maybe to another balancer.
@@ -301,5 +307,5 @@ async fn forward(
             () = revoked => {}
         }
     };
-    Ok(answer.map(|body| body.take_until(end)))
+    Ok(answer.map(|body| answers.hold_events(Content::new(body.take_until(end))).into()))
 }

@@ -17,8 +17,10 @@ use futures_util::stream::{self, StreamExt as _};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderValue, Response};
 use leaderboard_app_http::body::Body;
+use leaderboard_app_http::budget::AnswerBudget;
 use leaderboard_app_http::headers::{JOIN, RAFT_CLUSTER, RAFT_LEADER, SHARED_STREAM};
 use leaderboard_app_http::model::is_proxy_login;
+use leaderboard_app_http::weight;
 use percent_encoding::percent_decode_str;
 use raft_env::sim;
 use raft_env::sync::lock;
@@ -44,6 +46,9 @@ use upstream::{Source, Upstream};
 
 /// The descriptors that a balancer keeps for connections to nodes, less those of the lanes to three nodes.
 const UPSTREAMS: usize = 640;
+
+/// A list takes the memory of one more viewer for so many rows.
+const ROWS_PER_VIEWER: usize = 125;
 
 /// All lists that viewers follow.
 pub(crate) struct Streams {
@@ -73,6 +78,7 @@ struct Subscription {
     /// Set when a node has admitted a viewer.
     running: OnceLock<Running>,
     _permit: OwnedSemaphorePermit,
+    _permits_for_rows: Vec<OwnedSemaphorePermit>,
 }
 
 struct Running {
@@ -115,8 +121,11 @@ impl Streams {
         {
             return Ok((Arc::clone(known), false));
         }
+        let rows = weight::of_list_in_query(key.target.split_once('?').map(|(_, query)| query));
+        let for_rows = (0..rows / ROWS_PER_VIEWER).map(|_| self.try_permit());
         let new = Arc::new(Subscription {
             _permit: self.try_upstream_permit()?,
+            _permits_for_rows: for_rows.collect::<Result<_, _>>()?,
             streams: Arc::clone(self),
             key: key.clone(),
             running: OnceLock::new(),
@@ -162,6 +171,9 @@ impl Streams {
         let start = timeout_at(request.deadline, events.read_start(resumes)).await.ok().flatten();
         let (first, position) = start
             .ok_or_else(|| Problem::new(Code::NoNodeReachable, "the node's stream broke off"))?;
+        if !self.forwarder.answers().admits_answer(first.len()) {
+            return Err(Problem::new(Code::Overloaded, AnswerBudget::FULL));
+        }
 
         let cluster = request.headers.get(RAFT_CLUSTER).and_then(copy);
         let source = Source {

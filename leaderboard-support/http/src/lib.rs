@@ -12,6 +12,7 @@
 //! | [`byte_size`], [`duration`], [`hex`], [`integer`], [`threads`] | values of options and parameters |
 //! | [`recorder`], [`build_info`] | metrics, and the version that they name |
 //! | `node_answer`, `greeting` | whether a node answers, or another server at its address |
+//! | `weight`, `budget` | what a request costs, and the bounds on the bytes of bodies and answers |
 //! | `listen` | addresses to listen on, which may have host names |
 //! | `advice`, `escape` | suggested commands and foreign text, safe for a shell and a terminal |
 //! | `stream` | the list of a live ranking, and its events |
@@ -25,6 +26,8 @@ pub mod address;
 #[doc(hidden)]
 pub mod advice;
 pub mod body;
+#[doc(hidden)]
+pub mod budget;
 pub mod build_info;
 pub mod byte_size;
 pub mod connection;
@@ -61,6 +64,8 @@ pub mod socket;
 #[doc(hidden)]
 pub mod stream;
 pub mod threads;
+#[doc(hidden)]
+pub mod weight;
 
 #[doc(hidden)]
 pub use released::args;

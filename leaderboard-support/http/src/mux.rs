@@ -101,6 +101,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
         }
         if self.held.len() < PREFIX_BYTES + length {
+            // All at once: a buffer that doubles would be copied, and outgrow the message that keeps it.
+            if length > READ_BYTES {
+                self.held.reserve(PREFIX_BYTES + length - self.held.len() + READ_BYTES / 4);
+            }
             return Ok(None);
         }
         self.held.advance(PREFIX_BYTES);

@@ -30,6 +30,14 @@ pub enum Kind {
     AdminRequest,
 }
 
+impl Kind {
+    /// Whether the request may change something.
+    #[doc(hidden)]
+    pub const fn is_write(self) -> bool {
+        !matches!(self, Self::Read | Self::Stream)
+    }
+}
+
 /// One method of one path.
 #[derive(Debug)]
 pub struct Route {
@@ -381,6 +389,15 @@ impl Path {
         let is_static = self.routes.is_empty() && !self.is_unknown();
         let is_file = is_static || self.pattern == OPENAPI.pattern;
         body.exact() == Some(0) && (self.is_probe(method) || is_file && method.is_safe())
+    }
+
+    /// Whether visitors or players may read this. Their answers give way when too many wait for
+    /// clients, so that those of operators and moderators need not.
+    #[doc(hidden)]
+    pub fn is_public_read(&self, method: &Method) -> bool {
+        self.route(method).map_or(method.is_safe(), |route| {
+            route.players == Some(Players::Reading) || route.scopes.is_none()
+        })
     }
 
     /// The kind of a request with this method. Nodes may be newer than the balancer, so an unknown

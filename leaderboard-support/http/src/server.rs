@@ -3,9 +3,11 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use raft_env::net::{Listener, Stream};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
@@ -18,10 +20,12 @@ use super::connection::stream::ClientStream;
 use super::protection::Guard;
 
 mod busy_body;
+mod busy_time;
 mod handler;
 mod http1;
 mod http2;
 mod intake;
+use busy_time::BusyTime;
 pub use handler::{Handler, Limits};
 use intake::{ACCEPT_BATCH, Intake};
 
@@ -106,13 +110,21 @@ impl Server {
         connections: &mut JoinSet<()>,
     ) {
         let limit = ConnectionLimit::new(self.limits.connections_max);
+        let mut backlog = BusyTime::new("connections");
         for place_in_batch in (0..ACCEPT_BATCH).cycle() {
             if place_in_batch == 0 {
                 self.intake.pause_accepting().await;
             }
             // Ended connections are removed before more begin, so the set stays bounded.
             while connections.try_join_next().is_some() {}
-            match listener.accept().await {
+            let mut accepting = pin!(listener.accept());
+            let waiting = accepting.as_mut().now_or_never();
+            backlog.record_busy();
+            let accepted = match waiting {
+                Some(accepted) => accepted,
+                None => accepting.inspect(|_| backlog.record_idle()).await,
+            };
+            match accepted {
                 Ok((stream, client)) => {
                     let Some(client_permit) = self.guard.try_connection_permit(client.ip()) else {
                         log!(H, debug, %client, "closed a connection: its client has too many");

@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use leaderboard_app::certs::{self, CertsArgs};
 use leaderboard_app::protection::CertificateFiles;
+use raft_env::net::Stream;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
@@ -50,7 +50,7 @@ pub(crate) async fn connect(
     address: SocketAddr,
     authority: &Path,
     protocols: &[&str],
-) -> io::Result<TlsStream<TcpStream>> {
+) -> io::Result<TlsStream<Stream>> {
     connect_with_version(address, authority, protocols, &TLS13).await
 }
 
@@ -59,7 +59,7 @@ pub(crate) async fn connect_with_version(
     authority: &Path,
     protocols: &[&str],
     version: &'static rustls::SupportedProtocolVersion,
-) -> io::Result<TlsStream<TcpStream>> {
+) -> io::Result<TlsStream<Stream>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(authority.join("ca.pem")).unwrap()).unwrap();
     #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
@@ -70,7 +70,7 @@ pub(crate) async fn connect_with_version(
         .with_root_certificates(roots)
         .with_no_client_auth();
     config.alpn_protocols = protocols.iter().map(|&it| it.into()).collect();
-    let stream = TcpStream::connect(address).await?;
+    let stream = service_tests::raw::connect(address).await?;
     let name = ServerName::try_from("localhost").unwrap();
     TlsConnector::from(Arc::new(config)).connect(name, stream).await
 }

@@ -244,6 +244,21 @@ tests:
         eval_time: 2m
         exp_samples:
           - { labels: '{alertname="LeaderboardBalancerHasNoNode",instance="c"}', value: 1 }
+  - name: clients queue at two balancers, seldom at a third, and during one spike at a fourth
+    interval: 15s
+    input_series:
+      - { series: 'raft_is_leader{job="leaderboard-node",instance="a"}', values: 1x300 }
+      - { series: 'http_intake_busy_seconds_total{job="leaderboard-balancer",instance="c",queue="connections"}', values: 0+15x300 }
+      - { series: 'http_intake_busy_seconds_total{job="leaderboard-balancer",instance="c",queue="requests"}', values: 0+15x300 }
+      - { series: 'http_intake_busy_seconds_total{job="leaderboard-balancer",instance="d",queue="requests"}', values: 0+13x300 }
+      - { series: 'http_intake_busy_seconds_total{job="leaderboard-balancer",instance="e",queue="requests"}', values: 0+3x300 }
+      - { series: 'http_intake_busy_seconds_total{job="leaderboard-balancer",instance="f",queue="requests"}', values: 0x19 0+15x12 180x300 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="LeaderboardBalancerBusy",instance="c"}', value: 1 }
+          - { labels: '{alertname="LeaderboardBalancerBusy",instance="d"}', value: 1 }
   - name: one balancer fails many requests, one few, one is idle, and one had a short outage
     interval: 15s
     input_series:

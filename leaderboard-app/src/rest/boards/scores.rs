@@ -27,6 +27,7 @@ use crate::rest::common::refusal::{not_understood, refusal_to_problem};
 use crate::rest::common::request::Deadline;
 use crate::rest::common::response::json;
 use crate::rest::common::write::{WriteOptions, WriteResult, mark_idempotency_unrecorded};
+use crate::turns::Work;
 
 /// The result of a submitted score.
 #[derive(Serialize, JsonSchema)]
@@ -256,7 +257,10 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
     let season =
         target_season(params.text("season")?, params.boolean("all_time_only")?.unwrap_or(false))?;
     let wants_ranks = params.boolean("season_ranks")?.unwrap_or(false);
-    if let Some(rows) = read_batch(&mut params)? {
+    let turn = if params.has("scores") { Some(api.turns.take(Work::List).await) } else { None };
+    let rows = read_batch(&mut params)?;
+    drop(turn);
+    if let Some(rows) = rows {
         let rows = normalize_player_names(&api, &writing, rows).await?;
         return submit_batch(
             &api,
@@ -322,6 +326,8 @@ async fn submit_batch(
     }
     let decided =
         writing.propose(api, Action::Submit { board: board.as_str(), season, scores }).await?;
+    // This wait has no time limit: the write has run, and must get its answer.
+    let _turn = api.turns.take(Work::List).await;
     let state = if wants_ranks { Box::pin(writing.read_after(api, &decided)).await } else { None };
     let after = state.as_ref().and_then(|it| it.board(board));
     let mut outcomes = decided.per_score(board)?.iter().copied();

@@ -10,6 +10,7 @@ use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::headers::{JOIN, RAFT_INDEX, RAFT_TERM, SHARED_STREAM};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
+use leaderboard_app_http::weight::ROWS_PER_WEIGHT;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::types::BoardId;
 use raft_grpc::{Consistency, LogIndex, LogPosition, RaftHandle};
@@ -19,6 +20,7 @@ use tokio::time::timeout;
 use super::with_season_param;
 use crate::feeds::feed::{Feed, ResumePoint};
 use crate::feeds::list::{NotFound, Subscription};
+use crate::feeds::streams::Refusal;
 use crate::rest::admin::events::{SubscriberGuard, event_stream};
 use crate::rest::common::api::Api;
 use crate::rest::common::params::Params;
@@ -26,6 +28,7 @@ use crate::rest::common::path;
 use crate::rest::common::problem::{Code, Problem};
 use crate::rest::common::read::parse_min_index;
 use crate::rest::common::request::Deadline;
+use crate::turns::Work;
 
 mod subscriber;
 #[cfg(test)]
@@ -41,6 +44,9 @@ const ROWS_WITH_METADATA_MAX: i64 = 100;
 
 /// How long a client may have to wait until this node is fresh enough.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+
+const NO_ROOM_FOR_LIST: &str = "The lists that clients follow fill their share of this node's memory; \
+    follow fewer rows, or use another node.";
 
 /// The name of a header, and of a parameter for clients that cannot set headers.
 const LAST_EVENT_ID: &str = "last-event-id";
@@ -76,14 +82,19 @@ pub(crate) async fn stream_ranking(api: Arc<Api>, request: Request) -> Result<Re
         .transpose()?;
     let (position, level, had) = wait_for_applied(&api.raft, seen, least, deadline).await?;
     let missing = |missing| not_found(&wanted, missing).with_read_position(position, level);
-    let state = async {
-        api.raft
-            .read_within(Consistency::Stale, deadline.remaining())
-            .await
-            .map_err(Problem::from_read_error)
+    let is_heavy = wanted.weight() > ROWS_PER_WEIGHT;
+    let work = if is_heavy { Work::HeavyRead } else { Work::LightRead };
+    let in_turn = async {
+        let taken = api.turns.take_with_state(work, &api.raft, deadline.remaining()).await;
+        taken.map_err(Problem::from_read_error)
     };
     let body = if let Some(place) = place {
-        let (feed, steps) = streams.subscribe(wanted.clone(), &state.await?).map_err(missing)?;
+        let subscribed =
+            in_turn.await.map(|(state, _turn)| streams.subscribe(wanted.clone(), &state));
+        let (feed, steps) = subscribed?.map_err(|refusal| match refusal {
+            Refusal::NotFound(what) => missing(what),
+            Refusal::NoRoom => Problem::retryable(Code::Overloaded, NO_ROOM_FOR_LIST),
+        })?;
         if had == ResumePoint::Nothing {
             // After this time, the rest arrives as a change.
             let limit = deadline.remaining().min(CATCH_UP_TIMEOUT);
@@ -91,7 +102,10 @@ pub(crate) async fn stream_ranking(api: Arc<Api>, request: Request) -> Result<Re
         }
         Subscriber::new(feed, steps, had, SubscriberGuard::new(place)).into_body()
     } else {
-        let feed = Feed::new(wanted.clone(), api.raft.clone(), &state.await?).map_err(missing)?;
+        let (feed, _turn) = {
+            let (state, turn) = in_turn.await?;
+            (Feed::new(wanted.clone(), api.raft.clone(), &state).map_err(missing)?, turn)
+        };
         subscriber::join_body(&feed, had).await
     };
     let mut response = event_stream(body);

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use http::HeaderValue;
+use leaderboard_app_http::budget::AnswerBudget;
 use leaderboard_app_http::health::HealthCheck;
 use leaderboard_app_http::page_cache::PageCache;
 use leaderboard_app_http::protection::Guard;
@@ -19,6 +20,7 @@ use crate::tasks::command_version::CommandVersion;
 use crate::tasks::disk_space::DiskMonitor;
 use crate::tasks::erasure::Erasure;
 use crate::tasks::summary;
+use crate::turns::Turns;
 
 /// A node, as its handlers see it.
 pub(crate) struct Api {
@@ -55,6 +57,8 @@ pub(crate) struct Api {
     pub(crate) health: Mutex<HealthCheck>,
     pub(crate) guard: Arc<Guard>,
     pub(crate) pages: PageCache,
+    pub(crate) answers: AnswerBudget,
+    pub(crate) turns: Arc<Turns>,
     pub(crate) summaries: summary::SummaryCache,
 }
 

@@ -10,17 +10,20 @@ use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::etag::IfNoneMatch;
 use leaderboard_app_http::headers::{CONSISTENCY, RAFT_MIN_INDEX};
 use leaderboard_app_http::routes;
+use leaderboard_app_http::weight::ROWS_PER_WEIGHT;
 use leaderboard_app_state::board::Board;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::types::BoardId;
 use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard, RoleKind};
 
 use super::api::Api;
+use super::cost::{self, HasRoom};
 use super::etag::Validator;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::{Deadline, single_header};
 use super::response::set_position_headers;
+use crate::turns::Work;
 
 /// The parameter that names a level; all reads of boards allow it.
 pub(crate) const PARAMETER: &str = "consistency";
@@ -94,6 +97,7 @@ pub(crate) struct ReadOptions {
     /// The key of the response in the cache of pages, if it is one. Its links depend on the level.
     page: Option<String>,
     hashes_body: bool,
+    is_heavy: bool,
 }
 
 impl ReadOptions {
@@ -114,9 +118,10 @@ impl ReadOptions {
             IfNoneMatch::default()
         };
         let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
-        let is_page = routes::find(path).is_page(request.method());
+        let route = routes::find(path);
+        let (is_page, is_heavy) = (route.is_page(request.method()), cost::is_heavy(route, request));
         let page = is_page.then(|| [level.name(), path, "?", query].concat());
-        Ok(Self { level, least, deadline, known, page, hashes_body: false })
+        Ok(Self { level, least, deadline, known, page, hashes_body: false, is_heavy })
     }
 
     /// The same, for a request that continues a response which reflected `index`.
@@ -207,7 +212,12 @@ impl ReadOptions {
             let board = state.board(board).ok_or_else(missing)?;
             self.render(api, Validator::for_board(board, season), || look(board, index))
         };
-        self.read_with_etag(api, look).await
+        let rows_max = |state: &Leaderboard| {
+            let Some(board) = state.board(board) else { return 0 };
+            let season = season.and_then(|name| board.season(name));
+            season.map_or_else(|| board.all_time(), |season| season.scores()).len() as usize
+        };
+        self.read_with_etag(api, rows_max, look).await
     }
 
     /// Responds with the result of `look` for all boards.
@@ -219,7 +229,7 @@ impl ReadOptions {
         let look = |state: &Leaderboard, _| {
             self.render(api, Validator::for_all_boards(state), || Ok(look(state)))
         };
-        self.read_with_etag(api, look).await
+        self.read_with_etag(api, |state| state.boards().len(), look).await
     }
 
     /// Responds with the result of `look` for the whole state. No digest covers that, so the tag has the body.
@@ -229,10 +239,10 @@ impl ReadOptions {
         look: impl FnOnce(&Leaderboard) -> Result<Response, Problem>,
     ) -> Result<Response, Problem> {
         let this = self.with_body_in_etag();
-        this.read_with_etag(api, |state, _| {
+        let look = |state: &Leaderboard, _| {
             this.render(api, Validator::for_all_boards(state), || look(state))
-        })
-        .await
+        };
+        this.read_with_etag(api, |_| usize::MAX, look).await
     }
 
     /// The response, from the cache if it is a page, and its tag.
@@ -254,20 +264,47 @@ impl ReadOptions {
         Ok((response, validator.to_etag()))
     }
 
+    /// `rows_max` is how many rows the state has to offer: a small board makes every read light.
     async fn read_with_etag(
         &self,
         api: &Api,
+        rows_max: impl FnOnce(&Leaderboard) -> usize,
         look: impl FnOnce(&Leaderboard, LogIndex) -> Result<(Response, HeaderValue), Problem>,
     ) -> Result<Response, Problem> {
-        let (state, level) = self.read_state(api).await?;
+        let (work, level) = {
+            let (state, level) = self.read_state(api).await?;
+            let is_heavy = self.is_heavy && rows_max(&state) > ROWS_PER_WEIGHT;
+            let work = if is_heavy { Work::HeavyRead } else { Work::LightRead };
+            if let Some(_turn) = api.turns.try_take(work) {
+                return self.respond(&state, level, work, look);
+            }
+            (work, level)
+        };
+        // A later state is as fresh. Boxed, so that the future of a read that need not wait stays small.
+        let waiting =
+            Box::pin(api.turns.take_with_state(work, &api.raft, self.deadline.remaining()));
+        let (state, _turn) = waiting.await.map_err(Problem::from_read_error)?;
+        self.respond(&state, level, work, look)
+    }
+
+    fn respond(
+        &self,
+        state: &ReadGuard<'_, Leaderboard>,
+        level: Level,
+        work: Work,
+        look: impl FnOnce(&Leaderboard, LogIndex) -> Result<(Response, HeaderValue), Problem>,
+    ) -> Result<Response, Problem> {
         let position = state.applied();
-        let looked = look(&state, position.index);
+        let looked = look(state, position.index);
         let (mut response, tag) =
             looked.map_err(|problem| problem.with_read_position(position, level))?;
         // Only now is it certain that the resource exists (RFC 9110 §13.2.1).
         if self.known.matches(&tag) {
             *response.status_mut() = StatusCode::NOT_MODIFIED;
             *response.body_mut() = Body::empty();
+        }
+        if work == Work::HeavyRead {
+            response.extensions_mut().insert(HasRoom);
         }
         set_position_headers(&mut response, position);
         let headers = response.headers_mut();

@@ -7,6 +7,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use leaderboard_app_http::body::Body;
+use leaderboard_app_http::budget::NoRoomForBody;
 use leaderboard_app_http::duration::parse_request_timeout;
 use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, REQUEST_TIMEOUT};
 use leaderboard_app_state::idempotency::IdempotencyKey;
@@ -147,6 +148,10 @@ pub(crate) async fn read_body(
     match tokio::time::timeout(deadline.remaining(), whole).await {
         Ok(Ok(body)) => Ok(body.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(too_large()),
+        Ok(Err(error)) if error.is::<NoRoomForBody>() => {
+            let detail = "This node holds too many request bodies; try again in a second.";
+            Err(Problem::retryable(Code::Overloaded, detail))
+        }
         Ok(Err(_)) => Err(Problem::retryable(
             Code::IncompleteBody,
             "The connection or the encoding broke off before the end of the body.",

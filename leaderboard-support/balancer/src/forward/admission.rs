@@ -3,6 +3,9 @@
 //! The others wait in order of arrival. A refusal would cost almost as much as a read, and come back
 //! as a retry. A request waits for at most half of its time, or in a long queue each would get its
 //! place with no time left.
+//!
+//! A heavy request takes as many places as it weighs. Heavy requests share only a part of the lane,
+//! and wait for that part first, so light ones never queue behind a crowd of them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +26,12 @@ const VIEWERS_RESERVE_MAX: usize = 2048;
 /// Waiting requests leave an eighth of the connections to lanes that are not blocked, or this many.
 const QUEUES_RESERVE_MAX: usize = 512;
 
+/// Heavy requests leave this share of a lane to light ones.
+const LIGHT_SHARE: usize = 4;
+
+/// No request takes more than this share of a lane: an import keeps its places for seconds.
+const HEAVIEST_SHARE: usize = 8;
+
 #[derive(Debug)]
 pub(crate) struct Admission {
     queues: [Queue; Lane::ALL.len()],
@@ -38,8 +47,15 @@ pub(crate) struct Admission {
 struct Queue {
     places: usize,
     free: Semaphore,
+    free_for_heavy: Semaphore,
     waiting: AtomicUsize,
     dropped: AtomicU64,
+}
+
+/// The places of a request, until this is dropped.
+pub(crate) struct Places<'a> {
+    _in_lane: SemaphorePermit<'a>,
+    _among_heavy: Option<SemaphorePermit<'a>>,
 }
 
 /// A lane at one moment.
@@ -57,6 +73,7 @@ impl Admission {
         let queues = Lane::ALL.map(|lane| Queue {
             places: lane.places(),
             free: Semaphore::new(lane.places()),
+            free_for_heavy: Semaphore::new(lane.places() - lane.places() / LIGHT_SHARE),
             waiting: AtomicUsize::new(0),
             dropped: AtomicU64::new(0),
         });
@@ -80,23 +97,41 @@ impl Admission {
         Arc::clone(&self.viewers).try_acquire_owned().ok()
     }
 
-    /// Takes a place, for as long as the permit is kept. `None` if there is none in time.
+    /// Takes the places for a request of this weight. `None` if there are none in time.
     pub(crate) async fn enter(
         &self,
         lane: Lane,
+        weight: usize,
         arrived: Instant,
         deadline: Instant,
-    ) -> Option<SemaphorePermit<'_>> {
+    ) -> Option<Places<'_>> {
         let queue = &self.queues[lane as usize];
-        if let Ok(place) = queue.free.try_acquire() {
-            return Some(place);
+        let count = weight.min(queue.places / HEAVIEST_SHARE).max(1) as u32;
+        let until = arrived + (deadline - arrived) / 2;
+        let among_heavy = match weight > 1 {
+            true => Some(self.acquire(queue, &queue.free_for_heavy, count, until).await?),
+            false => None,
+        };
+        let in_lane = self.acquire(queue, &queue.free, count, until).await?;
+        Some(Places { _in_lane: in_lane, _among_heavy: among_heavy })
+    }
+
+    async fn acquire<'a>(
+        &self,
+        queue: &Queue,
+        free: &'a Semaphore,
+        count: u32,
+        until: Instant,
+    ) -> Option<SemaphorePermit<'a>> {
+        if let Ok(places) = free.try_acquire_many(count) {
+            return Some(places);
         }
         if self.busy_connections() > self.requests_max {
             return None;
         }
         sim::probe("a request waits for a place");
         let _waiting = GaugeGuard::new(&queue.waiting);
-        timeout_at(arrived + (deadline - arrived) / 2, queue.free.acquire()).await.ok()?.ok()
+        timeout_at(until, free.acquire_many(count)).await.ok()?.ok()
     }
 
     fn busy_connections(&self) -> usize {
@@ -152,12 +187,16 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(10);
 
-    async fn enter(admission: &Admission, lane: Lane) -> Option<SemaphorePermit<'_>> {
-        let _request = admission.track_request();
-        admission.enter(lane, Instant::now(), Instant::now() + TIMEOUT).await
+    async fn enter(admission: &Admission, lane: Lane) -> Option<Places<'_>> {
+        enter_with(admission, lane, 1).await
     }
 
-    async fn fill(admission: &Admission, lane: Lane) -> Vec<Option<SemaphorePermit<'_>>> {
+    async fn enter_with(admission: &Admission, lane: Lane, weight: usize) -> Option<Places<'_>> {
+        let _request = admission.track_request();
+        admission.enter(lane, weight, Instant::now(), Instant::now() + TIMEOUT).await
+    }
+
+    async fn fill(admission: &Admission, lane: Lane) -> Vec<Option<Places<'_>>> {
         join_all((0..lane.places()).map(|_| enter(admission, lane))).await
     }
 
@@ -170,6 +209,20 @@ mod tests {
                 assert_eq!(enter(&admission, lane).await.is_some(), lane != full);
             }
             assert_eq!(begun.elapsed(), TIMEOUT / 2);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn heaviest_request_gets_its_turn_among_light_ones_in_every_lane() {
+        let admission = Admission::new(60_000);
+        for lane in Lane::ALL {
+            let light = fill(&admission, lane).await;
+            let mut heavy = Box::pin(enter_with(&admission, lane, usize::MAX));
+            assert!(heavy.as_mut().now_or_never().is_none());
+            let mut later = Vec::from_iter(light.iter().map(|_| Box::pin(enter(&admission, lane))));
+            later.retain_mut(|request| request.now_or_never().is_none());
+            drop(light);
+            assert!(tokio::task::unconstrained(heavy).now_or_never().unwrap().is_some());
         }
     }
 

@@ -1,4 +1,4 @@
-//! Request coalescing: identical reads of a page share one request to a node.
+//! Request coalescing: identical reads of a page, or probes, share one request to a node.
 //!
 //! A read shares only a request that is sent after the read has arrived. So the node's state is as
 //! fresh as if it had got the read itself, and a linearizable read stays linearizable.

@@ -8,9 +8,11 @@ use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, SizeHint};
 use leaderboard_app_http::body::Body as Content;
+use leaderboard_app_http::budget::AnswerBudget;
 
 use crate::nodes::dialer::error_chain;
 use crate::nodes::node::Attempt;
+use crate::nodes::pool::RELAYED_BYTES_MAX;
 
 /// The body of a reply: complete, or streamed from a node.
 pub(crate) struct ReplyBody {
@@ -34,6 +36,24 @@ impl ReplyBody {
             error
         });
         Self { content: Content::new(content), ..self }
+    }
+
+    /// The same, counted against the budget until it is sent, if its length is known.
+    pub(crate) fn counted(self, budget: &AnswerBudget, is_write: bool) -> Self {
+        if !budget.counts(self.length()) {
+            return self;
+        }
+        let buffered_max = match self.content {
+            Content::Full(_) => usize::MAX,
+            Content::Streamed(_) => RELAYED_BYTES_MAX,
+        };
+        // Around the attempt, so that cutting a client off is no error of the node.
+        budget.hold(Content::new(self), buffered_max, is_write).into()
+    }
+
+    /// 0 if it is not known.
+    pub(crate) fn length(&self) -> usize {
+        self.size_hint().exact().map_or(0, |bytes| bytes as usize)
     }
 
     /// The same, but a streamed body ends when `end` resolves, or its node stops answering or leaves.

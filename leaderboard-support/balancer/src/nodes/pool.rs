@@ -29,6 +29,10 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// An answer up to this length is read at once, so that no slow client holds a connection.
 const BUFFERED_BYTES_MAX: u64 = 128 << 10;
 
+/// How much of a longer answer is read at once, and how much memory the answer then takes at most.
+const READ_BYTES_MAX: usize = 64 << 10;
+pub(crate) const RELAYED_BYTES_MAX: usize = 4 * READ_BYTES_MAX;
+
 type Sender = http1::SendRequest<Full<Bytes>>;
 
 /// The longest idle connection is the first.
@@ -100,7 +104,9 @@ fn take_idle(idle: &Idle) -> Option<Sender> {
 
 async fn open(dialer: &Dialer) -> Result<Sender, ConnectError> {
     let failed = |error: hyper::Error| ConnectError::new(&error);
-    let (mut sender, driver) = http1::handshake(dialer.connect().await?).await.map_err(failed)?;
+    let connection = dialer.connect().await?;
+    let handshake = http1::Builder::new().max_buf_size(READ_BYTES_MAX).handshake(connection);
+    let (mut sender, driver) = handshake.await.map_err(failed)?;
     tokio::spawn(driver);
     sender.ready().await.map_err(failed)?;
     Ok(sender)

@@ -3,7 +3,7 @@
 use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::headers::{CONSISTENCY, RAFT_MIN_INDEX};
 use leaderboard_app_http::routes::{self, Kind, Route};
-use percent_encoding::percent_decode_str;
+use leaderboard_app_http::weight::query_value;
 
 use super::ClientRequest;
 use super::session::parse_index;
@@ -34,16 +34,19 @@ impl ClientRequest {
             return *lane;
         }
         if path == routes::READYZ.pattern {
-            return match self.level_in_query("level") {
-                Some(Level::Stale) => Lane::Health,
-                _ => Lane::Readiness,
-            };
+            return if self.is_stale_probe() { Lane::Stale } else { Lane::Readiness };
+        }
+        // The stream of a ranking has no level: it begins with a linearizable read.
+        if self.kind == Kind::Stream && routes::find(path).pattern == routes::FOLLOW_BOARD.pattern {
+            return Lane::Stream;
         }
         if !self.is_page && !path.starts_with("/v1/") && routes::FILES.contains(&path) {
             return Lane::Stale;
         }
         match self.level() {
             Level::Linearizable | Level::Leader => strict,
+            // A cursor contains an index, which only nodes can read.
+            _ if query_value(self.target.query(), "cursor").is_some() => Lane::Future,
             Level::Session | Level::Stale => match self.min_index() {
                 None => Lane::Stale,
                 Some(index) if index <= committed => Lane::Session,
@@ -52,15 +55,19 @@ impl ClientRequest {
         }
     }
 
+    /// Whether this is `/readyz?level=stale`, by which games learn an index before they send a score.
+    pub(super) fn is_stale_probe(&self) -> bool {
+        self.target.path() == routes::READYZ.pattern
+            && self.level_in_query("level") == Some(Level::Stale)
+    }
+
     pub(super) fn level(&self) -> Level {
         let in_header = || Level::from_name(self.headers.get(CONSISTENCY)?.to_str().ok()?);
         self.level_in_query("consistency").or_else(in_header).unwrap_or_default()
     }
 
     fn level_in_query(&self, parameter: &str) -> Option<Level> {
-        let mut pairs = self.target.query()?.split('&').filter_map(|pair| pair.split_once('='));
-        let (_, value) = pairs.find(|(name, _)| percent_decode_str(name).eq(parameter.bytes()))?;
-        Level::from_name(&percent_decode_str(value).decode_utf8_lossy())
+        Level::from_name(&query_value(self.target.query(), parameter)?)
     }
 
     fn min_index(&self) -> Option<u64> {
@@ -92,8 +99,12 @@ mod tests {
             ("GET /v1/boards?consistency=session", Some((RAFT_MIN_INDEX, "8")), Lane::Future),
             ("GET /cluster", Some((RAFT_MIN_INDEX, "8;seen")), Lane::Stale),
             ("GET /v1/boards/b/stream", None, Lane::Stream),
+            ("GET /v1/boards/b/stream", Some((CONSISTENCY, "stale")), Lane::Stream),
+            ("GET /v1/boards/b/export", Some((CONSISTENCY, "stale")), Lane::Stale),
+            ("GET /v1/boards/b/top?cursor=ab&consistency=stale", None, Lane::Future),
+            ("GET /v1/boards/b/top?cursor=ab", None, Lane::Read),
             ("GET /readyz", None, Lane::Readiness),
-            ("GET /readyz?level=stale", None, Lane::Health),
+            ("GET /readyz?level=stale", None, Lane::Stale),
             ("HEAD /metrics", None, Lane::Health),
         ] {
             let (method, target) = line.split_once(' ').unwrap();

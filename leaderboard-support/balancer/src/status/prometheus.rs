@@ -108,7 +108,7 @@ fn describe_metrics() {
         describe_gauge!("balancer_requests_in_flight", "Requests without an answer yet");
         describe_gauge!(
             "balancer_requests_in_progress",
-            "Requests that have a place in their lane"
+            "Places in a lane that requests have taken; a heavy request takes several"
         );
         describe_gauge!(
             "balancer_requests_waiting",

@@ -13,6 +13,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::timeout;
 
 use super::PREFIX_BYTES;
+use crate::budget::{Lease, Progress, Recipient};
 
 /// Backpressure: when this many bytes wait, requests use another connection, and a node stops
 /// reading requests.
@@ -36,13 +37,33 @@ pub(super) struct Outbox {
     changed: Notify,
     /// Something was written.
     has_room: Notify,
+    progress: Progress,
+    /// The peer has stalled, and others need the room of its answers.
+    cut: Notify,
+}
+
+/// What a request holds until its answer is written.
+#[derive(Debug)]
+pub(super) struct Share {
+    pub(super) _permit: OwnedSemaphorePermit,
+    pub(super) lease: Option<Lease>,
+}
+
+impl Recipient for Outbox {
+    fn progress(&self) -> &Progress {
+        &self.progress
+    }
+
+    fn cut_off(&self) {
+        self.cut.notify_one();
+    }
 }
 
 #[derive(Debug, Default)]
 struct FrameQueue {
     bytes: BytesMut,
-    /// Permits that are returned when these bytes are written.
-    shares: Vec<OwnedSemaphorePermit>,
+    /// Returned when these bytes are written.
+    shares: Vec<Share>,
     closed: bool,
     /// The number of frames since the last write.
     count: usize,
@@ -84,13 +105,13 @@ impl Outbox {
 
     /// Adds a frame with the message that `write` appends; `false` if nothing can be sent any more.
     pub(super) fn push(&self, number: u64, write: impl FnOnce(&mut BytesMut)) -> bool {
-        self.push_with_permit(None, number, write)
+        self.push_with_share(None, number, write)
     }
 
-    /// The same, but returns the permit `share` when the frame is written.
-    pub(super) fn push_with_permit(
+    /// The same, but returns `share` when the frame is written.
+    pub(super) fn push_with_share(
         &self,
-        share: Option<OwnedSemaphorePermit>,
+        share: Option<Share>,
         number: u64,
         write: impl FnOnce(&mut BytesMut),
     ) -> bool {
@@ -141,7 +162,11 @@ impl Outbox {
         &self,
         connection: impl AsyncWrite + Send + 'static,
     ) -> io::Result<()> {
-        let written = self.write_frames(Box::pin(connection)).await;
+        let written = tokio::select! {
+            biased;
+            written = self.write_frames(Box::pin(connection)) => written,
+            () = self.cut.notified() => Err(io::ErrorKind::TimedOut.into()),
+        };
         // Also after an error: no task must wait for room that never comes.
         let mut frames = self.lock_queue();
         *frames = FrameQueue { closed: true, ..FrameQueue::default() };
@@ -170,10 +195,12 @@ impl Outbox {
             self.has_room.notify_one();
             let mut left = &writing[..];
             while !left.is_empty() {
-                match timeout(STALL_MAX, connection.write(left)).await?? {
-                    0 => return Err(io::ErrorKind::WriteZero.into()),
-                    written => left = &left[written..],
+                let written = timeout(STALL_MAX, connection.write(left)).await??;
+                if written == 0 {
+                    return Err(io::ErrorKind::WriteZero.into());
                 }
+                self.progress.record(written);
+                left = &left[written..];
             }
             // TLS buffers data until it is flushed.
             timeout(STALL_MAX, connection.flush()).await??;
@@ -192,17 +219,22 @@ impl Outbox {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::{Arc, Weak};
+
     use futures_util::FutureExt as _;
+    use tokio::sync::Semaphore;
+    use tokio::time::Instant;
 
     use super::super::FrameReader;
     use super::*;
+    use crate::budget::AnswerBudget;
 
     /// As with TLS, the bytes of an early write stay in a buffer, and no later frame comes.
     #[tokio::test]
     async fn inline_write_is_flushed() {
         let (near, far) = tokio::io::duplex(1 << 20);
-        let outbox = std::sync::Arc::new(Outbox::default());
-        let writing = std::sync::Arc::clone(&outbox);
+        let outbox = Arc::new(Outbox::default());
+        let writing = Arc::clone(&outbox);
         tokio::spawn(async move { writing.write_to(tokio::io::BufWriter::new(near)).await });
         while outbox.lock_queue().idle.is_none() {
             tokio::task::yield_now().await;
@@ -210,6 +242,21 @@ mod tests {
         (0..EARLY_WRITE_FRAMES).for_each(|_| assert!(outbox.push(1, |_| {})));
         assert!(outbox.lock_queue().bytes.is_empty());
         assert!(timeout(STALL_MAX, FrameReader::new(far).next()).await.unwrap().unwrap().is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_peer_gives_the_room_of_its_answers_to_others() {
+        let (near, _far) = tokio::io::duplex(1 << 10);
+        let (outbox, answers) = (Arc::new(Outbox::default()), AnswerBudget::new(1));
+        let recipient: Weak<Outbox> = Arc::downgrade(&outbox);
+        let lease = answers.pool_for(16 << 20, false).map(|pool| pool.lease(16 << 20, recipient));
+        let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+        outbox
+            .push_with_share(Some(Share { _permit: permit, lease }), 1, |it| it.put_bytes(0, 2048));
+        let begun = Instant::now();
+        let (written, ()) =
+            tokio::join!(outbox.write_to(near), answers.long_answers().wait_for_room());
+        assert!(written.is_err() && begun.elapsed() < STALL_MAX / 5);
     }
 
     /// The smaller connection takes only a part of an early write, which ends within a frame.

@@ -4,12 +4,12 @@ use std::future::Future;
 use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONNECTION, FORWARDED, UPGRADE, VIA};
-use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri};
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
 use hyper_util::rt::TokioIo;
@@ -20,10 +20,12 @@ use tokio::time::timeout;
 
 use super::header_cache::HeaderCache;
 use super::message::{parse_request, put_response};
-use super::outbox::Outbox;
+use super::outbox::{Outbox, Share};
 use super::{FrameReader, GOAWAY, PATH, PROTOCOL};
 use crate::body::{Body, Response};
+use crate::budget::AnswerBudget;
 use crate::headers::FORWARDED_FOR;
+use crate::routes;
 
 /// Maximum number of multiplexed connections: one for each balancer, and some that are about to
 /// end.
@@ -31,16 +33,15 @@ const CONNECTIONS_MAX: usize = 32;
 
 /// Backpressure: the maximum size of all multiplexed reads in progress, until their answers are
 /// written, in KiB. When it is reached, reads need separate connections.
-pub(super) const BUDGET_KIB: usize = 128 << 10;
+pub(super) const BUDGET_KIB: usize = 16 << 10;
 
 /// The same for writes. When it is reached, the node stops reading, and TCP makes the balancers
 /// wait. That holds up reads too, so it has room for all the scores of three balancers.
 const WRITE_BUDGET_KIB: usize = 100 << 10;
 
-/// The cost of a request in addition to its bytes, in KiB: a write has a short answer, anything
-/// else may have a page of a thousand players.
-const WRITE_KIB: usize = 16;
-pub(super) const READ_KIB: usize = 128;
+/// The cost of a request in addition to its bytes, in KiB: its task, and a small answer. A larger
+/// answer counts against the [`AnswerBudget`].
+pub(super) const REQUEST_KIB: usize = 16;
 
 /// A longer answer needs a separate connection, so that it does not hold up others.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
@@ -74,6 +75,7 @@ pub struct MuxServer {
     places: Arc<Semaphore>,
     read_budget: Arc<Semaphore>,
     write_budget: Arc<Semaphore>,
+    answers: AnswerBudget,
 }
 
 impl MuxServer {
@@ -95,7 +97,15 @@ impl MuxServer {
             places: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             read_budget: Arc::new(Semaphore::new(BUDGET_KIB)),
             write_budget: Arc::new(Semaphore::new(WRITE_BUDGET_KIB)),
+            answers: AnswerBudget::new(CONNECTIONS_MAX),
         }
+    }
+
+    /// The same, but answers count against this budget until they are written.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_answer_budget(self, answers: AnswerBudget) -> Self {
+        Self { answers, ..self }
     }
 
     /// Accepts a multiplexed connection from `peer`, if there are not too many; `held` is kept
@@ -163,6 +173,7 @@ impl MuxServer {
         tasks: &mut JoinSet<()>,
     ) -> io::Result<()> {
         let (mut said_farewell, mut known) = (false, HeaderCache::default());
+        let answers = Arc::new(self.answers.clone());
         loop {
             outbox.wait_for_capacity().await;
             let idle_timeout = if said_farewell { GOAWAY_GRACE } else { self.idle_max };
@@ -194,10 +205,11 @@ impl MuxServer {
                 outbox.push(number, |out| put_response(out, status, &HeaderMap::new(), b""));
                 continue;
             };
-            let unanswered =
-                ResponseGuard { outbox: Arc::clone(outbox), number, share: Some(share) };
-            let is_safe = request.method().is_safe();
-            tasks.spawn(unanswered.send((self.answer)(request.map(Body::from), peer), is_safe));
+            let share = Some(Share { _permit: share, lease: None });
+            let unanswered = ResponseGuard { outbox: Arc::clone(outbox), number, share };
+            let (method, target) = (request.method().clone(), request.uri().clone());
+            let answering = (self.answer)(request.map(Body::from), peer);
+            tasks.spawn(unanswered.send(answering, method, target, Arc::clone(&answers)));
             while tasks.try_join_next().is_some() {}
         }
     }
@@ -210,8 +222,7 @@ impl MuxServer {
         bytes: usize,
     ) -> Option<OwnedSemaphorePermit> {
         let is_safe = request.method().is_safe();
-        let answer = if is_safe { READ_KIB } else { WRITE_KIB };
-        let weight = u32::try_from(answer + bytes / 1024).expect("messages have a limit");
+        let weight = u32::try_from(REQUEST_KIB + bytes / 1024).expect("messages have a limit");
         let budget = Arc::clone(if is_safe { &self.read_budget } else { &self.write_budget });
         let share = Arc::clone(&budget).try_acquire_many_owned(weight).ok();
         if is_safe || share.is_some() {
@@ -225,24 +236,30 @@ impl MuxServer {
 struct ResponseGuard {
     outbox: Arc<Outbox>,
     number: u64,
-    share: Option<OwnedSemaphorePermit>,
+    share: Option<Share>,
 }
 
 impl Drop for ResponseGuard {
     fn drop(&mut self) {
         if let Some(share) = self.share.take() {
-            self.outbox.push_with_permit(Some(share), self.number, |_| {});
+            self.outbox.push_with_share(Some(share), self.number, |_| {});
         }
     }
 }
 
 impl ResponseGuard {
-    async fn send(mut self, answering: ResponseFuture, is_safe: bool) {
+    async fn send(
+        mut self,
+        answering: ResponseFuture,
+        method: Method,
+        target: Uri,
+        answers: Arc<AnswerBudget>,
+    ) {
         let mut response = answering.await;
         let body = match std::mem::take(response.body_mut()) {
             Body::Full(bytes) => Some(bytes),
             // A response that goes on for long, or for ever, needs a separate connection.
-            Body::Streamed(body) if is_safe && body.size_hint().exact().is_none() => None,
+            Body::Streamed(body) if method.is_safe() && body.size_hint().exact().is_none() => None,
             Body::Streamed(body) => match Box::pin(body.collect()).await {
                 Ok(body) => Some(body.to_bytes()),
                 Err(_) => return,
@@ -250,8 +267,16 @@ impl ResponseGuard {
         };
         // Only requests that may be sent again are multiplexed, so also those that are not safe.
         let body = body.filter(|it| it.len() <= ANSWER_BYTES_MAX);
+        if let (Some(body), Some(share)) = (&body, &mut self.share)
+            && answers.counts(body.len())
+        {
+            let is_write = routes::find(target.path()).kind(&method).is_write();
+            let recipient: Weak<Outbox> = Arc::downgrade(&self.outbox);
+            let pool = answers.pool_for(body.len(), is_write);
+            share.lease = pool.map(|pool| pool.lease(body.len(), recipient));
+        }
         // Fails when the connection is broken, so that nobody can get the answer.
-        self.outbox.push_with_permit(self.share.take(), self.number, |out| match body {
+        self.outbox.push_with_share(self.share.take(), self.number, |out| match body {
             Some(body) => put_response(out, response.status(), response.headers(), &body),
             None => put_response(out, StatusCode::MISDIRECTED_REQUEST, &HeaderMap::new(), b""),
         });

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::message::{parse_request, parse_response, put_request, put_response};
-use super::server::{BUDGET_KIB, READ_KIB};
+use super::server::{BUDGET_KIB, REQUEST_KIB};
 use super::*;
 use crate::body::Body;
 use crate::connector::Connector;
@@ -154,7 +154,7 @@ async fn reads_over_memory_budget_need_separate_connection() {
     let node = Node::start(true).await;
     let mux = std::sync::Arc::new(node.connect_mux().await);
     let mut waiting = tokio::task::JoinSet::new();
-    for _ in 0..BUDGET_KIB / READ_KIB + 1 {
+    for _ in 0..BUDGET_KIB / REQUEST_KIB + 1 {
         let mux = std::sync::Arc::clone(&mux);
         waiting.spawn(async move { send_request(&mux, "/never", b"").await });
     }

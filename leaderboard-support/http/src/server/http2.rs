@@ -175,8 +175,8 @@ impl<H: Handler> Connection<H> {
         if head.headers.contains_key(CONNECTION) {
             self.close.notify_one();
         }
-        // A large answer counts until it is sent. Streams and downloads have limits of their own.
-        let _permit = (body.size_hint().exact() > Some(FRAME_BYTES as u64)).then_some(permit);
+        // An answer counts until it is sent. Streams and downloads have limits of their own.
+        let _permit = body.size_hint().exact().is_some().then_some(permit);
         match send_head(respond, Response::from_parts(head, ()), &body, wants_body)? {
             Some(mut stream) => send_body(&mut stream, &mut body, self.limits.head_timeout).await,
             None => Ok(()),

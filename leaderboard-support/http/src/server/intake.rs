@@ -23,6 +23,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
+use super::busy_time::BusyTime;
 use crate::connection::slots::Slot;
 
 /// Fewer turns make the batches to the nodes smaller, and more let work in progress wait longer.
@@ -53,7 +54,7 @@ pub(super) struct Intake {
     needs_refill: Notify,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Queue {
     /// If a turn is free, nothing waits.
     free: usize,
@@ -62,6 +63,7 @@ struct Queue {
     departures: u64,
     /// At most one for each connection, or each stream of HTTP/2.
     waiting: BTreeMap<u64, (Instant, oneshot::Sender<()>)>,
+    busy_time: BusyTime,
 }
 
 /// A place in the queue. Dropping it leaves the queue, or spends the turn that it has got.
@@ -74,7 +76,14 @@ struct Ticket<'a> {
 impl Intake {
     pub(super) fn new() -> Arc<Self> {
         let turns = sim::knob("turns of the intake", TURNS, 2);
-        let queue = Mutex::new(Queue { free: turns, ..Queue::default() });
+        let queue = Mutex::new(Queue {
+            free: turns,
+            spent: 0,
+            arrivals: 0,
+            departures: 0,
+            waiting: BTreeMap::new(),
+            busy_time: BusyTime::new("requests"),
+        });
         Arc::new(Self { queue, refill_at: turns / 2, needs_refill: Notify::new() })
     }
 
@@ -136,6 +145,9 @@ impl Intake {
             self.spend_turn(&mut queue);
             return None;
         }
+        if queue.waiting.is_empty() {
+            queue.busy_time.record_idle();
+        }
         queue.arrivals += 1;
         let (number, (sender, turn)) = (queue.arrivals, oneshot::channel());
         queue.waiting.insert(number, (Instant::now(), sender));
@@ -157,6 +169,9 @@ impl Queue {
     }
 
     fn refill(&mut self) {
+        if !self.waiting.is_empty() {
+            self.busy_time.record_busy();
+        }
         self.free += take(&mut self.spent);
         let is_lifo = self.delay() > LIFO_DELAY;
         while self.free > 0 {

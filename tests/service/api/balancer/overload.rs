@@ -145,3 +145,54 @@ fn write_diverted_from_the_trunk_is_never_denied() {
         assert_eq!(front.ejections().await, 0);
     });
 }
+
+/// The requests for `target` that a node has got.
+fn count_seen(node: &Node, target: &str) -> usize {
+    node.requests().iter().filter(|seen| seen.target == target).count()
+}
+
+#[test]
+fn long_lists_weigh_by_size_and_leave_places_to_single_scores() {
+    const LISTS: &str = "/v1/boards/b/scores";
+    simulate(async {
+        let node =
+            Node::start(|seen| if seen.target == LISTS { Action::Hang } else { Action::ok("a") })
+                .await;
+        let front = Transport::Mux.start_balancer(&[&node]).await;
+        let list = " ".repeat(127 << 10);
+        let lists = (0..16).map(|_| front.request("POST", LISTS, &[], &list));
+        let single = async {
+            sleep(5 * MOMENT).await;
+            assert_eq!(count_seen(&node, LISTS), 12, "three quarters of the lane, at 128 each");
+            let begun = Instant::now();
+            assert_eq!(front.post("/add_vote", "{}").await.text(), "a");
+            assert!(begun.elapsed() < MOMENT);
+        };
+        tokio::select! {
+            _ = join_all(lists) => panic!("the lists hang"),
+            () = single => {}
+        }
+    });
+}
+
+#[test]
+fn probes_before_scores_pass_a_full_lane_of_monitors_and_share_answers() {
+    const PROBE: &str = "/readyz?level=stale";
+    simulate(async {
+        let node =
+            Node::start(|seen| if seen.target == PROBE { Action::ok("a") } else { Action::Hang })
+                .await;
+        let front = Transport::Mux.start_balancer(&[&node]).await;
+        let probes = async {
+            sleep(MOMENT).await;
+            let probe = async |number| {
+                let token = format!("Bearer eyJh.eyJp.c2ln{number}");
+                front.request("GET", PROBE, &[("authorization", &token)], "").await.status
+            };
+            let begun = Instant::now();
+            assert!(join_all((0..BURST).map(probe)).await.iter().all(|status| *status == 200));
+            assert!(begun.elapsed() < MOMENT && count_seen(&node, PROBE) < BURST / 2);
+        };
+        tokio::join!(send_burst(&front, "/v1/cluster"), probes);
+    });
+}

@@ -19,6 +19,8 @@ use super::*;
 use crate::server::settings;
 use crate::tls_client::{self, issue_certificate};
 
+mod slow_readers;
+
 const STREAM: &str = "GET /v1/boards/default/stream";
 
 type Body = BoxBody<Bytes, Infallible>;

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use leaderboard_app_http::body::Body;
+use leaderboard_app_http::budget::AnswerBudget;
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::change::{Change, SCORES_MAX};
 use leaderboard_app_state::rules::Ranking;
@@ -16,6 +17,7 @@ use crate::feeds::feed::Feed;
 use crate::feeds::list::TopList;
 use crate::feeds::list::tests::{Row, apply_delta, event_data, rows};
 use crate::feeds::streams::Streams;
+use crate::turns::Turns;
 
 struct TestNode {
     raft: RaftHandle<Leaderboard>,
@@ -32,7 +34,8 @@ impl TestNode {
         let cluster = cluster.await.unwrap();
         let raft = cluster.node(NodeId::new(1).unwrap());
         let stop = watch::Sender::new(false);
-        let streams = Streams::new(raft.clone(), stop.subscribe(), 8);
+        let turns = Arc::new(Turns::new(AnswerBudget::new(8)));
+        let streams = Streams::new(raft.clone(), turns, stop.subscribe(), (8, 0));
         Self { raft, stop, streams, cluster, _directory: directory }
     }
 
@@ -183,4 +186,16 @@ async fn resumed_subscriber_gets_delta_from_own_index() {
     let erased = feed.message_for_subscriber(ResumePoint::Elsewhere(between), &step).await.unwrap();
     assert_eq!(first_line(&erased), "event: resync", "a delta would name the erased player");
     node.cluster.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn different_long_lists_are_bounded_and_followed_ones_stay_open() {
+    let node = TestNode::start().await;
+    node.submit_score("alice", 1).await;
+    let follow = |rows| {
+        node.streams.subscribe(Subscription { rows, ..subscription() }, &node.raft.read_stale())
+    };
+    let followed = Vec::from_iter((1..=1000).rev().map_while(|rows| follow(rows).ok()));
+    assert_eq!(followed.len(), 32);
+    assert!(follow(1000).is_ok() && follow(100).is_ok());
 }

@@ -1,0 +1,201 @@
+//! Turns at rendering: handlers share their threads with Raft, and must let it run in between.
+//!
+//! Work is measured. When it has used up a **time slice**, further work waits until the scheduler has
+//! run all else that is ready. So heartbeats and probes wait for about one slice and one piece of work,
+//! however many requests have become ready together. A request takes its turn only when its data is
+//! fresh enough, so waiting for a far leader holds up nothing.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+use leaderboard_app_http::budget::AnswerBudget;
+use leaderboard_app_state::leaderboard::Leaderboard;
+use raft_env::sim;
+use raft_grpc::{Consistency, RaftHandle, ReadError, ReadGuard};
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::yield_now;
+use tokio::time::{Instant, timeout};
+
+const SLICE_MICROSECONDS: usize = 4000;
+
+/// The kinds of work, each with a queue, so that none waits behind a crowd of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Work {
+    LightRead,
+    /// A read of many rows. It also waits until there is room for a long answer.
+    HeavyRead,
+    /// Reading a list of scores, or writing its results.
+    List,
+}
+
+/// So many requests from the front of each queue compete for the next slice.
+const CONTENDERS: [usize; 3] = [32, 4, 8];
+
+pub(crate) struct Turns {
+    queues: [Semaphore; 3],
+    slice: Arc<Slice>,
+    answers: AnswerBudget,
+}
+
+struct Slice {
+    microseconds: u64,
+    spent: AtomicU64,
+    renewed: Notify,
+}
+
+/// The time until this is dropped counts against the slice.
+pub(crate) struct Turn<'a> {
+    slice: &'a Arc<Slice>,
+    begun: Instant,
+}
+
+/// The state, and the turn to render from it.
+pub(crate) type StateInTurn<'a> = (ReadGuard<'a, Leaderboard>, Turn<'a>);
+
+impl Turns {
+    pub(crate) fn new(answers: AnswerBudget) -> Self {
+        let microseconds = sim::knob("microseconds of a time slice", SLICE_MICROSECONDS, 1) as u64;
+        let slice = Slice { microseconds, spent: AtomicU64::new(0), renewed: Notify::new() };
+        Self { queues: CONTENDERS.map(Semaphore::new), slice: Arc::new(slice), answers }
+    }
+
+    /// A turn, unless the work must wait, or other work of its kind does.
+    pub(crate) fn try_take(&self, work: Work) -> Option<Turn<'_>> {
+        let is_first = self.queues[work as usize].available_permits() == CONTENDERS[work as usize];
+        is_first.then(|| self.begin(work)).flatten()
+    }
+
+    /// Waits for a turn at work that needs no state.
+    pub(crate) async fn take(&self, work: Work) -> Turn<'_> {
+        if let Some(turn) = self.try_take(work) {
+            return turn;
+        }
+        let _contender = self.queues[work as usize].acquire().await;
+        loop {
+            self.wait_until_possible(work).await;
+            if let Some(turn) = self.begin(work) {
+                return turn;
+            }
+        }
+    }
+
+    /// Waits for a turn, and locks the state as it is then. The state is not locked during the wait,
+    /// which would stop the node from applying entries.
+    ///
+    /// # Errors
+    /// [`ReadError::Busy`] after half of the `time_left`: in a long queue, each request would get its
+    /// turn too late to be answered.
+    pub(crate) async fn take_with_state<'a>(
+        &'a self,
+        work: Work,
+        raft: &'a RaftHandle<Leaderboard>,
+        time_left: Duration,
+    ) -> Result<StateInTurn<'a>, ReadError> {
+        let (wait_end, deadline) = (Instant::now() + time_left / 2, Instant::now() + time_left);
+        let left = |end: Instant| end.saturating_duration_since(Instant::now());
+        let busy = |_| ReadError::Busy;
+        let contender = timeout(left(wait_end), self.queues[work as usize].acquire());
+        let _contender = contender.await.map_err(busy)?;
+        loop {
+            timeout(left(wait_end), self.wait_until_possible(work)).await.map_err(busy)?;
+            let state = raft.read_within(Consistency::Stale, left(deadline)).await?;
+            // Others may have waited for the same lock.
+            if let Some(turn) = self.begin(work) {
+                return Ok((state, turn));
+            }
+        }
+    }
+
+    fn begin(&self, work: Work) -> Option<Turn<'_>> {
+        let has_room = || work != Work::HeavyRead || self.answers.long_answers().has_room();
+        (!self.slice.is_spent() && has_room())
+            .then(|| Turn { slice: &self.slice, begun: Instant::now() })
+    }
+
+    async fn wait_until_possible(&self, work: Work) {
+        if work == Work::HeavyRead {
+            self.answers.long_answers().wait_for_room().await;
+        }
+        let renewed = self.slice.renewed.notified();
+        if self.slice.is_spent() {
+            sim::probe("a request waits for the next time slice");
+            renewed.await;
+        }
+    }
+}
+
+impl Slice {
+    fn is_spent(&self) -> bool {
+        self.spent.load(SeqCst) >= self.microseconds
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        let limit = self.slice.microseconds;
+        // Never nothing, so that a simulation, whose work takes no time, uses slices up too.
+        let cost = self.begun.elapsed().as_micros().clamp(1, limit.into()) as u64;
+        let before = self.slice.spent.fetch_add(cost, SeqCst);
+        if before < limit && before + cost >= limit {
+            let slice = Arc::clone(self.slice);
+            tokio::spawn(async move {
+                yield_now().await;
+                slice.spent.store(0, SeqCst);
+                slice.renewed.notify_waiters();
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use futures_util::FutureExt as _;
+    use raft_env::sync::lock;
+    use tokio::task::JoinSet;
+
+    use super::*;
+
+    /// Does work that takes a whole slice.
+    async fn spend_slice(turns: &Turns, work: Work) {
+        let mut turn = turns.take(work).await;
+        turn.begun -= Duration::from_micros(SLICE_MICROSECONDS as u64);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn burst_of_costly_work_lets_other_tasks_and_kinds_run_and_keeps_its_order() {
+        let turns = Arc::new(Turns::new(AnswerBudget::new(1)));
+        let (done, mut burst) = (Arc::new(Mutex::new(Vec::new())), JoinSet::new());
+        for number in 0..40 {
+            let (turns, done) = (Arc::clone(&turns), Arc::clone(&done));
+            burst.spawn(async move {
+                spend_slice(&turns, Work::HeavyRead).await;
+                lock(&done).push(number);
+            });
+        }
+        let seen = Arc::clone(&done);
+        let others = tokio::spawn(async move {
+            assert_eq!(lock(&seen).len(), 1, "as for a heartbeat");
+            turns.take(Work::LightRead).await;
+            assert!(lock(&seen).len() <= 1 + CONTENDERS[Work::HeavyRead as usize]);
+        });
+        others.await.unwrap();
+        burst.join_all().await;
+        assert_eq!(*lock(&done), Vec::from_iter(0..40));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn heavy_read_waits_for_room_while_other_work_passes() {
+        let answers = AnswerBudget::new(1);
+        let turns = Turns::new(answers.clone());
+        let unread = answers.hold(vec![0; 16 << 20].into(), usize::MAX, false);
+        let mut heavy = Box::pin(turns.take(Work::HeavyRead));
+        assert!(heavy.as_mut().now_or_never().is_none());
+        assert!(turns.try_take(Work::LightRead).is_some() && turns.try_take(Work::List).is_some());
+        drop(unread);
+        assert!(heavy.now_or_never().is_some());
+    }
+}

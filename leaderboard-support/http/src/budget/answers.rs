@@ -1,0 +1,87 @@
+//! The bound on answers: each that is not small counts until its client has it.
+//!
+//! Long answers to reads, short ones, and answers to writes each have a [`Pool`], so that no kind
+//! takes the room of another. A read is refused when its answer is known, and a write only before
+//! it runs.
+
+use std::sync::Arc;
+
+use http_body::Body as _;
+use raft_env::sim;
+
+use super::held_body::{HeldBody, small_bytes_max};
+use super::pool::Pool;
+use crate::body::Body;
+
+/// An answer of up to this size is short.
+const SHORT_BYTES_MAX: usize = 64 << 10;
+
+/// The room for long answers: so much for each connection that a server may have, within bounds.
+/// The other two pools have a quarter of that each.
+const BYTES_PER_CONNECTION: usize = 16 << 10;
+const LONG_BYTES_MIN: usize = 16 << 20;
+const LONG_BYTES_MAX: usize = 256 << 20;
+
+#[derive(Clone, Debug)]
+pub struct AnswerBudget {
+    long: Arc<Pool>,
+    short: Arc<Pool>,
+    writes: Arc<Pool>,
+}
+
+impl AnswerBudget {
+    /// Why a request is refused for lack of room.
+    pub const FULL: &str = "too many large answers are waiting for clients; try again in a second";
+
+    pub fn new(connections_max: usize) -> Self {
+        let bytes = connections_max.saturating_mul(BYTES_PER_CONNECTION);
+        let bytes = bytes.clamp(LONG_BYTES_MIN, LONG_BYTES_MAX);
+        let bytes = sim::knob("bytes of waiting answers", bytes, 4 << 10);
+        Self { long: Pool::new(bytes), short: Pool::new(bytes / 4), writes: Pool::new(bytes / 4) }
+    }
+
+    /// The pool for which a read of many rows waits before it is rendered.
+    pub fn long_answers(&self) -> &Pool {
+        &self.long
+    }
+
+    /// Whether an answer of this size to a read may be sent.
+    pub fn admits_answer(&self, bytes: usize) -> bool {
+        self.pool_for(bytes, false).is_none_or(|pool| pool.has_room())
+    }
+
+    /// Whether a write whose answer may be large may run.
+    pub fn admits_heavy_write(&self) -> bool {
+        self.writes.has_room()
+    }
+
+    /// `None` for a small answer, which is part of the memory of its connection.
+    pub(crate) fn pool_for(&self, bytes: usize, is_write: bool) -> Option<&Arc<Pool>> {
+        match bytes {
+            _ if bytes <= small_bytes_max() => None,
+            _ if is_write => Some(&self.writes),
+            ..=SHORT_BYTES_MAX => Some(&self.short),
+            _ => Some(&self.long),
+        }
+    }
+
+    /// Whether [`Self::hold`] would count a body of this size.
+    pub fn counts(&self, bytes: usize) -> bool {
+        bytes > small_bytes_max()
+    }
+
+    /// Counts a body of a known length until it is sent. It keeps at most `buffered_max` bytes in
+    /// memory. Downloads of unknown length have limits of their own.
+    pub fn hold(&self, body: Body, buffered_max: usize, is_write: bool) -> Body {
+        let bytes = body.size_hint().exact().map_or(0, |it| it as usize);
+        match self.pool_for(bytes, is_write) {
+            Some(pool) => Body::new(HeldBody::whole(body, pool, bytes.min(buffered_max))),
+            None => body,
+        }
+    }
+
+    /// Counts each large message of an event stream until it is sent.
+    pub fn hold_events(&self, events: Body) -> Body {
+        Body::new(HeldBody::by_message(events, &self.long))
+    }
+}

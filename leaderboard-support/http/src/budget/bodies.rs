@@ -1,0 +1,103 @@
+//! The bound on the bodies of requests in progress.
+
+use std::error::Error;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use http_body::{Body as _, Frame, SizeHint};
+use raft_env::sync::lock;
+
+use crate::body::Body;
+
+/// The longest body of a score with its metadata, with room to spare.
+const SMALL_BODY_BYTES: usize = 8 << 10;
+
+/// The bytes of all request bodies that are held, and their limit.
+#[derive(Debug)]
+pub struct BodyBudget {
+    held: AtomicUsize,
+    bytes_max: usize,
+}
+
+/// The budget has no room for the rest of a body.
+#[derive(Debug, thiserror::Error)]
+#[error("too many request bodies are being held; try again in a second")]
+pub struct NoRoomForBody;
+
+impl BodyBudget {
+    pub fn new(bytes_max: usize) -> Arc<Self> {
+        Arc::new(Self { held: AtomicUsize::new(0), bytes_max })
+    }
+
+    /// Lets a large body count as it is read, and fail with [`NoRoomForBody`]. Its bytes count for
+    /// as long as the result is kept.
+    pub fn meter(self: &Arc<Self>, body: &mut Body) -> Option<impl Send + use<>> {
+        if body.size_hint().upper().is_some_and(|bytes| bytes <= SMALL_BODY_BYTES as u64) {
+            return None;
+        }
+        let lease = Arc::new(Mutex::new(BodyLease::new(Arc::clone(self))));
+        *body = Body::new(MeteredBody { body: std::mem::take(body), lease: Arc::clone(&lease) });
+        Some(lease)
+    }
+}
+
+/// One body's share of the limit. It grows with the received bytes, not with the announced length,
+/// so that clients which only announce a body take nothing from others.
+#[derive(Debug)]
+pub struct BodyLease {
+    bodies: Arc<BodyBudget>,
+    bytes: usize,
+}
+
+impl BodyLease {
+    pub fn new(bodies: Arc<BodyBudget>) -> Self {
+        Self { bodies, bytes: 0 }
+    }
+
+    pub fn try_grow(&mut self, bytes: usize) -> Result<(), NoRoomForBody> {
+        self.bytes += bytes;
+        let BodyBudget { held, bytes_max } = &*self.bodies;
+        // Uploads cannot take the room of ordinary writes.
+        let reserve = if self.bytes > SMALL_BODY_BYTES { bytes_max / 4 } else { 0 };
+        let fits = held.fetch_add(bytes, Ordering::Relaxed) + bytes <= bytes_max - reserve;
+        fits.then_some(()).ok_or(NoRoomForBody)
+    }
+}
+
+impl Drop for BodyLease {
+    fn drop(&mut self) {
+        self.bodies.held.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+struct MeteredBody {
+    body: Body,
+    lease: Arc<Mutex<BodyLease>>,
+}
+
+impl http_body::Body for MeteredBody {
+    type Data = Bytes;
+    type Error = Box<dyn Error + Send + Sync>;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx)?);
+        if let Some(data) = frame.as_ref().and_then(Frame::data_ref) {
+            lock(&self.lease).try_grow(data.len())?;
+        }
+        Poll::Ready(frame.map(Ok))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

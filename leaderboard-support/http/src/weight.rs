@@ -1,0 +1,114 @@
+//! What a request costs, as far as its head and the length of its body tell. A request that weighs
+//! more than one is **heavy**. Nodes refuse wrong parameters, so those need no right weight.
+
+use std::borrow::Cow;
+
+use percent_encoding::percent_decode_str;
+
+use crate::routes::{self, Kind, Path};
+
+/// A write weighs one more for so many bytes of its body: about thirty scores.
+const BYTES_PER_WEIGHT: usize = 1 << 10;
+
+/// A read weighs one for so many rows. With fewer, a lane would carry too few pages from far nodes.
+pub const ROWS_PER_WEIGHT: usize = 250;
+
+/// The most rows of a page.
+const ROWS_MAX: usize = 1000;
+
+/// A row with metadata takes up to as much memory as so many without.
+const ROWS_PER_METADATA: usize = 10;
+
+/// The weight of a request of this `kind` for `path`.
+pub fn of_request(path: &Path, kind: Kind, query: Option<&str>, body_bytes: usize) -> usize {
+    let of_body = 1 + body_bytes / BYTES_PER_WEIGHT;
+    match kind {
+        Kind::Write | Kind::Upload => of_body,
+        Kind::Read | Kind::Stream => {
+            let of_rows = rows_asked(path, query).div_ceil(ROWS_PER_WEIGHT);
+            of_rows.max(of_body).min(ROWS_MAX / ROWS_PER_WEIGHT)
+        }
+        Kind::AdminRequest => 1,
+    }
+}
+
+/// The size of a followed list, in rows without metadata.
+pub const fn of_list(rows: usize, with_metadata: bool) -> usize {
+    if with_metadata { rows * ROWS_PER_METADATA } else { rows }
+}
+
+/// The same for the query of a stream; 0 if it has the default of rows and no metadata.
+pub fn of_list_in_query(query: Option<&str>) -> usize {
+    match query_value(query, "metadata").is_some_and(|it| it == "true") {
+        true => of_list(number(query, "n").unwrap_or(ROWS_MAX).min(ROWS_MAX), true).min(ROWS_MAX),
+        false => number(query, "n").unwrap_or(0).min(ROWS_MAX),
+    }
+}
+
+/// 0 where a default applies: all defaults are light, but that of the list of boards.
+fn rows_asked(path: &Path, query: Option<&str>) -> usize {
+    let number = |name| number(query, name);
+    match path.pattern {
+        it if it == routes::LIST_BOARDS.pattern => number("n").unwrap_or(ROWS_MAX),
+        _ if query.is_none() => 0,
+        it if it == routes::FOLLOW_BOARD.pattern => of_list_in_query(query),
+        it if it == routes::PLAYER_RANKINGS.pattern => number("limit").unwrap_or(0),
+        it if it == routes::AROUND.pattern => {
+            number("above").unwrap_or(0).saturating_add(number("below").unwrap_or(0))
+        }
+        it if it == routes::RANKS.pattern => {
+            let range = number("to").unwrap_or(0).saturating_sub(number("from").unwrap_or(0));
+            range.min(number("n").unwrap_or(ROWS_MAX))
+        }
+        _ => number("n").unwrap_or(0),
+    }
+}
+
+fn number(query: Option<&str>, name: &str) -> Option<usize> {
+    query_value(query, name)?.parse().ok()
+}
+
+/// The first value of a parameter, decoded.
+pub fn query_value<'a>(query: Option<&'a str>, name: &str) -> Option<Cow<'a, str>> {
+    let mut pairs = query?.split('&').filter_map(|pair| pair.split_once('='));
+    let (_, value) = pairs.find(|(given, _)| percent_decode_str(given).eq(name.bytes()))?;
+    Some(percent_decode_str(value).decode_utf8_lossy())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn weight_follows_rows_of_reads_and_bytes_of_writes() {
+        for (line, body_bytes, weight) in [
+            ("POST /add_vote?n=1000", 100, 1),
+            ("POST /v1/boards/b/scores", 33_000, 33),
+            ("POST /v1/boards/b/import", 1 << 20, 1025),
+            ("POST /v1/cluster/members", 5000, 1),
+            ("POST /v1/boards/b/players:batchGet", 500, 1),
+            ("POST /v1/boards/b/players:batchGet", 70_000, 4),
+            ("GET /top_n_scores", 0, 1),
+            ("GET /top_n_scores?n=250", 0, 1),
+            ("GET /v1/boards/b/top?%6e=25%31", 0, 2),
+            ("GET /v1/boards/b/top?n=18446744073709551615", 0, 4),
+            ("GET /player_rankings?limit=1000", 0, 4),
+            ("GET /v1/boards/b/ranks?from=5000&to=5100", 0, 1),
+            ("GET /v1/boards/b/ranks?from=5000&to=9000&n=20", 0, 1),
+            ("GET /v1/boards/b/ranks?to=9000", 0, 4),
+            ("GET /v1/boards/b/players/p/around?above=500&below=500", 0, 4),
+            ("GET /v1/boards/b/stream", 0, 1),
+            ("GET /v1/boards/b/stream?n=1000", 0, 4),
+            ("GET /v1/boards/b/stream?metadata=true", 0, 4),
+            ("GET /v1/boards/b/stream?metadata=true&n=10", 0, 1),
+            ("GET /v1/boards", 0, 4),
+            ("GET /v1/boards?n=100", 0, 1),
+        ] {
+            let (method, target) = line.split_once(' ').unwrap();
+            let target: http::Uri = target.parse().unwrap();
+            let path = routes::find(target.path());
+            let kind = path.kind(&method.parse().unwrap());
+            assert_eq!(of_request(path, kind, target.query(), body_bytes), weight, "{line}");
+        }
+    }
+}
