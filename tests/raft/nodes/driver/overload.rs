@@ -7,40 +7,70 @@ use node_tests::seeds::{run_seeds, variable};
 use node_tests::simulated::{
     Cluster, advance_time, block_on, send_few_heartbeats, simulate, simulate_seed, world,
 };
-use raft_grpc::{NotApplied, ProposeError};
+use raft_grpc::{NotApplied, ProposeError, RoleKind};
 use raft_testkit::{Link, Task, Work};
 use tokio::time::{Instant, sleep};
 
-const COMMAND_BYTES: usize = 20_000;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The first wave of clients meets a queue that nobody has measured yet.
 const WARM_UP: Duration = Duration::from_secs(15);
-const MEASURED: Duration = Duration::from_secs(10);
+
+/// The promises cover syncs and round trips of up to this time, and of up to 32 % of the timeout.
+const SLOWNESS_MAX: Duration = Duration::from_secs(2);
 
 /// A simulated connection carries 64 KiB in a round trip, and a write of a [`Load`] takes 150 bytes.
 const WRITES_PER_ROUND_TRIP: u32 = (64 << 10) / 150;
 
-/// The proposals after the warm-up that are applied, and those with an unknown outcome.
-fn overload(cluster: &Cluster, clients: usize) -> (usize, usize) {
-    let client = |number: usize| {
-        cluster.node(1 + number % 3).spawn(async |node| {
-            let (begun, mut counts) = (Instant::now(), (0, 0));
-            while begun.elapsed() < WARM_UP + MEASURED {
-                let command = vec![0; COMMAND_BYTES].into();
-                let outcome = node.propose_within(command, TIMEOUT).await;
-                let counts_now =
-                    usize::from((WARM_UP..WARM_UP + MEASURED).contains(&begun.elapsed()));
-                match outcome {
-                    Ok(_) => counts.0 += counts_now,
-                    Err(ProposeError::Unknown(_)) => counts.1 += counts_now,
-                    Err(_) => sleep(Duration::from_millis(100)).await,
-                }
-            }
-            counts
-        })
+/// A closed loop: each client sends its next command when it has an answer.
+#[derive(Clone, Copy, Debug)]
+struct Clients {
+    count: u32,
+    command_bytes: usize,
+    /// The time from the start of one client to that of the next.
+    spacing: Duration,
+    /// How much later the clients of the followers begin.
+    follower_delay: Duration,
+    measured: Duration,
+}
+
+impl Clients {
+    const CROWD: Self = Self {
+        count: 96,
+        command_bytes: 20_000,
+        spacing: Duration::ZERO,
+        follower_delay: Duration::ZERO,
+        measured: Duration::from_secs(10),
     };
-    let clients: Vec<_> = (0..clients).map(client).collect();
-    clients.into_iter().map(block_on).fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
+
+    /// The proposals after the warm-up that are applied, and those with an unknown outcome.
+    fn overload(self, cluster: &Cluster) -> (usize, usize) {
+        let leader = cluster.leader();
+        let warm = self.spacing * self.count + self.follower_delay + WARM_UP;
+        let client = |number: u32| {
+            let at = 1 + number as usize % 3;
+            let delay = self.spacing * number + self.follower_delay * u32::from(at != leader);
+            cluster.node(at).spawn(async move |node| {
+                let (begun, mut counts) = (Instant::now(), (0, 0));
+                sleep(delay).await;
+                while begun.elapsed() < warm + self.measured {
+                    let command = vec![0; self.command_bytes].into();
+                    let outcome = node.propose_within(command, TIMEOUT).await;
+                    let counts_now =
+                        usize::from((warm..warm + self.measured).contains(&begun.elapsed()));
+                    match outcome {
+                        Ok(_) => counts.0 += counts_now,
+                        Err(ProposeError::Unknown(_)) => counts.1 += counts_now,
+                        Err(_) => sleep(Duration::from_millis(100)).await,
+                    }
+                }
+                counts
+            })
+        };
+        let clients: Vec<_> = (0..self.count).map(client).collect();
+        // The deadline of `block_on` may be shorter.
+        advance_time(warm + self.measured);
+        clients.into_iter().map(block_on).fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
+    }
 }
 
 #[test]
@@ -50,8 +80,8 @@ fn overload_of_slow_links_keeps_goodput_and_certain_outcomes() {
         let cluster = Cluster::start_new(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
         cluster.set_links(Link::throttled(400_000), |_, _| true);
-        let (peak, _) = overload(&cluster, 9);
-        let (applied, unknown) = overload(&cluster, 96);
+        let (peak, _) = Clients { count: 9, ..Clients::CROWD }.overload(&cluster);
+        let (applied, unknown) = Clients::CROWD.overload(&cluster);
         assert!(10 * applied >= 8 * peak, "{applied} of {peak}");
         assert!(50 * unknown <= applied, "{unknown} unknown, {applied} applied");
     });
@@ -63,10 +93,45 @@ fn overload_that_causes_elections_does_not_collapse() {
     simulate(|| {
         let cluster = Cluster::start_new(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
-        // A link carries 100 commands in the measured time.
+        // A link carries 400 commands in the measured time, which outlasts a few elections.
         cluster.set_links(Link::throttled(200_000), |_, _| true);
-        let (applied, _) = overload(&cluster, 96);
-        assert!(applied >= 50, "{applied} applied");
+        let (applied, _) =
+            Clients { measured: Duration::from_secs(40), ..Clients::CROWD }.overload(&cluster);
+        assert!(applied >= 200, "{applied} applied");
+    });
+}
+
+/// Links or state machines take ten commands a second. The followers have never seen a quick answer.
+fn check_late_overload(is_link: bool, spacing: Duration, follower_delay: Duration) {
+    let cluster = Cluster::start_new(3);
+    let measured = Duration::from_secs(30);
+    let mut clients = Clients { spacing, follower_delay, measured, ..Clients::CROWD };
+    if is_link {
+        cluster.set_links(Link::throttled(200_000), |_, _| true);
+    } else {
+        slow_down_all(&cluster, Work::Apply, Duration::from_millis(100));
+        clients.command_bytes = 100;
+    }
+    let (applied, _) = clients.overload(&cluster);
+    assert!(applied >= 150, "{applied} of 300 applied: links {is_link}, {clients:?}");
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn overload_of_links_that_reaches_followers_late_does_not_collapse() {
+    simulate(|| check_late_overload(true, Duration::from_millis(100), Duration::from_secs(15)));
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn random_overload_that_reaches_followers_late_does_not_collapse() {
+    run_seeds(variable("SHEDDING_SEEDS").unwrap_or(4), |seed| {
+        simulate_seed(seed, || {
+            let draw = |end: u64| world().random() % end;
+            let spacing = Duration::from_millis(draw(150));
+            let delay = Duration::from_secs(5 + draw(15));
+            check_late_overload(draw(2) == 0, spacing, delay);
+        });
     });
 }
 
@@ -97,21 +162,38 @@ type Write = Task<Result<bytes::Bytes, ProposeError>>;
 #[derive(Clone, Copy, Debug)]
 struct Load {
     node: usize,
+    /// A node that gets every other write.
+    second_node: Option<usize>,
     per_second: u64,
     timeout: Duration,
 }
 
 impl Load {
+    fn new(node: usize, per_second: u64, timeout: Duration) -> Self {
+        Self { node, second_node: None, per_second, timeout }
+    }
+
     fn offer(self, cluster: &Cluster, seconds: u64) -> Vec<Write> {
-        let node = cluster.node(self.node).with_timeout(self.timeout);
+        let nodes = [self.node, self.second_node.unwrap_or(self.node)]
+            .map(|it| cluster.node(it).with_timeout(self.timeout));
         let write = |number: u64| {
             // In ten bursts a second, because each round of messages is costly to simulate.
             if number.is_multiple_of(self.per_second / 10) {
                 advance_time(Duration::from_millis(100));
             }
-            node.submit(vec![0; 100].into())
+            nodes[number as usize % 2].submit(vec![0; 100].into())
         };
         (0..seconds * self.per_second).map(write).collect()
+    }
+
+    /// The longest time for one write that leaves the state machine half idle. The backlog of an
+    /// earlier latency reaches it at once, and must neither make it lag nor time out.
+    fn apply_time(self, latency: Duration) -> Duration {
+        let for_backlog = (self.timeout / 4).min(self.timeout.saturating_sub(latency));
+        let busy_share = for_backlog.div_duration_f64(latency).min(0.5);
+        let millis = Duration::from_secs(1).mul_f64(busy_share).as_millis() as u64;
+        // The simulation would round a part of a millisecond up.
+        Duration::from_millis((millis / self.per_second).max(1))
     }
 
     /// Offers the load while the other nodes are down.
@@ -153,11 +235,31 @@ fn writes_that_have_waited_through_outage_are_not_shed() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);
         // More than one batch waits.
-        let load = Load { node: cluster.leader(), per_second: 400, timeout: TIMEOUT };
+        let load = Load::new(cluster.leader(), 400, TIMEOUT);
         assert_eq!(cluster.propose(load.node, 1), Ok(1));
         let mut writes = load.offer_in_outage(&mut cluster, 3);
         writes.extend(load.offer(&cluster, 1));
         assert_eq!(count_outcomes(writes).shed, 0);
+    });
+}
+
+/// One segment holds a run: a new one would take several syncs more.
+fn start_with_large_segments() -> Cluster {
+    Cluster::new(3).with_config(|it| it.segment_bytes = 4 << 20).start_all()
+}
+
+#[test]
+fn writes_that_slow_disks_serve_in_time_are_not_shed() {
+    simulate(|| {
+        let cluster = start_with_large_segments();
+        assert_eq!(cluster.propose(1, 1), Ok(1));
+        // More than one batch waits.
+        let load = Load::new(cluster.leader(), 500, Duration::from_secs(5));
+        let mut writes = load.offer(&cluster, 1);
+        slow_down_all(&cluster, Work::Sync, Duration::from_millis(1500));
+        writes.extend(load.offer(&cluster, 20));
+        let seen = count_outcomes(writes);
+        assert_eq!(seen.applied, seen.offered, "{seen:?}");
     });
 }
 
@@ -167,28 +269,39 @@ fn random_slowness_and_outages_below_half_of_capacity_are_not_shed() {
     run_seeds(variable("SHEDDING_SEEDS").unwrap_or(test_size::share(16)), |seed| {
         simulate_seed(seed, move || {
             let draw = |end: u64| world().random() % end;
-            // One segment holds the run: a new one would take several syncs more.
-            let mut cluster =
-                Cluster::new(3).with_config(|it| it.segment_bytes = 4 << 20).start_all();
+            let mut cluster = start_with_large_segments();
             assert_eq!(cluster.propose(1, 1), Ok(1));
             let timeout = Duration::from_secs(3 + draw(8));
-            let load = Load { node: 1 + draw(3) as usize, per_second: 20 << draw(5), timeout };
+            let mut load = Load::new(1 + draw(3) as usize, 20 << draw(5), timeout);
             let (mut writes, mut history) = (load.offer(&cluster, 1), Vec::new());
+            let mut latency = Duration::ZERO;
             for _ in 0..3 {
+                // Clients begin late at a follower, whose first writes may meet a fault.
+                if load.second_node.is_none() && draw(4) == 0 {
+                    let follows =
+                        |&it: &usize| cluster.node(it).status().raft.role != RoleKind::Leader;
+                    load.second_node = (1..=3).filter(|&it| it != load.node).find(follows);
+                }
                 // A write takes up to three syncs or round trips.
-                let slow = timeout / 500 * (50 + draw(51) as u32);
+                let slow = (timeout / 100 * (10 + draw(28) as u32).min(32)).min(SLOWNESS_MAX);
+                let had_outage = history.iter().any(|&(it, _, _)| it == "outage");
+                let mut kinds = vec!["sync", "link"];
+                // An outage would kill the clients of the second node.
+                kinds.extend(load.second_node.is_none().then_some("outage"));
                 // After an outage, the replay of the log would overload a slow state machine.
-                let kinds = if history.iter().any(|&(it, _, _)| it == "outage") { 3 } else { 4 };
-                let fault = ["sync", "link", "outage", "apply"][draw(kinds) as usize];
+                kinds.extend((!had_outage).then_some("apply"));
+                let fault = kinds[draw(kinds.len() as u64) as usize];
                 let seconds = 2 + draw(10);
-                // The backlog of one fault is load in the next: up to the writes of one timeout.
-                let per_second = load.per_second * if history.is_empty() { 1 } else { 2 };
+                // The backlog of an outage is load for the links: up to the writes of one timeout.
+                let per_second = load.per_second * if had_outage { 2 } else { 1 };
                 let half_busy = Duration::from_micros(500_000 / per_second);
                 let round_trip = slow.min(half_busy * WRITES_PER_ROUND_TRIP);
+                let apply = load.apply_time(latency);
+                latency = if fault == "apply" { Duration::ZERO } else { slow * 3 };
                 history.push((fault, slow, seconds));
                 let time_of = |kind, time| if kind == fault { time } else { Duration::ZERO };
                 slow_down_all(&cluster, Work::Sync, time_of("sync", slow));
-                slow_down_all(&cluster, Work::Apply, time_of("apply", half_busy));
+                slow_down_all(&cluster, Work::Apply, time_of("apply", apply));
                 cluster.set_links(Link::delayed(time_of("link", round_trip / 2)), |_, _| true);
                 writes.extend(match fault {
                     "outage" => load.offer_in_outage(&mut cluster, seconds),
@@ -219,7 +332,7 @@ fn overload_of_slow_state_machines_keeps_goodput() {
             assert_eq!(cluster.propose(1, 1), Ok(1));
             slow_down_all(&cluster, Work::Apply, Duration::from_millis(50));
             let node = if at_leader { cluster.leader() } else { cluster.follower() };
-            let load = Load { node, per_second: 60, timeout: TIMEOUT };
+            let load = Load::new(node, 60, TIMEOUT);
             let seen = count_outcomes(load.offer(&cluster, 30));
             assert!(seen.applied >= seen.offered / 4, "{seen:?}");
         });
@@ -233,7 +346,7 @@ fn overload_of_links_too_narrow_for_one_batch_keeps_goodput() {
         let cluster = Cluster::new(3).with_config(send_few_heartbeats).start_all();
         assert_eq!(cluster.propose(1, 1), Ok(1));
         cluster.set_links(Link::throttled(8000), |_, _| true);
-        let load = Load { node: cluster.leader(), per_second: 150, timeout: TIMEOUT };
+        let load = Load::new(cluster.leader(), 150, TIMEOUT);
         let seen = count_outcomes(load.offer(&cluster, 40));
         assert!(seen.applied >= seen.offered / 10, "{seen:?}");
     });
