@@ -4,9 +4,9 @@
 //! The queue is judged from outside, by how fast this node's proposals leave it. That covers a slow
 //! link, disk or state machine alike, at the leader and at a follower that forwards.
 //!
-//! A slow sync or round trip looks like such a queue, but serves all waiting proposals at once. So a
-//! queue that fits into one batch is not shed, unless entries wait for the state machine, or
-//! proposals time out. An outage says nothing about the capacity after it.
+//! A slow sync or round trip looks like such a queue, but serves all waiting proposals at once. So
+//! only a timeout or a lagging state machine starts shedding. Even then one batch may wait, unless
+//! the state machine lags. An outage says nothing about the capacity after it.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -45,13 +45,13 @@ struct Queue {
     leader: Option<NodeId>,
     /// Counts the changes of `leader`.
     epoch: u64,
-    /// The shortest latency with that leader, which has the least queueing in it.
-    base_latency: Option<Duration>,
+    /// Whether a proposal to that leader has succeeded.
+    has_succeeded: bool,
     last: Option<Sample>,
-    /// The bytes that were applied while the last applied proposal waited, if it queued for long. A
+    /// The bytes that were applied while the last applied proposal waited, if it was late. A
     /// leader that hangs leaves no such measure.
     capacity_bytes: Option<u64>,
-    /// The delays of queues that were too long for some budget.
+    /// The latencies of queues that were too long for some budget.
     congestion: RecentDelays,
     /// How long committed entries have waited for the state machine.
     apply_lag: RecentDelays,
@@ -109,7 +109,7 @@ impl LoadShedder {
         queue.congestion.expire(begun);
         let is_congested = queue.is_congested();
         if queue.leader.replace(leader) != Some(leader) {
-            (queue.epoch, queue.waiting, queue.base_latency) = (queue.epoch + 1, 0, None);
+            (queue.epoch, queue.waiting, queue.has_succeeded) = (queue.epoch + 1, 0, false);
             queue.last = queue.last.filter(|_| is_congested).map(|it| queue.inherited(it));
             if !is_congested {
                 queue.batch_bytes = BATCH_BYTES;
@@ -178,12 +178,12 @@ impl Queue {
             return false;
         }
         // Only a standing queue shows the capacity. Without one, a sample shows the demand.
-        let delay = latency.saturating_sub(self.base_latency.unwrap_or_default());
-        // The wait for two slow syncs is no queue, so a delay without other evidence must be longer.
         let has_evidence =
             is_standing(self.congestion.longest().max(self.apply_lag.longest()), budget);
-        if is_standing(if has_evidence { delay } else { delay / 2 }, budget) {
-            self.congestion.record(delay, taken);
+        // Equal timeouts leave slightly different budgets at admission.
+        let would_time_out = latency >= budget / 20 * 19;
+        if (has_evidence || would_time_out) && is_standing(latency, budget) {
+            self.congestion.record(latency, taken);
         }
         is_standing(self.congestion.longest(), budget)
     }
@@ -226,15 +226,14 @@ impl Permit<'_> {
         let mut queue = lock(&self.shedder.0);
         let is_current = queue.epoch == self.epoch;
         // A proposal to an earlier leader may have met an outage, so it only confirms known congestion.
-        if !is_current && (queue.base_latency.is_some() || !queue.is_congested()) {
+        if !is_current && (queue.has_succeeded || !queue.is_congested()) {
             return;
         }
         match answer {
             Ok(_) if is_current => {
                 queue.applied += self.bytes;
-                let base_latency = queue.base_latency.map_or(latency, |it| it.min(latency));
-                queue.base_latency = Some(base_latency);
-                let is_late = latency.saturating_sub(base_latency) > self.budget / 2;
+                queue.has_succeeded = true;
+                let is_late = latency > self.budget / 2;
                 queue.capacity_bytes = is_late.then(|| queue.applied - self.applied_before);
                 // A window that grew until the next timeout would fill a narrow link with dead entries.
                 if !is_late {
@@ -309,6 +308,29 @@ mod tests {
         (0..100).filter_map(|_| shedder.admit(leader, 1024, deadline, progress).ok()).collect()
     }
 
+    async fn apply_late(permit: Permit<'_>) {
+        advance(BUDGET * 4 / 5).await;
+        apply(permit).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn late_answer_starts_shedding_only_if_state_machine_lags() {
+        for (commit, admitted) in [(3, 1), (4, 100)] {
+            let shedder = LoadShedder::default();
+            apply(burst_at(&shedder, 2).remove(0)).await;
+            apply_late(burst_at(&shedder, 3).remove(0)).await;
+            assert_eq!(burst_at(&shedder, commit).len(), admitted);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn timeout_starts_shedding_although_no_answer_was_ever_quick() {
+        let shedder = LoadShedder::default();
+        apply_late(burst_at(&shedder, 2).remove(0)).await;
+        time_out(burst_at(&shedder, 3).remove(0)).await;
+        assert_eq!(burst_at(&shedder, 4).len(), 32);
+    }
+
     #[tokio::test(start_paused = true)]
     async fn one_batch_is_admitted_unless_state_machine_has_lagged_for_long() {
         let shedder = LoadShedder::default();
@@ -330,7 +352,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn batch_grows_only_with_answers_that_have_not_queued_for_long() {
+    async fn batch_grows_only_with_timely_answers() {
         for (wait, admitted) in [(Duration::ZERO, 34), (BUDGET * 3 / 4, 33)] {
             let shedder = LoadShedder::default();
             time_out(admit(&shedder, 1).unwrap()).await;
