@@ -2,7 +2,8 @@
 //!
 //! Each pass starts a `cluster` of each system, measures its capacity, and runs the `trials` in
 //! turn. The `load` is an open loop of `call`s, each over a `connection` of its own. At the end, the
-//! `ledger` checks how often each write has counted.
+//! `ledger` checks how often each write has counted. `routes` has a second table, with a row for
+//! each route.
 
 use std::path::PathBuf;
 
@@ -14,12 +15,14 @@ use crate::servers::raise_file_limit;
 use cluster::Cluster;
 use trials::{Row, Trials};
 
+mod answer;
 mod call;
 mod cluster;
 mod connection;
 mod credentials;
 mod ledger;
 mod load;
+mod routes;
 mod trials;
 mod viewers;
 
@@ -33,6 +36,16 @@ pub struct Options {
     /// The rows of the table [default: all]
     #[arg(long, value_delimiter = ',')]
     rows: Vec<Row>,
+    /// A table by route instead, with these rows [default: all]
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',', num_args = 0..=1, conflicts_with = "rows")]
+    #[arg(value_parser = routes::names())]
+    routes: Option<Vec<String>>,
+    /// With --routes, only these loads [default: all]
+    #[arg(long, value_delimiter = ',', requires = "routes")]
+    loads: Vec<routes::Trial>,
+    /// With --routes, the seconds of overload. Callers wait for half as long, but at most 6 s
+    #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u8).range(2..))]
+    route_seconds: u8,
     /// The threads of each server; each number gives a table
     #[arg(long, value_delimiter = ',', default_value = "1,4")]
     threads: Vec<usize>,
@@ -79,6 +92,8 @@ enum Variant {
     TwoBalancers,
     /// 5,000 of the connections follow top lists. HAProxy has too few places for them
     Viewers,
+    /// Callers have player tokens, or a game's key for what no token may do
+    Tokens,
     /// Callers have player tokens, and the balancer has no key to open a multiplexed connection
     NoMultiplexing,
 }
@@ -110,6 +125,9 @@ pub async fn compare(options: &crate::Options) -> Result<(), Failure> {
     if raise_file_limit()? < FILES_MIN {
         return Err(format!("--overload needs `ulimit -Hn` of {FILES_MIN}").into());
     }
+    if options.trials.routes.is_some() {
+        return routes::compare(options).await;
+    }
     let systems = options.trials.systems();
     for &threads in &options.trials.threads {
         let measure = async |at: usize| run_pass(options, systems[at], threads).await;
@@ -129,7 +147,7 @@ async fn run_pass(
     threads: usize,
 ) -> Result<Pass, Failure> {
     println!("{}, --threads {threads}", name(&system));
-    let cluster = Cluster::start(options, system, threads).await?;
+    let cluster = Cluster::start(options, system, threads, &[]).await?;
     let mut trials = Trials::new(cluster, &options.trials).await?;
     let mut pass = Vec::new();
     for row in options.trials.rows() {

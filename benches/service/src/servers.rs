@@ -62,6 +62,24 @@ impl Servers {
         Ok(self.children[at].1.kill().await?)
     }
 
+    /// The place of a process in the order of the starts.
+    pub fn position(&self, name: &str) -> Option<usize> {
+        self.children.iter().position(|it| it.0 == name)
+    }
+
+    /// The names of the processes that have ended.
+    pub fn ended(&mut self) -> Vec<String> {
+        let ended = |(name, child): &mut (String, Child)| {
+            child.try_wait().is_ok_and(|status| status.is_some()).then(|| name.clone())
+        };
+        self.children.iter_mut().filter_map(ended).collect()
+    }
+
+    /// Lets the peak of each process's memory begin anew.
+    pub fn reset_peaks(&self) -> Result<(), Failure> {
+        Ok(self.ids().iter().try_for_each(|id| fs::write(format!("/proc/{id}/clear_refs"), "5"))?)
+    }
+
     /// Starts a killed process again.
     pub fn restart(&mut self, at: usize) -> Result<(), Failure> {
         self.children[at].1 = self.commands[at].spawn()?;

@@ -6,6 +6,7 @@ mod balancer;
 mod connections;
 mod erasure;
 mod hostile;
+mod overload_rows;
 mod rest;
 mod server;
 mod tls_client;

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use super::connection::{Answer, Request};
+use super::answer::Answer;
+use super::connection::Request;
+use super::credentials::Sender;
 use super::ledger::{Ledger, PLAYERS, Write};
 
 const WRITE_PERCENT: u8 = 30;
@@ -10,41 +12,76 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const BACKOFF_FIRST: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(3);
 
+/// What callers ask for.
+pub trait Work: Send + Sync {
+    /// Whether the next call is a write that the ledger counts.
+    fn is_next_counted(&self) -> bool;
+
+    /// The same for each attempt of a call.
+    fn request(&self, call: &Call) -> Request;
+}
+
+/// Single scores, and reads of a player's neighbours.
+pub struct Play {
+    pub board: &'static str,
+}
+
+impl Work for Play {
+    fn is_next_counted(&self) -> bool {
+        fastrand::u8(..100) < WRITE_PERCENT
+    }
+
+    fn request(&self, call: &Call) -> Request {
+        let (board, player) = (self.board, call.player());
+        let sender = Sender::Player(player);
+        let Some(write) = call.write else {
+            return Request::get(sender, format!("/v1/boards/{board}/players/p{player}/around"));
+        };
+        let mut request = Request::get(sender, format!("/v1/boards/{board}/scores"));
+        request.headers.push(("idempotency-key", write.key().to_string()));
+        let body = format!(r#"{{"player":"p{player}","score":{}}}"#, write.score());
+        request.with_method("POST").with_json(body)
+    }
+}
+
 pub struct Call {
-    /// `None` for a read of a player's neighbours.
+    /// `None` if the ledger does not count the call.
     pub write: Option<Write>,
+    /// A random number, which chooses among the requests of the work.
+    pub choice: usize,
+    /// How many calls of the load began before this one.
+    pub number: usize,
     /// Whether an attempt that has ended may take effect.
     pub is_in_doubt: bool,
     /// The proxy for the next attempt.
     pub proxy: usize,
-    player: usize,
     failures: u32,
     deadline: Instant,
 }
 
 impl Call {
-    pub fn new(ledger: &mut Ledger, proxy: usize, now: Instant) -> Self {
-        let write = (fastrand::u8(..100) < WRITE_PERCENT).then(|| ledger.new_write());
-        let player = write.map_or_else(|| fastrand::usize(..PLAYERS), Write::player);
-        Self { write, is_in_doubt: false, proxy, player, failures: 0, deadline: now + CALL_TIMEOUT }
+    pub fn new(
+        work: &dyn Work,
+        ledger: &mut Ledger,
+        number: usize,
+        proxy: usize,
+        now: Instant,
+    ) -> Self {
+        let write = work.is_next_counted().then(|| ledger.new_write());
+        let (choice, deadline) = (fastrand::usize(..), now + CALL_TIMEOUT);
+        Self { write, choice, number, is_in_doubt: false, proxy, failures: 0, deadline }
     }
 
-    pub fn request(&self, attempt_timeout: Duration) -> Request {
-        let player = self.player;
+    pub fn player(&self) -> usize {
+        self.write.map_or(self.choice % PLAYERS, Write::player)
+    }
+
+    pub fn request(&self, work: &dyn Work, attempt_timeout: Duration) -> Request {
+        let mut request = work.request(self);
         // The service gets less time, so that its verdict arrives while the caller waits.
-        let timeout = ("request-timeout", format!("{}ms", attempt_timeout.as_millis() * 4 / 5));
-        let Some(write) = self.write else {
-            let target = format!("/v1/boards/default/players/p{player}/around");
-            return Request { player, target, headers: vec![timeout], body: None };
-        };
-        let body = format!(r#"{{"player":"p{player}","score":{}}}"#, write.score());
-        let headers = vec![
-            timeout,
-            ("idempotency-key", write.key().to_string()),
-            ("content-type", "application/json".into()),
-            ("content-length", body.len().to_string()),
-        ];
-        Request { player, target: "/v1/boards/default/scores".into(), headers, body: Some(body) }
+        let timeout = format!("{}ms", attempt_timeout.as_millis() * 4 / 5);
+        request.headers.push(("request-timeout", timeout));
+        request
     }
 
     /// When to try again after a failure, unless the caller gives up.

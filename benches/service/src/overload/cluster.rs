@@ -10,9 +10,9 @@ use ring::hmac;
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::connection::Proxy;
-use super::credentials::tls_connector;
-use super::ledger::PLAYERS;
+use super::connection::{Connection, Proxy, Request};
+use super::credentials::{Credentials, Sender, tls_connector};
+use super::ledger::{FILLER, Ledger, PLAYERS};
 use super::{System, Variant};
 use crate::load::Failure;
 use crate::ours::{self, Setup};
@@ -24,7 +24,7 @@ pub struct Cluster {
     pub nodes: Vec<SocketAddr>,
     pub proxies: Vec<Proxy>,
     program: PathBuf,
-    admin_key: Option<String>,
+    credentials: Option<Credentials>,
     dir: TempDir,
 }
 
@@ -33,6 +33,7 @@ impl Cluster {
         options: &crate::Options,
         system: System,
         threads: usize,
+        node_flags: &[String],
     ) -> Result<Self, Failure> {
         let trials = &options.trials;
         let baseline = trials.baseline.as_ref().filter(|_| system == System::Baseline);
@@ -41,26 +42,30 @@ impl Cluster {
             nodes: Vec::new(),
             proxies: Vec::new(),
             program: baseline.unwrap_or(&options.leaderboard[0]).clone(),
-            admin_key: None,
+            credentials: None,
             dir: tempfile::tempdir_in(&options.dir)?,
         };
         if trials.keep_logs {
             cluster.dir.disable_cleanup(true);
             println!("  the logs are in {}", cluster.dir.path().display());
         }
-        let (mut flags, mut token_key, mut tls) =
-            (vec![format!("--threads={threads}")], None, None);
-        if trials.has(Variant::NoMultiplexing) {
-            token_key = Some(cluster.set_up_tokens(&mut flags).await?);
+        let (mut flags, mut tls) = (vec![format!("--threads={threads}")], None);
+        if trials.has(Variant::Tokens) || trials.has(Variant::NoMultiplexing) {
+            cluster.credentials = Some(cluster.set_up_tokens(&mut flags).await?);
         }
-        cluster.start_nodes(&flags).await?;
+        cluster.start_nodes(&[&flags, node_flags].concat()).await?;
+        if let Some(credentials) = &cluster.credentials
+            && !trials.has(Variant::NoMultiplexing)
+        {
+            flags.push(format!("--nodes-key={}", credentials.game_key));
+        }
         let is_http2 = trials.has(Variant::Http2);
         if is_http2 || trials.has(Variant::Tls) {
             cluster.set_up_tls(&mut flags).await?;
             tls = Some(tls_connector(if is_http2 { "h2" } else { "http/1.1" })?);
         }
         for address in free_addresses(if trials.has(Variant::TwoBalancers) { 2 } else { 1 })? {
-            let proxy = Proxy { address, tls: tls.clone(), is_http2, token_key: token_key.clone() };
+            let proxy = Proxy { tls: tls.clone(), is_http2, ..cluster.directly(address) };
             let (program, arguments) = if system == System::Haproxy {
                 (&trials.haproxy, cluster.configure_haproxy(&proxy, threads)?)
             } else {
@@ -76,6 +81,21 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// How callers reach a node.
+    pub fn directly(&self, address: SocketAddr) -> Proxy {
+        Proxy { address, tls: None, is_http2: false, credentials: self.credentials.clone() }
+    }
+
+    /// Restarts all processes. The proxies come last, so that they know no node as down.
+    pub async fn restart(&mut self) -> Result<(), Failure> {
+        for at in 0..self.nodes.len() {
+            self.servers.kill(at).await?;
+        }
+        (0..self.nodes.len()).try_for_each(|at| self.servers.restart(at))?;
+        self.wait_for_nodes().await?;
+        self.restart_proxies().await
+    }
+
     pub async fn restart_proxies(&mut self) -> Result<(), Failure> {
         for (at, proxy) in (self.nodes.len()..).zip(&self.proxies) {
             self.servers.kill(at).await?;
@@ -85,16 +105,35 @@ impl Cluster {
         Ok(())
     }
 
-    /// The score of each player at this node.
-    pub async fn scores(&self, node: SocketAddr) -> Result<HashMap<usize, u64>, Failure> {
-        let file = self.path(&format!("scores-{}.csv", node.port()));
-        self.command(&["export", "default", &file, "--endpoints", &node.to_string()]).await?;
+    /// Checks at each node that the writes of the ledger have counted as they were answered.
+    pub async fn check(&self, ledger: &Ledger, board: &str) -> Result<(), Failure> {
+        for &node in &self.nodes {
+            ledger.check(&self.scores(node, board).await?)?;
+        }
+        Ok(())
+    }
+
+    /// The score of each of the ledger's players at this node.
+    async fn scores(&self, node: SocketAddr, board: &str) -> Result<HashMap<usize, u64>, Failure> {
+        let file = self.path(&format!("scores-{board}-{}.csv", node.port()));
+        self.command(&["export", board, &file, "--endpoints", &node.to_string()]).await?;
         let parse = |line: &str| {
-            let (player, score) = line.strip_prefix('p')?.split_once(',')?;
-            Some((player.parse().ok()?, score.parse().ok()?))
+            let mut cells = line.strip_prefix('p')?.split(',');
+            Some((cells.next()?.parse().ok()?, cells.next()?.parse().ok()?))
         };
-        let scores: Option<_> = fs::read_to_string(file)?.lines().skip(1).map(parse).collect();
+        let text = fs::read_to_string(file)?;
+        let lines = text.lines().skip(1).filter(|line| !line.starts_with(FILLER));
+        let scores: Option<_> = lines.map(parse).collect();
         scores.ok_or_else(|| "the export has a row that no caller wrote".into())
+    }
+
+    /// Waits until each node can serve.
+    pub async fn wait_for_nodes(&self) -> Result<(), Failure> {
+        for &node in &self.nodes {
+            let is_ready = || Request::get(Sender::Visitor, "/readyz".into());
+            Connection::default().insist(&self.directly(node), is_ready).await?;
+        }
+        Ok(())
     }
 
     async fn start_nodes(&mut self, flags: &[String]) -> Result<(), Failure> {
@@ -105,16 +144,22 @@ impl Cluster {
         let (file, nodes) = (self.path("players.csv"), list(&self.nodes));
         let rows: String = (0..PLAYERS).map(|player| format!("p{player},0\n")).collect();
         fs::write(&file, format!("player,score\n{rows}"))?;
-        self.command(&["status", "--wait=30s", "--endpoints", &nodes]).await?;
+        self.wait_for_nodes().await?;
         self.command(&["import", "default", &file, "--endpoints", &nodes]).await.map(drop)
     }
 
-    async fn set_up_tokens(&mut self, flags: &mut Vec<String>) -> Result<hmac::Key, Failure> {
+    /// Returns the line for the file of keys, and the key.
+    async fn new_key(&self, scope: &str) -> Result<(String, String), Failure> {
         let (line, message) =
-            self.command(&["key", "new", "--name=bench", "--scope=admin"]).await?;
-        fs::write(self.path("api-keys"), line)?;
-        self.admin_key =
-            message.split_whitespace().find(|it| it.starts_with("lbk_")).map(String::from);
+            self.command(&["key", "new", "--name", scope, "--scope", scope]).await?;
+        let key = message.split_whitespace().find(|it| it.starts_with("lbk_"));
+        Ok((line, key.ok_or("`key new` printed no key")?.into()))
+    }
+
+    async fn set_up_tokens(&self, flags: &mut Vec<String>) -> Result<Credentials, Failure> {
+        let (admin_line, admin_key) = self.new_key("admin").await?;
+        let (game_line, game_key) = self.new_key("submit").await?;
+        fs::write(self.path("api-keys"), admin_line + &game_line)?;
         let (line, _) = self.command(&["key", "new-secret", "--name=bench"]).await?;
         fs::write(self.path("token-keys"), &line)?;
         flags
@@ -124,7 +169,8 @@ impl Cluster {
             ["--token-rate-limit=100000/s", "--token-connections-max=20000"].map(String::from),
         );
         let secret = line.split_whitespace().last().ok_or("`key new-secret` printed nothing")?;
-        Ok(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))
+        let token_key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
+        Ok(Credentials { token_key, game_key, admin_key })
     }
 
     async fn set_up_tls(&self, flags: &mut Vec<String>) -> Result<(), Failure> {
@@ -172,7 +218,7 @@ impl Cluster {
 
     /// Runs a command of the leaderboard, and returns its standard output and error.
     async fn command(&self, arguments: &[&str]) -> Result<(String, String), Failure> {
-        let key = self.admin_key.iter().map(|key| ("LEADERBOARD_API_KEY", key));
+        let key = self.credentials.iter().map(|it| ("LEADERBOARD_API_KEY", &it.admin_key));
         let output = Command::new(&self.program).args(arguments).envs(key).output().await;
         let output = output.map_err(|error| format!("{}: {error}", self.program.display()))?;
         let (out, error) = (String::from_utf8(output.stdout)?, String::from_utf8(output.stderr)?);

@@ -6,83 +6,91 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use futures_util::FutureExt as _;
 use h2::client::SendRequest;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
-use super::credentials::bearer_token;
+use super::answer::{Answer, Reading, read_http1, read_http2};
+use super::credentials::{Credentials, Sender};
 use crate::load::Failure;
 
 /// More than the four requests that a connection can always run at once.
 const CALLERS_PER_HTTP2_CONNECTION: usize = 8;
 
+/// A slow reader's socket is that of a network: loopback's large segments would let the kernel take
+/// megabytes of an answer off the server.
+const SLOW_SEGMENT_BYTES: u32 = 1400;
+const SLOW_BUFFER_BYTES: u32 = 16 << 10;
+
+const INSIST_MAX: Duration = Duration::from_secs(60);
+const INSIST_PAUSE: Duration = Duration::from_millis(20);
+
 pub struct Request {
-    pub player: usize,
+    pub sender: Sender,
+    pub method: &'static str,
     pub target: String,
     pub headers: Vec<(&'static str, String)>,
-    pub body: Option<String>,
+    pub reading: Reading,
+    /// The body is these two. Many requests share the second, so that long ones cost the load little.
+    body: (String, Bytes),
 }
 
 impl Request {
-    fn method(&self) -> &'static str {
-        if self.body.is_some() { "POST" } else { "GET" }
+    pub fn get(sender: Sender, target: String) -> Self {
+        let (headers, body) = Default::default();
+        Self { sender, method: "GET", target, headers, reading: Reading::Quick, body }
     }
 
+    pub fn with_method(self, method: &'static str) -> Self {
+        Self { method, ..self }
+    }
+
+    pub fn with_json(self, json: String) -> Self {
+        self.with_body("application/json", json, Bytes::new())
+    }
+
+    pub fn with_body(mut self, media_type: &str, own: String, shared: Bytes) -> Self {
+        let length = (own.len() + shared.len()).to_string();
+        self.headers.extend([("content-type", media_type.into()), ("content-length", length)]);
+        Self { body: (own, shared), ..self }
+    }
+
+    /// Without the shared part of the body.
     pub fn to_http1(&self) -> String {
         let mut text = String::with_capacity(512);
-        text.extend([self.method(), " ", &self.target, " HTTP/1.1\r\nhost: localhost\r\n"]);
+        text.extend([self.method, " ", &self.target, " HTTP/1.1\r\nhost: localhost\r\n"]);
         for (name, value) in &self.headers {
             text.extend([name, ": ", value, "\r\n"]);
         }
-        text + "\r\n" + self.body.as_deref().unwrap_or_default()
-    }
-}
-
-#[derive(Default)]
-pub struct Answer {
-    /// The code of the error, or its status if it has no code.
-    pub error: Option<String>,
-    pub is_not_applied: bool,
-    pub may_retry: bool,
-    pub retry_after: Duration,
-}
-
-impl Answer {
-    fn new(status: u16, retry_after: Option<&str>, body: &[u8]) -> Result<Self, Failure> {
-        if status == 200 {
-            return Ok(Self::default());
-        }
-        let body = str::from_utf8(body)?;
-        let code = body.split_once(r#""code":""#).and_then(|(_, rest)| rest.split('"').next());
-        Ok(Self {
-            error: Some(code.map_or_else(|| status.to_string(), String::from)),
-            is_not_applied: body.contains(r#""outcome":"not_applied""#),
-            may_retry: !body.contains(r#""retry":"never""#),
-            retry_after: Duration::from_secs(retry_after.map_or(Ok(0), str::parse)?),
-        })
+        text + "\r\n" + &self.body.0
     }
 }
 
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
-/// How callers reach a balancer or HAProxy.
+/// How callers reach a balancer, HAProxy or a node.
 #[derive(Clone)]
 pub struct Proxy {
     pub address: SocketAddr,
     pub tls: Option<TlsConnector>,
     pub is_http2: bool,
-    pub token_key: Option<ring::hmac::Key>,
+    pub credentials: Option<Credentials>,
 }
 
 impl Proxy {
-    pub async fn connect(&self) -> Result<Box<dyn Stream>, Failure> {
+    pub async fn connect(&self, reading: Reading) -> Result<Box<dyn Stream>, Failure> {
         let socket = TcpSocket::new_v4()?;
         socket.set_reuseaddr(true)?;
+        if reading.is_slow() {
+            socket.set_recv_buffer_size(SLOW_BUFFER_BYTES)?;
+            socket2::SockRef::from(&socket).set_tcp_mss(SLOW_SEGMENT_BYTES)?;
+        }
         socket.bind(next_source())?;
         let stream = socket.connect(self.address).await?;
         let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
@@ -92,9 +100,8 @@ impl Proxy {
     }
 
     pub fn authorize(&self, request: &mut Request) {
-        if let Some(key) = &self.token_key {
-            request.headers.push(("authorization", bearer_token(key, request.player)));
-        }
+        let header = self.credentials.as_ref().and_then(|it| it.of(request.sender));
+        request.headers.extend(header.map(|it| ("authorization", it)));
     }
 }
 
@@ -134,43 +141,66 @@ impl Connection {
         }
     }
 
+    /// Repeats a request that prepares a trial, until it succeeds.
+    pub async fn insist(
+        &mut self,
+        proxy: &Proxy,
+        request: impl Fn() -> Request,
+    ) -> Result<(), Failure> {
+        let mut why = String::from("no answer");
+        let attempts = async {
+            loop {
+                match self.send(proxy, request()).await {
+                    Ok(Answer { error: None, .. }) => return true,
+                    Ok(Answer { may_retry, body, .. }) => {
+                        why = body;
+                        if !may_retry {
+                            return false;
+                        }
+                    }
+                    Err(error) => why = error.to_string(),
+                }
+                sleep(INSIST_PAUSE).await;
+            }
+        };
+        if timeout(INSIST_MAX, attempts).await == Ok(true) {
+            return Ok(());
+        }
+        Err(format!("{} at {}: {why}", request().target, proxy.address).into())
+    }
+
     async fn send_http1(&mut self, proxy: &Proxy, request: &Request) -> Result<Answer, Failure> {
         // An idle connection is readable only if the server has closed it.
         self.http1.take_if(|stream| stream.read_u8().now_or_never().is_some());
         let mut stream = match self.http1.take() {
             Some(stream) => stream,
-            None => proxy.connect().await?,
+            None => proxy.connect(request.reading).await?,
         };
-        stream.write_all(request.to_http1().as_bytes()).await?;
+        let head = request.to_http1();
+        stream.write_all_buf(&mut Buf::chain(head.as_bytes(), &*request.body.1)).await?;
         stream.flush().await?;
-        let mut received = Vec::with_capacity(2048);
-        while stream.read_buf(&mut received).await? > 0 {
-            if let Some((answer, stays_open)) = parse_http1(&received)? {
-                self.http1 = stays_open.then_some(stream);
-                return Ok(answer);
-            }
-        }
-        Err("the connection was closed".into())
+        let (answer, stays_open) = read_http1(&mut stream, request.reading).await?;
+        self.http1 = stays_open.then_some(stream);
+        Ok(answer)
     }
 
     async fn send_http2(&mut self, proxy: &Proxy, request: Request) -> Result<Answer, Failure> {
         let uri = format!("https://localhost{}", request.target);
-        let mut head = http::Request::builder().method(request.method()).uri(uri);
+        let mut head = http::Request::builder().method(request.method).uri(uri);
         for (name, value) in request.headers {
             head = head.header(name, value);
         }
         let mut sender = self.open_http2(proxy).await?;
-        let (response, mut upload) = sender.send_request(head.body(())?, request.body.is_none())?;
-        if let Some(body) = request.body {
-            upload.send_data(body.into(), true)?;
+        let (own, shared) = request.body;
+        let is_empty = own.is_empty() && shared.is_empty();
+        let (response, mut upload) = sender.send_request(head.body(())?, is_empty)?;
+        if !own.is_empty() {
+            upload.send_data(own.into(), shared.is_empty())?;
         }
-        let ((head, mut download), mut body) = (response.await?.into_parts(), Vec::new());
-        while let Some(data) = download.data().await.transpose()? {
-            download.flow_control().release_capacity(data.len())?;
-            body.extend_from_slice(&data);
+        if !shared.is_empty() {
+            upload.send_data(shared, true)?;
         }
-        let retry_after = head.headers.get("retry-after").and_then(|it| it.to_str().ok());
-        Answer::new(head.status.as_u16(), retry_after, &body)
+        read_http2(response.await?, request.reading).await
     }
 
     async fn open_http2(&mut self, proxy: &Proxy) -> Result<SendRequest<Bytes>, Failure> {
@@ -181,23 +211,9 @@ impl Connection {
             return Ok(sender);
         }
         *shared = None;
-        let (sender, connection) = h2::client::handshake(proxy.connect().await?).await?;
+        let (sender, connection) =
+            h2::client::handshake(proxy.connect(Reading::Quick).await?).await?;
         tokio::spawn(connection);
         Ok(shared.insert(sender).clone())
     }
-}
-
-/// The answer if it is complete, and whether the connection stays open.
-fn parse_http1(received: &[u8]) -> Result<Option<(Answer, bool)>, Failure> {
-    let mut headers = [httparse::EMPTY_HEADER; 32];
-    let mut head = httparse::Response::new(&mut headers);
-    let httparse::Status::Complete(end) = head.parse(received)? else { return Ok(None) };
-    let header = |name| {
-        let found = head.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
-        str::from_utf8(found.value).ok()
-    };
-    let length: usize = header("content-length").ok_or("an answer without a length")?.parse()?;
-    let Some(body) = received[end..].get(..length) else { return Ok(None) };
-    let answer = Answer::new(head.code.unwrap_or_default(), header("retry-after"), body)?;
-    Ok(Some((answer, header("connection") != Some("close"))))
 }

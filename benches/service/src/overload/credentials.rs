@@ -16,9 +16,38 @@ use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, Signature
 
 use crate::load::Failure;
 
-/// The `Authorization` header of a player.
-pub fn bearer_token(key: &hmac::Key, player: usize) -> String {
-    let claims = format!(r#"{{"sub":"p{player}","boards":["default"],"exp":{}}}"#, u32::MAX);
+/// What callers show to a cluster that has API keys.
+#[derive(Clone)]
+pub struct Credentials {
+    pub token_key: hmac::Key,
+    pub game_key: String,
+    pub admin_key: String,
+}
+
+/// Who sends a request.
+#[derive(Clone, Copy)]
+pub enum Sender {
+    Visitor,
+    Player(usize),
+    Game,
+    Operator,
+}
+
+impl Credentials {
+    /// The `Authorization` header.
+    pub fn of(&self, sender: Sender) -> Option<String> {
+        match sender {
+            Sender::Visitor => None,
+            Sender::Player(player) => Some(bearer_token(&self.token_key, player)),
+            Sender::Game => Some(format!("Bearer {}", self.game_key)),
+            Sender::Operator => Some(format!("Bearer {}", self.admin_key)),
+        }
+    }
+}
+
+fn bearer_token(key: &hmac::Key, player: usize) -> String {
+    let boards = r#"["default","game","cheap"]"#;
+    let claims = format!(r#"{{"sub":"p{player}","boards":{boards},"exp":{}}}"#, u32::MAX);
     let signed = format!("{}.{}", BASE64.encode(r#"{"alg":"HS256"}"#), BASE64.encode(claims));
     format!("Bearer {signed}.{}", BASE64.encode(hmac::sign(key, signed.as_bytes())))
 }

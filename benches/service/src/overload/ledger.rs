@@ -11,6 +11,9 @@ use crate::load::Failure;
 /// The players that exist from the start. When their digits are used up, as many follow.
 pub const PLAYERS: usize = 5000;
 
+/// The beginning of the names that only fill a list or a file, beside its one counted score.
+pub const FILLER: char = 'f';
+
 /// Scores are below 2^53.
 const DIGITS: usize = 26;
 
@@ -46,6 +49,10 @@ impl Ledger {
     pub fn new_write(&mut self) -> Write {
         self.0.push(Outcome::NotApplied);
         Write(self.0.len() - 1)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     pub fn record(&mut self, write: Write, outcome: Outcome) {

@@ -12,8 +12,9 @@ use std::{mem, thread};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use super::call::Call;
-use super::connection::{Answer, Connection, Proxy};
+use super::answer::Answer;
+use super::call::{Call, Work};
+use super::connection::{Connection, Proxy};
 use super::ledger::{Ledger, Outcome};
 use crate::load::Failure;
 
@@ -22,8 +23,8 @@ const NICENESS: i32 = -10;
 /// The most new calls that a round begins, and the most retries.
 const ROUND_MAX: usize = 256;
 
-#[derive(Clone, Copy)]
 pub struct Callers {
+    pub work: Arc<dyn Work>,
     pub connections: usize,
     pub attempt_timeout: Duration,
     /// Whether each attempt has a new connection.
@@ -46,6 +47,10 @@ pub struct Counts {
     pub unsent: u64,
     /// The longest time by which the load itself was late with a new call.
     pub lag: Duration,
+    /// When each call began, and when it succeeded.
+    pub calls: Vec<(Instant, Option<Instant>)>,
+    /// The size of the longest answer.
+    pub answer_bytes: usize,
 }
 
 pub struct Load {
@@ -108,9 +113,13 @@ impl Load {
         (state.pace, state.next_due) = (Some(Pace::PerSecond(per_second)), Instant::now());
     }
 
+    pub fn successes(&self) -> u64 {
+        self.shared.lock().counts.successes
+    }
+
     /// Waits for this time, and returns its successes per second.
     pub async fn measure(&self, time: Duration) -> f64 {
-        let sample = || (self.shared.lock().counts.successes, Instant::now());
+        let sample = || (self.successes(), Instant::now());
         let (before, begin) = sample();
         sleep(time).await;
         let (after, end) = sample();
@@ -159,7 +168,7 @@ impl Shared {
         let (mut state, now, mut begun) = (self.lock(), Instant::now(), 0);
         for proxy in 0..self.proxies.len() {
             while let Some(connection) = state.pools[proxy].pop_back() {
-                let call = Call::new(&mut state.ledger, proxy, now);
+                let call = state.new_call(&*self.callers.work, proxy, now);
                 tokio::spawn(Arc::clone(self).attempt(call, connection));
                 begun += 1;
             }
@@ -174,7 +183,7 @@ impl Shared {
             state.next_due += Duration::from_secs_f64(1.0 / rate);
             let proxy = fastrand::usize(..self.proxies.len());
             if let Some(connection) = state.pools[proxy].pop_back() {
-                let call = Call::new(&mut state.ledger, proxy, now);
+                let call = state.new_call(&*self.callers.work, proxy, now);
                 tokio::spawn(Arc::clone(self).attempt(call, connection));
                 begun += 1;
             } else {
@@ -203,7 +212,8 @@ impl Shared {
     async fn attempt(self: Arc<Self>, call: Call, mut connection: Connection) {
         let Callers { attempt_timeout, reconnect, .. } = self.callers;
         self.lock().record(&call, Outcome::Unknown);
-        let sending = connection.send(&self.proxies[call.proxy], call.request(attempt_timeout));
+        let request = call.request(&*self.callers.work, attempt_timeout);
+        let sending = connection.send(&self.proxies[call.proxy], request);
         let result = timeout(attempt_timeout, sending).await;
         if reconnect {
             connection = Connection::default();
@@ -219,7 +229,7 @@ impl Shared {
         }
         match &result {
             Ok(Ok(answer)) => match &answer.error {
-                None => state.succeed(&call),
+                None => state.succeed(&call, answer),
                 Some(code) => state.fail(call, code, Some(answer)),
             },
             Ok(Err(_)) => state.fail(call, "broken", None),
@@ -229,7 +239,14 @@ impl Shared {
 }
 
 impl State {
-    fn succeed(&mut self, call: &Call) {
+    fn new_call(&mut self, work: &dyn Work, proxy: usize, now: Instant) -> Call {
+        self.counts.calls.push((now, None));
+        Call::new(work, &mut self.ledger, self.counts.calls.len() - 1, proxy, now)
+    }
+
+    fn succeed(&mut self, call: &Call, answer: &Answer) {
+        self.counts.calls[call.number].1 = Some(Instant::now());
+        self.counts.answer_bytes = self.counts.answer_bytes.max(answer.bytes);
         self.counts.successes += 1;
         self.record(call, Outcome::Acknowledged);
     }

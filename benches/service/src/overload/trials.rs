@@ -1,11 +1,13 @@
 //! The rows of the table: what happens to the cluster and the load, and what is measured.
 
 use std::mem;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 use rustix::process::Signal;
 
+use super::call::Play;
 use super::cluster::Cluster;
 use super::ledger::Ledger;
 use super::load::{Callers, Counts, Load, Pace};
@@ -15,15 +17,15 @@ use crate::load::Failure;
 use crate::report::median;
 use crate::servers::processor_time;
 
-const CAPACITY_CONNECTIONS: usize = 256;
+pub const CAPACITY_CONNECTIONS: usize = 256;
 /// Of callers and viewers together.
-const CONNECTIONS_MAX: usize = 15_000;
+pub const CONNECTIONS_MAX: usize = 15_000;
 const VIEWERS: usize = 5000;
 
 /// The service is back when this share of the offered rate succeeds, for so many seconds running.
-const BACK_SHARE: f64 = 0.9;
-const BACK_SECONDS: usize = 3;
-const RECOVERY_SECONDS_MAX: usize = 10;
+pub const BACK_SHARE: f64 = 0.9;
+pub const BACK_SECONDS: usize = 3;
+pub const RECOVERY_SECONDS_MAX: usize = 10;
 
 const WARM_UP: Duration = Duration::from_millis(500);
 const WARM_UP_MAX: Duration = Duration::from_secs(8);
@@ -45,6 +47,8 @@ pub enum Row {
     Impatient,
     /// served at three times the capacity, a new connection for each attempt
     Reconnecting,
+    /// served at three times the capacity, a new connection for each attempt, callers give up after 2 s
+    ReconnectingImpatient,
 }
 
 impl Row {
@@ -58,12 +62,18 @@ impl Row {
             _ if figure.is_infinite() => format!("not in {RECOVERY_SECONDS_MAX} s"),
             Self::Capacity => format!("{figure:.0}"),
             Self::Freeze | Self::Outage | Self::Spike => format!("{figure} s"),
-            Self::Patient | Self::Impatient | Self::Reconnecting => format!("{figure:.2}"),
+            Self::Patient | Self::Impatient | Self::Reconnecting | Self::ReconnectingImpatient => {
+                format!("{figure:.2}")
+            }
         }
     }
 
     fn attempt_seconds(self) -> u8 {
-        if matches!(self, Self::Spike | Self::Impatient) { 1 } else { 6 }
+        match self {
+            Self::Spike | Self::Impatient => 1,
+            Self::ReconnectingImpatient => 2,
+            _ => 6,
+        }
     }
 }
 
@@ -88,7 +98,7 @@ impl<'a> Trials<'a> {
 
     /// Prints and returns the figure of a row. Rows must come in their order.
     pub async fn run(&mut self, row: Row) -> Result<f64, Failure> {
-        let reconnect = row == Row::Reconnecting;
+        let reconnect = matches!(row, Row::Reconnecting | Row::ReconnectingImpatient);
         if reconnect {
             // Connecting costs, so these callers have a capacity of their own.
             self.trial(Row::Capacity, reconnect).await?;
@@ -97,9 +107,7 @@ impl<'a> Trials<'a> {
     }
 
     pub async fn check_writes(&self) -> Result<(), Failure> {
-        for &node in &self.cluster.nodes {
-            self.ledger.check(&self.cluster.scores(node).await?)?;
-        }
+        self.cluster.check(&self.ledger, "default").await?;
         println!("  each write counts as it was answered: {}", self.ledger);
         Ok(())
     }
@@ -116,12 +124,14 @@ impl<'a> Trials<'a> {
             Row::Freeze => self.freeze(&load).await?,
             Row::Outage => self.outage(&load).await?,
             Row::Spike => self.spike(&load).await,
-            Row::Patient | Row::Impatient | Row::Reconnecting => self.overload(&load, row).await,
+            Row::Patient | Row::Impatient | Row::Reconnecting | Row::ReconnectingImpatient => {
+                self.overload(&load, row).await
+            }
         };
         let processors = (own_time() - used).div_duration_f64(begin.elapsed());
         let Counts { errors, unsent, lag, .. } = self.stop_load(load);
         let (name, text, lag) = (name(&row), row.format(figure), lag.as_millis());
-        print!("  {name:12} {text:>11}   load: lag {lag} ms, {processors:.2} processors");
+        print!("  {name:22} {text:>11}   load: lag {lag} ms, {processors:.2} processors");
         if self.viewers.count() > 0 {
             print!(", {} viewers", self.viewers.connected());
         }
@@ -157,7 +167,8 @@ impl<'a> Trials<'a> {
             _ => (CONNECTIONS_MAX - self.viewers.count(), Pace::PerSecond(self.capacity / 3.0)),
         };
         let attempt_timeout = Duration::from_secs(row.attempt_seconds().into());
-        let callers = Callers { connections, attempt_timeout, reconnect };
+        let work = Arc::new(Play { board: "default" });
+        let callers = Callers { work, connections, attempt_timeout, reconnect };
         Load::start(&self.cluster.proxies, callers, pace, mem::take(&mut self.ledger))
     }
 

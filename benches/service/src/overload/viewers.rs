@@ -7,9 +7,10 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use super::answer::{LAST_CHUNK, Reading};
 use super::call::backoff;
 use super::connection::{Proxy, Request, Stream};
-use super::credentials::tls_connector;
+use super::credentials::{Sender, tls_connector};
 use crate::load::Failure;
 
 /// Viewers of the same list share a stream from a node. The lists differ in their length.
@@ -17,9 +18,6 @@ const LISTS: usize = 50;
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(8);
 const CONNECTING_MAX: usize = 100;
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The end of a chunked body.
-const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
 
 pub struct Viewers {
     tasks: JoinSet<()>,
@@ -78,9 +76,9 @@ async fn follow(proxy: Proxy, player: usize, streams: Arc<()>) {
 
 async fn open_stream(proxy: &Proxy, player: usize) -> Result<impl Stream, Failure> {
     let target = format!("/v1/boards/default/stream?n={}", 1 + player % LISTS);
-    let mut request = Request { player, target, headers: Vec::new(), body: None };
+    let mut request = Request::get(Sender::Player(player), target);
     proxy.authorize(&mut request);
-    let mut stream = proxy.connect().await?;
+    let mut stream = proxy.connect(Reading::Quick).await?;
     stream.write_all(request.to_http1().as_bytes()).await?;
     stream.flush().await?;
     let (mut stream, mut head) = (BufReader::with_capacity(1024, stream), String::new());

@@ -1,0 +1,134 @@
+//! Fills a cluster with the data of a row.
+
+use futures_util::future::try_join_all;
+
+use super::list::{Data, Script};
+use crate::load::Failure;
+use crate::overload::connection::{Connection, Proxy, Request};
+use crate::overload::credentials::Sender;
+use crate::overload::ledger::PLAYERS;
+
+/// The board of the rows, and that of the cheap requests beside them.
+pub const BOARD: &str = "game";
+pub const CHEAP_BOARD: &str = "cheap";
+
+pub const LONG_PLAYERS: usize = 2000;
+const CROWD: usize = 20_000;
+
+// The limits of the service.
+const METADATA_BYTES_MAX: usize = 4096;
+const DISPLAY_NAME_BYTES_MAX: usize = 128;
+const SEASONS_MAX: usize = 400;
+
+const CONNECTIONS: usize = 128;
+/// With the longest metadata, they fit into a body.
+const SCORES_AT_ONCE: usize = 200;
+
+/// The longest name of a player, a board or a season.
+pub fn long_name(number: usize) -> String {
+    format!("n{number:063}")
+}
+
+impl Script {
+    /// So few that each search finds as many names as it looks at.
+    pub fn syllables(self) -> [&'static str; 2] {
+        if self == Self::Ascii { ["ka", "mi"] } else { ["ка", "ми"] }
+    }
+
+    /// The lowest six bits of the number choose the syllables.
+    pub fn display_name(self, number: usize) -> String {
+        let word = |bits: usize| [0, 1, 2].map(|at| self.syllables()[bits >> at & 1]).concat();
+        let name = format!("{} {}", word(number), word(number >> 3));
+        let room = if self == Self::Ligatures { DISPLAY_NAME_BYTES_MAX - name.len() } else { 0 };
+        name + &"\u{fdfa}".repeat(room / '\u{fdfa}'.len_utf8())
+    }
+}
+
+impl Data {
+    /// The `--memory-max` of the nodes.
+    pub fn memory_mib(self) -> u64 {
+        if matches!(self, Self::Boards(1001..)) { 1024 } else { 256 }
+    }
+
+    pub async fn fill(self, node: &Proxy) -> Result<(), Failure> {
+        let plain = |player| format!(r#"{{"player":"p{player}","score":{player}}}"#);
+        let zero = |player| format!(r#"{{"player":"p{player}","score":0}}"#);
+        fill_board(node, CHEAP_BOARD, r#"{"operator":"sum"}"#, PLAYERS, zero).await?;
+        match self {
+            Self::Nothing => Ok(()),
+            Self::Board(rules) => fill_board(node, BOARD, rules, 0, plain).await,
+            Self::Texts(bytes) => fill_long(node, &format!(r#""{}""#, "x".repeat(bytes))).await,
+            Self::Longest => {
+                fill_long(node, &format!("[{}10]", "0,".repeat(METADATA_BYTES_MAX / 2 - 2))).await
+            }
+            Self::Crowd => fill_board(node, BOARD, "{}", CROWD, plain).await,
+            Self::Names(script) => {
+                fill_board(node, BOARD, "{}", PLAYERS, plain).await?;
+                let name = |player| {
+                    let body = format!(r#"{{"display_name":"{}"}}"#, script.display_name(player));
+                    (format!("/v1/players/p{player}/name"), body)
+                };
+                send_all(node, "PUT", PLAYERS, name).await
+            }
+            Self::Seasons => {
+                let rules = format!(r#"{{"seasons_kept":{SEASONS_MAX},"seal_after_seconds":0}}"#);
+                fill_board(node, BOARD, &rules, 0, plain).await?;
+                let season = |number| {
+                    (
+                        format!("/v1/boards/{BOARD}"),
+                        format!(r#"{{"season":"{}"}}"#, long_name(number)),
+                    )
+                };
+                send_all(node, "PATCH", SEASONS_MAX + 1, season).await
+            }
+            Self::Boards(count) => {
+                let board = |number| (format!("/v1/boards/{}", long_name(number)), "{}".into());
+                send_all(node, "PUT", count, board).await
+            }
+        }
+    }
+}
+
+async fn fill_long(node: &Proxy, metadata: &str) -> Result<(), Failure> {
+    let rules = format!(r#"{{"metadata_bytes_max":{METADATA_BYTES_MAX}}}"#);
+    let score = |number| {
+        format!(r#"{{"player":"{}","score":{number},"metadata":{metadata}}}"#, long_name(number))
+    };
+    fill_board(node, BOARD, &rules, LONG_PLAYERS, score).await
+}
+
+async fn fill_board(
+    node: &Proxy,
+    board: &str,
+    rules: &str,
+    players: usize,
+    score: impl Fn(usize) -> String,
+) -> Result<(), Failure> {
+    send_all(node, "PUT", 1, |_| (format!("/v1/boards/{board}"), rules.into())).await?;
+    let list = |number: usize| {
+        let scores: Vec<_> = (number * SCORES_AT_ONCE..).take(SCORES_AT_ONCE).map(&score).collect();
+        (format!("/v1/boards/{board}/scores"), format!(r#"{{"scores":[{}]}}"#, scores.join(",")))
+    };
+    send_all(node, "POST", players / SCORES_AT_ONCE, list).await
+}
+
+/// Sends so many requests; `request` gives the target and the body of each.
+async fn send_all(
+    node: &Proxy,
+    method: &'static str,
+    count: usize,
+    request: impl Fn(usize) -> (String, String),
+) -> Result<(), Failure> {
+    let send_share = async |first: usize| {
+        let mut connection = Connection::default();
+        for number in (first..count).step_by(CONNECTIONS) {
+            let request = || {
+                let (target, body) = request(number);
+                Request::get(Sender::Operator, target).with_method(method).with_json(body)
+            };
+            connection.insist(node, request).await?;
+        }
+        Ok::<(), Failure>(())
+    };
+    try_join_all((0..CONNECTIONS).map(send_share)).await.map(drop)
+}

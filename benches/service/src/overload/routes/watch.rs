@@ -1,0 +1,138 @@
+//! What a load does to the rest of the service: cheap requests, elections, memory and processes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
+
+use super::data::CHEAP_BOARD;
+use crate::load::Failure;
+use crate::overload::answer::Reading;
+use crate::overload::call::Play;
+use crate::overload::cluster::Cluster;
+use crate::overload::connection::{Connection, Proxy, Request};
+use crate::overload::credentials::Sender;
+use crate::overload::ledger::Ledger;
+use crate::overload::load::{Callers, Counts, Load, Pace};
+
+pub const PATIENCE: Duration = Duration::from_secs(6);
+
+const CHEAP_PER_SECOND: f64 = 50.0;
+const CHEAP_CONNECTIONS: usize = 300;
+
+const TICK: Duration = Duration::from_millis(100);
+const TERM_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A process with more is killed, before the machine runs out of memory.
+const RESIDENT_MIB_MAX: u64 = 4096;
+
+/// How long calls took to succeed, with their retries. One that never did counts until the load's end.
+pub struct Waits {
+    pub median: Duration,
+    pub worst: Duration,
+    pub calls: usize,
+    pub successes: usize,
+    /// The failed attempts of the whole load, by their cause.
+    pub errors: BTreeMap<String, u64>,
+}
+
+impl Waits {
+    /// Of the calls that began before `until`, in a load that has just stopped.
+    pub fn new(counts: Counts, until: Instant) -> Self {
+        let (calls, now) = (|| counts.calls.iter().filter(|it| it.0 < until), Instant::now());
+        let mut waits: Vec<_> = calls().map(|(begin, end)| end.unwrap_or(now) - *begin).collect();
+        waits.sort_unstable();
+        Self {
+            median: waits.get(waits.len() / 2).copied().unwrap_or_default(),
+            worst: waits.last().copied().unwrap_or_default(),
+            calls: waits.len(),
+            successes: calls().filter(|it| it.1.is_some()).count(),
+            errors: counts.errors,
+        }
+    }
+}
+
+pub struct Harm {
+    pub cheap: Waits,
+    /// The new terms; `None` if no node answers.
+    pub elections: Option<u64>,
+    pub proxy_mib: u64,
+    pub node_mib: u64,
+    pub ended: Vec<String>,
+}
+
+pub struct Watch<'a> {
+    pub cluster: &'a mut Cluster,
+    term: Option<u64>,
+    /// By the name of the process. One that ends takes its own record along.
+    peaks: BTreeMap<String, u64>,
+    cheap: Option<Load>,
+}
+
+impl<'a> Watch<'a> {
+    pub async fn start(cluster: &'a mut Cluster) -> Result<Self, Failure> {
+        cluster.servers.reset_peaks()?;
+        Ok(Self { term: term(cluster).await, cluster, peaks: BTreeMap::new(), cheap: None })
+    }
+
+    pub fn start_cheap_calls(&mut self, at: &[Proxy], ledger: Ledger) -> Result<(), Failure> {
+        let callers = Callers {
+            work: Arc::new(Play { board: CHEAP_BOARD }),
+            connections: CHEAP_CONNECTIONS,
+            attempt_timeout: PATIENCE,
+            reconnect: false,
+        };
+        self.cheap = Some(Load::start(at, callers, Pace::PerSecond(CHEAP_PER_SECOND), ledger)?);
+        Ok(())
+    }
+
+    /// Waits for this time, and returns the successes per second of the load.
+    pub async fn measure(&mut self, load: &Load, time: Duration) -> Result<f64, Failure> {
+        let (before, begin) = (load.successes(), Instant::now());
+        while let Some(left) = time.checked_sub(begin.elapsed()) {
+            sleep(left.min(TICK)).await;
+            for (name, now, peak) in self.cluster.servers.memory() {
+                if now > RESIDENT_MIB_MAX {
+                    let at = self.cluster.servers.position(&name).expect("it has told its memory");
+                    self.cluster.servers.kill(at).await?;
+                }
+                self.peaks.insert(name, peak);
+            }
+        }
+        Ok((load.successes() - before) as f64 / begin.elapsed().as_secs_f64())
+    }
+
+    /// Counts the cheap calls that began before `until`, and returns their ledger too.
+    pub async fn finish(self, until: Instant) -> (Harm, Ledger) {
+        let (counts, ledger) = self.cheap.map(Load::stop).unwrap_or_default();
+        let cheap = Waits::new(counts, until);
+        let terms = term(self.cluster).await.zip(self.term);
+        let peak = |kind| {
+            let peaks = self.peaks.iter().filter(|(name, _)| name.starts_with(kind));
+            peaks.map(|(_, peak)| *peak).max().unwrap_or_default()
+        };
+        let harm = Harm {
+            cheap,
+            elections: terms.map(|(now, before)| now.saturating_sub(before)),
+            proxy_mib: peak("proxy"),
+            node_mib: peak("node"),
+            ended: self.cluster.servers.ended(),
+        };
+        (harm, ledger)
+    }
+}
+
+/// The highest term of the nodes that answer.
+async fn term(cluster: &Cluster) -> Option<u64> {
+    let ask = async |&node| {
+        let mut request = Request::get(Sender::Operator, "/v1/cluster".into());
+        request.reading = Reading::Whole;
+        let (mut connection, node) = (Connection::default(), cluster.directly(node));
+        let answer = timeout(TERM_TIMEOUT, connection.send(&node, request)).await.ok()?.ok()?;
+        let (_, behind) = answer.body.split_once(r#""term":"#)?;
+        behind.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
+    };
+    join_all(cluster.nodes.iter().map(ask)).await.into_iter().flatten().max()
+}
