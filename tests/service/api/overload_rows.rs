@@ -36,8 +36,8 @@ fn route_without_overload_row_needs_key_of_staff() {
     for (scope, names) in list::ONLY_FOR_STAFF {
         assert!(["admin", "moderate", "backup"].contains(scope), "games have the scope {scope}");
         for route in routes::all().iter().filter(|route| names.contains(&&*name(route))) {
-            let scopes = route.scopes().into_iter().flat_map(|it| it.least());
-            let scopes: Vec<_> = scopes.map(|it| it.to_string()).collect();
+            let scopes = route.scopes().unwrap_or_else(|| panic!("visitors call {route:?}"));
+            let scopes: Vec<_> = scopes.least().map(|it| it.to_string()).collect();
             assert_eq!(scopes, [*scope], "{route:?}");
             let required = routes::find(route.pattern).requires(&route.method, route.pattern);
             assert!(!required.reads_rankings && required.board.is_none(), "players call {route:?}");

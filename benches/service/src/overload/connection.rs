@@ -27,6 +27,12 @@ const CALLERS_PER_HTTP2_CONNECTION: usize = 8;
 const SLOW_SEGMENT_BYTES: u32 = 1400;
 const SLOW_BUFFER_BYTES: u32 = 16 << 10;
 
+/// The load would otherwise spend its time on copying long bodies that no server takes.
+const SEND_BUFFER_BYTES: u32 = 128 << 10;
+
+/// About that of a browser. The default would throttle long answers.
+const HTTP2_WINDOW_BYTES: u32 = 6 << 20;
+
 const INSIST_MAX: Duration = Duration::from_secs(60);
 const INSIST_PAUSE: Duration = Duration::from_millis(20);
 
@@ -87,6 +93,7 @@ impl Proxy {
     pub async fn connect(&self, reading: Reading) -> Result<Box<dyn Stream>, Failure> {
         let socket = TcpSocket::new_v4()?;
         socket.set_reuseaddr(true)?;
+        socket.set_send_buffer_size(SEND_BUFFER_BYTES)?;
         if reading.is_slow() {
             socket.set_recv_buffer_size(SLOW_BUFFER_BYTES)?;
             socket2::SockRef::from(&socket).set_tcp_mss(SLOW_SEGMENT_BYTES)?;
@@ -211,8 +218,10 @@ impl Connection {
             return Ok(sender);
         }
         *shared = None;
-        let (sender, connection) =
-            h2::client::handshake(proxy.connect(Reading::Quick).await?).await?;
+        let mut settings = h2::client::Builder::new();
+        settings.initial_window_size(HTTP2_WINDOW_BYTES);
+        settings.initial_connection_window_size(HTTP2_WINDOW_BYTES);
+        let (sender, connection) = settings.handshake(proxy.connect(Reading::Quick).await?).await?;
         tokio::spawn(connection);
         Ok(shared.insert(sender).clone())
     }

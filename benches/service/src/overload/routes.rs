@@ -158,7 +158,7 @@ impl Tables {
 type Line = (String, String, Harm);
 
 fn overload_cells(ease: Ease, overload: Overload) -> Line {
-    let Overload { capacity, served, back, counts, harm } = overload;
+    let Overload { capacity, served, back, counts, processors, harm } = overload;
     let back = back.map_or_else(
         || format!("not in {RECOVERY_SECONDS_MAX}"),
         |time| format!("{:.0}", time.as_secs_f64()),
@@ -166,7 +166,7 @@ fn overload_cells(ease: Ease, overload: Overload) -> Line {
     let (size, cost) = (ease.answer_bytes.div_ceil(1000), ease.cost.as_secs_f64() * 1000.0);
     let decimals = usize::from(capacity < 10.0);
     let notes = format!(
-        "few connections {:.0}/s; load: lag {} ms, {} unsent; errors {:?}",
+        "few connections {:.0}/s; load: lag {} ms, {processors:.2} processors, {} unsent; errors {:?}",
         ease.per_second,
         counts.lag.as_millis(),
         counts.unsent,

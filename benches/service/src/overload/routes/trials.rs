@@ -17,6 +17,7 @@ use crate::overload::load::{Callers, Counts, Load, Pace};
 use crate::overload::trials::{
     BACK_SECONDS, BACK_SHARE, CAPACITY_CONNECTIONS, CONNECTIONS_MAX, RECOVERY_SECONDS_MAX,
 };
+use crate::servers::processor_time;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -29,9 +30,6 @@ const SLOW_READERS: usize = 1500;
 const SLOW_READERS_AT_NODE: usize = 600;
 const SLOW_PER_SECOND_MAX: f64 = 500.0;
 const QUICK_CONNECTIONS: usize = 100;
-
-/// A process that keeps so much more memory is restarted, so that the next peak is not an old one.
-const GROWTH_MIB_MAX: u64 = 24;
 
 /// What few connections get.
 #[derive(Clone, Copy)]
@@ -48,6 +46,8 @@ pub struct Overload {
     /// `None` if the service does not come back.
     pub back: Option<Duration>,
     pub counts: Counts,
+    /// How many processors the load itself took during the overload.
+    pub processors: f64,
     pub harm: Harm,
 }
 
@@ -66,8 +66,8 @@ pub struct Trials {
     length: Duration,
     ledger: Ledger,
     cheap_ledger: Ledger,
-    /// The resident memory of each process before any load.
-    idle_mib: Vec<u64>,
+    /// Whether a trial has left work or memory behind.
+    is_used: bool,
     is_well: bool,
 }
 
@@ -81,7 +81,7 @@ impl Trials {
             length: if row.size == Size::Small { length * 2 / 3 } else { length },
             ledger: Ledger::default(),
             cheap_ledger: Ledger::default(),
-            idle_mib: cluster.servers.memory().iter().map(|it| it.1).collect(),
+            is_used: false,
             cluster,
             is_well: true,
         })
@@ -127,17 +127,19 @@ impl Trials {
 
         watch.start_cheap_calls(&proxies, mem::take(&mut self.cheap_ledger))?;
         let load = Load::start(&proxies, flood, Pace::PerSecond(3.0 * capacity), ledger)?;
+        let own_time = || processor_time(std::process::id()).unwrap_or_default();
+        let used = own_time();
         watch.measure(&load, length / 2).await?;
         let served = watch.measure(&load, length / 2).await? / capacity;
-        let end = Instant::now();
+        let (end, processors) = (Instant::now(), (own_time() - used).div_duration_f64(length));
         load.set_rate(capacity / 3.0);
         let running = (length / 4).clamp(SECOND, SECOND * BACK_SECONDS as u32);
         let back = recovery(&mut watch, &load, capacity / 3.0, running).await?;
         let (counts, harm);
         (counts, self.ledger) = load.stop();
         (harm, self.cheap_ledger) = watch.finish(end).await;
-        self.is_well = back.is_some() && harm.elections.is_some();
-        Ok(Overload { capacity, served, back, counts, harm })
+        (self.is_used, self.is_well) = (true, back.is_some() && harm.elections.is_some());
+        Ok(Overload { capacity, served, back, counts, processors, harm })
     }
 
     /// Slow readers arrive at half of the rate that the service has served, and quick ones at a tenth.
@@ -146,7 +148,9 @@ impl Trials {
         ease: Ease,
         at_node: bool,
     ) -> Result<SlowReaders, Failure> {
-        self.recover().await?;
+        if mem::replace(&mut self.is_used, true) {
+            self.cluster.restart().await?;
+        }
         let (proxies, connections) = match at_node {
             true => (vec![self.cluster.directly(self.cluster.nodes[0])], SLOW_READERS_AT_NODE),
             false => (self.cluster.proxies.clone(), SLOW_READERS),
@@ -189,20 +193,6 @@ impl Trials {
             self.cluster.check(&self.ledger, self.requests.board()).await?;
         }
         self.cluster.check(&self.cheap_ledger, CHEAP_BOARD).await
-    }
-
-    /// One load must not decide the next.
-    async fn recover(&mut self) -> Result<(), Failure> {
-        let memory = self.cluster.servers.memory();
-        let mut grown =
-            memory.iter().zip(&self.idle_mib).map(|(it, idle)| it.1 > idle + GROWTH_MIB_MAX);
-        let has_node_grown = grown.by_ref().take(self.cluster.nodes.len()).any(|it| it);
-        if has_node_grown || !self.is_well || !self.cluster.servers.ended().is_empty() {
-            self.cluster.restart().await?;
-        } else if grown.any(|it| it) {
-            self.cluster.restart_proxies().await?;
-        }
-        Ok(())
     }
 
     fn callers(&self, connections: usize, attempt_timeout: Duration) -> Callers {
