@@ -18,7 +18,7 @@ use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_tools::audit::AuditLog;
 use raft_env::net::Listener;
 use raft_grpc::{Fatal, NodeConfig, NodeId, NodeTask, RaftHandle, RoleKind, StartError};
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::feeds::streams::Streams;
@@ -28,6 +28,7 @@ use crate::rest::common::api::Api;
 use crate::rest::common::backup_monitor::BackupMonitor;
 use crate::rest::common::memory::MemoryBudget;
 use crate::rest::common::memory_monitor;
+use crate::rest::common::slots::Slots;
 use crate::tasks::command_version::CommandVersion;
 use crate::tasks::disk_space::DiskMonitor;
 use crate::tasks::{divergence, season_clock, summary, time_zones};
@@ -256,10 +257,10 @@ impl Node {
             boards_max: settings.protection.boards_max.unwrap_or(BOARDS_MAX),
             request_timeout,
             stopping,
-            listeners: Arc::new(Semaphore::new(rest::LISTENERS_MAX)),
-            backups: Arc::new(Semaphore::new(rest::BACKUPS_MAX)),
+            listeners: Slots::new(rest::LISTENERS_MAX),
+            backups: Slots::new(rest::BACKUPS_MAX),
             backup_monitor: BackupMonitor::new(),
-            exports: Arc::new(Semaphore::new(rest::EXPORTS_MAX)),
+            exports: Slots::new(rest::EXPORTS_MAX),
             streams,
             disk: DiskMonitor::default(),
             memory,

@@ -167,7 +167,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn burst_of_costly_work_lets_other_tasks_and_kinds_run_and_keeps_its_order() {
-        let turns = Arc::new(Turns::new(AnswerBudget::new(1)));
+        let turns = Arc::new(Turns::new(AnswerBudget::default()));
         let (done, mut burst) = (Arc::new(Mutex::new(Vec::new())), JoinSet::new());
         for number in 0..40 {
             let (turns, done) = (Arc::clone(&turns), Arc::clone(&done));
@@ -189,7 +189,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn heavy_read_waits_for_room_while_other_work_passes() {
-        let answers = AnswerBudget::new(1);
+        let answers = AnswerBudget::default();
         let turns = Turns::new(answers.clone());
         let unread = answers.hold(vec![0; 16 << 20].into(), usize::MAX, false);
         let mut heavy = Box::pin(turns.take(Work::HeavyRead));

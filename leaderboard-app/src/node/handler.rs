@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use leaderboard_app_http::body::Body;
-use leaderboard_app_http::budget::{AnswerBudget, BodyBudget};
+use leaderboard_app_http::budget::{AnswerBudget, BodyBudget, SharedBytes};
 use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::connection::slots::BusyGuard;
@@ -44,13 +44,7 @@ impl Service {
     pub(super) fn new_in_startup(node: NodeId, guard: Arc<Guard>, connections_max: usize) -> Self {
         let body_bytes = connections_max.saturating_mul(BODY_BYTES_PER_CONNECTION);
         let bodies = BodyBudget::new(body_bytes.max(BODY_BYTES_MIN));
-        Self {
-            node,
-            guard,
-            answers: AnswerBudget::new(connections_max),
-            bodies,
-            started: SetOnce::new(),
-        }
+        Self { node, guard, answers: AnswerBudget::default(), bodies, started: SetOnce::new() }
     }
 
     /// Passes requests to the routes from now on, also on connections that are open.
@@ -114,6 +108,7 @@ impl Handler for ClientHandler {
                 let response = Arc::clone(rest).handle(request, self.peer).await;
                 match is_event_stream(&response) {
                     true => response.map(|events| answers.hold_events(events)),
+                    false if response.extensions().get::<SharedBytes>().is_some() => response,
                     false => response.map(|body| answers.hold(body, usize::MAX, is_write)),
                 }
             }

@@ -20,5 +20,6 @@ pub(crate) mod refusal;
 pub(crate) mod request;
 pub(crate) mod response;
 pub(crate) mod router;
+pub(crate) mod slots;
 pub(crate) mod spelling;
 pub(crate) mod write;

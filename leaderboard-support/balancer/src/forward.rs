@@ -8,6 +8,7 @@ mod coalesce;
 mod connect;
 mod failover;
 mod failures;
+mod long_answers;
 mod poison;
 pub(crate) mod reply;
 mod retry;
@@ -32,6 +33,7 @@ use self::budget::RetryBudgets;
 use self::coalesce::{Coalescer, Flight, Turn};
 use self::failover::Failover;
 use self::failures::{Failures, Limit};
+use self::long_answers::LongAnswers;
 use self::reply::ReplyBody;
 use self::retry::{Cause, Event, RetryState, Step};
 use crate::config::{BalancerConfig, Patience, WritesTo};
@@ -49,6 +51,9 @@ const RETRY_MIN: Duration = Duration::from_millis(10);
 
 /// A longer answer is streamed, and not shared.
 const PAGE_BYTES_MAX: u64 = 1 << 20;
+
+/// The part of a client's planned memory that is for long answers which wait.
+const ANSWER_BYTES_PER_CLIENT: usize = 16 << 10;
 
 /// For a simulation: the balancer believes that no copy of a write can
 /// have counted so far.
@@ -96,6 +101,7 @@ pub(crate) struct Forwarder {
     writes: WritesTo,
     admission: Admission,
     answers: AnswerBudget,
+    long_answers: LongAnswers,
     retries: RetryCounters,
     budgets: RetryBudgets,
     failover: Failover,
@@ -110,6 +116,8 @@ impl Forwarder {
         config: &BalancerConfig,
         patience: Patience,
     ) -> Self {
+        let answers = AnswerBudget::default();
+        answers.resize((config.connections_max as usize).saturating_mul(ANSWER_BYTES_PER_CLIENT));
         Self {
             nodes,
             prober,
@@ -118,7 +126,8 @@ impl Forwarder {
             patience,
             writes: config.writes,
             admission: Admission::new(config.connections_max as usize),
-            answers: AnswerBudget::new(config.connections_max as usize),
+            answers,
+            long_answers: LongAnswers::default(),
             retries: RetryCounters::default(),
             budgets: RetryBudgets::new(config.retry_budget_percent, Instant::now()),
             failover: Failover::default(),
@@ -375,6 +384,7 @@ impl Forwarder {
             if named.is_some_and(|id| self.nodes.serves(id)) || is_expired(answer) {
                 self.nodes.record_index(answer.headers());
             }
+            self.long_answers.record(request, answer);
             if !answer.status().is_server_error() {
                 // This node could answer in time, so the late ones have a problem.
                 failures.late.drain(..).for_each(|late| late.count_as_node_error(node));

@@ -5,6 +5,8 @@ pub(crate) mod origin;
 pub(crate) mod session;
 
 use std::fmt::Display;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -16,7 +18,6 @@ use http::header::{
 };
 use http::uri::PathAndQuery;
 use http::{Method, Request, Version};
-use http_body_util::BodyExt;
 use hyper::body::Body;
 use leaderboard_app_http::budget::{BodyBudget, BodyLease};
 use leaderboard_app_http::connection::framing::{HEADERS_MAX, NODE_HEAD_BYTES_MAX};
@@ -385,7 +386,12 @@ where
         return Err(too_large());
     }
     let mut all = BytesMut::new();
-    while let Some(frame) = body.frame().await {
+    loop {
+        let next = poll_fn(|cx| {
+            lease.poll_reservation(cx);
+            Pin::new(&mut body).poll_frame(cx)
+        });
+        let Some(frame) = next.await else { return Ok(all.freeze()) };
         let frame = frame.map_err(|error| {
             let detail = format!("the body is malformed or incomplete: {error}");
             Problem::new(Code::IncompleteBody, detail)
@@ -398,11 +404,10 @@ where
             return Err(too_large());
         }
         lease
-            .try_grow(data.len())
+            .try_grow(data.len(), body.size_hint().lower())
             .map_err(|why| Problem::new(Code::Overloaded, why.to_string()))?;
         all.extend_from_slice(&data);
     }
-    Ok(all.freeze())
 }
 
 /// Whether a header concerns one connection only (RFC 9110 §7.6.1), even if `Connection` does not

@@ -1,5 +1,6 @@
 //! Connections of clients: limits, framing and closing, below and beside the HTTP parser.
 
+mod discard_rate;
 pub mod exchange;
 pub mod framing;
 pub mod slots;

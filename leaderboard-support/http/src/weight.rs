@@ -45,11 +45,14 @@ pub fn of_list_in_query(query: Option<&str>) -> usize {
     }
 }
 
-/// 0 where a default applies: all defaults are light, but that of the list of boards.
+/// The rows of a read, or as many as cost the same. 0 where a light default applies.
 fn rows_asked(path: &Path, query: Option<&str>) -> usize {
     let number = |name| number(query, name);
     match path.pattern {
         it if it == routes::LIST_BOARDS.pattern => number("n").unwrap_or(ROWS_MAX),
+        it if it == routes::OPENAPI.pattern => ROWS_MAX,
+        // A search returns few rows, but looks at many.
+        it if it == routes::FIND_ROWS.pattern => 2 * ROWS_PER_WEIGHT,
         _ if query.is_none() => 0,
         it if it == routes::FOLLOW_BOARD.pattern => of_list_in_query(query),
         it if it == routes::PLAYER_RANKINGS.pattern => number("limit").unwrap_or(0),
@@ -101,6 +104,8 @@ mod tests {
             ("GET /v1/boards/b/stream?n=1000", 0, 4),
             ("GET /v1/boards/b/stream?metadata=true", 0, 4),
             ("GET /v1/boards/b/stream?metadata=true&n=10", 0, 1),
+            ("GET /v1/boards/b/players?name=a", 0, 2),
+            ("GET /openapi.json", 0, 4),
             ("GET /v1/boards", 0, 4),
             ("GET /v1/boards?n=100", 0, 1),
         ] {

@@ -48,11 +48,17 @@ struct Limits {
     connections: usize,
     per_client: Option<u32>,
     head_timeout: Duration,
+    /// Of a node with TLS.
+    memory_max: Option<u64>,
 }
 
 /// No test waits for this timeout, so it is not what closes a connection.
-const GENEROUS: Limits =
-    Limits { connections: 100, per_client: None, head_timeout: Duration::from_secs(60 * 60) };
+const GENEROUS: Limits = Limits {
+    connections: 100,
+    per_client: None,
+    head_timeout: Duration::from_secs(60 * 60),
+    memory_max: None,
+};
 const SOON: Duration = Duration::from_millis(300);
 
 /// The server under test, and the node that has the scores.

@@ -18,7 +18,7 @@ use raft_core::VoteRefusal;
 use raft_grpc::{Event, NodeEvent, NodeId, SnapshotId};
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::feeds::feed::confirmed_leader;
 use crate::rest::common::api::Api;
@@ -39,6 +39,9 @@ const EVENTS_MAX: usize = 16;
 /// from closing the connection as idle.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
 
+/// The shortest time between two signs of life, while others want the slots of clients that have left.
+const SIGN_OF_LIFE_MIN: Duration = Duration::from_millis(50);
+
 /// Maximum number of events in `GET /v1/cluster`.
 const LAST_MAX: usize = 32;
 
@@ -52,7 +55,8 @@ pub(crate) fn recent_events(api: &Api) -> Vec<Value> {
 /// ends.
 pub(crate) async fn stream_events(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     Params::from_query(request.uri().query(), &[])?;
-    let Ok(place) = Arc::clone(&api.listeners).try_acquire_owned() else {
+    let Some(place) = api.listeners.try_acquire() else {
+        api.listeners.announce_want();
         let detail = format!(
             "{LISTENERS_MAX} clients already listen to this node; use another \
             one."
@@ -113,11 +117,18 @@ async fn send_events(api: &Api, seen: Option<String>, to: &mpsc::Sender<Bytes>) 
     }
     let told = last.last().map_or(0, |event| event.number);
     loop {
-        let message = match timeout(SIGN_OF_LIFE, events.next()).await {
-            Ok(Some(event)) if event.number <= told => continue,
-            Ok(Some(event)) => encode_sse(&event),
-            Ok(None) => return,
-            Err(_) => sign_of_life(api).await,
+        let wanted = async {
+            sleep(SIGN_OF_LIFE_MIN).await;
+            api.listeners.wait_until_wanted().await;
+        };
+        let message = tokio::select! {
+            biased;
+            event = events.next() => match event {
+                Some(event) if event.number <= told => continue,
+                Some(event) => encode_sse(&event),
+                None => return,
+            },
+            _ = timeout(SIGN_OF_LIFE, wanted) => sign_of_life(api).await,
         };
         if to.send(message).await.is_err() {
             return;

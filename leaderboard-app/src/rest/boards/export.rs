@@ -55,6 +55,7 @@ pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, 
         }
     };
     let slot = DownloadPermit::acquire(&api, &api.exports, EXPORTS_MAX, "exports")?;
+    let slot = slot.yielding_to(&api.exports);
     let file = |view: RankingView<'_>| {
         let scores = view.scores.capture();
         let body = slot

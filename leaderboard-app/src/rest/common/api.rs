@@ -11,10 +11,11 @@ use leaderboard_app_http::page_cache::PageCache;
 use leaderboard_app_http::protection::Guard;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_grpc::{DirectoryId, NodeId, RaftHandle};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use super::backup_monitor::BackupMonitor;
 use super::memory;
+use super::slots::Slots;
 use crate::feeds::streams::Streams;
 use crate::tasks::command_version::CommandVersion;
 use crate::tasks::disk_space::DiskMonitor;
@@ -37,12 +38,12 @@ pub(crate) struct Api {
     /// True when the node begins to stop: it is no longer ready, so balancers stop using it.
     pub(crate) stopping: watch::Sender<bool>,
     /// Slots for clients that listen to its events.
-    pub(crate) listeners: Arc<Semaphore>,
+    pub(crate) listeners: Arc<Slots>,
     /// Slots for clients that take backups.
-    pub(crate) backups: Arc<Semaphore>,
+    pub(crate) backups: Arc<Slots>,
     pub(crate) backup_monitor: BackupMonitor,
     /// Slots for clients that export boards.
-    pub(crate) exports: Arc<Semaphore>,
+    pub(crate) exports: Arc<Slots>,
     /// The boards that clients follow.
     pub(crate) streams: Arc<Streams>,
     /// The free space on the disk.

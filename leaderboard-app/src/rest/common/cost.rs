@@ -2,6 +2,7 @@
 
 use hyper::body::Body as _;
 use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::budget::SharedBytes;
 use leaderboard_app_http::routes::Path;
 use leaderboard_app_http::weight;
 
@@ -30,7 +31,9 @@ pub(crate) fn admit_write(api: &Api, path: &Path, request: &Request) -> Result<(
 /// Refuses the answer to a read if there is no room for it.
 pub(crate) fn admit_answer(api: &Api, response: Response) -> Result<Response, Problem> {
     let bytes = response.body().size_hint().exact().map_or(0, |it| it as usize);
-    match response.extensions().get::<HasRoom>().is_some() || api.answers.admits_answer(bytes) {
+    let marks = response.extensions();
+    let needs_no_room = marks.get::<HasRoom>().is_some() || marks.get::<SharedBytes>().is_some();
+    match needs_no_room || api.answers.admits_answer(bytes) {
         true => Ok(response),
         false => Err(no_room()),
     }

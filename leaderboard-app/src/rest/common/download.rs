@@ -1,6 +1,7 @@
 //! Exports and backups: files that a thread writes as fast as the client reads (backpressure). Each
 //! keeps its version of the data in memory, so their number and their time are limited.
 
+use std::future::pending;
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,11 +9,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream;
 use leaderboard_app_http::body::Body;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::api::Api;
 use super::problem::{Code, Problem};
+use super::slots::Slots;
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::rest::download";
@@ -24,25 +26,40 @@ const BYTES_PER_SECOND_MIN: u32 = 64 << 10;
 /// Maximum number of pieces that wait for a client; each has about 64 KiB.
 const PIECES_MAX: usize = 2;
 
+/// A client that takes no piece for so long has stalled.
+const STALL: Duration = Duration::from_secs(1);
+
 /// The permission for one download.
-pub(crate) struct DownloadPermit(OwnedSemaphorePermit);
+pub(crate) struct DownloadPermit {
+    slot: OwnedSemaphorePermit,
+    /// Set if a stalled client is cut off when others want these slots.
+    yields_to: Option<Arc<Slots>>,
+}
 
 impl DownloadPermit {
     /// Takes one of `max` slots. The first is there also when memory is full; each further one needs
     /// room for a copy of the boards.
     pub(crate) fn acquire(
         api: &Api,
-        slots: &Arc<Semaphore>,
+        slots: &Slots,
         max: usize,
         what: &str,
     ) -> Result<Self, Problem> {
-        let busy = max - slots.available_permits();
-        let detail = match Arc::clone(slots).try_acquire_owned() {
-            Ok(slot) if api.memory.can_fit_state_copies(busy) => return Ok(Self(slot)),
-            Ok(_) => format!("This node has no memory for more {what} at once than {busy}."),
-            Err(_) => format!("{max} {what} are in progress at this node."),
+        let busy = slots.taken();
+        let detail = match slots.try_acquire() {
+            Some(slot) if api.memory.can_fit_state_copies(busy) => {
+                return Ok(Self { slot, yields_to: None });
+            }
+            Some(_) => format!("This node has no memory for more {what} at once than {busy}."),
+            None => format!("{max} {what} are in progress at this node."),
         };
+        slots.announce_want();
         Err(Problem::retryable(Code::Overloaded, detail))
+    }
+
+    /// The same, but a stalled client is cut off when a request finds none of these slots.
+    pub(crate) fn yielding_to(self, slots: &Arc<Slots>) -> Self {
+        Self { yields_to: Some(Arc::clone(slots)), ..self }
     }
 
     /// A body with the bytes of `write`.
@@ -50,8 +67,9 @@ impl DownloadPermit {
         self,
         write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
     ) -> Body {
-        body_with_deadline(GRACE, move |to| {
-            let Self(_slot) = self;
+        let Self { slot, yields_to } = self;
+        body_with_deadline(GRACE, yields_to, move |to| {
+            let _slot = slot;
             write(to)
         })
     }
@@ -60,6 +78,7 @@ impl DownloadPermit {
 /// A body that fails unless it is complete, so that no client takes a part for the whole file.
 fn body_with_deadline(
     grace: Duration,
+    yields_to: Option<Arc<Slots>>,
     write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
 ) -> Body {
     let (to_relay, written) = mpsc::channel(1);
@@ -67,7 +86,9 @@ fn body_with_deadline(
     let writing = raft_env::task::spawn_blocking(move || write(&mut ChunkWriter(to_relay)));
     let (complete, is_complete) = oneshot::channel();
     tokio::spawn(async move {
-        if forward_chunks(written, to_client, grace).await && matches!(writing.await, Ok(Ok(()))) {
+        if forward_chunks(written, to_client, grace, yields_to).await
+            && matches!(writing.await, Ok(Ok(())))
+        {
             let _ = complete.send(());
         }
     });
@@ -84,11 +105,22 @@ async fn forward_chunks(
     mut from: mpsc::Receiver<Bytes>,
     to: mpsc::Sender<Bytes>,
     grace: Duration,
+    yields_to: Option<Arc<Slots>>,
 ) -> bool {
     let mut deadline = Instant::now() + grace;
     while let Some(piece) = from.recv().await {
         deadline += Duration::from_secs(piece.len() as u64) / BYTES_PER_SECOND_MIN;
-        match timeout_at(deadline, to.send(piece)).await {
+        let must_yield = async {
+            let Some(slots) = &yields_to else { return pending().await };
+            sleep(STALL).await;
+            slots.wait_until_wanted().await;
+        };
+        let sent = tokio::select! {
+            biased;
+            sent = timeout_at(deadline, to.send(piece)) => sent,
+            () = must_yield => return false,
+        };
+        match sent {
             Ok(Ok(())) => {}
             Ok(Err(_)) => return false,
             Err(_) => {
@@ -124,7 +156,7 @@ mod tests {
     #[tokio::test]
     async fn download_past_deadline_fails_and_frees_data() {
         let (data, freed) = oneshot::channel::<()>();
-        let body = body_with_deadline(Duration::ZERO, move |to| {
+        let body = body_with_deadline(Duration::ZERO, None, move |to| {
             let _data = data;
             loop {
                 to.write_all(b"line")?;
@@ -134,11 +166,29 @@ mod tests {
         body.collect().await.unwrap_err();
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn download_yields_its_slot_only_when_stalled_and_wanted() {
+        let (slots, (to_relay, written)) = (Slots::new(1), mpsc::channel(2));
+        let (to_client, _unread) = mpsc::channel(1);
+        for _ in 0..2 {
+            to_relay.send(Bytes::new()).await.unwrap();
+        }
+        let relay = tokio::spawn(forward_chunks(written, to_client, GRACE, Some(slots.clone())));
+        sleep(STALL / 2).await;
+        slots.announce_want();
+        sleep(GRACE / 2).await;
+        assert!(!relay.is_finished());
+        let begun = Instant::now();
+        slots.announce_want();
+        assert!(!relay.await.unwrap() && begun.elapsed() < STALL);
+    }
+
     #[tokio::test]
     async fn download_body_fails_on_write_error() {
-        let whole = body_with_deadline(GRACE, |to| (0..9).try_for_each(|_| to.write_all(b"a")));
+        let whole =
+            body_with_deadline(GRACE, None, |to| (0..9).try_for_each(|_| to.write_all(b"a")));
         assert_eq!(whole.collect().await.unwrap().to_bytes(), "aaaaaaaaa");
-        body_with_deadline(GRACE, |_| Err(io::ErrorKind::Other.into()))
+        body_with_deadline(GRACE, None, |_| Err(io::ErrorKind::Other.into()))
             .collect()
             .await
             .unwrap_err();

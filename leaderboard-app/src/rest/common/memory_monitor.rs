@@ -16,6 +16,10 @@ const LOG_TARGET: &str = "leaderboard_app::rest::memory";
 /// How often the state is measured, apart from writes near the limit.
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// Long answers that wait for clients may take this fraction of the free memory. With their spare
+/// capacity and the other answers, that is up to three eighths.
+const ANSWERS_SHARE: u64 = 8;
+
 /// Measures the state regularly, reports the result and has old keys trimmed, until the node stops.
 pub(crate) async fn monitor_usage(api: Arc<Api>) {
     describe_metrics();
@@ -26,6 +30,8 @@ pub(crate) async fn monitor_usage(api: Arc<Api>) {
         if let Ok(footprint) = state.map(|state| state.footprint()) {
             let Usage { used_bytes, max_bytes, limiting_node, full } =
                 api.memory.update_usage(&api.raft, footprint);
+            let free_bytes = max_bytes.min(api.memory.own_bytes()).saturating_sub(used_bytes);
+            api.answers.resize((free_bytes / ANSWERS_SHARE) as usize);
             metrics::gauge!("leaderboard_memory_used_bytes").set(used_bytes as f64);
             metrics::gauge!("leaderboard_memory_max_bytes").set(max_bytes as f64);
             metrics::gauge!("leaderboard_memory_full").set(u8::from(full));

@@ -119,7 +119,9 @@ impl ReadOptions {
         };
         let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
         let route = routes::find(path);
-        let (is_page, is_heavy) = (route.is_page(request.method()), cost::is_heavy(route, request));
+        let is_page = route.is_page(request.method());
+        // The answer to a search is not long, so it must not wait for the room of long ones.
+        let is_heavy = cost::is_heavy(route, request) && route.pattern != routes::FIND_ROWS.pattern;
         let page = is_page.then(|| [level.name(), path, "?", query].concat());
         Ok(Self { level, least, deadline, known, page, hashes_body: false, is_heavy })
     }

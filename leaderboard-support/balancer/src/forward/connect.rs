@@ -37,7 +37,9 @@ impl Forwarder {
         lane: Lane,
         failures: &mut Failures,
     ) -> Result<Channel, AttemptResult> {
-        let may_share = !std::mem::take(&mut failures.needs_separate) && fits_trunk(request);
+        let may_share = !std::mem::take(&mut failures.needs_separate)
+            && fits_trunk(request)
+            && !self.long_answers.is_expected(request);
         if may_share && let Some(trunk) = node.trunk().get() {
             return Ok(Channel::Trunk(trunk));
         }

@@ -16,11 +16,13 @@ use crate::body::Body;
 /// An answer of up to this size is short.
 const SHORT_BYTES_MAX: usize = 64 << 10;
 
-/// The room for long answers: so much for each connection that a server may have, within bounds.
-/// The other two pools have a quarter of that each.
-const BYTES_PER_CONNECTION: usize = 16 << 10;
+/// The bounds of the room for long answers. The other two pools have a quarter of that each.
 const LONG_BYTES_MIN: usize = 16 << 20;
 const LONG_BYTES_MAX: usize = 256 << 20;
+
+/// Marks an answer whose bytes all its readers share: a fixed file. It counts only where it is copied.
+#[derive(Clone, Copy, Debug)]
+pub struct SharedBytes;
 
 #[derive(Clone, Debug)]
 pub struct AnswerBudget {
@@ -29,15 +31,26 @@ pub struct AnswerBudget {
     writes: Arc<Pool>,
 }
 
+/// The smallest budget.
+impl Default for AnswerBudget {
+    fn default() -> Self {
+        let budget = Self { long: Arc::default(), short: Arc::default(), writes: Arc::default() };
+        budget.resize(LONG_BYTES_MIN);
+        budget
+    }
+}
+
 impl AnswerBudget {
     /// Why a request is refused for lack of room.
     pub const FULL: &str = "too many large answers are waiting for clients; try again in a second";
 
-    pub fn new(connections_max: usize) -> Self {
-        let bytes = connections_max.saturating_mul(BYTES_PER_CONNECTION);
-        let bytes = bytes.clamp(LONG_BYTES_MIN, LONG_BYTES_MAX);
-        let bytes = sim::knob("bytes of waiting answers", bytes, 4 << 10);
-        Self { long: Pool::new(bytes), short: Pool::new(bytes / 4), writes: Pool::new(bytes / 4) }
+    /// Gives long answers so many bytes, within bounds.
+    pub fn resize(&self, bytes: usize) {
+        let bytes_max = sim::knob("bytes of waiting answers", LONG_BYTES_MAX, 4 << 10);
+        let bytes = bytes.max(LONG_BYTES_MIN).min(bytes_max);
+        self.long.resize(bytes);
+        self.short.resize(bytes / 4);
+        self.writes.resize(bytes / 4);
     }
 
     /// The pool for which a read of many rows waits before it is rendered.

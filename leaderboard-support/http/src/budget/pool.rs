@@ -41,9 +41,8 @@ impl Progress {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Pool {
-    bytes_max: usize,
     leases: Mutex<Leases>,
     has_room_again: Notify,
 }
@@ -51,6 +50,7 @@ pub struct Pool {
 #[derive(Debug, Default)]
 struct Leases {
     bytes: usize,
+    bytes_max: usize,
     last_number: u64,
     by_number: BTreeMap<u64, Entry>,
     next_search: Option<Instant>,
@@ -71,14 +71,14 @@ pub(crate) struct Lease {
 }
 
 impl Pool {
-    pub(super) fn new(bytes_max: usize) -> Arc<Self> {
-        Arc::new(Self { bytes_max, leases: Mutex::default(), has_room_again: Notify::new() })
+    pub(super) fn resize(&self, bytes_max: usize) {
+        lock(&self.leases).bytes_max = bytes_max;
     }
 
     /// Whether another answer may be made. The caller must hold no lock of a recipient.
     pub fn has_room(&self) -> bool {
         self.make_room();
-        self.bytes() < self.bytes_max
+        !lock(&self.leases).is_full()
     }
 
     pub async fn wait_for_room(&self) {
@@ -92,6 +92,7 @@ impl Pool {
         }
     }
 
+    #[cfg(test)]
     pub(crate) fn bytes(&self) -> usize {
         lock(&self.leases).bytes
     }
@@ -110,13 +111,13 @@ impl Pool {
     pub(super) fn make_room(&self) {
         let (now, entries, mut excess) = {
             let mut leases = lock(&self.leases);
-            if leases.bytes < self.bytes_max || leases.next_search > Some(Instant::now()) {
+            if !leases.is_full() || leases.next_search > Some(Instant::now()) {
                 return;
             }
             let now = Instant::now();
             leases.next_search = Some(now + SEARCH_PAUSE);
             let entries = Vec::from_iter(leases.by_number.values().cloned());
-            (now, entries, leases.bytes - self.bytes_max / 2)
+            (now, entries, leases.bytes - leases.bytes_max / 2)
         };
         // Without the lock, because dropping a recipient drops its leases.
         let mut stalled = Vec::new();
@@ -138,12 +139,18 @@ impl Pool {
     }
 }
 
+impl Leases {
+    fn is_full(&self) -> bool {
+        self.bytes >= self.bytes_max
+    }
+}
+
 impl Drop for Lease {
     fn drop(&mut self) {
         let mut leases = lock(&self.pool.leases);
-        let was_full = leases.bytes >= self.pool.bytes_max;
+        let was_full = leases.is_full();
         leases.bytes -= leases.by_number.remove(&self.number).map_or(0, |entry| entry.bytes);
-        let has_room = leases.bytes < self.pool.bytes_max;
+        let has_room = !leases.is_full();
         drop(leases);
         if was_full && has_room {
             self.pool.has_room_again.notify_waiters();

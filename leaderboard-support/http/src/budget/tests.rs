@@ -1,4 +1,5 @@
 use std::convert::Infallible;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +17,7 @@ const MIB: usize = 1 << 20;
 
 /// It has 16 MiB for long answers.
 fn budget() -> AnswerBudget {
-    AnswerBudget::new(1)
+    AnswerBudget::default()
 }
 
 fn hold(budget: &AnswerBudget, bytes: usize, is_write: bool) -> Body {
@@ -101,7 +102,25 @@ async fn metered_body_counts_until_its_lease_is_dropped() {
     assert!(read(2 * MIB).await.is_err_and(|error| error.is::<NoRoomForBody>()));
     drop(first);
     let _all = read(3 * MIB).await.unwrap();
-    assert!(BodyLease::new(bodies.clone()).try_grow(8 << 10).is_ok(), "room for single scores");
+    assert!(BodyLease::new(bodies.clone()).try_grow(8 << 10, 0).is_ok(), "room for single scores");
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_body_that_has_begun_can_finish_but_reserves_only_for_a_moment() {
+    let bodies = BodyBudget::new(4 * MIB);
+    let begin = || {
+        let mut lease = BodyLease::new(bodies.clone());
+        lease.try_grow(MIB / 64, (MIB - MIB / 64) as u64).map(|()| lease)
+    };
+    let mut begun = [(); 3].map(|()| begin().unwrap());
+    assert!(begin().is_err());
+    assert!(begun[0].try_grow(MIB - MIB / 64, 0).is_ok());
+    advance(STALL).await;
+    for lease in &mut begun {
+        lease.poll_reservation(&mut Context::from_waker(Waker::noop()));
+    }
+    let (_fits, refused) = (begin().unwrap(), begin());
+    assert!(refused.is_err(), "received bytes still count");
 }
 
 proptest! {

@@ -14,6 +14,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
+use super::discard_rate::DiscardRate;
 use super::exchange::Exchange;
 
 /// How long a connection may stay idle at least, after it was accepted or its last answer was sent.
@@ -36,6 +37,7 @@ pub(crate) struct ConnectionLimit {
     /// The next search for idle connections is due at this time, or at this number of arrivals.
     next_search: Mutex<(Instant, u64)>,
     taken: Mutex<HashMap<u64, Arc<Connection>>>,
+    discard_rate: DiscardRate,
 }
 
 /// The connection in a slot.
@@ -75,6 +77,7 @@ impl ConnectionLimit {
             arrivals: AtomicU64::new(0),
             next_search: Mutex::new((Instant::now(), 0)),
             taken: Mutex::default(),
+            discard_rate: DiscardRate::new(),
         })
     }
 
@@ -176,6 +179,10 @@ impl Slot {
                 return;
             }
         }
+    }
+
+    pub(super) fn discard_rate(&self) -> &DiscardRate {
+        &self.limit.discard_rate
     }
 
     /// Whether the next bytes begin a request or a handshake. HTTP/2 has other frames too.

@@ -27,6 +27,8 @@ use super::slots::{BusyGuard, Slot};
 pub(crate) const DISCARDED_BYTES_MAX: usize = 8 << 20;
 /// How long the server waits for these bytes.
 pub(crate) const DISCARD_TIMEOUT: Duration = Duration::from_secs(3);
+/// So many of them are discarded at once, whatever other connections discard.
+const FREELY_DISCARDED_BYTES: usize = 64 << 10;
 /// Bytes read at once.
 const READ_BYTES: usize = 8 << 10;
 
@@ -55,6 +57,8 @@ struct WriteTimeout {
 struct LingeringClose {
     discarded: usize,
     timeout: Pin<Box<Sleep>>,
+    /// Runs while the server discards too much.
+    pause: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> ClientStream<S> {
@@ -131,21 +135,36 @@ impl<S: AsyncRead + Unpin> ClientStream<S> {
         read
     }
 
+    fn record_discarded(&mut self, bytes: usize) {
+        let Some(closing) = &mut self.closing else { return };
+        closing.discarded += bytes;
+        if closing.discarded > FREELY_DISCARDED_BYTES
+            && let Some(WriteTimeout { slot, .. }) = &self.write_timeout
+        {
+            let until = slot.discard_rate().record(bytes);
+            closing.pause = until.map(|until| Box::pin(tokio::time::sleep_until(until)));
+        }
+    }
+
     /// Ready when the client has closed, a limit is reached, or there is nothing to wait for.
     fn poll_discard(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let closing = self.closing.get_or_insert_with(|| LingeringClose {
-            discarded: 0,
-            timeout: Box::pin(tokio::time::sleep(DISCARD_TIMEOUT)),
-        });
-        if closing.timeout.as_mut().poll(cx).is_ready() {
-            return Poll::Ready(());
-        }
-        while self.closing.as_ref().is_some_and(|it| it.discarded < DISCARDED_BYTES_MAX) {
+        loop {
+            let closing = self.closing.get_or_insert_with(|| LingeringClose {
+                discarded: 0,
+                timeout: Box::pin(tokio::time::sleep(DISCARD_TIMEOUT)),
+                pause: None,
+            });
+            if closing.discarded >= DISCARDED_BYTES_MAX
+                || closing.timeout.as_mut().poll(cx).is_ready()
+            {
+                break;
+            }
+            if let Some(pause) = &mut closing.pause {
+                ready!(pause.as_mut().poll(cx));
+            }
             self.gate.buffer().clear();
             match self.poll_fill_buffer(cx) {
-                Poll::Ready(Ok(read @ 1..)) => {
-                    self.closing.iter_mut().for_each(|closing| closing.discarded += read);
-                }
+                Poll::Ready(Ok(read @ 1..)) => self.record_discarded(read),
                 Poll::Pending if self.exchange.expects_more_bytes() => return Poll::Pending,
                 // The client has closed, properly or not; or it has nothing to send.
                 Poll::Ready(_) | Poll::Pending => break,

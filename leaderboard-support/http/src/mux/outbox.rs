@@ -247,7 +247,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn stalled_peer_gives_the_room_of_its_answers_to_others() {
         let (near, _far) = tokio::io::duplex(1 << 10);
-        let (outbox, answers) = (Arc::new(Outbox::default()), AnswerBudget::new(1));
+        let (outbox, answers) = (Arc::new(Outbox::default()), AnswerBudget::default());
         let recipient: Weak<Outbox> = Arc::downgrade(&outbox);
         let lease = answers.pool_for(16 << 20, false).map(|pool| pool.lease(16 << 20, recipient));
         let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();

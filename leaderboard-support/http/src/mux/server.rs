@@ -23,7 +23,7 @@ use super::message::{parse_request, put_response};
 use super::outbox::{Outbox, Share};
 use super::{FrameReader, GOAWAY, PATH, PROTOCOL};
 use crate::body::{Body, Response};
-use crate::budget::AnswerBudget;
+use crate::budget::{AnswerBudget, SharedBytes};
 use crate::headers::FORWARDED_FOR;
 use crate::routes;
 
@@ -44,7 +44,7 @@ const WRITE_BUDGET_KIB: usize = 100 << 10;
 pub(super) const REQUEST_KIB: usize = 16;
 
 /// A longer answer needs a separate connection, so that it does not hold up others.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+pub const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// How long the node waits for another request after its farewell.
 const GOAWAY_GRACE: Duration = Duration::from_secs(1);
@@ -97,7 +97,7 @@ impl MuxServer {
             places: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             read_budget: Arc::new(Semaphore::new(BUDGET_KIB)),
             write_budget: Arc::new(Semaphore::new(WRITE_BUDGET_KIB)),
-            answers: AnswerBudget::new(CONNECTIONS_MAX),
+            answers: AnswerBudget::default(),
         }
     }
 
@@ -266,7 +266,11 @@ impl ResponseGuard {
             },
         };
         // Only requests that may be sent again are multiplexed, so also those that are not safe.
-        let body = body.filter(|it| it.len() <= ANSWER_BYTES_MAX);
+        let is_shared = response.extensions().get::<SharedBytes>().is_some();
+        let body = body.filter(|it| {
+            // A separate connection needs no copy of shared bytes.
+            it.len() <= ANSWER_BYTES_MAX && (!is_shared || answers.admits_answer(it.len()))
+        });
         if let (Some(body), Some(share)) = (&body, &mut self.share)
             && answers.counts(body.len())
         {

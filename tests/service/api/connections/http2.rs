@@ -48,6 +48,7 @@ impl TlsFront {
         if let Role::Node = role {
             (settings.protection, settings.head_timeout) = (protection, limits.head_timeout);
             settings.connections_max = limits.connections;
+            settings.protection.memory_max = limits.memory_max;
             return Self {
                 address: Node::start(settings).await.unwrap().http_address(),
                 directory,

@@ -34,7 +34,7 @@ impl TestNode {
         let cluster = cluster.await.unwrap();
         let raft = cluster.node(NodeId::new(1).unwrap());
         let stop = watch::Sender::new(false);
-        let turns = Arc::new(Turns::new(AnswerBudget::new(8)));
+        let turns = Arc::new(Turns::new(AnswerBudget::default()));
         let streams = Streams::new(raft.clone(), turns, stop.subscribe(), (8, 0));
         Self { raft, stop, streams, cluster, _directory: directory }
     }

@@ -15,6 +15,9 @@ both_roles![simulate:
 /// An answer of 900 kB, which fits a trunk, and one of 1.2 MB, which does not.
 const PAGES: [&str; 2] = ["GET /v1/boards/b/top?n=220", "GET /v1/boards/b/top?n=300"];
 
+/// With these, a server has the smallest budget for answers.
+const SMALL: Limits = Limits { memory_max: Some(128 << 20), ..GENEROUS };
+
 impl Client {
     async fn send_json(&mut self, line: &str, body: &Value) -> Response<Incoming> {
         let body = Full::from(body.to_string()).boxed();
@@ -30,7 +33,7 @@ impl Client {
 }
 
 async fn start_with_long_rows(role: Role) -> (TlsFront, Client) {
-    let front = TlsFront::start(role, GENEROUS).await;
+    let front = TlsFront::start(role, SMALL).await;
     let mut client = front.connect().await;
     let rules = json!({ "metadata_bytes_max": 4096 });
     assert_eq!(client.send_json("PUT /v1/boards/b", &rules).await.status(), 201);
@@ -92,7 +95,7 @@ async fn slow_reader_keeps_its_answer_while_there_is_room(role: Role) {
 }
 
 async fn stalled_writers_get_no_refusal_for_a_write_that_counts(role: Role) {
-    let front = TlsFront::start(role, GENEROUS).await;
+    let front = TlsFront::start(role, SMALL).await;
     let mut client = front.connect().await;
     // One score that counts, and many whose refusals make a long answer.
     let mut scores = vec![json!(0); 1000];
