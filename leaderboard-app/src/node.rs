@@ -12,6 +12,7 @@ use leaderboard_app_http::listen::{ListenAddress, explain_bind_error};
 use leaderboard_app_http::page_cache::PageCache;
 use leaderboard_app_http::protection::{Guard, Protection, ProtectionError};
 use leaderboard_app_http::server::Limits;
+use leaderboard_app_http::weight::AnswerSizes;
 use leaderboard_app_http::{recorder, server};
 use leaderboard_app_state::idempotency;
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -248,8 +249,8 @@ impl Node {
         };
         let stopping = watch::Sender::new(false);
         let turns = Arc::new(Turns::new(service.answers.clone()));
-        let limits = (connections_max, memory.own_bytes());
-        let streams = Streams::new(raft.clone(), Arc::clone(&turns), stopping.subscribe(), limits);
+        let streams =
+            Streams::new(raft.clone(), Arc::clone(&turns), stopping.subscribe(), connections_max);
         let api = Arc::new(Api {
             raft: raft.clone(),
             node,
@@ -272,6 +273,7 @@ impl Node {
             guard: Arc::clone(&guard),
             pages: PageCache::default(),
             answers: service.answers.clone(),
+            sizes: AnswerSizes::default(),
             turns,
             summaries: summary::SummaryCache::new(raft.clone()),
         });

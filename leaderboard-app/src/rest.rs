@@ -12,6 +12,7 @@ use http::header::{ALLOW, AUTHORIZATION, CACHE_CONTROL, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use hyper::body::Body as _;
 use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::budget::AnswerKind;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::headers::{
     COALESCE_BY, COALESCE_BY_VALUE, IDEMPOTENCY_REPLAYED, JOIN, RAFT_ADDRESS, RAFT_CLUSTER,
@@ -125,7 +126,8 @@ impl Rest {
         let span = debug_span!("request", %method, route = route.pattern, path, id = name);
         let visit = self.guard.cors_context(&request);
         let (key, scopes) = (request.headers().get(AUTHORIZATION).cloned(), route.scopes(method));
-        let is_public_read = route.is_public_read(method);
+        let needs_room =
+            route.is_public_read(method) && AnswerKind::of(route, method) == AnswerKind::Read;
         let admitted = self.admit(&mut request, route, peer);
         let token = admitted.as_ref().ok().cloned().flatten();
         let mut reservation = None;
@@ -140,7 +142,7 @@ impl Rest {
             Ok(answering) => answering.instrument(span.clone()).await,
             Err(problem) => Err(problem),
         };
-        if is_public_read {
+        if needs_room {
             response = response.and_then(|response| cost::admit_answer(&self.api, response));
         }
         let leader = self.api.raft.leader();

@@ -26,15 +26,19 @@ pub(crate) enum Work {
     LightRead,
     /// A read of many rows. It also waits until there is room for a long answer.
     HeavyRead,
+    /// A search, or a read of the staff.
+    Scan,
     /// Reading a list of scores, or writing its results.
     List,
+    /// The next step of a ranking that clients follow.
+    Feed,
 }
 
 /// So many requests from the front of each queue compete for the next slice.
-const CONTENDERS: [usize; 3] = [32, 4, 8];
+const CONTENDERS: [usize; 5] = [32, 4, 8, 8, 8];
 
 pub(crate) struct Turns {
-    queues: [Semaphore; 3],
+    queues: [Semaphore; CONTENDERS.len()],
     slice: Arc<Slice>,
     answers: AnswerBudget,
 }
@@ -154,6 +158,7 @@ mod tests {
     use std::sync::Mutex;
 
     use futures_util::FutureExt as _;
+    use leaderboard_app_http::budget::AnswerKind;
     use raft_env::sync::lock;
     use tokio::task::JoinSet;
 
@@ -191,7 +196,7 @@ mod tests {
     async fn heavy_read_waits_for_room_while_other_work_passes() {
         let answers = AnswerBudget::default();
         let turns = Turns::new(answers.clone());
-        let unread = answers.hold(vec![0; 16 << 20].into(), usize::MAX, false);
+        let unread = answers.hold(vec![0; 16 << 20].into(), usize::MAX, AnswerKind::Read);
         let mut heavy = Box::pin(turns.take(Work::HeavyRead));
         assert!(heavy.as_mut().now_or_never().is_none());
         assert!(turns.try_take(Work::LightRead).is_some() && turns.try_take(Work::List).is_some());

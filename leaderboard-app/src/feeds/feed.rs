@@ -223,17 +223,23 @@ impl Feed {
                 () = sleep_until(quiet_until) => true,
             };
             let leader = if is_due { confirmed_leader(&self.raft).await } else { None };
-            // As a light read, because a step needs no room: its subscribers count its message.
-            let in_turn = turns.take_with_state(Work::LightRead, &self.raft, READ_TIMEOUT).await;
-            let told =
-                match in_turn.map(|(state, _turn)| self.publish_if_changed(state, &mut digest)) {
-                    Ok(Ok(told)) => told,
-                    Ok(Err(missing)) => {
-                        return self.publish_final(ResyncReason::from(missing).encode());
-                    }
-                    // The state machine hangs or has failed, or the node is overloaded. The clients continue at another node.
-                    Err(_) => return,
-                };
+            let published = turns
+                .take_with_state(Work::Feed, &self.raft, READ_TIMEOUT)
+                .await
+                .map(|(state, _turn)| self.publish_if_changed(state, &mut digest));
+            let told = match published {
+                Ok(Ok(told)) => told,
+                Ok(Err(missing)) => {
+                    return self.publish_final(ResyncReason::from(missing).encode());
+                }
+                // Clients that reconnected would only add to the load.
+                Err(ReadError::Busy) if self.read_state().await.is_ok() => {
+                    applied.mark_changed();
+                    continue;
+                }
+                // The state machine hangs or has failed. The clients continue at another node.
+                Err(_) => return,
+            };
             if is_due && !told {
                 let step = self.latest_step().next_unchanged(*self.looked.borrow(), leader);
                 self.step.send_replace(Arc::new(step));

@@ -1,6 +1,8 @@
 //! The rankings of a node that clients follow, and slots for their subscribers.
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -15,10 +17,10 @@ use crate::turns::Turns;
 /// Rankings are updated at full speed if clients follow fewer than this; with more, less often.
 const FEEDS_AT_FULL_SPEED: usize = 64;
 
-/// The followed lists may have one row for so many bytes of the node's memory. A row takes up to
+/// The followed lists may have one row for so many bytes of the node's free memory. A row takes up to
 /// about 500 bytes, as an entry and in a message.
 const MEMORY_PER_ROW: u64 = 4 << 10;
-const ROWS_MIN: u64 = 32_000;
+const ROWS_MIN: usize = 32_000;
 
 /// Why a ranking cannot be followed.
 #[derive(Debug)]
@@ -33,7 +35,9 @@ pub(crate) struct Streams {
     raft: RaftHandle<Leaderboard>,
     stopping: watch::Receiver<bool>,
     turns: Arc<Turns>,
-    rows: Arc<Semaphore>,
+    /// The weights of the running feeds, and their limit.
+    rows: AtomicUsize,
+    rows_max: AtomicUsize,
     places: Arc<Semaphore>,
     pub(crate) places_max: usize,
     feeds: Mutex<HashMap<Subscription, Arc<Feed>>>,
@@ -45,19 +49,24 @@ impl Streams {
         raft: RaftHandle<Leaderboard>,
         turns: Arc<Turns>,
         stopping: watch::Receiver<bool>,
-        (connections_max, memory_max): (usize, u64),
+        connections_max: usize,
     ) -> Arc<Self> {
         let places_max = (connections_max - connections_max / 4).min(Semaphore::MAX_PERMITS);
-        let rows = (memory_max / MEMORY_PER_ROW).clamp(ROWS_MIN, Semaphore::MAX_PERMITS as u64);
         Arc::new(Self {
             raft,
             turns,
-            rows: Arc::new(Semaphore::new(rows as usize)),
+            rows: AtomicUsize::new(0),
+            rows_max: AtomicUsize::new(ROWS_MIN),
             stopping,
             places: Arc::new(Semaphore::new(places_max)),
             places_max,
             feeds: Mutex::default(),
         })
+    }
+
+    /// Sets the limit for further lists.
+    pub(crate) fn set_free_memory(&self, bytes: u64) {
+        self.rows_max.store(ROWS_MIN.max((bytes / MEMORY_PER_ROW) as usize), Relaxed);
     }
 
     /// Reserves a slot for one more subscriber, if there is one.
@@ -81,16 +90,16 @@ impl Streams {
         if let Some(feed) = feeds.get(&wanted).filter(|feed| !feed.latest_step().is_last) {
             return Ok((Arc::clone(feed), feed.subscribe()));
         }
-        let rows = Arc::clone(&self.rows).try_acquire_many_owned(wanted.weight() as u32);
-        let _rows = rows.map_err(|_| Refusal::NoRoom)?;
+        if self.rows.load(Relaxed) + wanted.weight() > self.rows_max.load(Relaxed) {
+            return Err(Refusal::NoRoom);
+        }
         let feed =
             Feed::new(wanted.clone(), self.raft.clone(), state).map_err(Refusal::NotFound)?;
         let feed = Arc::new(feed);
         let steps = feed.subscribe();
+        self.rows.fetch_add(wanted.weight(), Relaxed);
         feeds.insert(wanted, Arc::clone(&feed));
-        tokio::spawn(
-            RunningFeed { streams: Arc::clone(self), feed: Arc::clone(&feed), _rows }.run(),
-        );
+        tokio::spawn(RunningFeed { streams: Arc::clone(self), feed: Arc::clone(&feed) }.run());
         Ok((feed, steps))
     }
 
@@ -115,12 +124,11 @@ impl Streams {
 struct RunningFeed {
     streams: Arc<Streams>,
     feed: Arc<Feed>,
-    _rows: OwnedSemaphorePermit,
 }
 
 impl RunningFeed {
     async fn run(self) {
-        let Self { streams, feed, .. } = &self;
+        let Self { streams, feed } = &self;
         let mut stopping = streams.stopping.clone();
         let crowd = || {
             let more = streams.lock_feeds().len() / FEEDS_AT_FULL_SPEED;
@@ -135,6 +143,7 @@ impl RunningFeed {
 
 impl Drop for RunningFeed {
     fn drop(&mut self) {
+        self.streams.rows.fetch_sub(self.feed.wanted.weight(), Relaxed);
         self.streams.remove_feed(&self.feed, false);
         self.feed.publish_final(Bytes::new());
     }

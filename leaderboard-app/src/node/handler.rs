@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use leaderboard_app_http::body::Body;
-use leaderboard_app_http::budget::{AnswerBudget, BodyBudget, SharedBytes};
+use leaderboard_app_http::budget::{AnswerBudget, AnswerKind, BodyBudget};
 use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::connection::slots::BusyGuard;
@@ -104,12 +104,12 @@ impl Handler for ClientHandler {
             (Some((rest, _)), None) => {
                 let mut request = request.map(Body::new);
                 let _lease = bodies.meter(request.body_mut());
-                let is_write = routes::find(request.uri().path()).kind(request.method()).is_write();
+                let kind = AnswerKind::of(routes::find(request.uri().path()), request.method());
                 let response = Arc::clone(rest).handle(request, self.peer).await;
-                match is_event_stream(&response) {
-                    true => response.map(|events| answers.hold_events(events)),
-                    false if response.extensions().get::<SharedBytes>().is_some() => response,
-                    false => response.map(|body| answers.hold(body, usize::MAX, is_write)),
+                match kind {
+                    AnswerKind::File => response, // All its readers share one copy.
+                    _ if is_event_stream(&response) => response.map(|it| answers.hold_events(it)),
+                    _ => response.map(|body| answers.hold(body, usize::MAX, kind)),
                 }
             }
             (Some((rest, _)), Some(refusal)) => rest.framing_error_response(refusal),

@@ -8,7 +8,6 @@ mod coalesce;
 mod connect;
 mod failover;
 mod failures;
-mod long_answers;
 mod poison;
 pub(crate) mod reply;
 mod retry;
@@ -19,11 +18,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderValue, Response, StatusCode};
+use http::{HeaderValue, Method, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
 use leaderboard_app_http::budget::AnswerBudget;
 use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, RAFT_CLUSTER, REQUEST_ID};
+use leaderboard_app_http::weight::AnswerSizes;
 use raft_env::sim;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -33,7 +33,6 @@ use self::budget::RetryBudgets;
 use self::coalesce::{Coalescer, Flight, Turn};
 use self::failover::Failover;
 use self::failures::{Failures, Limit};
-use self::long_answers::LongAnswers;
 use self::reply::ReplyBody;
 use self::retry::{Cause, Event, RetryState, Step};
 use crate::config::{BalancerConfig, Patience, WritesTo};
@@ -101,7 +100,7 @@ pub(crate) struct Forwarder {
     writes: WritesTo,
     admission: Admission,
     answers: AnswerBudget,
-    long_answers: LongAnswers,
+    sizes: AnswerSizes,
     retries: RetryCounters,
     budgets: RetryBudgets,
     failover: Failover,
@@ -127,7 +126,7 @@ impl Forwarder {
             writes: config.writes,
             admission: Admission::new(config.connections_max as usize),
             answers,
-            long_answers: LongAnswers::default(),
+            sizes: AnswerSizes::default(),
             retries: RetryCounters::default(),
             budgets: RetryBudgets::new(config.retry_budget_percent, Instant::now()),
             failover: Failover::default(),
@@ -221,12 +220,13 @@ impl Forwarder {
 
     async fn admit_and_forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         let lane = request.lane(self.nodes.index());
-        let places = self.admission.enter(lane, request.weight, request.arrived, request.deadline);
+        let weight = request.cost.expected_weight(&self.sizes);
+        let places = self.admission.enter(lane, weight, request.arrived, request.deadline);
         let Some(_places) = places.await else {
             return self.admission.drop_request(lane).response().map(ReplyBody::from);
         };
         // Before the first attempt, because the answer to a write that has run is never refused.
-        if request.is_write() && request.weight > 1 && !self.answers.admits_heavy_write() {
+        if request.is_write() && weight > 1 && !self.answers.admits_heavy_write() {
             let refusal = Problem::new(Code::Overloaded, AnswerBudget::FULL);
             return refusal.response().map(ReplyBody::from);
         }
@@ -384,7 +384,9 @@ impl Forwarder {
             if named.is_some_and(|id| self.nodes.serves(id)) || is_expired(answer) {
                 self.nodes.record_index(answer.headers());
             }
-            self.long_answers.record(request, answer);
+            if answer.status() == StatusCode::OK && request.method != Method::HEAD {
+                request.cost.record_answer(&self.sizes, answer.body().length());
+            }
             if !answer.status().is_server_error() {
                 // This node could answer in time, so the late ones have a problem.
                 failures.late.drain(..).for_each(|late| late.count_as_node_error(node));

@@ -32,7 +32,8 @@ use leaderboard_app_http::keyed_hash::KeyedHash;
 use leaderboard_app_http::model::is_proxy_login;
 use leaderboard_app_http::protection::is_player_token;
 use leaderboard_app_http::routes::Kind;
-use leaderboard_app_http::{hex, routes, weight};
+use leaderboard_app_http::weight::Cost;
+use leaderboard_app_http::{hex, routes};
 use tokio::time::{Instant, timeout_at};
 
 use self::origin::Origin;
@@ -67,8 +68,7 @@ pub(crate) struct ClientRequest {
     pub(crate) method: Method,
     kind: Kind,
     is_page: bool,
-    /// See [`weight`].
-    pub(crate) weight: usize,
+    pub(crate) cost: Cost,
     pub(crate) target: PathAndQuery,
     /// End-to-end headers and the balancer's own, without the time limit of an attempt.
     pub(crate) headers: HeaderMap,
@@ -102,7 +102,7 @@ impl ClientRequest {
             method: Method::GET,
             kind: Kind::Stream,
             is_page: false,
-            weight: 1,
+            cost: Cost::LIGHT,
             target,
             names_cluster: headers.contains_key(RAFT_CLUSTER),
             is_relayed: false,
@@ -297,7 +297,7 @@ where
         method,
         kind,
         is_page,
-        weight: weight::of_request(route, kind, target.query(), body.len()),
+        cost: Cost::of_request((route, kind), (target.path(), target.query()), body.len()),
         target,
         needs_since,
         names_cluster,

@@ -10,7 +10,7 @@ use http::header::{AUTHORIZATION, VIA};
 use http::{HeaderValue, Request, Response};
 use hyper::body::{Body, Incoming};
 use leaderboard_app_http::body::Body as Content;
-use leaderboard_app_http::budget::{AnswerBudget, BodyBudget};
+use leaderboard_app_http::budget::{AnswerBudget, AnswerKind, BodyBudget};
 use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::connector::Connector;
@@ -291,10 +291,15 @@ async fn forward(
     };
     let answers = shared.forwarder.answers();
     if !streams::is_event_stream(&answer) {
-        if !answers.admits_answer(answer.body().length()) && route.is_public_read(&request.method) {
+        let bytes = answer.body().length();
+        if !answers.counts(bytes) {
+            return Ok(answer);
+        }
+        let kind = AnswerKind::of(route, &request.method);
+        if route.is_public_read(&request.method) && !answers.admits_answer(bytes, kind) {
             return Err(Problem::new(Code::Overloaded, AnswerBudget::FULL));
         }
-        return Ok(answer.map(|body| body.counted(answers, request.is_write())));
+        return Ok(answer.map(|body| body.counted(answers, kind)));
     }
     // Event streams end at shutdown, and when their key is revoked. Clients then reconnect,
     // maybe to another balancer.

@@ -17,7 +17,7 @@ use futures_util::stream::{self, StreamExt as _};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderValue, Response};
 use leaderboard_app_http::body::Body;
-use leaderboard_app_http::budget::AnswerBudget;
+use leaderboard_app_http::budget::{AnswerBudget, AnswerKind};
 use leaderboard_app_http::headers::{JOIN, RAFT_CLUSTER, RAFT_LEADER, SHARED_STREAM};
 use leaderboard_app_http::model::is_proxy_login;
 use leaderboard_app_http::weight;
@@ -171,7 +171,7 @@ impl Streams {
         let start = timeout_at(request.deadline, events.read_start(resumes)).await.ok().flatten();
         let (first, position) = start
             .ok_or_else(|| Problem::new(Code::NoNodeReachable, "the node's stream broke off"))?;
-        if !self.forwarder.answers().admits_answer(first.len()) {
+        if !self.forwarder.answers().admits_answer(first.len(), AnswerKind::Read) {
             return Err(Problem::new(Code::Overloaded, AnswerBudget::FULL));
         }
 

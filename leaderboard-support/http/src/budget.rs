@@ -10,7 +10,7 @@ mod pool;
 #[cfg(test)]
 mod tests;
 
-pub use answers::{AnswerBudget, SharedBytes};
+pub use answers::{AnswerBudget, AnswerKind};
 pub use bodies::{BodyBudget, BodyLease, NoRoomForBody};
 pub use pool::Pool;
 pub(crate) use pool::{Lease, Progress, Recipient};

@@ -110,6 +110,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Ok(None);
         }
         self.held.advance(PREFIX_BYTES);
-        Ok(Some((number, self.held.split_to(length).freeze())))
+        let message = self.held.split_to(length).freeze();
+        if length > READ_BYTES {
+            // Or a small message behind it would keep this whole buffer, which no budget counts then.
+            self.held = BytesMut::from(&self.held[..]);
+        }
+        Ok(Some((number, message)))
     }
 }

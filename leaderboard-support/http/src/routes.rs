@@ -386,9 +386,12 @@ impl Path {
     /// balancer would buffer one.
     #[doc(hidden)]
     pub fn is_unguarded(&self, method: &Method, body: &SizeHint) -> bool {
+        body.exact() == Some(0) && (self.is_probe(method) || self.is_file() && method.is_safe())
+    }
+
+    pub(crate) fn is_file(&self) -> bool {
         let is_static = self.routes.is_empty() && !self.is_unknown();
-        let is_file = is_static || self.pattern == OPENAPI.pattern;
-        body.exact() == Some(0) && (self.is_probe(method) || is_file && method.is_safe())
+        is_static || self.pattern == OPENAPI.pattern
     }
 
     /// Whether visitors or players may read this. Their answers give way when too many wait for

@@ -7,6 +7,9 @@ use percent_encoding::percent_decode_str;
 
 use crate::routes::{self, Kind, Path};
 
+mod sizes;
+pub use sizes::{ANSWER_BYTES_PER_WEIGHT, AnswerSizes, Shape};
+
 /// A write weighs one more for so many bytes of its body: about thirty scores.
 const BYTES_PER_WEIGHT: usize = 1 << 10;
 
@@ -19,16 +22,55 @@ const ROWS_MAX: usize = 1000;
 /// A row with metadata takes up to as much memory as so many without.
 const ROWS_PER_METADATA: usize = 10;
 
-/// The weight of a request of this `kind` for `path`.
-pub fn of_request(path: &Path, kind: Kind, query: Option<&str>, body_bytes: usize) -> usize {
-    let of_body = 1 + body_bytes / BYTES_PER_WEIGHT;
-    match kind {
-        Kind::Write | Kind::Upload => of_body,
-        Kind::Read | Kind::Stream => {
-            let of_rows = rows_asked(path, query).div_ceil(ROWS_PER_WEIGHT);
-            of_rows.max(of_body).min(ROWS_MAX / ROWS_PER_WEIGHT)
+/// No read weighs more than the longest page.
+const READ_WEIGHT_MAX: usize = ROWS_MAX / ROWS_PER_WEIGHT;
+
+/// What a request tells about its cost.
+#[derive(Clone, Copy, Debug)]
+pub struct Cost {
+    pub weight: usize,
+    /// Only reads have one.
+    pub shape: Option<Shape>,
+}
+
+impl Cost {
+    pub const LIGHT: Self = Self { weight: 1, shape: None };
+
+    /// `route` and `kind` are those of the request for `path`.
+    pub fn of_request(
+        (route, kind): (&Path, Kind),
+        (path, query): (&str, Option<&str>),
+        body_bytes: usize,
+    ) -> Self {
+        let of_body = 1 + body_bytes / BYTES_PER_WEIGHT;
+        match kind {
+            Kind::Write | Kind::Upload => Self { weight: of_body, shape: None },
+            Kind::Read | Kind::Stream => {
+                let rows = rows_asked(route, query);
+                Self {
+                    weight: rows.div_ceil(ROWS_PER_WEIGHT).max(of_body).min(READ_WEIGHT_MAX),
+                    shape: Some(Shape::new(route.number, path, rows.max(body_bytes))),
+                }
+            }
+            Kind::AdminRequest => Self::LIGHT,
         }
-        Kind::AdminRequest => 1,
+    }
+
+    /// The bytes of the last answer to a similar read; 0 if they were few.
+    pub fn expected_bytes(self, sizes: &AnswerSizes) -> usize {
+        self.shape.map_or(0, |shape| sizes.expected(shape))
+    }
+
+    /// The weight, or that of the last answer to a similar read if that is more.
+    pub fn expected_weight(self, sizes: &AnswerSizes) -> usize {
+        let of_answer = self.expected_bytes(sizes).div_ceil(ANSWER_BYTES_PER_WEIGHT);
+        self.weight.max(of_answer.min(READ_WEIGHT_MAX))
+    }
+
+    pub fn record_answer(self, sizes: &AnswerSizes, bytes: usize) {
+        if let Some(shape) = self.shape {
+            sizes.record(shape, bytes);
+        }
     }
 }
 
@@ -82,6 +124,14 @@ pub fn query_value<'a>(query: Option<&'a str>, name: &str) -> Option<Cow<'a, str
 mod tests {
     use super::*;
 
+    fn cost(line: &str, body_bytes: usize) -> Cost {
+        let (method, target) = line.split_once(' ').unwrap();
+        let target: http::Uri = target.parse().unwrap();
+        let route = routes::find(target.path());
+        let kind = route.kind(&method.parse().unwrap());
+        Cost::of_request((route, kind), (target.path(), target.query()), body_bytes)
+    }
+
     #[test]
     fn weight_follows_rows_of_reads_and_bytes_of_writes() {
         for (line, body_bytes, weight) in [
@@ -109,11 +159,24 @@ mod tests {
             ("GET /v1/boards", 0, 4),
             ("GET /v1/boards?n=100", 0, 1),
         ] {
-            let (method, target) = line.split_once(' ').unwrap();
-            let target: http::Uri = target.parse().unwrap();
-            let path = routes::find(target.path());
-            let kind = path.kind(&method.parse().unwrap());
-            assert_eq!(of_request(path, kind, target.query(), body_bytes), weight, "{line}");
+            assert_eq!(cost(line, body_bytes).weight, weight, "{line}");
         }
+    }
+
+    #[test]
+    fn long_answer_makes_only_similar_reads_heavy_until_a_short_one() {
+        let sizes = AnswerSizes::default();
+        let page = cost("GET /v1/boards/b/top?n=250", 0);
+        page.record_answer(&sizes, 1 << 20);
+        for (line, weight) in [
+            ("GET /v1/boards/b/top?n=200&season=week", 4),
+            ("GET /v1/boards/b/top?n=10", 1),
+            ("GET /v1/boards/c/top?n=250", 1),
+            ("GET /v1/boards/b/ranks?to=250", 1),
+        ] {
+            assert_eq!(cost(line, 0).expected_weight(&sizes), weight, "{line}");
+        }
+        page.record_answer(&sizes, 20_000);
+        assert_eq!(page.expected_weight(&sizes), 1);
     }
 }

@@ -326,10 +326,26 @@ async fn submit_batch(
     }
     let decided =
         writing.propose(api, Action::Submit { board: board.as_str(), season, scores }).await?;
+    if wants_ranks && Box::pin(writing.read_after(api, &decided)).await.is_some() {
+        let time_left = writing.deadline.remaining();
+        if let Ok((state, _turn)) =
+            Box::pin(api.turns.take_with_state(Work::List, &api.raft, time_left)).await
+        {
+            return batch_response(rows, &decided, board, state.board(board));
+        }
+    }
     // This wait has no time limit: the write has run, and must get its answer.
     let _turn = api.turns.take(Work::List).await;
-    let state = if wants_ranks { Box::pin(writing.read_after(api, &decided)).await } else { None };
-    let after = state.as_ref().and_then(|it| it.board(board));
+    batch_response(rows, &decided, board, None)
+}
+
+/// The result of each score, with its ranks in the seasons of the board as it is `after` the write.
+fn batch_response(
+    rows: &[Result<ParsedScore, InvalidScore>],
+    decided: &WriteResult,
+    board: &BoardId,
+    after: Option<Board<'_>>,
+) -> Result<Response, Problem> {
     let mut outcomes = decided.per_score(board)?.iter().copied();
     let results = rows.iter().map(|row| match row {
         Ok(sent) => {

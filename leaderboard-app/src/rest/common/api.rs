@@ -9,6 +9,7 @@ use leaderboard_app_http::budget::AnswerBudget;
 use leaderboard_app_http::health::HealthCheck;
 use leaderboard_app_http::page_cache::PageCache;
 use leaderboard_app_http::protection::Guard;
+use leaderboard_app_http::weight::AnswerSizes;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_grpc::{DirectoryId, NodeId, RaftHandle};
 use tokio::sync::watch;
@@ -59,6 +60,7 @@ pub(crate) struct Api {
     pub(crate) guard: Arc<Guard>,
     pub(crate) pages: PageCache,
     pub(crate) answers: AnswerBudget,
+    pub(crate) sizes: AnswerSizes,
     pub(crate) turns: Arc<Turns>,
     pub(crate) summaries: summary::SummaryCache,
 }

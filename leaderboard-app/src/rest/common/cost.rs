@@ -2,9 +2,9 @@
 
 use hyper::body::Body as _;
 use leaderboard_app_http::body::{Request, Response};
-use leaderboard_app_http::budget::SharedBytes;
+use leaderboard_app_http::budget::AnswerKind;
 use leaderboard_app_http::routes::Path;
-use leaderboard_app_http::weight;
+use leaderboard_app_http::weight::Cost;
 
 use super::api::Api;
 use super::problem::{Code, Problem};
@@ -13,15 +13,17 @@ use super::problem::{Code, Problem};
 #[derive(Clone, Copy)]
 pub(crate) struct HasRoom;
 
-/// Whether a request is heavy. Its body must not have been read yet.
-pub(crate) fn is_heavy(path: &Path, request: &Request) -> bool {
+/// The cost of a request whose body has not been read yet.
+pub(crate) fn of_request(route: &Path, request: &Request) -> Cost {
     let body_bytes = request.body().size_hint().upper().map_or(usize::MAX, |it| it as usize);
-    weight::of_request(path, path.kind(request.method()), request.uri().query(), body_bytes) > 1
+    let target = (request.uri().path(), request.uri().query());
+    Cost::of_request((route, route.kind(request.method())), target, body_bytes)
 }
 
 /// Refuses a heavy write before it runs, because its answer cannot be refused afterwards.
 pub(crate) fn admit_write(api: &Api, path: &Path, request: &Request) -> Result<(), Problem> {
-    let is_heavy_write = path.kind(request.method()).is_write() && is_heavy(path, request);
+    let is_heavy_write =
+        path.kind(request.method()).is_write() && of_request(path, request).weight > 1;
     match is_heavy_write && !api.answers.admits_heavy_write() {
         true => Err(no_room()),
         false => Ok(()),
@@ -31,9 +33,8 @@ pub(crate) fn admit_write(api: &Api, path: &Path, request: &Request) -> Result<(
 /// Refuses the answer to a read if there is no room for it.
 pub(crate) fn admit_answer(api: &Api, response: Response) -> Result<Response, Problem> {
     let bytes = response.body().size_hint().exact().map_or(0, |it| it as usize);
-    let marks = response.extensions();
-    let needs_no_room = marks.get::<HasRoom>().is_some() || marks.get::<SharedBytes>().is_some();
-    match needs_no_room || api.answers.admits_answer(bytes) {
+    let has_room = response.extensions().get::<HasRoom>().is_some();
+    match has_room || api.answers.admits_answer(bytes, AnswerKind::Read) {
         true => Ok(response),
         false => Err(no_room()),
     }

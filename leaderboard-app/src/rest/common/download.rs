@@ -26,8 +26,9 @@ const BYTES_PER_SECOND_MIN: u32 = 64 << 10;
 /// Maximum number of pieces that wait for a client; each has about 64 KiB.
 const PIECES_MAX: usize = 2;
 
-/// A client that takes no piece for so long has stalled.
-const STALL: Duration = Duration::from_secs(1);
+/// A client that takes no piece for so long has stalled. A socket takes pieces in bursts, of up to a
+/// third of its buffer.
+const STALL: Duration = Duration::from_secs(5);
 
 /// The permission for one download.
 pub(crate) struct DownloadPermit {

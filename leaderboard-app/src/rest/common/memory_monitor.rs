@@ -32,6 +32,7 @@ pub(crate) async fn monitor_usage(api: Arc<Api>) {
                 api.memory.update_usage(&api.raft, footprint);
             let free_bytes = max_bytes.min(api.memory.own_bytes()).saturating_sub(used_bytes);
             api.answers.resize((free_bytes / ANSWERS_SHARE) as usize);
+            api.streams.set_free_memory(free_bytes);
             metrics::gauge!("leaderboard_memory_used_bytes").set(used_bytes as f64);
             metrics::gauge!("leaderboard_memory_max_bytes").set(max_bytes as f64);
             metrics::gauge!("leaderboard_memory_full").set(u8::from(full));

@@ -8,7 +8,6 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use leaderboard_app_http::body::{Body, Request, Response};
-use leaderboard_app_http::budget::SharedBytes;
 use leaderboard_app_http::etag::{IfNoneMatch, strong_etag};
 use leaderboard_app_http::openapi::Document;
 use xxhash_rust::xxh3::xxh3_128;
@@ -90,7 +89,6 @@ fn file_response(
     let known = IfNoneMatch::from_headers(asked).matches(tag);
     let body = if known { Body::empty() } else { Body::from(content.clone()) };
     let mut response = Response::new(body);
-    response.extensions_mut().insert(SharedBytes);
     if known {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
     }

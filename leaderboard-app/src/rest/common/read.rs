@@ -10,7 +10,7 @@ use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::etag::IfNoneMatch;
 use leaderboard_app_http::headers::{CONSISTENCY, RAFT_MIN_INDEX};
 use leaderboard_app_http::routes;
-use leaderboard_app_http::weight::ROWS_PER_WEIGHT;
+use leaderboard_app_http::weight::{Cost, ROWS_PER_WEIGHT};
 use leaderboard_app_state::board::Board;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::types::BoardId;
@@ -97,7 +97,9 @@ pub(crate) struct ReadOptions {
     /// The key of the response in the cache of pages, if it is one. Its links depend on the level.
     page: Option<String>,
     hashes_body: bool,
-    is_heavy: bool,
+    cost: Cost,
+    /// Whether the read is a search, or one of the staff. Neither waits for the room of long answers.
+    is_scan: bool,
 }
 
 impl ReadOptions {
@@ -120,10 +122,11 @@ impl ReadOptions {
         let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
         let route = routes::find(path);
         let is_page = route.is_page(request.method());
-        // The answer to a search is not long, so it must not wait for the room of long ones.
-        let is_heavy = cost::is_heavy(route, request) && route.pattern != routes::FIND_ROWS.pattern;
+        let is_scan =
+            route.pattern == routes::FIND_ROWS.pattern || !route.is_public_read(request.method());
+        let cost = cost::of_request(route, request);
         let page = is_page.then(|| [level.name(), path, "?", query].concat());
-        Ok(Self { level, least, deadline, known, page, hashes_body: false, is_heavy })
+        Ok(Self { level, least, deadline, known, page, hashes_body: false, cost, is_scan })
     }
 
     /// The same, for a request that continues a response which reflected `index`.
@@ -275,10 +278,14 @@ impl ReadOptions {
     ) -> Result<Response, Problem> {
         let (work, level) = {
             let (state, level) = self.read_state(api).await?;
-            let is_heavy = self.is_heavy && rows_max(&state) > ROWS_PER_WEIGHT;
-            let work = if is_heavy { Work::HeavyRead } else { Work::LightRead };
+            let work = match self.cost.expected_bytes(&api.sizes) {
+                _ if self.is_scan => Work::Scan,
+                1.. => Work::HeavyRead,
+                0 if self.cost.weight > 1 && rows_max(&state) > ROWS_PER_WEIGHT => Work::HeavyRead,
+                0 => Work::LightRead,
+            };
             if let Some(_turn) = api.turns.try_take(work) {
-                return self.respond(&state, level, work, look);
+                return self.respond(api, &state, level, work, look);
             }
             (work, level)
         };
@@ -286,11 +293,12 @@ impl ReadOptions {
         let waiting =
             Box::pin(api.turns.take_with_state(work, &api.raft, self.deadline.remaining()));
         let (state, _turn) = waiting.await.map_err(Problem::from_read_error)?;
-        self.respond(&state, level, work, look)
+        self.respond(api, &state, level, work, look)
     }
 
     fn respond(
         &self,
+        api: &Api,
         state: &ReadGuard<'_, Leaderboard>,
         level: Level,
         work: Work,
@@ -300,6 +308,9 @@ impl ReadOptions {
         let looked = look(state, position.index);
         let (mut response, tag) =
             looked.map_err(|problem| problem.with_read_position(position, level))?;
+        if let Body::Full(body) = response.body() {
+            self.cost.record_answer(&api.sizes, body.len());
+        }
         // Only now is it certain that the resource exists (RFC 9110 §13.2.1).
         if self.known.matches(&tag) {
             *response.status_mut() = StatusCode::NOT_MODIFIED;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use leaderboard_app_http::mux::ANSWER_BYTES_MAX;
 use raft_env::sim;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -37,9 +38,10 @@ impl Forwarder {
         lane: Lane,
         failures: &mut Failures,
     ) -> Result<Channel, AttemptResult> {
-        let may_share = !std::mem::take(&mut failures.needs_separate)
-            && fits_trunk(request)
-            && !self.long_answers.is_expected(request);
+        // A node would find that out by rendering the answer, and then have to render it again.
+        let is_too_long = request.cost.expected_bytes(&self.sizes) > ANSWER_BYTES_MAX;
+        let may_share =
+            !std::mem::take(&mut failures.needs_separate) && !is_too_long && fits_trunk(request);
         if may_share && let Some(trunk) = node.trunk().get() {
             return Ok(Channel::Trunk(trunk));
         }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, SizeHint};
 use leaderboard_app_http::body::Body as Content;
-use leaderboard_app_http::budget::AnswerBudget;
+use leaderboard_app_http::budget::{AnswerBudget, AnswerKind};
 
 use crate::nodes::dialer::error_chain;
 use crate::nodes::node::Attempt;
@@ -39,16 +39,13 @@ impl ReplyBody {
     }
 
     /// The same, counted against the budget until it is sent, if its length is known.
-    pub(crate) fn counted(self, budget: &AnswerBudget, is_write: bool) -> Self {
-        if !budget.counts(self.length()) {
-            return self;
-        }
+    pub(crate) fn counted(self, budget: &AnswerBudget, kind: AnswerKind) -> Self {
         let buffered_max = match self.content {
             Content::Full(_) => usize::MAX,
             Content::Streamed(_) => RELAYED_BYTES_MAX,
         };
         // Around the attempt, so that cutting a client off is no error of the node.
-        budget.hold(Content::new(self), buffered_max, is_write).into()
+        budget.hold(Content::new(self), buffered_max, kind).into()
     }
 
     /// 0 if it is not known.

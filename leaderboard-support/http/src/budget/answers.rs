@@ -1,40 +1,64 @@
 //! The bound on answers: each that is not small counts until its client has it.
 //!
-//! Long answers to reads, short ones, and answers to writes each have a [`Pool`], so that no kind
-//! takes the room of another. A read is refused when its answer is known, and a write only before
-//! it runs.
+//! Long answers to reads, short ones, answers to writes and fixed files each have a [`Pool`], so that
+//! no kind takes the room of another. A read is refused when its answer is known, and a write only
+//! before it runs.
 
 use std::sync::Arc;
 
+use http::Method;
 use http_body::Body as _;
 use raft_env::sim;
 
 use super::held_body::{HeldBody, small_bytes_max};
 use super::pool::Pool;
 use crate::body::Body;
+use crate::routes::Path;
 
 /// An answer of up to this size is short.
 const SHORT_BYTES_MAX: usize = 64 << 10;
 
-/// The bounds of the room for long answers. The other two pools have a quarter of that each.
+/// The bounds of the room for long answers. The other pools have shares of that size.
 const LONG_BYTES_MIN: usize = 16 << 20;
 const LONG_BYTES_MAX: usize = 256 << 20;
 
-/// Marks an answer whose bytes all its readers share: a fixed file. It counts only where it is copied.
-#[derive(Clone, Copy, Debug)]
-pub struct SharedBytes;
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AnswerKind {
+    Read,
+    Write,
+    /// No rate limit applies to these.
+    File,
+}
+
+impl AnswerKind {
+    pub fn of(route: &Path, method: &Method) -> Self {
+        if route.kind(method).is_write() {
+            Self::Write
+        } else if route.is_file() {
+            Self::File
+        } else {
+            Self::Read
+        }
+    }
+}
 
 #[derive(Clone, Debug)]
 pub struct AnswerBudget {
     long: Arc<Pool>,
     short: Arc<Pool>,
     writes: Arc<Pool>,
+    files: Arc<Pool>,
 }
 
 /// The smallest budget.
 impl Default for AnswerBudget {
     fn default() -> Self {
-        let budget = Self { long: Arc::default(), short: Arc::default(), writes: Arc::default() };
+        let budget = Self {
+            long: Arc::default(),
+            short: Arc::default(),
+            writes: Arc::default(),
+            files: Arc::default(),
+        };
         budget.resize(LONG_BYTES_MIN);
         budget
     }
@@ -51,6 +75,7 @@ impl AnswerBudget {
         self.long.resize(bytes);
         self.short.resize(bytes / 4);
         self.writes.resize(bytes / 4);
+        self.files.resize(bytes / 2);
     }
 
     /// The pool for which a read of many rows waits before it is rendered.
@@ -59,8 +84,8 @@ impl AnswerBudget {
     }
 
     /// Whether an answer of this size to a read may be sent.
-    pub fn admits_answer(&self, bytes: usize) -> bool {
-        self.pool_for(bytes, false).is_none_or(|pool| pool.has_room())
+    pub fn admits_answer(&self, bytes: usize, kind: AnswerKind) -> bool {
+        self.pool_for(bytes, kind).is_none_or(|pool| pool.has_room())
     }
 
     /// Whether a write whose answer may be large may run.
@@ -69,12 +94,13 @@ impl AnswerBudget {
     }
 
     /// `None` for a small answer, which is part of the memory of its connection.
-    pub(crate) fn pool_for(&self, bytes: usize, is_write: bool) -> Option<&Arc<Pool>> {
-        match bytes {
-            _ if bytes <= small_bytes_max() => None,
-            _ if is_write => Some(&self.writes),
-            ..=SHORT_BYTES_MAX => Some(&self.short),
-            _ => Some(&self.long),
+    pub(crate) fn pool_for(&self, bytes: usize, kind: AnswerKind) -> Option<&Arc<Pool>> {
+        match kind {
+            _ if !self.counts(bytes) => None,
+            AnswerKind::Write => Some(&self.writes),
+            AnswerKind::File => Some(&self.files),
+            AnswerKind::Read if bytes <= SHORT_BYTES_MAX => Some(&self.short),
+            AnswerKind::Read => Some(&self.long),
         }
     }
 
@@ -85,9 +111,9 @@ impl AnswerBudget {
 
     /// Counts a body of a known length until it is sent. It keeps at most `buffered_max` bytes in
     /// memory. Downloads of unknown length have limits of their own.
-    pub fn hold(&self, body: Body, buffered_max: usize, is_write: bool) -> Body {
+    pub fn hold(&self, body: Body, buffered_max: usize, kind: AnswerKind) -> Body {
         let bytes = body.size_hint().exact().map_or(0, |it| it as usize);
-        match self.pool_for(bytes, is_write) {
+        match self.pool_for(bytes, kind) {
             Some(pool) => Body::new(HeldBody::whole(body, pool, bytes.min(buffered_max))),
             None => body,
         }

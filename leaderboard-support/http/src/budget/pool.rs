@@ -23,6 +23,11 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) trait Recipient: Send + Sync {
     fn progress(&self) -> &Progress;
 
+    /// How long it may make no progress.
+    fn patience(&self) -> Duration {
+        STALL
+    }
+
     /// Gives up what waits for this recipient, and so drops its leases.
     fn cut_off(&self);
 }
@@ -124,7 +129,7 @@ impl Pool {
         for Entry { bytes, begun, recipient } in entries {
             let Some(recipient) = recipient.upgrade() else { continue };
             let since = lock(&recipient.progress().0).0.map_or(begun, |at| at.max(begun));
-            if since + STALL <= now {
+            if since + recipient.patience() <= now {
                 stalled.push((since, bytes, recipient));
             }
         }

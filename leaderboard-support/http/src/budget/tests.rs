@@ -9,6 +9,7 @@ use http_body_util::BodyExt as _;
 use proptest::prelude::*;
 use tokio::time::{Instant, advance};
 
+use super::AnswerKind::{File, Read, Write};
 use super::pool::STALL;
 use super::*;
 use crate::body::Body;
@@ -20,8 +21,8 @@ fn budget() -> AnswerBudget {
     AnswerBudget::default()
 }
 
-fn hold(budget: &AnswerBudget, bytes: usize, is_write: bool) -> Body {
-    budget.hold(vec![7; bytes].into(), usize::MAX, is_write)
+fn hold(budget: &AnswerBudget, bytes: usize, kind: AnswerKind) -> Body {
+    budget.hold(vec![7; bytes].into(), usize::MAX, kind)
 }
 
 /// Whether the body has so many more pieces.
@@ -31,19 +32,19 @@ fn read_pieces(body: &mut Body, count: usize) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn full_pool_refuses_only_its_own_kind() {
-    let kinds = [(MIB, false), (32 << 10, false), (MIB, true)];
+    let kinds = [(MIB, Read), (32 << 10, Read), (MIB, Write), (MIB, File)];
     for full in kinds {
         let budget = budget();
-        let admits = |(bytes, is_write)| match is_write {
-            true => budget.admits_heavy_write(),
-            false => budget.admits_answer(bytes),
+        let admits = |(bytes, kind)| match kind {
+            Write => budget.admits_heavy_write(),
+            Read | File => budget.admits_answer(bytes, kind),
         };
         let mut held = Vec::new();
         while admits(full) {
             held.push(hold(&budget, full.0, full.1));
         }
         assert_eq!(kinds.map(admits), kinds.map(|kind| kind != full));
-        assert!(budget.admits_answer(16 << 10));
+        assert!(budget.admits_answer(16 << 10, Read));
         held.pop();
         assert!(admits(full));
     }
@@ -52,7 +53,7 @@ async fn full_pool_refuses_only_its_own_kind() {
 #[tokio::test(start_paused = true)]
 async fn full_pool_cuts_off_stalled_readers_down_to_half_and_no_other() {
     let budget = budget();
-    let mut bodies = Vec::from_iter((0..16).map(|_| hold(&budget, MIB, false)));
+    let mut bodies = Vec::from_iter((0..16).map(|_| hold(&budget, MIB, Read)));
     advance(STALL / 2).await;
     assert!(read_pieces(&mut bodies[0], 4));
     assert!(read_pieces(&mut bodies[1], 3), "too little to count");
@@ -66,9 +67,9 @@ async fn full_pool_cuts_off_stalled_readers_down_to_half_and_no_other() {
 #[tokio::test(start_paused = true)]
 async fn answers_that_nobody_may_refuse_cut_off_stalled_ones() {
     let budget = budget();
-    let mut first = hold(&budget, 4 * MIB, true);
+    let mut first = hold(&budget, 4 * MIB, Write);
     advance(STALL).await;
-    let second = hold(&budget, MIB, true);
+    let second = hold(&budget, MIB, Write);
     assert!(!read_pieces(&mut first, 1));
     assert_eq!(second.collect().await.unwrap().to_bytes().len(), MIB);
 }
@@ -84,7 +85,7 @@ async fn viewer_counts_only_while_a_large_message_waits_and_then_can_be_cut_off(
     assert!(read_pieces(&mut idle, 2) && read_pieces(&mut stalled, 1));
     assert_eq!(budget.long_answers().bytes(), 16 * MIB);
     advance(STALL).await;
-    assert!(budget.admits_answer(MIB));
+    assert!(budget.admits_answer(MIB, Read));
     assert!(stalled.frame().await.unwrap().is_err());
     assert!(idle.frame().now_or_never().is_none());
 }
@@ -139,8 +140,8 @@ proptest! {
             for (step, which) in steps {
                 let bytes = MIB + which.index(4 * MIB);
                 match step {
-                    0..3 if budget.admits_answer(bytes) => {
-                        bodies.push(budget.hold(page.slice(..bytes).into(), usize::MAX, false));
+                    0..3 if budget.admits_answer(bytes, Read) => {
+                        bodies.push(budget.hold(page.slice(..bytes).into(), usize::MAX, Read));
                     }
                     3 => advance(Duration::from_millis(400)).await,
                     4 if !bodies.is_empty() => _ = read_pieces(which.get_mut(&mut bodies), 5),

@@ -54,6 +54,12 @@ impl Recipient for Outbox {
         &self.progress
     }
 
+    /// Longer than the two seconds for which a process may stall and keep its writes: a cut puts all
+    /// writes on this connection in doubt.
+    fn patience(&self) -> Duration {
+        STALL_MAX / 2
+    }
+
     fn cut_off(&self) {
         self.cut.notify_one();
     }
@@ -227,7 +233,7 @@ mod tests {
 
     use super::super::FrameReader;
     use super::*;
-    use crate::budget::AnswerBudget;
+    use crate::budget::{AnswerBudget, AnswerKind};
 
     /// As with TLS, the bytes of an early write stay in a buffer, and no later frame comes.
     #[tokio::test]
@@ -249,14 +255,16 @@ mod tests {
         let (near, _far) = tokio::io::duplex(1 << 10);
         let (outbox, answers) = (Arc::new(Outbox::default()), AnswerBudget::default());
         let recipient: Weak<Outbox> = Arc::downgrade(&outbox);
-        let lease = answers.pool_for(16 << 20, false).map(|pool| pool.lease(16 << 20, recipient));
+        let lease = answers
+            .pool_for(16 << 20, AnswerKind::Read)
+            .map(|pool| pool.lease(16 << 20, recipient));
         let permit = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
         outbox
             .push_with_share(Some(Share { _permit: permit, lease }), 1, |it| it.put_bytes(0, 2048));
         let begun = Instant::now();
         let (written, ()) =
             tokio::join!(outbox.write_to(near), answers.long_answers().wait_for_room());
-        assert!(written.is_err() && begun.elapsed() < STALL_MAX / 5);
+        assert!(written.is_err() && begun.elapsed() == STALL_MAX / 2);
     }
 
     /// The smaller connection takes only a part of an early write, which ends within a frame.

@@ -23,7 +23,7 @@ use super::message::{parse_request, put_response};
 use super::outbox::{Outbox, Share};
 use super::{FrameReader, GOAWAY, PATH, PROTOCOL};
 use crate::body::{Body, Response};
-use crate::budget::{AnswerBudget, SharedBytes};
+use crate::budget::{AnswerBudget, AnswerKind};
 use crate::headers::FORWARDED_FOR;
 use crate::routes;
 
@@ -266,18 +266,16 @@ impl ResponseGuard {
             },
         };
         // Only requests that may be sent again are multiplexed, so also those that are not safe.
-        let is_shared = response.extensions().get::<SharedBytes>().is_some();
-        let body = body.filter(|it| {
-            // A separate connection needs no copy of shared bytes.
-            it.len() <= ANSWER_BYTES_MAX && (!is_shared || answers.admits_answer(it.len()))
-        });
-        if let (Some(body), Some(share)) = (&body, &mut self.share)
-            && answers.counts(body.len())
-        {
-            let is_write = routes::find(target.path()).kind(&method).is_write();
-            let recipient: Weak<Outbox> = Arc::downgrade(&self.outbox);
-            let pool = answers.pool_for(body.len(), is_write);
-            share.lease = pool.map(|pool| pool.lease(body.len(), recipient));
+        let mut body = body.filter(|it| it.len() <= ANSWER_BYTES_MAX);
+        let bytes = body.as_ref().map_or(0, Bytes::len);
+        if let Some(share) = self.share.as_mut().filter(|_| answers.counts(bytes)) {
+            let kind = AnswerKind::of(routes::find(target.path()), &method);
+            if kind == AnswerKind::File && !answers.admits_answer(bytes, kind) {
+                body = None; // On separate connections, all readers of a file share one copy.
+            } else {
+                let recipient: Weak<Outbox> = Arc::downgrade(&self.outbox);
+                share.lease = answers.pool_for(bytes, kind).map(|it| it.lease(bytes, recipient));
+            }
         }
         // Fails when the connection is broken, so that nobody can get the answer.
         self.outbox.push_with_share(self.share.take(), self.number, |out| match body {

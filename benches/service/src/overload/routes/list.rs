@@ -120,6 +120,8 @@ pub const ROWS: &[Row] = {
         row("ranks", "GET /v1/boards/{board}/ranks", Ranks, Longest, Player, Long),
         // Below 1 MiB, an answer crosses the trunk in one piece.
         row("ranks-600", "GET /v1/boards/{board}/ranks", Ranks, Texts(600), Player, Long),
+        // Few rows, whose length the request does not tell.
+        row("around-249", "GET /v1/boards/{board}/players/{player}/around", Query("above=124&below=124"), Longest, Player, Long),
         row("distribution", "GET /v1/boards/{board}/distribution", Query("buckets=100"), Crowd, Player, Small),
         row("stream", "GET /v1/boards/{board}/stream", Stream, Longest, Player, Long),
         row("batch-get", "POST /v1/boards/{board}/players:batchGet", Players, Longest, Player, Long),

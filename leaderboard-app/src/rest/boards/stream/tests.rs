@@ -35,7 +35,7 @@ impl TestNode {
         let raft = cluster.node(NodeId::new(1).unwrap());
         let stop = watch::Sender::new(false);
         let turns = Arc::new(Turns::new(AnswerBudget::default()));
-        let streams = Streams::new(raft.clone(), turns, stop.subscribe(), (8, 0));
+        let streams = Streams::new(raft.clone(), turns, stop.subscribe(), 8);
         Self { raft, stop, streams, cluster, _directory: directory }
     }
 
