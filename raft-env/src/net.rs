@@ -14,7 +14,8 @@ pub use crate::network::{Accept, Listener, Network, Pending, Stream, connect_any
 
 /// Connections that wait to be accepted. After a restart, thousands of clients return at once, and
 /// each that finds no room loses a second.
-const BACKLOG: u32 = 4096;
+#[doc(hidden)]
+pub const BACKLOG: u32 = 4096;
 
 /// Just below the ephemeral ports of Linux. Those of macOS and Windows begin later.
 const RESERVABLE_PORTS: Range<u16> = 30_100..32_768;

@@ -63,9 +63,19 @@ pub async fn connect_any(
 pub trait Accept: Send + Sync {
     /// The next connection, and the address of its other end.
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr)>>;
+
+    /// The socket, if this listens by TCP.
+    #[doc(hidden)]
+    fn as_tcp(&self) -> Option<&TcpListener> {
+        None
+    }
 }
 
 impl Accept for TcpListener {
+    fn as_tcp(&self) -> Option<&TcpListener> {
+        Some(self)
+    }
+
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr)>> {
         self.poll_accept(cx).map_ok(|(stream, address)| (stream.into(), address))
     }
@@ -87,6 +97,13 @@ impl Listener {
     #[must_use]
     pub const fn local_addr(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The socket, if this listens by TCP.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn as_tcp(&self) -> Option<&TcpListener> {
+        self.accept.as_tcp()
     }
 
     /// The next connection, and the address of its other end. Cancel safe.

@@ -3,11 +3,9 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use raft_env::net::{Listener, Stream};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
@@ -19,13 +17,14 @@ use super::connection::slots::{ConnectionLimit, Slot};
 use super::connection::stream::ClientStream;
 use super::protection::Guard;
 
+mod backlog;
 mod busy_body;
 mod busy_time;
 mod handler;
 mod http1;
 mod http2;
 mod intake;
-use busy_time::BusyTime;
+use backlog::Backlog;
 pub use handler::{Handler, Limits};
 use intake::{ACCEPT_BATCH, Intake};
 
@@ -110,21 +109,14 @@ impl Server {
         connections: &mut JoinSet<()>,
     ) {
         let limit = ConnectionLimit::new(self.limits.connections_max);
-        let mut backlog = BusyTime::new("connections");
+        let mut backlog = Backlog::new(listener);
         for place_in_batch in (0..ACCEPT_BATCH).cycle() {
             if place_in_batch == 0 {
                 self.intake.pause_accepting().await;
             }
             // Ended connections are removed before more begin, so the set stays bounded.
             while connections.try_join_next().is_some() {}
-            let mut accepting = pin!(listener.accept());
-            let waiting = accepting.as_mut().now_or_never();
-            backlog.record_busy();
-            let accepted = match waiting {
-                Some(accepted) => accepted,
-                None => accepting.inspect(|_| backlog.record_idle()).await,
-            };
-            match accepted {
+            match backlog.accept().await {
                 Ok((stream, client)) => {
                     let Some(client_permit) = self.guard.try_connection_permit(client.ip()) else {
                         log!(H, debug, %client, "closed a connection: its client has too many");
