@@ -93,6 +93,15 @@ impl NodeSettings {
             drain_timeout: Duration::from_secs(5),
         }
     }
+
+    const fn server_limits(&self) -> Limits {
+        Limits {
+            connections_max: self.connections_max,
+            head_timeout: self.head_timeout,
+            head_bytes_max: NODE_HEAD_BYTES_MAX,
+            drain_timeout: self.drain_timeout,
+        }
+    }
 }
 
 /// Why a node did not start, or stopped without being asked to.
@@ -208,14 +217,9 @@ impl Node {
         http_name: Option<&str>,
         keys: idempotency::Limits,
     ) -> Result<Self, NodeError> {
+        let limits = settings.server_limits();
         let NodeSettings { mut raft, http, mut http_peers, connections_max, head_timeout, .. } =
             settings;
-        let limits = Limits {
-            connections_max,
-            head_timeout,
-            head_bytes_max: NODE_HEAD_BYTES_MAX,
-            drain_timeout: settings.drain_timeout,
-        };
         recorder::init_recorder();
         // The HTTP port first: if it is taken, the log is not opened at all.
         let listen_error = |source| NodeError::Listen { address: http.to_string(), source };

@@ -232,10 +232,10 @@ impl Feed {
                 Ok(Err(missing)) => {
                     return self.publish_final(ResyncReason::from(missing).encode());
                 }
-                // Clients that reconnected would only add to the load.
+                // The step comes later: clients that reconnected would only add to the load.
                 Err(ReadError::Busy) if self.read_state().await.is_ok() => {
                     applied.mark_changed();
-                    continue;
+                    false
                 }
                 // The state machine hangs or has failed. The clients continue at another node.
                 Err(_) => return,

@@ -67,12 +67,6 @@ impl Lane {
         scaled(self.row().1)
     }
 
-    /// A request that weighs more shares the places of heavy requests. No single score does, even
-    /// with the longest metadata.
-    pub(crate) const fn light_weight_max(self) -> usize {
-        if matches!(self, Self::Write) { 5 } else { 1 }
-    }
-
     /// Maximum number of requests on separate connections to one node.
     pub(crate) fn connections_per_node(self) -> usize {
         scaled(self.row().2)

@@ -22,6 +22,9 @@ const ROWS_MAX: usize = 1000;
 /// A row with metadata takes up to as much memory as so many without.
 const ROWS_PER_METADATA: usize = 10;
 
+/// So many ranks are a short answer even with the longest metadata, unless players share them.
+const FEW_RANKS: usize = 30;
+
 /// No read weighs more than the longest page.
 const READ_WEIGHT_MAX: usize = ROWS_MAX / ROWS_PER_WEIGHT;
 
@@ -49,7 +52,7 @@ impl Cost {
                 let rows = rows_asked(route, query);
                 Self {
                     weight: rows.div_ceil(ROWS_PER_WEIGHT).max(of_body).min(READ_WEIGHT_MAX),
-                    shape: Some(Shape::new(route.number, path, rows.max(body_bytes))),
+                    shape: Some(shape_of_read(route, (path, query), rows.max(body_bytes))),
                 }
             }
             Kind::AdminRequest => Self::LIGHT,
@@ -72,6 +75,16 @@ impl Cost {
             sizes.record(shape, bytes);
         }
     }
+}
+
+fn shape_of_read(route: &Path, (path, query): (&str, Option<&str>), rows: usize) -> Shape {
+    let below = path.strip_prefix("/v1/boards/").unwrap_or_default();
+    let board = below.split_once('/').map_or(below, |(board, _)| board);
+    let season = query_value(query, "season").unwrap_or_default();
+    // A few ranks have many rows only where many players share them.
+    let has_few_ranks = rows <= FEW_RANKS && route.pattern == routes::RANKS.pattern;
+    let from = has_few_ranks.then(|| query_value(query, "from")).flatten().unwrap_or_default();
+    Shape::new(route.number, rows, [board, &season, &from])
 }
 
 /// The size of a followed list, in rows without metadata.
@@ -168,8 +181,16 @@ mod tests {
         let sizes = AnswerSizes::default();
         let page = cost("GET /v1/boards/b/top?n=250", 0);
         page.record_answer(&sizes, 1 << 20);
+        cost("GET /v1/boards/b/ranks?from=70&to=79", 0).record_answer(&sizes, 1 << 20);
+        for other in (0..20_000).map(|it| cost(&format!("GET /v1/boards/level{it}/top"), 0)) {
+            assert_eq!(other.expected_weight(&sizes), 1);
+            other.record_answer(&sizes, 500);
+        }
         for (line, weight) in [
-            ("GET /v1/boards/b/top?n=200&season=week", 4),
+            ("GET /v1/boards/b/top?n=200&consistency=stale", 4),
+            ("GET /v1/boards/b/top?n=250&season=week", 1),
+            ("GET /v1/boards/b/ranks?from=70&to=79", 4),
+            ("GET /v1/boards/b/ranks?from=1&to=10", 1),
             ("GET /v1/boards/b/top?n=10", 1),
             ("GET /v1/boards/c/top?n=250", 1),
             ("GET /v1/boards/b/ranks?to=250", 1),

@@ -327,7 +327,7 @@ async fn submit_batch(
     let decided =
         writing.propose(api, Action::Submit { board: board.as_str(), season, scores }).await?;
     if wants_ranks && Box::pin(writing.read_after(api, &decided)).await.is_some() {
-        let time_left = writing.deadline.remaining();
+        let time_left = writing.deadline.remaining() / 2; // The rest is for the answer.
         if let Ok((state, _turn)) =
             Box::pin(api.turns.take_with_state(Work::List, &api.raft, time_left)).await
         {

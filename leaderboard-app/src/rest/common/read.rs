@@ -11,7 +11,7 @@ use leaderboard_app_http::etag::IfNoneMatch;
 use leaderboard_app_http::headers::{CONSISTENCY, RAFT_MIN_INDEX};
 use leaderboard_app_http::routes;
 use leaderboard_app_http::weight::{Cost, ROWS_PER_WEIGHT};
-use leaderboard_app_state::board::Board;
+use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::types::BoardId;
 use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard, RoleKind};
@@ -220,7 +220,7 @@ impl ReadOptions {
         let rows_max = |state: &Leaderboard| {
             let Some(board) = state.board(board) else { return 0 };
             let season = season.and_then(|name| board.season(name));
-            season.map_or_else(|| board.all_time(), |season| season.scores()).len() as usize
+            season.map_or_else(|| board.all_time(), Season::scores).len() as usize
         };
         self.read_with_etag(api, rows_max, look).await
     }

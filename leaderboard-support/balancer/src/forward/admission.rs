@@ -108,7 +108,7 @@ impl Admission {
         let queue = &self.queues[lane as usize];
         let count = weight.min(queue.places / HEAVIEST_SHARE).max(1) as u32;
         let until = arrived + (deadline - arrived) / 2;
-        let among_heavy = match weight > lane.light_weight_max() {
+        let among_heavy = match weight > 1 {
             true => Some(self.acquire(queue, &queue.free_for_heavy, count, until).await?),
             false => None,
         };

@@ -20,6 +20,9 @@ const WINDOW: Duration = Duration::from_secs(1);
 /// A backlog stands if it was empty for less than this in a window.
 const IDLE_MIN: Duration = Duration::from_millis(100);
 
+/// It is shortened after so many such windows in a row, so that a burst of reconnects finds it long.
+const STANDING_WINDOWS: u32 = 3;
+
 /// A standing backlog has as many connections as the server accepts in this time, but not fewer than
 /// [`LENGTH_MIN`].
 const DELAY: Duration = Duration::from_millis(300);
@@ -36,28 +39,33 @@ struct Window {
     begun: Instant,
     idle: Duration,
     accepted: u32,
+    /// The windows just before this one in which the backlog has stood.
+    standing_before: u32,
 }
 
 impl Window {
-    fn new() -> Self {
-        Self { begun: Instant::now(), idle: Duration::ZERO, accepted: 0 }
+    fn new(standing_before: u32) -> Self {
+        Self { begun: Instant::now(), idle: Duration::ZERO, accepted: 0, standing_before }
     }
 
-    /// The right length, once this window has ended.
-    fn length(&self) -> Option<u32> {
+    /// If this window has ended, begins the next one, and returns the length for it.
+    fn advance(&mut self) -> Option<u32> {
         let elapsed = self.begun.elapsed();
         if elapsed < WINDOW {
             return None;
         }
-        let standing = (f64::from(self.accepted) * DELAY.div_duration_f64(elapsed)) as u32;
-        Some(if self.idle < IDLE_MIN { standing.clamp(LENGTH_MIN, BACKLOG) } else { BACKLOG })
+        let short = (f64::from(self.accepted) * DELAY.div_duration_f64(elapsed)) as u32;
+        let standing =
+            if self.idle < IDLE_MIN { self.standing_before.saturating_add(1) } else { 0 };
+        *self = Self::new(standing);
+        Some(if standing < STANDING_WINDOWS { BACKLOG } else { short.clamp(LENGTH_MIN, BACKLOG) })
     }
 }
 
 impl<'a> Backlog<'a> {
     pub(super) fn new(listener: &'a Listener) -> Self {
         let busy_time = BusyTime::new("connections");
-        Self { listener, length: BACKLOG, busy_time, window: Window::new() }
+        Self { listener, length: BACKLOG, busy_time, window: Window::new(0) }
     }
 
     pub(super) async fn accept(&mut self) -> io::Result<(Stream, SocketAddr)> {
@@ -75,8 +83,7 @@ impl<'a> Backlog<'a> {
             }
         };
         self.window.accepted += 1;
-        if let Some(length) = self.window.length() {
-            self.window = Window::new();
+        if let Some(length) = self.window.advance() {
             self.resize(length);
         }
         accepted
@@ -99,13 +106,20 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn backlog_is_short_only_while_it_stands_and_the_server_is_slow() {
-        for (idle_ms, accepted, length) in
-            [(0, 2000, 600), (0, 10, LENGTH_MIN), (0, 50_000, BACKLOG), (100, 2000, BACKLOG)]
-        {
-            let window = Window { idle: Duration::from_millis(idle_ms), accepted, ..Window::new() };
-            assert_eq!(window.length(), None);
+        let mut window = Window::new(0);
+        for (idle_ms, accepted, length) in [
+            (0, 2000, BACKLOG),
+            (0, 2000, BACKLOG),
+            (0, 2000, 600),
+            (0, 10, LENGTH_MIN),
+            (0, 50_000, BACKLOG),
+            (100, 2000, BACKLOG),
+            (0, 2000, BACKLOG),
+        ] {
+            (window.idle, window.accepted) = (Duration::from_millis(idle_ms), accepted);
+            assert_eq!(window.advance(), None);
             tokio::time::advance(WINDOW).await;
-            assert_eq!(window.length(), Some(length));
+            assert_eq!(window.advance(), Some(length));
         }
     }
 }

@@ -1,48 +1,60 @@
-//! The sizes of recent answers. A request does not tell how long its rows are, or how many players
+//! The sizes of recent long answers. A request does not tell how long its rows are, or how many players
 //! share a rank. The last answer to a similar read does. A wrong guess costs only time.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A read weighs one for so many bytes of its answer.
 pub const ANSWER_BYTES_PER_WEIGHT: usize = 128 << 10;
 
-/// Similar reads share one of so many entries.
+/// So many shapes are remembered. A new one replaces any other in its entry.
 const ENTRIES: usize = 4096;
 
-/// What similar reads have in common: the route, the board, and roughly the number of rows.
+/// A hash of what similar reads have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shape(usize);
+pub struct Shape(u64);
 
 impl Shape {
-    pub(super) fn new(route: usize, path: &str, rows: usize) -> Self {
-        let board = path.strip_prefix("/v1/boards/").unwrap_or_default();
-        let board = board.bytes().take_while(|byte| *byte != b'/');
-        let mix = |hash, byte| (hash * 31 + usize::from(byte)) % ENTRIES;
-        let magnitude = rows.checked_ilog2().map_or(0, |it| it as usize + 1);
-        Self(board.fold((route * 67 + magnitude) % ENTRIES, mix))
+    /// Reads of one route with the same `names` are similar if they ask for about as many rows.
+    pub(super) fn new(route: usize, rows: usize, names: [&str; 3]) -> Self {
+        let magnitude = rows.checked_ilog2().map_or(0, |it| it as u8 + 1);
+        // FNV-1a, which is the quickest for so few bytes.
+        let mix = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+        let start = [route as u8, magnitude].into_iter().fold(0xcbf2_9ce4_8422_2325, mix);
+        Self(names.iter().fold(start, |hash, name| mix(name.bytes().fold(hash, mix), 0)))
+    }
+
+    const fn tag(self) -> u64 {
+        self.0 >> 32
     }
 }
 
+/// Each entry has the tag of a shape in its upper half, and the bytes in its lower one.
 #[derive(Debug)]
-pub struct AnswerSizes(Box<[AtomicUsize]>);
+pub struct AnswerSizes(Box<[AtomicU64]>);
 
 impl Default for AnswerSizes {
     fn default() -> Self {
-        Self((0..ENTRIES).map(|_| AtomicUsize::new(0)).collect())
+        Self((0..ENTRIES).map(|_| AtomicU64::new(0)).collect())
     }
 }
 
 impl AnswerSizes {
     /// The bytes of the last answer to such a read; 0 if they were few.
     pub fn expected(&self, shape: Shape) -> usize {
-        self.0[shape.0].load(Ordering::Relaxed)
+        let entry = self.entry(shape).load(Ordering::Relaxed);
+        if entry >> 32 == shape.tag() { entry as u32 as usize } else { 0 }
     }
 
     pub fn record(&self, shape: Shape, bytes: usize) {
         let bytes = if bytes > ANSWER_BYTES_PER_WEIGHT { bytes } else { 0 };
-        // Most answers are short, and then all threads only read the entry.
+        // Most answers are short. They leave the entry to other shapes, and to the caches of all threads.
         if bytes != self.expected(shape) {
-            self.0[shape.0].store(bytes, Ordering::Relaxed);
+            let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+            self.entry(shape).store(shape.tag() << 32 | u64::from(bytes), Ordering::Relaxed);
         }
+    }
+
+    fn entry(&self, shape: Shape) -> &AtomicU64 {
+        &self.0[shape.0 as usize % ENTRIES]
     }
 }
