@@ -40,7 +40,7 @@ pub(crate) fn admit_answer(api: &Api, response: Response) -> Result<Response, Pr
     }
 }
 
-fn no_room() -> Problem {
+pub(crate) fn no_room() -> Problem {
     let detail =
         "Too many large answers are waiting for clients of this node; try again in a second.";
     Problem::retryable(Code::Overloaded, detail)

@@ -14,7 +14,7 @@ use leaderboard_app_http::weight::{Cost, ROWS_PER_WEIGHT};
 use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::types::BoardId;
-use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard, RoleKind};
+use raft_grpc::{Consistency, LogIndex, LogPosition, ReadError, ReadGuard, RoleKind};
 
 use super::api::Api;
 use super::cost::{self, HasRoom};
@@ -292,7 +292,12 @@ impl ReadOptions {
         // A later state is as fresh. Boxed, so that the future of a read that need not wait stays small.
         let waiting =
             Box::pin(api.turns.take_with_state(work, &api.raft, self.deadline.remaining()));
-        let (state, _turn) = waiting.await.map_err(Problem::from_read_error)?;
+        let (state, _turn) = waiting.await.map_err(|error| match (error, work) {
+            (ReadError::Busy, Work::HeavyRead) if !api.answers.long_answers().has_room() => {
+                cost::no_room()
+            }
+            (error, _) => Problem::from_read_error(error),
+        })?;
         self.respond(api, &state, level, work, look)
     }
 
