@@ -25,7 +25,7 @@ const ROWS_PER_METADATA: usize = 10;
 /// So many ranks are a short answer even with the longest metadata, unless players share them.
 const FEW_RANKS: usize = 30;
 
-/// No read weighs more than the longest page.
+/// By its request alone, no read weighs more than the longest page.
 const READ_WEIGHT_MAX: usize = ROWS_MAX / ROWS_PER_WEIGHT;
 
 /// What a request tells about its cost.
@@ -67,7 +67,7 @@ impl Cost {
     /// The weight, or that of the last answer to a similar read if that is more.
     pub fn expected_weight(self, sizes: &AnswerSizes) -> usize {
         let of_answer = self.expected_bytes(sizes).div_ceil(ANSWER_BYTES_PER_WEIGHT);
-        self.weight.max(of_answer.min(READ_WEIGHT_MAX))
+        self.weight.max(of_answer)
     }
 
     pub fn record_answer(self, sizes: &AnswerSizes, bytes: usize) {
@@ -187,9 +187,9 @@ mod tests {
             other.record_answer(&sizes, 500);
         }
         for (line, weight) in [
-            ("GET /v1/boards/b/top?n=200&consistency=stale", 4),
+            ("GET /v1/boards/b/top?n=200&consistency=stale", 8),
             ("GET /v1/boards/b/top?n=250&season=week", 1),
-            ("GET /v1/boards/b/ranks?from=70&to=79", 4),
+            ("GET /v1/boards/b/ranks?from=70&to=79", 8),
             ("GET /v1/boards/b/ranks?from=1&to=10", 1),
             ("GET /v1/boards/b/top?n=10", 1),
             ("GET /v1/boards/c/top?n=250", 1),
