@@ -1,5 +1,5 @@
-//! What a request costs, as far as its head and the length of its body tell. A request that weighs
-//! more than one is **heavy**. Nodes refuse wrong parameters, so those need no right weight.
+//! The weight of a request: its cost, as far as its head and the length of its body tell. A request
+//! that weighs more than one is **heavy**. Nodes refuse wrong parameters, so those need no right weight.
 
 use std::borrow::Cow;
 
@@ -28,7 +28,7 @@ const FEW_RANKS: usize = 30;
 /// By its request alone, no read weighs more than the longest page.
 const READ_WEIGHT_MAX: usize = ROWS_MAX / ROWS_PER_WEIGHT;
 
-/// What a request tells about its cost.
+/// The cost of a request, as far as the request tells.
 #[derive(Clone, Copy, Debug)]
 pub struct Cost {
     pub weight: usize,

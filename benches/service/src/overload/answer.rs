@@ -119,7 +119,7 @@ impl Body {
     }
 }
 
-/// What the load needs of a head in HTTP/1.1.
+/// The parts of an HTTP/1.1 head that the load needs.
 struct Head {
     bytes: usize,
     status: u16,

@@ -12,7 +12,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const BACKOFF_FIRST: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(3);
 
-/// What callers ask for.
+/// The workload: the requests of the callers.
 pub trait Work: Send + Sync {
     /// Whether the next call is a write that the ledger counts.
     fn is_next_counted(&self) -> bool;

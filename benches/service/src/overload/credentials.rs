@@ -16,7 +16,7 @@ use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, Signature
 
 use crate::load::Failure;
 
-/// What callers show to a cluster that has API keys.
+/// The credentials of callers, for a cluster that has API keys.
 #[derive(Clone)]
 pub struct Credentials {
     pub token_key: hmac::Key,
@@ -24,7 +24,7 @@ pub struct Credentials {
     pub admin_key: String,
 }
 
-/// Who sends a request.
+/// The sender of a request.
 #[derive(Clone, Copy)]
 pub enum Sender {
     Visitor,

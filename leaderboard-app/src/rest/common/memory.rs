@@ -529,7 +529,7 @@ mod tests {
                 !memory.idempotency_keys_over_budget(false)
                     || memory.should_trim_idempotency_keys()
             );
-            // What a node accepts, it can install beside what it has.
+            // A snapshot of an accepted state fits beside that state.
             let installing = 76 + 2 * (boards + footprint.keys);
             assert!(used_bytes >= installing);
             assert_eq!(

@@ -58,7 +58,7 @@ impl BodyBudget {
 #[derive(Debug)]
 pub struct BodyLease {
     bodies: Arc<BodyBudget>,
-    /// What counts against the limit: `received`, or more during the reservation.
+    /// The bytes that count against the limit: `received`, or more during the reservation.
     bytes: usize,
     received: usize,
     reservation: Option<Pin<Box<Sleep>>>,

@@ -42,7 +42,7 @@ pub(super) struct Outbox {
     cut: Notify,
 }
 
-/// What a request holds until its answer is written.
+/// The share of the budgets that a request holds until its answer is written.
 #[derive(Debug)]
 pub(super) struct Share {
     pub(super) _permit: OwnedSemaphorePermit,

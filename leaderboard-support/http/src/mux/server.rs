@@ -268,7 +268,9 @@ impl ResponseGuard {
         // Only requests that may be sent again are multiplexed, so also those that are not safe.
         let mut body = body.filter(|it| it.len() <= ANSWER_BYTES_MAX);
         let bytes = body.as_ref().map_or(0, Bytes::len);
-        if let Some(share) = self.share.as_mut().filter(|_| answers.counts(bytes)) {
+        if answers.counts(bytes)
+            && let Some(share) = &mut self.share
+        {
             let kind = AnswerKind::of(routes::find(target.path()), &method);
             if kind == AnswerKind::File && !answers.admits_answer(bytes, kind) {
                 body = None; // On separate connections, all readers of a file share one copy.

@@ -44,7 +44,7 @@ pub enum Ask {
     Name,
 }
 
-/// What the cluster holds. Boards have the name `game`, unless the route names none.
+/// The data of the cluster. Boards have the name `game`, unless the route names none.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Data {
     Nothing,

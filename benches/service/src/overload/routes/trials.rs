@@ -31,7 +31,7 @@ const SLOW_READERS_AT_NODE: usize = 600;
 const SLOW_PER_SECOND_MAX: f64 = 500.0;
 const QUICK_CONNECTIONS: usize = 100;
 
-/// What few connections get.
+/// The baseline that few connections get.
 #[derive(Clone, Copy)]
 pub struct Ease {
     pub per_second: f64,

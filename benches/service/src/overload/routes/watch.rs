@@ -1,4 +1,4 @@
-//! What a load does to the rest of the service: cheap requests, elections, memory and processes.
+//! The effects of a load on the rest of the service: cheap requests, elections, memory and processes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
