@@ -1,7 +1,11 @@
 //! The size of a test run. `cargo test` is the quick suite, and `cargo test -- --include-ignored` the
 //! full one: the flag that adds the slow tests also gives the random and exhaustive ones all their cases.
 
+mod seeds;
+
 use std::fmt::Debug;
+
+pub use seeds::{has_default_seeds, replay_command, replayed_seed, run_seeds};
 
 /// The quick suite runs one of so many cases.
 pub const DIVISOR: usize = 32;
