@@ -113,6 +113,7 @@ impl Server {
         for place_in_batch in (0..ACCEPT_BATCH).cycle() {
             if place_in_batch == 0 {
                 self.intake.pause_accepting().await;
+                limit.discard_rate().pause_accepting().await;
             }
             // Ended connections are removed before more begin, so the set stays bounded.
             while connections.try_join_next().is_some() {}

@@ -65,6 +65,10 @@ pub struct Slot {
 }
 
 impl ConnectionLimit {
+    pub(crate) fn discard_rate(&self) -> &DiscardRate {
+        &self.discard_rate
+    }
+
     pub(crate) fn new(count: usize) -> Arc<Self> {
         Self::with_grace(count, GRACE)
     }

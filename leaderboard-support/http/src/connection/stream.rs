@@ -6,7 +6,7 @@
 //! the server closed it immediately, the rest of the request would meet a closed socket: the
 //! client's system would get a reset, and discard the answer if the client has not read it yet (RFC
 //! 9112 §9.6). So the server closes the connection for writing only, and reads and discards the
-//! rest until the client closes too or one of two limits is reached.
+//! rest until the client closes too or a limit is reached.
 
 use std::future::Future as _;
 use std::io;
@@ -57,8 +57,6 @@ struct WriteTimeout {
 struct LingeringClose {
     discarded: usize,
     timeout: Pin<Box<Sleep>>,
-    /// Runs while the server discards too much.
-    pause: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> ClientStream<S> {
@@ -135,15 +133,12 @@ impl<S: AsyncRead + Unpin> ClientStream<S> {
         read
     }
 
-    fn record_discarded(&mut self, bytes: usize) {
-        let Some(closing) = &mut self.closing else { return };
+    /// Counts discarded bytes. Returns whether the server's rate of discarding allows more.
+    fn record_discarded(&mut self, bytes: usize) -> bool {
+        let Some(closing) = &mut self.closing else { return true };
         closing.discarded += bytes;
-        if closing.discarded > FREELY_DISCARDED_BYTES
-            && let Some(WriteTimeout { slot, .. }) = &self.write_timeout
-        {
-            let until = slot.discard_rate().record(bytes);
-            closing.pause = until.map(|until| Box::pin(tokio::time::sleep_until(until)));
-        }
+        let Some(WriteTimeout { slot, .. }) = &self.write_timeout else { return true };
+        closing.discarded <= FREELY_DISCARDED_BYTES || slot.discard_rate().try_discard(bytes)
     }
 
     /// Ready when the client has closed, a limit is reached, or there is nothing to wait for.
@@ -152,19 +147,19 @@ impl<S: AsyncRead + Unpin> ClientStream<S> {
             let closing = self.closing.get_or_insert_with(|| LingeringClose {
                 discarded: 0,
                 timeout: Box::pin(tokio::time::sleep(DISCARD_TIMEOUT)),
-                pause: None,
             });
             if closing.discarded >= DISCARDED_BYTES_MAX
                 || closing.timeout.as_mut().poll(cx).is_ready()
             {
                 break;
             }
-            if let Some(pause) = &mut closing.pause {
-                ready!(pause.as_mut().poll(cx));
-            }
             self.gate.buffer().clear();
             match self.poll_fill_buffer(cx) {
-                Poll::Ready(Ok(read @ 1..)) => self.record_discarded(read),
+                Poll::Ready(Ok(read @ 1..)) => {
+                    if !self.record_discarded(read) {
+                        break;
+                    }
+                }
                 Poll::Pending if self.exchange.expects_more_bytes() => return Poll::Pending,
                 // The client has closed, properly or not; or it has nothing to send.
                 Poll::Ready(_) | Poll::Pending => break,
@@ -250,6 +245,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
     use super::*;
+    use crate::connection::slots::testing::uncontended_slot;
 
     const HEAD: &[u8] = b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 100000000\r\n\r\n";
 
@@ -362,9 +358,10 @@ mod tests {
         assert!(!closes_immediately(&mut connection).await);
     }
 
-    #[tokio::test]
-    async fn lingering_close_discards_bounded_bytes() {
-        let (mut connection, exchange, mut client) = stream_after_head(0).await;
+    /// The bytes that a client can send of an endless body, after the server has begun to close.
+    async fn bytes_sent_while_closing(slot: Arc<Slot>) -> usize {
+        let (connection, exchange, mut client) = stream_after_head(0).await;
+        let mut connection = connection.with_write_timeout(DISCARD_TIMEOUT, slot);
         drop(exchange.track(post_request(false)));
         let sending = async {
             let mut sent = 0;
@@ -377,13 +374,28 @@ mod tests {
             connection.shutdown().await.unwrap();
             drop(connection);
         };
-        let (sent, ()) = tokio::join!(sending, closing);
+        tokio::join!(sending, closing).0
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lingering_close_discards_bounded_bytes() {
+        let sent = bytes_sent_while_closing(uncontended_slot().await).await;
         assert!((DISCARDED_BYTES_MAX..=DISCARDED_BYTES_MAX + READ_BYTES).contains(&sent));
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn lingering_close_beyond_discard_rate_ends_at_once() {
+        let (slot, begun) = (uncontended_slot().await, tokio::time::Instant::now());
+        while slot.discard_rate().try_discard(DISCARDED_BYTES_MAX) {}
+        let sent = bytes_sent_while_closing(slot).await;
+        assert!((FREELY_DISCARDED_BYTES..=FREELY_DISCARDED_BYTES + 2 * READ_BYTES).contains(&sent));
+        assert_eq!(begun.elapsed(), Duration::ZERO);
+    }
+
     #[tokio::test]
     async fn write_timeout_fires_only_when_client_stops_reading() {
         let (mut client, server) = tokio::io::duplex(1);
-        let slot = super::super::slots::testing::uncontended_slot().await;
+        let slot = uncontended_slot().await;
         let server = ClientStream::new(server, 1024, Exchange::default());
         let mut server = server.with_write_timeout(Duration::from_secs(60 * 60), slot);
         let mut read = [0; 3];
