@@ -6,16 +6,21 @@
 //! | `FIRST_SEED` | the seed at which they start, by default 1 |
 //! | `SEED` | replays this seed alone |
 
+#[cfg(test)]
+mod tests;
+
 use std::io::Write as _;
 use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
 use std::sync::Mutex;
 use std::thread;
 
 /// The report has a command for so many failures, and only the seeds of the others.
 const REPLAYS_SHOWN: usize = 20;
 
-/// Runs the first `count` seeds, or those that the variables choose, on all processors.
+/// Runs the first `count` seeds, or those that the variables choose, on all processors. What a seed
+/// does may depend on the size of the suite, but not on the variables: otherwise it would not replay.
 ///
 /// # Panics
 ///
@@ -25,9 +30,11 @@ pub fn run_seeds(count: u64, run: impl Fn(u64) + Sync) {
     let failed = failed_seeds(seeds.clone(), &run);
     let report = report(&seeds, &failed);
     assert!(failed.is_empty(), "{report}");
-    if !has_default_seeds() {
+    if has_default_seeds() {
+        eprintln!("{report}");
+    } else {
         // The harness would hide the output of `eprintln!` for a test that passes.
-        let _nobody_reads_it = writeln!(std::io::stderr(), "{report}");
+        let _nobody_reads_it = std::io::stderr().write_all(format!("{report}\n").as_bytes());
     }
 }
 
@@ -91,7 +98,10 @@ fn failed_seeds(seeds: RangeInclusive<u64>, run: &(impl Fn(u64) + Sync)) -> Vec<
     };
     let work = || std::iter::from_fn(next).filter(fails).collect::<Vec<_>>();
     let mut failed = thread::scope(|scope| {
-        let others: Vec<_> = (1..workers).map(|_| scope.spawn(work)).collect();
+        // With the test's name, for their panics and for `replay_command`.
+        let named = || test_name().into_iter().fold(thread::Builder::new(), thread::Builder::name);
+        let spawn = |_| named().spawn_scoped(scope, work).expect("a test can start threads");
+        let others: Vec<_> = (1..workers).map(spawn).collect();
         let mut failed = work();
         for other in others {
             failed.extend(other.join().expect("its panics are caught"));
@@ -118,16 +128,41 @@ fn report(seeds: &RangeInclusive<u64>, failed: &[u64]) -> String {
 #[must_use]
 pub fn replay_command(seed: u64) -> String {
     let program = std::env::current_exe().expect("a test knows its program");
-    let file = program.file_stem().unwrap_or_default().to_string_lossy();
-    let program = file.rsplit_once('-').map_or(&*file, |(name, _hash)| name);
-    let package = std::env::var("CARGO_PKG_NAME").unwrap_or_default().replace('-', "_");
-    let target = if program == package { "--lib".into() } else { format!("--test {program}") };
-    // The harness names each thread after its test.
-    let thread = thread::current();
-    let test = thread.name().unwrap_or_default();
-    let (cargo, size) = match crate::is_full() {
-        true => ("campaign", " --include-ignored"),
-        false => ("test", ""),
+    let cargo = if crate::is_full() { "campaign" } else { "test" };
+    let arguments = harness_arguments(test_name(), std::env::args().skip(1), crate::is_full());
+    format!("SEED={seed} cargo {cargo} {} -- {arguments}", target_of(&program))
+}
+
+/// The standard harness names each thread after its test. Other harnesses don't.
+fn test_name() -> Option<String> {
+    thread::current().name().filter(|&name| name != "main").map(str::to_owned)
+}
+
+/// Without the test's name, the arguments of this run select it again.
+fn harness_arguments(
+    test: Option<String>,
+    given: impl Iterator<Item = String>,
+    is_full: bool,
+) -> String {
+    let mut arguments: Vec<_> = match test {
+        Some(test) => {
+            let size = is_full.then(|| "--include-ignored".into());
+            ["--exact".into(), test].into_iter().chain(size).collect()
+        }
+        None => given.filter(|argument| argument != "--nocapture").collect(),
     };
-    format!("SEED={seed} cargo {cargo} {target} -- --exact {test}{size} --nocapture")
+    arguments.push("--nocapture".into());
+    arguments.join(" ")
+}
+
+/// The option by which cargo selects this test program.
+fn target_of(program: &Path) -> String {
+    // A library and a test program can have one name. The compiler's list of the sources, which
+    // stands beside the program, begins with the root of the crate.
+    let sources = std::fs::read_to_string(program.with_extension("d")).unwrap_or_default();
+    if sources.split_once(".rs").is_some_and(|(root, _)| root.ends_with("/lib")) {
+        return "--lib".into();
+    }
+    let file = program.file_stem().unwrap_or_default().to_string_lossy();
+    format!("--test {}", file.rsplit_once('-').map_or(&*file, |(name, _hash)| name))
 }

@@ -243,9 +243,9 @@ fn storage_failure_with_chunks_queued_costs_one_more_download() {
 
 #[test]
 fn lost_doubled_and_reordered_chunks_reach_storage_once_and_in_order() {
-    for seed in 0..test_size::share(80) {
+    test_size::run_seeds(test_size::share(80), |seed| {
         let setup =
             Setup { faults_percent: [1, 10][seed as usize % 2], store_time: 5, ..LONG_LINK };
-        assert_eq!(Transfer::run(setup, seed).downloads, 1, "seed {seed}");
-    }
+        assert_eq!(Transfer::run(setup, seed).downloads, 1);
+    });
 }

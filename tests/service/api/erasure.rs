@@ -1,5 +1,5 @@
 //! Erases a person in random histories, and searches the bytes of every disk and every answer for the
-//! name. The times are those of the table in `docs/protection.md`. `SEED=7` runs other histories.
+//! name. The times are those of the table in `docs/protection.md`.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use leaderboard_app::cli::run_embedded;
 use raft_testkit::{Machine, World};
 use serde_json::json;
 use service_tests::client::{Client, Endpoint, request};
-use service_tests::worlds::seed;
+use test_size::run_seeds;
 use tokio::time::{sleep, timeout};
 
 /// In the person's ids, display name, metadata and reasons, and nowhere else.
@@ -249,7 +249,5 @@ async fn erase_and_search(world: World, seed: u64) {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn erased_name_leaves_every_disk_and_answer_in_its_time() {
-    for seed in (0..6).map(|it| 6 * seed() + it) {
-        World::run(seed, async |world| erase_and_search(world, seed).await);
-    }
+    run_seeds(6, |seed| World::run(seed, async |world| erase_and_search(world, seed).await));
 }

@@ -16,7 +16,7 @@ pub fn simulate(test: impl Future<Output = ()> + 'static) {
 
 /// `SEED=7` runs the tests in another world.
 pub fn seed() -> u64 {
-    std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap())
+    test_size::replayed_seed().unwrap_or(1)
 }
 
 /// Runs a test on a new machine of this world.

@@ -70,10 +70,13 @@ fn forgetful_board() -> Board {
     Board::default().restore(&mut &bytes[..]).unwrap()
 }
 
+/// `MINI_SEEDS` sets the number of runs, and `FIRST_SEED` the seed of the first.
 #[test]
 fn votes_under_random_faults_count_once() {
-    let seeds = std::env::var("MINI_SEEDS").map_or(1, |it| it.parse().unwrap());
-    for seed in 1..=seeds {
+    let number = |name| std::env::var(name).map_or(1, |it| it.parse::<u64>().unwrap());
+    let (first, count) = (number("FIRST_SEED"), number("MINI_SEEDS"));
+    assert!(count > 0, "MINI_SEEDS=0 would test nothing");
+    for seed in first..first + count {
         World::run(seed, async |world| {
             let Site { cluster, balancer, client, .. } = Site::start(&world).await;
             let acknowledged = RefCell::new(BTreeSet::new());

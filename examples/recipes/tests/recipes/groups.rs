@@ -1,11 +1,13 @@
 //! A group is founded and moved under random faults, by repeating each step.
 
 use std::cell::Cell;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use raft_grpc::{Consistency, GroupId, Host, NodeId};
 use raft_testkit::{GroupClient, SimHosts, World};
 use recipes::counter::Counter;
 use recipes::{found_group, move_group};
+use test_size::has_default_seeds;
 
 use crate::{FAULTS, for_each_seed, ms, n};
 
@@ -94,7 +96,7 @@ impl Operator<'_> {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn founding_and_move_under_faults_keep_writes_if_repeated() {
-    let checked = Cell::new(0);
+    let checked = AtomicU64::new(0);
     for_each_seed(async |world| {
         let hosts = SimHosts::start(world, 4, |_, _| Counter::default());
         // The run numbers its own groups from the greatest that it knows.
@@ -133,8 +135,8 @@ fn founding_and_move_under_faults_keep_writes_if_repeated() {
             biased;
             // A host with a new disk is a new member, which these recipes do not cover.
             () = disk_is_lost => {}
-            () = run => checked.update(|it| it + 1),
+            () = run => { checked.fetch_add(1, Relaxed); }
         }
     });
-    assert!(checked.get() > 0, "each run has lost a disk");
+    assert!(!has_default_seeds() || checked.into_inner() > 0, "each run has lost a disk");
 }

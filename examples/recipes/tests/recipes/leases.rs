@@ -1,14 +1,16 @@
 //! A command that was decided in one term acts in no other; and what clocks do to a lease.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use raft_grpc::{Consistency, GroupId, LogIndex, NodeId, RaftHandle, RoleKind, Term};
 use raft_testkit::{Client, SimCluster, SimHosts, World};
 use recipes::leader_duties::{run_duties, while_leading};
 use recipes::lock::{Command, Lease, Lock};
 use recipes::versions::decode;
+use test_size::has_default_seeds;
 
 use crate::{FAULTS, encode, for_each_seed, ms, n};
 
@@ -52,6 +54,7 @@ async fn check_duties(node: RaftHandle<Lock>, terms: Rc<RefCell<BTreeSet<Term>>>
 #[ignore = "slow: left to the gate"]
 fn lock_under_faults_gives_each_holder_a_greater_token() {
     const DEAD: u64 = 0;
+    let with_one_holder = AtomicU64::new(0);
     for_each_seed(async |world| {
         let cluster = SimCluster::start(world, 3, |_| Lock::default());
         // By `tokio::spawn`, as in a program: the task must be `Send`.
@@ -69,19 +72,21 @@ fn lock_under_faults_gives_each_holder_a_greater_token() {
         };
         cluster.run_with_faults(FAULTS, |it| it.lease, session).await;
         let leases = Vec::from_iter(leases.take().into_values());
-        assert!(leases.iter().any(|it| it.holder != leases[0].holder));
-        for (earlier, later) in leases.iter().zip(&leases[1..]) {
+        let has_one_holder = leases.iter().all(|it| it.holder == leases[0].holder);
+        with_one_holder.fetch_add(u64::from(has_one_holder), Relaxed);
+        for (earlier, later) in leases.iter().zip(leases.iter().skip(1)) {
             let is_same = (earlier.token, earlier.holder) == (later.token, later.holder);
             assert!(is_same || earlier.token < later.token, "{earlier:?}, then {later:?}");
             assert!(earlier.holder == DEAD || earlier.until <= later.until);
         }
     });
+    assert!(!has_default_seeds() || with_one_holder.into_inner() == 0);
 }
 
 #[test]
 #[ignore = "slow: left to the gate"]
 fn revocation_under_faults_acts_only_in_its_term() {
-    let late = Cell::new(0);
+    let late = AtomicU64::new(0);
     for_each_seed(async |world| {
         let cluster = SimCluster::start(world, 3, |_| Lock::default());
         // One client, so that each token gets one revocation, and nothing else ends its lease.
@@ -105,12 +110,12 @@ fn revocation_under_faults_acts_only_in_its_term() {
                     decode::<Option<Lease>>(&applied.response).unwrap() == Some(lease),
                     is_late
                 );
-                late.update(|it| it + u64::from(is_late));
+                late.fetch_add(u64::from(is_late), Relaxed);
             }
         };
         cluster.run_with_faults(FAULTS, |it| it.lease, session).await;
     });
-    assert!(late.get() > 0, "no revocation came late");
+    assert!(!has_default_seeds() || late.into_inner() > 0, "no revocation came late");
 }
 
 #[test]
@@ -259,6 +264,7 @@ async fn note_ticks(node: RaftHandle<Lock>, tokens: Rc<RefCell<BTreeMap<Term, Lo
 #[test]
 #[ignore = "slow: left to the gate"]
 fn tick_under_faults_gives_each_duty_a_greater_token() {
+    let with_one_duty = AtomicU64::new(0);
     for_each_seed(async |world| {
         let cluster = SimCluster::start(world, 3, |_| Lock::default());
         let tokens = Rc::default();
@@ -272,6 +278,8 @@ fn tick_under_faults_gives_each_duty_a_greater_token() {
         };
         cluster.run_with_faults(FAULTS, |it| it.lease, session).await;
         let tokens = Vec::from_iter(tokens.take().into_values());
-        assert!(tokens.len() > 1 && tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
+        with_one_duty.fetch_add(u64::from(tokens.len() <= 1), Relaxed);
+        assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
     });
+    assert!(!has_default_seeds() || with_one_duty.into_inner() == 0);
 }

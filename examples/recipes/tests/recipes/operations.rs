@@ -6,6 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use raft_grpc::{
     Capture, CommandId, Consistency, EntriesError, GroupId, Inspector, LocalCluster, LogIndex,
@@ -17,6 +18,7 @@ use recipes::exactly_once::{self, Add, encode_answer};
 use recipes::lock::{Command, Lease, Lock};
 use recipes::versions::decode;
 use recipes::{backup, change_feed, found_group, members, move_group, rescue};
+use test_size::has_default_seeds;
 
 use crate::{FAULTS, encode, for_each_seed, ms, n};
 
@@ -173,6 +175,7 @@ fn reads_under_faults_are_as_fresh_as_promised() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn backup_under_faults_has_all_acknowledged_and_survives_failed_successor() {
+    let without_backup = AtomicU64::new(0);
     for_each_seed(async |world| {
         let cluster = SimCluster::start(world, 3, |_| Counter::default());
         let directory = tempfile::tempdir().unwrap();
@@ -192,9 +195,13 @@ fn backup_under_faults_has_all_acknowledged_and_survives_failed_successor() {
         let mut failing = failing.await.unwrap().unwrap();
         failing.state = Capture::new(|_| Err(std::io::ErrorKind::StorageFull.into()));
         backup::save(failing, directory.path()).unwrap_err();
-        assert!(saved.get() > 0);
+        if saved.get() == 0 {
+            without_backup.fetch_add(1, Relaxed);
+            return;
+        }
         assert!(on_restored(world, directory.path(), count_at).await >= saved.get());
     });
+    assert!(!has_default_seeds() || without_backup.into_inner() == 0);
 }
 
 #[test]

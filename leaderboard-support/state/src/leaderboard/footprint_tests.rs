@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 use raft_state_machine::{AppliedEntry, StateMachine as _, Timestamp};
+use test_size::run_seeds;
 
 use super::Leaderboard;
 use super::tests::log_position;
@@ -189,11 +190,8 @@ fn check(seed: u64, shapes: &[Shape]) {
     assert_count_is_close(loaded, 4, "as loaded");
 }
 
-fn check_seeds(shapes: impl Fn(u64) -> Vec<Shape>) {
-    let seeds = std::env::var("FOOTPRINT_SEEDS").map(|it| it.parse().unwrap());
-    for seed in 0..seeds.unwrap_or(test_size::share(8)) {
-        check(seed, &shapes(seed));
-    }
+fn check_seeds(shapes: impl Fn(u64) -> Vec<Shape> + Sync) {
+    run_seeds(test_size::share(8), |seed| check(seed, &shapes(seed)));
 }
 
 #[test]
@@ -244,7 +242,7 @@ fn footprint_of_mixed_shapes_survives_a_load() {
 
 #[test]
 fn footprint_of_idle_board_grows_by_at_most_its_calendar_bytes() {
-    for seed in 0..test_size::share(16) {
+    run_seeds(test_size::share(16), |seed| {
         let mut game = Game::new(seed);
         let mut rules = RulesChange::default();
         rules.basic.windows = Some(Window::ALL.into_iter().skip(game.random.usize(..3)).collect());
@@ -260,7 +258,7 @@ fn footprint_of_idle_board_grows_by_at_most_its_calendar_bytes() {
         for day in 0..300 {
             game.now += DAY_MS;
             game.apply(Action::Turn);
-            assert!(game.state.footprint().boards <= bound, "seed {seed}, day {day}");
+            assert!(game.state.footprint().boards <= bound, "day {day}");
         }
-    }
+    });
 }

@@ -1,5 +1,5 @@
 //! On a host, a group's trouble stays its own: random sizes, rates and troubles under one small
-//! budget. `BUDGET_SEEDS` sets the number of runs.
+//! budget.
 
 use std::io::{self, Read};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
-use node_tests::seeds::{run_seeds, variable};
 use raft_env::sync::lock;
 use raft_grpc::{
     AppliedEntry, Capture, Consistency, GroupConfig, GroupId, Host, NodeConfig, NodeId, NodeStatus,
     RaftHandle, RestoreError, StateMachine, Unfit,
 };
 use raft_testkit::{Link, SimHosts, World};
+use test_size::run_seeds;
 
 const SECOND: Duration = Duration::from_secs(1);
 const BUDGET: u64 = 128 << 10;
@@ -183,7 +183,7 @@ async fn run_tenants(world: World) {
 
 #[test]
 fn group_within_share_is_left_alone_beside_any_trouble() {
-    run_seeds(variable("BUDGET_SEEDS").unwrap_or(test_size::share(32)), |seed| {
+    run_seeds(test_size::share(32), |seed| {
         World::run(seed, run_tenants);
     });
 }
@@ -219,7 +219,7 @@ async fn run_catch_up(world: World) {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn peer_with_large_state_catches_up_under_budget() {
-    run_seeds(variable("BUDGET_SEEDS").unwrap_or(4), |seed| World::run(seed, run_catch_up));
+    run_seeds(4, |seed| World::run(seed, run_catch_up));
 }
 
 impl Hosts {

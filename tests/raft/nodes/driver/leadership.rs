@@ -1,22 +1,23 @@
 //! A node that is not fit says so and does not lead; of the fit ones, the preferred leads.
-//! `PRIORITY_SEEDS`, `SITE_SEEDS` and `SPREAD_GROUPS` set the sizes, and `--nocapture` shows the figures.
+//! `--nocapture` shows the figures.
 //!
 //! The random runs of priorities have one excuse: the preferred node may lead only after as long as
 //! the run has taken, plus 40 s. Each handover by priority doubles the wait, and a node that has
 //! stepped down waits for 30 s.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use node_tests::drill::Drill;
 use node_tests::fitness::{Group, Trouble, assert_highest_leads};
-use node_tests::seeds::{run_seeds, variable};
 use node_tests::simulated::{Counter, number_command};
 use raft_grpc::{
     Consistency, Fact, GroupId, Lag, NodeConfig, NodeId, NotApplied, OrderError, RaftHandle,
     RoleKind, Unfit,
 };
 use raft_testkit::{Link, SimCluster, SimHosts, World};
+use test_size::{has_default_seeds, run_seeds};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -68,7 +69,7 @@ async fn await_leader(world: &World, cluster: &SimCluster<Counter>, id: u64) -> 
 #[test]
 #[ignore = "slow: left to the gate"]
 fn random_run_with_priorities_takes_writes_and_settles() {
-    run_seeds(variable("PRIORITY_SEEDS").unwrap_or(test_size::share(8)), |seed| {
+    run_seeds(test_size::share(8), |seed| {
         World::run(seed, async |world| {
             let draws = world.random().to_le_bytes();
             let configure =
@@ -305,17 +306,16 @@ fn lead_of_far_site(seed: u64, priorities: &'static [u8]) -> Duration {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn far_site_after_loss_of_leaders_site_leads_rarely_and_briefly() {
-    let seeds = variable("SITE_SEEDS").unwrap_or(test_size::share(8));
-    let leads = |priorities| {
-        let all = (1..=seeds).map(|seed| lead_of_far_site(seed, priorities));
-        Vec::from_iter(all.filter(|led| !led.is_zero()))
-    };
-    let (plain, preferred) = (leads(&[1; 5]), leads(&[2, 2, 1, 1, 0]));
-    println!(
-        "of {seeds} seeds, it leads in {} without priorities; with them: {preferred:?}",
-        plain.len()
-    );
-    assert!(preferred.len() as u64 <= seeds / 8 && preferred.iter().all(|led| *led < 8 * SECOND));
+    let seeds = test_size::share(8);
+    let (plain, preferred) = (AtomicU64::new(0), AtomicU64::new(0));
+    run_seeds(seeds, |seed| {
+        plain.fetch_add(u64::from(!lead_of_far_site(seed, &[1; 5]).is_zero()), Relaxed);
+        let led = lead_of_far_site(seed, &[2, 2, 1, 1, 0]);
+        preferred.fetch_add(u64::from(!led.is_zero()), Relaxed);
+        assert!(led < 8 * SECOND, "it leads for {led:?}");
+    });
+    println!("it leads in {plain:?} runs without priorities, and in {preferred:?} with them");
+    assert!(!has_default_seeds() || preferred.into_inner() <= seeds / 8);
 }
 
 #[test]
@@ -356,7 +356,7 @@ fn leaders(hosts: &SimHosts<Counter>) -> Vec<u64> {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn leaders_after_rolling_restart_are_spread_and_idle() {
-    let count = variable("SPREAD_GROUPS").unwrap_or(60);
+    let count = 60_u64;
     World::run(1, async |world| {
         let configure = |config: &mut NodeConfig| {
             config.spread_leaders = true;

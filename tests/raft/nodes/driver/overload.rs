@@ -1,14 +1,14 @@
 //! More proposals than links or state machines can take within the clients' timeouts, and slowness
-//! that only looks like that. `SHEDDING_SEEDS` sets the number of random runs.
+//! that only looks like that.
 
 use std::time::Duration;
 
-use node_tests::seeds::{run_seeds, variable};
 use node_tests::simulated::{
     Cluster, advance_time, block_on, send_few_heartbeats, simulate, simulate_seed, world,
 };
 use raft_grpc::{NotApplied, ProposeError, RoleKind};
 use raft_testkit::{Link, Task, Work};
+use test_size::run_seeds;
 use tokio::time::{Instant, sleep};
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -125,7 +125,7 @@ fn overload_of_links_that_reaches_followers_late_does_not_collapse() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn random_overload_that_reaches_followers_late_does_not_collapse() {
-    run_seeds(variable("SHEDDING_SEEDS").unwrap_or(4), |seed| {
+    run_seeds(4, |seed| {
         simulate_seed(seed, || {
             let draw = |end: u64| world().random() % end;
             let spacing = Duration::from_millis(draw(150));
@@ -266,7 +266,7 @@ fn writes_that_slow_disks_serve_in_time_are_not_shed() {
 /// Slowness is no overload: below half of what the majority can carry, at most 1 % is shed.
 #[test]
 fn random_slowness_and_outages_below_half_of_capacity_are_not_shed() {
-    run_seeds(variable("SHEDDING_SEEDS").unwrap_or(test_size::share(16)), |seed| {
+    run_seeds(test_size::share(16), |seed| {
         simulate_seed(seed, move || {
             let draw = |end: u64| world().random() % end;
             let mut cluster = start_with_large_segments();

@@ -32,8 +32,7 @@ thread_local! {
 
 /// Runs a test in a new world.
 pub fn simulate(test: impl FnOnce() + Send + 'static) {
-    let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().expect("SEED is a number"));
-    simulate_seed(seed, test);
+    simulate_seed(test_size::replayed_seed().unwrap_or(1), test);
 }
 
 /// Runs a test in the world of this seed.

@@ -1,14 +1,14 @@
-//! Random drills of nodes with default timeouts and limits. `DRILL_SEEDS=1000` runs a campaign, and
-//! `SEED=7` one seed with its whole trace.
+//! Random drills of nodes with default timeouts and limits.
 
 use std::time::Duration;
 
 use node_tests::drill::Drill;
 use node_tests::fitness::Group;
-use node_tests::seeds::{PrintTrace, run_seeds, variable};
+use node_tests::seeds::PrintTrace;
 use node_tests::simulated::Counter;
 use raft_grpc::{GroupId, NodeConfig};
 use raft_testkit::{SimCluster, SimHosts, World};
+use test_size::run_seeds;
 
 /// The links are open, and the first entries are committed.
 const START_TIME: Duration = Duration::from_secs(2);
@@ -21,14 +21,10 @@ fn set_sizes(config: &mut NodeConfig, snapshot_after_bytes: u64) {
     config.snapshot_after_bytes_max = snapshot_after_bytes;
 }
 
-fn seeds() -> u64 {
-    variable("DRILL_SEEDS").unwrap_or(test_size::share(12))
-}
-
 #[test]
 #[ignore = "slow: left to the gate"]
 fn one_group_under_lasting_faults_keeps_promise() {
-    run_seeds(seeds(), |seed| {
+    run_seeds(test_size::share(12), |seed| {
         World::run(seed, async |world| {
             let _print = PrintTrace::of_single_seed(&world);
             let size = if seed.is_multiple_of(5) { 5 } else { 3 };
@@ -44,7 +40,7 @@ fn one_group_under_lasting_faults_keeps_promise() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn hosts_under_lasting_faults_keep_promise() {
-    run_seeds(seeds(), |seed| {
+    run_seeds(test_size::share(12), |seed| {
         World::run(seed, async |world| {
             let _print = PrintTrace::of_single_seed(&world);
             let budget = seed.is_multiple_of(2).then_some(64 << 10);

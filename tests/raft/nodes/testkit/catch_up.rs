@@ -1,14 +1,14 @@
-//! Drills of a follower that catches up under load. `DRILL_SEEDS=1000` runs a campaign, and `SEED=7`
-//! one seed with its whole trace.
+//! Drills of a follower that catches up under load.
 
 use std::time::Duration;
 
 use node_tests::drill::{CatchUp, Drill};
 use node_tests::fitness::Group;
-use node_tests::seeds::{PrintTrace, run_seeds, variable};
+use node_tests::seeds::PrintTrace;
 use node_tests::simulated::Counter;
 use raft_grpc::{GroupId, NodeConfig};
 use raft_testkit::{SimCluster, SimHosts, Work, World};
+use test_size::run_seeds;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -37,10 +37,6 @@ async fn drill_one_group(world: &World, case: CatchUp) {
     let cluster = start(world, case, |_| {}).await;
     Drill::new(world, &Group::Alone(&cluster), None).catch_up(case).await;
     assert!(!world.trace().contains("cannot catch up"), "a false alarm");
-}
-
-fn seeds() -> u64 {
-    variable("DRILL_SEEDS").unwrap_or(test_size::share(12))
 }
 
 #[test]
@@ -141,7 +137,7 @@ fn follower_under_too_low_cap_names_setting_that_helps() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn follower_of_one_group_with_any_limits_catches_up() {
-    run_seeds(seeds(), |seed| {
+    run_seeds(test_size::share(12), |seed| {
         World::run(seed, async |world| drill_one_group(&world, CatchUp::draw(&world)).await);
     });
 }
@@ -149,7 +145,7 @@ fn follower_of_one_group_with_any_limits_catches_up() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn follower_on_hosts_with_any_limits_catches_up() {
-    run_seeds(seeds(), |seed| {
+    run_seeds(test_size::share(12), |seed| {
         World::run(seed, async |world| {
             let _print = PrintTrace::of_single_seed(&world);
             CatchUp::lower_limits(&world);

@@ -12,13 +12,14 @@ use bytes::Bytes;
 use futures_util::future::select;
 use node_tests::drill::Drill;
 use node_tests::fitness::{Group, assert_highest_leads};
-use node_tests::seeds::{PrintTrace, run_seeds, variable};
+use node_tests::seeds::PrintTrace;
 use node_tests::simulated::{Counter, number_command};
 use raft_env::sync::lock;
 use raft_grpc::{
     AppliedEntry, Capture, Consistency, GroupId, NodeConfig, NodeId, RestoreError, StateMachine,
 };
 use raft_testkit::{Boot, GroupClient, PlantedFailure, SimHosts, World};
+use test_size::run_seeds;
 
 const RUN_TIME: Duration = Duration::from_secs(15);
 const QUICK_RUN_TIME: Duration = Duration::from_secs(1);
@@ -143,7 +144,7 @@ async fn session(seed: u64, client: &GroupClient<'_, Tenant>) {
 
 fn run(seed: u64) {
     // A seed that is asked for must replay that of the gate.
-    let is_whole = test_size::is_full() || variable("SEED").or(variable("HOST_SEEDS")).is_some();
+    let is_whole = test_size::is_full() || !test_size::has_default_seeds();
     let time = if is_whole { RUN_TIME } else { QUICK_RUN_TIME };
     World::run(seed, async |world| {
         if seed.is_multiple_of(2) {
@@ -192,5 +193,5 @@ fn run(seed: u64) {
 
 #[test]
 fn groups_agree_with_reference_under_random_faults() {
-    run_seeds(variable("HOST_SEEDS").unwrap_or(test_size::share(32)), run);
+    run_seeds(test_size::share(32), run);
 }

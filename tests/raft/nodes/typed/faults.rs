@@ -6,11 +6,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use node_tests::seeds::{PrintTrace, run_seeds, variable};
+use node_tests::seeds::PrintTrace;
 use raft_grpc::typed::{CallError, Context, Replicated, Typed};
 use raft_grpc::{CommandId, Consistency, DirectoryId, GroupId, NodeConfig, RaftHandle};
 use raft_testkit::{SimCluster, SimHosts, World};
 use serde::{Deserialize, Serialize};
+use test_size::run_seeds;
 
 use super::cluster::{DIVERGED, REORDERED, SECOND, UNENCODABLE};
 
@@ -166,7 +167,7 @@ fn configure(seed: u64) -> impl Fn(&mut NodeConfig) {
 
 fn run_time() -> Duration {
     // A seed that is asked for must replay that of the gate.
-    if test_size::is_full() || variable("SEED").is_some() { 6 * SECOND } else { SECOND }
+    if test_size::is_full() || test_size::replayed_seed().is_some() { 6 * SECOND } else { SECOND }
 }
 
 #[test]

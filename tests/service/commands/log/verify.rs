@@ -2,9 +2,11 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use raft_core::Payload;
 use serde_json::Value;
+use test_size::{has_default_seeds, run_seeds};
 
 use super::fixtures::{
     HEADERS, SECTOR, add_vote, append, collapse_whitespace, dir_contents, dump, entry, file_name,
@@ -201,41 +203,33 @@ fn segment_from_another_directory_is_reported() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn random_corruption_is_reported_without_panic() {
-    let (_parent, dir) = temp_log_dir();
-    write_long_log(&dir);
-    let intact = dir_contents(&dir);
-    let mut random = 1_u64;
-    let mut below = |bound: usize| {
-        random =
-            random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (random >> 33) as usize % bound
-    };
-    let mut codes = [0; 5];
-    for case in 0..60 {
-        for _ in 0..=below(3) {
-            let (path, content) = &intact[below(intact.len())];
-            let mut content = content.clone();
+    let (_parent, original) = temp_log_dir();
+    write_long_log(&original);
+    let intact = dir_contents(&original);
+    let damaged = AtomicU64::new(0);
+    run_seeds(60, |seed| {
+        let (mut random, mut files) = (fastrand::Rng::with_seed(seed), intact.clone());
+        for _ in 0..random.usize(1..=3) {
+            let (_, content) = &mut files[random.usize(..intact.len())];
             if content.is_empty() {
                 continue;
             }
-            match below(3) {
-                0 => content.truncate(below(content.len())),
-                _ => {
-                    let start = below(content.len());
-                    let end = content.len().min(start + 1 + below(600));
-                    content[start..end].fill_with(|| below(256) as u8);
-                }
+            let start = random.usize(..content.len());
+            let end = content.len().min(start + random.usize(1..=600));
+            match random.u8(..3) {
+                0 => content.truncate(start),
+                _ => random.fill(&mut content[start..end]),
             }
-            fs::write(path, content).unwrap();
+        }
+        let (_parent, dir) = temp_log_dir();
+        for (path, content) in files {
+            fs::write(dir.join(path.file_name().unwrap()), content).unwrap();
         }
         let (verified, dumped) = (verify(&dir), dump(&dir));
-        let code = verified.code.unwrap_or_else(|| panic!("case {case}: {}", verified.err));
-        codes[usize::try_from(code).unwrap()] += 1;
-        assert!(matches!(dumped.code, Some(0 | 3)), "case {case}: {}", dumped.err);
+        assert!(matches!(verified.code, Some(0 | 3)), "{:?}: {}", verified.code, verified.err);
+        assert!(matches!(dumped.code, Some(0 | 3)), "{:?}: {}", dumped.code, dumped.err);
         serde_json::from_str::<Value>(&run(&["log", "verify", "-ojson"], &dir).out).unwrap();
-        for (path, content) in &intact {
-            fs::write(path, content).unwrap();
-        }
-    }
-    assert!(codes[3] > 20 && codes[1] + codes[2] + codes[4] == 0, "{codes:?}");
+        damaged.fetch_add(u64::from(verified.code == Some(3)), Relaxed);
+    });
+    assert!(!has_default_seeds() || damaged.load(Relaxed) > 20, "only {damaged:?} are damaged");
 }

@@ -153,16 +153,14 @@ proptest! {
     }
 }
 
-/// Many more steps from one seed, as many as `ORDERED_INDEX_STEPS` says:
-///
-///     ORDERED_INDEX_STEPS=1000000 cargo test --release -p leaderboard-app-state --lib ordered_index -- --nocapture
 #[test]
 fn btree_matches_model_in_long_random_run() {
-    let steps = std::env::var("ORDERED_INDEX_STEPS")
-        .map_or(test_size::share(20_000), |text| text.parse().unwrap());
-    let seed = std::env::var("ORDERED_INDEX_SEED")
-        .map_or_else(|_| getrandom::u64().unwrap(), |text| text.parse().unwrap());
-    println!("ORDERED_INDEX_SEED={seed} ORDERED_INDEX_STEPS={steps}");
+    test_size::run_seeds(1, check_long_run);
+}
+
+fn check_long_run(seed: u64) {
+    // Only the longer runs let the tree shrink again.
+    let steps = test_size::share(if seed.is_multiple_of(4) { 120_000 } else { 20_000 });
     let mut state = seed;
     let mut random = || {
         // SplitMix64.

@@ -2,19 +2,20 @@
 //! the plain replay without the mistake, or the restore is refused for a true reason and nothing has
 //! changed.** A forced undo tells of each harm that it does, and names each that its first plan lacked.
 //! The command's code and the nodes' state machine are the real ones.
-//!
-//! `UNDO_CASES=100000 cargo campaign -p leaderboard-app-tools --lib undo:: -- --nocapture`
-//! runs more cases, and counts the refusals. `FIRST_SEED` continues such a run, and `UNDO_SEED` runs one case.
+//! `--nocapture` shows how often each refusal occurs.
 
 mod oracle;
 mod scripts;
 mod world;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
 
 use futures_util::FutureExt as _;
 use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::model::{Action, Harm};
+use raft_env::sync::lock;
+use test_size::{has_default_seeds, run_seeds};
 
 use super::conflicts::{Conflicts, Kind};
 use super::plan::{Request, Runs};
@@ -34,12 +35,8 @@ type Counts = BTreeMap<String, u64>;
 
 #[test]
 fn restore_is_plain_replay_without_mistake_or_refused_for_true_reason() {
-    let number = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
-    let first = number("FIRST_SEED").unwrap_or(0);
-    let end = number("UNDO_CASES").unwrap_or(test_size::share(CASES));
-    let seeds = number("UNDO_SEED").map_or(first..end, |it| it..it + 1);
-    let mut counts = Counts::new();
-    for seed in seeds.clone() {
+    let counts = Mutex::new(Counts::new());
+    run_seeds(test_size::share(CASES), |seed| {
         let mut world = World::new(seed);
         for round in 0..3 {
             // No plain replay leads past a forced undo, so that comes last.
@@ -48,13 +45,15 @@ fn restore_is_plain_replay_without_mistake_or_refused_for_true_reason() {
             let outcome =
                 if world.rng.u8(..6) == 0 { go_back(&mut world) } else { undo(&mut world, forces) };
             let outcome = outcome.unwrap_or_else(|why| panic!("{world}\nseed {seed}: {why}"));
-            *counts.entry(outcome.clone()).or_default() += 1;
+            *lock(&counts).entry(outcome.clone()).or_default() += 1;
             if outcome == "at: restored" {
                 break;
             }
         }
-    }
+    });
+    let counts = lock(&counts);
     println!("{counts:#?}");
+    let is_whole = test_size::is_full() && has_default_seeds();
     for rare in [
         "restored",
         "restored after another undo",
@@ -62,7 +61,7 @@ fn restore_is_plain_replay_without_mistake_or_refused_for_true_reason() {
         "at: restored",
         "forced",
     ] {
-        assert!(seeds.end < seeds.start + CASES || counts.contains_key(rare), "{rare}");
+        assert!(!is_whole || counts.contains_key(rare), "{rare}");
     }
 }
 

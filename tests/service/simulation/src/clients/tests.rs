@@ -1,3 +1,5 @@
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
 use fastrand::Rng;
 use raft_sim::linearizability::{OperationOf, search};
 use todc_utils::linearizability::WGLChecker;
@@ -129,8 +131,8 @@ impl Specification for ReferenceSpec {
 
 #[test]
 fn search_matches_reference_checker_on_random_histories() {
-    let mut legal = 0;
-    for seed in 0..1000 {
+    let legal = AtomicU32::new(0);
+    test_size::run_seeds(1000, |seed| {
         let (mut rng, mut state, mut operations) =
             (Rng::with_seed(seed), ReferenceSpec::init(), vec![]);
         for number in 0..10 {
@@ -158,8 +160,10 @@ fn search_matches_reference_checker_on_random_histories() {
         let moments = history::History::from_actions(moments.into_iter().map(|it| it.1).collect());
         let expected = WGLChecker::<ReferenceSpec>::is_linearizable(moments);
         let found = search(&BoardModel::new(ReferenceSpec::init()), &events, 1_000_000);
-        assert_eq!(found.is_linearizable, Some(expected), "seed {seed}");
-        legal += u32::from(expected);
-    }
-    assert!((200..800).contains(&legal), "{legal} histories are legal");
+        assert_eq!(found.is_linearizable, Some(expected));
+        legal.fetch_add(u32::from(expected), Relaxed);
+    });
+    let legal = legal.into_inner();
+    let is_mixed = (200..800).contains(&legal);
+    assert!(is_mixed || !test_size::has_default_seeds(), "{legal} histories are legal");
 }

@@ -1,9 +1,6 @@
 //! The writer's one rule, against random histories of directories that are swapped or vanish, clocks
 //! that jump, changed options, crashes and a full disk: **a moment that could be restored stays so
 //! until its retention has really passed.**
-//!
-//! `ARCHIVE_CASES=10000 cargo campaign -p leaderboard-app-tools --lib archive::` runs more cases,
-//! and `ARCHIVE_SEED` one.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -263,9 +260,7 @@ impl World {
 
 #[test]
 fn restorable_moment_stays_until_its_retention_has_really_passed() {
-    let number = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
-    let cases = number("ARCHIVE_CASES").unwrap_or(test_size::share(60));
-    for seed in number("ARCHIVE_SEED").map_or(0..cases, |it| it..it + 1) {
+    test_size::run_seeds(test_size::share(60), |seed| {
         World::new(seed).run().unwrap_or_else(|why| panic!("seed {seed}: {why}"));
-    }
+    });
 }
