@@ -1,8 +1,8 @@
 //! Watch the shipping code survive a million faults.
 //!
 //! ```text
-//! cargo run --release --example simulate -- --seeds 10000
-//! cargo run --release --example simulate -- --seed 12 --trace
+//! cargo simulate --seeds 10000
+//! cargo simulate --seed 12 --trace
 //! ```
 //!
 //! Every seed is a whole cluster with its clients, networks and disks, in one thread under virtual
@@ -140,7 +140,7 @@ mod tests {
     fn printed_replay_command_reproduces_run() {
         for (seed, events) in [(17, 5_000), (u64::MAX, 1)] {
             let command = screen::replay_command(seed, events);
-            let (_cargo, arguments) = command.split_once(" -- ").expect("arguments of ours");
+            let arguments = command.strip_prefix("cargo simulate ").expect("our alias");
             let arguments = std::iter::once("simulate").chain(arguments.split(' '));
             let options = Options::try_parse_from(arguments).expect("arguments that we take");
             assert_eq!((options.seed, options.events, options.trace), (Some(seed), events, true));

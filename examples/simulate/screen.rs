@@ -216,7 +216,7 @@ pub(crate) fn print_failure(failure: &Failure, events: u64) {
 
 /// The command that runs a single seed and prints its whole story.
 pub(crate) fn replay_command(seed: u64, events: u64) -> String {
-    format!("cargo run --release --example simulate -- --seed {seed} --events {events} --trace")
+    format!("cargo simulate --seed {seed} --events {events} --trace")
 }
 
 /// `1 seed`, `1,234 seeds`.

@@ -8,7 +8,7 @@
 //!
 //!     cargo test --test search model::                                   the nearest states
 //!     cargo campaign --test search model:: -- --include-ignored          the small bounds
-//!     MODEL=large cargo test --release --test search model:: -- --nocapture       a campaign
+//!     MODEL=large cargo campaign --test search model:: -- --nocapture       a campaign
 //!     MODEL_BOUNDS='messages=4 proposal=2' …                             within other bounds
 //!     MODEL_LIMIT=1000000 …                                              gives up after so many states
 

@@ -104,5 +104,5 @@ impl Campaign {
 /// The command that shows the trace of a seed.
 #[must_use]
 pub fn replay_command(seed: u64) -> String {
-    format!("cargo run --release --bin simulate-service -- --replay {seed}")
+    format!("tests/service/simulation/run --replay {seed}")
 }
