@@ -27,6 +27,7 @@ impl Child {
     fn run(variables: &str, arguments: &str) -> Self {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.env_remove("SEED").env_remove("FIRST_SEED").env_remove("SEEDS").env(SWITCH, "1");
+        command.env("RUST_BACKTRACE", "0");
         command.envs(variables.split_whitespace().map(|it| it.split_once('=').unwrap()));
         let output = command.args(arguments.split(' ')).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
