@@ -22,7 +22,7 @@ use crate::driver::compaction::Compaction;
 use crate::driver::full_disk::DiskSpace;
 use crate::driver::snapshots::Snapshots;
 use crate::error::Fatal;
-use crate::inbox::admin::{PendingChanges, PendingTransfer};
+use crate::inbox::admin::{PendingChanges, PendingConfirmations, PendingTransfer};
 use crate::inbox::deferred::Deferred;
 use crate::inbox::pending::{PendingProposals, PendingReads};
 use crate::inbox::{InputBatch, InputGate, Notice, QueueDepths};
@@ -150,6 +150,7 @@ pub(crate) struct DriverState {
     repair: Repair,
     compaction: Compaction,
     changes: PendingChanges,
+    confirmations: PendingConfirmations,
     transfer: PendingTransfer,
     full_disk: DiskSpace,
     /// When a leader next checks whether its log names the directories of all members.
@@ -486,6 +487,7 @@ impl Driver {
             self.state.compaction.request_snapshot();
         }
         for outcome in reads.drain(..) {
+            self.state.confirmations.on_outcome(&outcome);
             self.state.reads.on_outcome(outcome, self.state.applied);
         }
         // After everything that was just pushed, so the snapshot reflects it.

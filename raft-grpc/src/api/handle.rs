@@ -373,12 +373,15 @@ impl<S: StateMachine> RaftHandle<S> {
     }
 
     /// Adds a node as a learner: it gets the log but has no vote. Works on any node: a follower
-    /// forwards the request to the leader. Returns when the change is committed, or at once if the
-    /// node is already a member, learner or voter. The others use `address` until the node sends
+    /// forwards the request to the leader. Returns when the change is committed. Changes nothing if
+    /// the node is already a member, learner or voter. The others use `address` until the node sends
     /// its own. Start the new node with [`NodeConfig::join`], before or after this call.
     ///
     /// If the leader changes before the node has connected, repeat the call. Only a leader that got
     /// `address` lets in a node that has a log already, since that may be a removed one.
+    ///
+    /// `Ok` means that the wanted result held at some moment during the call. So even a call that
+    /// changes nothing needs a leader that a majority confirms.
     ///
     /// A request states the wanted result, so the caller can safely repeat it while that result is
     /// still wanted. The library never repeats a request that may have taken effect
@@ -415,8 +418,8 @@ impl<S: StateMachine> RaftHandle<S> {
     }
 
     /// Makes a learner a voter as soon as it has caught up. Works on any node and is safe to
-    /// repeat, as [`add_member`](Self::add_member) is. Returns when the change is committed, or at
-    /// once if the node is already a voter.
+    /// repeat, as [`add_member`](Self::add_member) is. Returns when the change is committed.
+    /// Changes nothing if the node is already a voter.
     ///
     /// # Errors
     /// See [`OrderError`]. [`OrderError::NotCaughtUp`] says what the node still lacked shortly
@@ -427,7 +430,7 @@ impl<S: StateMachine> RaftHandle<S> {
 
     /// Removes a member. If it is the leader, it hands over its leadership. Works on any node and
     /// is safe to repeat, as [`add_member`](Self::add_member) is. Returns when the change is
-    /// committed, or at once if the node is not a member.
+    /// committed. Changes nothing if the node is not a member.
     ///
     /// # Errors
     /// See [`OrderError`].

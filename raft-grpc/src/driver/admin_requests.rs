@@ -1,12 +1,13 @@
 //! Admin requests in the driver: membership changes, leadership transfers and snapshots.
 
 use raft_core::{
-    ChangeRefusal, Instant as Moment, LogIndex, LogPosition, RoleKind, TransferRefusal,
+    ChangeRefusal, Consistency, Instant as Moment, LogIndex, LogPosition, ReadId, RoleKind,
+    TransferRefusal,
 };
 
 use super::Driver;
 use crate::inbox::admin::{
-    AdminRequest, Answer, MembershipEdit, OrderError, check_caught_up, target_membership,
+    AdminRequest, Answer, ChangeEnd, MembershipEdit, OrderError, check_caught_up, target_membership,
 };
 use crate::inbox::committed::CommittedEntries;
 
@@ -23,9 +24,13 @@ impl Driver {
                     }
                     match change {
                         Some(change) => self.state.changes.register(change, answer),
-                        None => drop(answer.send(Ok(()))),
+                        None => drop(answer.send(Ok(ChangeEnd::Needless))),
                     }
                 }
+                Err(why) => drop(answer.send(Err(why))),
+            },
+            AdminRequest::ConfirmLeadership(answer) => match self.begin_confirmation(now) {
+                Ok(read) => self.state.confirmations.register(read, answer),
                 Err(why) => drop(answer.send(Err(why))),
             },
             AdminRequest::Transfer(to, answer) => match self.hand_over_on_request(now, to) {
@@ -63,6 +68,14 @@ impl Driver {
         let entry = |index| self.node.entry(LogIndex(index)).cloned();
         let entries = (first.0..).map_while(entry).collect();
         self.wal.rewrite_then(entries, |done| drop(answer.send(Ok(done.is_ok()))));
+    }
+
+    /// Takes a round even if a lease holds, so that no admin answer depends on clocks.
+    fn begin_confirmation(&mut self, now: Moment) -> Result<ReadId, OrderError> {
+        if self.node.role().0 != RoleKind::Leader {
+            return Err(OrderError::NotLeader { leader: self.node.leader() });
+        }
+        self.node.read(now, Consistency::Linearizable).map_err(|_too_many| OrderError::Busy)
     }
 
     fn begin_change(

@@ -250,6 +250,7 @@ impl Driver {
             handing_over: _,
             repair: _,
             changes: _,
+            confirmations: _,
             transfer: _,
             full_disk: _,
             naming_due: _,

@@ -20,8 +20,11 @@ use crate::error::ReadError;
 use crate::inbox::Inbox;
 use crate::inbox::committed::{CommittedEntries, EntriesError};
 
+mod confirmation;
 mod error;
 
+pub(crate) use confirmation::PendingConfirmations;
+use confirmation::needs_confirmation;
 pub use error::{Lag, OrderError};
 
 /// The maximum number of requests in the queue, including those that a node retries until they are
@@ -125,10 +128,20 @@ impl MembershipEdit {
     }
 }
 
+/// How the members have come to be as requested.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ChangeEnd {
+    Committed,
+    /// They were so already, in this leader's view.
+    Needless,
+}
+
 /// A request in the driver's queue.
 #[derive(Debug)]
 pub(crate) enum AdminRequest {
-    Change(MembershipEdit, Answer<()>),
+    Change(MembershipEdit, Answer<ChangeEnd>),
+    /// Answered when a majority has confirmed that this node leads.
+    ConfirmLeadership(Answer<()>),
     /// The new leader, or `None` for the best voter. Answered when another node leads.
     Transfer(Option<NodeId>, Answer<NodeId>),
     Snapshot(Answer<SnapshotId>),
@@ -214,12 +227,12 @@ pub(crate) fn check_caught_up(leader: &Status, id: NodeId) -> Result<(), OrderEr
 /// outcome is unknown.
 #[derive(Debug, Default)]
 pub(crate) struct PendingChanges {
-    waiting: BTreeMap<LogPosition, Answer<()>>,
+    waiting: BTreeMap<LogPosition, Answer<ChangeEnd>>,
 }
 
 impl PendingChanges {
     /// Registers a change that the node has started.
-    pub(crate) fn register(&mut self, change: LogPosition, answer: Answer<()>) {
+    pub(crate) fn register(&mut self, change: LogPosition, answer: Answer<ChangeEnd>) {
         self.waiting.insert(change, answer);
     }
 
@@ -228,7 +241,7 @@ impl PendingChanges {
         let ChangeOutcome { change, fate } = outcome;
         if let Some(answer) = self.waiting.remove(&change) {
             let end = match fate {
-                Fate::Committed => Ok(()),
+                Fate::Committed => Ok(ChangeEnd::Committed),
                 Fate::Superseded => Err(OrderError::Superseded),
                 Fate::Unknown => Err(OrderError::Unknown),
             };
@@ -335,9 +348,15 @@ impl AdminSender {
         }
         match wanted {
             LeaderRequest::Change(edit) => {
-                self.change_members(edit, deadline).await.map(|()| AdminOutcome::MembersChanged)
+                let mut end = self.change_members(edit, deadline).await;
+                if needs_confirmation(&end) {
+                    self.confirm_leadership(deadline).await?;
+                    end = self.change_members(edit, deadline).await;
+                }
+                end.map(|_| AdminOutcome::MembersChanged)
             }
             LeaderRequest::Transfer(to) => {
+                self.confirm_leadership(deadline).await?;
                 self.transfer(*to, deadline).await.map(AdminOutcome::NewLeader)
             }
         }
@@ -348,7 +367,7 @@ impl AdminSender {
         &self,
         edit: &MembershipEdit,
         deadline: Instant,
-    ) -> Result<(), OrderError> {
+    ) -> Result<ChangeEnd, OrderError> {
         loop {
             let end =
                 self.submit(|answer| AdminRequest::Change(edit.clone(), answer), deadline).await;

@@ -21,7 +21,11 @@ pub(crate) async fn probe_then_execute(
     order: &LeaderRequest,
     deadline: Instant,
 ) -> Result<AdminOutcome, OrderError> {
-    probe_member(identity, group, order, deadline).await?;
+    if let Err(refusal) = probe_member(identity, group, order, deadline).await {
+        // The refusal advises a removal, and a successor may have replaced that member already.
+        orders.confirm_leadership(deadline).await?;
+        return Err(refusal);
+    }
     // Over slow links, a new leader needs longer to hear from all voters than one transfer waits.
     let patience = SLOW_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
     let begun = Instant::now();

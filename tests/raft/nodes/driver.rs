@@ -20,6 +20,7 @@ mod passing_slowness;
 mod quiescence;
 mod refounding;
 mod removal;
+mod replaced_leader;
 mod requests;
 mod safety;
 mod shutdown;

@@ -86,8 +86,10 @@ async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
     let begun =
         [LeaderRequest::Change(MembershipEdit::Remove(id(2), None)), LeaderRequest::Transfer(None)]
             .map(carry_out);
-    for _ in &begun {
+    // The transfer comes after its confirmation.
+    for _ in 0..=begun.len() {
         match inbox.next_order().await {
+            AdminRequest::ConfirmLeadership(answer) => answer.send(Ok(())).unwrap(),
             AdminRequest::Change(_, answer) => changes.register(position, answer),
             AdminRequest::Transfer(_, answer) => transfer.register(answer),
             AdminRequest::Snapshot(_) | AdminRequest::PurgeLog(_) | AdminRequest::ReadLog(..) => {
@@ -116,8 +118,11 @@ async fn expired_retries_return_last_refusal_not_timeout() {
     tokio::spawn(async move {
         loop {
             let order = inbox.next_order().await;
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            if !matches!(order, AdminRequest::ConfirmLeadership(_)) {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
             match order {
+                AdminRequest::ConfirmLeadership(answer) => drop(answer.send(Ok(()))),
                 AdminRequest::Change(_, answer) => drop(answer.send(Err(why()))),
                 AdminRequest::Transfer(_, answer) => drop(answer.send(Err(why()))),
                 AdminRequest::Snapshot(_)
