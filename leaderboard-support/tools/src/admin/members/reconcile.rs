@@ -155,7 +155,11 @@ fn plan(leader: &ClusterView, nodes: &[Result<ClusterView, String>]) -> Step {
         Step::Wait(_) | Step::Done => 2,
     };
     let next = steps.filter(|step| *step != Step::Done).min_by_key(urgency);
-    next.or(surplus.map(|it| Step::Remove(it.id))).unwrap_or(Step::Done)
+    // No request confirms the end. But the voters have answered after the leader, and a majority of
+    // them would be in the term of any successor.
+    let is_replaced = nodes.iter().flatten().any(|node| node.term > leader.term);
+    let end = if is_replaced { Step::Wait("the leader changes".to_owned()) } else { Step::Done };
+    next.or(surplus.map(|it| Step::Remove(it.id))).unwrap_or(end)
 }
 
 fn plan_node(leader: &ClusterView, id: u64, node: &ClusterView) -> Step {
@@ -191,7 +195,7 @@ mod tests {
     }
 
     /// `nodes` has a letter for each wanted voter: with `d`ata, `e`mpty, empty and `r`efused, of a
-    /// `f`oreign cluster, or `-` for no answer.
+    /// `f`oreign cluster, in a `l`ater term, or `-` for no answer.
     fn step(members: &str, nodes: &str) -> Step {
         let node = |(id, letter): (u64, char)| {
             let mut node = view(id, "");
@@ -199,6 +203,7 @@ mod tests {
                 'e' => node.last_index = 0,
                 'r' => (node.last_index, node.joining) = (0, Some("replacement".to_owned())),
                 'f' => node.cluster_id = Some("b".to_owned()),
+                'l' => node.term += 1,
                 '-' => return Err("down".to_owned()),
                 _ => {}
             }
@@ -214,6 +219,11 @@ mod tests {
         assert_eq!(step("vvv", "ddd-e"), Step::Add(5));
         assert_eq!(step("vvlv", "ddd"), Step::Add(3));
         assert_eq!(step("vvvvd", "ddd"), Step::Remove(5));
+    }
+
+    #[test]
+    fn plan_from_view_of_replaced_leader_is_not_done() {
+        assert!(matches!(step("vvv", "dll"), Step::Wait(_)));
     }
 
     #[test]
