@@ -8,7 +8,7 @@ use std::time::Duration;
 use members::update_connections;
 use raft_core::{
     Envelope, Event, GroupId, Input, Instant as Moment, LogIndex, LogPosition, Node, Output,
-    Timestamp,
+    RoleKind, Timestamp,
 };
 use raft_env::sim;
 use raft_wal::{Completion, Repair, Wal};
@@ -383,7 +383,12 @@ impl Driver {
         self.poll_bootstrap(now)?;
         self.schedule_campaign();
         if now >= self.node.deadline() {
+            let led = self.node.role().0 == RoleKind::Leader;
             self.node.step(now, Input::Timer);
+            // Its next turn may be that of its campaign, which is too late for a head start.
+            if led && self.node.role().0 != RoleKind::Leader {
+                self.leadership.check_now(now);
+            }
         }
         self.record_directory_ids(now);
         self.review_leadership(now);
