@@ -1,5 +1,7 @@
 //! A user's state machine in many groups, on the real hosts of a [`World`].
 
+mod admin_calls;
+mod admin_history;
 mod checks;
 mod faults;
 mod lasting_fault;
@@ -26,6 +28,7 @@ use crate::lasting::timeouts;
 use crate::observed::{Journal, Observed, users_handle};
 use crate::reference::{Boot, Sample};
 use crate::{Machine, World};
+use admin_history::AdminHistory;
 use process::{Excuse, Program, SimHost};
 pub use random_run::GroupClient;
 
@@ -51,6 +54,7 @@ pub struct SimHosts<S: StateMachine> {
     proposals: RefCell<BTreeMap<GroupId, u64>>,
     /// The number of Raft messages so far.
     messages: Rc<Cell<u64>>,
+    admin_history: Rc<RefCell<AdminHistory>>,
     has_default_timeouts: bool,
 }
 
@@ -89,11 +93,13 @@ impl<S: StateMachine> SimHosts<S> {
             (id, host)
         };
         let (hosts, messages) = (ids().map(start_host).collect(), Rc::<Cell<u64>>::default());
-        let count = Rc::clone(&messages);
+        let admin_history = Rc::<RefCell<AdminHistory>>::default();
+        let (count, history) = (Rc::clone(&messages), Rc::clone(&admin_history));
         world.observe(move |_, fact| {
-            count.update(|it| {
-                it + u64::from(matches!(fact.downcast_ref(), Some(Fact::Sent { .. })))
-            });
+            if let Some(fact) = fact.downcast_ref::<Fact>() {
+                count.update(|it| it + u64::from(matches!(fact, Fact::Sent { .. })));
+                history.borrow_mut().record(fact);
+            }
             Ok(())
         });
         let (voters, proposals) = Default::default();
@@ -104,6 +110,7 @@ impl<S: StateMachine> SimHosts<S> {
             voters,
             proposals,
             messages,
+            admin_history,
             has_default_timeouts,
         }
     }

@@ -3,12 +3,10 @@
 
 use std::convert::Infallible;
 
-use raft_grpc::{
-    Consistency, GroupConfig, GroupId, Host, NodeId, OrderError, RaftHandle, StateMachine,
-};
+use raft_grpc::{Consistency, GroupConfig, GroupId, Host, NodeId, StateMachine};
 
-use super::{SimHosts, TRY_TIME};
-use crate::observed::Observed;
+use super::SimHosts;
+use super::admin_calls::AdminCall;
 
 impl<S: StateMachine> SimHosts<S> {
     /// Founds a group on these hosts, one after the other, and waits until it serves reads.
@@ -60,10 +58,8 @@ impl<S: StateMachine> SimHosts<S> {
         for &id in to.iter().filter(|id| !from.contains(id)) {
             self.host(id).assign(group, GroupConfig::join());
         }
-        let voters = to.to_vec();
-        let order =
-            async move |node: RaftHandle<Observed<S>>| node.move_to(&voters, TRY_TIME).await;
-        self.order(&format!("move {group}"), group, &[&from, to].concat(), order).await;
+        let call = AdminCall::MoveTo(to.to_vec());
+        self.order(&format!("move {group}"), group, &[&from, to].concat(), &call).await;
         self.voters.borrow_mut().insert(group, to.to_vec());
         from.retain(|id| !to.contains(id));
         from
@@ -74,12 +70,12 @@ impl<S: StateMachine> SimHosts<S> {
         goal: &str,
         group: GroupId,
         hosts: &[NodeId],
-        order: impl AsyncFnOnce(RaftHandle<Observed<S>>) -> Result<(), OrderError> + Clone + 'static,
+        call: &AdminCall,
     ) {
         let attempt = async || {
             let id = self.pick(hosts)?;
             self.host(id).introduce(hosts).await;
-            self.call_group(id, group, order.clone()).await
+            self.call_admin(id, group, call).await
         };
         self.retry(goal, attempt).await;
     }

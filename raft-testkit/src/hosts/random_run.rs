@@ -94,9 +94,9 @@ impl<S: StateMachine> SimHosts<S> {
     /// while hosts lose their power, are killed, paused and cut off, state machines hang, and disks
     /// are slow, full, fail or are [replaced](Self::replace_disk). Meanwhile groups are founded, moved,
     /// stopped, restored and deleted. In between, files are damaged, a group is founded twice, the host
-    /// of idle groups dies, or a fault lasts until each group has taken a write. It checks the
-    /// [invariants](crate::World::check_invariants) all the time, and [all groups](Self::assert_agreement)
-    /// at the end.
+    /// of idle groups dies, or a fault lasts until each group has taken a write. Last, a leader that was
+    /// replaced gets admin calls. It checks the [invariants](crate::World::check_invariants) and the
+    /// answers to its admin calls all the time, and [all groups](Self::assert_agreement) at the end.
     ///
     /// If a state machine has a file whose name begins with `state`, no disk fills or fails, and no
     /// number is used twice.
@@ -128,6 +128,11 @@ impl<S: StateMachine> SimHosts<S> {
                     self.assert_agreement(view).await;
                     self.run_drill(&are_clients_paused).await;
                 }
+            }
+            let mut groups = self.groups();
+            groups.retain(|&group| self.voters(group).len() > 2);
+            if let Some(group) = self.pick(&groups) {
+                self.ask_replaced_leader(group).await;
             }
         };
         select(pin!(rounds), pin!(join_all((0..CLIENTS).map(client)))).await;

@@ -12,9 +12,10 @@ use raft_grpc::{
 use raft_wal::inspect::Inspector;
 use raft_wal::sim::Damage;
 
+use super::SimHosts;
+use super::admin_calls::AdminCall;
 use super::faults::HostFault;
 use super::process::{Excuse, SimHost};
-use super::{SimHosts, TRY_TIME};
 use crate::observed::{Journal, Observed};
 
 #[derive(Clone)]
@@ -49,10 +50,7 @@ impl<S: StateMachine> SimHosts<S> {
         // The restored group begins in the term after its backup's, so one transfer makes the terms meet.
         let transfers = if old.len() > 1 { self.pick(&[0, 1, 1, 1, 2]).unwrap_or(1) } else { 0 };
         for _ in 0..transfers {
-            let transfer = async |it: RaftHandle<Observed<S>>| {
-                it.transfer_leadership(None, TRY_TIME).await.map(drop)
-            };
-            self.order(&format!("transfer {group}"), group, &old, transfer).await;
+            self.order(&format!("transfer {group}"), group, &old, &AdminCall::Transfer(None)).await;
         }
         self.sleep_ms(1000..4000).await;
         backups.push(self.back_up(group).await);
@@ -241,26 +239,17 @@ impl<S: StateMachine> SimHosts<S> {
         self.groups().into_iter().filter(|&group| self.voters(group).contains(&id)).collect()
     }
 
-    fn other_voters(&self, id: NodeId, group: GroupId) -> Vec<NodeId> {
+    pub(super) fn other_voters(&self, id: NodeId, group: GroupId) -> Vec<NodeId> {
         self.voters(group).into_iter().filter(|&it| it != id).collect()
     }
 
     async fn remove_voter(&self, id: NodeId, group: GroupId) {
-        let remove =
-            async move |node: RaftHandle<Observed<S>>| node.remove_member(id, TRY_TIME).await;
-        self.order(
-            &format!("remove {id} from {group}"),
-            group,
-            &self.other_voters(id, group),
-            remove,
-        )
-        .await;
+        let (others, remove) = (self.other_voters(id, group), AdminCall::Remove(id));
+        self.order(&format!("remove {id} from {group}"), group, &others, &remove).await;
     }
 
     async fn add_voter(&self, id: NodeId, group: GroupId) {
-        let voters = self.voters(group);
-        let add = async move |node: RaftHandle<Observed<S>>| node.move_to(&voters, TRY_TIME).await;
-        self.order(&format!("add {id} to {group}"), group, &self.other_voters(id, group), add)
-            .await;
+        let (others, add) = (self.other_voters(id, group), AdminCall::MoveTo(self.voters(group)));
+        self.order(&format!("add {id} to {group}"), group, &others, &add).await;
     }
 }
