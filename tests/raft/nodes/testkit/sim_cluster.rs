@@ -166,11 +166,12 @@ fn assert_wrong_count(bug: Bug) {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn random_run_passes_and_replays_for_correct_machine() {
-    let seeds = std::env::var("CLUSTER_SEEDS").map_or(2, |seeds| seeds.parse().unwrap());
-    let traces: Vec<_> = (0..seeds).map(|seed| random_run(seed, Bug::None)).collect();
-    if World::IS_DETERMINISTIC {
-        assert!(traces[0] == random_run(0, Bug::None));
-    }
+    test_size::run_seeds(2, |seed| {
+        let trace = random_run(seed, Bug::None);
+        if World::IS_DETERMINISTIC && seed % 8 == 1 {
+            assert!(trace == random_run(seed, Bug::None), "the replay differs");
+        }
+    });
 }
 
 #[test]
@@ -255,8 +256,8 @@ async fn propose_some_and_pick_member(world: &World, cluster: &SimCluster<Counte
 /// An operator puts back the wrong files.
 #[test]
 fn database_from_another_cluster_causes_no_divergence() {
-    for seed in 1..=test_size::share(4) {
-        let foreign = World::run(1000 + seed, async |world| {
+    test_size::run_seeds(test_size::share(4), |seed| {
+        let foreign = World::run(seed.wrapping_add(1000), async |world| {
             let cluster = SimCluster::start(&world, 3, counter_factory(Bug::None));
             let id = propose_some_and_pick_member(&world, &cluster).await;
             world.sleep(Duration::from_millis(300)).await;
@@ -282,7 +283,7 @@ fn database_from_another_cluster_causes_no_divergence() {
                 cluster.assert_agreement(Counter::count).await;
             }
         });
-    }
+    });
 }
 
 #[test]

@@ -1,10 +1,10 @@
-//! Hosts with many groups under random faults. `HOST_SEEDS=2000` runs a campaign, and `SEED=7` one
-//! seed with its whole trace.
+//! Hosts with many groups under random faults. `SEED=7` runs one seed with its whole trace.
 //!
 //! A host is excused if it does not start on a full or failing disk, because a start must write.
 
 use std::io::{self, Read};
 use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -19,7 +19,6 @@ use raft_grpc::{
     AppliedEntry, Capture, Consistency, GroupId, NodeConfig, NodeId, RestoreError, StateMachine,
 };
 use raft_testkit::{Boot, GroupClient, PlantedFailure, SimHosts, World};
-use test_size::run_seeds;
 
 const RUN_TIME: Duration = Duration::from_secs(15);
 const QUICK_RUN_TIME: Duration = Duration::from_secs(1);
@@ -37,7 +36,7 @@ struct Load {
 impl Load {
     fn of(seed: u64, GroupId(group): GroupId) -> Self {
         // Fibonacci hashing: the highest bits are well mixed.
-        let bits = (seed * 1009 + group).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        let bits = seed.wrapping_mul(1009).wrapping_add(group).wrapping_mul(0x9E37_79B9_7F4A_7C15);
         let draw = |place: u32| (bits >> (62 - 2 * place)) as usize % 4;
         Self {
             state_bytes: [0, 5000, 5000, 20_000][draw(0)],
@@ -142,10 +141,9 @@ async fn session(seed: u64, client: &GroupClient<'_, Tenant>) {
     }
 }
 
-fn run(seed: u64) {
-    // A seed that is asked for must replay that of the gate.
-    let is_whole = test_size::is_full() || !test_size::has_default_seeds();
-    let time = if is_whole { RUN_TIME } else { QUICK_RUN_TIME };
+/// Counts the runs in which two leaders overlap while the older one gets admin calls.
+fn run(seed: u64, overlaps: &AtomicU64) {
+    let time = test_size::quick_or_full(QUICK_RUN_TIME, RUN_TIME);
     World::run(seed, async |world| {
         if seed.is_multiple_of(2) {
             world.lower_knobs();
@@ -178,9 +176,11 @@ fn run(seed: u64) {
             |Tenant { counter, .. }: &Tenant| (counter.sum, counter.commands, counter.digest);
         let faults = hosts.run_with_faults(time, view, async |it| session(seed, it).await);
         select(pin!(faults), pin!(trouble_snapshots(&world, &hosts, &troubles))).await;
-        if !is_whole {
+        if !test_size::is_full() {
             return;
         }
+        let has_overlap = world.trace().contains("is asked before it knows");
+        overlaps.fetch_add(has_overlap.into(), Ordering::Relaxed);
         lock(&troubles).clear();
         world.set_buggify(false);
         let groups = hosts.groups().into_iter().map(|group| Group::OnHosts(&hosts, group));
@@ -193,5 +193,10 @@ fn run(seed: u64) {
 
 #[test]
 fn groups_agree_with_reference_under_random_faults() {
-    run_seeds(test_size::share(32), run);
+    let overlaps = AtomicU64::new(0);
+    test_size::run_seeds(test_size::share(32), |seed| run(seed, &overlaps));
+    if test_size::is_full() && test_size::has_default_seeds() {
+        let overlaps = overlaps.into_inner();
+        assert!(overlaps >= 8, "only {overlaps} runs have asked a replaced leader in time");
+    }
 }

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,13 +12,15 @@ use raft_grpc::typed::{CallError, Context, Replicated, Typed};
 use raft_grpc::{CommandId, Consistency, DirectoryId, GroupId, NodeConfig, RaftHandle};
 use raft_testkit::{SimCluster, SimHosts, World};
 use serde::{Deserialize, Serialize};
-use test_size::run_seeds;
 
 use super::cluster::{DIVERGED, REORDERED, SECOND, UNENCODABLE};
 
 /// The command that begins a round. The nodes of a random run seldom live for the ten seconds after
 /// which they would propose it themselves.
 const MARK: Bytes = Bytes::from_static(&[0xf1, 1]);
+
+/// How long healthy nodes may need for a call and a round.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The number of each call that has counted, in order.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -52,6 +55,15 @@ struct Oracle {
 }
 
 impl Oracle {
+    fn next_number(&self) -> u64 {
+        self.last_number.update(|it| it + 1);
+        self.last_number.get()
+    }
+
+    fn acknowledged_calls(&self) -> u64 {
+        self.acknowledged.borrow().values().map(|calls| calls.len() as u64).sum()
+    }
+
     /// Makes a call in the process of a node. Returns its id if the outcome is unknown.
     async fn call(&self, node: &Handle, number: u64, id: Option<CommandId>) -> Option<CommandId> {
         let outcome = match id {
@@ -76,8 +88,8 @@ impl Oracle {
         }
     }
 
-    /// Checks the state of a node against all answers so far. Returns how many responses that were.
-    async fn check(&self, node: &Handle) -> Option<usize> {
+    /// Checks the state of a node against all answers so far. `None` if it cannot be read.
+    async fn check(&self, node: &Handle) -> Option<()> {
         let group = node.status().cluster_id?;
         let acknowledged = self.acknowledged.borrow().get(&group).cloned().unwrap_or_default();
         let Calls(list) = view(&*node.read_within(Consistency::Linearizable, SECOND).await.ok()?);
@@ -89,7 +101,7 @@ impl Oracle {
         for &(number, place) in &acknowledged {
             assert_eq!(list.get(place), Some(&number), "the acknowledged call at {place}");
         }
-        Some(acknowledged.len())
+        Some(())
     }
 
     async fn count_comparisons(self: Rc<Self>, node: Handle) {
@@ -102,13 +114,57 @@ impl Oracle {
         }
     }
 
-    #[track_caller]
-    fn assert_rounds_without_alarm(&self, world: &World) {
-        let trace = world.trace();
-        for line in [DIVERGED, UNENCODABLE, REORDERED] {
-            assert_eq!(trace.lines().find(|it| it.contains(line)), None);
+    /// Healthy nodes must acknowledge a call and complete a round, whatever the faults have left.
+    async fn assert_progress(&self, world: &World, send: impl AsyncFn(Request)) {
+        let (calls, comparisons) = (self.acknowledged_calls(), self.comparisons.get());
+        let progress = async {
+            while self.acknowledged_calls() == calls {
+                send(Request::Call(self.next_number(), None)).await;
+                world.sleep(SECOND / 100).await;
+            }
+            while self.comparisons.get() == comparisons {
+                send(Request::Mark).await;
+                world.timeout(SECOND, world.until(|| self.comparisons.get() > comparisons)).await;
+            }
+        };
+        world.timeout(PROGRESS_TIMEOUT, progress).await;
+        assert_no_alarm(world);
+        assert!(self.acknowledged_calls() > calls, "healthy nodes acknowledge no call");
+        assert!(self.comparisons.get() > comparisons, "healthy nodes complete no round");
+    }
+}
+
+/// The oracle's own assertions panic in the tasks of the nodes.
+#[track_caller]
+fn assert_no_alarm(world: &World) {
+    let panics = world.take_panics();
+    assert!(panics.is_empty(), "{}", panics.concat());
+    let trace = world.trace();
+    for line in [DIVERGED, UNENCODABLE, REORDERED] {
+        assert_eq!(trace.lines().find(|it| it.contains(line)), None);
+    }
+}
+
+/// What all seeds together have reached during the faults. A single run has few marks, and all of them
+/// may fail, or go to a group of one voter.
+#[derive(Default)]
+struct Reach {
+    calls: AtomicU64,
+    comparisons: AtomicU64,
+}
+
+impl Reach {
+    fn add(&self, oracle: &Oracle) {
+        self.calls.fetch_add(oracle.acknowledged_calls(), Ordering::Relaxed);
+        self.comparisons.fetch_add(oracle.comparisons.get(), Ordering::Relaxed);
+    }
+
+    fn assert_enough_for(self, seeds: u64) {
+        if test_size::has_default_seeds() {
+            let (calls, comparisons) = (self.calls.into_inner(), self.comparisons.into_inner());
+            assert!(calls >= seeds, "only {calls} calls were acknowledged");
+            assert!(comparisons >= seeds, "only {comparisons} comparisons have taken place");
         }
-        assert!(self.comparisons.get() > 0, "no round has taken place");
     }
 }
 
@@ -139,8 +195,7 @@ async fn session(
     dice: u64,
     send: impl AsyncFn(Request) -> Option<Option<CommandId>>,
 ) {
-    oracle.last_number.update(|it| it + 1);
-    let number = oracle.last_number.get();
+    let number = oracle.next_number();
     let first = match dice {
         0 => Request::Mark,
         1 => Request::Check,
@@ -166,13 +221,13 @@ fn configure(seed: u64) -> impl Fn(&mut NodeConfig) {
 }
 
 fn run_time() -> Duration {
-    // A seed that is asked for must replay that of the gate.
-    if test_size::is_full() || test_size::replayed_seed().is_some() { 6 * SECOND } else { SECOND }
+    test_size::quick_or_full(SECOND, 6 * SECOND)
 }
 
 #[test]
 fn calls_count_once_under_random_faults() {
-    run_seeds(test_size::share(16), |seed| {
+    let (seeds, reach) = (test_size::share(16), Reach::default());
+    test_size::run_seeds(seeds, |seed| {
         World::run(seed, async |world| {
             let _print = PrintTrace::of_single_seed(&world);
             let cluster = SimCluster::start_with(&world, 3, |_| Typed::default(), configure(seed));
@@ -187,20 +242,30 @@ fn calls_count_once_under_random_faults() {
                 session(&oracle, client.random(0..16), send).await;
             });
             run.await;
+            reach.add(&oracle);
+            let leader = cluster.leader().await;
+            let send = async |request: Request| {
+                let oracle = Rc::clone(&oracle);
+                cluster
+                    .with_handle(leader, async move |node| request.serve(oracle, node).await)
+                    .await;
+            };
+            oracle.assert_progress(&world, send).await;
             let checking = Rc::clone(&oracle);
-            let check = async move |node| checking.check(&node).await;
-            let checked = cluster.with_handle(cluster.leader().await, check).await;
-            let checked = checked.flatten().expect("a healed cluster passes the check");
-            assert!(checked > 0, "no call was acknowledged");
-            oracle.assert_rounds_without_alarm(&world);
+            let check = cluster.with_handle(leader, async move |node| checking.check(&node).await);
+            let checked = world.timeout(PROGRESS_TIMEOUT, check).await;
+            assert_no_alarm(&world);
+            checked.flatten().flatten().expect("a healed cluster passes the check");
         });
     });
+    reach.assert_enough_for(seeds);
 }
 
 #[test]
 #[ignore = "slow: left to the gate"]
 fn calls_count_once_on_hosts_under_random_faults() {
-    run_seeds(test_size::share(16), |seed| {
+    let (seeds, reach) = (test_size::share(16), Reach::default());
+    test_size::run_seeds(seeds, |seed| {
         World::run(seed, async |world| {
             let _print = PrintTrace::of_single_seed(&world);
             let hosts = SimHosts::start_with(&world, 4, |_, _| Typed::default(), configure(seed));
@@ -217,14 +282,33 @@ fn calls_count_once_on_hosts_under_random_faults() {
                 session(&oracle, client.random(0..16), send).await;
             });
             run.await;
+            reach.add(&oracle);
+            let group = group_of_several_voters(&hosts).await;
+            let send = async |request: Request| {
+                let oracle = Rc::clone(&oracle);
+                let serve = async move |node| request.serve(oracle, node).await;
+                hosts.with_handle(hosts.voters(group)[0], group, serve).await;
+            };
+            oracle.assert_progress(&world, send).await;
             for group in hosts.groups() {
                 let checking = Rc::clone(&oracle);
                 let check = async move |node| checking.check(&node).await;
-                let checked = hosts.with_handle(hosts.voters(group)[0], group, check).await;
-                checked.flatten().expect("a healed group passes the check");
+                let check = hosts.with_handle(hosts.voters(group)[0], group, check);
+                let checked = world.timeout(PROGRESS_TIMEOUT, check).await;
+                assert_no_alarm(&world);
+                checked.flatten().flatten().expect("a healed group passes the check");
             }
-            assert!(!oracle.acknowledged.borrow().is_empty(), "no call was acknowledged");
-            oracle.assert_rounds_without_alarm(&world);
         });
     });
+    reach.assert_enough_for(seeds);
+}
+
+/// Founds one if the run has left none.
+async fn group_of_several_voters(hosts: &SimHosts<Typed<Calls>>) -> GroupId {
+    if let Some(group) = hosts.groups().into_iter().find(|&it| hosts.voters(it).len() > 1) {
+        return group;
+    }
+    let unused = GroupId(1000);
+    hosts.found(unused, &hosts.hosts()[..3]).await;
+    unused
 }
