@@ -8,3 +8,4 @@ mod history;
 mod shared;
 mod sim_disk;
 mod snapshots;
+mod sweep;
