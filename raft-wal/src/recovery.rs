@@ -59,11 +59,14 @@ fn open(disk: Arc<dyn Disk>, config: &WalConfig) -> Result<OpenedLog, OpenError>
     let (mut stored, intact) = load_or_generate_identity(disk.as_ref(), config, &names)?;
     let directory = stored.identity.incarnation;
     let mut plan = plan::plan_recovery(disk.as_ref(), config, &stored, &names)?;
-    if has_no_vote_or_entry(&plan) && plan.restored.base.membership != config.membership {
-        stored = reset_empty_log(disk.as_ref(), stored, &names)?;
-        plan = plan::plan_new_log(config, &stored, &[])?;
+    let is_blank = has_no_vote_or_entry(&plan);
+    if is_blank && plan.restored.base.membership != config.membership {
+        // It stays fresh until the segment is durable, so that an interrupted start decides again
+        // whether the node joins.
+        stored.established = false;
+        plan = plan::plan_blank_log_again(config, &stored, &plan, &names)?;
     }
-    if plan.report.created {
+    if is_blank && !stored.established {
         (stored.joined, stored.version) =
             (!config.membership.contains(config.node), FORMAT_VERSION);
     }
@@ -108,22 +111,6 @@ fn open(disk: Arc<dyn Disk>, config: &WalConfig) -> Result<OpenedLog, OpenError>
 /// Whether the log has never had a vote or an entry, so that its node has promised nothing.
 fn has_no_vote_or_entry(Plan { restored, report, .. }: &Plan) -> bool {
     restored.is_new() && restored.hard_state == HardState::default() && report.damage.is_none()
-}
-
-/// Removes the segments of a blank log, so that it can begin again with other members.
-fn reset_empty_log(
-    disk: &dyn Disk,
-    stored: StoredIdentity,
-    names: &[String],
-) -> Result<StoredIdentity, OpenError> {
-    let stored = StoredIdentity { established: false, ..stored };
-    stored.store(disk)?;
-    // The newest first: after a crash, the rest is the log of an earlier start.
-    for file in segment_files(names)?.iter().rev() {
-        remove(disk, &file.name)?;
-        sync_directory(disk)?;
-    }
-    Ok(stored)
 }
 
 /// Rewrites a snapshot that may not be durable, before files that it replaces go. Returns false if

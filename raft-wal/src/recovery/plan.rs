@@ -24,7 +24,7 @@ use crate::log::recovered::{RecoveredLog, SealedSegment, Tail, TailBatch};
 use crate::recovery::findings::DirectoryScan;
 use crate::recovery::replay::Replay;
 use crate::report::{Damage, RecoveryReport};
-use crate::scan::{Scan, ScannedBatch};
+use crate::scan::{Scan, ScannedBatch, segment_files};
 use crate::snapshots::{SnapshotFiles, is_snapshot, snapshot_name};
 
 /// The plan for opening a directory.
@@ -105,6 +105,20 @@ pub(crate) fn plan_new_log(
         rewritten: None,
         report: RecoveryReport { created: true, ..RecoveryReport::default() },
     })
+}
+
+/// Plans a new log in the place of a `blank` one. Its segment supersedes all earlier ones, because a
+/// removed segment can come back after a failed sync of the directory.
+pub(crate) fn plan_blank_log_again(
+    config: &WalConfig,
+    stored: &StoredIdentity,
+    blank: &Plan,
+    names: &[String],
+) -> Result<Plan, OpenError> {
+    let mut plan = plan_new_log(config, stored, &[])?;
+    plan.log.tail.header.id = blank.log.tail.header.id;
+    plan.obsolete = segment_files(names)?.into_iter().map(|file| file.name).collect();
+    Ok(plan)
 }
 
 impl DirectoryScan<'_> {
