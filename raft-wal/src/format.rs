@@ -118,7 +118,7 @@ pub(crate) fn is_unwritten(bytes: &[u8]) -> bool {
         let (words, rest) = sector.as_chunks::<8>();
         let zeros = words.iter().all(|word| u64::from_le_bytes(*word) == 0);
         zeros && rest.iter().all(|&byte| byte == 0)
-            || sector.iter().filter(|&&byte| byte != 0).count() <= STRAY_BYTES_MAX
+            || sector.iter().filter(|&&byte| byte != 0).nth(STRAY_BYTES_MAX).is_none()
     })
 }
 
