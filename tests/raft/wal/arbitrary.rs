@@ -1,8 +1,6 @@
 //! Tests recovery of arbitrary directories: files of any name and content, most of them derived
 //! from a real log, with valid checksums around invalid fields.
 //!
-//!     DIRECTORIES=1000000 cargo test --release --test wal arbitrary::       a campaign
-//!
 //! The fuzz target `recovery` in `tests/fuzz` reads its input in the same way, and coverage guides
 //! it.
 
@@ -10,18 +8,13 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use allocation_counter::measure;
-use proptest::prelude::*;
 use raft_wal::OpenError;
 use raft_wal::sim::{Damage, SimDisk};
+use test_size::{quick_or_full, run_seeds};
+use wal_tests::Random;
 use wal_tests::arbitrary::forge::{Identity, Segment, Snapshot};
 use wal_tests::arbitrary::interpreter::{BASES, build_directory};
 use wal_tests::arbitrary::verdict::{Verdict, check_open_result, file_contents, open};
-
-/// The number of directories: `DIRECTORIES=n`.
-fn case_count() -> u32 {
-    let Ok(cases) = std::env::var("DIRECTORIES") else { return test_size::share(2_000) };
-    cases.parse().unwrap_or_else(|_| panic!("DIRECTORIES={cases} is not a number"))
-}
 
 /// The most memory that opening takes for each byte in the files of the directory.
 const MEMORY_PER_BYTE: u64 = 8;
@@ -49,26 +42,28 @@ fn check_generated_directory(input: &[u8]) -> Verdict {
     verdict
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(case_count()))]
+fn random_input(random: &mut Random, bytes: u64) -> Vec<u8> {
+    (0..bytes).map(|_| random.next() as u8).collect()
+}
 
-    #[test]
-    fn arbitrary_directory_either_opens_or_stays_untouched(
-        input in prop::collection::vec(any::<u8>(), 2..90),
-    ) {
-        check_generated_directory(&input);
-    }
+#[test]
+fn arbitrary_directory_either_opens_or_stays_untouched() {
+    run_seeds(quick_or_full(24, 2_000), |seed| {
+        let mut random = Random(seed);
+        let bytes = 2 + random.below(88);
+        check_generated_directory(&random_input(&mut random, bytes));
+    });
 }
 
 /// Without this variety the test above would prove little.
 #[test]
 #[ignore = "slow: left to the gate"]
 fn generated_directories_cover_all_recovery_outcomes() {
-    let mut random = wal_tests::Random(1);
+    let mut random = Random(1);
     let mut verdicts = BTreeMap::new();
     for _ in 0..600 {
         let length = random.below(40);
-        let input: Vec<u8> = (0..length).map(|_| random.next() as u8).collect();
+        let input = random_input(&mut random, length);
         *verdicts.entry(check_generated_directory(&input)).or_insert(0) += 1;
     }
     assert!(verdicts.len() == 3 && verdicts.values().all(|count| *count > 60), "{verdicts:?}");

@@ -9,3 +9,4 @@ mod shared;
 mod sim_disk;
 mod snapshots;
 mod sweep;
+mod tally;

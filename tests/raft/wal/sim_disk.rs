@@ -10,6 +10,7 @@ use raft_wal::sim::{
     Cost, Damage, Fault, FaultRule, Latency, Operation, SimDisk, SimStats, Unsynced,
 };
 use raft_wal::{Disk, DiskFile, Log};
+use test_size::{quick_or_full, run_seeds};
 use wal_tests::{LogModel, Random, config, model_from_restored};
 
 const SECTOR: usize = 512;
@@ -55,7 +56,7 @@ fn run_random_operations(disk: &SimDisk, seed: u64) {
 
 #[test]
 fn file_matches_vec_model_and_keeps_synced_data() {
-    for seed in 0..200 {
+    run_seeds(quick_or_full(20, 200), |seed| {
         let disk = SimDisk::new(seed);
         let mut random = Random(seed);
         let (mut twin, mut durable) = (Vec::new(), Vec::new());
@@ -92,7 +93,7 @@ fn file_matches_vec_model_and_keeps_synced_data() {
         }
         disk.crash();
         assert!(disk.read("file").unwrap() == left, "seed {seed}: what survived is durable");
-    }
+    });
 }
 
 #[test]
@@ -411,7 +412,7 @@ fn lost_write_leaves_stale_sectors_despite_sync() {
 
 #[test]
 fn misdirected_write_corrupts_another_sector() {
-    for seed in 0..20 {
+    run_seeds(20, |seed| {
         let disk = SimDisk::new(seed);
         put_numbered_sectors(&disk, "file", 1, 4);
         put_numbered_sectors(&disk, "other", 11, 4);
@@ -440,7 +441,7 @@ fn misdirected_write_corrupts_another_sector() {
             assert_eq!((after[changed[0]], changed[0] < 4), (fill, spoilt == "file"));
         }
         assert_eq!((disk.stats().lost_writes, disk.stats().misplaced_writes), (0, 2));
-    }
+    });
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "only", 1, 1);
     disk.add_fault(FaultRule::new(Fault::MisplacedInFile));
@@ -451,7 +452,7 @@ fn misdirected_write_corrupts_another_sector() {
 
 #[test]
 fn misdirected_write_is_clipped_at_end_of_file() {
-    for seed in 0..20 {
+    run_seeds(20, |seed| {
         let disk = SimDisk::new(seed);
         put_numbered_sectors(&disk, "file", 1, 1);
         disk.put("short", vec![11; 100]);
@@ -461,7 +462,7 @@ fn misdirected_write_is_clipped_at_end_of_file() {
         assert_eq!(disk.read("short").unwrap(), [9; 100]);
         assert_eq!(disk.open("short").unwrap().write_at(&[1], 200).unwrap(), 1);
         assert_eq!(disk.read("short").unwrap()[100..200], [0; 100]);
-    }
+    });
 }
 
 #[test]
@@ -644,7 +645,7 @@ fn unreadable_sector_fails_reads_until_overwritten() {
 
 #[test]
 fn offline_rename_and_delete_survive_power_cut() {
-    for seed in 0..30 {
+    run_seeds(30, |seed| {
         let disk = SimDisk::new(seed);
         for (name, fill) in [("a", 1), ("b", 2), ("c", 3), ("d", 4)] {
             put_numbered_sectors(&disk, name, fill, 1);
@@ -667,7 +668,7 @@ fn offline_rename_and_delete_survive_power_cut() {
         );
         fill_sectors(disk.open("b").unwrap().as_ref(), 9, 0, 1);
         assert_eq!(first_byte_of_each_sector(&disk, "c"), [2], "a copy is a file of its own");
-    }
+    });
 }
 
 #[test]

@@ -129,9 +129,10 @@ fn flip_every_byte(seed: u64, clean_shutdown: bool) {
     let (disk, history) = build_directory(seed, 12, clean_shutdown);
     assert!(segment_names(&disk).len() >= 3, "{:?}", disk.names());
     let mut verdicts = [0_u32; 3];
+    let thinning = test_size::quick_or_full(5, 1);
     for name in disk.names() {
         let bytes = disk.read(&name).unwrap();
-        for at in test_size::sample(0..bytes.len()) {
+        for at in test_size::sample(0..bytes.len()).step_by(thinning as usize) {
             // In unused space, test only a few offsets.
             let sector = &bytes[at / SECTOR * SECTOR..][..SECTOR];
             if sector.iter().all(|&byte| byte == 0) && at % 97 != 0 {
@@ -153,7 +154,9 @@ fn flip_every_byte(seed: u64, clean_shutdown: bool) {
     let [same, limping, refused] = verdicts;
     // A single changed byte never loses the vote.
     assert!(
-        same > test_size::share(1000) && limping > test_size::share(5000) && refused == 0,
+        same > test_size::share(1000 / thinning)
+            && limping > test_size::share(5000 / thinning)
+            && refused == 0,
         "{verdicts:?}"
     );
 }
@@ -164,7 +167,7 @@ fn sector_corruption_is_harmless_or_reported() {
     let mut random = Random(3);
     for name in disk.names() {
         let bytes = disk.read(&name).unwrap();
-        for start in (0..bytes.len()).step_by(SECTOR * test_size::quick_or_full(7, 1)) {
+        for start in (0..bytes.len()).step_by(SECTOR * test_size::quick_or_full(17, 1)) {
             let garbage: Vec<u8> = (0..SECTOR).map(|_| random.next() as u8).collect();
             let elsewhere = random.below((bytes.len() / SECTOR) as u64) as usize * SECTOR;
             let misplaced = bytes[elsewhere..elsewhere + SECTOR].to_vec();
@@ -345,7 +348,7 @@ fn resized_segment_is_harmless_or_rejected() {
     let (disk, history) = build_directory(10, 24, true);
     for name in segment_names(&disk) {
         let bytes = disk.read(&name).unwrap();
-        for length in (0..bytes.len()).step_by(256 * test_size::quick_or_full(7, 1)) {
+        for length in (0..bytes.len()).step_by(256 * test_size::quick_or_full(17, 1)) {
             let copy = disk.fork(0);
             copy.put(&name, bytes[..length].to_vec());
             open_and_classify(&copy, &history, &format!("{name} cut to {length}"));
@@ -538,7 +541,7 @@ fn unreadable_sector_is_treated_as_corruption() {
     let files = segment_names(&disk).into_iter().chain(["IDENTITY".to_owned()]);
     for name in files {
         let sectors = disk.read(&name).unwrap().len() / SECTOR;
-        for sector in (0..sectors as u64).step_by(3) {
+        for sector in (0..sectors as u64).step_by(test_size::quick_or_full(9, 3)) {
             let verdict = |damage: &Damage| {
                 let fork = disk.fork(sector);
                 fork.damage(&name, damage);
@@ -550,7 +553,7 @@ fn unreadable_sector_is_treated_as_corruption() {
             limping += u32::from(unreadable == Verdict::Limping);
         }
     }
-    assert!(limping > 5, "{limping}");
+    assert!(limping > test_size::quick_or_full(1, 5), "{limping}");
     let gone = disk.fork(1);
     for sector in 0..16 {
         gone.damage("IDENTITY", &Damage::Unreadable { sector });

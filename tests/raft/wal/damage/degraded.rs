@@ -1,6 +1,8 @@
 //! Lives of a node whose disk is sometimes damaged: the node never forgets a promise that it may
 //! have made, over restarts, power cuts, repairs, snapshots and compactions.
 
+use std::sync::Mutex;
+
 use bytes::Bytes;
 use raft_core::{
     Entry, HardState, Incarnation, Incoming, LogBase, LogIndex, LogPosition, Payload, Restored,
@@ -8,6 +10,7 @@ use raft_core::{
 };
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Log, OpenedLog, Repair, WalError};
+use test_size::{has_default_seeds, quick_or_full, run_seeds};
 use wal_tests::{LogModel, Random, open};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -279,15 +282,22 @@ fn run_restart_cycles(seed: u64, counts: &mut Counts) {
     }
 }
 
-/// The number of nodes: `LIVES=n`, from `FIRST_SEED=n` on.
 #[test]
 fn votes_and_acked_entries_are_kept_or_reported_lost() {
-    let number = |name| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
-    let first = number("FIRST_SEED").unwrap_or(0);
-    let nodes = number("LIVES").unwrap_or(test_size::share(200));
-    let mut counts = Counts::default();
-    (first..first + nodes).for_each(|seed| run_restart_cycles(seed, &mut counts));
-    let Counts { limping, refused, rewritten, installed, opened } = counts;
-    assert!(limping > nodes / 2 && rewritten > nodes / 2 && installed > nodes, "{counts:?}");
-    assert!(refused < opened / 50, "the vote is seldom gone: {counts:?}");
+    let (nodes, all) = (quick_or_full(3, 200), Mutex::new(Vec::new()));
+    run_seeds(nodes, |seed| {
+        let mut counts = Counts::default();
+        run_restart_cycles(seed, &mut counts);
+        all.lock().unwrap().push(counts);
+    });
+    if has_default_seeds() {
+        let all = all.into_inner().unwrap();
+        let sum = |count: fn(&Counts) -> u64| all.iter().map(count).sum::<u64>();
+        assert!(sum(|it| it.limping) > nodes / 2 && sum(|it| it.rewritten) > nodes / 2, "{all:?}");
+        assert!(sum(|it| it.installed) > nodes, "{all:?}");
+        assert!(
+            sum(|it| it.refused) <= sum(|it| it.opened) / 50,
+            "the vote is often gone: {all:?}"
+        );
+    }
 }

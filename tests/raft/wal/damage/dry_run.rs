@@ -7,10 +7,13 @@ use raft_core::Entry;
 use raft_wal::inspect::{Fate, FileKind, Inspection, Opening, Start};
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Log, OpenedLog, WalConfig};
+use test_size::{quick_or_full, run_seeds};
 use wal_tests::history::{install_snapshot, log_with_entries, newest_snapshot, receive_snapshot};
 use wal_tests::snapshots::snapshot;
 use wal_tests::workload::{Workload, inspector};
 use wal_tests::{Random, config, configure, open};
+
+use crate::tally::Tally;
 
 fn file_contents(disk: &SimDisk) -> Vec<(String, Option<Vec<u8>>)> {
     disk.names().into_iter().map(|name| (name.clone(), disk.read(&name))).collect()
@@ -197,13 +200,14 @@ fn damage_randomly(disk: &SimDisk, future: &SimDisk, random: &mut Random) -> Str
 
 #[test]
 fn inspection_predicts_recovery() {
-    let mut foretold = [0_u32; Prediction::ALL];
-    for seed in 0..test_size::share(80) {
+    let foretold: [Tally; Prediction::ALL] = Default::default();
+    run_seeds(quick_or_full(2, 80), |seed| {
         let (closed, alone) = (seed % 3 != 0, seed % 5 == 0);
         let life = Workload { seed, acts: 5 + seed as usize % 11, closed, alone };
         let (disk, future) = life.build_disk_and_later_state();
         foretold[check_dry_run_matches_recovery(&disk, &life.config(), &format!("seed {seed}"))
-            as usize] += 1;
+            as usize]
+            .add(true);
         let mut random = Random(seed);
         for case in 0..40 {
             let harmed = disk.fork(case);
@@ -213,15 +217,13 @@ fn inspection_predicts_recovery() {
             let accept_data_loss = random.one_in(4);
             let config = configure(life.config(), |it| it.accept_data_loss = accept_data_loss);
             let context = format!("seed {seed}, case {case}: {harm:?}");
-            foretold[check_dry_run_matches_recovery(&harmed, &config, &context) as usize] += 1;
+            foretold[check_dry_run_matches_recovery(&harmed, &config, &context) as usize].add(true);
         }
-    }
-    println!("foretold, in the order of the kinds: {foretold:?}");
+    });
     // Only the loss of everything makes a directory new; the next test covers that.
-    assert!(
-        !test_size::is_full() || foretold[1..].iter().all(|&count| count >= 10),
-        "{foretold:?}"
-    );
+    if test_size::is_full() {
+        foretold[1..].iter().for_each(|count| count.assert_above(9));
+    }
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use raft_core::{Restored, Write};
 use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenErrorKind, WalError};
+use test_size::{quick_or_full, run_seeds};
 use wal_tests::history::{
     HEADERS, append, log_with_entries, persist_vote, restore_after_power_cut, segment_names,
 };
@@ -13,6 +14,8 @@ use wal_tests::hooks::{DiskHooks, HookedDisk};
 use wal_tests::model::Model;
 use wal_tests::snapshots::{CLUSTER, log_base, snapshot_content};
 use wal_tests::{Random, command_entry, config, open};
+
+use crate::tally::Tally;
 
 /// A directory with segments and snapshots, and its content.
 fn build_directory(seed: u64) -> (SimDisk, Restored) {
@@ -36,7 +39,7 @@ fn file_contents(disk: &SimDisk) -> BTreeMap<String, Vec<u8>> {
 /// A file that cannot be read now does not count as empty, missing or damaged.
 #[test]
 fn read_error_fails_open_and_changes_nothing() {
-    for seed in 0..4 {
+    run_seeds(quick_or_full(1, 4), |seed| {
         let (disk, restored) = build_directory(seed);
         let before = file_contents(&disk);
         let mut places = 0;
@@ -69,7 +72,7 @@ fn read_error_fails_open_and_changes_nothing() {
             places = place;
         }
         assert!(places > 8, "{places}");
-    }
+    });
 }
 
 /// After the first failure the log reports it once, and refuses all further writes.
@@ -159,8 +162,7 @@ impl DiskHooks for AfterRenameHook {
 /// the error. The next sync, for the log, succeeds and proves nothing.
 #[test]
 fn directory_sync_failure_on_other_thread_fails_log() {
-    let mut refused = 0;
-    for seed in 0..20 {
+    run_seeds(quick_or_full(8, 20), |seed| {
         let disk = SimDisk::new(seed);
         let meanwhile = Arc::new(AfterRenameHook::default());
         let between = HookedDisk::wrap(&disk, Arc::clone(&meanwhile));
@@ -178,15 +180,14 @@ fn directory_sync_failure_on_other_thread_fails_log() {
         for index in 3..20 {
             let write = Write::detached(None, None, vec![command_entry(index, 2, 900)]);
             if log.append(&[write]).and_then(|()| log.sync()).is_err() {
-                refused += 1;
                 break;
             }
             acknowledged = index;
         }
+        assert!(acknowledged < 19, "the log has gone on");
         let restored = restore_after_power_cut(&disk);
         assert!(restored.entries.len() as u64 >= acknowledged, "seed {seed}: {acknowledged}");
-    }
-    assert_eq!(refused, 20);
+    });
 }
 
 /// If the log cannot remove a file, it has failed, unless the disk is only full.
@@ -236,17 +237,17 @@ fn interrupted_read_of_bad_sector_is_retried() {
     let name = &segment_names(&disk)[1];
     assert!(disk.damage(name, &Damage::Unreadable { sector: 17 }));
     let lost = open(&disk.fork(1)).unwrap().restored.lost;
-    let mut interrupted = 0;
-    for seed in 0..20 {
+    let (seeds, interrupted) = (quick_or_full(4, 20), Tally::default());
+    run_seeds(seeds, |seed| {
         let fork = disk.fork(seed);
         fork.add_fault(
             FaultRule::new(Fault::Interrupted).on(&[Operation::Read]).always().one_in(2),
         );
         let opened = open(&fork).unwrap();
         assert_eq!(opened.restored.lost, lost, "seed {seed}");
-        interrupted += fork.stats().interruptions;
-    }
-    assert!(interrupted > 20, "{interrupted}");
+        interrupted.add(fork.stats().interruptions);
+    });
+    interrupted.assert_above(seeds);
 }
 
 /// The file itself looks intact: only the next one shows that more was written.

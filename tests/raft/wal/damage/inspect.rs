@@ -9,6 +9,7 @@ use raft_core::{
 use raft_wal::inspect::{Fate, FileKind, Inspector, Record, Start};
 use raft_wal::sim::{Damage, SimDisk};
 use raft_wal::{FORMAT_VERSION, OpenError};
+use test_size::{quick_or_full, run_seeds};
 use wal_tests::workload::{Workload, inspector};
 use wal_tests::{
     LogModel, Random, command_entry, config, configure, members, model_from_restored, node, open,
@@ -199,7 +200,7 @@ fn reported_record_offsets_match_file() {
 /// The records lead to the same state that a start restores.
 #[test]
 fn inspected_records_replay_to_restored_state() {
-    for seed in 0..20 {
+    run_seeds(quick_or_full(3, 20), |seed| {
         let disk = SimDisk::new(seed);
         let mut random = Random(seed);
         let mut twin = LogModel::default();
@@ -233,7 +234,7 @@ fn inspected_records_replay_to_restored_state() {
         }
         assert_eq!(told, model_from_restored(&open(&disk).unwrap().restored), "seed {seed}");
         assert_eq!(told, twin, "seed {seed}");
-    }
+    });
 }
 
 #[test]

@@ -157,7 +157,7 @@ fn interrupted_repair_reaches_same_result() {
         };
         let mut futures = 0;
         for fault in [Fault::PowerCut, Fault::Error] {
-            for place in 0.. {
+            for place in (0..).step_by(test_size::quick_or_full(3, 1)) {
                 let disk = disk.fork(place);
                 disk.inject(fault, place);
                 let opened = open(&disk);

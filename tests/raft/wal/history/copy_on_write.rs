@@ -1,13 +1,13 @@
 //! A full disk on a copy-on-write file system, where the space that the log has reserved is
 //! useless.
 
-use std::time::Instant;
-
 use raft_wal::sim::SimDisk;
 use raft_wal::{Space, WalError};
-use wal_tests::{LogModel, Random, TIMEOUT, model_from_restored, open};
+use test_size::{quick_or_full, run_seeds};
+use wal_tests::{LogModel, Random, model_from_restored, open, wait_until};
 
 use crate::history::space::{FullDiskWal, entry_write};
+use crate::tally::Tally;
 
 /// Whether the operation succeeded. The only possible error is lack of space.
 fn succeeded_unless_disk_full(outcome: &Result<(), WalError>) -> bool {
@@ -25,8 +25,8 @@ fn recover_model(disk: &SimDisk) -> LogModel {
 
 #[test]
 fn write_on_full_disk_is_atomic() {
-    let (mut kept, mut rolled) = (0, 0);
-    for seed in 0..test_size::share(200) {
+    let (seeds, kept, rolled) = (quick_or_full(2, 200), Tally::default(), Tally::default());
+    run_seeds(seeds, |seed| {
         let mut random = Random(seed);
         let disk = SimDisk::new(seed);
         disk.copy_on_write();
@@ -52,7 +52,7 @@ fn write_on_full_disk_is_atomic() {
             if synced {
                 states.drain(..states.len() - 1);
             }
-            kept += u64::from(!synced);
+            kept.add(!synced);
             if random.one_in(4) {
                 let (cut, killed) = (disk.fork(step), disk.fork(step));
                 cut.crash();
@@ -65,13 +65,11 @@ fn write_on_full_disk_is_atomic() {
         }
         disk.set_capacity(None);
         log.close().unwrap();
-        rolled += disk.names().iter().filter(|name| name.starts_with("segment-")).count();
+        rolled.add(disk.names().iter().filter(|name| name.starts_with("segment-")).count() as u64);
         assert!(recover_model(&disk) == *states.last().unwrap(), "seed {seed}");
-    }
-    assert!(
-        kept > test_size::share(1000) && rolled > test_size::share(400),
-        "{kept} syncs found no room, {rolled} segments"
-    );
+    });
+    kept.assert_above(5 * seeds);
+    rolled.assert_above(2 * seeds);
 }
 
 #[test]
@@ -86,11 +84,7 @@ fn write_blocks_on_full_disk_until_space_is_freed() {
     assert_eq!(full.wal.space(), Space::Low);
     full.disk.set_capacity(None);
     full.expect_durable();
-    let deadline = Instant::now() + TIMEOUT;
-    while full.wal.space() == Space::Low {
-        assert!(Instant::now() < deadline, "the disk stays full");
-        std::thread::yield_now();
-    }
+    wait_until("there is room", || full.wal.space() != Space::Low);
     full.append();
     full.wal.close().unwrap();
 }

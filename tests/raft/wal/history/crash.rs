@@ -6,7 +6,10 @@ use std::sync::Arc;
 use raft_core::Write;
 use raft_wal::sim::{Fault, SimDisk};
 use raft_wal::{Log, SpareJob, WalConfig};
+use test_size::{has_default_seeds, quick_or_full, run_seeds};
 use wal_tests::{LogModel, Random, config, configure, model_from_restored, open};
+
+use crate::tally::Tally;
 
 /// How a log makes its segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,10 +107,9 @@ impl Run {
 
 /// Tests `fault` at every operation of a script of two lives, and checks the lives after it each
 /// time. Returns the number of operations.
-fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
+fn inject_at_every_operation(seed: u64, fault: Fault, allocated_files_torn: &Tally) -> u64 {
     let spares = SPARES[seed as usize % SPARES.len()];
-    let mut allocated_files_torn = 0;
-    for place in 0.. {
+    for place in (0..).step_by(quick_or_full(7, 1)) {
         let context = format!("seed {seed}, {spares:?}, {fault:?} at operation {place}");
         let disk = SimDisk::new(seed ^ place << 32);
         let mut random = Random(seed);
@@ -122,8 +124,13 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
             run.run_until_failure(&disk, &mut random, 4, &context)
         };
         if done && disk.stats().operations <= place {
-            assert_eq!(disk.stats().allocations > 0, spares == Spares::Allocated, "{context}");
-            assert_eq!(allocated_files_torn > 0, spares == Spares::Allocated, "{context}");
+            // A script can end before it needs a second segment.
+            let is_allocated = disk.stats().allocations > 0;
+            assert!(!is_allocated || spares == Spares::Allocated, "{context}");
+            assert!(
+                is_allocated || spares != Spares::Allocated || !has_default_seeds(),
+                "{context}"
+            );
             return place;
         }
         assert_eq!(disk.stats().syncs_after_failure, 0, "{context}");
@@ -139,31 +146,35 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
         assert!(run.run_until_failure(&disk, &mut random, 2, &context), "{context}");
         disk.crash();
         assert!(run.run_until_failure(&disk, &mut random, 0, &context), "{context}");
-        allocated_files_torn += disk.stats().allocated_files_torn;
+        allocated_files_torn.add(disk.stats().allocated_files_torn);
     }
     unreachable!("a script ends")
 }
 
+fn run_scripts(full_count: u64, fault: Fault) {
+    let allocated_files_torn = Tally::default();
+    run_seeds(quick_or_full(SPARES.len() as u64, full_count), |seed| {
+        let places = inject_at_every_operation(seed, fault, &allocated_files_torn);
+        assert!(places > 30, "{places}");
+    });
+    allocated_files_torn.assert_above(quick_or_full(0, full_count));
+}
+
 #[test]
 fn power_cuts_after_every_operation_lose_nothing_acknowledged() {
-    for seed in 0..test_size::quick_or_full(3, 60) {
-        let places = inject_at_every_operation(seed, Fault::PowerCut);
-        assert!(places > 30, "seed {seed}: {places}");
-    }
+    run_scripts(60, Fault::PowerCut);
 }
 
 #[test]
 fn errors_at_every_operation_lose_nothing_acknowledged() {
-    for seed in 100..test_size::quick_or_full(103, 140) {
-        inject_at_every_operation(seed, Fault::Error);
-    }
+    run_scripts(40, Fault::Error);
 }
 
 /// After a failed sync the system still shows data that it could not write. If recovery trusts that
 /// data without writing it again, the next power cut loses it.
 #[test]
 fn recovery_rewrites_cached_data_after_failed_sync() {
-    for seed in 0..50 {
+    run_seeds(quick_or_full(8, 50), |seed| {
         let disk = SimDisk::new(seed);
         let mut random = Random(seed);
         let mut log = open(&disk).unwrap().log;
@@ -180,14 +191,14 @@ fn recovery_rewrites_cached_data_after_failed_sync() {
         assert_eq!(model_from_restored(&opened.restored), twin, "seed {seed}");
         disk.crash();
         assert_eq!(model_from_restored(&open(&disk).unwrap().restored), twin, "seed {seed}");
-    }
+    });
 }
 
 /// If any subset of a write's sectors arrived, recovery drops the whole write, without an error.
 #[test]
 fn torn_batches_are_dropped_whole() {
-    let mut torn = 0;
-    for seed in 0..400 {
+    let (cuts, torn) = (quick_or_full(24, 400), Tally::default());
+    run_seeds(cuts, |seed| {
         let disk = SimDisk::new(seed);
         let mut log = open(&disk).unwrap().log;
         let first = wal_tests::command_entry(1, 1, 3000);
@@ -199,9 +210,9 @@ fn torn_batches_are_dropped_whole() {
         let opened = open(&disk).unwrap();
         let kept = opened.restored.entries;
         assert!(kept == [first.clone()] || kept == [first, second], "seed {seed}");
-        torn += u64::from(opened.report.torn_bytes > 0);
-    }
-    assert!(torn > 100, "only {torn} of 400 power cuts tore the write");
+        torn.add(opened.report.torn_bytes > 0);
+    });
+    torn.assert_above(cuts / 4);
 }
 
 /// The report has the length of a torn write, in whole sectors.

@@ -1,11 +1,12 @@
 //! Tests of segments that are long enough for reading on two threads. The result must not depend on
 //! it.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use raft_core::Write;
 use raft_wal::sim::{Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenError, OpenedLog};
+use test_size::quick_or_full;
 use wal_tests::{LogModel, Random, config, configure, model_from_restored};
 
 const SEGMENTS: usize = 7;
@@ -20,7 +21,8 @@ fn segment_names(disk: &SimDisk) -> Vec<String> {
 }
 
 /// A closed log of several long segments, and its content.
-fn write_long_segments(disk: &SimDisk) -> LogModel {
+static WRITTEN: LazyLock<(SimDisk, LogModel)> = LazyLock::new(|| {
+    let disk = &SimDisk::new(1);
     let mut random = Random(5);
     let mut twin = LogModel::default();
     let mut log = open(disk).unwrap().log;
@@ -36,27 +38,25 @@ fn write_long_segments(disk: &SimDisk) -> LogModel {
     }
     log.close().unwrap();
     disk.restart();
-    twin
-}
+    (disk.clone(), twin)
+});
 
 #[test]
 fn parallel_scan_restores_entries_in_order() {
-    let disk = SimDisk::new(1);
-    let twin = write_long_segments(&disk);
-    let opened = open(&disk).unwrap();
-    assert!(model_from_restored(&opened.restored) == twin);
+    let (disk, twin) = &*WRITTEN;
+    let opened = open(&disk.fork(1)).unwrap();
+    assert!(model_from_restored(&opened.restored) == *twin);
     assert_eq!(opened.report.segments, SEGMENTS as u64);
     assert!(opened.report.bytes >= (SEGMENTS as u64) << 20);
 }
 
 #[test]
 fn parallel_scan_reports_first_unreadable_segment() {
-    let disk = SimDisk::new(2);
-    write_long_segments(&disk);
-    let names = segment_names(&disk);
+    let (disk, _) = &*WRITTEN;
+    let names = segment_names(disk);
     // Each file is opened once to see which segments it replaces, from the last to the first, and
     // once to be read.
-    for first in 0..SEGMENTS {
+    for first in (0..SEGMENTS).step_by(quick_or_full(3, 1)) {
         let disk = disk.fork(first as u64);
         for name in &names[first..] {
             let rule = FaultRule::new(Fault::Error).on(&[Operation::Open]).files(name);
@@ -71,10 +71,10 @@ fn parallel_scan_reports_first_unreadable_segment() {
 
 #[test]
 fn parallel_scan_ends_log_at_corruption() {
-    let disk = SimDisk::new(3);
-    let twin = write_long_segments(&disk);
+    let (disk, twin) = &*WRITTEN;
     // The last segment is not full.
-    for (number, name) in segment_names(&disk)[..SEGMENTS - 1].iter().enumerate() {
+    let names = &segment_names(disk)[..SEGMENTS - 1];
+    for (number, name) in names.iter().enumerate().step_by(quick_or_full(3, 1)) {
         let disk = disk.fork(number as u64);
         let mut content = disk.read(name).unwrap();
         content[300_000] ^= 1;
@@ -98,7 +98,7 @@ fn parallel_scan_ends_log_at_corruption() {
 /// the seal.
 #[test]
 fn oversized_write_gets_large_enough_segment() {
-    for bytes in (20_000..30_000).step_by(100) {
+    for bytes in (20_000..30_000).step_by(quick_or_full(700, 100)) {
         let disk = SimDisk::new(1);
         let mut log = wal_tests::open(&disk).unwrap().log;
         let entries =

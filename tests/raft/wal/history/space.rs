@@ -11,7 +11,10 @@ use raft_core::{
 };
 use raft_wal::sim::{Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Completion, Opened, Space, Wal};
-use wal_tests::{Random, TIMEOUT, command_entry, config, configure, members, node, open};
+use test_size::{run_seeds, share};
+use wal_tests::{
+    Random, TIMEOUT, command_entry, config, configure, members, node, open, wait_until,
+};
 use xxhash_rust::xxh3::xxh3_128;
 
 fn log_base(index: u64) -> LogBase {
@@ -203,7 +206,7 @@ fn snapshot_install_on_full_disk_leaves_space_for_votes() {
 /// fills up; and the log notices by itself when there is room again.
 #[test]
 fn votes_never_block_if_caller_applies_backpressure() {
-    for seed in 0..test_size::share(6) {
+    run_seeds(share(6), |seed| {
         let mut random = Random(seed);
         let mut full = FullDiskWal::with_sync_markers(SimDisk::new(seed), Duration::from_millis(1));
         let full_at = 20 + random.below(30);
@@ -236,12 +239,8 @@ fn votes_never_block_if_caller_applies_backpressure() {
         }
         assert_eq!(full.wal.stats().waits_for_space, 0, "seed {seed}");
         full.disk.set_capacity(None);
-        let deadline = Instant::now() + TIMEOUT;
-        while full.wal.room_bytes() < 2000 {
-            assert!(Instant::now() < deadline, "seed {seed}: no room");
-            std::thread::yield_now();
-        }
+        wait_until("there is room", || full.wal.room_bytes() >= 2000);
         full.append();
         full.wal.close().unwrap();
-    }
+    });
 }

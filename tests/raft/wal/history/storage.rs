@@ -2,8 +2,10 @@
 //! snapshots taken and installed, compaction, rewriting.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 
 use raft_wal::sim::{Fault, SimDisk};
+use test_size::{has_default_seeds, quick_or_full, run_seeds, share};
 use wal_tests::model::Model;
 use wal_tests::{Random, open};
 
@@ -48,15 +50,18 @@ fn run_until_failure(
 /// How often each action happened.
 type ActionCounts = BTreeMap<&'static str, u64>;
 
-fn add_counts(done: &mut ActionCounts, more: &ActionCounts) {
-    more.iter().for_each(|(what, count)| *done.entry(what).or_default() += count);
-}
-
-/// Checks that every kind of action was interrupted. A few chosen scripts need not include all.
-fn assert_all_actions_covered(done: &ActionCounts) {
-    if !test_size::is_full() || std::env::var_os("SCRIPTS").is_some() {
+/// Runs a script for each seed, and checks that the gate's scripts have every kind of action.
+fn run_scripts(full_count: u64, run: impl Fn(u64) -> ActionCounts + Sync) {
+    let done = Mutex::new(ActionCounts::new());
+    run_seeds(quick_or_full(1, full_count), |seed| {
+        for (what, count) in run(seed) {
+            *done.lock().unwrap().entry(what).or_default() += count;
+        }
+    });
+    if !test_size::is_full() || !has_default_seeds() {
         return;
     }
+    let done = done.into_inner().unwrap();
     for what in [
         "vote", "append", "truncate", "roll", "cut", "install", "compact", "drop", "rewrite",
         "mark", "spare", "scrub",
@@ -134,49 +139,29 @@ fn crash_with_every_unsynced_subset(seed: u64, subsets_max: usize) -> (usize, us
 
 #[test]
 fn acked_writes_survive_any_subset_of_unsynced_sectors() {
-    let mut touched = ActionCounts::new();
-    // Chosen scripts get all subsets, so that they replay a failure of the gate.
-    let subsets = if std::env::var_os("SCRIPTS").is_some() { 128 } else { test_size::share(128) };
-    for seed in seeds_from_env(4) {
-        let (futures, exhausted, done) = crash_with_every_unsynced_subset(seed, subsets);
-        assert!(
-            futures > test_size::share(1000) && exhausted > test_size::share(30),
-            "seed {seed}: {futures}, {exhausted}"
-        );
-        add_counts(&mut touched, &done);
-    }
-    assert_all_actions_covered(&touched);
+    run_scripts(4, |seed| {
+        let (futures, exhausted, done) = crash_with_every_unsynced_subset(seed, share(128));
+        let has_reached = futures > quick_or_full(10, 1000) && exhausted > share(30);
+        assert!(has_reached || !has_default_seeds(), "{futures}, {exhausted}");
+        done
+    });
 }
 
-/// The operations to interrupt. Chosen scripts get all, so that they replay a failure of the gate.
+/// The operations to interrupt.
 fn places() -> impl Iterator<Item = u64> {
-    let is_whole = test_size::is_full() || std::env::var_os("SCRIPTS").is_some();
-    (0..).step_by(if is_whole { 1 } else { 5 })
-}
-
-/// The number of scripts: `SCRIPTS=n`, from `FIRST_SEED=n` on.
-fn seeds_from_env(default: u64) -> std::ops::Range<u64> {
-    let number = |name| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
-    let first = number("FIRST_SEED").unwrap_or(0);
-    first..first + number("SCRIPTS").unwrap_or(test_size::share(default))
+    (0..).step_by(quick_or_full(11, 1))
 }
 
 #[test]
 fn power_cuts_after_every_operation_lose_nothing_acknowledged() {
-    let mut touched = ActionCounts::new();
-    for seed in seeds_from_env(12) {
+    run_scripts(12, |seed| {
         let (places, done) = inject_at_every_operation(seed, Fault::PowerCut);
-        assert!(places > 30, "seed {seed}: {places}");
-        add_counts(&mut touched, &done);
-    }
-    assert_all_actions_covered(&touched);
+        assert!(places > 30, "{places}");
+        done
+    });
 }
 
 #[test]
 fn errors_at_every_operation_lose_nothing_acknowledged() {
-    let mut touched = ActionCounts::new();
-    for seed in seeds_from_env(8) {
-        add_counts(&mut touched, &inject_at_every_operation(seed, Fault::Error).1);
-    }
-    assert_all_actions_covered(&touched);
+    run_scripts(8, |seed| inject_at_every_operation(seed, Fault::Error).1);
 }

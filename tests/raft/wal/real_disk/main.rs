@@ -9,10 +9,8 @@
 //! The tests need Linux; the power cuts need root, loop devices and perl, the others `strace`. If
 //! something is missing, the tests that need it are skipped with a message: see `missing`.
 //!
-//!     POWER_CUTS=5000 cargo test --release --test real_disk power
-//!                                          a campaign; the gate has 50
-//!     POWER_CUTS_SEED=17 …                 the writes, sizes and moments of one run again; what
-//!                                          the kernel had written by then is not in our hands
+//! A seed of the power cuts repeats the writes, sizes and moments. What the kernel had written by then
+//! differs from run to run.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
@@ -74,9 +72,12 @@ fn test_or_skip(name: &'static str, missing: &Option<String>, test: fn()) -> Tri
     let missing = missing.clone();
     Trial::ignorable_test(name, move || {
         if let Some(missing) = missing {
-            return Ok(Completion::ignored_with(missing));
+            eprintln!("{name} is skipped: {missing}");
+            return Ok(Completion::ignored());
         }
-        test();
+        // The command that replays a seed takes the name of the test from its thread.
+        let thread = std::thread::Builder::new().name(name.to_owned()).spawn(test).unwrap();
+        thread.join().map_err(|_| "it has panicked")?;
         Ok(Completion::Completed)
     })
 }

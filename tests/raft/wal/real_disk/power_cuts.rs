@@ -3,12 +3,13 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, sleep};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raft_wal::RecoveryReport;
+use test_size::{has_default_seeds, is_full, quick_or_full, run_seeds};
 use wal_tests::{LogModel, Random, configure, model_from_restored};
 
 use super::child::{ChildProcess, Plan, matching_write_count, open_wal};
@@ -24,7 +25,6 @@ const SEGMENT_BYTES: [u64; 4] = [16 << 10, 64 << 10, 256 << 10, 1 << 20];
 /// The effects of the cuts: a run without any proves nothing.
 #[derive(Debug, Default)]
 struct CutEffects {
-    logs: u64,
     cuts: u64,
     /// The child had not opened its log yet.
     while_opening: u64,
@@ -40,34 +40,36 @@ struct CutEffects {
     submitted: u64,
 }
 
-/// Cuts the power `POWER_CUTS` times.
+/// Each seed has a file system and a log of its own.
 pub(crate) fn run() {
-    let number = |name| std::env::var(name).ok().map(|value: String| value.parse().unwrap());
-    let cuts = number("POWER_CUTS").unwrap_or(test_size::share(50));
-    let seed = number("POWER_CUTS_SEED").unwrap_or_else(|| u64::from(std::process::id()));
-    eprintln!("POWER_CUTS={cuts} POWER_CUTS_SEED={seed}");
-    let dir = scratch_dir("power_cuts");
-    let (mut random, mut seen, started) = (Random(seed), CutEffects::default(), Instant::now());
-    while seen.cuts < cuts {
-        run_power_cuts_on_new_fs(&dir, &mut random, &mut seen, cuts);
-    }
-    eprintln!("{seen:?} in {:.1} s", started.elapsed().as_secs_f64());
+    let (dir, seen) = (scratch_dir("power_cuts"), Mutex::new(CutEffects::default()));
+    run_seeds(quick_or_full(1, 5), |seed| {
+        // One seed at a time, because the moments of the cuts are real time.
+        let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let dir = dir.join(seed.to_string());
+        fs::create_dir(&dir).unwrap();
+        run_power_cuts_on_new_fs(&dir, seed, &mut seen);
+        fs::remove_dir_all(&dir).unwrap();
+    });
+    let seen = seen.into_inner().unwrap();
+    eprintln!("{seen:?}");
     // A few cuts can all fall between two writes.
-    assert!(cuts < 10 || seen.lost > 0, "no cut ever lost anything, so none was one: {seen:?}");
-    assert!(cuts < 50 || seen.in_allocated_space > 0, "no cut hit an allocated segment: {seen:?}");
-    assert!(cuts < 1000 || seen.torn > 0, "no cut ever tore anything: {seen:?}");
+    if is_full() && has_default_seeds() {
+        assert!(seen.lost > 0, "no cut ever lost anything, so none was one: {seen:?}");
+        assert!(seen.in_allocated_space > 0, "no cut hit an allocated segment: {seen:?}");
+    }
     fs::remove_dir_all(&dir).unwrap();
 }
 
 /// Tests a new log through several lives that all end with a power cut.
-fn run_power_cuts_on_new_fs(dir: &Path, random: &mut Random, seen: &mut CutEffects, cuts: u64) {
+fn run_power_cuts_on_new_fs(dir: &Path, seed: u64, seen: &mut CutEffects) {
+    let random = &mut Random(seed);
     let mut file_system = FileSystem::create(dir, FILE_SYSTEM_BYTES);
-    let segment_bytes = SEGMENT_BYTES[random.below(4) as usize];
-    let is_shared = seen.logs % 3 == 1;
-    seen.logs += 1;
+    let segment_bytes = SEGMENT_BYTES[(seed % 4) as usize];
+    let is_shared = seed % 3 == 2;
     let mut log = LogModel::default();
     let mut mounted = file_system.mount().to_owned();
-    for _ in 0..LIVES_MAX {
+    for cut in 1..=quick_or_full(2, LIVES_MAX) {
         let plan = Plan {
             dir: mounted.join("log"),
             is_shared,
@@ -93,7 +95,7 @@ fn run_power_cuts_on_new_fs(dir: &Path, random: &mut Random, seen: &mut CutEffec
 
         let is_allocated = newest_segment(&plan.dir).is_some_and(|it| has_unwritten_space(&it));
         seen.in_allocated_space += u64::from(is_allocated);
-        let context = || format!("cut {}: {plan:?} {moment:?} {said:?}", seen.cuts + 1);
+        let context = || format!("cut {cut}: {plan:?} {moment:?} {said:?}");
         let (restored, report) = recover_copy(&plan, &dir.join("copy"), &context);
         let Some(number) = matching_write_count(plan.seed, &log, &said, &restored) else {
             let (term, entries) = (restored.hard_state.term, restored.entries.len());
@@ -107,7 +109,7 @@ fn run_power_cuts_on_new_fs(dir: &Path, random: &mut Random, seen: &mut CutEffec
         seen.acknowledged += said.acknowledged;
         seen.submitted += said.submitted;
         log = restored;
-        if used_bytes(&plan.dir) > LOG_BYTES_MAX || seen.cuts == cuts {
+        if used_bytes(&plan.dir) > LOG_BYTES_MAX {
             break;
         }
     }

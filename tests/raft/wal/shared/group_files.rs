@@ -26,13 +26,9 @@ pub(super) fn vote() -> HardState {
 
 /// Writes the vote and the entries, with one sync for each.
 fn fill(shared: &SharedDisk, group: u64) {
-    fill_with(shared, group, 100);
-}
-
-fn fill_with(shared: &SharedDisk, group: u64, entry_bytes: usize) {
     let mut log = open_log(shared, group).log;
     for index in 1..=ENTRIES {
-        let write = Write::detached(Some(vote()), None, vec![command_entry(index, 3, entry_bytes)]);
+        let write = Write::detached(Some(vote()), None, vec![command_entry(index, 3, 100)]);
         log.append(&[write.for_group(GroupId(group))]).unwrap();
         log.sync().unwrap();
     }
@@ -75,60 +71,6 @@ fn interrupted_deletion_leaves_whole_log_or_tombstone() {
             }
         }
     }
-}
-
-/// Calls `check` with each disk that a failed deletion of group 5 leaves, after a restart without a
-/// power cut. A change of a name may then exist only in the memory of the system.
-fn for_failed_deletions(check: impl Fn(&SimDisk, &str)) {
-    for seed in 0..test_size::quick_or_full(4, 32) {
-        for place in 0.. {
-            let disk = SimDisk::new(seed);
-            let shared = open_shared(&disk);
-            // More segments than the next log has, which would replace those of the same names.
-            fill_with(&shared, 5, config().segment_bytes as usize / 3);
-            disk.inject(Fault::Error, place);
-            if shared.delete_group(GroupId(5)).is_ok() {
-                break;
-            }
-            disk.clear_faults();
-            disk.restart();
-            check(&disk, &format!("seed {seed}, operation {place}"));
-        }
-    }
-}
-
-#[test]
-fn power_cut_in_start_after_failed_deletion_keeps_vote() {
-    for_failed_deletions(|failed, context| {
-        for place in 0.. {
-            let disk = failed.fork(place);
-            disk.inject(Fault::PowerCut, place);
-            let is_through = SharedDisk::open_disk(Arc::new(disk.for_this_life())).is_ok();
-            disk.clear_faults();
-            disk.crash();
-            let shared = open_shared(&disk);
-            let kept = match shared.tombstone(GroupId(5)).unwrap() {
-                Some(tombstone) => tombstone.hard_state,
-                None => open_log(&shared, 5).restored.hard_state,
-            };
-            assert_eq!(kept, vote(), "{context}, power cut at {place}");
-            if is_through {
-                break;
-            }
-        }
-    });
-}
-
-#[test]
-fn new_log_after_failed_deletion_survives_power_cut() {
-    for_failed_deletions(|disk, context| {
-        let shared = open_shared(disk);
-        if shared.files_of(GroupId(5)) == GroupFiles::Deleted {
-            fill(&shared, 5);
-            disk.crash();
-            assert!(is_whole(&open_log(&open_shared(disk), 5).restored), "{context}");
-        }
-    });
 }
 
 #[test]

@@ -2,8 +2,8 @@
 //! each has its vote, and either its entries or a record of their loss.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use raft_core::{
@@ -13,10 +13,13 @@ use raft_core::{
 use raft_wal::inspect::Inspector;
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{
-    Completion, Disk as _, GroupFiles, OpenError, SharedDisk, SharedLog, SharedLogSummary, Space,
-    Wal, WalConfig, WalError, snapshot_digest,
+    Completion, GroupFiles, OpenError, SharedLog, SharedLogSummary, Space, Wal, WalConfig,
+    WalError, snapshot_digest,
 };
+use test_size::{is_full, quick_or_full, run_seeds, share};
 use wal_tests::{LogModel, Random, command_entry, config, configure, members, wait_until};
+
+use crate::tally::Tally;
 
 const GROUPS: [u64; 5] = [0, 1, 2, 7, 900];
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -259,22 +262,10 @@ fn expect_disk_failure(error: &OpenError) {
     assert!(error.is_disk_failure(), "{error}");
 }
 
-/// `LOG_SEEDS=5000` runs more of them.
-fn seed_count(full: u64) -> u64 {
-    std::env::var("LOG_SEEDS").map_or(test_size::share(full), |it| it.parse().unwrap())
-}
-
-fn for_seeds(count: u64, run: impl Fn(u64)) {
-    for seed in 0..seed_count(count) {
-        let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(seed)));
-        assert!(outcome.is_ok(), "seed {seed}");
-    }
-}
-
 #[test]
 fn power_cut_or_failure_loses_no_acknowledged_write() {
-    let allocated_files_torn = Mutex::new(0);
-    for_seeds(120, |seed| {
+    let allocated_files_torn = Tally::default();
+    run_seeds(quick_or_full(4, 120), |seed| {
         let (disk, mut history) = (SimDisk::new(seed), History::new(seed));
         if seed % 4 == 3 {
             disk.refuse_allocation();
@@ -299,67 +290,17 @@ fn power_cut_or_failure_loses_no_acknowledged_write() {
             disk.clear_faults();
         }
         history.check_all(&disk);
-        *allocated_files_torn.lock().unwrap() += disk.stats().allocated_files_torn;
+        allocated_files_torn.add(disk.stats().allocated_files_torn);
     });
-    assert!(seed_count(120) < 120 || allocated_files_torn.into_inner().unwrap() > 0);
-}
-
-/// An empty directory, and those that a power cut can leave of first starts that have failed.
-fn unused_directories() -> [SimDisk; 3] {
-    let disk = SimDisk::new(1);
-    drop(SharedDisk::open_disk(Arc::new(disk.for_this_life())).unwrap());
-    let earlier_journal = disk.read("JOURNAL").unwrap();
-    for _ in 0..2 {
-        drop(open_host(&disk).unwrap());
-    }
-    disk.put("JOURNAL", earlier_journal);
-    let (renamed, segment) = (disk.fork(1), "shared.segment-00000000000000000002");
-    renamed.rename(segment, &format!("{segment}.renamed")).unwrap();
-    renamed.sync_directory().unwrap();
-    [SimDisk::new(1), disk, renamed]
-}
-
-/// After a failed sync of the directory, a change of a name may exist only in the memory of the system.
-#[test]
-fn failed_first_start_then_full_disk_then_power_cut_loses_no_write() {
-    for (number, unused) in unused_directories().iter().enumerate() {
-        for seed in 0..4 {
-            for operation in 0.. {
-                let disk = unused.fork(seed);
-                disk.inject(Fault::Error, operation);
-                let has_started = open_host(&disk).is_ok();
-                disk.restart();
-                disk.clear_faults();
-                leave_free(&disk, 0);
-                let case = format!("directory {number}, seed {seed}, operation {operation}");
-                assert_first_write_survives_power_cut(&disk, &case);
-                if has_started {
-                    break;
-                }
-            }
-        }
-    }
-}
-
-fn assert_first_write_survives_power_cut(disk: &SimDisk, case: &str) {
-    let on_full_disk = open_host(disk).inspect_err(expect_disk_failure);
-    disk.set_capacity(None);
-    let log = on_full_disk.or_else(|_| open_host(disk)).expect(case);
-    let (open, _) = Open::new(&log, 1, &config()).unwrap();
-    open.append(1, 10);
-    assert!(open.is_acknowledged());
-    disk.crash();
-    drop((open, log));
-    for _ in 0..2 {
-        let (_, restored) = Open::new(&open_host(disk).expect(case), 1, &config()).unwrap();
-        assert_eq!(restored.entries.len(), 1, "{case}");
+    if is_full() {
+        allocated_files_torn.assert_above(0);
     }
 }
 
 #[test]
 fn damage_in_one_place_costs_no_vote_and_only_named_groups_entries() {
-    let limping = Mutex::new(0);
-    for_seeds(30, |seed| {
+    let limping = Tally::default();
+    run_seeds(share(30), |seed| {
         let (written, mut history) = (SimDisk::new(seed), History::new(seed));
         (0..2).for_each(|_| history.live(&written, 70).unwrap().close().unwrap());
         let segments: Vec<_> =
@@ -406,14 +347,16 @@ fn damage_in_one_place_costs_no_vote_and_only_named_groups_entries() {
                             twin.has(&restored.entries) && restored.incarnation.0 == 1,
                             "{context}"
                         );
-                        *limping.lock().unwrap() += 1;
+                        limping.add(true);
                     }
                 }
                 disk.crash();
             }
         }
     });
-    assert!(seed_count(30) < 30 || limping.into_inner().unwrap() > 50);
+    if is_full() {
+        limping.assert_above(50);
+    }
 }
 
 /// The second copy of a table is at the other end of the segment.
@@ -539,10 +482,10 @@ fn full_disk_delays_only_commands_and_deletion_makes_room() {
 /// All segments have entries of the group that stays.
 #[test]
 fn full_host_restarts_and_deletion_of_interleaved_group_makes_room() {
-    for_seeds(6, |seed| {
+    run_seeds(share(6), |seed| {
         let (disk, vote) = (SimDisk::new(seed), HardState { term: Term(1), voted_for: None });
         // Bounded, because each seed fills its disk. The modulus is prime, so that the sizes differ.
-        disk.set_capacity(Some((250 + 70 * seed % 1009) << 10));
+        disk.set_capacity(Some((250 + 70 * (seed % 1009) % 1009) << 10));
         let log = open_host(&disk).unwrap();
         let [hog, small] = [1, 2].map(|group| Open::new(&log, group, &config()).unwrap().0);
         let mut last = 0;

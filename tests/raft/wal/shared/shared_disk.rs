@@ -8,7 +8,10 @@ use std::sync::Arc;
 use raft_core::GroupId;
 use raft_wal::sim::{Fault, SimDisk};
 use raft_wal::{Disk, DiskFile, JOURNAL_HALF_BYTES_MIN, OpenError, SharedDisk};
+use test_size::{quick_or_full, run_seeds};
 use wal_tests::Random;
+
+use crate::tally::Tally;
 
 const GROUPS: [u64; 3] = [0, 1, 7];
 const NAMES: [&str; 4] = ["one", "two", "three", "four"];
@@ -285,8 +288,8 @@ fn open_shared_disk(disk: &SimDisk) -> Result<Boot, OpenError> {
 /// Lives end by a power cut, a failure or a normal stop, and starts are interrupted too.
 #[test]
 fn synced_file_data_survives_any_shutdown() {
-    let mut syncs = 0;
-    for seed in 0..test_size::share(400) {
+    let (seeds, syncs) = (quick_or_full(4, 400), Tally::default());
+    run_seeds(seeds, |seed| {
         let disk = SimDisk::new(seed);
         let mut model = Model::new(seed);
         let (mut end, mut mends) = (BootEnd::InOrder, false);
@@ -315,7 +318,7 @@ fn synced_file_data_survives_any_shutdown() {
             let fault = if model.random.one_in(3) { Fault::Error } else { Fault::PowerCut };
             disk.inject(fault, model.random.below(600));
             let failed = (0..300).any(|_| model.run_random_operation(&mut life).is_err());
-            syncs += life.shared.stats().syncs;
+            syncs.add(life.shared.stats().syncs);
             let after_failure = disk.stats().syncs_after_failure - synced_before;
             assert!(after_failure == 0 || mends, "{context}: {after_failure}");
             if failed {
@@ -337,6 +340,6 @@ fn synced_file_data_survives_any_shutdown() {
                 disk.inject(start_fault, model.random.below(30));
             }
         }
-    }
-    assert!(syncs > test_size::share(50_000), "{syncs}");
+    });
+    syncs.assert_above(125 * seeds);
 }

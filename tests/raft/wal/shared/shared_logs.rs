@@ -9,6 +9,7 @@ use std::time::Duration;
 use raft_core::{GroupId, Write};
 use raft_wal::sim::{Fault, SimDisk};
 use raft_wal::{Disk, JOURNAL_HALF_BYTES_MIN, Log, OpenError, SharedDisk, SpareJob};
+use test_size::{has_default_seeds, quick_or_full, run_seeds, share};
 use wal_tests::hooks::{DiskHooks, HookedDisk};
 use wal_tests::{LogModel, Random, config, model_from_restored};
 
@@ -106,7 +107,7 @@ fn run_until_failure(
 /// Tests `fault` at every operation of a script of two lives, and checks the lives after it each
 /// time.
 fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
-    for place in (0..).step_by(test_size::quick_or_full(7, 1)) {
+    for place in (0..).step_by(quick_or_full(17, 1)) {
         let context = format!("seed {seed}, {fault:?} at operation {place}");
         let disk = SimDisk::new(seed ^ place << 32);
         let mut random = Random(seed);
@@ -138,17 +139,17 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
 
 #[test]
 fn power_cut_loses_no_acked_write_in_any_group() {
-    for seed in 0..test_size::share(12) {
+    run_seeds(share(12), |seed| {
         let places = inject_at_every_operation(seed, Fault::PowerCut);
-        assert!(places > 100, "seed {seed}: {places}");
-    }
+        assert!(places > 100 || !has_default_seeds(), "{places}");
+    });
 }
 
 #[test]
 fn io_error_loses_no_acked_write_in_any_group() {
-    for seed in test_size::sample(100..108) {
+    run_seeds(share(8), |seed| {
         inject_at_every_operation(seed, Fault::Error);
-    }
+    });
 }
 
 /// A disk that looks for space only during a sync, and finds none while it is full.

@@ -86,7 +86,7 @@ fn passing_read_error_in_any_sector_costs_no_entry() {
 fn passing_read_error_in_interrupted_start_costs_no_entry() {
     let written = host_with(1, 20_000);
     for interruption in INTERRUPTIONS {
-        for step in 0..STEPS {
+        for step in (0..STEPS).step_by(test_size::quick_or_full(4, 1)) {
             let disk = written.fork(step);
             with_unreadable_sector(&disk, &segments(&disk)[0], 20, || {
                 interrupt_start(&disk, interruption, step);
@@ -305,8 +305,8 @@ fn leave_least_room(old: &SimDisk, check: impl Fn(&SimDisk)) {
 
 #[test]
 fn import_has_room_for_all_groups_or_leaves_separate_logs() {
-    let cases = [&[50, 1, 1][..], &[4; 12], &[30, 30, 30, 30], &[3, 20, 3, 7, 3, 20]];
-    for lengths in cases.into_iter().take(test_size::quick_or_full(2, cases.len())) {
+    let cases = [&[4; 12][..], &[50, 1, 1], &[30, 30, 30, 30], &[3, 20, 3, 7, 3, 20]];
+    for lengths in cases.into_iter().take(test_size::quick_or_full(1, cases.len())) {
         let old = separate_logs(lengths);
         leave_least_room(&old, |disk| drop(open_shared(disk)));
         for _ in 0..2 {
@@ -324,7 +324,7 @@ fn import_with_least_room_survives_interruption_at_any_step() {
         wal_tests::open(disk).unwrap();
     });
     for (fault, loses_power) in INTERRUPTIONS {
-        for step in test_size::sample(0..130) {
+        for step in test_size::quick_or_full(vec![33, 99], Vec::from_iter(0..130)) {
             let (disk, context) = (old.fork(step), format!("{fault:?} at {step}"));
             disk.inject(fault, step);
             drop(open_host(&disk).and_then(|log| Open::new(&log, 0, &config())));

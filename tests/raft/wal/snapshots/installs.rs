@@ -173,7 +173,7 @@ fn snapshot_install_is_atomic_under_power_cuts() {
         if log.append(&[write]).and_then(|()| log.sync()).is_ok() {
             break;
         }
-        for cut in disk.power_cuts(64, place) {
+        for cut in disk.power_cuts(test_size::quick_or_full(8, 64), place) {
             let restored = open(&cut.disk).unwrap().restored;
             let context = format!("operation {place}, with {:?}", cut.survived);
             let base = restored.base.position.index.0;

@@ -6,12 +6,19 @@ use std::io::Write as _;
 
 use raft_wal::sim::{Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{OpenedLog, WalError};
+use test_size::{quick_or_full, run_seeds};
 use wal_tests::history::{
     append, corrupt_file, entries_after, install_snapshot, newest_snapshot, persist_vote,
     receive_snapshot, segment_names, take_snapshot,
 };
 use wal_tests::open;
 use wal_tests::snapshots::{CLUSTER, log_base, snapshot, snapshot_content};
+
+use crate::tally::Tally;
+
+fn seed_count() -> u64 {
+    quick_or_full(8, 40)
+}
 
 /// A life that ends just after it has renamed a snapshot.
 fn snapshot_with_failed_dir_sync(disk: &SimDisk, index: u64) {
@@ -41,8 +48,8 @@ fn power_cut_loses_entries(disk: &SimDisk) -> bool {
 
 #[test]
 fn segment_quarantine_requires_durable_snapshot() {
-    let mut lost = 0;
-    for seed in 0..test_size::quick_or_full(16, 40) {
+    let lost = Tally::default();
+    run_seeds(seed_count(), |seed| {
         let disk = SimDisk::new(seed);
         let mut log = open(&disk).unwrap().log;
         persist_vote(&mut log, 2);
@@ -50,17 +57,17 @@ fn segment_quarantine_requires_durable_snapshot() {
         drop(log);
         snapshot_with_failed_dir_sync(&disk, 20);
         corrupt_file(&disk, &segment_names(&disk)[0]);
-        lost += usize::from(power_cut_loses_entries(&disk));
+        lost.add(power_cut_loses_entries(&disk));
         assert_survives_power_cuts(&disk, 25, &format!("seed {seed}"));
-    }
-    assert!(lost > 1, "{lost}");
+    });
+    lost.assert_above(quick_or_full(0, 1));
 }
 
 /// The log begins after the first snapshot, which was installed.
 #[test]
 fn snapshot_quarantine_requires_durable_replacement() {
-    let mut lost = 0;
-    for seed in 0..test_size::quick_or_full(16, 40) {
+    let lost = Tally::default();
+    run_seeds(seed_count(), |seed| {
         let disk = SimDisk::new(seed);
         let mut log = open(&disk).unwrap().log;
         receive_snapshot(log.snapshots(), &snapshot(20));
@@ -70,16 +77,16 @@ fn snapshot_quarantine_requires_durable_replacement() {
         let installed = newest_snapshot(&disk);
         snapshot_with_failed_dir_sync(&disk, 30);
         corrupt_file(&disk, &installed);
-        lost += usize::from(power_cut_loses_entries(&disk));
+        lost.add(power_cut_loses_entries(&disk));
         assert_survives_power_cuts(&disk, 40, &format!("seed {seed}"));
-    }
-    assert!(lost > 1, "{lost}");
+    });
+    lost.assert_above(quick_or_full(0, 1));
 }
 
 /// The store keeps two snapshots, and each start finds three.
 #[test]
 fn old_snapshot_removal_requires_durable_successor() {
-    for seed in 0..test_size::quick_or_full(16, 40) {
+    run_seeds(seed_count(), |seed| {
         let disk = SimDisk::new(seed);
         let mut log = open(&disk).unwrap().log;
         persist_vote(&mut log, 2);
@@ -94,7 +101,7 @@ fn old_snapshot_removal_requires_durable_successor() {
         }
         assert_survives_power_cuts(&disk, 60, &format!("seed {seed}"));
         assert_eq!(disk.names().iter().filter(|name| name.starts_with("snapshot-")).count(), 2);
-    }
+    });
 }
 
 /// Removing files to free space must not fail for lack of space.
@@ -137,8 +144,8 @@ fn start_on_full_disk_keeps_old_snapshots() {
 
 #[test]
 fn segment_removal_requires_durable_snapshot() {
-    let mut forgotten = 0;
-    for seed in 0..test_size::quick_or_full(16, 40) {
+    let forgotten = Tally::default();
+    run_seeds(seed_count(), |seed| {
         let disk = SimDisk::new(seed);
         for (index, range) in [(10, 1..=15), (20, 16..=25)] {
             let mut log = open(&disk).unwrap().log;
@@ -151,10 +158,10 @@ fn segment_removal_requires_durable_snapshot() {
         assert_eq!(log.snapshots().held(), [snapshot(10), snapshot(20)], "seed {seed}");
         let cut = disk.after_power_cut(seed, |_| true);
         let is_snapshot = |name: &&String| name.starts_with("snapshot-");
-        forgotten += usize::from(cut.names().iter().filter(is_snapshot).count() == 0);
+        forgotten.add(cut.names().iter().filter(is_snapshot).count() == 0);
         log.compact(&log_base(CLUSTER, 20)).unwrap();
         disk.crash();
         assert_survives_power_cuts(&disk, 25, &format!("seed {seed}"));
-    }
-    assert!(forgotten > 1, "{forgotten}");
+    });
+    forgotten.assert_above(quick_or_full(0, 1));
 }

@@ -36,11 +36,13 @@ use raft_wal::{Log, OpenError, OpenedLog, SEGMENT_BYTES_MIN, WalConfig};
 /// The time after which a test gives up waiting for the log's threads.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
+const POLL_INTERVAL: Duration = Duration::from_micros(500);
+
 pub fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !is_so() {
         assert!(Instant::now() < deadline, "waited for ever: {what}");
-        std::thread::yield_now();
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
