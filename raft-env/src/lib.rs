@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 mod disk;
+#[cfg(unix)]
+#[doc(hidden)]
+pub mod durable;
 mod environment;
 #[cfg(feature = "tokio")]
 pub mod net;

@@ -13,7 +13,7 @@ pub fn export(existing: &impl StateMachine, directory: &Path) -> io::Result<()> 
     let whole = writer.into_inner()?;
     whole.as_file().sync_all()?;
     whole.persist(directory.join("initial.snapshot"))?;
-    Ok(())
+    File::open(directory)?.sync_all()
 }
 
 /// Creates the data directory of one of the first members.

@@ -10,6 +10,7 @@ use std::{fs, io};
 
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::model::{Action, Command};
+use raft_env::durable;
 use raft_grpc::{Consistency, LogIndex, RaftHandle, ReadError, SnapshotId};
 use tokio::sync::watch;
 
@@ -159,7 +160,7 @@ fn delete_quarantined(dir: &Path, keeps_segments: bool) -> io::Result<()> {
             _ => {}
         }
     }
-    simulated.map_or_else(|| fs::File::open(dir)?.sync_all(), |disk| disk.sync_directory())?;
+    simulated.map_or_else(|| durable::sync_directory(dir), |disk| disk.sync_directory())?;
     if kept.is_empty() {
         return Ok(());
     }

@@ -17,6 +17,7 @@ use leaderboard_app_state::backup::Head;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::model::EntryId;
 use leaderboard_app_state::snapshot::{self, Contents};
+use raft_env::durable::Draft;
 use raft_grpc::{
     Backup, Inspector, NodeConfig, NodeId, RescueError, rescue_backup, restore_backup,
 };
@@ -30,7 +31,7 @@ use self::missing_logs::BackupSource;
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::client::download::{
-    BUFFER_BYTES, PRIVATE, PartialFile, download, download_to_stdout, file_failure, recreate_file,
+    BUFFER_BYTES, PRIVATE, PartialFile, download, download_to_stdout, file_failure,
 };
 use crate::client::request_error::RequestError;
 use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
@@ -240,27 +241,23 @@ fn verify_archive(dir: &Path) -> Result<(), Failure> {
 
 fn save_offline(
     file: &Path,
-    write: impl FnOnce(&Path) -> Result<(), Failure>,
+    write: impl FnOnce(&PartialFile) -> Result<BufWriter<Draft<'static>>, Failure>,
 ) -> Result<(), Failure> {
     if file == Path::new("-") {
         let message = "with --data-dir or --archive, FILE must be a file".to_owned();
         return Err(Failure { exit_code: BAD_USAGE, message });
     }
-    let new = PartialFile::for_path(file)?;
-    let written = write(&new.incomplete);
-    new.finish(written, verify)
+    let new = PartialFile::for_path(file, PRIVATE)?;
+    new.finish(write(&new)?, verify)
 }
 
 fn write_file(
-    to: &Path,
+    to: &PartialFile,
     content: impl FnOnce(&mut dyn io::Write) -> io::Result<()>,
-) -> Result<(), Failure> {
-    let write = || {
-        let mut file = BufWriter::new(recreate_file(to, PRIVATE)?);
-        content(&mut file)?;
-        file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()
-    };
-    write().map_err(|error| file_failure(to, &error))
+) -> Result<BufWriter<Draft<'static>>, Failure> {
+    let mut file = to.create()?;
+    content(&mut file).map_err(|error| to.write_failure(&error))?;
+    Ok(file)
 }
 
 async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestError> {
@@ -337,7 +334,7 @@ fn verify(file: &Path) -> Result<String, Failure> {
 }
 
 /// Writes a backup of what a stopped node has on its disk.
-fn save_from_data_dir(dir: &Path, to: &Path) -> Result<(), Failure> {
+fn save_from_data_dir(dir: &Path, to: &PartialFile) -> Result<BufWriter<Draft<'static>>, Failure> {
     let read = || {
         let inspector = Inspector::open(dir)?;
         let bar = progress::byte_progress_bar("reading", inspector.bytes().ok());

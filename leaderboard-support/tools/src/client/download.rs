@@ -1,8 +1,6 @@
 //! Long answers of nodes, to a file or to standard output.
 
-use std::fs::{self, File};
 use std::io::{self, BufWriter, Read as _, Seek as _, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -12,6 +10,7 @@ use http_body::Body as _;
 use leaderboard_app_http::body::Body;
 use leaderboard_app_http::headers::EXPORT_ROWS;
 use leaderboard_app_score_files::{Format, RowCounter};
+use raft_env::durable::{self, Draft};
 
 use super::failover::RetryPolicy;
 use super::request_error::RequestError;
@@ -32,48 +31,44 @@ pub(crate) const PRIVATE: u32 = 0o600;
 /// The mode of a file whose readers the umask decides.
 pub(crate) const ORDINARY: u32 = 0o666;
 
-/// Creates a file in place of any other, which would keep its mode and its readers.
-pub(crate) fn recreate_file(file: &Path, mode: u32) -> io::Result<File> {
-    let _ = fs::remove_file(file); // If it stays, the next line fails.
-    File::options().write(true).create_new(true).mode(mode).open(file)
-}
-
 /// A new file, which gets its name when it is complete.
 pub(crate) struct PartialFile<'a> {
     file: &'a Path,
-    pub(crate) incomplete: PathBuf,
+    incomplete: PathBuf,
+    mode: u32,
 }
 
 impl<'a> PartialFile<'a> {
-    pub(crate) fn for_path(file: &'a Path) -> Result<Self, Failure> {
+    pub(crate) fn for_path(file: &'a Path, mode: u32) -> Result<Self, Failure> {
         if file.exists() {
             let why = "it already exists: choose another name, or remove it";
             return Err(file_failure(file, &io::Error::new(io::ErrorKind::AlreadyExists, why)));
         }
         let mut name = file.file_name().unwrap_or_default().to_owned();
         name.push(".incomplete");
-        Ok(Self { file, incomplete: file.with_file_name(name) })
+        Ok(Self { file, incomplete: file.with_file_name(name), mode })
     }
 
-    /// Gives the file its name if it was `written`, and `check` has read it and described it.
+    /// Begins the file, or begins it again.
+    pub(crate) fn create(&self) -> Result<BufWriter<Draft<'static>>, Failure> {
+        let draft = Draft::create(&self.incomplete, self.file, self.mode);
+        draft.map(BufWriter::new).map_err(|error| self.write_failure(&error))
+    }
+
+    pub(crate) fn write_failure(&self, error: &io::Error) -> Failure {
+        file_failure(&self.incomplete, error)
+    }
+
+    /// Gives the file its name, once `check` has read it and described it.
     pub(crate) fn finish(
-        self,
-        written: Result<(), Failure>,
+        &self,
+        written: BufWriter<Draft>,
         check: impl FnOnce(&Path) -> Result<String, Failure>,
     ) -> Result<(), Failure> {
-        let Self { file, incomplete } = self;
-        let failed = |error: io::Error| file_failure(file, &error);
-        let written = written.and_then(|()| check(&incomplete));
-        let about = written.inspect_err(|_| drop(fs::remove_file(&incomplete)))?;
-        fs::rename(&incomplete, file).map_err(failed)?;
-        let parent = file.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let parent = File::open(parent.unwrap_or(Path::new(".")));
-        parent.and_then(|dir| dir.sync_all()).map_err(|error| {
-            failed(io::Error::other(format!(
-                "the file is complete, but a crash could still lose it: cannot sync its directory \
-                 ({error}). Some network shares can't; save to a local disk, and copy the file"
-            )))
-        })?;
+        let file = self.file;
+        let draft = written.into_inner().map_err(|it| self.write_failure(it.error()))?;
+        let about = check(&self.incomplete)?;
+        durable::publish([draft]).map_err(|error| file_failure(file, &error))?;
         print_line(&format!("{}: {about}", file.display()));
         Ok(())
     }
@@ -87,12 +82,11 @@ pub(crate) async fn download(
     mode: u32,
     check: impl FnOnce(&Path) -> Result<String, Failure>,
 ) -> Result<(), RequestError> {
-    let new = PartialFile::for_path(file).map_err(RequestError::Failed)?;
+    let new = PartialFile::for_path(file, mode).map_err(RequestError::Failed)?;
     let fetched = client.try_endpoints(RetryPolicy::UntilAnswered, |endpoint, limit| {
-        download_from(client, endpoint, path, &new.incomplete, mode, limit)
+        download_from(client, endpoint, path, &new, limit)
     });
-    fetched.await.map_err(report_cut).inspect_err(|_| drop(fs::remove_file(&new.incomplete)))?;
-    new.finish(Ok(()), check).map_err(RequestError::Failed)
+    new.finish(fetched.await.map_err(report_cut)?, check).map_err(RequestError::Failed)
 }
 
 /// The error after all addresses were tried, which is not that none answers if one has begun to.
@@ -151,20 +145,18 @@ async fn download_from(
     client: &Client,
     endpoint: &str,
     path: &str,
-    to: &Path,
-    mode: u32,
+    to: &PartialFile<'_>,
     limit: Duration,
-) -> Result<(), RequestError> {
+) -> Result<BufWriter<Draft<'static>>, RequestError> {
     let mut download = Download::open(client, endpoint, path, limit).await?;
-    let failed = |error: io::Error| RequestError::Failed(file_failure(to, &error));
-    let mut file = BufWriter::new(recreate_file(to, mode).map_err(failed)?);
+    let failed = |error: io::Error| RequestError::Failed(to.write_failure(&error));
+    let mut file = to.create().map_err(RequestError::Failed)?;
     let bar = progress::byte_progress_bar("saving", download.body.size_hint().exact());
     while let Some(frame) = download.next_piece().await? {
         file.write_all(&frame).map_err(failed)?;
         bar.inc(frame.len() as u64);
     }
-    let file = file.into_inner().map_err(|error| failed(error.into_error()))?;
-    file.sync_all().map_err(failed)
+    Ok(file)
 }
 
 /// How much of an export waits in memory until it is complete. The rest waits in a temporary file.

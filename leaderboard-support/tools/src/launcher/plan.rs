@@ -2,16 +2,16 @@
 
 use std::ffi::OsString;
 use std::fmt;
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use leaderboard_app_http::listen::ListenAddress;
 use leaderboard_app_http::protection::Origin;
 use raft_core::NodeId;
+use raft_env::durable::{self, Draft};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
@@ -33,6 +33,8 @@ const CLUSTER: &str = "leaderboard";
 /// How long certificates are valid; there are new ones at every start.
 const CERTIFICATE_DAYS: u32 = 365;
 
+const NODES_MAX: u16 = 9;
+
 /// The file with the number of nodes that the data belongs to.
 const NODES_FILE: &str = "nodes";
 
@@ -50,7 +52,7 @@ const LAUNCHER_FILE: &str = "launcher";
 pub struct ClusterArgs {
     /// Number of nodes, from 1 to 9
     #[arg(long, value_name = "COUNT", default_value_t = 3,
-          value_parser = clap::value_parser!(u16).range(1..=9))]
+          value_parser = clap::value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: u16,
     /// Directory for data and logs, which stay between runs [default: leaderboard/cluster in $XDG_DATA_HOME or
     /// ~/.local/share]
@@ -281,7 +283,7 @@ impl Plan {
     /// Locks the data directory: only one launcher at a time may use it.
     fn lock_data_dir(&self) -> Result<File, String> {
         let shown = self.data_dir.display();
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.data_dir).map_err(|error| {
+        durable::create_directory(&self.data_dir, 0o700).map_err(|error| {
             format!("cannot create {shown}: {error}; choose another --data-dir")
         })?;
         let path = self.data_dir.join(LAUNCHER_FILE);
@@ -315,19 +317,26 @@ impl Plan {
     fn check_cluster_size(&self) -> Result<(), String> {
         let shown = self.data_dir.display();
         let file = self.data_dir.join(NODES_FILE);
-        match std::fs::read_to_string(&file) {
-            Ok(nodes) if nodes.trim() == self.nodes.to_string() => Ok(()),
-            Ok(nodes) => Err(format!(
-                "{shown} holds a cluster of {} nodes: give --nodes {}, or another --data-dir",
-                nodes.trim(),
-                nodes.trim()
-            )),
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                std::fs::write(&file, format!("{}\n", self.nodes))
-                    .map_err(|error| format!("cannot write {}: {error}", file.display()))
-            }
-            Err(error) => Err(format!("cannot read {}: {error}", file.display())),
+        let (noted, has_file) = match std::fs::read_to_string(&file) {
+            Ok(text) => (text.trim().parse().ok(), true),
+            Err(error) if error.kind() == ErrorKind::NotFound => (None, false),
+            Err(error) => return Err(format!("cannot read {}: {error}", file.display())),
+        };
+        // A power cut can have emptied the file of an earlier release.
+        let has_run =
+            |&id: &u16| self.node_dir(id).exists() || self.log_path(Member::Node(id)).exists();
+        let size = noted.or_else(|| (1..=NODES_MAX).rfind(has_run).filter(|_| has_file));
+        if let Some(size) = size.filter(|&it| it != self.nodes) {
+            return Err(format!(
+                "{shown} holds a cluster of {size} nodes: give --nodes {size}, or another --data-dir"
+            ));
         }
+        if noted.is_some() {
+            return Ok(());
+        }
+        Draft::create(&file.with_extension("new"), &file, 0o666)
+            .and_then(|it| it.publish_with(format!("{}\n", self.nodes).as_bytes()))
+            .map_err(|error| format!("cannot write {}: {error}", file.display()))
     }
 
     pub(crate) fn node_ids(&self) -> impl Iterator<Item = u16> + use<> {
@@ -623,6 +632,23 @@ mod tests {
         }
         let error = plan("5").lock_data_dir().expect_err("another size");
         assert!(error.contains("--nodes 3"), "{error}");
+    }
+
+    #[test]
+    fn empty_nodes_file_gets_size_from_node_directories() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let plan = |nodes| parse_plan_in(dir.path(), &["--nodes", nodes]).expect("it can run");
+        let file = dir.path().join(NODES_FILE);
+        std::fs::write(&file, "").unwrap();
+        plan("5").lock_data_dir().expect("no node has run");
+        std::fs::write(&file, "").unwrap();
+        (1..=3).for_each(|id| std::fs::create_dir(plan("3").node_dir(id)).unwrap());
+        for other in ["1", "5"] {
+            let error = plan(other).lock_data_dir().expect_err("another size");
+            assert!(error.contains("--nodes 3"), "{error}");
+        }
+        plan("3").lock_data_dir().expect("it can run");
+        assert_eq!(std::fs::read_to_string(file).unwrap(), "3\n");
     }
 
     #[test]

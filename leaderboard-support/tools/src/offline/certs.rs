@@ -2,9 +2,8 @@
 //! node, for TLS between nodes, and one for TLS with clients (`clients`).
 
 use std::collections::BTreeSet;
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -13,6 +12,7 @@ use leaderboard_app_http::advice::{
     Argument::{Named, Positional},
 };
 use leaderboard_app_http::protection::{CertificateFiles, read_validity};
+use raft_env::durable::{self, Draft};
 use raft_grpc::{ConfigError, NodeId, TlsError, TlsFiles};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -169,7 +169,8 @@ pub fn make(args: &CertsArgs) -> Result<bool, CertsError> {
             return Err(CertsError::Exists(file));
         }
     }
-    fs::create_dir_all(out).map_err(|source| CertsError::File { file: out.clone(), source })?;
+    let failed = |source| CertsError::File { file: out.clone(), source };
+    durable::create_directory(out, 0o777).map_err(failed)?;
     let mut drafts = StagedFiles::default();
     let (authority, is_new) = Authority::open(out, cluster, &mut drafts)?;
     let ca = if is_new { staging_path(&ca_cert_path(out)) } else { ca_cert_path(out) };
@@ -203,7 +204,7 @@ pub fn make(args: &CertsArgs) -> Result<bool, CertsError> {
             source,
         })?;
     }
-    drafts.publish()?;
+    durable::publish(drafts.0).map_err(failed)?;
     Ok(is_new)
 }
 
@@ -321,7 +322,7 @@ const PUBLIC: u32 = 0o644;
 
 /// New files, kept beside their final places until all are valid. Dropping this removes them.
 #[derive(Default)]
-struct StagedFiles(Vec<PathBuf>);
+struct StagedFiles(Vec<Draft<'static>>);
 
 fn staging_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
@@ -332,32 +333,10 @@ fn staging_path(path: &Path) -> PathBuf {
 impl StagedFiles {
     fn write(&mut self, path: &Path, content: &str, mode: u32) -> Result<(), CertsError> {
         let file = staging_path(path);
-        let _ = fs::remove_file(&file); // Left by an interrupted run, with any permissions.
-        let mut options = OpenOptions::new();
-        let opened = options.write(true).create_new(true).mode(mode).open(&file);
-        let written = opened.and_then(|mut opened| {
-            self.0.push(path.to_owned());
-            opened.write_all(content.as_bytes())?;
-            opened.sync_all()
-        });
-        written.map_err(|source| CertsError::File { file, source })
-    }
-
-    fn publish(&mut self) -> Result<(), CertsError> {
-        for path in &self.0 {
-            fs::rename(staging_path(path), path)
-                .map_err(|source| CertsError::File { file: path.clone(), source })?;
-        }
-        self.0.clear();
+        let written = Draft::create(&file, path, mode)
+            .and_then(|mut draft| draft.write_all(content.as_bytes()).map(|()| draft));
+        self.0.push(written.map_err(|source| CertsError::File { file, source })?);
         Ok(())
-    }
-}
-
-impl Drop for StagedFiles {
-    fn drop(&mut self) {
-        for path in &self.0 {
-            let _ = fs::remove_file(staging_path(path));
-        }
     }
 }
 

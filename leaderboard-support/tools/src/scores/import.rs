@@ -160,6 +160,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
         begun: cluster.commit_index,
         note: size.map(|_| path_with_suffix(&args.file, ".import")),
         done: ImportProgress { target, from_line, ..ImportProgress::default() },
+        noting: None,
         counts_anyway,
         source: &source,
         is_continued: false,

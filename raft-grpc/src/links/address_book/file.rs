@@ -1,12 +1,11 @@
 //! The file of the address book.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
 use raft_env::Disk;
+use raft_env::durable::Draft;
 
 pub(super) const FILE: &str = "ADDRESSES";
 const TEMPORARY: &str = "ADDRESSES.tmp";
@@ -39,22 +38,10 @@ impl AddressFile {
     /// Replaces the file, durably: the log has no addresses, and after a power cut of all nodes
     /// nobody could tell them again.
     pub(super) fn write(&self, text: &str) -> io::Result<()> {
-        let Some(disk) = &self.disk else {
-            let temporary = self.dir.join(TEMPORARY);
-            let mut options = File::options();
-            options.write(true).create(true).truncate(true).mode(0o600);
-            let mut file = options.open(&temporary)?;
-            file.write_all(text.as_bytes()).and_then(|()| file.sync_data())?;
-            fs::rename(&temporary, self.path())?;
-            return File::open(&self.dir)?.sync_all();
+        let draft = match &self.disk {
+            Some(disk) => Draft::create_on(disk.as_ref(), TEMPORARY, FILE),
+            None => Draft::create(&self.dir.join(TEMPORARY), &self.path(), 0o600),
         };
-        let _ = disk.remove(TEMPORARY); // If it stays, the next line fails.
-        let (file, mut written) = (disk.create(TEMPORARY)?, 0);
-        while written < text.len() {
-            written += file.write_at(&text.as_bytes()[written..], written as u64)?;
-        }
-        file.sync()?;
-        disk.rename(TEMPORARY, FILE)?;
-        disk.sync_directory()
+        draft?.publish_with(text.as_bytes())
     }
 }

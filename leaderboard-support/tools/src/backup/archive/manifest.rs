@@ -2,15 +2,16 @@
 //! the XXH3 of the rest in 16 hexadecimal digits, the version 1, and JSON, with spaces between.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::ops::RangeInclusive;
 
 use leaderboard_app_state::model::EntryId;
 use raft_env::Disk;
+use raft_env::durable::Draft;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::files::{Files, Sequential, parse_base_name, parse_segment_name};
+use super::files::{Files, parse_base_name, parse_segment_name};
 
 pub(super) const FILE: &str = "ARCHIVE";
 pub(super) const TEMPORARY_FILE: &str = "ARCHIVE.tmp";
@@ -168,12 +169,9 @@ pub(super) fn read_line(files: &Files) -> io::Result<Option<String>> {
 }
 
 pub(super) fn write_line(disk: &dyn Disk, line: &str) -> io::Result<()> {
-    let mut file = Sequential::create(disk, TEMPORARY_FILE)?;
     // With two line ends, no damaged byte joins the copies.
-    file.write_all(format!("{} {line}\n\n", checksum(line)).repeat(2).as_bytes())?;
-    file.flush()?;
-    disk.rename(TEMPORARY_FILE, FILE)?;
-    disk.sync_directory()
+    let copies = format!("{} {line}\n\n", checksum(line)).repeat(2);
+    Draft::create_on(disk, TEMPORARY_FILE, FILE)?.publish_with(copies.as_bytes())
 }
 
 fn checksum(line: &str) -> String {

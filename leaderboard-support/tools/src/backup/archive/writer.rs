@@ -13,7 +13,7 @@ use leaderboard_app_state::backup::Head;
 use leaderboard_app_state::board_time::AHEAD_MAX;
 use leaderboard_app_state::model::{EntryId, LogBatch};
 use leaderboard_app_state::snapshot;
-use raft_env::{Disk, sim};
+use raft_env::{Disk, durable, sim};
 
 use super::directory::Directory;
 use super::files::{Files, Sequential, base_name, segment_name};
@@ -288,8 +288,7 @@ impl Writer {
             return Err(io::Error::other("it is older than the one before"));
         }
         self.directory.check()?;
-        self.disk().rename(INCOMPLETE_BASE, &base_name(base.index))?;
-        self.disk().sync_directory()?;
+        durable::rename_on(self.disk(), INCOMPLETE_BASE, &base_name(base.index))?;
         let Retention { clock_ms, until_ms, .. } = self.manifest.retention;
         self.manifest.bases.push(Base {
             taken_ms: self.now_ms,

@@ -5,8 +5,10 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use leaderboard_app_score_files::{BadRow, Scale, bad_rows_header};
+use raft_env::durable::{self, Draft};
 use serde::{Deserialize, Serialize};
 
+use crate::client::download::ORDINARY;
 use crate::exit::{FAILED, Failure};
 
 /// The place of an import in its file. The file is not needed if it is still the same up to here.
@@ -52,7 +54,12 @@ impl ImportProgress {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(file_failure(from, &error)),
             Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(|error| {
-                let why = format!("{error}: delete the file to import from the beginning");
+                let why = format!(
+                    "{error}. This note of an interrupted import is damaged, and some rows may have \
+                     counted. See which rows are on the board, delete the note, and name the first \
+                     row that is missing with --from-line. An import from the beginning can count \
+                     rows twice, and with --again it does"
+                );
                 file_failure(from, &io::Error::new(io::ErrorKind::InvalidData, why))
             }),
         }
@@ -60,15 +67,17 @@ impl ImportProgress {
 
     /// Fails if [`ImportProgress::write`] would, before anything has counted.
     pub(super) fn check_writable(to: &Path) -> Result<(), Failure> {
-        let new = path_with_suffix(to, ".new");
-        Self::explain_write_error(to, fs::write(&new, b"").and_then(|()| fs::remove_file(&new)))
+        Self::explain_write_error(to, Self::draft(to).map(drop))
     }
 
-    /// Replaces the file at once, so that a crash leaves the old one or the new one.
+    /// Replaces the file durably: it may have the only copy of a random key.
     pub(super) fn write(&self, to: &Path) -> Result<(), Failure> {
-        let new = path_with_suffix(to, ".new");
         let bytes = serde_json::to_vec(self).expect("texts and numbers are JSON");
-        Self::explain_write_error(to, fs::write(&new, bytes).and_then(|()| fs::rename(&new, to)))
+        Self::explain_write_error(to, Self::draft(to).and_then(|it| it.publish_with(&bytes)))
+    }
+
+    fn draft(to: &Path) -> io::Result<Draft<'static>> {
+        Draft::create(&path_with_suffix(to, ".new"), to, ORDINARY)
     }
 
     fn explain_write_error(to: &Path, outcome: io::Result<()>) -> Result<(), Failure> {
@@ -87,13 +96,14 @@ pub(super) struct BadRowsFile {
     pub(super) path: PathBuf,
     pub(super) scale: Option<Scale>,
     file: Option<File>,
+    has_unsynced_rows: bool,
     /// The new name of an earlier file.
     earlier: Option<PathBuf>,
 }
 
 impl BadRowsFile {
     pub(super) const fn new(path: PathBuf) -> Self {
-        Self { path, scale: None, file: None, earlier: None }
+        Self { path, scale: None, file: None, has_unsynced_rows: false, earlier: None }
     }
 
     /// Adds a row, after the ones that `so_far` knows of.
@@ -110,18 +120,31 @@ impl BadRowsFile {
             );
             file_failure(&self.path, &io::Error::other(why))
         })?;
+        self.has_unsynced_rows = true;
         so_far.refused += 1;
         so_far.refused_bytes += bytes.len() as u64;
         Ok(())
     }
 
+    /// Makes the rows durable. A continued import does not list those before its checkpoint again.
+    pub(super) fn sync(&mut self) -> Result<(), Failure> {
+        let is_due = std::mem::take(&mut self.has_unsynced_rows);
+        let Some(file) = self.file.as_ref().filter(|_| is_due) else { return Ok(()) };
+        durable::sync_file(file).map_err(|error| file_failure(&self.path, &error))
+    }
+
+    /// Whether the name leads to a pipe or a device, which gets the rows and keeps its name.
+    fn is_stream(&self) -> bool {
+        fs::metadata(&self.path).is_ok_and(|it| !it.is_file() && !it.is_dir())
+    }
+
     /// Removes the file, if this import has begun it, and gives an earlier one its name back.
     pub(super) fn discard(&self) {
-        if self.file.is_some() {
+        if self.file.is_some() && !self.is_stream() {
             let _ = fs::remove_file(&self.path);
         }
         if let Some(earlier) = &self.earlier {
-            let _ = fs::rename(earlier, &self.path);
+            let _ = durable::rename(earlier, &self.path);
         }
     }
 
@@ -129,9 +152,13 @@ impl BadRowsFile {
     /// With the rows that have counted still in it, these would count again when the others are
     /// corrected. If there is an error, both files keep their names.
     pub(super) fn replace_input(&mut self, imported: &Path) -> Option<PathBuf> {
+        if self.is_stream() {
+            return None;
+        }
         let mut list = Self::new(imported.to_path_buf());
-        list.rotate_previous().ok()?;
-        if fs::rename(&self.path, imported).is_err() {
+        let moved = list.rotate_previous().and_then(|()| durable::rename(&self.path, imported));
+        // If only the last sync has failed, the file is in its new place.
+        if moved.is_err() && self.path.exists() {
             list.discard();
             return None;
         }
@@ -146,15 +173,16 @@ impl BadRowsFile {
         }
         let names = (1_u32..).map(|number| path_with_suffix(&self.path, &format!(".{number}")));
         if let Some(free) = names.into_iter().find(|name| !name.exists()) {
-            fs::rename(&self.path, &free)?;
-            self.earlier = Some(free);
+            durable::rename(&self.path, self.earlier.insert(free))?;
         }
         Ok(())
     }
 
     fn open(&mut self, end: u64) -> io::Result<&mut File> {
         use std::io::Seek as _;
-        if self.file.is_none() {
+        if self.file.is_none() && self.is_stream() {
+            self.file = Some(File::options().write(true).open(&self.path)?);
+        } else if self.file.is_none() {
             if end == 0 {
                 self.rotate_previous()?;
             }
@@ -164,6 +192,7 @@ impl BadRowsFile {
             file.set_len(end)?;
             file.seek(io::SeekFrom::End(0))?;
             self.file = Some(file);
+            durable::sync_name(&self.path)?;
         }
         Ok(self.file.as_mut().expect("it was opened above"))
     }

@@ -2,7 +2,6 @@
 
 mod legacy;
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,8 +9,10 @@ use bytes::Bytes;
 use http::Method;
 use leaderboard_app_score_files::{Row, RowError};
 use leaderboard_app_state::model::SCORES_MAX;
+use raft_env::durable;
 use serde::Deserialize;
 use serde_json::json;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -45,6 +46,8 @@ pub(super) struct Import<'a> {
     /// The file that notes how far it is.
     pub(super) note: Option<PathBuf>,
     pub(super) done: ImportProgress,
+    /// Writes the note while the next batch is read and checked, which hides the time of its syncs.
+    pub(super) noting: Option<JoinHandle<Result<(), Failure>>>,
     /// The rows count also if an earlier import has brought them, so the keys are random.
     pub(super) counts_anyway: bool,
     pub(super) is_continued: bool,
@@ -94,6 +97,7 @@ impl Import<'_> {
             Some(before) if before.target.starts_with(&self.done.target[..32]) => {
                 (self.done.target, self.done.from_line) = (before.target.clone(), before.from_line);
                 self.is_continued = true;
+                before.write(note)?; // Its writer may have been killed before the sync.
                 Ok(Some(before).filter(|before| before.place.rows > 0))
             }
             Some(_) => Err(self.mismatched_import_failure()),
@@ -105,6 +109,21 @@ impl Import<'_> {
 
     /// Submits the rows after those that `before` knows of.
     pub(super) async fn run(
+        &mut self,
+        rows: impl Iterator<Item = Result<Row, RowError>>,
+        before: Option<ImportProgress>,
+    ) -> Result<(), Failure> {
+        let submitted = self.submit_batches(rows, before).await;
+        submitted.and(self.wait_for_note().await)?;
+        self.bad.sync()
+    }
+
+    async fn wait_for_note(&mut self) -> Result<(), Failure> {
+        let Some(noting) = self.noting.take() else { return Ok(()) };
+        noting.await.expect("writing a note does not panic")
+    }
+
+    async fn submit_batches(
         &mut self,
         mut rows: impl Iterator<Item = Result<Row, RowError>>,
         mut before: Option<ImportProgress>,
@@ -162,6 +181,8 @@ impl Import<'_> {
             }
         }
         self.check_reading_unchanged(&self.done.target, &place.hash).await?;
+        // So at most one batch counts beyond the durable note.
+        self.wait_for_note().await?;
         let said = match self.send_with_retries(request, &place.idempotency_key()).await {
             Err(RequestError::Refused(refusal)) if refusal.code == "season_over" => {
                 return Err(self.give_up(rows, "the season was not open", "open"));
@@ -187,7 +208,12 @@ impl Import<'_> {
             }
         }
         self.done.place = place;
-        self.note.as_deref().map_or(Ok(()), |note| self.done.write(note))
+        if let Some(note) = self.note.clone() {
+            self.bad.sync()?;
+            let done = self.done.clone();
+            self.noting = Some(raft_env::task::spawn_blocking(move || done.write(&note)));
+        }
+        Ok(())
     }
 
     /// The failure for a batch whose refusal is recorded. Another key is not chosen silently: a
@@ -196,7 +222,7 @@ impl Import<'_> {
         self.is_refused_for_good = true;
         if let Some(note) = self.note.as_ref().filter(|_| self.done.place.rows == 0) {
             // Otherwise the same --from-line would continue with the refused key.
-            let _ = fs::remove_file(note);
+            let _ = durable::remove(note);
         }
         let line = rows.first().map_or(1, |row| row.line);
         let message = format!(
@@ -353,7 +379,8 @@ impl Import<'_> {
         let is_list = self.note.is_some() && file.to_string_lossy().ends_with(REFUSED);
         let renamed = if refused > 0 && is_list { self.bad.replace_input(file) } else { None };
         if let Some(note) = &self.note {
-            let _ = fs::remove_file(note);
+            // If a crash brought it back, the next --again would count nothing.
+            let _ = durable::remove(note);
         }
         // After an interruption, they are those that this import had submitted before it.
         let earlier = if self.is_continued { 0 } else { repeated };
