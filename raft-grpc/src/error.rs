@@ -234,7 +234,8 @@ pub enum StartError {
     /// The group was [deleted](crate::Host::delete_group) on this host.
     #[error(
         "the group {} was deleted here, so it cannot be founded again, nor restored if it has run here from this or \
-         a later backup; join it if it exists elsewhere, or choose another number", .0.0
+         a later backup; join it if it exists elsewhere, or choose another number; if its restore was interrupted, \
+         repeat the restore", .0.0
     )]
     GroupDeleted(GroupId),
     /// The log of the group was damaged when it was [deleted](crate::Host::delete_group), so this

@@ -83,6 +83,9 @@ pub struct WalConfig {
     /// is high enough.
     #[doc(alias = "disk epoch")]
     pub first_incarnation: Incarnation,
+    /// The restore that has left [its mark](crate::restore::IN_PLACE) opens the log.
+    #[doc(hidden)]
+    pub is_restoring: bool,
 }
 
 impl WalConfig {
@@ -111,6 +114,7 @@ impl WalConfig {
             scrub_interval: Duration::from_secs(60),
             accept_data_loss: false,
             first_incarnation: Incarnation::default(),
+            is_restoring: false,
         }
     }
 

@@ -189,6 +189,17 @@ pub enum OpenError {
         /// The file that shows it.
         file: &'static str,
     },
+    /// A restore from a backup has begun in the directory, and has not finished. A node would start
+    /// without the data of the backup.
+    #[error(
+        "a restore from a backup was interrupted in the log directory (there is a {file}): repeat the \
+         restore, and then start again"
+    )]
+    #[non_exhaustive]
+    InterruptedRestore {
+        /// The name that shows it.
+        file: &'static str,
+    },
     /// Another version of this library wrote the directory.
     #[error(
         "{file} has the format version {found}, this program reads version {FORMAT_VERSION}: start \
@@ -239,6 +250,7 @@ impl OpenError {
             | Self::ForeignDirectory { .. }
             | Self::Corrupt { .. }
             | Self::Shared { .. }
+            | Self::InterruptedRestore { .. }
             | Self::UnsupportedVersion { .. } => OpenErrorKind::SafetyRefusal,
             Self::Io { source, .. } if is_out_of_descriptors(source) => {
                 OpenErrorKind::Misconfigured

@@ -104,6 +104,8 @@ mod meters;
 mod recent_batches;
 mod recovery;
 mod report;
+#[doc(hidden)]
+pub mod restore;
 mod room;
 mod scan;
 mod scrub;

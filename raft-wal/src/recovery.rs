@@ -15,6 +15,7 @@ use crate::identity::{
 };
 use crate::log::Log;
 pub use crate::report::{Damage, RecoveryReport};
+use crate::restore;
 use crate::scan::{BROKEN_SUFFIX, segment_files};
 use crate::snapshots::{SnapshotFiles, SnapshotStore};
 
@@ -167,6 +168,8 @@ fn load_or_generate_identity(
     config: &WalConfig,
     names: &[String],
 ) -> Result<(StoredIdentity, bool), OpenError> {
+    let is_own_mark = |name: &String| config.is_restoring && name == restore::IN_PLACE;
+    let names = &Vec::from_iter(names.iter().filter(|it| !is_own_mark(it)).cloned());
     if let Some((stored, intact)) = find_identity(disk, names)? {
         stored.check_node_identity(config)?;
         remove_temporary_files(disk, names)?;
@@ -185,6 +188,7 @@ pub(crate) fn find_identity(
         // The journal may have the only copy of durable data.
         return Err(OpenError::Shared { file: JOURNAL_FILE });
     }
+    restore::check_not_interrupted(names)?;
     let files = segment_files(names)?;
     if names.iter().any(|name| name == IDENTITY_FILE) {
         return StoredIdentity::load(disk).map(Some);

@@ -39,8 +39,8 @@ const LEFT_OUT: u64 = 1 << 32;
 /// than that of any entry in the snapshot.
 ///
 /// Reads `snapshot` to its end, and blocks the thread while it reads and writes. The directory may
-/// be a mount point, and the files get its owner. After a crash, repeat the call: no node starts on a
-/// part of the backup.
+/// be a mount point, and the files get its owner. After a crash, repeat the call: until then, a
+/// start fails with [`OpenError::InterruptedRestore`].
 ///
 /// # Errors
 /// If the configuration is invalid, `snapshot` fails, or the directory is not empty or cannot be written.
@@ -58,8 +58,9 @@ pub fn restore_backup(
     let write = |wal: WalConfig, snapshot| {
         write_initial_log(|done| Wal::open(wal, done), GroupId(0), base, snapshot)
     };
-    if raft_env::is_simulated() {
-        return write(wal, snapshot); // A simulated disk is one directory, without a name.
+    if let Some(disk) = raft_env::disk(dir) {
+        wal.is_restoring = true;
+        return staging::fill_disk(disk.as_ref(), dir, || write(wal, snapshot));
     }
     staging::fill_directory(dir, |staging| {
         wal.dir = staging;

@@ -407,8 +407,8 @@ impl Host {
     ///
     /// The result is a new group with another id. It may have the number of the old one, once that
     /// is [deleted](Self::delete_group) on all hosts; this call asks no other host. If `snapshot`
-    /// fails, no log is left. After a crash or a failure of the disk, delete the group here, and restore it
-    /// again. What it has left never starts as an empty group.
+    /// fails, no log is left. After a crash or a failure of the disk, repeat the call. What it has
+    /// left never starts as an empty group.
     ///
     /// # Errors
     /// If the group has a log here, if `snapshot` or the disk fails, or

@@ -69,6 +69,16 @@ impl GroupLog {
         self.log.own_tombstone(self.group).map_or_else(|| self.log.0.disk.tombstone(self.group), Ok)
     }
 
+    /// Whether the group has a log that names this node as a member, and has no vote or entry yet.
+    /// [`open`](Self::open) with other members would replace that log.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_blank_member(&self) -> bool {
+        let groups = self.shared().groups();
+        let head = groups.by_id.get(&self.group).and_then(|it| it.head.as_ref());
+        head.is_some_and(|it| !it.joined && is_blank(it))
+    }
+
     /// Opens the log of the group as [`Wal::open`] does, or creates it. Of `config`, only `membership`,
     /// `accept_data_loss` and `first_incarnation` are the group's own.
     ///
@@ -82,7 +92,9 @@ impl GroupLog {
         let config = &WalConfig { group: self.group, ..config.clone() };
         let (stored, names) = self.look()?;
         let Ready { id, restored, snapshots, report } = match stored {
-            Some(Some(log)) if is_blank(&log) && log.head.base.membership != config.membership => {
+            Some(Some(log))
+                if is_blank(&log.head) && log.head.base.membership != config.membership =>
+            {
                 self.create(config, log.head.id)?
             }
             Some(Some(log)) => self.recover(config, log, &names)?,
@@ -306,7 +318,7 @@ impl GroupLog {
 }
 
 /// Whether the log has never had a vote or an entry, so that its node has promised nothing.
-fn is_blank(StoredLog { head, .. }: &StoredLog) -> bool {
+fn is_blank(head: &LogHead) -> bool {
     head.hard_state == HardState::default() && head.last.max(head.repairs.lost) == LogPosition::ZERO
 }
 

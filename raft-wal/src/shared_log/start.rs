@@ -65,6 +65,7 @@ fn take_over(
     // A single log does not open beside a journal, so its check comes before there is one.
     let is_single = names.iter().all(|name| name != JOURNAL_FILE && without_prefix(name) == name);
     if is_single {
+        crate::restore::check_not_interrupted(names)?;
         remove_temporary_files(disk.as_ref(), names)?;
         import_room::check(disk.as_ref(), names, None, config)?;
     }

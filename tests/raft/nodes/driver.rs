@@ -22,6 +22,7 @@ mod refounding;
 mod removal;
 mod replaced_leader;
 mod requests;
+mod restores;
 mod safety;
 mod shutdown;
 mod slow_disks;

@@ -2,20 +2,18 @@
 //! it may be a mount point, or all that its user may write.
 //!
 //! The log is written in a subdirectory. Then its files move up, `IDENTITY` last. A node refuses
-//! segments and snapshots without that file.
+//! the subdirectory without that file, so some subdirectory stays until a restore has finished.
 
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 
-use raft_wal::{Disk as _, FileDisk};
+use raft_env::durable;
+use raft_wal::restore::{IN_PLACE, MOVING, WRITING};
+use raft_wal::{Disk, FileDisk};
 
 use crate::error::StartError;
-
-/// The subdirectory while the log is written, and while its files move.
-const WRITING: &str = "restore.incomplete";
-const MOVING: &str = "restore.moving";
 
 const IDENTITY: &str = "IDENTITY";
 const LOCK: &str = "LOCK";
@@ -29,12 +27,48 @@ pub(super) fn fill_directory(
     if !is_new {
         leftovers(dir).map_err(StartError::Backup)?; // Before the lock leaves a file there.
     }
-    let disk = FileDisk::open(dir)?;
-    remove_leftovers(dir).map_err(StartError::Backup)?;
-    write(dir.join(WRITING)).inspect_err(|_| {
-        drop(if is_new { fs::remove_dir_all(dir) } else { remove_leftovers(dir) });
+    let _lock = FileDisk::open(dir)?;
+    let was_interrupted = !leftovers(dir).map_err(StartError::Backup)?.is_empty();
+    // A node must get past the lock to say what is wrong.
+    give_to_owner_of(dir, &dir.join(LOCK));
+    let written = begin(dir).map_err(StartError::Backup).and_then(|()| write(dir.join(WRITING)));
+    if written.is_err() {
+        let _ = match (is_new, was_interrupted) {
+            (_, true) => begin(dir),
+            (true, false) => fs::remove_dir_all(dir),
+            (false, false) => fs::remove_dir_all(dir.join(WRITING)),
+        };
+    }
+    written?;
+    move_up(dir).map_err(StartError::Backup)
+}
+
+/// The same on the simulated disk for `dir`, which has no subdirectories: `write` writes in place.
+pub(super) fn fill_disk(
+    disk: &dyn Disk,
+    dir: &Path,
+    write: impl FnOnce() -> Result<(), StartError>,
+) -> Result<(), StartError> {
+    let names = disk.list().map_err(StartError::Backup)?;
+    let was_interrupted = names.iter().any(|name| name == IN_PLACE);
+    if !was_interrupted && !names.is_empty() {
+        return Err(StartError::Backup(not_empty_error(dir)));
+    }
+    let clear = || {
+        disk.list()?.iter().filter(|it| *it != IN_PLACE).try_for_each(|it| disk.remove(it))?;
+        disk.sync_directory()
+    };
+    let unmark = || disk.remove(IN_PLACE).and_then(|()| disk.sync_directory());
+    if !was_interrupted {
+        disk.create(IN_PLACE).map_err(StartError::Backup)?;
+    }
+    clear().map_err(StartError::Backup)?;
+    write().inspect_err(|_| {
+        if clear().is_ok() && !was_interrupted {
+            let _ = unmark();
+        }
     })?;
-    move_up(dir, &disk).map_err(StartError::Backup)
+    unmark().map_err(StartError::Backup)
 }
 
 fn file_names(dir: &Path) -> io::Result<Vec<String>> {
@@ -45,39 +79,50 @@ fn is_log_file(name: &str) -> bool {
     name.starts_with("segment-") || name.starts_with("snapshot-")
 }
 
-/// The leftovers of an interrupted restore, subdirectories last. Fails if there is anything else.
+/// The leftovers of an interrupted restore. Fails if there is anything else.
 fn leftovers(dir: &Path) -> io::Result<Vec<String>> {
     let mut names = file_names(dir)?;
     names.retain(|name| name != LOCK && name != "lost+found");
-    names.sort_by_key(|name| !is_log_file(name));
     let was_moving = dir.join(MOVING).join(IDENTITY).exists();
     if names.iter().all(|name| name == WRITING || name == MOVING || was_moving && is_log_file(name))
     {
         return Ok(names);
     }
+    Err(not_empty_error(dir))
+}
+
+fn not_empty_error(dir: &Path) -> io::Error {
     let why = format!("{} is not empty: choose a new directory", dir.display());
-    Err(io::Error::new(ErrorKind::AlreadyExists, why))
+    io::Error::new(ErrorKind::AlreadyExists, why)
 }
 
-fn remove_leftovers(dir: &Path) -> io::Result<()> {
-    leftovers(dir)?.iter().try_for_each(|name| match is_log_file(name) {
-        true => fs::remove_file(dir.join(name)),
-        false => fs::remove_dir_all(dir.join(name)),
-    })
+/// Replaces all leftovers by an empty subdirectory. One of the two names exists at every step.
+fn begin(dir: &Path) -> io::Result<()> {
+    let (names, writing, moving) = (leftovers(dir)?, dir.join(WRITING), dir.join(MOVING));
+    for name in names.iter().filter(|it| is_log_file(it)) {
+        // Durably, because only the subdirectory shows that this file is a leftover.
+        durable::remove(&dir.join(name))?;
+    }
+    if writing.exists() {
+        durable::create_directory(&moving, 0o700)?;
+        fs::remove_dir_all(&writing)?;
+    }
+    durable::create_directory(&writing, 0o700)?;
+    if moving.exists() { fs::remove_dir_all(moving) } else { Ok(()) }
 }
 
-fn move_up(dir: &Path, disk: &FileDisk) -> io::Result<()> {
-    let (moving, owner) = (dir.join(MOVING), fs::metadata(dir)?);
-    // Only root may give files away, and only root needs to.
-    let give_away = |file: &Path| drop(lchown(file, Some(owner.uid()), Some(owner.gid())));
-    give_away(&dir.join(LOCK));
-    disk.rename(WRITING, MOVING)?;
-    disk.sync_directory()?;
+/// Only root may give files away, and only root needs to.
+fn give_to_owner_of(dir: &Path, file: &Path) {
+    let _ = fs::metadata(dir).and_then(|it| lchown(file, Some(it.uid()), Some(it.gid())));
+}
+
+fn move_up(dir: &Path) -> io::Result<()> {
+    let moving = dir.join(MOVING);
+    durable::rename(&dir.join(WRITING), &moving)?;
     let names = file_names(&moving)?;
     for name in names.iter().map(String::as_str).filter(|it| is_log_file(it)).chain([IDENTITY]) {
-        give_away(&moving.join(name));
-        fs::rename(moving.join(name), dir.join(name))?;
-        disk.sync_directory()?;
+        give_to_owner_of(dir, &moving.join(name));
+        durable::rename(&moving.join(name), &dir.join(name))?;
     }
     fs::remove_dir_all(moving)
 }

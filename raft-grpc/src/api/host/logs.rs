@@ -13,8 +13,8 @@
 
 use std::io;
 
-use raft_core::{GroupId, HardState, Incarnation, LogBase, Write};
-use raft_wal::{GroupFiles, OpenError, Opened, Tombstone, WalConfig};
+use raft_core::{GroupId, HardState, Incarnation, LogBase, Restored, Write};
+use raft_wal::{GroupFiles, OpenError, Opened, RecoveryReport, Tombstone, WalConfig};
 
 use crate::api::backup::{has_log_error, write_initial_log};
 use crate::api::group::OnCompletion;
@@ -51,13 +51,19 @@ impl GroupLog {
         let Some(inheritance @ Inheritance { tombstone, .. }) = inheritance else {
             return Ok(self.claim.open(config, on_completion)?);
         };
+        let interrupted = || {
+            let why = "the restore of this group was interrupted: repeat the restore";
+            StartError::Backup(io::Error::other(why))
+        };
+        if self.claim.is_blank_member() {
+            return Err(interrupted());
+        }
         let mut config = config.clone();
         let later = Incarnation(tombstone.incarnation.0.saturating_add(1));
         config.first_incarnation = config.first_incarnation.max(later);
         let Opened { wal, restored, report, .. } = self.claim.open(&config, drop)?;
-        if !report.joined && restored.is_new() {
-            let why = "its restore was interrupted; delete the group here, and restore it again";
-            return Err(StartError::Backup(io::Error::other(why)));
+        if is_unfinished_restore(&report, &restored) {
+            return Err(interrupted());
         }
         let order = |state: HardState| (state.term, state.voted_for.is_some());
         if report.joined && order(restored.hard_state) < order(tombstone.hard_state) {
@@ -87,6 +93,13 @@ impl GroupLog {
         if tombstone.index_max > base.position.index {
             return Err(StartError::GroupDeleted(self.group));
         }
+        if self.files() == GroupFiles::Log {
+            let Opened { wal, restored, report, .. } = self.claim.open(config, drop)?;
+            wal.close().map_err(OpenError::from)?;
+            if is_unfinished_restore(&report, &restored) {
+                self.claim.delete()?;
+            }
+        }
         let has_no_log = self.files() == GroupFiles::Deleted;
         let written =
             write_initial_log(|done| self.claim.open(config, done), self.group, base, snapshot);
@@ -96,4 +109,9 @@ impl GroupLog {
         }
         written
     }
+}
+
+/// For a log beside a tombstone. Such a log is never founded: it has joined, or it has a backup.
+fn is_unfinished_restore(report: &RecoveryReport, restored: &Restored) -> bool {
+    !report.joined && restored.is_new()
 }

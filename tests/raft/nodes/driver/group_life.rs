@@ -1,19 +1,16 @@
 //! The life of a group on hosts: it is founded once, moved and deleted.
 
 use std::io::Cursor;
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use node_tests::simulated::{
-    Cluster, Counter, Node, RunningHost, advance_time, id, simulate, wait_for, wait_until, world,
+    Cluster, Counter, Node, RunningHost, advance_time, id, simulate, wait_until, world,
 };
 use raft_grpc::{
-    Consistency, Fatal, FoundingWait, GroupConfig, GroupId, Host, Joining, LogIndex, LogPosition,
+    Consistency, Fatal, FoundingWait, GroupConfig, GroupId, Joining, LogIndex, LogPosition,
     NotApplied, OrderError, StartError, Term, Timestamp,
 };
 use raft_testkit::Link;
-use raft_wal::inspect::Inspector;
 
 const GROUP: u64 = 7;
 
@@ -305,50 +302,6 @@ fn move_uses_corrected_address_of_new_host() {
         assert!(first.move_to(&[1, 2]).unwrap_err().to_string().contains("add_peer"));
         assert!(move_with(cluster.address(2).replace(":7000", ":1")).is_err());
         assert_eq!(move_with(cluster.address(2)), Ok(()));
-    });
-}
-
-#[test]
-#[ignore = "slow: left to the gate"]
-fn restore_cut_at_any_write_never_starts_empty_and_can_be_repeated() {
-    let restore = async |host: &Host| {
-        // A counter with the sum 5.
-        let state = Cursor::new([5_u64, 1, 0, 3, 9].map(u64::to_be_bytes).concat());
-        let position = LogPosition::new(Term(3), LogIndex(9));
-        host.restore_group(GroupId(GROUP), [id(1)], position, Timestamp(0), state).await
-    };
-    simulate(move || {
-        let cluster = Cluster::new(1);
-        let machine = cluster.machine(1);
-        for changes in 0.. {
-            let host = wipe(&cluster, 1);
-            advance_time(LONG); // For the spare segments.
-            machine.power_off_after(changes);
-            let mut restoring = host.spawn(restore);
-            let is_through = wait_for("its end", || (&mut restoring).now_or_never()).is_some();
-            machine.power_off();
-            let log = Inspector::on(Arc::new(machine.disk().fork(0)), "data").shared_log().unwrap();
-            if log.is_none_or(|it| it.groups.is_empty() && it.deleted_groups.is_empty()) {
-                assert!(
-                    changes < 4,
-                    "the first batch has the tombstone, before which there is no trace"
-                );
-                continue;
-            }
-            let host = RunningHost::start(&cluster, 1);
-            let started = host.try_start_group_with(GROUP, GroupConfig::found([id(1)]));
-            let sum = started.ok().and_then(|it| it.with_timeout(LONG / 10).propose(0).ok());
-            if sum.is_none() {
-                host.delete_group(GROUP);
-                host.call(restore).unwrap();
-            }
-            let sum = sum.unwrap_or_else(|| host.join(GROUP).propose(0).unwrap());
-            assert_eq!(sum, 5, "after {changes} changes");
-            if is_through {
-                assert!(changes > 12);
-                break;
-            }
-        }
     });
 }
 

@@ -26,7 +26,9 @@ pub(super) fn run<W: Write>(args: &DumpArgs, out: &mut Printer<W>) -> Result<u8,
         Ok(None) => return Err(no_log_error(dir)),
         Ok(Some(identity)) => Ok(identity),
         // The contents of the segments can be shown nevertheless.
-        Err(error @ OpenError::Corrupt { .. }) => Err(error),
+        Err(error @ (OpenError::Corrupt { .. } | OpenError::InterruptedRestore { .. })) => {
+            Err(error)
+        }
         Err(error) => return Err(error.into()),
     };
     let everything = *from == 0 && *to == u64::MAX;
