@@ -8,6 +8,7 @@ mod advice;
 mod archive;
 mod closed_output;
 mod data_dir;
+mod durable_files;
 mod embedded;
 mod help;
 mod import_export;
