@@ -26,6 +26,24 @@ class Weaving(unittest.TestCase):
             ],
         )
 
+    def test_each_bound_of_value_is_skipped_but_no_extreme_of_iterator(self) -> None:
+        self.assertEqual(
+            names("fn f() -> u8 { a.min(b).max(c.iter().max()) }"),
+            ["unclamp `a.min(b)`", "unclamp `a.min(b).max(c.iter().max())`"],
+        )
+
+    def test_only_step_of_one_is_dropped(self) -> None:
+        self.assertEqual(names("fn f() -> u8 { g(a + 1, b - 1, c + 10, d * 1) }"), ["unstep `a + 1`", "unstep `b - 1`"])
+
+    def test_woven_bound_and_step_evaluate_each_operand_once(self) -> None:
+        woven = Weaver("a.rs", b"fn f() -> u8 { g()\n.min(h() - 1,) }", [], set()).weave().decode()
+        self.assertEqual([woven.count(it) for it in ("g()", "h()", "pick(")], [1, 1, 2])
+
+    def test_unviable_bound_and_step_stay_as_written(self) -> None:
+        source = b"fn f() -> u8 { a.min(b + 1) }"
+        unviable = {"a.rs f: unclamp `a.min(b + 1)`", "a.rs f: unstep `b + 1`"}
+        self.assertEqual(Weaver("a.rs", source, [], unviable).weave(), source)
+
     def test_name_of_moved_code_stays(self) -> None:
         self.assertIn(names("fn f() { a.b(); }")[0], names("\n\nfn f() {\n g();\n a\n  .b();\n}"))
 

@@ -56,12 +56,27 @@ class Weaver:
         if (comparison := operator(node)) in SHIFTED:
             pick = self.add(node, function, "shift", f"*a {comparison} *b", f"*a {SHIFTED[comparison]} *b")
             code = f"(match (&({parts[0]}), &({parts[-1]})) {{ (a, b) => {pick} }})"
+        if bound := clamping_method(node):
+            code = self.unclamp(node, function, bound, parts)
+        if operator(node) in ("+", "-") and field(node, "right") == "1":
+            counts = self.add(node, function, "unstep", "true", "false")
+            code = code if counts == "true" else f"({parts[0]} {operator(node)} if {counts} {{ 1 }} else {{ 0 }})"
         if neutral := neutral_value(node):
             code = self.add(node, function, "drop", code, neutral)
         if is_deletable(node):
             runs = self.add(node, function, "delete", "true", "false")
             code = code if runs == "true" else f"if {runs} {{ {code} }}"
         return code
+
+    def unclamp(self, node: Node, function: str, bound: str, parts: list[str]) -> str:
+        """The call of `min` or `max`, which the mutant replaces by its receiver."""
+        skips = self.add(node, function, "unclamp", "false", "a != clamped")
+        if skips == "false":
+            return self.join(node, parts)
+        receiver = parts[0].removesuffix(bound).rstrip().removesuffix(".")
+        argument = parts[1][1:-1].rstrip().removesuffix(",")
+        choice = f"let clamped = Ord::{bound}(a, b); if {skips} {{ a }} else {{ clamped }}"
+        return f"(match ({receiver}, {argument}) {{ (a, b) => {{ {choice} }} }})"
 
     def join(self, node: Node, parts: list[str]) -> str:
         """The text of the node, with these parts in place of its children."""
@@ -91,6 +106,14 @@ def is_exempt(node: Node) -> bool:
             return field(node, "name") == "tests"
         case _:
             return node.type in ("const_item", "line_comment", "block_comment")
+
+
+def clamping_method(node: Node) -> str | None:
+    """`min` or `max`, for a call such as `a.min(b)`. Those of iterators have no argument."""
+    callee, arguments = node.child_by_field_name("function"), node.child_by_field_name("arguments")
+    if callee is None or arguments is None or arguments.named_child_count != 1:
+        return None
+    return method if (method := field(callee, "field")) in ("min", "max") else None
 
 
 def neutral_value(node: Node) -> str | None:
