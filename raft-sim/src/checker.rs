@@ -165,12 +165,24 @@ impl Checker {
         id: NodeId,
         cause: &Cause,
     ) {
+        self.on_step_from(members, id, cause, None);
+    }
+
+    /// Like [`on_step`](Self::on_step). `former` is the directory of a message's sender, if another
+    /// node has its number now.
+    pub(crate) fn on_step_from(
+        &mut self,
+        members: &BTreeMap<NodeId, Member<impl Storage>>,
+        id: NodeId,
+        cause: &Cause,
+        former: Option<DirectoryId>,
+    ) {
         let member = &members[&id];
         let node = member.node.as_ref().expect("a node that moves runs");
         let (status, disk) = (node.status(), member.disk.durable());
         self.check_node(members, id, &status, cause);
         if let Some(spec) = &mut self.spec {
-            spec.observe(id, cause, View { node, status: &status, disk });
+            spec.observe_from(id, cause, former, View { node, status: &status, disk });
         }
     }
 

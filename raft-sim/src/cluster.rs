@@ -1,6 +1,7 @@
 //! A cluster of nodes in one thread. A node moves only when a method is called.
 
 mod driver_calls;
+mod former_nodes;
 mod losses;
 mod requests;
 
@@ -294,7 +295,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         let cause = Cause::of(&input);
         match input {
             Input::Message(envelope) => {
-                let origin = self.origins.get(&envelope.from).copied().unwrap_or_default();
+                let origin = self.origin(envelope.from);
                 // The transport sends this beside each message.
                 if let Some(sender) = self.replicas.get(&envelope.from) {
                     let (from, index) = (envelope.from, sender.reported_applied_index());

@@ -71,6 +71,10 @@ pub struct Simulation<W: Workload> {
     begin_operations: bool,
     /// The healthy nodes in the second phase.
     good: BTreeSet<NodeId>,
+    /// The learners for whose promotion `good` was not chosen.
+    uncounted: BTreeSet<NodeId>,
+    /// A leader has rightly promoted a broken one of those, and `good` is no majority any more.
+    is_majority_lost: bool,
     /// How many pieces of snapshots have been stored: by any node during chaos, then by the healthy
     /// ones.
     pieces_stored: u64,
@@ -182,6 +186,8 @@ impl<W: Workload> Simulation<W> {
             clients: Vec::new(),
             begin_operations: true,
             good: BTreeSet::new(),
+            uncounted: BTreeSet::new(),
+            is_majority_lost: false,
             pieces_stored: 0,
             next_probe: Instant::default(),
             doors: BTreeMap::new(),

@@ -46,6 +46,11 @@ pub(super) struct NodeSetup {
 }
 
 impl Endpoint {
+    /// Whether the node is an initial member with an empty log.
+    pub(super) fn is_founder(&self) -> bool {
+        self.admission.is_founder()
+    }
+
     /// Closes all connections to this node.
     pub(super) fn disconnect_all(&mut self) {
         self.callers.clear();
@@ -103,7 +108,7 @@ impl<W: Workload> Simulation<W> {
         if !self.paused.contains(&id) {
             for &other in others.iter().filter(|_| members.contains(id)) {
                 if self.connect(id, other).is_some_and(|why| why.ends_founder())
-                    && self.doors[&id].admission.is_founder()
+                    && self.doors[&id].is_founder()
                 {
                     return self.abort_bootstrap(id);
                 }
@@ -125,6 +130,12 @@ impl<W: Workload> Simulation<W> {
     fn is_connected(&self, from: NodeId, to: NodeId) -> bool {
         let caller = self.doors.get(&to).and_then(|door| door.callers.get(&from));
         caller.is_some_and(|&(life, _)| life == self.boot_count(from))
+    }
+
+    /// Whether a node has a connection from the node with this number and this directory.
+    pub(super) fn has_caller(&self, id: NodeId, from: NodeId, of: Option<DirectoryId>) -> bool {
+        let caller = self.doors.get(&id).and_then(|door| door.callers.get(&from));
+        caller.is_some_and(|&(_, directory)| directory == of)
     }
 
     /// Whether messages of the first node reach the second.
@@ -281,7 +292,7 @@ impl<W: Workload> Simulation<W> {
     /// Makes an initial member wait for the others at bootstrap, before it campaigns.
     fn await_bootstrap_peers(&mut self, id: NodeId, members: &Membership) {
         let now = self.cluster.clock(id);
-        let from = if self.doors[&id].admission.is_founder() {
+        let from = if self.doors[&id].is_founder() {
             let Endpoint { founding, founders, .. } = self.endpoint(id);
             founding.look(now, id, members, |other| founders.contains(&other))
         } else {

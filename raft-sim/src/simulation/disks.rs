@@ -88,7 +88,7 @@ impl<W: Workload> Simulation<W> {
         for receipt in self.disk(id).take_receipts() {
             let now = self.cluster.clock(id);
             self.delays(id).on_receipt(now);
-            self.cluster.step(id, Input::Written(receipt));
+            self.deliver_receipt(id, Input::Written(receipt));
             some = true;
         }
         some

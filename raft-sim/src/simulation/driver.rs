@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use raft_core::{Consistency, Envelope, Event, Fate, Input, Message, NodeId, RoleKind, Snapshot};
+use raft_core::{
+    Consistency, Envelope, Event, Fate, Input, Message, NodeId, Origin, RoleKind, Snapshot,
+};
 
 use super::{SimEvent, Simulation};
 use crate::cluster::Effects;
@@ -36,6 +38,21 @@ impl<W: Workload> Simulation<W> {
         self.cluster.step(to, Input::Message(envelope));
         let leader = self.cluster.node(to).contradicted_by();
         assert_eq!(leader, None, "{to} would stop, although no disk was rolled back");
+        self.poll_soon(to);
+    }
+
+    /// Delivers a message of a node that is gone, if the receiver still has the connection to it.
+    pub(super) fn deliver_former(&mut self, envelope: Envelope, origin: Origin) {
+        let (from, to) = (envelope.from, envelope.to);
+        if !self.is_running(to) || !self.has_caller(to, from, origin.directory) {
+            self.report.lost += 1;
+            return self.trace_frequent_event(&(0_u8, &envelope), || format!("lost: {envelope}"));
+        }
+        self.trace_frequent_event(&(1_u8, &envelope), || format!("of the former node: {envelope}"));
+        self.heard.insert((to, from), self.cluster.now);
+        let now = self.cluster.clock(to);
+        self.delays(to).on_message(now, &envelope.message);
+        self.cluster.receive_from_former(origin, envelope);
         self.poll_soon(to);
     }
 
@@ -171,6 +188,11 @@ impl<W: Workload> Simulation<W> {
             self.trace.add_to_digest(&(id, kind));
         }
         self.report.count(event);
+        if let Event::Promoting { learner } = *event
+            && self.cluster.is_up(id)
+        {
+            self.note_promotion(id, learner);
+        }
         if matches!(event, Event::Role { role: RoleKind::Leader, .. }) {
             self.maybe_crash_new_leader(id);
         }

@@ -4,7 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use raft_core::{Envelope, Input, LogIndex, NodeId};
+use raft_core::{Envelope, Input, LogIndex, NodeId, Origin};
 
 use super::Simulation;
 use super::traffic::Traffic;
@@ -24,6 +24,8 @@ pub(super) struct FlappingLinks {
 #[derive(Clone, Debug)]
 pub(super) enum SimEvent {
     Deliver(Envelope),
+    /// A message that has waited at a paused node, while a new node took the number of its sender.
+    FromFormerNode(Envelope, Origin),
     /// The disk of a node finishes its queued operations, if the node is still in this life.
     Sync(NodeId, u64),
     /// A node is polled, if it is still in this life and waits for that.
@@ -86,6 +88,7 @@ impl<W: Workload> Simulation<W> {
         };
         match happening {
             SimEvent::Deliver(envelope) => self.deliver(envelope),
+            SimEvent::FromFormerNode(envelope, origin) => self.deliver_former(envelope, origin),
             SimEvent::Sync(id, life) if lives(id, life) => self.sync_disk(id),
             SimEvent::Poll(id, life) if lives(id, life) && self.unpolled.contains(&id) => {
                 self.poll(id);
@@ -167,6 +170,9 @@ impl fmt::Display for SimEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Deliver(envelope) => write!(f, "{envelope} is delivered"),
+            Self::FromFormerNode(envelope, _) => {
+                write!(f, "{envelope} of a former node is delivered")
+            }
             Self::Late(envelope, _) => write!(f, "{envelope}, which was held back, is delivered"),
             Self::Sync(id, _) => write!(f, "the disk of {id} does what it was given"),
             Self::Poll(id, _) => write!(f, "{id} is polled"),

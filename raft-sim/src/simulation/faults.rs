@@ -178,6 +178,9 @@ impl<W: Workload> Simulation<W> {
                 SimEvent::Deliver(envelope) if messages_first && self.is_running(id) => {
                     self.deliver(envelope);
                 }
+                SimEvent::FromFormerNode(envelope, origin) if messages_first => {
+                    self.deliver_former(envelope, origin);
+                }
                 what => self.schedule(Duration::ZERO, what),
             }
         }

@@ -1,9 +1,9 @@
 //! Duties of a leader that take time to check: it refuses a membership change that depends on
-//! voters that do not answer, and it steps down if its disk hangs.
+//! voters that do not answer, and it steps down if its disk hangs or stays behind.
 
 use std::time::Duration;
 
-use raft_core::{Instant, LogIndex, Membership, NodeId, RoleKind, Status, Term};
+use raft_core::{Input, Instant, LogIndex, Membership, NodeId, RoleKind, Status, Term};
 
 use super::Simulation;
 use crate::machine::Workload;
@@ -16,10 +16,14 @@ pub(super) const TOLERATED_STALL: Duration = Duration::from_secs(2);
 pub(super) struct PendingWrites {
     /// The life of the node, and its term.
     of: (u64, Term),
-    /// The durable index when this was recorded.
-    durable: LogIndex,
-    /// That time, by the clock of the node.
-    since: Instant,
+    /// The durable index, and since when it has stood there. All times are by the clock of the node.
+    durable: (LogIndex, Instant),
+    /// A commit index that the disk has not reached, and since when it is known.
+    goal: (LogIndex, Instant),
+    /// The longest catch-up timeout since then.
+    timeout_max: Duration,
+    /// Since when the node has found its disk overtaken at each receipt.
+    late_since: Option<Instant>,
 }
 
 impl<W: Workload> Simulation<W> {
@@ -28,14 +32,17 @@ impl<W: Workload> Simulation<W> {
     pub(super) fn check_change_has_live_quorum(&self, leader: NodeId, target: &Membership) {
         // With the slowest clocks an election timeout lasts twice as long.
         let lately = self.max_election_timeout() * 3;
-        let heard = |&&id: &&NodeId| {
-            // An idle leader relies on its failure detector.
-            let last = self.heard.get(&(leader, id)).max(self.cluster.woken_at.get(&leader));
-            id == leader || last.is_some_and(|&last| self.cluster.now.since(last) <= lately)
-        };
+        let heard = |&&id: &&NodeId| id == leader || self.has_heard(leader, id, lately);
         let (voters, living) =
             (target.voters().len(), target.voters().iter().filter(heard).count());
         assert!(living * 2 > voters, "{leader} takes on {target}: only {living} voters answer");
+    }
+
+    /// Whether a leader has heard a peer within this time, or may assume so: an idle leader relies on
+    /// its failure detector.
+    pub(super) fn has_heard(&self, leader: NodeId, peer: NodeId, within: Duration) -> bool {
+        let last = self.heard.get(&(leader, peer)).max(self.cluster.woken_at.get(&leader));
+        last.is_some_and(|&last| self.cluster.now.since(last) <= within)
     }
 
     /// Records the unfinished writes of a leader after a poll, which has passed all its writes to
@@ -46,31 +53,68 @@ impl<W: Workload> Simulation<W> {
             return;
         }
         let Status { term, durable, commit, .. } = self.cluster.node(id).status();
-        let of = (self.boot_count(id), term);
-        let same = |it: &PendingWrites| it.of == of && it.durable == durable;
         if durable >= commit {
             self.unfinished.remove(&id);
-        } else if !self.unfinished.get(&id).is_some_and(same) {
-            let since = self.cluster.clock(id);
-            self.unfinished.insert(id, PendingWrites { of, durable, since });
+            return;
+        }
+        let (of, now) = ((self.boot_count(id), term), self.cluster.clock(id));
+        let timeout_max = self.catch_up_timeout(id);
+        let new = PendingWrites {
+            of,
+            durable: (durable, now),
+            goal: (commit, now),
+            timeout_max,
+            late_since: None,
+        };
+        let known = self.unfinished.entry(id).or_insert(new);
+        if known.of != of {
+            *known = new;
+        } else if durable >= known.goal.0 {
+            *known = PendingWrites { late_since: known.late_since, ..new };
+        } else if durable != known.durable.0 {
+            known.durable = new.durable;
+        }
+        known.timeout_max = known.timeout_max.max(timeout_max);
+    }
+
+    /// Passes a receipt to a node, and notes whether its disk is late again.
+    pub(super) fn deliver_receipt(&mut self, id: NodeId, receipt: Input) {
+        let now = self.cluster.clock(id);
+        let is_late = self.cluster.node(id).is_disk_overtaken(now);
+        self.cluster.step(id, receipt);
+        if let Some(known) = self.unfinished.get_mut(&id) {
+            let Status { durable, commit, .. } = self.cluster.node(id).status();
+            let stays_behind = is_late && durable < commit;
+            known.late_since = known.late_since.or(Some(now)).filter(|_| stays_behind);
         }
     }
 
-    /// When its timer expires, a leader must step down if its disk has hung with entries that are
-    /// committed without it: for a tolerated stall, and then for an election timeout and three commits.
+    /// The time in which a disk must store what the others have: an election timeout and three commits.
+    pub(super) fn catch_up_timeout(&mut self, id: NodeId) -> Duration {
+        self.stretched_election_timeout(id).max(self.delays(id).commit * 3)
+    }
+
+    /// When its timer expires, a leader must step down if its disk has been overtaken for longer than
+    /// a tolerated stall.
     pub(super) fn check_disk_stall_step_down(&mut self, id: NodeId) {
-        let Some(&PendingWrites { of, durable, since }) = self.unfinished.get(&id) else { return };
-        if self.unpolled.contains(&id) {
+        let (node, now) = (self.cluster.node(id), self.cluster.clock(id));
+        let (RoleKind::Leader, term) = node.role() else { return };
+        let stall = u64::try_from(TOLERATED_STALL.as_nanos()).expect("a short time");
+        let before_stall = Instant::from_nanos(now.as_nanos().saturating_sub(stall));
+        assert!(!node.is_disk_overtaken(before_stall), "{id} leads on, and knows it is overtaken");
+        let Some(&known) = self.unfinished.get(&id) else { return };
+        if known.of != (self.boot_count(id), term) || self.unpolled.contains(&id) {
             return; // Only its next poll shows how long the latest commit took.
         }
-        let timeout = self.stretched_election_timeout(id);
-        let patience = TOLERATED_STALL + timeout.max(self.delays(id).commit * 3);
-        let hangs = self.cluster.clock(id).since(since) >= patience;
-        if !hangs || self.cluster.node(id).role().0 != RoleKind::Leader {
-            return;
-        }
-        let now = self.cluster.node(id).status();
-        let same = of == (self.boot_count(id), now.term) && now.durable == durable;
-        assert!(!same, "{id} leads on with a disk that hangs");
+        let is_overtaken = node.is_disk_overtaken(now);
+        let timeout = self.catch_up_timeout(id);
+        let (stands_for, patience) = (now.since(known.durable.1), TOLERATED_STALL + timeout);
+        assert!(stands_for < patience, "{id} leads on with a disk that hangs");
+        // The node's own goal can be an earlier one. If the disk reaches that in time, a new stall is
+        // tolerated; if later, the next goal still gets its timeout.
+        let misses_goal = now.since(known.goal.1) >= known.timeout_max + patience;
+        assert!(!misses_goal || stands_for < timeout, "{id} leads on with a disk that creeps");
+        let is_steady = known.late_since.is_some_and(|since| now.since(since) >= patience);
+        assert!(!is_steady || !is_overtaken, "{id} leads on with a disk that is always late");
     }
 }

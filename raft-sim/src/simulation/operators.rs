@@ -125,6 +125,14 @@ impl<W: Workload> Simulation<W> {
                 _ => true,
             });
             self.trouble.recorded.retain(|it| !concerns(it));
+            // A paused node still reads what has arrived before.
+            for waiting in self.trouble.held.values_mut().flatten() {
+                if let SimEvent::Deliver(envelope) = waiting
+                    && envelope.from == id
+                {
+                    *waiting = SimEvent::FromFormerNode(envelope.clone(), self.cluster.origin(id));
+                }
+            }
             self.heard.retain(|(one, other), _| *one != id && *other != id);
         }
         self.trace(|| format!("{id} joins"));

@@ -98,7 +98,7 @@ Report {
     installs,
     /// Times that a node met a peer with another disk than before.
     reborn,
-    /// Runs that lost too much to require progress at the end.
+    /// Runs that lost too much, or their majority, to require progress at the end.
     hopeless,
     /// Always 0: a run in which a healthy majority cannot win an election fails.
     unwinnable,

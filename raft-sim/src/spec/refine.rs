@@ -94,9 +94,21 @@ impl Spec {
     /// # Panics
     /// If no actions of the specification explain what it has done.
     pub fn observe(&mut self, id: NodeId, cause: &Cause, view: View<'_>) {
+        self.observe_from(id, cause, None, view);
+    }
+
+    /// `former` is the directory of a message's sender, if another node has its number now.
+    pub(crate) fn observe_from(
+        &mut self,
+        id: NodeId,
+        cause: &Cause,
+        former: Option<DirectoryId>,
+        view: View<'_>,
+    ) {
         self.steps += 1;
-        let explained =
-            self.validate_step(id, cause, view).and_then(|()| self.check_state_matches(id, view));
+        let explained = self
+            .validate_step(id, cause, former, view)
+            .and_then(|()| self.check_state_matches(id, view));
         if let Err(Violation { action, broken }) = explained {
             panic!(
                 "{action} of {id} has no explanation: {broken}\ncause: {cause:?}\nas far as explained: \
@@ -106,7 +118,13 @@ impl Spec {
         }
     }
 
-    fn validate_step(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
+    fn validate_step(
+        &mut self,
+        id: NodeId,
+        cause: &Cause,
+        former: Option<DirectoryId>,
+        view: View<'_>,
+    ) -> SpecResult {
         let after = view.status;
         if let Cause::Receive(envelope) = cause
             && envelope.to == id
@@ -116,7 +134,7 @@ impl Spec {
                 self.update_term(id, envelope.term);
             }
             if envelope.term == self.server(id).current_term {
-                self.record_reply(id, envelope);
+                self.record_reply(id, envelope, former);
             }
         }
         if after.term > self.server(id).current_term {
@@ -144,8 +162,8 @@ impl Spec {
     }
 
     /// Notes the votes and acknowledgements in a message of the current term.
-    fn record_reply(&mut self, id: NodeId, envelope: &Envelope) {
-        let directory = self.identities.get(&envelope.from).and_then(|(directory, _)| *directory);
+    fn record_reply(&mut self, id: NodeId, envelope: &Envelope, former: Option<DirectoryId>) {
+        let directory = former.or_else(|| self.identities.get(&envelope.from)?.0);
         let server = self.server(id);
         if !matches_member_directory(&server.configuration().1, envelope.from, directory) {
             return;
