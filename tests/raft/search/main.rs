@@ -5,6 +5,7 @@
 mod envelopes;
 mod model;
 mod registers;
+mod short_reigns;
 mod simulation;
 mod simulator;
 
