@@ -10,6 +10,7 @@ use raft_core::{
     Config, Input, Instant, LogIndex, Membership, Node, NodeId, Output, Restored, RoleKind, Term,
     Timestamp,
 };
+use test_size::run_seeds;
 
 use crate::test_node::{ELECTION_TIMEOUT, TestNode};
 
@@ -143,21 +144,29 @@ impl TimedCluster {
         self.nodes.remove(&self.leader().expect("there is a leader"));
     }
 
+    /// Whether a sync takes more than twice the quickest time, and longer than some node expects of a commit.
+    fn has_surprising_sync(&self) -> bool {
+        let expected = self.nodes.values().map(Node::commit_latency).min().unwrap_or_default();
+        let usual = expected.max(Duration::from_millis(2 * self.slowness.0.start()));
+        let mut pending = self.syncs.values().filter(|(_, end)| *end > self.now);
+        pending.any(|(begin, end)| Duration::from_millis(end - begin) > usual)
+    }
+
     /// 10 s + 10 d.
     fn bound(&self) -> u64 {
         10_000 + 10 * (self.slowness.0.end() + 2 * self.slowness.1.end())
     }
 }
 
-fn with_each_slowness(test: impl Fn(&mut TimedCluster)) {
-    let seeds = std::env::var("SEEDS")
-        .map_or(test_size::share(2), |it| it.parse().expect("SEEDS is a number"));
-    for seed in 1..=seeds {
+fn with_each_slowness(test: impl Fn(&mut TimedCluster) + Sync) {
+    run_seeds(test_size::share(2), |seed| {
         for slowness in SLOW {
-            println!("seed {seed}, {slowness:?}");
+            if test_size::replayed_seed().is_some() {
+                println!("{slowness:?}");
+            }
             test(&mut TimedCluster { slowness, ..TimedCluster::new(seed) });
         }
-    }
+    });
 }
 
 #[test]
@@ -179,7 +188,7 @@ fn shared_slowness_elects_leader_that_stays() {
 
 #[test]
 fn spikes_of_latency_within_quorum_timeout_cost_no_term() {
-    for seed in 1..=4 {
+    run_seeds(4, |seed| {
         let mut cluster = TimedCluster::new(seed);
         let term = cluster.term();
         for _ in 0..3 {
@@ -188,31 +197,31 @@ fn spikes_of_latency_within_quorum_timeout_cost_no_term() {
             cluster.slowness = QUICK;
             cluster.run(1010);
         }
-        assert_eq!(cluster.term(), term, "seed {seed}");
-    }
+        assert_eq!(cluster.term(), term);
+    });
 }
 
 /// Its heartbeats keep the followers from campaigning until it steps down.
 #[test]
 fn deaf_leader_is_replaced_within_four_election_timeouts() {
-    for seed in 1..=10 {
+    run_seeds(10, |seed| {
         let mut cluster = TimedCluster::new(seed);
         cluster.deaf = cluster.leader();
         let pause = cluster.run(2000);
-        assert!(pause <= 4 * ELECTION_TIMEOUT, "seed {seed}: {pause} ms");
-    }
+        assert!(pause <= 4 * ELECTION_TIMEOUT, "{pause} ms");
+    });
 }
 
 #[test]
 fn sudden_slow_links_cost_one_short_election() {
-    for seed in 1..=20 {
+    run_seeds(20, |seed| {
         let mut cluster = TimedCluster { slowness: (0..=0, 350..=350), ..TimedCluster::new(seed) };
         let (leader, term) = (cluster.leader(), cluster.term());
         let pause = cluster.run(4000);
         // The late answers, the wait for the others, the votes, and a commit.
-        assert!(pause <= 3 * 700 + 2 * ELECTION_TIMEOUT, "seed {seed}: {pause} ms");
+        assert!(pause <= 3 * 700 + 2 * ELECTION_TIMEOUT, "{pause} ms");
         assert_eq!((cluster.leader(), cluster.term()), (leader, term.map(Term::next)));
-    }
+    });
 }
 
 #[test]
@@ -242,18 +251,26 @@ fn failover_after_end_of_slowness_takes_configured_time() {
     });
 }
 
-/// This is likely, but no promise: with syncs of 0 to 2 s, the seeds 155 and 887 of the first thousand
-/// meet a sync far above the measured ones. One transfer ends at another voter, and one times out.
+/// Nodes give a transfer time by the commits that they have measured. Only where syncs vary widely can a
+/// later sync be longer than those. The transfer may then time out, or end at another voter.
 #[test]
-fn transfer_under_shared_slowness_reaches_its_target() {
+fn transfer_under_shared_slowness_reaches_its_target_unless_sync_surprises() {
     with_each_slowness(|cluster| {
         cluster.run(cluster.bound());
-        let (now, mut target) = (cluster.clock(), None);
-        cluster.feed(cluster.leader().unwrap(), |node| {
-            target = node.transfer_leadership(now, None).ok();
-        });
-        cluster.run(cluster.bound() / 2);
-        assert!(target.is_some() && cluster.leader() == target);
+        let (now, leader, mut target) = (cluster.clock(), cluster.leader().unwrap(), None);
+        cluster.feed(leader, |node| target = node.transfer_leadership(now, None).ok());
+        let (end, mut has_surprise) = (cluster.now + cluster.bound() / 2, false);
+        while cluster.now < end && cluster.leader() != target {
+            has_surprise |= cluster.has_surprising_sync();
+            cluster.step();
+        }
+        let is_reached = cluster.leader() == target;
+        assert!(target.is_some() && (is_reached || has_surprise));
+        cluster.run(end - cluster.now);
+        assert!(!is_reached || cluster.leader() == target, "the target does not stay");
+        if !is_reached {
+            assert!(cluster.run(cluster.bound()) < cluster.bound() / 2, "writes do not go on");
+        }
     });
 }
 

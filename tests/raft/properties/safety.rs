@@ -128,7 +128,7 @@ fn each_property_rejects_its_violation() {
 /// A cluster in which nothing happens has every property.
 #[test]
 fn cases_reach_second_leaders_and_truncated_logs() {
-    let histories = runner::histories("Leader Completeness");
+    let histories = runner::default_histories("Leader Completeness");
     let reaches = |what: &str, percent: usize, has: fn(&History) -> bool| {
         let count = histories.iter().filter(|history| has(history)).count();
         println!("{count} of {} cases reach {what}", histories.len());

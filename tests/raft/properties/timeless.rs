@@ -35,9 +35,9 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// The moments lie all in the past of [`Alarm::ORIGIN`], or all in its future.
 #[test]
 fn time_shifted_nodes_are_equal_after_normalization() {
-    for (start, is_past) in [(Instant::default(), true), (Alarm::ORIGIN.after(DAY), false)] {
-        let rings = |at| ALARMS.iter().any(|alarm| alarm.rings_at() == at);
-        for seed in 1..=test_size::share(4) {
+    let rings = |at| ALARMS.iter().any(|alarm| alarm.rings_at() == at);
+    test_size::run_seeds(test_size::share(4), |seed| {
+        for (start, is_past) in [(Instant::default(), true), (Alarm::ORIGIN.after(DAY), false)] {
             let new = |start| Cluster::new(seed, start, None);
             let (mut cluster, mut twin) = (new(start), new(start.after(DAY)));
             for step in 0..4_000 {
@@ -59,7 +59,7 @@ fn time_shifted_nodes_are_equal_after_normalization() {
                 }
             }
         }
-    }
+    });
 }
 
 /// Alarms ring one after the other, far from the first and the last moment.

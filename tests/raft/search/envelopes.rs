@@ -4,20 +4,24 @@
 //! The fuzz target `envelopes` in `tests/fuzz` generates the same inputs from bytes that coverage
 //! selects.
 
-use proptest::prelude::*;
+use proptest::test_runner::{Config, RngSeed, TestRunner};
 use search_tests::envelopes::steps::any_scenario;
 
-/// `ENVELOPES=1000000 cargo test --release --test search envelopes::` runs a long campaign.
-fn case_count() -> u32 {
-    let Ok(cases) = std::env::var("ENVELOPES") else { return test_size::share(10_000) };
-    cases.parse().unwrap_or_else(|_| panic!("ENVELOPES={cases} is not a number"))
-}
+const CASES_PER_SEED: u32 = 100;
 
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(case_count()))]
-
-    #[test]
-    fn arbitrary_inputs_keep_node_invariants(life in any_scenario()) {
-        life.run();
-    }
+#[test]
+fn arbitrary_inputs_keep_node_invariants() {
+    test_size::run_seeds(test_size::share(100), |seed| {
+        let config = Config {
+            cases: CASES_PER_SEED,
+            rng_seed: RngSeed::Fixed(seed),
+            source_file: Some(file!()),
+            ..Config::default()
+        };
+        let outcome = TestRunner::new(config).run(&any_scenario(), |life| {
+            life.run();
+            Ok(())
+        });
+        outcome.unwrap_or_else(|error| panic!("{error}"));
+    });
 }

@@ -1,20 +1,15 @@
 //! Simulates the whole cluster in one thread under virtual time, and checks every invariant after
 //! every step. The full suite has 2,000 seeds.
 //!
-//! The test prints a failing seed with the command that replays it, then shrinks the run and prints
-//! its story in the notation of the golden scripts.
-//!
-//! - `SEED=12 cargo test --test search every_invariant -- --nocapture` runs only that seed and
-//!   prints its whole story; `EVENTS=…` sets the number of events.
-//! - `SEEDS=100000 cargo test --release --test search every_invariant -- --nocapture` runs a
-//!   longer campaign. `FIRST_SEED=…` runs other seeds, `EVENTS=…` sets the number of events in
-//!   each, `STOP_AT_FIRST=1` stops at the first failure, `SHRINK=0` turns shrinking off. Without
-//!   `--nocapture` the output appears only if a seed fails.
+//! The first seed that fails is shrunk, and its story is printed in the notation of the golden
+//! scripts. A replay prints the whole story of its seed.
 
 use std::io::Write as _;
 use std::process::Command;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use raft_sim::campaign::{Broken, Campaign, Failure};
+use raft_sim::campaign::{Broken, quietly};
 use raft_sim::shrink::{Shrinking, shrink};
 use raft_sim::simulation::{Listener, Plan, Report, Watch, simulate};
 use search_tests::workload::VotingWorkload;
@@ -25,13 +20,6 @@ const EVENTS: u64 = 5_000;
 const SHRINK_RUNS_MAX: usize = 400;
 /// How many lines of its story are printed; a file has all of it.
 const LINES_SHOWN: usize = 80;
-/// How many failures are printed with their reason.
-const FAILURES_SHOWN: usize = 20;
-
-fn env_number(variable: &str) -> Option<u64> {
-    let value = std::env::var(variable).ok()?;
-    Some(value.parse().unwrap_or_else(|_| panic!("{variable}={value} is not a number")))
-}
 
 fn run(plan: &Plan, watch: Watch) -> Report {
     simulate(plan, VotingWorkload::from_seed(plan.seed), watch)
@@ -39,60 +27,50 @@ fn run(plan: &Plan, watch: Watch) -> Report {
 
 #[test]
 fn every_invariant_holds_under_every_seed() {
-    let events = env_number("EVENTS").unwrap_or(EVENTS);
-    if let Some(seed) = env_number("SEED") {
-        // A closed pipe, as with `head`, is not a failure of the seed.
-        let lines: Listener = Box::new(|line| drop(writeln!(std::io::stdout(), "{line}")));
-        let watch = Watch { lines: Some(lines), ..Watch::default() };
-        let report = run(&Plan::new(seed, events), watch);
-        let _nobody_reads_it =
-            writeln!(std::io::stdout(), "{report:#?}\ndigest {:032x}", report.digest);
-        return;
+    let (total, has_failed) = (Mutex::new(Report::default()), AtomicBool::new(false));
+    test_size::run_seeds(test_size::quick_or_full(8, SEEDS), |seed| {
+        let plan = Plan::new(seed, EVENTS);
+        if test_size::replayed_seed().is_some() {
+            return replay(&plan);
+        }
+        match quietly(|| run(&plan, Watch::default())) {
+            Ok(report) => total.lock().unwrap().add(&report),
+            Err(broken) => {
+                if !has_failed.swap(true, Ordering::Relaxed) {
+                    shrink_and_print(&plan, &broken);
+                }
+                panic!("seed {seed}: {broken}");
+            }
+        }
+    });
+    let total = total.into_inner().unwrap();
+    if test_size::replayed_seed().is_none() {
+        println!("{total:#?}");
     }
-    let first = env_number("FIRST_SEED").unwrap_or(1);
-    let seeds = env_number("SEEDS").unwrap_or(test_size::quick_or_full(8, SEEDS));
-    let last = first.checked_add(seeds.saturating_sub(1));
-    assert!(last.is_some(), "FIRST_SEED={first} SEEDS={seeds}: the highest seed is {}", u64::MAX);
-    let stop_at_first = env_number("STOP_AT_FIRST").is_some_and(|it| it != 0);
-    let campaign = Campaign { stop_at_first, ..Campaign::new(first, seeds, events) };
-    let outcome = campaign.run(run, |_| {});
-    let per_second = outcome.report.events as f64 / outcome.elapsed.as_secs_f64();
-    println!("{} seeds, {per_second:.0} events/s: {:#?}", outcome.seeds, outcome.report);
-    for Failure { seed, broken } in outcome.failures.iter().take(FAILURES_SHOWN) {
-        println!("seed {seed}: {broken}");
-        println!("  replay: {}", replay_command(*seed, events));
+    if test_size::is_full() && test_size::has_default_seeds() {
+        check_fault_coverage(&total);
     }
-    if let Some(failure) = outcome.failures.first()
-        && env_number("SHRINK") != Some(0)
-    {
-        shrink_and_print(&Plan::new(failure.seed, events), &failure.broken);
-    }
-    let failed: Vec<u64> = outcome.failures.iter().map(|failure| failure.seed).collect();
-    let named = &failed[..failed.len().min(FAILURES_SHOWN)];
-    assert!(failed.is_empty(), "{} of {} seeds failed: {named:?} …", failed.len(), outcome.seeds);
-    check_fault_coverage(&outcome.report, seeds);
 }
 
-/// The command that runs a single seed and prints its whole story.
-fn replay_command(seed: u64, events: u64) -> String {
-    format!("SEED={seed} EVENTS={events} cargo test --test search every_invariant -- --nocapture")
+fn replay(plan: &Plan) {
+    // A closed pipe, as with `head`, is not a failure of the seed.
+    let lines: Listener = Box::new(|line| drop(writeln!(std::io::stdout(), "{line}")));
+    let report = run(plan, Watch { lines: Some(lines), ..Watch::default() });
+    let _nobody_reads_it =
+        writeln!(std::io::stdout(), "{report:#?}\ndigest {:032x}", report.digest);
 }
 
 #[test]
-fn printed_replay_command_reproduces_run() {
-    let (seed, events) = (3, 700);
-    let command = replay_command(seed, events);
-    let (variables, rest) = command.split_once(" cargo test --test search ").expect("ours");
-    let variables = variables.split(' ').map(|it| it.split_once('=').expect("NAME=VALUE"));
-    // Cargo passes on the arguments before and after `--`.
+fn replay_prints_story_of_same_run() {
     let output = Command::new(std::env::current_exe().expect("a test knows its program"))
-        .envs(variables)
-        .args(rest.split(' ').filter(|&argument| argument != "--"))
+        .env_clear()
+        .env("SEED", "3")
+        .args(["every_invariant", "--nocapture"])
         .output()
         .expect("this program starts again");
     let text = String::from_utf8(output.stdout).expect("a story is text");
-    let digest = run(&Plan::new(seed, events), Watch::default()).digest;
-    assert!(output.status.success(), "{text}");
+    let digest = run(&Plan::new(3, EVENTS), Watch::default()).digest;
+    assert!(output.status.success() && text.contains("chaos ends"), "{text}");
     assert!(text.contains(&format!("digest {digest:032x}")), "another run:\n{text}");
 }
 
@@ -133,14 +111,11 @@ const RARE: [(&str, u64); 12] = [
 ];
 
 /// Fails if some event hardly happened: then the run proves nothing about it.
-fn check_fault_coverage(total: &Report, seeds: u64) {
-    if seeds < SEEDS {
-        return;
-    }
+fn check_fault_coverage(total: &Report) {
     for (what, count) in total.counts() {
         let rare = RARE.iter().find(|(name, _)| *name == what);
         let least = rare.map_or(50, |(_, least)| *least);
-        assert!(count >= least, "only {count} {what} in {seeds} seeds");
+        assert!(count >= least, "only {count} {what} in {SEEDS} seeds");
     }
     // Of a hundred damaged disks 39 are refused, and 17 start limping. There would be more if a
     // node refused where it could limp, or limped after any damage.
@@ -151,13 +126,13 @@ fn check_fault_coverage(total: &Report, seeds: u64) {
     // About three runs in two thousand lose too many disks to continue. More such runs mean a defect in
     // the nodes or in this excuse.
     let hopeless = total.hopeless;
-    assert!(hopeless <= seeds / 200, "too much was lost in {hopeless} runs of {seeds}");
+    assert!(hopeless <= SEEDS / 200, "too much was lost in {hopeless} runs of {SEEDS}");
 }
 
 #[test]
 fn same_seed_gives_same_report() {
-    for seed in 1..=test_size::share(20) {
+    test_size::run_seeds(test_size::share(20), |seed| {
         let plan = Plan::new(seed, EVENTS);
-        assert_eq!(run(&plan, Watch::default()), run(&plan, Watch::default()), "seed {seed}");
-    }
+        assert_eq!(run(&plan, Watch::default()), run(&plan, Watch::default()));
+    });
 }

@@ -1,6 +1,7 @@
 //! Under random faults, each acknowledged write counts once and each refused one never, and no read
-//! is stale. `SEED=7 cargo test --test properties example_driver::faults` replays one run.
+//! is stale.
 
+use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, TryRecvError};
 
 use fastrand::Rng;
@@ -12,11 +13,15 @@ use super::driver::{Answer, Job};
 
 #[test]
 fn acknowledged_writes_under_random_faults_count_once() {
-    if let Ok(seed) = std::env::var("SEED") {
-        run(seed.parse().unwrap());
+    let answers = Mutex::new(Vec::new());
+    test_size::run_seeds(test_size::share(128), |seed| {
+        let of_seed = run(seed);
+        answers.lock().unwrap().extend(of_seed);
+    });
+    if !test_size::has_default_seeds() {
         return;
     }
-    let answers: Vec<Answer> = (0..test_size::share(128)).flat_map(run).collect();
+    let answers = answers.into_inner().unwrap();
     let acknowledged = answers.iter().filter(|it| matches!(it, Answer::Applied(_))).count();
     println!("{acknowledged} of {} answers acknowledge a write", answers.len());
     assert!(acknowledged > answers.len() / 10);
@@ -30,7 +35,6 @@ fn small_limits(config: &mut Config) {
 }
 
 fn run(seed: u64) -> Vec<Answer> {
-    println!("SEED={seed}");
     let mut rng = Rng::with_seed(seed);
     let mut cluster = Cluster::new(rng.u64(..), small_limits);
     let mut clients = Clients::default();

@@ -10,6 +10,9 @@ use super::history::History;
 use super::steps::{Run, cases};
 use crate::golden::script::Script;
 
+const SEEDS: u64 = 32;
+const CASES_PER_SEED: u32 = 24;
+
 /// Enough for proptest to try the case without each of its steps.
 const SHRINK_RUNS_MAX: u32 = 80;
 
@@ -17,44 +20,67 @@ type Property = fn(&History) -> bool;
 
 /// Panics with a golden script if a case breaks the property, or an invariant of raft-sim.
 pub(super) fn check(name: &str, property: Property) {
-    if let Some(script) = counterexample(name, property) {
-        panic!("to replay this case, save it in tests/raft/golden/scripts:\n\n{script}");
-    }
+    test_size::run_seeds(test_size::share(SEEDS), |seed| {
+        if let Some(script) = counterexample(name, property, chosen_cases(seed)) {
+            panic!("to replay this case, save it in tests/raft/golden/scripts:\n\n{script}");
+        }
+    });
 }
 
-/// The histories that the property with this name judges.
-pub(super) fn histories(name: &str) -> Vec<History> {
+/// The histories that the property with this name judges by default. Others may lack a rare event.
+pub(super) fn default_histories(name: &str) -> Vec<History> {
     let histories = RefCell::new(Vec::new());
-    let outcome = runner(name).run(&cases(), |case| {
-        let mut run = Run::default();
-        // The property's own test reports a failure.
-        _ = quietly(|| run.play(&case));
-        histories.borrow_mut().push(run.history);
-        Ok(())
-    });
-    outcome.unwrap();
+    for seed in 1..=test_size::share(SEEDS) {
+        let outcome = runner(name, Cases::of(seed)).run(&cases(), |case| {
+            let mut run = Run::default();
+            // The property's own test reports a failure.
+            _ = quietly(|| run.play(&case));
+            histories.borrow_mut().push(run.history);
+            Ok(())
+        });
+        outcome.unwrap();
+    }
     histories.into_inner()
 }
 
-/// `PROPTEST_RNG_SEED` and `PROPTEST_CASES` choose other cases, and more.
-fn runner(name: &str) -> TestRunner {
-    let mut config = Config::default();
-    let seed = match config.rng_seed {
-        RngSeed::Fixed(seed) => seed,
-        RngSeed::Random => 1,
-    };
-    config.rng_seed = RngSeed::Fixed(seed ^ digest(name.as_bytes()) as u64);
-    if std::env::var_os("PROPTEST_CASES").is_none() {
-        config.cases = test_size::share(768);
-    }
-    config.max_shrink_iters = SHRINK_RUNS_MAX;
-    // A golden script keeps a failure, and unlike a seed it survives a change of the steps.
-    config.failure_persistence = None;
-    TestRunner::new(config)
+/// What proptest draws for one seed.
+#[derive(Clone, Copy)]
+struct Cases {
+    seed: u64,
+    count: u32,
 }
 
-fn counterexample(name: &str, property: Property) -> Option<String> {
-    let outcome = runner(name).run(&cases(), |case| {
+impl Cases {
+    const fn of(seed: u64) -> Self {
+        Self { seed, count: CASES_PER_SEED }
+    }
+}
+
+/// `PROPTEST_RNG_SEED` and `PROPTEST_CASES` choose other cases, and more.
+fn chosen_cases(seed: u64) -> Cases {
+    let (config, mut cases) = (Config::default(), Cases::of(seed));
+    if let RngSeed::Fixed(first) = config.rng_seed {
+        cases.seed = first.wrapping_add(seed).wrapping_sub(1);
+    }
+    if std::env::var_os("PROPTEST_CASES").is_some() {
+        cases.count = config.cases;
+    }
+    cases
+}
+
+fn runner(name: &str, Cases { seed, count }: Cases) -> TestRunner {
+    TestRunner::new(Config {
+        rng_seed: RngSeed::Fixed(seed ^ digest(name.as_bytes()) as u64),
+        cases: count,
+        max_shrink_iters: SHRINK_RUNS_MAX,
+        // A golden script keeps a failure, and unlike a seed it survives a change of the steps.
+        failure_persistence: None,
+        ..Config::default()
+    })
+}
+
+fn counterexample(name: &str, property: Property, drawn: Cases) -> Option<String> {
+    let outcome = runner(name, drawn).run(&cases(), |case| {
         let failure = find_failure(name, property, |run| run.play(&case));
         failure.map_or(Ok(()), |failure| Err(TestCaseError::fail(failure.broken.message)))
     });
@@ -103,7 +129,9 @@ fn drop_needless_commands(name: &str, property: Property, mut failure: Failure) 
 
 #[test]
 fn false_property_shrinks_to_script_that_replays() {
-    let script = counterexample("No read is served", |history| history.reads.is_empty()).unwrap();
+    let script =
+        counterexample("No read is served", |history| history.reads.is_empty(), Cases::of(1))
+            .unwrap();
     assert!(script.starts_with("# broken: No read is served\n"), "{script}");
     assert!(script.lines().count() <= 20, "{script}");
     let transcript = goldenscript::generate(&mut Script::default(), &script).unwrap();

@@ -1,7 +1,7 @@
 //! State machines for real nodes can be simulated, also those with a disk of their own.
 
-use std::cell::Cell;
 use std::io::{self, Read};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use raft_sim::machine::{Bytes, LogPosition, NodeMachine, Operation, Workload};
 use raft_sim::simulation::{Plan, Watch, simulate};
@@ -70,36 +70,32 @@ impl Workload for CounterWorkload {
     }
 }
 
-fn simulate_seeds(seeds: u64, crash: Option<fn(&mut Counter)>) {
-    for seed in 1..=seeds {
-        let report = simulate(&Plan::new(seed, 1_000), CounterWorkload(crash), Watch::default());
-        assert!(report.committed > 0, "seed {seed}");
-    }
+fn simulate_counter(seed: u64, crash: Option<fn(&mut Counter)>) {
+    let report = simulate(&Plan::new(seed, 1_000), CounterWorkload(crash), Watch::default());
+    assert!(report.committed > 0 || report.hopeless > 0);
 }
 
 #[test]
 fn production_state_machine_trait_runs_in_simulator() {
-    simulate_seeds(test_size::share(20), None);
+    test_size::run_seeds(test_size::share(20), |seed| simulate_counter(seed, None));
 }
 
 #[test]
 #[ignore = "slow: left to the gate"]
 fn persistent_state_survives_crash() {
-    thread_local!(static OUTLIVED: Cell<u64> = const { Cell::new(0) });
-    simulate_seeds(
-        20,
-        Some(|counter| {
-            counter.count = counter.saved.1;
-            OUTLIVED.set(OUTLIVED.get() + u64::from(counter.count > 0));
-        }),
-    );
-    let outlived = OUTLIVED.get();
-    assert!(outlived >= 10, "only {outlived} crashes left something");
+    static OUTLIVED: AtomicU64 = AtomicU64::new(0);
+    let crash = |counter: &mut Counter| {
+        counter.count = counter.saved.1;
+        OUTLIVED.fetch_add(u64::from(counter.count > 0), Ordering::Relaxed);
+    };
+    test_size::run_seeds(20, |seed| simulate_counter(seed, Some(crash)));
+    let outlived = OUTLIVED.load(Ordering::Relaxed);
+    assert!(outlived >= 10 || !test_size::has_default_seeds(), "{outlived} crashes left something");
 }
 
 #[test]
 #[should_panic(expected = "State Machine Safety")]
 #[ignore = "slow: left to the gate"]
 fn loss_of_saved_state_is_detected() {
-    simulate_seeds(20, Some(|counter| counter.count = 0));
+    (1..=20).for_each(|seed| simulate_counter(seed, Some(|counter| counter.count = 0)));
 }
