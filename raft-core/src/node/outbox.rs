@@ -166,7 +166,8 @@ impl Node {
         let snapshot = self.snapshots.unwritten.take().map(Box::new);
         let (truncate_from, entries) = self.log.take_unwritten();
         let mark = LogMark { term: self.hard_state.term, index: self.log.last().index };
-        if !entries.is_empty() && mark.index > self.commit_index {
+        // The leader that sent the entries may be gone by now, and the wait for another is no latency.
+        if !entries.is_empty() && mark.index > self.commit_index && self.leader().is_some() {
             self.commit_time.start(mark.index.0, self.now);
         }
         let outbox = &mut self.outbox;

@@ -12,6 +12,7 @@ use raft_core::{
 };
 use test_size::run_seeds;
 
+use crate::builders::{append, at, entries, heartbeat, transfer_vote_request};
 use crate::test_node::{ELECTION_TIMEOUT, TestNode};
 
 /// All times are in milliseconds.
@@ -337,4 +338,32 @@ fn commit_latency_without_further_commits_is_forgotten() {
             assert_eq!(node.commit_latency().is_zero(), is_forgotten);
         }
     }
+}
+
+#[test]
+fn commit_latency_omits_election_that_began_before_write() {
+    let mut node = TestNode::new(&[1, 2, 3]);
+    node.receive_without_poll(2, 1, append(at(0, 0), entries(1, &[1]), 0));
+    node.receive(3, 2, transfer_vote_request(at(1, 1)));
+    node.pause(100);
+    node.receive(3, 2, append(at(1, 1), entries(2, &[2]), 2));
+    assert_eq!((node.commit_index(), node.node.commit_latency()), (2, Duration::ZERO));
+}
+
+#[test]
+fn single_slow_round_trip_does_not_prolong_wait_for_quorum() {
+    let mut node = TestNode::leader(&[1, 2, 3]);
+    node.advance(2 * ELECTION_TIMEOUT - STEP);
+    node.receive_all_acks();
+    node.advance(2 * ELECTION_TIMEOUT);
+    assert!(!node.is_leader());
+}
+
+#[test]
+fn commit_latency_omits_entries_of_earlier_write() {
+    let mut node = TestNode::with_log(&[1, 2, 3], 1, &[1]);
+    node.receive(2, 2, heartbeat(at(1, 1), 0));
+    node.pause(100);
+    node.receive(2, 2, heartbeat(at(1, 1), 1));
+    assert_eq!((node.commit_index(), node.node.commit_latency()), (1, Duration::ZERO));
 }
