@@ -241,11 +241,17 @@ impl<W: Workload> Simulation<W> {
 
     /// Sets the addresses of members, as an operator does when adding them.
     pub(super) fn set_member_addresses(&mut self, leader: NodeId, members: &Membership) {
-        for id in members.nodes() {
-            if let Some(address) = self.places.get(&id).map(|place| place.address.clone()) {
-                self.endpoint(leader).contacts.set(id, &address, "");
-            }
+        members.nodes().for_each(|id| self.set_address(leader, id));
+    }
+
+    pub(super) fn set_address(&mut self, at: NodeId, of: NodeId) {
+        if let Some(address) = self.places.get(&of).map(|place| place.address.clone()) {
+            self.endpoint(at).contacts.set(of, &address, "");
         }
+    }
+
+    pub(super) fn has_address(&self, at: NodeId, of: NodeId) -> bool {
+        self.doors[&at].contacts.address(of, 0).is_some()
     }
 
     fn endpoint(&mut self, id: NodeId) -> &mut Endpoint {
