@@ -229,4 +229,11 @@ mod tests {
             assert_eq!(clocks.ahead(now, Timestamp(NOW))[&peer], 0, "{now:?}");
         }
     }
+
+    #[test]
+    fn faster_message_in_new_window_corrects_offset_at_once() {
+        let mut sight = ClockOffset::new(-5000, Instant::default());
+        sight.add_sample(-2, Instant::default().after(WINDOW));
+        assert_eq!(sight.estimate(), -2);
+    }
 }

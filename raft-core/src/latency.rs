@@ -87,4 +87,10 @@ mod tests {
         assert_eq!(record(1, Decay::Slow), 1500);
         assert_eq!([1, 700].map(|ms| record(ms, Decay::Quick)), [750, 700]);
     }
+
+    #[test]
+    fn initial_estimate_has_same_cap() {
+        let estimate = Estimate::new(Duration::from_secs(60), Duration::from_millis(100));
+        assert_eq!(estimate.get().as_millis(), 1600);
+    }
 }

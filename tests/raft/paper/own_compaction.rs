@@ -29,6 +29,16 @@ fn ignored_snapshot_is_due_again_after_as_many_bytes() {
 }
 
 #[test]
+fn snapshot_is_due_only_for_entries_on_own_disk() {
+    let mut stand = leader();
+    stand.stall_disk();
+    assert!(!commit(&mut stand, &[2, 3]));
+    assert_eq!(stand.commit_index(), 2);
+    stand.sync_oldest_write();
+    assert!(stand.snapshot_due);
+}
+
+#[test]
 fn assumed_length_keeps_log_for_lagging_peer_until_that_is_silent() {
     let mut stand = leader();
     stand.node.assume_snapshot_length(1 << 20);

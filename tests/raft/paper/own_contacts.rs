@@ -82,3 +82,10 @@ fn directory_is_forgotten_only_for_chosen_nodes() {
     book.note_directory(n(2), DirectoryId::new(20));
     assert_eq!([3, 2, 2].map(|id| book.forget_directories(|it| it == n(id))), [false, true, false]);
 }
+
+#[test]
+fn own_version_rises_at_start_despite_clock_that_is_behind() {
+    let remembered = [(n(1), contact("old", 9))].into();
+    let book = Contacts::new(n(1), contact("own", 0), [].into(), remembered, Some(5));
+    assert_eq!(book.all()[&n(1)].version, 10);
+}

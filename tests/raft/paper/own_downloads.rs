@@ -2,7 +2,9 @@
 
 use raft_core::{Incoming, Input, Instant, LogIndex, Message, Output, Restored, Snapshot, Write};
 
-use crate::builders::{append, at, entries, heartbeat, snapshot, voters};
+use crate::builders::{
+    append, at, config_entry, entries, heartbeat, joint_membership, snapshot, voters,
+};
 use crate::s7_install::{chunk_message, fetch_snapshot, install_message, take_chunk_requests};
 use crate::s7_snapshots::{config, follower};
 use crate::test_node::{ELECTION_TIMEOUT, TestNode};
@@ -95,6 +97,20 @@ fn node_elected_during_download_abandons_complete_snapshot() {
 }
 
 #[test]
+fn joint_phase_that_download_shows_committed_ends_only_after_commit_in_term() {
+    let mut stand = downloading(0);
+    receive_chunk(&mut stand, 0, "0123456789");
+    let mut log = entries(1, &[3]);
+    log.push(config_entry(2, 3, joint_membership(&[1, 2], &[1, 2, 3])));
+    stand.receive(2, 3, append(at(0, 0), log, 0));
+    stand.win_election();
+    stand.step(held(10));
+    assert_eq!((stand.commit_index(), stand.node.membership().is_joint()), (2, true));
+    stand.receive_ack(2, 3);
+    assert!(!stand.node.membership().is_joint());
+}
+
+#[test]
 fn install_drops_compaction_that_was_not_handed_out() {
     let mut stand = TestNode::new(&[1, 2, 3]);
     stand.receive(2, 3, append(at(0, 0), entries(1, &[3]), 1));
@@ -168,5 +184,18 @@ fn answer_that_snapshot_is_gone_counts_only_at_awaited_offset() {
             Message::SnapshotChunk { snapshot: offer(2).id(), offset, bytes: None },
         );
         assert_eq!(stand.incoming.len(), abandoned);
+    }
+}
+
+#[test]
+fn backoff_after_storage_failures_has_limit() {
+    let mut stand = follower(&[]);
+    for _ in 0..10 {
+        stand.clear_output();
+        stand.receive(2, 3, install_message(&offer(2)));
+        assert_eq!(stand.incoming.last(), Some(&Incoming::Begin(offer(2))));
+        stand.receive(2, 3, chunk_message(offer(2).id(), 0, "0123"));
+        stand.step(held(0));
+        stand.pause(64 * ELECTION_TIMEOUT);
     }
 }

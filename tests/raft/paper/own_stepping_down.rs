@@ -76,3 +76,24 @@ fn hung_disk_is_overtaken_after_election_timeout_and_named_as_reason() {
     stand.lead_for(10 * ELECTION_TIMEOUT, &[2, 3]);
     assert!(stand.events.contains(&Event::DiskHangs { term: Term(1) }));
 }
+
+#[test]
+fn hung_disk_deposes_leader_between_heartbeats() {
+    let mut stand = TestNode::leader(&[1, 2, 3]);
+    stand.advance(1);
+    stand.stall_disk();
+    stand.propose(&["a"]).unwrap();
+    stand.receive_all_acks();
+    stand.lead_for(2000, &[2, 3]);
+    stand.advance(ELECTION_TIMEOUT);
+    assert!(stand.events.contains(&Event::DiskHangs { term: Term(1) }));
+}
+
+#[test]
+fn transfer_times_out_between_heartbeats() {
+    let mut stand = TestNode::leader(&[1, 2, 3]);
+    stand.advance(1);
+    stand.transfer(Some(2)).unwrap();
+    stand.advance(ELECTION_TIMEOUT);
+    assert_eq!(stand.node.status().transferring_to, None);
+}
