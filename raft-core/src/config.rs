@@ -95,6 +95,9 @@ pub struct Config {
     /// [report](crate::Node::note_report). The storage may then get a [chunk](crate::Incoming::Chunk)
     /// before it has answered the last one. It must answer each once and in order, and skip one that
     /// does not follow its bytes.
+    ///
+    /// Pipelined snapshots need ordered delivery: each gap resets the window, which makes a transfer
+    /// far slower than no pipelining.
     #[doc(alias = "pipelining")]
     pub snapshot_window_bytes: u64,
     /// When a leader makes a learner a voter by itself; never unless set.
