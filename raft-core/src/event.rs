@@ -18,13 +18,14 @@ pub enum Event {
         /// The leader of that term, if known.
         leader: Option<NodeId>,
     },
-    /// A leader stepped down because it heard from no quorum for two election timeouts (thesis §6.2).
+    /// A leader stepped down because it heard from no quorum for two election timeouts, or for two
+    /// round trips if that is longer (thesis §6.2).
     QuorumLost {
         /// The term that it led.
         term: Term,
     },
-    /// Disk stall: a leader stepped down because its disk has stayed behind those of a majority
-    /// for two seconds and an election timeout.
+    /// Disk stall: a leader stepped down because its disk has
+    /// [stayed behind](crate::Node::is_disk_overtaken) those of a majority.
     #[doc(alias = "disk stall")]
     DiskHangs {
         /// The term that it led.
@@ -81,7 +82,8 @@ pub enum Event {
         /// The target.
         to: NodeId,
     },
-    /// The target did not take over within an election timeout; this node goes on leading.
+    /// The target did not take over [in time](crate::Node::transfer_leadership); this node goes on
+    /// leading.
     TransferFailed {
         /// The target.
         to: NodeId,

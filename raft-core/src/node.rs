@@ -297,8 +297,8 @@ impl Node {
 
     /// Hands leadership (thesis §3.10) to the voter `to`, or to the one with most of the log, and
     /// returns its id. A node that is known to be loading its state is refused. The leader refuses
-    /// proposals until the target leads, or an election timeout and three
-    /// [commit latencies](Self::commit_latency) have both passed ([`Event::TransferFailed`]).
+    /// proposals until the target leads. It gives up after an election timeout, or after three
+    /// [commit latencies](Self::commit_latency) if that is longer ([`Event::TransferFailed`]).
     ///
     /// # Errors
     /// The reason why the transfer did not begin. Nothing has changed then.
