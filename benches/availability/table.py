@@ -50,7 +50,7 @@ def legend(runs: list[Result]) -> str:
         f"Each fault lasts {seconds} s. The table has the share of the requests that succeed, and the longest pause "
         "of the writes. Of several runs, each figure is the median.\n"
         f"*At all* means within the {PATIENCE} s that a client waits. It leaves out the writes of the fault's last "
-        f"{PATIENCE} s, which could outwait the fault, so it can be below the share in 1 s."
+        f"{PATIENCE - 1} s, which could outwait the fault, so it can be below the share in 1 s."
     )
     if busy := sum(run.was_busy for run in runs):
         text += f"\n**The machine was busy:** in {busy} of {len(runs)} runs, writes were slow before the fault."
