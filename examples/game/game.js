@@ -1,5 +1,6 @@
-// A game with a login, a live top 10 of the week, and the ranks around the player. `docs/clients.md` says how to start it.
-import { Leaderboard, LeaderboardError } from "./leaderboard.js";
+// A game with a login, a live top 10 of the week, and the ranks around the player. `docs/one-machine.md` puts it online.
+import { load, logIn, save } from "./guest.js";
+import { LeaderboardError } from "./leaderboard.js";
 
 const ROUND_MS = 10_000;
 const AROUND_REFRESH_MS = 15_000;
@@ -7,36 +8,18 @@ const AROUND_REFRESH_MS = 15_000;
 /** @type {(selector: string) => any} */
 const $ = (selector) => document.querySelector(selector);
 let catches = 0;
-$("input").value = localStorage.getItem("name") ?? "";
-let session = await logIn($("input").value).catch((error) => {
-  $("#connection").textContent = `${error.message} Reload the page.`;
+const loginUrl = $("meta[name=login]").content;
+$("input").value = load("name") ?? "";
+let session = await logIn(loginUrl, $("input").value).catch((error) => {
+  $("#connection").textContent = error.message;
   throw error;
 });
 
-/**
- * Gets a player token from `server.py`. Never put an API key into a page.
- * @param {string} name
- * @returns {Promise<{ client: Leaderboard, board: string, season: string, player: string }>}
- */
-async function logIn(name) {
-  const ask = () => fetch(`login?${new URLSearchParams({ name })}`, { method: "POST" });
-  const answer = await ask();
-  // A server of static files has no login. The game then uses a local cluster without keys.
-  if ([404, 405, 501].includes(answer.status)) {
-    return { client: new Leaderboard("http://localhost:8080"), board: "default", season: "all", player: name };
-  }
-  if (!answer.ok) throw new Error(`The login failed with status ${answer.status}.`);
-  const { service, board, player, token } = await answer.json();
-  const unused = [token];
-  // The client calls this function again when the token has expired.
-  const client = new Leaderboard(service, { token: async () => unused.pop() ?? (await (await ask()).json()).token });
-  return { client, board, season: "week", player };
-}
-
 async function play() {
   const name = $("input").value.trim();
-  session = await logIn(name);
-  localStorage.setItem("name", name);
+  // The token carries the name.
+  if (name !== session.name) session = await logIn(loginUrl, name);
+  save("name", name);
   showAround();
   catches = 0;
   moveDot();
@@ -89,8 +72,10 @@ $("#dot").addEventListener("click", () => {
   catches += 1;
   moveDot();
 });
-$("form").addEventListener("submit", async (/** @type {Event} */ event) => {
+// Not the form's `submit`, which a sandboxed frame may block. The Enter key clicks too.
+$("#play").addEventListener("click", async (/** @type {Event} */ event) => {
   event.preventDefault();
+  if (!$("form").reportValidity()) return;
   $("#play").disabled = true;
   await play().catch((error) => {
     $("#message").textContent = `${error.outcome === "unknown" ? "Perhaps not" : "Not"} saved. ${error.message}`;

@@ -1,7 +1,7 @@
-"""The game's own server: it serves the page, logs players in, and signs their tokens.
+"""The game's own server: it logs guests in, and signs their tokens. For trials, it also serves the page.
 
-A login is a guest account: a cookie holds a secret, from which the player's id follows.
-If your game has accounts, replace `Handler.account`.
+`POST /login?name=Ann` takes `{"secret": "…"}`. The device has made that secret, and the player's id
+is its hash. If your game has accounts, replace `Handler.guest_secret` and `guest_id`.
 """
 
 import argparse
@@ -10,66 +10,94 @@ import hashlib
 import hmac
 import json
 import re
-import secrets
 import time
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
-BOARD = "dots"
 TOKEN_SECONDS = 3600
-COOKIE_SECONDS = 365 * 86400
+BODY_BYTES_MAX = 1024
 NAME_LENGTH_MAX = 20
 # Only these, because the directory may also hold the secret.
-FILES = {"/": "index.html", "/game.js": "game.js", "/leaderboard.js": "leaderboard.js"}
+FILES = {"/": "index.html"} | {f"/{it}": it for it in ("game.js", "guest.js", "leaderboard.js")}
 
 
 class Server(ThreadingHTTPServer):
     request_queue_size = 128
     service: str
-    secret: str
+    board: str
+    token_secret: str
 
 
 class Handler(BaseHTTPRequestHandler):
     server: Server
+    timeout = 10
 
     def do_GET(self) -> None:
-        if (name := FILES.get(urlsplit(self.path).path)) is None:
-            return self.send_error(404)
+        path = urlsplit(self.path).path
+        if path == "/login":
+            return self.refuse(405, "This login takes a POST with the secret of a guest.")
+        if (name := FILES.get(path)) is None:
+            return self.refuse(404, "There is no such file.")
         kind = "text/javascript" if name.endswith(".js") else "text/html"
-        self.answer(Path(__file__).with_name(name).read_bytes(), {"Content-Type": kind})
+        self.answer(200, kind, Path(__file__).with_name(name).read_bytes())
+
+    def do_OPTIONS(self) -> None:
+        self.answer(200, "text/plain", b"")
 
     def do_POST(self) -> None:
-        """`/login?name=Ann` returns a token. Without a name, the token can only read."""
         url = urlsplit(self.path)
         if url.path != "/login":
-            return self.send_error(404)
-        name = parse_qs(url.query).get("name", [""])[0][:NAME_LENGTH_MAX]
-        player, cookie = self.account()
-        claims: dict[str, object] = {
-            "sub": player,
-            "boards": [BOARD],
-            "exp": int(time.time()) + TOKEN_SECONDS,
-        }
-        claims.update({"display_name": name} if name else {"read_only": True})
-        token = sign(claims, self.server.secret)
-        login = {"service": self.server.service, "board": BOARD, "player": player, "token": token}
-        self.answer(json.dumps(login).encode(), {"Content-Type": "application/json", "Set-Cookie": cookie})
+            return self.refuse(404, "The login is at /login.")
+        try:
+            secret, is_from_cookie = self.guest_secret()
+            player = guest_id(secret)
+        except ValueError as error:
+            return self.refuse(400, str(error))
+        expiry = int(time.time()) + TOKEN_SECONDS
+        claims: dict[str, object] = {"sub": player, "boards": [self.server.board], "exp": expiry}
+        if name := parse_qs(url.query).get("name", [""])[0][:NAME_LENGTH_MAX]:
+            claims["display_name"] = name
+        token = sign(claims, self.server.token_secret)
+        login = {"service": self.server.service, "board": self.server.board, "player": player, "token": token}
+        if is_from_cookie:
+            login["secret"] = str(secret)
+        self.answer(200, "application/json", json.dumps(login).encode())
 
-    def account(self) -> tuple[str, str]:
-        """The player's id, which every ranking shows, and the cookie that proves it."""
-        known = re.search(r"\bguest=([0-9a-f]{32})", self.headers.get("Cookie", ""))
-        guest = known[1] if known else secrets.token_hex(16)
-        cookie = f"guest={guest}; HttpOnly; SameSite=Strict; Max-Age={COOKIE_SECONDS}"
-        return hashlib.sha256(guest.encode()).hexdigest()[:24], cookie
+    def guest_secret(self) -> tuple[object, bool]:
+        """The secret, and whether it is from the cookie `guest`, which no page can read by itself."""
+        length = self.headers.get("Content-Length", "0")
+        if not re.fullmatch(r"[0-9]{1,9}", length) or int(length) > BODY_BYTES_MAX:
+            raise ValueError(f"The body may have up to {BODY_BYTES_MAX} bytes.")
+        body = self.rfile.read(int(length))
+        if cookie := re.search(r"(?:^|; *)guest=([0-9a-f]{32})(?:;|$)", self.headers.get("Cookie", "")):
+            return cookie[1], True
+        try:
+            return json.loads(body)["secret"], False
+        except (ValueError, LookupError, TypeError, RecursionError):
+            raise ValueError("The body must be a JSON object with a `secret`.") from None
 
-    def answer(self, body: bytes, headers: dict[str, str]) -> None:
-        self.send_response(200)
-        for name, value in headers.items():
-            self.send_header(name, value)
+    def refuse(self, status: int, detail: str) -> None:
+        self.answer(status, "application/json", json.dumps({"detail": detail}).encode())
+
+    def answer(self, status: int, kind: str, body: bytes) -> None:
+        self.send_response(status)
+        self.send_header("Content-Type", kind)
+        self.send_header("Content-Length", str(len(body)))
+        self.send_header("Cache-Control", "no-store")
+        # Any site may log its own guests in. With `*`, a browser hides the answer to a request with cookies.
+        self.send_header("Access-Control-Allow-Origin", "*")
+        self.send_header("Access-Control-Allow-Headers", "Content-Type")
         self.end_headers()
         self.wfile.write(body)
+
+
+def guest_id(secret: object) -> str:
+    """The player's id, which every ranking shows. Only the secret proves it."""
+    if not isinstance(secret, str) or not re.fullmatch(r"[0-9A-Za-z_-]{32,128}", secret):
+        raise ValueError("A secret has 32 to 128 random letters, digits, `-` or `_`.")
+    return hashlib.sha256(secret.encode()).hexdigest()[:24]
 
 
 def sign(claims: dict[str, object], secret: str) -> str:
@@ -86,6 +114,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("token_keys", type=Path, help="the cluster's file of secrets")
     parser.add_argument("--service", default="http://localhost:8080", help="the balancer's URL for browsers")
+    parser.add_argument("--board", default="dots", help="the board that the tokens allow")
     parser.add_argument("--port", type=int, default=3000)
     args = parser.parse_args()
     try:
@@ -93,7 +122,7 @@ def main() -> None:
     except (OSError, ValueError, IndexError):
         parser.error(f"{args.token_keys} has no HS256 secret: create it with `leaderboard key new-secret`")
     with Server(("127.0.0.1", args.port), Handler) as server, suppress(KeyboardInterrupt):
-        server.service, server.secret = args.service, secret
+        server.service, server.board, server.token_secret = args.service, args.board, secret
         print(f"Open http://localhost:{server.server_port}", flush=True)
         server.serve_forever()
 

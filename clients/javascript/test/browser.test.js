@@ -24,7 +24,7 @@ async function setUp(t, options) {
     const file = url === "/leaderboard.js" ? "node_modules/raft-leaderboard-client/clients/javascript" : "game";
     const text = await readFile(file + (url === "/" ? "/index.html" : url), "utf8").catch(() => "");
     outgoing.writeHead(200, { "Content-Type": url.endsWith(".js") ? "text/javascript" : "text/html" });
-    outgoing.end(text.replace('"http://localhost:8080"', `"${cluster.balancer}"`));
+    outgoing.end(text.replace('"http://localhost:8080"', `"${cluster.balancer}"`).replace('=== "localhost"', `=== "${HOST}"`));
   });
   const origin = site.replace("127.0.0.1", HOST);
   const cluster = new Cluster({ ...options, origin });
