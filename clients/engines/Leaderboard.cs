@@ -5,6 +5,7 @@ using System.Diagnostics;
 using System.IO;
 using System.Net.Http;
 using System.Runtime.Serialization.Json;
+using System.Security.Cryptography;
 using System.Text;
 using System.Threading.Tasks;
 
@@ -16,12 +17,23 @@ public static class Program
     {
         Func<string, string> setting = Environment.GetEnvironmentVariable;
         var client = new Leaderboard { Url = setting("SERVICE_URL"), TokenUrl = setting("TOKEN_URL") };
-        var score = new Score(setting("BOARD"), setting("PLAYER"), long.Parse(setting("SCORE")));
-        var outcome = await client.Submit(score);
-        // A game would do this later. Only the same `score` is safe, because it has the key.
-        if (outcome == "unknown") outcome = await client.Submit(score);
+        var player = setting("PLAYER");
+        if (string.IsNullOrEmpty(player)) player = await client.LogInAsGuest();
+        var outcome = "not_applied";
+        if (player != null)
+        {
+            var score = new Score(setting("BOARD"), player, long.Parse(setting("SCORE")));
+            outcome = await client.Submit(score);
+            // A game would do this later. Only the same `score` is safe, because it has the key.
+            if (outcome == "unknown") outcome = await client.Submit(score);
+        }
         Console.WriteLine($"outcome: {outcome}");
-        foreach (var row in await client.Around(setting("BOARD"), setting("PLAYER")))
+        if (client.LoginError != null)
+        {
+            Console.WriteLine($"login failed: {client.LoginError}");
+            return;
+        }
+        foreach (var row in await client.Around(setting("BOARD"), player))
             Console.WriteLine($"{row.rank}. {row.display_name ?? row.player}: {row.score}");
     }
 }
@@ -35,25 +47,46 @@ public class Score
     public Score(string board, string player, long points)
     {
         Path = $"/v1/boards/{Uri.EscapeDataString(board)}/scores";
-        var json = new MemoryStream();
-        var body = new Submission { player = player, score = points };
-        new DataContractJsonSerializer(typeof(Submission)).WriteObject(json, body);
-        Body = Encoding.UTF8.GetString(json.ToArray());
+        Body = Leaderboard.ToJson(new Submission { player = player, score = points });
     }
 }
 
 public class Submission { public string player; public long score; }
+public class Guest { public string secret; }
 public class Row { public string player, display_name; public long rank, score; }
-public class Json { public string token, outcome, retry; public long? index; public Row[] rows; }
+public class Json { public string token, player, detail, outcome, retry; public long? index; public Row[] rows; }
 
 public class Leaderboard
 {
     public string Url, TokenUrl;
-    string token;
+    // Each game needs a file of its own. In Unity, put it into `Application.persistentDataPath`.
+    public string SecretFile = Path.Combine(
+        Environment.GetFolderPath(
+            Environment.SpecialFolder.LocalApplicationData, Environment.SpecialFolderOption.DoNotVerify),
+        AppDomain.CurrentDomain.FriendlyName, "guest-secret");
+    // Why the last login has failed, or null.
+    public string LoginError;
+    string secret, token;
     readonly Random random = new Random();
     // A redirect would take the token elsewhere.
     readonly HttpClient http = new HttpClient(new HttpClientHandler { AllowAutoRedirect = false })
         { Timeout = TimeSpan.FromSeconds(10) };
+
+    // Returns the id of this device's guest, or null if the login fails.
+    public async Task<string> LogInAsGuest()
+    {
+        secret = secret ?? LoadOrMakeSecret();
+        var clock = Stopwatch.StartNew();
+        for (var backoff = 0.1; ; backoff = Math.Min(backoff * 2, 3))
+        {
+            var answer = await LogIn();
+            if (token != null) return answer.Json.player;
+            var wait = answer.RetryAfter + random.NextDouble() * backoff;
+            var mayPass = answer.Status == 0 || answer.Status == 408 || answer.Status == 429 || answer.Status >= 500;
+            if (!mayPass || clock.Elapsed.TotalSeconds + wait > 30) return null;
+            await Task.Delay(TimeSpan.FromSeconds(wait));
+        }
+    }
 
     // Returns "counted", "not_applied" or "unknown".
     public async Task<string> Submit(Score score)
@@ -107,8 +140,7 @@ public class Leaderboard
 
     async Task<Answer> Attempt(string path, Score score)
     {
-        // Your game's server signs the token. Add the player's login to this request.
-        token = token ?? (await Send(new HttpRequestMessage(HttpMethod.Get, TokenUrl))).Json.token;
+        if (token == null) await LogIn();
         if (token == null) return new Answer();
         var request = new HttpRequestMessage(score == null ? HttpMethod.Get : HttpMethod.Post, Url + path);
         request.Headers.Add("Authorization", "Bearer " + token);
@@ -124,6 +156,48 @@ public class Leaderboard
         request.Headers.Add("Idempotency-Since", score.Since);
         request.Content = new StringContent(score.Body, Encoding.UTF8, "application/json");
         return await Send(request);
+    }
+
+    // Your game's server signs the token. If it has accounts, add the player's login to this request.
+    async Task<Answer> LogIn()
+    {
+        var isGuest = secret != null;
+        var request = new HttpRequestMessage(isGuest ? HttpMethod.Post : HttpMethod.Get, TokenUrl);
+        if (isGuest)
+            request.Content = new StringContent(ToJson(new Guest { secret = secret }), Encoding.UTF8, "application/json");
+        var answer = await Send(request);
+        token = isGuest && answer.Json.player == null ? null : answer.Json.token;
+        LoginError = token != null ? null
+            : answer.Status == 0 ? "no answer: check the URL and the certificate"
+            : $"status {answer.Status}: {answer.Json.detail ?? "The answer lacks a token or a player."}";
+        return answer;
+    }
+
+    string LoadOrMakeSecret()
+    {
+        var bytes = new byte[16];
+        using (var source = RandomNumberGenerator.Create()) source.GetBytes(bytes);
+        var made = BitConverter.ToString(bytes).Replace("-", "").ToLowerInvariant();
+        try
+        {
+            var stored = File.Exists(SecretFile) ? File.ReadAllText(SecretFile).Trim() : "";
+            if (stored != "") return stored;
+            Directory.CreateDirectory(Path.GetDirectoryName(Path.GetFullPath(SecretFile)));
+            File.WriteAllText(SecretFile, made);
+        }
+        catch (Exception error) when (error is IOException || error is UnauthorizedAccessException)
+        {
+            // Without a file, the guest lasts as long as the program.
+            Console.Error.WriteLine(error.Message);
+        }
+        return made;
+    }
+
+    public static string ToJson<T>(T body)
+    {
+        var json = new MemoryStream();
+        new DataContractJsonSerializer(typeof(T)).WriteObject(json, body);
+        return Encoding.UTF8.GetString(json.ToArray());
     }
 
     async Task<Answer> Send(HttpRequestMessage request)

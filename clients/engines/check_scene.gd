@@ -5,12 +5,14 @@ extends Node
 func _ready():
 	var disturbances = OS.get_environment("DISTURBANCES").split(",")
 	var board = OS.get_environment("BOARD")
-	var player = OS.get_environment("PLAYER")
 	get_tree().paused = "pause" in disturbances
 	if "stopped time" in disturbances:
 		Engine.time_scale = 0
 	if "fast time" in disturbances:
 		Engine.time_scale = 1000
+	if not get_tree().has_meta("player"):
+		get_tree().set_meta("player", yield(Leaderboard.log_in_as_guest(), "completed"))
+	var player = get_tree().get_meta("player")
 	# The tree outlives the scene, so the next scene can wait for the same call.
 	if not get_tree().has_meta("call"):
 		var score = Leaderboard.new_score(board, player, int(OS.get_environment("SCORE")))

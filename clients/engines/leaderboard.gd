@@ -8,6 +8,11 @@ const METADATA_KEY = '"metadata":'
 
 var url = OS.get_environment("SERVICE_URL")
 var token_url = OS.get_environment("TOKEN_URL")
+var secret_file = "user://guest-secret"
+# Why the last login has failed, or "".
+var login_error = ""
+var _secret = ""
+var _player = ""
 var _token = ""
 
 
@@ -18,15 +23,46 @@ func _ready():
 	if Engine.get_version_info().major == 3:
 		# Godot 3.2 does not decode the UTF-8 of a variable.
 		player = player.to_ascii().get_string_from_utf8()
-	var score = new_score(board, player, int(OS.get_environment("SCORE")))
-	var outcome = yield(submit(score), "completed")
-	if outcome == "unknown":
-		# A game would do this later. Only the same `score` is safe, because it has the key.
+	if player == "":
+		player = yield(log_in_as_guest(), "completed")
+	var outcome = "not_applied"
+	if player != "":
+		var score = new_score(board, player, int(OS.get_environment("SCORE")))
 		outcome = yield(submit(score), "completed")
+		if outcome == "unknown":
+			# A game would do this later. Only the same `score` is safe, because it has the key.
+			outcome = yield(submit(score), "completed")
 	print("outcome: ", outcome)
-	for row in yield(around(board, player), "completed"):
-		print("%d. %s: %d" % [row.rank, row.get("display_name", row.player), row.score])
+	if login_error != "":
+		print("login failed: ", login_error)
+	else:
+		for row in yield(around(board, player), "completed"):
+			print("%d. %s: %d" % [row.rank, row.get("display_name", row.player), row.score])
 	get_tree().quit()
+
+
+# Returns the id of this device's guest, or "" if the login fails.
+func log_in_as_guest():
+	var file = File.new()
+	if _secret == "" and file.open(secret_file, File.READ) == OK:
+		_secret = file.get_as_text().strip_edges()
+		file.close()
+	if _secret == "":
+		_secret = Crypto.new().generate_random_bytes(16).hex_encode()
+		# Without a file, the guest lasts as long as the program.
+		if file.open(secret_file, File.WRITE) == OK:
+			file.store_string(_secret)
+			file.close()
+	var deadline = OS.get_ticks_msec() + CALL_MS
+	var backoff = 0.1
+	while true:
+		var answer = yield(_log_in(), "completed")
+		var wait = int(answer.headers.get("retry-after", "0")) + randf() * backoff
+		var may_pass = answer.status in [0, 408, 429] or answer.status >= 500
+		if _token != "" or not may_pass or OS.get_ticks_msec() + wait * 1000 > deadline:
+			return _player if _token != "" else ""
+		yield(_wait(wait * 1000, []), "completed")
+		backoff = min(backoff * 2, 3)
 
 
 func new_score(board, player, points):
@@ -89,8 +125,7 @@ func _retry(path, score):
 func _attempt(path, score):
 	var unsent = {"is_sent": false, "status": 0, "headers": {}, "json": {}}
 	if _token == "":
-		# Your game's server signs the token. Add the player's login to this request.
-		_token = yield(_send(token_url, [], ""), "completed").json.get("token", "")
+		yield(_log_in(), "completed")
 		if _token == "":
 			return unsent
 	var headers = ["Authorization: Bearer " + _token, "Request-Timeout: 8000ms"]
@@ -105,6 +140,23 @@ func _attempt(path, score):
 	headers.append("Idempotency-Key: " + score.key)
 	headers.append("Idempotency-Since: " + score.since)
 	return yield(_send(url + path, headers, score.body), "completed")
+
+
+# Your game's server signs the token. If it has accounts, add the player's login to this request.
+func _log_in():
+	var is_guest = _secret != ""
+	var headers = ["Content-Type: application/json"] if is_guest else []
+	var body = to_json({"secret": _secret}) if is_guest else ""
+	var answer = yield(_send(token_url, headers, body), "completed")
+	_player = answer.json.get("player", "")
+	_token = "" if is_guest and not _player else answer.json.get("token", "")
+	login_error = ""
+	if answer.status == 0:
+		login_error = "no answer: check the URL and the certificate"
+	elif _token == "":
+		var detail = answer.json.get("detail", "The answer lacks a token or a player.")
+		login_error = "status %d: %s" % [answer.status, detail]
+	return answer
 
 
 func _send(address, headers, body):
