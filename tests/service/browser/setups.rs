@@ -9,6 +9,8 @@ use service_tests::client::Client;
 use service_tests::cluster::{Cluster, free_address_array};
 use service_tests::polling::Polling;
 use service_tests::program::{ChildProcess, leaderboard_command};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 use super::page::Page;
 use super::studio::Studio;
@@ -17,6 +19,7 @@ use super::{Test, new_vote, nginx};
 
 pub(super) const TESTS: &[(&str, Test)] = tests![
     Studio nginx_of_manual_lets_staff_moderate_and_limits_visitors,
+    Studio nginx_of_manual_without_host_header_lets_staff_moderate,
     Studio public_ranking_behind_password_stays_live,
     Studio own_page_submits_with_usual_headers_but_cannot_forge_host,
     Studio framed_private_ranking_neither_uses_nor_asks_for_key,
@@ -50,6 +53,27 @@ async fn nginx_of_manual_lets_staff_moderate_and_limits_visitors(
     page.open(&format!("http://{proxy}/?board=monza")).await?;
     page.wait_for("#rows > [data-player=u2][data-rank='1']").await?;
     page.wait_for("#status[data-state=live]").await
+}
+
+/// Over HTTP/3, nginx knows the host, but has no header `Host`. Few builds of nginx have HTTP/3, so
+/// the test puts the host into the request line of HTTP/1.0.
+async fn nginx_of_manual_without_host_header_lets_staff_moderate(
+    page: &Page,
+    studio: &Studio,
+) -> Result<()> {
+    let [proxy] = free_address_array();
+    let block = nginx::block_of_manual(studio.launcher.address())?;
+    let _nginx = nginx::start(page.keep(), proxy, &block).await?;
+
+    let (site, key) = (format!("http://{proxy}"), &studio.moderator);
+    let request = format!(
+        "PUT {site}/v1/bans/u1 HTTP/1.0\r\nOrigin: {site}\r\nAuthorization: Bearer {key}\r\n\r\n"
+    );
+    let (mut connection, mut answer) = (TcpStream::connect(proxy).await?, String::new());
+    connection.write_all(request.as_bytes()).await?;
+    connection.read_to_string(&mut answer).await?;
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    Ok(())
 }
 
 async fn public_ranking_behind_password_stays_live(page: &Page, studio: &Studio) -> Result<()> {
