@@ -48,7 +48,9 @@ class Cluster:
         keys, self._secrets = Path(self._dir.name, "keys"), Path(self._dir.name, "secrets")
         made = run("key", "new", "--name", "test", "--scope", "admin")
         self.admin_key = re.findall(r"lbk_\w+", made.stderr)[0]
-        keys.write_text(made.stdout)
+        staff = run("key", "new", "--name", "staff", "--scope", "moderate")
+        self.moderator_key = re.findall(r"lbk_\w+", staff.stderr)[0]
+        keys.write_text(made.stdout + staff.stdout)
         self._secrets.write_text(run("key", "new-secret", "--name", "test").stdout)
         self._options = [
             "--exit-with-stdin",
@@ -89,11 +91,12 @@ class Cluster:
     def leader(self) -> str:
         return self.nodes[until(lambda: self.admin.request("GET", "/v1/cluster")["leader"]) - 1]
 
-    def create_board(self, board: str, **rules: str) -> None:
+    def create_board(self, board: str, **rules: object) -> None:
         self.admin.request("PUT", "/v1/boards/{board}", {"board": board}, {"operator": "sum", **rules})
 
-    def sign(self, player: str) -> str:
-        return run("key", "sign", f"--token-keys={self._secrets}", f"--player={player}").stdout
+    def sign(self, player: str, board: str = "default") -> str:
+        options = f"--token-keys={self._secrets}", f"--player={player}", f"--board={board}"
+        return run("key", "sign", *options).stdout
 
 
 class Exchange(BaseHTTPRequestHandler):

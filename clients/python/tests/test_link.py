@@ -1,0 +1,194 @@
+"""The recipe "Link a guest to an account" of docs/support.md."""
+
+import secrets
+import tempfile
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+from leaderboard_client import Leaderboard, LeaderboardError
+from link import GUESTS_PER_ACCOUNT_MAX, LinkRefused, link
+from server import guest_id
+from servers import Cluster
+
+CLUSTER = Cluster()
+ADMIN = CLUSTER.admin
+REQUEST = Leaderboard.request
+
+
+def setUpModule() -> None:
+    unittest.addModuleCleanup(CLUSTER.stop)
+    CLUSTER.start(CLUSTER.urls)
+
+
+class Crash(Exception):
+    pass
+
+
+def is_correction(method: str, route: str) -> bool:
+    return method == "PUT" and route == "/v1/boards/{board}/players/{player}"
+
+
+class LinkTest(unittest.TestCase):
+    def setUp(self) -> None:
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.database = Path(directory.name, "links.db")
+        self.new_players()
+
+    def new_players(self, own: int | None = 900, **rules: Any) -> None:
+        """The guest has 5, on a new board with a season."""
+        self.secret, self.account, self.board = (secrets.token_hex(16) for _ in range(3))
+        self.guest = guest_id(self.secret)
+        CLUSTER.create_board(self.board, season="spring", **rules)
+        if own is not None:
+            ADMIN.submit(self.board, self.account, own, metadata="own")
+        ADMIN.submit(self.board, self.guest, 5, metadata="guest")
+
+    def link(self, secret: str | None = None, account: str | None = None) -> list[Any]:
+        arguments = str(self.database), secret or self.secret, account or self.account
+        return link(CLUSTER.balancer, CLUSTER.moderator_key, *arguments)
+
+    def ranking(self, season: str = "all") -> dict[str, int]:
+        return {it["player"]: it["score"] for it in ADMIN.top(self.board, season=season)["rows"]}
+
+    def assert_account_has(self, score: int) -> None:
+        self.assertEqual([self.ranking(), self.ranking("spring")], [{self.account: score}] * 2)
+
+    def test_link_repeated_merges_once_by_operator(self) -> None:
+        for rules, own, score, metadata in [
+            ({"operator": "sum"}, 900, 905, "own"),
+            ({"operator": "sum"}, None, 5, "guest"),
+            ({"operator": "best"}, 900, 900, "own"),
+            ({"operator": "best", "order": "asc"}, 900, 5, "guest"),
+            ({"operator": "min"}, 900, 5, "guest"),
+            ({"operator": "max"}, 1, 5, "guest"),
+            ({"operator": "first"}, 900, 900, "own"),
+        ]:
+            with self.subTest(rules=rules, own=own):
+                self.new_players(own, **rules)
+                self.assertEqual([self.link(), self.link()], [[], []])
+                self.assert_account_has(score)
+                self.assertEqual(ADMIN.player(self.board, self.account)["metadata"], metadata)
+
+    def test_link_crashing_around_each_write_while_account_plays_counts_once(self) -> None:
+        # The writes are the ban, and a correction for each of two rankings.
+        for own in (900, None):
+            for moment in range(6):
+                with self.subTest(own=own, moment=moment):
+                    self.new_players(own)
+                    self.crash_at(moment)
+                    ADMIN.submit(self.board, self.account, 30)
+                    self.link()
+                    self.assert_account_has((own or 0) + 35)
+
+    def crash_at(self, moment: int) -> None:
+        moments = iter(range(6))
+
+        def request(client: Leaderboard, method: str, *args: Any, **options: Any) -> Any:
+            if method == "PUT" and next(moments) == moment:
+                raise Crash
+            answer = REQUEST(client, method, *args, **options)
+            if method == "PUT" and next(moments) == moment:
+                raise Crash
+            return answer
+
+        with mock.patch.object(Leaderboard, "request", request), self.assertRaises(Crash):
+            self.link()
+
+    def test_link_with_dropped_key_stops_without_adding(self) -> None:
+        self.crash_at(3)
+        expired = LeaderboardError("idempotency_key_expired", "", "unknown", "never")
+
+        def request(client: Leaderboard, method: str, route: str, *args: Any, **options: Any) -> Any:
+            if is_correction(method, route):
+                self.assertIsNotNone(options["since"])
+                raise expired
+            return REQUEST(client, method, route, *args, **options)
+
+        with mock.patch.object(Leaderboard, "request", request), self.assertRaises(LeaderboardError):
+            self.link()
+        self.link()
+        self.assert_account_has(905)
+
+    def test_links_at_once_to_two_accounts_count_once(self) -> None:
+        def attempt(account: str) -> None:
+            with suppress(LinkRefused):
+                self.link(account=account)
+
+        with ThreadPoolExecutor(8) as pool:
+            list(pool.map(attempt, [self.account, "other"] * 4))
+        outcomes = [{self.account: 905}, {self.account: 900, "other": 5}]
+        self.assertIn([self.ranking(), self.ranking("spring")], [[it, it] for it in outcomes])
+
+    def test_doubtful_score_repeated_with_guests_token_counts_once(self) -> None:
+        device = Leaderboard(CLUSTER.balancer, token=CLUSTER.sign(self.guest, self.board))
+        self.addCleanup(device.close)
+        for _ in range(2):
+            device.submit(self.board, self.guest, 10, key="doubtful")
+        self.link()
+        device.submit(self.board, self.guest, 10, key="doubtful")
+        with self.assertRaisesRegex(LeaderboardError, "player_banned"):
+            device.submit(self.board, self.guest, 20)
+        self.link()
+        self.assert_account_has(915)
+
+    def test_link_after_sanction_is_refused(self) -> None:
+        for number, sanction in enumerate(
+            [
+                lambda: ADMIN.ban(self.guest),
+                lambda: ADMIN.ban(self.guest, keep_scores=True, reason="cheat"),
+                lambda: ADMIN.hide_player(self.guest, "cheat"),
+                lambda: ADMIN.hide_score(self.board, self.guest, "cheat", season="spring"),
+                lambda: ADMIN.ban(self.account, keep_scores=True),
+            ]
+        ):
+            with self.subTest(number):
+                self.new_players()
+                sanction()
+                before = ADMIN.profile(self.guest), ADMIN.profile(self.account)
+                self.assertRaises(LinkRefused, self.link)
+                self.assertEqual((ADMIN.profile(self.guest), ADMIN.profile(self.account)), before)
+
+    def test_link_without_secret_or_to_itself_moves_nothing(self) -> None:
+        self.assertRaises(LinkRefused, self.link, secret=self.guest)
+        self.assertRaises(LinkRefused, self.link, account=self.guest)
+        self.link(secret=secrets.token_hex(16))
+        self.assertEqual(self.ranking(), {self.account: 900, self.guest: 5})
+
+    def test_link_after_lifted_ban_or_lost_database_adds_nothing(self) -> None:
+        self.link()
+        ADMIN.unban(self.guest)
+        self.assertRaises(LinkRefused, self.link, account="other")
+        self.link()
+        self.database.unlink()
+        self.assertRaises(LinkRefused, self.link)
+        self.assert_account_has(905)
+
+    def test_link_leaves_sealed_and_refused_rows(self) -> None:
+        self.new_players(bounds={"max": 902})
+        ADMIN.end_season(self.board, "spring")
+        ADMIN.seal_season(self.board, "spring")
+        self.assertEqual([it["season"] for it in self.link()], ["all"])
+        self.assertEqual(self.ranking("spring"), {self.account: 900, self.guest: 5})
+        ADMIN.update_board(self.board, {"bounds": {"max": 1000}})
+        self.assertEqual((self.link(), self.ranking()), ([], {self.account: 905}))
+
+    def test_link_of_guest_on_many_boards_moves_all_pages(self) -> None:
+        while not ADMIN.profile(self.guest)["next"]:
+            for _ in range(10):
+                board = secrets.token_hex(8)
+                CLUSTER.create_board(board, season="spring", windows=["day", "week", "month"])
+                ADMIN.submit(board, self.guest, 1)
+        self.link()
+        self.assert_account_has(905)
+
+    def test_link_beyond_accounts_guests_is_refused(self) -> None:
+        for _ in range(GUESTS_PER_ACCOUNT_MAX):
+            secret = secrets.token_hex(16)
+            ADMIN.submit(self.board, guest_id(secret), 1)
+            self.link(secret)
+        self.assertRaises(LinkRefused, self.link)
