@@ -135,7 +135,7 @@ mod tests {
     fn restore_interrupted_while_moving_is_repeated_but_log_without_identity_stays() {
         let dir = tempfile::tempdir().unwrap();
         let write = |log: PathBuf| {
-            fs::create_dir(&log).unwrap();
+            fs::create_dir_all(&log).unwrap();
             [IDENTITY, "segment-new"].iter().for_each(|it| fs::write(log.join(it), "").unwrap());
             Ok(())
         };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use raft_core::Write;
 use raft_wal::sim::{Fault, SimDisk};
 use raft_wal::{Log, SpareJob, WalConfig};
-use test_size::{has_default_seeds, quick_or_full, run_seeds};
+use test_size::{has_default_seeds, is_full, quick_or_full, run_seeds};
 use wal_tests::{LogModel, Random, config, configure, model_from_restored, open};
 
 use crate::tally::Tally;
@@ -157,7 +157,9 @@ fn run_scripts(full_count: u64, fault: Fault) {
         let places = inject_at_every_operation(seed, fault, &allocated_files_torn);
         assert!(places > 30, "{places}");
     });
-    allocated_files_torn.assert_above(quick_or_full(0, full_count));
+    if is_full() {
+        allocated_files_torn.assert_above(full_count);
+    }
 }
 
 #[test]

@@ -17,7 +17,7 @@ use wal_tests::snapshots::{CLUSTER, log_base, snapshot, snapshot_content};
 use crate::tally::Tally;
 
 fn seed_count() -> u64 {
-    quick_or_full(8, 40)
+    quick_or_full(16, 40)
 }
 
 /// A life that ends just after it has renamed a snapshot.
