@@ -16,8 +16,19 @@ use crate::{Disk, DiskFile};
 pub struct Draft<'a>(Place<'a>);
 
 enum Place<'a> {
-    Path { file: File, temporary: PathBuf, path: PathBuf, is_renamed: bool },
-    Disk { file: Box<dyn DiskFile>, end: u64, disk: &'a dyn Disk, names: [&'a str; 2] },
+    /// The file is closed before its name changes: some shares refuse that for an open file.
+    Path {
+        file: Option<File>,
+        temporary: PathBuf,
+        path: PathBuf,
+        is_renamed: bool,
+    },
+    Disk {
+        file: Box<dyn DiskFile>,
+        end: u64,
+        disk: &'a dyn Disk,
+        names: [&'a str; 2],
+    },
 }
 
 impl<'a> Draft<'a> {
@@ -33,7 +44,7 @@ impl<'a> Draft<'a> {
         let _ = fs::remove_file(temporary);
         let file = File::options().write(true).create_new(true).mode(mode).open(temporary)?;
         let (temporary, path) = (temporary.to_owned(), path.to_owned());
-        Ok(Self(Place::Path { file, temporary, path, is_renamed: false }))
+        Ok(Self(Place::Path { file: Some(file), temporary, path, is_renamed: false }))
     }
 
     /// Begins the next content of the file `name` on a disk.
@@ -59,7 +70,9 @@ impl<'a> Draft<'a> {
 impl Write for Draft<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &mut self.0 {
-            Place::Path { file, .. } => file.write(bytes),
+            Place::Path { file, .. } => {
+                file.as_mut().expect("only `publish` closes it").write(bytes)
+            }
             Place::Disk { file, end, .. } => {
                 file.write_at(bytes, *end).inspect(|&count| *end += count as u64)
             }
@@ -73,7 +86,8 @@ impl Write for Draft<'_> {
 
 impl Drop for Draft<'_> {
     fn drop(&mut self) {
-        if let Place::Path { temporary, is_renamed: false, .. } = &self.0 {
+        if let Place::Path { file, temporary, is_renamed: false, .. } = &mut self.0 {
+            *file = None;
             let _ = fs::remove_file(temporary);
         }
     }
@@ -87,9 +101,9 @@ impl Drop for Draft<'_> {
 /// The errors of the operating system. Some files may have their new content then.
 pub fn publish<'a>(drafts: impl IntoIterator<Item = Draft<'a>>) -> io::Result<()> {
     let mut drafts = Vec::from_iter(drafts);
-    for draft in &drafts {
-        match &draft.0 {
-            Place::Path { file, .. } => sync_file(file)?,
+    for draft in &mut drafts {
+        match &mut draft.0 {
+            Place::Path { file, .. } => file.take().iter().try_for_each(sync_file)?,
             Place::Disk { file, .. } => file.sync()?,
         }
     }
@@ -102,7 +116,7 @@ pub fn publish<'a>(drafts: impl IntoIterator<Item = Draft<'a>>) -> io::Result<()
                 directories.insert(parent_of(path).to_owned());
             }
             Place::Disk { disk, names: [temporary, name], .. } => {
-                rename_on(*disk, temporary, name)?
+                rename_on(*disk, temporary, name)?;
             }
         }
     }

@@ -13,7 +13,11 @@ pub fn export(existing: &impl StateMachine, directory: &Path) -> io::Result<()> 
     let whole = writer.into_inner()?;
     whole.as_file().sync_all()?;
     whole.persist(directory.join("initial.snapshot"))?;
-    File::open(directory)?.sync_all()
+    File::open(directory)?.sync_all().or_else(|error| match error.kind() {
+        // Some network shares cannot sync a directory.
+        io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported => Ok(()),
+        _ => Err(error),
+    })
 }
 
 /// Creates the data directory of one of the first members.
