@@ -1,12 +1,10 @@
 //! Files outside the log: the order of their syncs, failed syncs, and killed restores. The tests
 //! under `strace` are skipped with one line where that is missing.
 
-use std::fs::{self, File};
-use std::io::Read as _;
-use std::os::unix::fs::{FileTypeExt as _, OpenOptionsExt as _};
+use std::fs;
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::OFlags;
 use service_tests::program::{
     ChildProcess, command_under, node_command, run, run_cli_ok, start_single_node,
 };
@@ -143,23 +141,15 @@ fn directory_sync_that_is_not_offered_is_tolerated_but_io_error_fails() {
 }
 
 #[test]
-fn named_pipe_gets_refused_rows_and_is_never_replaced() {
+fn named_pipe_is_never_replaced() {
     let site = Site::new();
     let (_node, at) = site.start_node();
-    fs::write(site.dir.join("a.csv"), "player,score\nann,5\nbob,many\n").unwrap();
     assert_eq!(site.run("certs --out . --nodes 1").0, Some(0));
-    let pipes = ["a.csv.refused.csv", "n2.key"].map(|name| site.dir.join(name));
-    assert!(std::process::Command::new("mkfifo").args(&pipes).status().unwrap().success());
-    let mut options = File::options();
-    let mut pipe =
-        options.read(true).custom_flags(OFlags::NONBLOCK.bits() as i32).open(&pipes[0]).unwrap();
-    assert_eq!(site.run(&format!("import default a.csv --endpoints {at}")).0, Some(0));
-    let mut rows = String::new();
-    pipe.read_to_string(&mut rows).unwrap();
-    assert!(rows.contains("bob"), "{rows}");
+    let pipe = site.dir.join("n2.key");
+    assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     assert_eq!(site.run(&format!("export default n2.key --endpoints {at}")).0, Some(1));
     assert_eq!(site.run("certs --out . --nodes 2 --renew").0, Some(1));
-    assert!(pipes.iter().all(|it| fs::metadata(it).unwrap().file_type().is_fifo()));
+    assert!(fs::metadata(pipe).unwrap().file_type().is_fifo());
 }
 
 const RESTORE: &str =

@@ -133,14 +133,9 @@ impl BadRowsFile {
         durable::sync_file(file).map_err(|error| file_failure(&self.path, &error))
     }
 
-    /// Whether the name leads to a pipe or a device, which gets the rows and keeps its name.
-    fn is_stream(&self) -> bool {
-        fs::metadata(&self.path).is_ok_and(|it| !it.is_file() && !it.is_dir())
-    }
-
     /// Removes the file, if this import has begun it, and gives an earlier one its name back.
     pub(super) fn discard(&self) {
-        if self.file.is_some() && !self.is_stream() {
+        if self.file.is_some() {
             let _ = fs::remove_file(&self.path);
         }
         if let Some(earlier) = &self.earlier {
@@ -152,9 +147,6 @@ impl BadRowsFile {
     /// With the rows that have counted still in it, these would count again when the others are
     /// corrected. If there is an error, both files keep their names.
     pub(super) fn replace_input(&mut self, imported: &Path) -> Option<PathBuf> {
-        if self.is_stream() {
-            return None;
-        }
         let mut list = Self::new(imported.to_path_buf());
         let moved = list.rotate_previous().and_then(|()| durable::rename(&self.path, imported));
         // If only the last sync has failed, the file is in its new place.
@@ -180,9 +172,7 @@ impl BadRowsFile {
 
     fn open(&mut self, end: u64) -> io::Result<&mut File> {
         use std::io::Seek as _;
-        if self.file.is_none() && self.is_stream() {
-            self.file = Some(File::options().write(true).open(&self.path)?);
-        } else if self.file.is_none() {
+        if self.file.is_none() {
             if end == 0 {
                 self.rotate_previous()?;
             }

@@ -378,14 +378,15 @@ impl Import<'_> {
         }
         let is_list = self.note.is_some() && file.to_string_lossy().ends_with(REFUSED);
         let renamed = if refused > 0 && is_list { self.bad.replace_input(file) } else { None };
-        if let Some(note) = &self.note {
-            // If a crash brought it back, the next --again would count nothing.
-            let _ = durable::remove(note);
-        }
         // After an interruption, they are those that this import had submitted before it.
         let earlier = if self.is_continued { 0 } else { repeated };
         let counted = counted - earlier;
         print_line(&format!("{}: {counted} counted, {refused} refused", file.display()));
+        // Only now, because a user who has seen no result repeats the command. Durably, because if a
+        // crash brought the note back, the next --again would count nothing.
+        if let Some(note) = &self.note {
+            let _ = durable::remove(note);
+        }
         print_players(&self.source.survey);
         self.extremes.print();
         if refused > 0 {
