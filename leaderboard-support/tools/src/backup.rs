@@ -43,6 +43,7 @@ mod change_history;
 mod follow;
 mod log_reader;
 mod missing_logs;
+mod restore_mark;
 mod undo;
 
 pub(crate) const BACKUP_HELP: &str = "\
@@ -225,7 +226,9 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
         }
         BackupCommand::Verify { file } if file.is_dir() => verify_archive(file),
         BackupCommand::Verify { file } => verify(file).map(|about| print_line(&about)),
-        BackupCommand::Restore { file, past, node } => restore(file, *past, node),
+        BackupCommand::Restore { file, past, node } => {
+            restore_mark::with_mark(&node.data_dir, || restore(file, *past, node))
+        }
     }
 }
 

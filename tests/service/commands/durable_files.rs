@@ -208,6 +208,16 @@ fn node_refuses_killed_restore_but_not_leftover_beside_finished_one() {
 }
 
 #[test]
+fn node_refuses_restore_killed_while_it_reads_backup() {
+    let Some(site) = Site::with_backup() else { return };
+    let backup = site.dir.join("backup");
+    let killed =
+        ["-P", backup.to_str().unwrap(), "-e", "trace=read", "-e", "inject=read:signal=KILL"];
+    assert_eq!(site.trace(RESTORE, &killed).0, None);
+    site.assert_restore_can_finish();
+}
+
+#[test]
 #[ignore = "slow: left to the gate"]
 fn restore_killed_at_any_call_never_starts_empty_and_can_be_repeated() {
     let Some(site) = Site::with_backup() else { return };

@@ -49,13 +49,18 @@ pub(super) fn fill_disk(
     dir: &Path,
     write: impl FnOnce() -> Result<(), StartError>,
 ) -> Result<(), StartError> {
+    // The state machine's files lie on the same disk.
+    let is_of_log = |name: &&String| {
+        let others = [IDENTITY, "JOURNAL", "RESERVE", "incomplete-", "group-", "shared."];
+        is_log_file(name) || others.iter().any(|prefix| name.starts_with(prefix))
+    };
     let names = disk.list().map_err(StartError::Backup)?;
     let was_interrupted = names.iter().any(|name| name == IN_PLACE);
-    if !was_interrupted && !names.is_empty() {
+    if !was_interrupted && names.iter().any(|name| is_of_log(&name)) {
         return Err(StartError::Backup(not_empty_error(dir)));
     }
     let clear = || {
-        disk.list()?.iter().filter(|it| *it != IN_PLACE).try_for_each(|it| disk.remove(it))?;
+        disk.list()?.iter().filter(is_of_log).try_for_each(|it| disk.remove(it))?;
         disk.sync_directory()
     };
     let unmark = || disk.remove(IN_PLACE).and_then(|()| disk.sync_directory());
