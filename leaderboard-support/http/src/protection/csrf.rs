@@ -28,8 +28,8 @@ pub fn check_origin(
         _ => {
             Err("A page of another site cannot do this, even with --cors-origin: use the command \
             line, or a server of your own. If this is the service's own page, a proxy must pass on \
-            Host with its port, also in any X-Forwarded-Host; in nginx, with \
-            `proxy_set_header Host $http_host`.")
+            Host with its port, also in any X-Forwarded-Host; for nginx, copy the block under \
+            \"Behind a proxy\" in docs/deploy.md.")
         }
     }
 }
