@@ -2,8 +2,8 @@
 //! read it.
 //!
 //! ```text
-//! cargo run --release --example simulate_your_own                100 seeds on all cores
-//! SEED=17 cargo run --release --example simulate_your_own        one of them, with its story
+//! cargo run --profile test --config .cargo/campaign.toml --example simulate_your_own                100 seeds on all cores
+//! SEED=17 cargo run --profile test --config .cargo/campaign.toml --example simulate_your_own        one of them, with its story
 //! ```
 //!
 //! The state machine is replicated on clusters whose nodes crash, whose links are cut and whose
@@ -135,7 +135,7 @@ fn main() -> ExitCode {
     for failure in &outcome.failures {
         print_line(failure);
         print_line(format_args!(
-            "  SEED={} cargo run --release --example simulate_your_own",
+            "  SEED={} cargo run --profile test --config .cargo/campaign.toml --example simulate_your_own",
             failure.seed
         ));
     }

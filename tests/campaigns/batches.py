@@ -79,6 +79,8 @@ def counts(kind: Kind, seeds: range, output: str) -> tuple[int, int] | None:
 def judge(test: Test, seeds: range, status: int | None, output: str) -> Outcome:
     """`status` is that of the process, or None if it was ended for its time."""
     if status == 0 and "0 passed; 0 failed; 1 ignored" in output:
+        if os.geteuid() == 0:
+            return Outcome(trouble="it was skipped although it had root: a tool is missing")
         return Outcome(is_skipped=True)
     counted = counts(test.kind, seeds, output)
     ran, failed = counted or (0, 0)

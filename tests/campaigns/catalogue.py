@@ -40,7 +40,8 @@ CAMPAIGNS = [
     Campaign("leadership", "priorities, and the loss of a site", under(NODES, "driver/leadership")),
     Campaign("disk-sweep", "two faults at any calls of the disk", under(RAFT, "wal/sweep"), 2),
     Campaign("power-cuts", "the logs on a real ext4", under(RAFT, "wal/real_disk/"), needs_root=True),
-    Campaign("logs", "both logs under crashes and damage", (f"{RAFT}/wal/", "raft-wal/"), 3),
+    Campaign("shared-log", "many groups in one log", under(RAFT, "wal/shared/one_log"), 3),
+    Campaign("logs", "both logs under crashes and damage", (f"{RAFT}/wal/", "raft-wal/"), 2),
     Campaign("recipes", "the code of the library's guide", ("examples/recipes/",)),
     Campaign("mini", "mini-leaderboard", ("examples/mini-leaderboard/",)),
     Campaign("library-parts", "quorums, formats and checkers", (*under(RAFT, "properties/", "search/"), "raft-")),
@@ -60,9 +61,13 @@ DECLARED = [
     RandomTest("tests/service/simulation/src/main.rs", "simulate-service", Kind.SERVICE),
 ]
 
-# These check the tests themselves, and hold only for the default seeds.
+# These check the tests themselves, and would try no new history of the product.
 LEFT_OUT = ("tests/size/", "tests/fuzz/")
-LEFT_OUT_TESTS = ("cases_reach_second_leaders_and_truncated_logs", "false_property_shrinks_to_script_that_replays")
+LEFT_OUT_TESTS = (
+    "cases_reach_second_leaders_and_truncated_logs",
+    "false_property_shrinks_to_script_that_replays",
+    "same_seed_gives_same_report",
+)
 
 
 def campaign_of(path: str) -> Campaign | None:

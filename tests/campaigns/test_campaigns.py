@@ -97,7 +97,11 @@ class Verdicts(unittest.TestCase):
         self.assertEqual(outcome.replays, ["FIRST_SEED=5 SEEDS=2 cargo campaign --lib -- --exact a --include-ignored"])
 
     def test_only_a_campaign_that_needs_root_may_run_no_seed(self) -> None:
-        skipped = [Job(SEEDED, judge(SEEDED, range(1), 0, "test result: ok. 0 passed; 0 failed; 1 ignored;"))]
+        output = "test result: ok. 0 passed; 0 failed; 1 ignored;"
+        with mock.patch("os.geteuid", return_value=0):
+            self.assertTrue(judge(SEEDED, range(1), 0, output).trouble)
+        with mock.patch("os.geteuid", return_value=1000):
+            skipped = [Job(SEEDED, judge(SEEDED, range(1), 0, output))]
         self.assertEqual(Row(Campaign("", "", (), needs_root=True), skipped).verdict, "skipped")
         self.assertEqual(Row(Campaign("", "", ()), skipped).verdict, "RAN NO SEED")
         self.assertEqual(Row(Campaign("", "", (), needs_root=True), []).verdict, "RAN NO SEED")

@@ -183,7 +183,7 @@ fn rewrite_above_max_segment_size_is_rejected() {
 
 #[test]
 fn power_cut_after_lazy_compaction_keeps_synced_entries() {
-    for seed in 0..100 {
+    test_size::run_seeds(100, |seed| {
         let disk = SimDisk::new(seed);
         let mut log = open(&disk);
         log.append(&[Write::detached(Some(vote(1)), None, vec![entry(1, 1, 9)])]).unwrap();
@@ -202,5 +202,5 @@ fn power_cut_after_lazy_compaction_keeps_synced_entries() {
         let opened = Log::open(Arc::new(disk.for_this_life()), &config).unwrap();
         assert!(opened.restored.entries.contains(&entry(2, 1, 9)), "seed {seed}");
         assert_eq!(opened.report.damage_count(), 0, "seed {seed}");
-    }
+    });
 }

@@ -59,7 +59,11 @@ impl History {
         let answers = self.answers.borrow();
         assert_eq!(answers.values().collect::<BTreeSet<_>>().len(), answers.len());
         assert!((answers.len()..=self.sent.borrow().len()).contains(&(count as usize)));
-        assert!(self.repeated.get() > 0 && self.too_old.get() > 0, "the run has tested too little");
+        let has_reached_all = self.repeated.get() > 0 && self.too_old.get() > 0;
+        assert!(
+            has_reached_all || !test_size::has_default_seeds(),
+            "the run has tested too little"
+        );
     }
 }
 

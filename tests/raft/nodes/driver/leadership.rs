@@ -416,7 +416,7 @@ fn leaders_after_rolling_restart_are_spread_and_idle() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn unfit_leader_campaigns_after_lowest_priorities() {
-    for seed in 1..=test_size::share(6) {
+    test_size::run_seeds(test_size::share(6), |seed| {
         World::run(seed, async |world| {
             let cluster = start(&world, &[1, 0, 0]).await;
             let group = Group::Alone(&cluster);
@@ -427,7 +427,7 @@ fn unfit_leader_campaigns_after_lowest_priorities() {
             world.until(|| (1..=3).any(campaigns)).await;
             assert!(!campaigns(1));
         });
-    }
+    });
 }
 
 #[test]

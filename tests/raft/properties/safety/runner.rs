@@ -22,7 +22,10 @@ type Property = fn(&History) -> bool;
 pub(super) fn check(name: &str, property: Property) {
     test_size::run_seeds(test_size::share(SEEDS), |seed| {
         if let Some(script) = counterexample(name, property, chosen_cases(seed)) {
-            panic!("to replay this case, save it in tests/raft/golden/scripts:\n\n{script}");
+            panic!(
+                "to replay this case, keep any PROPTEST_ variables, or save it in \
+                 tests/raft/golden/scripts:\n\n{script}"
+            );
         }
     });
 }

@@ -99,10 +99,10 @@ fn close_and_drop_flush_submitted_writes() {
 
 #[test]
 fn failure_is_reported_once_as_last_completion() {
-    for seed in 0..40 {
+    test_size::run_seeds(40, |seed| {
         let disk = SimDisk::new(seed);
         let (opened, completions) = open_on_sim_disk(&disk);
-        disk.inject(Fault::Error, seed);
+        disk.inject(Fault::Error, seed % 40);
         let mut index = 0;
         let error = loop {
             index += 1;
@@ -127,7 +127,7 @@ fn failure_is_reported_once_as_last_completion() {
         let (opened, _) = open_on_sim_disk(&disk);
         let entries = opened.restored.entries.len() as u64;
         assert!(entries == index - 1 || entries == index, "seed {seed}: {entries} of {index}");
-    }
+    });
 }
 
 #[test]
