@@ -112,7 +112,7 @@
 //! | **required** | the loop | [`new`](Node::new), [`step`](Node::step), [`deadline`](Node::deadline), [`poll`](Node::poll) |
 //! | **required** | messages | [`origin`](Node::origin), [`receive`](Node::receive) |
 //! | **required** | recording directories | [`membership`](Node::membership), [`cluster_id`](Node::cluster_id) |
-//! | **required** | snapshots | [`snapshot_base`](Node::snapshot_base) |
+//! | **required** | snapshots | [`snapshot_base`](Node::snapshot_base), [`knows_members_at`](Node::knows_members_at) |
 //! | **required** | when to stop | [`contradicted_by`](Node::contradicted_by) |
 //! | **requests** | of clients | [`propose`](Node::propose), [`read`](Node::read) |
 //! | **requests** | of operators; the first also records directories | [`change_membership`](Node::change_membership), [`transfer_leadership`](Node::transfer_leadership), [`step_down`](Node::step_down) |

@@ -339,9 +339,10 @@ impl Node {
     }
 
     /// Returns the [`LogBase`] to store with a snapshot of the state machine as of `index`, which
-    /// must have been reported as applied. `None` if this node no longer has that entry, or if its
-    /// own disk does not have the entry, or the current term and vote, yet: then ask again after the
-    /// next [`Input::Written`]. Pass the base back in [`Input::SnapshotCut`] when the snapshot is durable.
+    /// must have been reported as applied. `None` if this node no longer has that entry, or does not
+    /// [know its members](Self::knows_members_at). Also `None` if its own disk does not have the
+    /// entry, or the current term and vote, yet: then ask again after the next [`Input::Written`].
+    /// Pass the base back in [`Input::SnapshotCut`] when the snapshot is durable.
     #[must_use]
     pub fn snapshot_base(&self, index: LogIndex) -> Option<LogBase> {
         // Back in an earlier term after a crash, the node could follow a deposed leader, and take that
@@ -349,7 +350,7 @@ impl Node {
         if !self.outbox.is_durable(self.hard_state) {
             return None;
         }
-        self.log_base_at(index)
+        self.log_base_at(index).filter(|_| self.knows_members_at(index))
     }
 
     /// Appends all work for the caller to `output`, and reuses its buffers.

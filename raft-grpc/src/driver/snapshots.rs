@@ -232,17 +232,17 @@ impl Snapshots {
             return true;
         };
         let status = node.status();
-        if index == LogIndex(0) || index < status.base.index {
+        let is_replaced = index < status.base.index;
+        if index == LogIndex(0) || is_replaced || !node.knows_members_at(index) {
             self.copies.back_off();
-            return false; // Another snapshot has replaced that part of the log.
+            return false; // This index will never have a base.
         }
         let Some(base) = node.snapshot_base(index) else {
             self.cutting = SnapshotProgress::Captured(index, capture); // The disk lacks the entry yet.
             return true;
         };
         if !base.membership.contains(self.id) {
-            // A joining node knows only its configured members for any index before the entry that
-            // adds it.
+            // The entry that adds this node is still ahead, or another has removed it.
             self.copies.back_off();
             return false;
         }

@@ -20,6 +20,7 @@
 //! | not in the texts | how much a leader sends to a slow follower | `own_sending` |
 //! | not in the texts | the window for the chunks of a snapshot | `own_pipelining` |
 //! | not in the texts | disks and links that are slower than the timeout | `own_slowness` |
+//! | not in the texts | the snapshots of a node that was added later | `own_newcomers` |
 //! | not in the texts | the outcomes of proposals and changes, and events | `own_outcomes` |
 //! | not in the texts | state machines that lag behind the log | `own_apply_lag` |
 //! | not in the texts | idle groups without heartbeats | `own_quiescence` |
@@ -51,6 +52,7 @@ mod own_downloads;
 mod own_identity;
 mod own_incarnations;
 mod own_limits;
+mod own_newcomers;
 mod own_outcomes;
 mod own_pipelining;
 mod own_quiescence;
