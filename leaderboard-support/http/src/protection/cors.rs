@@ -119,7 +119,8 @@ impl Cors {
         let headers = request.headers();
         let origin = headers.get(ORIGIN);
         let allowed = match origin {
-            Some(_) if self.allows_any_origin() => Some(ANY),
+            // Also without `Origin`, because a cache may give this answer to a page.
+            _ if self.allows_any_origin() => Some(ANY),
             Some(origin) => self.origins.iter().find(|it| it.0 == origin).map(|it| it.0.clone()),
             None => None,
         };
@@ -249,5 +250,17 @@ mod tests {
             assert_eq!(told(two(), stranger), (None, true), "{stranger}");
         }
         assert_eq!(told(cors(&["*"]), "https://c"), (Some("*".to_owned()), false));
+    }
+
+    #[test]
+    fn any_origin_gives_request_without_origin_same_headers() {
+        let cors = Cors::new(&[Origin(ANY)]).unwrap();
+        let [without, with] = [Request::get("/"), Request::get("/").header(ORIGIN, "https://a")]
+            .map(|request| {
+                let mut headers = HeaderMap::new();
+                cors.context_for(&request.body(()).unwrap()).set_headers(&mut headers);
+                headers
+            });
+        assert_eq!(without, with);
     }
 }
