@@ -37,7 +37,7 @@ groups:
         annotations:
           causes: memory_full
           summary: The memory of {{ $labels.instance }} is full, so new players and boards are refused
-          action: Delete boards or players, or raise --memory-max on all nodes.
+          action: Delete a board, or raise --memory-max on all nodes.
 
       - alert: LeaderboardStateDiverged
         expr: state_diverged > 0
@@ -215,7 +215,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: The memory of {{ $labels.instance }} is nearly full
-          action: Delete boards or players, or raise --memory-max on all nodes.
+          action: Delete a board, or raise --memory-max on all nodes.
 
       # An older program has no leaderboard_build_info.
       - alert: LeaderboardVersionsMixed

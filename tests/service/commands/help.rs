@@ -105,6 +105,12 @@ fn options_in_long_list_have_headings() {
 }
 
 #[test]
+fn help_of_erasure_begins_with_finality() {
+    let help = printed_help("leaderboard players remove --help", 80);
+    assert!(help.starts_with("Final"), "{help}");
+}
+
+#[test]
 fn help_of_change_admits_unknown_outcome() {
     let warns =
         |name| printed_help(&format!("leaderboard {name} --help"), 80).contains("Exit code 1 does");

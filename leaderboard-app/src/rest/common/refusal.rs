@@ -37,7 +37,7 @@ pub(crate) fn refusal_to_problem(refusal: Refusal, board: &BoardId) -> Problem {
         }
         R::TooManyHidden => (
             Code::TooManyPlayers,
-            format!("{HIDDEN_PLAYERS_MAX} players are hidden; unhide or erase one first."),
+            format!("{HIDDEN_PLAYERS_MAX} players are hidden; unhide one first."),
         ),
         R::TooManyBans => {
             (Code::TooManyPlayers, format!("There are {BANS_MAX} bans; lift one first."))
@@ -90,7 +90,8 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
         ),
         R::NameTaken => (
             Code::PlayerExists,
-            "Another player has the new name, or it is banned or hidden; rename or remove that one.",
+            "Another player has the new id, or that id is banned or hidden. To join two ids of one \
+             person, see \"Link a guest to an account\" in docs/support.md of the manual.",
         ),
         R::PlayerBanned => (Code::PlayerBanned, "The player is banned."),
         R::NotBanned => (Code::UnknownPlayer, "The player is not banned."),

@@ -190,8 +190,8 @@ fn report_memory_full(views: &[&ClusterView]) -> impl Iterator<Item = String> {
     let nodes: BTreeSet<u64> = full.map(limiting).collect();
     nodes.into_iter().map(|node| {
         format!(
-            "the memory of node {node} is full, so new players and boards are refused: delete some, \
-             or raise its --memory-max"
+            "the memory of node {node} is full, so new players and boards are refused: delete a \
+             board, or raise its --memory-max"
         )
     })
 }

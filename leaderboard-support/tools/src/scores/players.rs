@@ -69,9 +69,9 @@ Example:
   leaderboard players rename alice alicia";
 
 const REMOVE_HELP: &str = "\
-Without --board, erases the player from all boards and all of their seasons. That is
-final: no undo brings the scores back. If there is no such player, the command fails,
-but the name is still erased from the log.
+No undo brings back the scores of an erased player. Without --board, the command erases
+the player from all boards and all of their seasons. If there is no such player, it
+fails, but the name is still erased from the log. `players hide` deletes nothing.
 
 A removal with --board is final too, unless you have a continuous backup: then
 `backup restore-board --undo` takes it back.
@@ -151,7 +151,7 @@ enum PlayersCommand {
         #[arg(value_name = "NAME", value_parser = parse_name)]
         to: String,
     },
-    /// Erase a player from all boards, which is final; or with --board, remove the player from one
+    /// Final, and asks no question: erase a player from all boards, or with --board from one
     #[command(after_help = REMOVE_HELP)]
     Remove {
         /// Id of the player
