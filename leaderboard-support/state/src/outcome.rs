@@ -73,6 +73,8 @@ pub enum Refusal {
     NameTaken,
     /// The player is banned.
     PlayerBanned,
+    /// The player has a ban that would not follow to the new id.
+    RenameOfBanned,
     /// There is no ban to lift.
     NotBanned,
     /// The list of bans is full.
@@ -131,7 +133,9 @@ pub(crate) const fn to_stored(outcome: Outcome) -> reply::Outcome {
         Err(Refusal::TooManyBoards) => Stored::Refused(Code::TooManyBoards),
         Err(Refusal::BoardOfVotes) => Stored::Refused(Code::BoardOfVotes),
         Err(Refusal::BoardNotEmpty) => Stored::Refused(Code::BoardNotEmpty),
-        Err(Refusal::InvalidRules | Refusal::InvalidPart) => Stored::Refused(Code::InvalidRules),
+        Err(Refusal::InvalidRules | Refusal::InvalidPart | Refusal::RenameOfBanned) => {
+            Stored::Refused(Code::InvalidRules)
+        }
         Err(Refusal::TooManyEvictions | Refusal::TooManyBans | Refusal::TooManyHidden) => {
             Stored::Refused(Code::TooManyToDrop)
         }

@@ -90,7 +90,7 @@
 //! | 8, 8, number and bytes | *command*: its index, its time, its length and its bytes |
 //!
 //! Version 8 is version 7, perhaps without restores, and with the following. A node writes it once the log has
-//! raised the version of commands to 7.
+//! raised the version of commands to 7 or 8.
 //!
 //! | bytes | version 8 |
 //! |---|---|

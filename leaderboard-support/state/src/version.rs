@@ -21,11 +21,12 @@ impl Version {
     /// The version of release 0.1.2.
     pub const V6: Self = Self(6);
     pub(crate) const V7: Self = Self(7);
+    pub(crate) const V8: Self = Self(8);
 
     /// The version of a cluster whose log has raised none.
     pub const BASE: Self = Self::V5;
     /// The newest version that this program knows.
-    pub const NEWEST: Self = Self::V7;
+    pub const NEWEST: Self = Self::V8;
 
     /// The version with this number, which this program need not know.
     #[must_use]
@@ -85,6 +86,11 @@ impl Version {
     #[must_use]
     pub fn records_undos_and_bans(self) -> bool {
         self >= Self::V7
+    }
+
+    /// Whether a cluster refuses a rename that would leave the player's ban with the old id.
+    pub(crate) fn guards_bans_against_renames(self) -> bool {
+        self >= Self::V8
     }
 
     /// Whether a board keeps seasons that end without players.

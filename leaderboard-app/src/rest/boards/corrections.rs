@@ -253,6 +253,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .json_body(true, &schema, &json!({ "new name": { "value": { "player": "alicia" } } }))
         .conditional_write()
         .problem_codes(&[Code::CrossOrigin, Code::InvalidName, Code::PlayerExists])
+        .problem_codes(&[Code::PlayerBanned])
         .json_response(
             StatusCode::OK,
             "The player was renamed",

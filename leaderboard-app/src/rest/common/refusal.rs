@@ -93,6 +93,11 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
             "Another player has the new id, or that id is banned or hidden. To join two ids of one \
              person, see \"Link a guest to an account\" in docs/support.md of the manual.",
         ),
+        R::RenameOfBanned => (
+            Code::PlayerBanned,
+            "The player is banned, and this ban would not follow to a new id. Only a ban with \
+             `keep_scores` does.",
+        ),
         R::PlayerBanned => (Code::PlayerBanned, "The player is banned."),
         R::NotBanned => (Code::UnknownPlayer, "The player is not banned."),
         R::NotHidden => (

@@ -128,6 +128,14 @@ impl Leaderboard {
             Action::UnhidePlayer { player } if !self.hidden.contains(player) => {
                 Some(Refusal::NotHidden)
             }
+            // The cluster's version decides, because a node that lags may write an older one.
+            Action::RenamePlayer { player, to }
+                if self.version.guards_bans_against_renames()
+                    && player != to
+                    && self.bans.get(player).is_some_and(|ban| !ban.keeps_scores) =>
+            {
+                Some(Refusal::RenameOfBanned)
+            }
             _ => None,
         }
     }

@@ -14,6 +14,7 @@ use crate::model::{
 use crate::ranking::standings::Scores;
 use crate::rules::{Operator, SeasonName};
 use crate::types::{Player, Score};
+use crate::version::Version;
 
 const HOUR: u64 = 3_600_000;
 
@@ -389,6 +390,19 @@ fn restore_into_another_cluster_unhides_nobody() {
         let finish = target.stage("copy", &source.parts("copy"), false).unwrap();
         assert_eq!(target.step("copy", finish), outcome);
         target.apply(hide("cat")).unwrap();
+    }
+}
+
+/// The log alone decides, so it does not matter what the proposer of the rename has seen.
+#[test]
+fn rename_after_ban_is_refused_only_from_version_8_of_cluster() {
+    for (version, expected) in
+        [(Version::V7, Ok(Applied::PlayerRenamed(1))), (Version::V8, Err(Refusal::RenameOfBanned))]
+    {
+        let mut cluster = Cluster::in_version(version);
+        cluster.apply(Action::plain_ban("ann")).unwrap();
+        let rename = Action::RenamePlayer { player: "ann", to: "eve" };
+        assert_eq!(cluster.apply_in(Version::V7, rename), expected);
     }
 }
 

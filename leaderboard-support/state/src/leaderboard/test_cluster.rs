@@ -28,9 +28,13 @@ type Listing = Vec<(String, Option<Seal>, Vec<String>)>;
 impl Cluster {
     /// The board `b` has the sealed season spring and the open one summer, each with ties.
     pub(super) fn new() -> Self {
+        Self::in_version(Version::NEWEST)
+    }
+
+    pub(super) fn in_version(version: Version) -> Self {
         // The first day ends after a few entries more.
         let mut this = Self { state: Leaderboard::default(), index: 0, now: 86_400_000 - 25_000 };
-        this.apply(Action::RaiseVersion).unwrap();
+        this.apply_in(version, Action::RaiseVersion).unwrap();
         for season in &SEASONS[..2] {
             this.apply(set_season(season)).unwrap();
             for player in ["cat", "ann", "bea"] {
@@ -41,11 +45,19 @@ impl Cluster {
         this
     }
 
-    /// A node that has just restored a snapshot must agree.
     pub(super) fn apply<'a>(&mut self, command: impl Into<Command<'a>>) -> Outcome {
+        self.apply_in(Version::NEWEST, command)
+    }
+
+    /// A node that has just restored a snapshot must agree.
+    pub(super) fn apply_in<'a>(
+        &mut self,
+        version: Version,
+        command: impl Into<Command<'a>>,
+    ) -> Outcome {
         (self.index, self.now) = (self.index + 1, self.now + 1000);
         let position = LogPosition::new(Term(1), LogIndex(self.index));
-        let command = command.into().encode(Version::NEWEST);
+        let command = command.into().encode(version);
         let entry = AppliedEntry::new(position, Timestamp(self.now), command);
         let snapshot = self.state.to_snapshot();
         assert_eq!(crate::snapshot::check(&mut &*snapshot).unwrap().digest, self.state.digest());

@@ -147,6 +147,7 @@ impl Action<'_> {
         match (code, self) {
             (Code::MetadataTooLong, _) => Refusal::MetadataTooLong,
             (Code::InvalidRules, Self::Restore { .. }) => Refusal::InvalidPart,
+            (Code::InvalidRules, Self::RenamePlayer { .. }) => Refusal::RenameOfBanned,
             (Code::InvalidRules, _) => Refusal::InvalidRules,
             (Code::BoardOfVotes, _) => Refusal::BoardOfVotes,
             (Code::BoardNotEmpty, _) => Refusal::BoardNotEmpty,

@@ -276,10 +276,11 @@ impl<'a> Decoder<'a> {
             keys.derive_history(LogIndex(0)); // For the timeline; the watermarks do not count yet.
             return Ok((Version::BASE, LogIndex(0)));
         }
-        let expected = if self.version >= VERSION_8 { Version::V7 } else { Version::V6 };
+        let expected: &[Version] =
+            if self.version >= VERSION_8 { &[Version::V7, Version::V8] } else { &[Version::V6] };
         self.source.read_record(|reader| {
             let commands = Version::new(reader.u8()?);
-            if commands != expected {
+            if !expected.contains(&commands) {
                 return Err(DecodeError::UnknownVersion(commands.get()));
             }
             let raised_at = LogIndex(reader.u64()?);

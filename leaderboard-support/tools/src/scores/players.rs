@@ -63,7 +63,8 @@ Examples:
 
 const RENAME_HELP: &str = "\
 Scores and places stay, also among equal scores and in seasons that have ended. No
-other player may have the new id. `players name` changes only the display name.
+other player may have the new id. A banned player keeps the old id, unless the ban has
+--keep-scores. `players name` changes only the display name.
 
 Example:
   leaderboard players rename alice alicia";

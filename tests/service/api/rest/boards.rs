@@ -656,3 +656,37 @@ async fn new_names_are_normalized_and_confusables_rejected() {
     }
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rename_of_banned_player_keeps_ban_and_retry_gets_first_answer() {
+    let server = Server::start().await;
+    let client = server.client;
+    client.put("/v1/boards/b", &json!({ "season": "spring" })).await;
+    for player in ["ann", "bea"] {
+        client.submit(player, 5).await;
+    }
+    client.send("PATCH", "/v1/boards/b", &[JSON], json!({ "season": "summer" }).to_string()).await;
+    let rename = async |from: &str, to: &str, key: &str| {
+        let (headers, body) = ([JSON, ("idempotency-key", key)], json!({ "player": to }));
+        client.send("PATCH", &format!("/v1/players/{from}"), &headers, body.to_string()).await
+    };
+    let taken = rename("ann", "bea", "taken").await;
+    assert_rejected(&taken, 409, "player_exists");
+    let advice = taken.json()["detail"].to_string();
+    assert!(
+        advice.contains("Link a guest to an account") && !advice.contains("remove"),
+        "{advice}"
+    );
+
+    client.put("/v1/bans/ann", &json!({})).await;
+    assert_rejected(&rename("ann", "anna", "first").await, 403, "player_banned");
+    client.put("/v1/bans/ann", &json!({ "keep_scores": true })).await;
+    assert_rejected(&rename("ann", "anna", "first").await, 403, "player_banned");
+    assert_eq!(rename("ann", "anna", "second").await.status, 200);
+    assert_eq!(client.get("/v1/bans").await.json()["players"], json!(["anna"]));
+
+    client.put("/v1/bans/ann", &json!({})).await;
+    let retry = rename("ann", "anna", "second").await;
+    assert_eq!((retry.status.as_u16(), retry.header("idempotency-replayed")), (200, Some("true")));
+    server.stop().await;
+}

@@ -96,7 +96,7 @@ async fn silent_members_hold_back_no_version() {
     first.stop().await.unwrap();
     let first = plan.start(1, LARGE).await;
     let client = ready_client(&first).await;
-    assert_eq!(client.get("/v1/cluster").await.json()["command_version"], 7);
+    assert_eq!(client.get("/v1/cluster").await.json()["command_version"], 8);
     assert_eq!(client.send("PUT", "/v1/bans/a", &[], "").await.status, StatusCode::OK);
     first.stop().await.unwrap();
 }
@@ -118,7 +118,7 @@ async fn version_rises_once_old_voter_is_upgraded() {
     assert_eq!(client.get("/v1/cluster").await.json()["outdated_members"], json!([2]));
     let second = plan.start(2, LARGE).await;
     for client in [client, Endpoint(second.http_address())] {
-        wait_for(client, "/command_version", json!(7)).await;
+        wait_for(client, "/command_version", json!(8)).await;
     }
     first.stop().await.unwrap();
     second.stop().await.unwrap();
@@ -142,7 +142,7 @@ async fn import_repeated_after_upgrade_counts_once() {
     assert!(reused["detail"].as_str().unwrap().contains("may have counted"), "{reused}");
     old.shutdown().await;
     let second = plan.start(2, LARGE).await;
-    wait_for(client, "/command_version", json!(7)).await;
+    wait_for(client, "/command_version", json!(8)).await;
     assert_eq!(import("k", 3000).await["counted"], 3000);
     assert_eq!(client.get("/v1/boards/default/players/a").await.json()["score"], 3000);
     first.stop().await.unwrap();

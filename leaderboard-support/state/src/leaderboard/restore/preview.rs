@@ -104,7 +104,7 @@ impl Rerun {
             && !self.merges
             && first.bans.contains(player)
         {
-            // The ban stays with the old id, and would not find the rows later.
+            // Before version 8 of commands, the ban stays with the old id, and would not find the rows later.
             self.state.execute(&Action::plain_ban(player), *version, by);
         }
         // The client's condition has held in the first run. For a correction, the scores are compared below.

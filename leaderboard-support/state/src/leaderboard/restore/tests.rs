@@ -5,6 +5,7 @@ use crate::board::SeasonAction;
 use crate::leaderboard::test_cluster::*;
 use crate::log::model::{ALL_TIME_ONLY, Action};
 use crate::log::undo::UndoRecord;
+use crate::version::Version;
 
 #[test]
 fn restored_board_appears_at_last_step_with_seals_and_ties() {
@@ -66,7 +67,7 @@ fn players_erased_or_banned_during_restore_do_not_come_back() {
 
 #[test]
 fn new_name_neither_lifts_ban_nor_merges_two_players() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::in_version(Version::V7); // Later ones refuse the second rename.
     let parts = cluster.parts("copy");
     cluster.apply(Action::RemovePlayer { board: Some("b"), player: "cat" }).unwrap();
     let finish = cluster.stage("copy", &parts, false).unwrap();

@@ -7,10 +7,10 @@ use std::fmt;
 use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::condition::Condition;
-use leaderboard_app_state::model::{Action, Applied, Command, Harm, Outcome, Refusal, Version};
+use leaderboard_app_state::model::{Action, Applied, Command, Harm, Outcome, Refusal};
 use serde_json::{Map, Value};
 
-use super::world::{Decided, apply, board};
+use super::world::{Decided, VERSION_7, apply, board};
 use crate::audit::changes::rules_of;
 use crate::backup::undo::conflicts::Kind;
 
@@ -250,7 +250,8 @@ impl Replayed {
     }
 
     fn run(&mut self, entry: &Decided, action: Action<'_>) -> Vec<Outcome> {
-        let command = Command::from(action).encode(Version::NEWEST);
+        // A rename that has counted counts again, even if the replay has another ban.
+        let command = Command::from(action).encode(VERSION_7);
         apply(&mut self.state, entry.id, command).outcomes.as_slice().to_vec()
     }
 

@@ -4,11 +4,11 @@ use std::num::NonZeroU64;
 
 use futures_util::FutureExt as _;
 use leaderboard_app_state::board::Submission;
-use leaderboard_app_state::model::{Action, Command, Presence, RulesChange};
+use leaderboard_app_state::model::{Action, Command, Presence, RulesChange, Version};
 use leaderboard_app_state::rules::{Operator, SeasonName};
 use leaderboard_app_state::types::Score;
 
-use super::world::{World, board};
+use super::world::{VERSION_7, World, board};
 use super::{Ending, Goal, Point, Request, Runs, Selection, run, run_with_output};
 
 fn submit(player: &str, score: i64) -> Action<'_> {
@@ -62,8 +62,8 @@ fn undo_across_deletion_with_banned_player_in_ended_season_is_refused() {
 
 /// Ann has a row in `spring`. Returns the rule by which that season will await an automatic seal:
 /// only then does a ban hide her row after the season's end.
-fn with_automatic_seal() -> (World, u64) {
-    let mut world = World::scripted(best_scores());
+fn with_automatic_seal(version: Version) -> (World, u64) {
+    let mut world = World::scripted_in(version, best_scores());
     set_end(&mut world, 1000);
     append(&mut world, submit("ann", 9));
     let mut rules = RulesChange::default();
@@ -77,8 +77,12 @@ const BAN: Action<'_> = Action::Ban { player: "ann", reason: None, keeps_scores:
 
 #[test]
 fn undo_with_second_ban_after_undone_one_is_refused() {
-    for (then, player) in [("nothing", "ann"), ("new id", "anna"), ("seal", "ann")] {
-        let (mut world, rule) = with_automatic_seal();
+    for (then, player, version) in [
+        ("nothing", "ann", Version::NEWEST),
+        ("new id", "anna", VERSION_7),
+        ("seal", "ann", Version::NEWEST),
+    ] {
+        let (mut world, rule) = with_automatic_seal(version);
         let wrong_ban = append(&mut world, BAN);
         append(&mut world, Action::Unban { player: "ann" });
         let ending = run(&mut world, undo(&[wrong_ban]), false);
@@ -97,7 +101,7 @@ fn undo_with_second_ban_after_undone_one_is_refused() {
 
 #[test]
 fn undo_of_second_ban_while_first_stays_is_refused() {
-    let (mut world, rule) = with_automatic_seal();
+    let (mut world, rule) = with_automatic_seal(Version::NEWEST);
     world.now += 2000;
     append(&mut world, BAN);
     let second_ban = append(&mut world, BAN);
@@ -106,7 +110,7 @@ fn undo_of_second_ban_while_first_stays_is_refused() {
 
 #[test]
 fn undo_of_hiding_before_seal_blames_no_hiding_after_it() {
-    let (mut world, _) = with_automatic_seal();
+    let (mut world, _) = with_automatic_seal(Version::NEWEST);
     let hide = || Action::HidePlayer { player: "ann", reason: "why" };
     let wrong_hiding = append(&mut world, hide());
     world.now += 2_000_000;

@@ -95,6 +95,7 @@ pub(super) struct World {
     /// The kinds of actions that this case draws, so that some cases are calm.
     kinds: Vec<u8>,
     first_rules: RulesChange,
+    version: Version,
     pub(super) state: Leaderboard,
     pub(super) log: Vec<Decided>,
     pub(super) now: u64,
@@ -112,6 +113,9 @@ pub(super) struct World {
     /// Whether the log cannot be read after the last step.
     pub(super) loses_log: bool,
 }
+
+/// The last version of commands in which a banned player can be renamed. Archives have such logs.
+pub(super) const VERSION_7: Version = Version::new(7);
 
 impl World {
     pub(super) fn new(seed: u64) -> Self {
@@ -132,19 +136,31 @@ impl World {
         first_rules.basic.operator = rng.choice(operators);
         first_rules.basic.order = rng.choice([Order::Desc, Order::Asc]);
         first_rules.extra.season_until_ms = None;
-        Self::with_rules(seed, rng, kinds, first_rules)
+        let version = if seed % 4 < 2 { Version::NEWEST } else { VERSION_7 };
+        Self::with_rules(seed, rng, kinds, first_rules, version)
     }
 
     /// A world that draws no requests.
     pub(super) fn scripted(rules: RulesChange) -> Self {
-        Self::with_rules(0, Rng::with_seed(0), Vec::new(), rules)
+        Self::scripted_in(Version::NEWEST, rules)
     }
 
-    fn with_rules(seed: u64, rng: Rng, kinds: Vec<u8>, first_rules: RulesChange) -> Self {
+    pub(super) fn scripted_in(version: Version, rules: RulesChange) -> Self {
+        Self::with_rules(0, Rng::with_seed(0), Vec::new(), rules, version)
+    }
+
+    fn with_rules(
+        seed: u64,
+        rng: Rng,
+        kinds: Vec<u8>,
+        first_rules: RulesChange,
+        version: Version,
+    ) -> Self {
         let mut world = Self {
             rng,
             kinds,
             first_rules: first_rules.clone(),
+            version,
             state: Leaderboard::default(),
             log: Vec::new(),
             now: 9 * DAY - 20_000,
@@ -177,7 +193,7 @@ impl World {
     }
 
     pub(super) fn propose<'a>(&mut self, command: impl Into<Command<'a>>) -> Outcome {
-        self.append(command.into().encode(Version::NEWEST))
+        self.append(command.into().encode(self.version))
     }
 
     fn append(&mut self, bytes: Bytes) -> Outcome {
@@ -208,7 +224,7 @@ impl World {
     fn turned(&self) -> Leaderboard {
         let mut state = self.state.clone();
         let id = EntryId { index: self.log.len() as u64 + 1, term: 1, time_ms: self.now };
-        apply(&mut state, id, Command::from(Action::Turn).encode(Version::NEWEST));
+        apply(&mut state, id, Command::from(Action::Turn).encode(self.version));
         state
     }
 

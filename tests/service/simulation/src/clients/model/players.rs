@@ -66,6 +66,9 @@ impl State {
     }
 
     pub(super) fn rename(&mut self, from: Player, to: Player) -> Result<(), &'static str> {
+        if from != to && self.players.banned.contains(&from) {
+            return Err("player_banned");
+        }
         self.has_row(from).then_some(()).ok_or("unknown_player")?;
         let Standing { is_banned, is_hidden, .. } = self.players.standing(to);
         if from != to && (is_banned || is_hidden || self.has_row(to)) {
