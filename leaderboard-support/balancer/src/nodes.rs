@@ -50,6 +50,8 @@ pub(crate) struct Nodes {
     index: AtomicU64,
     /// The cluster that the balancer serves, once it is known.
     cluster: RwLock<Option<ServedCluster>>,
+    /// The addresses of the configuration that would keep the next start from confirming that cluster.
+    outdated: RwLock<Vec<String>>,
     /// Slow start: how long a node's share of the requests grows after its return.
     slow_start: Duration,
 }
@@ -69,6 +71,7 @@ impl Nodes {
             last_leader: AtomicU64::new(0),
             index: AtomicU64::new(0),
             cluster: RwLock::default(),
+            outdated: RwLock::default(),
             slow_start,
         }
     }
@@ -162,6 +165,15 @@ impl Nodes {
     pub(crate) fn serves(&self, id: &HeaderValue) -> bool {
         let served = self.cluster.read().unwrap_or_else(PoisonError::into_inner);
         served.as_ref().is_some_and(|served| served.id == id)
+    }
+
+    /// The outdated addresses in `--nodes`; none while the next start would confirm the cluster.
+    pub(crate) fn outdated_addresses(&self) -> Vec<String> {
+        self.outdated.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set_outdated_addresses(&self, addresses: Vec<String>) {
+        *self.outdated.write().unwrap_or_else(PoisonError::into_inner) = addresses;
     }
 
     /// Records what a node says about its cluster, and elects the cluster to serve.

@@ -5,6 +5,8 @@
 //! is on the machine to which they are connected for Raft, and the node there has the right number.
 //! Only then does it get requests, and with them API keys.
 
+mod next_start;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -19,6 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
+use self::next_start::NextStart;
 use crate::config::BalancerConfig;
 use crate::nodes::Nodes;
 use crate::nodes::cluster::{ServedCluster, UNCONFIRMED};
@@ -54,7 +57,7 @@ impl MemberDiscovery {
         let mut past = Vec::new();
         // Those of them that have left as the second address of a node.
         let mut twins = Vec::new();
-        let mut refused = BTreeMap::new();
+        let (mut refused, mut next_start) = (BTreeMap::new(), NextStart::new(&self.config.nodes));
         // The advice to set a key is only for a balancer without one.
         let (mut is_told, mut is_warned) = (self.config.nodes_key.is_some(), false);
         loop {
@@ -95,24 +98,31 @@ impl MemberDiscovery {
                 if self.config.nodes.contains(twin.address()) && !twin.is_balancer() {
                     twins.push(twin.address().clone());
                 }
+                next_start.record_twin(&twin);
                 left.push(twin);
             }
             let is_gone = |node: &Arc<Node>| node.id().is_some_and(|id| told.has_left(id));
             if !used.iter().all(is_gone) {
                 left.extend(used.extract_if(.., |node| is_gone(node)));
             }
-            for node in &left {
-                info!(target: LOG_TARGET, node = %node.address(), "not using a node that is no longer a member, or has another address");
-                node.mark_removed();
-                if self.config.nodes.contains(node.address()) {
-                    past.push((node.address().clone(), node.id()));
-                }
-            }
+            self.retire(&left, &mut past);
             for node in used.iter().filter(|node| !all.iter().any(|old| Arc::ptr_eq(old, node))) {
                 probes.spawn(self.probe_task(node));
             }
             if !left.is_empty() || used.len() > all.len() {
                 self.nodes.replace(used);
+            }
+            next_start.predict(&self.nodes, &told);
+        }
+    }
+
+    /// Ends the use of these nodes. `past` gets those of the configuration.
+    fn retire(&self, left: &[Arc<Node>], past: &mut Vec<(NodeAddress, Option<u64>)>) {
+        for node in left {
+            info!(target: LOG_TARGET, node = %node.address(), "not using a node that is no longer a member, or has another address");
+            node.mark_removed();
+            if self.config.nodes.contains(node.address()) {
+                past.push((node.address().clone(), node.id()));
             }
         }
     }

@@ -79,6 +79,17 @@ pub fn report_unconfirmed_balancer() -> Finding {
     Cause::BalancerUnconfirmed.to_finding(text.to_owned())
 }
 
+/// For a balancer whose `--nodes` has these outdated addresses, if any, and too few others.
+pub fn report_outdated_nodes(balancer: &str, addresses: &[String]) -> Option<Finding> {
+    (!addresses.is_empty()).then(|| {
+        Finding::note(format!(
+            "{balancer} would refuse writes after its next start, because no member answers at {}: \
+             put the members' addresses into its --nodes",
+            addresses.join(", ")
+        ))
+    })
+}
+
 /// The commands that add a node which waits for that.
 fn join_instructions(view: &ClusterView) -> String {
     let (node, add) = (view.node, format_add_command(view.node, view.member(view.node)));

@@ -6,7 +6,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::Method;
 pub(crate) use leaderboard_app_http::health::view::most_authoritative_view;
-use leaderboard_app_http::health::{CredentialTrouble, Finding, report_unconfirmed_balancer};
+use leaderboard_app_http::health::{
+    CredentialTrouble, Finding, report_outdated_nodes, report_unconfirmed_balancer,
+};
 use serde_json::Value;
 
 use crate::client::Client;
@@ -84,7 +86,11 @@ pub(crate) async fn check_balancer(
     let mut found = Vec::from_iter((is_only && is_unconfirmed).then(report_unconfirmed_balancer));
     let troubles: Vec<CredentialTrouble> =
         serde_json::from_value(balancer["credential_troubles"].clone()).unwrap_or_default();
-    found.extend(troubles.iter().map(|it| it.to_finding(&format!("the balancer at {at}"))));
+    let name = format!("the balancer at {at}");
+    found.extend(troubles.iter().map(|it| it.to_finding(&name)));
+    let outdated = balancer["outdated_nodes"].as_array().into_iter().flatten();
+    let outdated = Vec::from_iter(outdated.filter_map(Value::as_str).map(sanitize));
+    found.extend(report_outdated_nodes(&name, &outdated));
     let nodes = said["nodes"].as_array().map_or(&[][..], Vec::as_slice);
     found.extend(nodes.iter().filter_map(|node| report_missed_node(at, node, views)));
     found.extend(report_refused_key(at, nodes));

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use leaderboard_app::balancer::BalancerConfig;
+use leaderboard_app::cli::run_embedded;
 use leaderboard_app::node::Node;
 use leaderboard_app::protection::Access;
 use raft_grpc::{NodeConfig, NodeId};
@@ -66,15 +67,23 @@ async fn balancer_follows_members_joining_and_leaving() {
             send("GET", "/top_n_scores", "").await;
         }
     };
+    let outdated = async || send("GET", "/lb/status", "").await.json()["outdated_nodes"].take();
     send("POST", "/add_vote?player=a", "").await;
 
     let second = start_node(2, free[1], free[0], directory.path()).await;
     let member = json!({ "id": 2, "raft": free[1].to_string() }).to_string();
     send("POST", "/v1/cluster/members", &member).await;
     with_timeout("the new node to be used", until_used(&[&first, &second])).await;
+    assert_eq!(outdated().await, json!(null));
 
     send("DELETE", "/v1/cluster/members/1", "").await;
     with_timeout("the old node to be left out", until_used(&[&second])).await;
+    let listed = json!([first.http_address().to_string()]);
+    with_timeout("the list to be outdated", async { while outdated().await != listed {} }).await;
+    let line = format!("status --endpoints {} --api-key play", front.address);
+    let words = line.split(' ').map(str::to_owned).collect();
+    let status = run_embedded(words, std::future::pending()).await;
+    assert!(status.output.contains("would refuse writes after its next start"), "{status:?}");
     with_timeout("the old node to stop", first.stop()).await.unwrap();
     let ranking = send("GET", "/player_rankings?player=a", "").await.json();
     assert_eq!(ranking["score"], 1);
