@@ -41,6 +41,10 @@ pub struct NodeConfig {
     /// them unless it [joins](Self::join). Later the log determines the members, and the nodes send
     /// each other their addresses; then this list only helps to find the first of them. On a
     /// [`Host`](crate::Host), each group can have [its own members](crate::GroupConfig).
+    ///
+    /// If the node's own address and every address in this list have changed since its last run, the
+    /// node forgets the addresses that it has learned. So a copy of a machine does not call the
+    /// original cluster.
     #[doc(alias("initial_members", "initial_cluster"))]
     pub peers: BTreeMap<NodeId, String>,
     /// Forbids this node to bootstrap a cluster: it is not an initial member, and waits until it is

@@ -14,6 +14,7 @@ use crate::config::{is_valid_contact, is_valid_note};
 use crate::links::wire;
 
 mod file;
+mod moved;
 
 pub(crate) use file::AddressFile;
 
@@ -23,6 +24,8 @@ pub(crate) struct AddressBook {
     contacts: Mutex<Contacts>,
     /// The addresses that an operator has given to this process. No announcement overrules them.
     given: Mutex<BTreeMap<NodeId, String>>,
+    /// The configured addresses, as the file has them for the next start.
+    peer_lines: String,
     saver: FileWriter,
     /// The number of changes.
     changes: watch::Sender<u64>,
@@ -37,13 +40,15 @@ impl AddressBook {
         configured: &BTreeMap<NodeId, String>,
         now_ms: Option<u64>,
     ) -> Self {
-        let remembered = match file.read() {
-            Ok(text) => parse(&text),
-            Err(_) => BTreeMap::new(), // This is the first start, or the file is lost.
-        };
+        let text = file.read().unwrap_or_default(); // This may be the first start, or the file is lost.
+        let mut remembered = parse(&text);
+        if moved::has_only_new_addresses(own, &contact.address, configured, &remembered, &text) {
+            moved::forget_peers(own, configured, &mut remembered);
+        }
         let contacts = Contacts::new(own, contact, configured.clone(), remembered, now_ms);
         let (saver, changes) = (FileWriter::start(own, file), watch::Sender::new(0));
-        let book = Self { contacts: Mutex::new(contacts), given: Mutex::default(), saver, changes };
+        let (contacts, peer_lines) = (Mutex::new(contacts), moved::peer_lines(configured));
+        let book = Self { contacts, given: Mutex::default(), peer_lines, saver, changes };
         book.save(&book.lock_contacts());
         book
     }
@@ -171,7 +176,8 @@ impl AddressBook {
 
     fn save(&self, contacts: &Contacts) {
         if let Some(WriterThread { texts, .. }) = &self.saver.0 {
-            let _ = texts.send(format(contacts.all())); // Fails if the thread has ended.
+            let text = format(contacts.all()) + &self.peer_lines;
+            let _ = texts.send(text); // Fails if the thread has ended.
         }
     }
 }

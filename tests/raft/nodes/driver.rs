@@ -12,6 +12,7 @@ mod host_faults;
 mod leadership;
 mod loading;
 mod members;
+mod moves;
 mod network;
 mod new_connections;
 mod non_members;
