@@ -216,8 +216,9 @@ impl<W: Workload> Simulation<W> {
             open.is_voter(id) && open.directory(id) == self.cluster.members[&id].directory
         };
         let open = self.possible_configurations();
-        ids.iter().all(|&id| open.iter().all(|open| votes(open, id)))
-            && ids.iter().any(|&id| open.contains(&self.cluster.node(id).status().membership))
+        // A handshake knows of a configuration only after the poll that reports it.
+        let has_one = |id| self.doors[id].admission.groups().any(|(_, it)| open.contains(it));
+        ids.iter().all(|&id| open.iter().all(|open| votes(open, id))) && ids.iter().any(has_one)
     }
 
     /// Exchanges the known addresses over a connection, in both directions.
