@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
-    Admission, Contact, Contacts, DirectoryId, Event, Founding, GroupId, Instant, Membership,
-    NodeId, NotAdmitted, RoleKind,
+    Admission, Contact, Contacts, DirectoryId, Entry, Event, Founding, GroupId, Instant,
+    Membership, NodeId, NotAdmitted, Payload, RoleKind,
 };
 
 use super::{SimEvent, Simulation};
@@ -107,8 +107,9 @@ impl<W: Workload> Simulation<W> {
         let others: Vec<NodeId> = members.nodes().filter(|&other| other != id).collect();
         if !self.paused.contains(&id) {
             for &other in others.iter().filter(|_| members.contains(id)) {
-                if self.connect(id, other).is_some_and(|why| why.ends_founder())
+                if let Some(why) = self.connect(id, other).filter(NotAdmitted::ends_founder)
                     && self.doors[&id].is_founder()
+                    && !self.is_outdated_refusal(id, &why)
                 {
                     return self.abort_bootstrap(id);
                 }
@@ -344,6 +345,16 @@ impl<W: Workload> Simulation<W> {
         let early = target.voters().iter().copied().filter(|&id| !self.may_vote(id));
         let early: Vec<NodeId> = early.filter(|id| self.cluster.members.contains_key(id)).collect();
         early.into_iter().fold(target, |target, id| target.with_learner(id).unwrap_or(target))
+    }
+
+    /// Whether this founder had lost its vote by a committed change, and is a voter again. A peer that
+    /// has missed its return rightly refuses it. It then waits for a leader, as in `raft-grpc`.
+    fn is_outdated_refusal(&self, id: NodeId, why: &NotAdmitted) -> bool {
+        let took_vote =
+            |entry: &Entry| matches!(&entry.payload, Payload::Membership(it) if !it.is_voter(id));
+        matches!(why, NotAdmitted::Stranger | NotAdmitted::MustJoin)
+            && self.cluster.checker.committed.iter().any(took_vote)
+            && self.possible_configurations().iter().all(|open| open.is_voter(id))
     }
 
     /// Stops a node that was to bootstrap a cluster, and has learnt of an existing one.
