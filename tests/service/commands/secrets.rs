@@ -37,6 +37,7 @@ const READERS: [&str; 11] = [
 ];
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn secret_from_any_option_is_never_shown() {
     let site = Site::new();
     let mut tried = BTreeSet::new();

@@ -223,6 +223,7 @@ async fn logs_of_release_0_1_6_are_refused_until_converted() {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn snapshots_of_release_0_1_6_are_refused_until_converted() {
     assert_moves_over(&SNAPSHOT).await;
 }
@@ -261,6 +262,7 @@ fn assert_interruption_is_refused_and_mended(lines_left: usize) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn conversion_interrupted_around_commit_point_is_refused_and_can_be_repeated() {
     [10, 12].into_iter().for_each(assert_interruption_is_refused_and_mended);
 }

@@ -9,7 +9,7 @@ use raft_grpc::{
     AppliedEntry, Capture, CommandId, Consistency, LocalCluster, LogIndex, LogPosition,
     RestoreError, StateMachine,
 };
-use raft_testkit::{SimCluster, World};
+use raft_testkit::SimCluster;
 use recipes::async_calls::Executor;
 use recipes::counter::Counter;
 use recipes::exactly_once_on_disk::{AnswerTables, Key, Tables, try_apply_once};

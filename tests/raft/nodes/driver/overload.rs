@@ -249,6 +249,7 @@ fn start_with_large_segments() -> Cluster {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn writes_that_slow_disks_serve_in_time_are_not_shed() {
     simulate(|| {
         let cluster = start_with_large_segments();
@@ -265,6 +266,7 @@ fn writes_that_slow_disks_serve_in_time_are_not_shed() {
 
 /// Slowness is no overload: below half of what the majority can carry, at most 1 % is shed.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn random_slowness_and_outages_below_half_of_capacity_are_not_shed() {
     run_seeds(test_size::share(16), |seed| {
         simulate_seed(seed, move || {

@@ -62,7 +62,7 @@ fn node_restore_cut_at_any_change_never_starts_empty_and_can_be_repeated() {
     simulate(|| {
         let mut cluster = Cluster::new(1);
         let machine = cluster.machine(1).clone();
-        for changes in 0.. {
+        for changes in (0..).step_by(test_size::quick_or_full(5, 1)) {
             machine.wipe();
             let is_through = interrupt(&machine, changes, || spawn_restore(&cluster));
             if machine.disk().names().is_empty() {
@@ -95,7 +95,7 @@ fn group_restore_cut_at_any_change_never_starts_empty_and_can_be_repeated() {
     simulate(move || {
         let cluster = Cluster::new(1);
         let machine = cluster.machine(1);
-        for changes in 0.. {
+        for changes in (0..).step_by(test_size::quick_or_full(5, 1)) {
             machine.wipe();
             let host = RunningHost::start(&cluster, 1);
             advance_time(Duration::from_secs(10)); // For the spare segments.

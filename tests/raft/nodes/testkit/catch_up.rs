@@ -47,6 +47,7 @@ fn distant_follower_under_load_catches_up() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn follower_with_slow_restore_under_load_catches_up() {
     let case = CatchUp { restore: 10 * SECOND, ..CatchUp::default() };
     World::run(1, async |world| drill_one_group(&world, case).await);

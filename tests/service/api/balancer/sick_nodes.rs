@@ -111,6 +111,7 @@ fn stuck_trunk_is_left_although_probes_pass() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn slowness_of_all_nodes_ejects_none() {
     Cluster::simulate(async |cluster| {
         let front = start_balancer(&cluster).await;

@@ -236,7 +236,7 @@ async fn refusal_of_first_guess_names_way_that_works() {
         ("GET", "/add_vote", NONE, "", "takes POST"),
         ("GET", "/top_n_scores/3", NONE, "", "/docs"),
         ("OPTIONS", "/add_vote", PREFLIGHT, "", "--cors-origin"),
-        ("DELETE", "/v1/boards/b", &PREFLIGHT[..1], "", "proxy_set_header Host"),
+        ("DELETE", "/v1/boards/b", &PREFLIGHT[..1], "", "Behind a proxy"),
         ("PUT", "/v1/boards/default/players/a", JSON, season, "in the query"),
         ("PUT", "/v1/boards/default/hidden/a", JSON, season, "in the query"),
         ("POST", "/v1/boards/default/players:batchGet", JSON, season, "in the query"),
