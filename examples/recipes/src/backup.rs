@@ -13,7 +13,11 @@ pub fn save(backup: Backup, directory: &Path) -> io::Result<()> {
     backup.write_to(&mut partial)?;
     partial.as_file().sync_all()?;
     partial.persist(directory.join("state.backup"))?;
-    File::open(directory)?.sync_all()
+    File::open(directory)?.sync_all().or_else(|error| match error.kind() {
+        // Some network shares cannot sync a directory.
+        io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported => Ok(()),
+        _ => Err(error),
+    })
 }
 
 /// Creates the data directory of one member of a new cluster.

@@ -20,9 +20,17 @@ pub(crate) enum Output {
 /// Writes a line of output. If the reader has closed the output, the command ends successfully;
 /// after any other write error it fails.
 pub(crate) fn print_line(line: &str) {
+    print_line_then(line, || {});
+}
+
+/// [`print_line`], and `then` unless the command fails: also if the reader has closed the output.
+pub(crate) fn print_line_then(line: &str, then: impl FnOnce()) {
     match console::write(std::io::stdout(), format!("{line}\n").as_bytes()) {
-        Ok(()) => {}
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
+        Ok(()) => then(),
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => {
+            then();
+            std::process::exit(0)
+        }
         Err(error) => {
             print_progress(&format!("leaderboard: cannot write the output: {error}"));
             std::process::exit(i32::from(crate::exit::FAILED));

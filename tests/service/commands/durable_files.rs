@@ -152,6 +152,20 @@ fn named_pipe_is_never_replaced() {
     assert!(fs::metadata(pipe).unwrap().file_type().is_fifo());
 }
 
+#[test]
+fn import_with_closed_output_leaves_no_note() {
+    let site = Site::new();
+    let (_node, at) = site.start_node();
+    fs::write(site.dir.join("a.csv"), "player,score\nann,5\n").unwrap();
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut import = command_under(&[]);
+    import.args(["import", "default", "a.csv", "--again", "--endpoints", &at]);
+    assert!(import.current_dir(&site.dir).stdout(writer).status().unwrap().success());
+    assert_eq!(run_cli_ok("export default", &at), "player,score\nann,5\n");
+    assert!(!site.dir.join("a.csv.import").exists());
+}
+
 const RESTORE: &str =
     "backup restore backup --cluster second --id 1 --data-dir new --peers 1=127.0.0.1:1";
 

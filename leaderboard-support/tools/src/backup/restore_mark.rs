@@ -11,6 +11,7 @@ use raft_wal::restore::WRITING;
 use crate::exit::Failure;
 
 const DIRECTORY_MODE: u32 = 0o700;
+const LOCK: &str = "LOCK";
 
 /// Runs `restore`. If that returns an error, the mark goes again.
 pub(super) fn with_mark(
@@ -24,8 +25,9 @@ pub(super) fn with_mark(
     }
     restore().inspect_err(|_| {
         // Only empty directories, because another restore may be at work.
-        let _ = fs::remove_dir(dir.join(WRITING));
-        if is_new {
+        let is_unmarked = fs::remove_dir(dir.join(WRITING)).is_ok();
+        if is_new && is_unmarked && is_empty(dir) {
+            let _ = fs::remove_file(dir.join(LOCK));
             let _ = fs::remove_dir(dir);
         }
     })
@@ -33,7 +35,7 @@ pub(super) fn with_mark(
 
 fn is_empty(dir: &Path) -> bool {
     let is_ignored = |file: io::Result<fs::DirEntry>| {
-        file.is_ok_and(|it| it.file_name() == "lost+found" || it.file_name() == "LOCK")
+        file.is_ok_and(|it| it.file_name() == "lost+found" || it.file_name() == LOCK)
     };
     fs::read_dir(dir).is_ok_and(|mut files| files.all(is_ignored))
 }

@@ -46,7 +46,8 @@ pub(super) fn forget_peers(
     if remembered.keys().any(|&id| id != own) {
         tracing::warn!(
             target: "raft_grpc::address_book", node = %own,
-            "this node's address and all of its peers have changed, so it forgets the addresses of its last run"
+            "this node's address and all of its peers have changed, so it forgets the addresses of its last run; \
+             unless it is a copy, its peers must have the present addresses of the other members"
         );
     }
     remembered.retain(|id, _| *id == own || configured.contains_key(id));

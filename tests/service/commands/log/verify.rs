@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use raft_core::Payload;
 use serde_json::Value;
-use test_size::{has_default_seeds, run_seeds};
 
 use super::fixtures::{
     HEADERS, SECTOR, add_vote, append, collapse_whitespace, dir_contents, dump, entry, file_name,
@@ -207,7 +206,7 @@ fn random_corruption_is_reported_without_panic() {
     write_long_log(&original);
     let intact = dir_contents(&original);
     let damaged = AtomicU64::new(0);
-    run_seeds(60, |seed| {
+    test_size::run_seeds(60, |seed| {
         let (mut random, mut files) = (fastrand::Rng::with_seed(seed), intact.clone());
         for _ in 0..random.usize(1..=3) {
             let (_, content) = &mut files[random.usize(..intact.len())];
@@ -231,5 +230,8 @@ fn random_corruption_is_reported_without_panic() {
         serde_json::from_str::<Value>(&run(&["log", "verify", "-ojson"], &dir).out).unwrap();
         damaged.fetch_add(u64::from(verified.code == Some(3)), Relaxed);
     });
-    assert!(!has_default_seeds() || damaged.load(Relaxed) > 20, "only {damaged:?} are damaged");
+    assert!(
+        !test_size::has_default_seeds() || damaged.load(Relaxed) > 20,
+        "only {damaged:?} are damaged"
+    );
 }
