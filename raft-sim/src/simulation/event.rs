@@ -146,14 +146,15 @@ impl<W: Workload> Simulation<W> {
             SimEvent::Stale => self.replay_stale_messages(),
             SimEvent::Pause(id) => self.pause(id),
             SimEvent::Resume(id) => self.resume(id),
-            SimEvent::Crash(id, life) => {
-                let lives = self.cluster.members.get(&id).is_some_and(|it| it.lives == life);
-                if self.chaos && lives {
-                    self.crash(id);
-                }
-            }
+            SimEvent::Crash(id, life) => self.crash_during_chaos(id, life),
             SimEvent::Traffic(traffic) => self.on_client_traffic(traffic),
             SimEvent::Fault => self.inject_fault(),
+        }
+    }
+
+    fn crash_during_chaos(&mut self, id: NodeId, life: u64) {
+        if self.chaos && self.cluster.members.get(&id).is_some_and(|it| it.lives == life) {
+            self.crash(id);
         }
     }
 

@@ -113,6 +113,17 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
             "The state has changed since the one with this entity tag; read it again. A weak tag \
              (W/) never matches: a proxy that compresses answers makes tags weak.",
         ),
+        R::KeyReused => (
+            Code::IdempotencyKeyReused,
+            "The Idempotency-Key was used for a different request; use a new one for each request.",
+        ),
+        _ => return explanation_for_restore(refusal),
+    })
+}
+
+const fn explanation_for_restore(refusal: Refusal) -> Option<(Code, &'static str)> {
+    use Refusal as R;
+    Some(match refusal {
         R::RestoreEnded => (
             Code::ConditionFailed,
             "The restore is not in progress: another one has begun, the board was deleted, it has \
@@ -124,10 +135,6 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
             Code::InvalidRules,
             "This is not the next part of a valid board, so the restore has ended. Only a board with \
              the rules of `default` can replace that one.",
-        ),
-        R::KeyReused => (
-            Code::IdempotencyKeyReused,
-            "The Idempotency-Key was used for a different request; use a new one for each request.",
         ),
         _ => return None,
     })

@@ -1,6 +1,6 @@
 //! A process that opens the directory, checks each log against its model, and takes the steps of a script.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
@@ -119,9 +119,9 @@ pub(super) fn run(
                 stop => Err(stop),
             });
         }
-        if !logs.contains_key(&group) {
+        if let Entry::Vacant(place) = logs.entry(group) {
             let config = configure(config.clone(), |it| it.group = GroupId(group));
-            logs.insert(group, directory.open_log(&config, model)?);
+            place.insert(directory.open_log(&config, model)?);
         }
         logs[&group].take_step(step, model)
     };
