@@ -20,6 +20,8 @@ REASON = "linked to an account"
 GUESTS_PER_ACCOUNT_MAX = 10
 # A correction fails if the account gets a score at the same moment.
 CORRECTIONS_MAX = 10
+# A conditional ban fails if any board changes at the same moment.
+CONDITIONAL_BANS_MAX = 10
 TABLES = """
 CREATE TABLE IF NOT EXISTS links (guest TEXT PRIMARY KEY, account TEXT NOT NULL);
 CREATE INDEX IF NOT EXISTS links_by_account ON links (account);
@@ -49,7 +51,7 @@ def link(url: str, api_key: str, database: str, secret: str, account: str) -> li
         closing(sqlite3.connect(database, timeout=30, isolation_level=None)) as db,
     ):
         db.executescript(TABLES)
-        return Link(url, client, db, guest, account).run()
+        return Link(url.rstrip("/"), client, db, guest, account).run()
 
 
 class Link:
@@ -61,16 +63,30 @@ class Link:
     def run(self) -> list[ProfileScore]:
         if self.guest == self.account or self.profile(self.account)["banned"]:
             raise LinkRefused("This account cannot take a guest.")
-        guest = self.checked_guest()
-        if not guest["scores"]:
+        if not self.checked_guest()["scores"]:
             return []
         self.claim_guest()
-        if not guest["banned"]:
-            # The guest's tokens are still valid. The ban refuses their scores, and hides the rows.
-            self.client.ban(self.guest, keep_scores=True, reason=REASON)
-        # Only now are the rows final.
-        rows = [it for it in self.checked_guest()["scores"] if it["state"] != "sealed"]
+        self.ban_guest()
+        # Only now are the rows final. A season that was sealed after the ban may have missed its move.
+        scores = self.checked_guest()["scores"]
+        rows = [it for it in scores if it["state"] != "sealed" or "ban" in it["hidden_by"]]
         return [row for row in rows if not self.move(row)]
+
+    def ban_guest(self) -> None:
+        """The guest's tokens are still valid. The ban refuses their scores, and hides the rows."""
+        for attempt in range(CONDITIONAL_BANS_MAX + 1):
+            # A moderator's ban after the check changes this tag, so it is not replaced.
+            etag = self.client.request("GET", "/v1/boards", {"n": 1}, with_etag=True)["etag"]
+            if self.checked_guest()["banned"]:
+                return
+            # Otherwise a busy cluster could link nobody.
+            condition = etag if attempt < CONDITIONAL_BANS_MAX else None
+            try:
+                self.client.ban(self.guest, keep_scores=True, reason=REASON, if_match=condition)
+                return
+            except LeaderboardError as error:
+                if error.code != "condition_failed":
+                    raise
 
     def checked_guest(self) -> Profile:
         guest = self.profile(self.guest)
@@ -107,7 +123,8 @@ class Link:
             try:
                 self.client.request("PUT", "/v1/boards/{board}/players/{player}", **json.loads(stored[0]))
             except LeaderboardError as error:
-                if error.outcome == "unknown":
+                # No earlier attempt can have set a score that is out of range.
+                if error.outcome == "unknown" and error.code != "out_of_range":
                     raise
                 self.db.execute(f"DELETE FROM moves WHERE {MOVE} AND correction = ?", (*move, stored[0]))
                 if error.code != "condition_failed":

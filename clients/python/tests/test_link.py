@@ -3,8 +3,10 @@
 import secrets
 import tempfile
 import unittest
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -153,6 +155,29 @@ class LinkTest(unittest.TestCase):
                 self.assertRaises(LinkRefused, self.link)
                 self.assertEqual((ADMIN.profile(self.guest), ADMIN.profile(self.account)), before)
 
+    def link_after(self, before_each_ban: Callable[[], object]) -> None:
+        def request(client: Leaderboard, method: str, route: str, *args: Any, **options: Any) -> Any:
+            if client is not ADMIN and route == "/v1/bans/{player}":
+                before_each_ban()
+            return REQUEST(client, method, route, *args, **options)
+
+        with mock.patch.object(Leaderboard, "request", request):
+            self.link()
+
+    def test_link_overtaken_by_moderators_ban_leaves_that_ban(self) -> None:
+        for keep_scores in (True, False):
+            with self.subTest(keep_scores=keep_scores):
+                self.new_players()
+                ban = partial(ADMIN.ban, self.guest, keep_scores=keep_scores, reason="cheat")
+                self.assertRaises(LinkRefused, self.link_after, ban)
+                self.assertEqual(ADMIN.profile(self.guest)["ban"]["reason"], "cheat")
+                self.assert_account_has(900)
+
+    def test_link_while_guest_keeps_playing_moves_every_score(self) -> None:
+        receipts = []
+        self.link_after(lambda: receipts.append(ADMIN.submit(self.board, self.guest, 1)))
+        self.assert_account_has(905 + len(receipts))
+
     def test_link_without_secret_or_to_itself_moves_nothing(self) -> None:
         self.assertRaises(LinkRefused, self.link, secret=self.guest)
         self.assertRaises(LinkRefused, self.link, account=self.guest)
@@ -176,6 +201,24 @@ class LinkTest(unittest.TestCase):
         self.assertEqual(self.ranking("spring"), {self.account: 900, self.guest: 5})
         ADMIN.update_board(self.board, {"bounds": {"max": 1000}})
         self.assertEqual((self.link(), self.ranking()), ([], {self.account: 905}))
+
+    def test_link_interrupted_by_seal_returns_row_unless_it_has_moved(self) -> None:
+        for moment, left, score in [(1, ["spring"], 900), (4, ["spring"], 900), (5, [], 905)]:
+            with self.subTest(moment=moment):
+                self.new_players()
+                ADMIN.end_season(self.board, "spring")
+                self.crash_at(moment)
+                ADMIN.seal_season(self.board, "spring")
+                self.assertEqual([it["season"] for it in self.link()], left)
+                self.assertEqual(self.ranking("spring"), {self.account: score})
+
+    def test_link_with_sum_beyond_all_scores_returns_rows(self) -> None:
+        self.new_players(2**53 - 1)
+        self.assertEqual([it["season"] for it in self.link()], ["all", "spring"])
+
+    def test_link_with_slash_after_url_moves_rows(self) -> None:
+        link(f"{CLUSTER.balancer}/", CLUSTER.moderator_key, str(self.database), self.secret, self.account)
+        self.assert_account_has(905)
 
     def test_link_of_guest_on_many_boards_moves_all_pages(self) -> None:
         while not ADMIN.profile(self.guest)["next"]:
