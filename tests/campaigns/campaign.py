@@ -3,6 +3,7 @@
 import argparse
 import math
 import random
+import signal
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -105,9 +106,12 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    # Like Ctrl-C, so that the running test ends too.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         sys.exit(main())
     except Unusable as why:
         sys.exit(f"error: {why}")
     except KeyboardInterrupt:
+        print("Interrupted: the time was not used up.", file=sys.stderr)
         sys.exit(130)

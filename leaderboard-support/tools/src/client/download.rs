@@ -41,7 +41,10 @@ pub(crate) struct PartialFile<'a> {
 impl<'a> PartialFile<'a> {
     pub(crate) fn for_path(file: &'a Path, mode: u32) -> Result<Self, Failure> {
         if file.exists() {
-            let why = "it already exists: choose another name, or remove it";
+            let why = match file.is_file() || file.is_dir() {
+                true => "it already exists: choose another name, or remove it",
+                false => "it is no regular file: for a pipe, give - and redirect the output",
+            };
             return Err(file_failure(file, &io::Error::new(io::ErrorKind::AlreadyExists, why)));
         }
         let mut name = file.file_name().unwrap_or_default().to_owned();
