@@ -16,7 +16,7 @@ use raft_env::durable::{self, Draft};
 use raft_grpc::{ConfigError, NodeId, TlsError, TlsFiles};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -234,7 +234,7 @@ impl Authority {
         };
         let params = ca_params(cluster);
         let key = if is_new {
-            let key = KeyPair::generate().map_err(sign)?;
+            let key = generate_key().map_err(sign)?;
             let certificate = params.self_signed(&key).map_err(sign)?;
             drafts.write(&key_file, &key.serialize_pem(), PRIVATE)?;
             drafts.write(&ca, &certificate.pem(), PUBLIC)?;
@@ -281,7 +281,7 @@ impl Authority {
         let expires = i64::try_from(self.expires).ok();
         let expires = expires.and_then(|it| OffsetDateTime::from_unix_timestamp(it).ok());
         params.not_after = expires.map_or(params.not_after, |it| it.min(params.not_after));
-        let key = KeyPair::generate().map_err(sign)?;
+        let key = generate_key().map_err(sign)?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(sign)?;
         Ok((certificate.pem(), key.serialize_pem()))
     }
@@ -406,6 +406,11 @@ fn http_instructions(out: &Path, host: &str) -> String {
     let ca = if ca.to_string_lossy().starts_with('-') { Path::new(".").join(ca) } else { ca };
     let curl = advice::command("curl", &[Named("--cacert", &ca.display()), Positional(&url)]);
     format!("\n{start} …\n{status}\n{curl}\n")
+}
+
+/// On the curve P-256, whatever rcgen prefers: with P-384, each handshake costs several times as much.
+fn generate_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
 #[cfg(test)]

@@ -145,3 +145,8 @@ fn renew_without_authority_makes_nothing() {
     assert!(matches!(error, CertsError::NothingToRenew(_)), "{error}");
     assert!(file_names(dir.path()).is_empty());
 }
+
+#[test]
+fn generated_key_is_on_curve_p256() {
+    assert!(super::generate_key().unwrap().is_compatible(&rcgen::PKCS_ECDSA_P256_SHA256));
+}
