@@ -56,7 +56,7 @@ def arguments(test: Test, seeds: range) -> list[str]:
 
 
 def command(test: Test, seeds: range) -> str:
-    """What a person types to run the same."""
+    """The command that a person types to run the same."""
     program = SERVICE if test.kind is Kind.SERVICE else f"cargo campaign {test.option} --"
     assignments = [f"{name}={value}" for name, value in variables(test, seeds).items()]
     return " ".join([*assignments, program, *arguments(test, seeds)])

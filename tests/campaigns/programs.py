@@ -22,7 +22,7 @@ class Program:
     """Its `main.rs` or `lib.rs`."""
     package: Path
     option: str
-    """What selects it in `cargo test`."""
+    """The option that selects it in `cargo test`."""
 
 
 @dataclass(frozen=True)

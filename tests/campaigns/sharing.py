@@ -53,7 +53,7 @@ class Limits:
 
 
 def next_batch(rows: Sequence[Row], limits: Limits) -> tuple[Row, Job, int] | None:
-    """Whose turn it is, and for how many seeds. Each test gets one batch, however short the time is."""
+    """The next test, and its number of seeds. Each test gets one batch, however short the time is."""
     left = limits.seconds - sum(row.seconds for row in rows)
     waiting = [
         (row, job)

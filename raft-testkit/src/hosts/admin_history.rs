@@ -10,7 +10,7 @@ use raft_grpc::{DirectoryId, Fact, LogIndex, Membership, NodeId, RoleKind, Statu
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Moment(u64);
 
-/// What a successful call says about its cluster.
+/// The claim of a successful call about its cluster.
 #[derive(Debug)]
 pub(super) enum Claim {
     IsMember(NodeId),

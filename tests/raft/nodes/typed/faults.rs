@@ -145,7 +145,7 @@ fn assert_no_alarm(world: &World) {
     }
 }
 
-/// What all seeds together have reached during the faults. A single run has few marks, and all of them
+/// The events that all seeds together have reached during the faults. A single run has few marks, and all of them
 /// may fail, or go to a group of one voter.
 #[derive(Default)]
 struct Reach {

@@ -46,7 +46,7 @@ pub(super) fn default_histories(name: &str) -> Vec<History> {
     histories.into_inner()
 }
 
-/// What proptest draws for one seed.
+/// The cases that proptest draws for one seed.
 #[derive(Clone, Copy)]
 struct Cases {
     seed: u64,

@@ -87,7 +87,7 @@ impl Machine {
         self.with_disk(self.disk.after_power_cut(0, |_| false), "a power cut keeps nothing")
     }
 
-    /// What else the next process may find: an empty cache, or the result of a power cut.
+    /// Other disks that the next process may find: an empty cache, or the result of a power cut.
     pub(super) fn futures(&self, seed: u64) -> Vec<Self> {
         let evicted = self.disk.fork(seed);
         evicted.forget_cache();

@@ -62,7 +62,7 @@ impl LogState {
     }
 }
 
-/// What a start has found.
+/// The state that a start has found.
 pub(super) struct Found<'a> {
     pub(super) opened: &'a Opened,
     pub(super) deleted_term: Term,
@@ -103,7 +103,7 @@ impl Model {
         self.acknowledged = self.unacknowledged.drain(..).next_back().unwrap();
     }
 
-    /// What a start has found counts as acknowledged, because the node tells others of it.
+    /// The state that a start has found counts as acknowledged, because the node tells others of it.
     pub(super) fn check(&mut self, found: &Found) -> Result<(), String> {
         let (log, last) = (&found.opened.restored, found.last());
         let Some(state) = self.states().rfind(|it| it.allows(found, self.may_lose_entries)) else {

@@ -117,7 +117,7 @@ pub(super) fn start_after_failed_deletion() -> Scenario {
     Scenario::new("start after a failed deletion", &machine.unwrap(), script(Separate, &[Open]))
 }
 
-/// What a power cut can leave of two first starts of a shared log that have failed: a segment that is
+/// The files that a power cut can leave of two first starts of a shared log that have failed: a segment that is
 /// not the first, perhaps in the middle of a renaming, beside a `JOURNAL` of the earlier version.
 pub(super) fn start_after_failed_first_starts(is_renamed: bool) -> Scenario {
     let before = Machine::new().after(&script(Separate, &[]));

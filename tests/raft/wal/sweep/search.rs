@@ -70,7 +70,7 @@ fn variants(kind: FaultKind, operation: Operation) -> usize {
     }
 }
 
-/// What the next process does in all groups. A short script shows what later files would hide, and a
+/// The scripts of the next process in all groups. A short script shows what later files would hide, and a
 /// long one what they would remove. On a full disk, a shared log goes on in the files that it finds.
 fn sequels(machine: &Machine, script: &Script) -> Vec<Script> {
     use Step::*;
