@@ -48,8 +48,8 @@ impl Launcher {
         let log = keep.join("launcher.log");
         for _ in 0..STARTS_MAX {
             let start = STARTS.fetch_add(1, Ordering::Relaxed);
-            // Use ports below those that the system assigns.
-            let port = 10_000 + (std::process::id() * 50 + start * 970) % 20_000;
+            // Below the ports that the system assigns, and above 10080, the last that browsers refuse.
+            let port = 10_100 + (std::process::id() * 50 + start * 970) % 20_000;
             let address = SocketAddr::from(([127, 0, 0, 1], u16::try_from(port)?));
             let data = tempfile::tempdir()?;
             let launcher = spawn(address, data.path(), &log, under, options)?;

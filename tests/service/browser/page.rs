@@ -40,7 +40,12 @@ impl Page {
     }
 
     pub(crate) async fn open(&self, url: &str) -> Result<()> {
-        self.session.post("url", json!({ "url": url })).await.map(drop)
+        self.session.post("url", json!({ "url": url })).await?;
+        // The driver reports only some failures. The others leave an empty page.
+        if self.evaluate("location.protocol").await? == "chrome-error:" {
+            return Err(format!("the browser cannot open {url}").into());
+        }
+        Ok(())
     }
 
     /// The directory for what explains a failure.
