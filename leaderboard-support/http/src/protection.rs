@@ -13,6 +13,7 @@ mod csrf;
 pub(crate) mod denial;
 mod frames;
 pub(crate) mod guard;
+mod key_exchange;
 mod keys;
 mod new_key;
 pub(crate) mod options;

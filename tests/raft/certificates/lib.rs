@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair,
+    KeyPair, PKCS_ECDSA_P256_SHA256,
 };
 
 pub const DAY: i64 = 24 * 60 * 60;
@@ -35,7 +35,7 @@ impl Authority {
     fn self_signed(name: &str, mut params: CertificateParams) -> Self {
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().expect("a key");
+        let key = new_key();
         let issuer = CertifiedIssuer::self_signed(params, key).expect("a certificate");
         Self { issuer }
     }
@@ -46,7 +46,7 @@ impl Authority {
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         set_validity(&mut params, valid);
-        let key = KeyPair::generate().expect("a key");
+        let key = new_key();
         let issuer = CertifiedIssuer::signed_by(params, key, &self.issuer);
         Self { issuer: issuer.expect("a certificate") }
     }
@@ -62,7 +62,7 @@ impl Authority {
         set_validity(&mut params, valid);
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        let key = KeyPair::generate().expect("a key");
+        let key = new_key();
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate");
         (certificate.pem(), key.serialize_pem())
     }
@@ -88,4 +88,9 @@ fn set_validity(params: &mut CertificateParams, valid: Range<i64>) {
         if seconds < 0 { epoch - distance } else { epoch + distance }
     };
     (params.not_before, params.not_after) = (at(valid.start), at(valid.end));
+}
+
+/// On the curve of `leaderboard certs`. The default, P-384, makes handshakes several times slower.
+fn new_key() -> KeyPair {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("a key")
 }

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use leaderboard_app::certs::{self, CertsArgs};
 use leaderboard_app::protection::CertificateFiles;
 use raft_env::net::Stream;
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+use rustls::crypto::{CryptoProvider, SupportedKxGroup};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::version::TLS13;
@@ -15,6 +17,9 @@ use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+
+/// The groups for the key exchange, in the order of browsers.
+pub(crate) static USUAL_GROUPS: &[&dyn SupportedKxGroup] = &[X25519, SECP256R1, SECP384R1];
 
 /// A certificate for `localhost` and 127.0.0.1, signed by the certificate authority in `directory`.
 pub(crate) fn issue_certificate(directory: &Path) -> CertificateFiles {
@@ -51,19 +56,21 @@ pub(crate) async fn connect(
     authority: &Path,
     protocols: &[&str],
 ) -> io::Result<TlsStream<Stream>> {
-    connect_with_version(address, authority, protocols, &TLS13).await
+    connect_with(address, authority, protocols, &TLS13, USUAL_GROUPS).await
 }
 
-pub(crate) async fn connect_with_version(
+pub(crate) async fn connect_with(
     address: SocketAddr,
     authority: &Path,
     protocols: &[&str],
     version: &'static rustls::SupportedProtocolVersion,
+    groups: &[&'static dyn SupportedKxGroup],
 ) -> io::Result<TlsStream<Stream>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(authority.join("ca.pem")).unwrap()).unwrap();
     #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let ring = rustls::crypto::ring::default_provider();
+    let provider = Arc::new(CryptoProvider { kx_groups: groups.to_vec(), ..ring });
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[version])
         .unwrap()

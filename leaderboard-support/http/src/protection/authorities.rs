@@ -8,6 +8,7 @@ use rustls::client::Resumption;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore};
 
+use super::key_exchange::{self, ALL_GROUPS};
 use super::reload_logger;
 use super::tls::{ALPN, parse_certificates};
 use crate::health::{Credential, CredentialTrouble};
@@ -53,8 +54,7 @@ fn parse_client_config(contents: &[Content]) -> Result<ClientConfig, FileError> 
     if usable == 0 {
         return Err(FileError::new(path, "it holds no certificate in PEM"));
     }
-    #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = key_exchange::provider(ALL_GROUPS);
     // A proxy in front of the service may have only TLS 1.2.
     let builder =
         ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13, &TLS12]);

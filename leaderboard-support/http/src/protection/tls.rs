@@ -15,16 +15,18 @@ use raft_env::net;
 use raft_env::sync::lock;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::Acceptor;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use webpki::{EndEntityCert, KeyUsage};
 
+use super::key_exchange::{self, ALL_GROUPS, CHEAP_GROUPS};
 use crate::connection::exchange::Exchange;
 use crate::connection::stream::ClientStream;
 use crate::health::{Credential, CredentialTrouble};
@@ -71,9 +73,8 @@ pub(super) struct Tls {
 
 /// The parsed files.
 pub(super) struct ServerCertificate {
-    http1: Arc<ServerConfig>,
-    /// Offers both versions.
-    http2: Arc<ServerConfig>,
+    with_cheap_groups: Configs,
+    with_all_groups: Configs,
     certificate: PathBuf,
     /// `None` if the certificate's validity cannot be parsed.
     validity: Option<Validity>,
@@ -82,6 +83,21 @@ pub(super) struct ServerCertificate {
     issuer_validity: Option<Validity>,
     /// That of the first to expire among all authorities in the file.
     authorities_validity: Option<Validity>,
+}
+
+struct Configs {
+    http1: Arc<ServerConfig>,
+    /// Offers both versions.
+    http2: Arc<ServerConfig>,
+}
+
+impl Configs {
+    fn new(mut config: ServerConfig) -> Self {
+        config.alpn_protocols = vec![ALPN.to_vec()];
+        let http1 = Arc::new(config.clone());
+        config.alpn_protocols.insert(0, ALPN_HTTP2.to_vec());
+        Self { http1, http2: Arc::new(config) }
+    }
 }
 
 impl Tls {
@@ -144,10 +160,22 @@ impl Tls {
         {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let current = self.certificate.current();
-        let config = if offers_http2 { &current.http2 } else { &current.http1 };
-        let accepted = TlsAcceptor::from(Arc::clone(config)).accept(stream).await;
+        let accepted = self.handshake(stream, offers_http2).await;
         Ok(Either::Right(Box::new(accepted.inspect_err(|why| self.record_failure(why))?)))
+    }
+
+    async fn handshake(
+        &self,
+        stream: net::Stream,
+        offers_http2: bool,
+    ) -> io::Result<TlsStream<net::Stream>> {
+        let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let current = self.certificate.current();
+        let is_cheap =
+            start.client_hello().named_groups().is_some_and(key_exchange::has_cheap_group);
+        let configs = if is_cheap { &current.with_cheap_groups } else { &current.with_all_groups };
+        let config = if offers_http2 { &configs.http2 } else { &configs.http1 };
+        start.into_stream(Arc::clone(config)).await
     }
 
     fn record_failure(&self, why: &io::Error) {
@@ -312,24 +340,28 @@ fn parse_certificate(
         let why = explain_pem_error(&why);
         FileError::new(&key.path, format_args!("it holds no private key in PEM: {why}"))
     })?;
-    #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
     let validity = read_validity(&chain[0]);
     let issuer_validity = chain.get(1).and_then(read_validity);
     let authorities_validity =
         chain[1..].iter().filter_map(read_validity).min_by_key(|it| it.until);
-    let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(versions);
-    let config = builder.and_then(|it| it.with_no_client_auth().with_single_cert(chain, secret));
-    let mut config = config.map_err(|why| {
-        let certificate = certificate.path.display();
-        FileError::new(&key.path, format_args!("not with the certificate {certificate}: {why}"))
-    })?;
-    config.alpn_protocols = vec![ALPN.to_vec()];
-    let http1 = Arc::new(config.clone());
-    config.alpn_protocols.insert(0, ALPN_HTTP2.to_vec());
+    let configs = |groups| {
+        ServerConfig::builder_with_provider(key_exchange::provider(groups))
+            .with_protocol_versions(versions)
+            .and_then(|it| {
+                it.with_no_client_auth().with_single_cert(chain.clone(), secret.clone_key())
+            })
+            .map(Configs::new)
+            .map_err(|why| {
+                let certificate = certificate.path.display();
+                FileError::new(
+                    &key.path,
+                    format_args!("not with the certificate {certificate}: {why}"),
+                )
+            })
+    };
     Ok(ServerCertificate {
-        http1,
-        http2: Arc::new(config),
+        with_cheap_groups: configs(CHEAP_GROUPS)?,
+        with_all_groups: configs(ALL_GROUPS)?,
         certificate: certificate.path.clone(),
         validity,
         issuer_validity,

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use leaderboard_app::balancer::{Balancer, BalancerConfig, BalancerError};
 use leaderboard_app::node::Node;
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1};
 use rustls::version::{TLS12, TLS13};
 use service_tests::client::Endpoint;
 use service_tests::polling::TEST_TIMEOUT;
@@ -12,7 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::server::settings;
-use crate::tls_client::{connect_with_version, https_request, issue_certificate};
+use crate::tls_client::{USUAL_GROUPS, connect_with, https_request, issue_certificate};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
@@ -129,6 +130,27 @@ async fn mismatched_tls_key_fails_startup() {
 }
 
 #[tokio::test]
+async fn key_exchange_takes_costly_group_only_if_client_has_no_other() {
+    let directory = tempfile::tempdir().unwrap();
+    let (authority, mut settings) =
+        (directory.path().join("tls"), settings(&directory.path().join("data"), 1));
+    settings.protection.tls = Some(issue_certificate(&authority));
+    let node = Node::start(settings).await.unwrap();
+    for version in [&TLS12, &TLS13] {
+        for groups in [USUAL_GROUPS, &[SECP256R1, SECP384R1], &[SECP384R1]] {
+            let stream = connect_with(node.http_address(), &authority, &[], version, groups).await;
+            let stream = stream.unwrap();
+            let connection = stream.get_ref().1;
+            assert_eq!(
+                connection.negotiated_key_exchange_group().unwrap().name(),
+                groups[0].name()
+            );
+            assert_eq!(connection.handshake_kind(), Some(rustls::HandshakeKind::Full));
+        }
+    }
+}
+
+#[tokio::test]
 async fn tls12_is_accepted_unless_refused() {
     for refuses in [false, true] {
         let directory = tempfile::tempdir().unwrap();
@@ -138,7 +160,7 @@ async fn tls12_is_accepted_unless_refused() {
         settings.protection.refuses_tls12 = refuses;
         let node = Node::start(settings).await.unwrap();
         let connect = async |version| {
-            connect_with_version(node.http_address(), &authority, &[], version).await.is_ok()
+            connect_with(node.http_address(), &authority, &[], version, USUAL_GROUPS).await.is_ok()
         };
         assert_eq!([connect(&TLS12).await, connect(&TLS13).await], [!refuses, true]);
     }
