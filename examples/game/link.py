@@ -23,7 +23,8 @@ CORRECTIONS_MAX = 10
 # A conditional ban fails if any board changes at the same moment.
 CONDITIONAL_BANS_MAX = 10
 TABLES = """
-CREATE TABLE IF NOT EXISTS links (guest TEXT PRIMARY KEY, account TEXT NOT NULL);
+-- `boards` is NULL until the guest is banned.
+CREATE TABLE IF NOT EXISTS links (guest TEXT PRIMARY KEY, account TEXT NOT NULL, boards TEXT);
 CREATE INDEX IF NOT EXISTS links_by_account ON links (account);
 -- `correction` is NULL once the row has moved.
 CREATE TABLE IF NOT EXISTS moves (
@@ -70,7 +71,17 @@ class Link:
         # Only now are the rows final. A season that was sealed after the ban may have missed its move.
         scores = self.checked_guest()["scores"]
         rows = [it for it in scores if it["state"] != "sealed" or "ban" in it["hidden_by"]]
-        return [row for row in rows if not self.move(row)]
+        boards = self.first_boards(rows)
+        return [row for row in rows if row["board"] in boards and not self.move(row)]
+
+    def first_boards(self, rows: list[ProfileScore]) -> set[str]:
+        """The guest's boards just after the ban. A later one is a copy, whose rows may have moved."""
+        boards = json.dumps([row["board"] for row in rows])
+        self.db.execute(
+            "UPDATE links SET boards = ? WHERE guest = ? AND boards IS NULL", (boards, self.guest)
+        )
+        stored = self.db.execute("SELECT boards FROM links WHERE guest = ?", (self.guest,)).fetchone()
+        return set(json.loads(stored[0]))
 
     def ban_guest(self) -> None:
         """The guest's tokens are still valid. The ban refuses their scores, and hides the rows."""
@@ -99,7 +110,7 @@ class Link:
 
     def claim_guest(self) -> None:
         self.db.execute(
-            "INSERT OR IGNORE INTO links SELECT ?, ?"
+            "INSERT OR IGNORE INTO links SELECT ?, ?, NULL"
             " WHERE (SELECT count(*) FROM links WHERE account = ?) < ?",
             (self.guest, self.account, self.account, GUESTS_PER_ACCOUNT_MAX),
         )

@@ -14,7 +14,7 @@ from unittest import mock
 from leaderboard_client import Leaderboard, LeaderboardError
 from link import GUESTS_PER_ACCOUNT_MAX, LinkRefused, link
 from server import guest_id
-from servers import Cluster
+from servers import Cluster, run
 
 CLUSTER = Cluster()
 ADMIN = CLUSTER.admin
@@ -191,6 +191,16 @@ class LinkTest(unittest.TestCase):
         self.link()
         self.database.unlink()
         self.assertRaises(LinkRefused, self.link)
+        self.assert_account_has(905)
+
+    def test_link_repeated_after_rename_of_board_adds_nothing(self) -> None:
+        self.link()
+        backup, old = str(self.database.with_name("backup")), self.board
+        self.board = secrets.token_hex(16)
+        for command in (["save", backup], ["restore-board", backup, old, "--as", self.board]):
+            run("backup", *command, "--endpoints", CLUSTER.balancer, "--api-key", CLUSTER.admin_key)
+        ADMIN.delete_board(old)
+        self.assertEqual(self.link(), [])
         self.assert_account_has(905)
 
     def test_link_leaves_sealed_and_refused_rows(self) -> None:
