@@ -20,17 +20,16 @@ pub(crate) enum Output {
 /// Writes a line of output. If the reader has closed the output, the command ends successfully;
 /// after any other write error it fails.
 pub(crate) fn print_line(line: &str) {
-    print_line_then(line, || {});
+    if !try_print_line(line) {
+        std::process::exit(0);
+    }
 }
 
-/// [`print_line`], and `then` unless the command fails: also if the reader has closed the output.
-pub(crate) fn print_line_then(line: &str, then: impl FnOnce()) {
+/// [`print_line`] for a command that must go on. Returns `false` if the reader has closed the output.
+pub(crate) fn try_print_line(line: &str) -> bool {
     match console::write(std::io::stdout(), format!("{line}\n").as_bytes()) {
-        Ok(()) => then(),
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => {
-            then();
-            std::process::exit(0)
-        }
+        Ok(()) => true,
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => false,
         Err(error) => {
             print_progress(&format!("leaderboard: cannot write the output: {error}"));
             std::process::exit(i32::from(crate::exit::FAILED));

@@ -25,7 +25,7 @@ use crate::client::failover::RetryPolicy;
 use crate::client::keyed_write::KeyedWrite;
 use crate::client::request_error::RequestError;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
-use crate::output::{print_line_then, print_progress as tell};
+use crate::output::{print_progress as tell, try_print_line};
 use crate::scores::requests::unexpected_response;
 
 /// How long an import waits for a cluster that does not answer.
@@ -381,16 +381,12 @@ impl Import<'_> {
         // After an interruption, they are those that this import had submitted before it.
         let earlier = if self.is_continued { 0 } else { repeated };
         let counted = counted - earlier;
+        try_print_line(&format!("{}: {counted} counted, {refused} refused", file.display()));
         // The note outlasts the result, because a user who has seen none repeats the command.
-        print_line_then(
-            &format!("{}: {counted} counted, {refused} refused", file.display()),
-            || {
-                if let Some(note) = &self.note {
-                    // If a crash brought it back, the next --again would count nothing.
-                    let _ = durable::remove(note);
-                }
-            },
-        );
+        if let Some(note) = &self.note {
+            // If a crash brought it back, the next --again would count nothing.
+            let _ = durable::remove(note);
+        }
         print_players(&self.source.survey);
         self.extremes.print();
         if refused > 0 {
