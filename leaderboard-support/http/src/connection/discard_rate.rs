@@ -10,13 +10,14 @@ use std::time::Duration;
 use raft_env::sync::lock;
 use tokio::time::{Instant, sleep_until};
 
-/// All connections together discard so many bytes in each period.
-const PERIOD: Duration = Duration::from_secs(1);
+/// All connections together discard so many bytes in each period. That is enough for several of the
+/// largest uploads in a row, and in the long run leaves most of the time to others, even with TLS.
+const PERIOD: Duration = Duration::from_secs(4);
 const BYTES_PER_PERIOD: usize = 40 << 20;
 
 /// A client that is cut off connects again and sends its body anew. So each cut-off pauses accepting,
-/// for about ten times as long as that attempt costs the server.
-const PAUSE_PER_CUT_OFF: Duration = Duration::from_millis(1);
+/// for several times as long as that attempt costs the server with TLS.
+const PAUSE_PER_CUT_OFF: Duration = Duration::from_millis(4);
 /// A longer pause would starve new clients.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
