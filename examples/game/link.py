@@ -23,8 +23,8 @@ CORRECTIONS_MAX = 10
 # A conditional ban fails if any board changes at the same moment.
 CONDITIONAL_BANS_MAX = 10
 TABLES = """
--- `boards` is NULL until the guest is banned.
-CREATE TABLE IF NOT EXISTS links (guest TEXT PRIMARY KEY, account TEXT NOT NULL, boards TEXT);
+-- `rankings` is NULL until the guest is banned.
+CREATE TABLE IF NOT EXISTS links (guest TEXT PRIMARY KEY, account TEXT NOT NULL, rankings TEXT);
 CREATE INDEX IF NOT EXISTS links_by_account ON links (account);
 -- `correction` is NULL once the row has moved.
 CREATE TABLE IF NOT EXISTS moves (
@@ -71,17 +71,17 @@ class Link:
         # Only now are the rows final. A season that was sealed after the ban may have missed its move.
         scores = self.checked_guest()["scores"]
         rows = [it for it in scores if it["state"] != "sealed" or "ban" in it["hidden_by"]]
-        boards = self.first_boards(rows)
-        return [row for row in rows if row["board"] in boards and not self.move(row)]
+        rankings = self.first_rankings(rows)
+        return [it for it in rows if (it["board"], it["season"]) in rankings and not self.move(it)]
 
-    def first_boards(self, rows: list[ProfileScore]) -> set[str]:
-        """The guest's boards just after the ban. A later one is a copy, whose rows may have moved."""
-        boards = json.dumps([row["board"] for row in rows])
+    def first_rankings(self, rows: list[ProfileScore]) -> set[tuple[str, str]]:
+        """The guest's rankings just after the ban. A later one may be a copy, whose row has moved."""
         self.db.execute(
-            "UPDATE links SET boards = ? WHERE guest = ? AND boards IS NULL", (boards, self.guest)
+            "UPDATE links SET rankings = ? WHERE guest = ? AND rankings IS NULL",
+            (json.dumps([(it["board"], it["season"]) for it in rows]), self.guest),
         )
-        stored = self.db.execute("SELECT boards FROM links WHERE guest = ?", (self.guest,)).fetchone()
-        return set(json.loads(stored[0]))
+        stored = self.db.execute("SELECT rankings FROM links WHERE guest = ?", (self.guest,)).fetchone()
+        return {(board, season) for board, season in json.loads(stored[0])}
 
     def ban_guest(self) -> None:
         """The guest's tokens are still valid. The ban refuses their scores, and hides the rows."""

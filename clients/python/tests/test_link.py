@@ -194,14 +194,24 @@ class LinkTest(unittest.TestCase):
         self.assert_account_has(905)
 
     def test_link_repeated_after_rename_of_board_adds_nothing(self) -> None:
-        self.link()
-        backup, old = str(self.database.with_name("backup")), self.board
-        self.board = secrets.token_hex(16)
-        for command in (["save", backup], ["restore-board", backup, old, "--as", self.board]):
+        for is_name_reused in (False, True):
+            with self.subTest(is_name_reused=is_name_reused):
+                self.new_players()
+                name = secrets.token_hex(16)
+                if is_name_reused:
+                    CLUSTER.create_board(name)
+                    ADMIN.submit(name, self.guest, 1)
+                self.link()
+                self.rename_board(name)
+                self.assertEqual(self.link(), [])
+                self.assert_account_has(905)
+
+    def rename_board(self, name: str) -> None:
+        backup = str(self.database.with_name(name))
+        for command in (["save", backup], ["restore-board", backup, self.board, "--as", name, "--replace"]):
             run("backup", *command, "--endpoints", CLUSTER.balancer, "--api-key", CLUSTER.admin_key)
-        ADMIN.delete_board(old)
-        self.assertEqual(self.link(), [])
-        self.assert_account_has(905)
+        ADMIN.delete_board(self.board)
+        self.board = name
 
     def test_link_leaves_sealed_and_refused_rows(self) -> None:
         self.new_players(bounds={"max": 902})
