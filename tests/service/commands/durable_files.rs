@@ -171,12 +171,14 @@ fn strict_import_with_closed_output_fails_after_refusal() {
     let site = Site::new();
     let (_node, at) = site.start_node();
     run_cli_ok("players ban bob --keep-scores", &at);
-    fs::write(site.dir.join("a.csv"), "player,score\nann,5\nbob,6\n").unwrap();
-    let (reader, writer) = std::io::pipe().unwrap();
-    drop(reader);
-    let mut import = command_under(&[]);
-    import.args(["import", "default", "a.csv", "--strict", "--endpoints", &at]);
-    assert_eq!(import.current_dir(&site.dir).stdout(writer).status().unwrap().code(), Some(1));
+    for (rows, options) in [("ann,5\nbob,many", &["--dry-run"][..]), ("ann,5\nbob,6", &[])] {
+        fs::write(site.dir.join("a.csv"), format!("player,score\n{rows}\n")).unwrap();
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let mut import = command_under(&[]);
+        import.args(["import", "default", "a.csv", "--strict", "--endpoints", &at]).args(options);
+        assert_eq!(import.current_dir(&site.dir).stdout(writer).status().unwrap().code(), Some(1));
+    }
     assert_eq!(run_cli_ok("export default", &at), "player,score\nann,5\n");
 }
 

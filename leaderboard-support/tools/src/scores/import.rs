@@ -27,7 +27,7 @@ use crate::client::args::EndpointArgs;
 use crate::exit::{FAILED, Failure};
 use crate::output::escape::sanitize;
 use crate::output::table::format_table;
-use crate::output::{print_line, print_progress as tell};
+use crate::output::{print_progress as tell, try_print_line};
 
 mod batch;
 mod checkpoint;
@@ -227,10 +227,10 @@ async fn dry_run(args: &ImportArgs) -> Result<(), Failure> {
     let cells =
         |it: &Row| vec![it.line.to_string(), it.player.clone(), style.format(it.score.get())];
     let first: Vec<_> = source.survey.first_rows.iter().map(cells).collect();
-    print_line(&format_table(&["LINE", "PLAYER", "SCORE"], &first));
+    try_print_line(&format_table(&["LINE", "PLAYER", "SCORE"], &first));
     let (rows, refused) = (source.survey.rows - foreseen, source.survey.refused + foreseen);
     let name = args.file.display();
-    print_line(&format!("{name}: {rows} to submit, {refused} refused; nothing was written"));
+    try_print_line(&format!("{name}: {rows} to submit, {refused} refused; nothing was written"));
     print_players(&source.survey);
     extremes.print();
     if let Some(row) = first_refused {
