@@ -202,13 +202,15 @@ class LinkTest(unittest.TestCase):
                     CLUSTER.create_board(name)
                     ADMIN.submit(name, self.guest, 1)
                 self.link()
+                if is_name_reused:
+                    ADMIN.delete_board(name)
                 self.rename_board(name)
                 self.assertEqual(self.link(), [])
                 self.assert_account_has(905)
 
     def rename_board(self, name: str) -> None:
         backup = str(self.database.with_name(name))
-        for command in (["save", backup], ["restore-board", backup, self.board, "--as", name, "--replace"]):
+        for command in (["save", backup], ["restore-board", backup, self.board, "--as", name]):
             run("backup", *command, "--endpoints", CLUSTER.balancer, "--api-key", CLUSTER.admin_key)
         ADMIN.delete_board(self.board)
         self.board = name
