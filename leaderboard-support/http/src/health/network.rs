@@ -38,7 +38,7 @@ pub(super) fn link_faults(
         } else {
             format!(
                 "the network fails: {from} cannot reach node {id} at {at}, although it runs. Check \
-                 firewalls, routes, DNS and certificates"
+                 firewalls, routes, DNS and certificates, and whether the address has changed"
             )
         });
     }
