@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use percent_encoding::percent_decode_str;
+use percent_encoding::percent_decode;
 
 use crate::routes::{self, Kind, Path};
 
@@ -128,9 +128,15 @@ fn number(query: Option<&str>, name: &str) -> Option<usize> {
 
 /// The first value of a parameter, decoded.
 pub fn query_value<'a>(query: Option<&'a str>, name: &str) -> Option<Cow<'a, str>> {
-    let mut pairs = query?.split('&').filter_map(|pair| pair.split_once('='));
-    let (_, value) = pairs.find(|(given, _)| percent_decode_str(given).eq(name.bytes()))?;
-    Some(percent_decode_str(value).decode_utf8_lossy())
+    // Each read looks up several names. On short texts, bytes are searched several times as fast as a `str`.
+    for pair in query?.as_bytes().split(|&byte| byte == b'&') {
+        if let Some(at) = pair.iter().position(|&byte| byte == b'=')
+            && percent_decode(&pair[..at]).eq(name.bytes())
+        {
+            return Some(percent_decode(&pair[at + 1..]).decode_utf8_lossy());
+        }
+    }
+    None
 }
 
 #[cfg(test)]
