@@ -53,12 +53,17 @@ impl Site {
     /// Repeats a command until it prints this.
     #[track_caller]
     fn until(&self, line: &str, text: &str) {
+        self.until_output(line, |output| output.contains(text));
+    }
+
+    #[track_caller]
+    fn until_output(&self, line: &str, is_expected: impl Fn(&str) -> bool) {
         let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             let output = self.command(line).output().unwrap();
             if [&output.stdout, &output.stderr]
                 .iter()
-                .any(|it| String::from_utf8_lossy(it).contains(text))
+                .any(|it| is_expected(&String::from_utf8_lossy(it)))
             {
                 return;
             }
@@ -70,8 +75,13 @@ impl Site {
         request(&self.at, "GET /v1/cluster").json()["commit_index"].as_u64().unwrap()
     }
 
+    /// The archive may get further than the present index, because the node appends entries of its own.
+    #[track_caller]
     fn wait_for_archive(&self) {
-        self.until("backup verify archive", &format!("(entry {})\n", self.commit_index()));
+        let committed = Some(self.commit_index());
+        let last_entry =
+            |output: &str| output.strip_suffix(")\n")?.rsplit_once("(entry ")?.1.parse().ok();
+        self.until_output("backup verify archive", |output| last_entry(output) >= committed);
     }
 
     /// Replaces the cluster by a restore of a file.
