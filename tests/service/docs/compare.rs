@@ -13,7 +13,7 @@ const LEFT_OUT: char = '…';
 static VARIES: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     let rules = [
         // Positions in the log, and the leader.
-        (r#""((?:\w+_)?index|term|node|leader|bytes)":\d+"#, r#""$1":N"#),
+        (r#""((?:\w+_)?index|lag_entries|term|node|leader|bytes)":\d+"#, r#""$1":N"#),
         (r"(?i)\b(raft-(?:index|term|node|leader)|id|retry|content-length): \d+", "$1: N"),
         (r"\b(entry|index) \d+", "$1 N"),
         (r"^(raft_\w+) \d+$", "$1 N"),
