@@ -57,9 +57,11 @@ impl Node {
             return;
         }
         let (members, last) = (self.membership(), self.log.last());
-        // No other node can name the cluster first. A damaged log may have lost the other voters.
+        // No other node can name the cluster first. A damaged log may have lost the other voters,
+        // and a crash brings them back if their removal is not durable.
         let is_alone = members.voters() == [self.config.id]
             && !members.is_joint()
+            && self.configurations.current_index() <= self.log.durable_index()
             && !self.config.joined
             && last > LogPosition::ZERO
             && last >= self.lost();

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use raft_core::{Config, DirectoryId, Founding, Instant, LogBase, Origin, Restored, RoleKind};
 
-use crate::builders::{at, entries, joint_membership, n, snapshot, vote_request, voters};
+use crate::builders::{
+    append, at, config_entry, entries, joint_membership, n, snapshot, vote_request, voters,
+};
 use crate::test_node::TestNode;
 
 const DIRECTORY: Option<DirectoryId> = DirectoryId::new(10);
@@ -55,6 +57,18 @@ fn only_voter_names_cluster_unless_another_node_may_have() {
     let base = LogBase::initial(joint_membership(&[1], &[1, 2, 3]));
     assert_eq!(id(Restored { base, ..alone() }), None);
     assert_eq!(start(alone(), true).node.cluster_id(), None);
+}
+
+#[test]
+fn only_voter_by_entry_that_is_not_durable_takes_no_cluster_id() {
+    for name in [None, DirectoryId::new(20)] {
+        let mut stand = start(TestNode::with_log(&[1, 2], 1, &[1]).disk, false);
+        stand.stall_disk();
+        let alone = config_entry(2, 1, voters(&[1]).named(name, []));
+        stand.receive(2, 1, append(at(1, 1), vec![alone], 1));
+        assert_eq!((stand.commit_index(), stand.node.membership().voters()), (1, &[n(1)][..]));
+        assert_eq!(stand.node.cluster_id(), None, "a crash would bring the other voter back");
+    }
 }
 
 #[test]
