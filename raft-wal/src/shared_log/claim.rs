@@ -371,8 +371,14 @@ impl Backend for OpenLog {
         let work = Arc::clone(&self.open.snapshot_work);
         let working = lock(&work);
         self.open.snapshots.remove_obsolete();
+        let open = Arc::downgrade(&self.open);
         drop(self.open);
         drop(working);
+        // The writer may be looking at the group, and lets go of it before it answers again.
+        if open.strong_count() > 0 {
+            let _ = shared.request(|reply| Task::Close(id, reply));
+            drop(lock(&work));
+        }
         if was_running { closed } else { Err(WalError::Poisoned) }
     }
 
