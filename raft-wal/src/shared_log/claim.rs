@@ -371,11 +371,10 @@ impl Backend for OpenLog {
         let work = Arc::clone(&self.open.snapshot_work);
         let working = lock(&work);
         self.open.snapshots.remove_obsolete();
-        let open = Arc::downgrade(&self.open);
-        drop(self.open);
+        let is_held = Arc::into_inner(self.open).is_none();
         drop(working);
         // The writer may be looking at the group, and lets go of it before it answers again.
-        if open.strong_count() > 0 {
+        if is_held {
             let _ = shared.request(|reply| Task::Close(id, reply));
             drop(lock(&work));
         }
