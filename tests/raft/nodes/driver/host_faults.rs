@@ -181,6 +181,34 @@ fn learner_is_not_taken_for_its_predecessor_whose_connection_lingers() {
 }
 
 #[test]
+fn learner_is_not_taken_for_its_predecessor_whose_acknowledgement_arrives_late() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let hosts = start_hosts::<3>(&cluster);
+        let [mut nodes, other] =
+            [GROUP, 8].map(|group| hosts.each_ref().map(|it| it.found(group, &ALL)));
+        // The other group keeps the old connection open, because it has recorded the old directory.
+        for group in [&nodes, &other] {
+            wait_for("the directory", || group[0].status().raft.membership.directory(id(3)));
+            group[0].transfer_leadership(id(1)).unwrap();
+        }
+        cluster.set_links(Link::delayed(Duration::from_millis(800)), |from, _| from == 3);
+        nodes[0].propose(5).unwrap();
+        advance_time(Duration::from_millis(20));
+        cluster.isolate(3);
+        nodes[2] = wipe(&cluster, 3).join(GROUP);
+        nodes[0].remove_member(id(3)).unwrap();
+        let voters = ALL.map(id);
+        let moved =
+            nodes[0].spawn(async move |it| it.move_to(&voters, Duration::from_secs(20)).await);
+        wait_until("the learner", || nodes[0].status().raft.membership.contains(id(3)));
+        world().heal();
+        block_on(moved).unwrap();
+        assert_survives_leader(&cluster, &nodes, 3, 5);
+    });
+}
+
+#[test]
 #[ignore = "slow: left to the gate"]
 fn leftover_host_stops_no_group_0_of_new_cluster() {
     simulate(|| {
