@@ -29,7 +29,7 @@ pub(super) enum Task {
     Job(Arc<OpenGroup>, Job),
     Trim(Arc<OpenGroup>, LogPosition),
     /// A compaction that has waited for work on its snapshots.
-    Prepared(Weak<OpenGroup>, Compaction),
+    Prepared(GroupId, Weak<OpenGroup>, Compaction),
     /// Replies when all earlier jobs of the group are durable.
     Close(GroupId, Reply),
     /// Gives a group that is not open another log, or none, and this tombstone.
@@ -194,6 +194,11 @@ impl Shared {
 
     pub(super) fn open_groups(&self) -> Vec<Arc<OpenGroup>> {
         self.queue().open.values().cloned().collect()
+    }
+
+    /// Unlike [`Weak::upgrade`], this holds no group that is being closed.
+    pub(super) fn if_open(&self, id: GroupId, group: &Weak<OpenGroup>) -> Option<Arc<OpenGroup>> {
+        self.queue().open.get(&id).filter(|it| Arc::as_ptr(it) == group.as_ptr()).cloned()
     }
 
     /// Drops the task if the log is closed.

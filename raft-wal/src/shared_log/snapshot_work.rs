@@ -110,7 +110,7 @@ impl Job {
         }
         // Also after a failure, because the writer answers every compaction.
         if let Some(compaction) = self.compaction {
-            shared.push(Task::Prepared(self.group, compaction));
+            shared.push(Task::Prepared(self.id, self.group, compaction));
         }
     }
 }

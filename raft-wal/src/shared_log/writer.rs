@@ -189,8 +189,8 @@ impl Writer {
                 let trim = Compaction { known: base, through: base.index, cause: Cause::Trim };
                 self.begin_compaction(&group, trim)?;
             }
-            Task::Prepared(group, compaction) => {
-                if let Some(group) = group.upgrade() {
+            Task::Prepared(id, group, compaction) => {
+                if let Some(group) = self.shared.if_open(id, &group) {
                     self.finish_compaction(&group, compaction)?;
                 }
             }
