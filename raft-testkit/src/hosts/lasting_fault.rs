@@ -74,11 +74,7 @@ impl<S: StateMachine> SimHosts<S> {
         let others = self.servers(group).into_iter().filter(|&id| id != victim);
         let others = Vec::from_iter(others.filter_map(|id| self.status(id, group)));
         let leads = self.status(victim, group).is_some_and(|it| it.raft.leader == Some(victim));
-        let lacks_link = |id| {
-            fault == HostFault::OneWayCut
-                && leads
-                && self.world.is_partitioned(&self.machine(id), &self.machine(victim))
-        };
+        let lacks_link = |id| leads && self.has_lost_link(id, victim, group, fault);
         let is_waiting = |&id: &NodeId| {
             let waiting =
                 self.journal(group).lock_records().attempts.is_waiting(id, self.world.now());
@@ -91,6 +87,23 @@ impl<S: StateMachine> SimHosts<S> {
         };
         let healthy = others.iter().map(|it| it.raft.id).filter(|&id| !lacks_link(id));
         self.has_default_timeouts && healthy.filter(is_waiting).count() > 0
+    }
+
+    /// Whether not even small messages pass both ways. The victim cannot tell such a host from a dead
+    /// one, and may go on leading with another.
+    fn has_lost_link(&self, id: NodeId, victim: NodeId, group: GroupId, fault: HostFault) -> bool {
+        let is_down = |from, to| {
+            let mut links = self.status(from, group).into_iter().flat_map(|it| it.peers);
+            links.any(|it| it.id == to && !it.connected)
+        };
+        match fault {
+            HostFault::OneWayCut => {
+                self.world.is_partitioned(&self.machine(id), &self.machine(victim))
+            }
+            // A connection that has ended stays down, because a handshake is a large packet.
+            HostFault::LargePacketsLost => is_down(id, victim) || is_down(victim, id),
+            _ => false,
+        }
     }
 
     /// Whether the test has stopped or cut off another voter.
