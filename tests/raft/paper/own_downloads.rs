@@ -166,6 +166,34 @@ fn chunk_that_comes_before_its_request_is_not_requested() {
     assert_eq!(take_chunk_requests(&mut stand), [""; 0]);
 }
 
+/// Whether the node, after so many timeouts, repeats its request while it gets duplicates at these
+/// offsets, two in an election timeout.
+fn retries_during_duplicates(timeouts: usize, offsets: &[u64]) -> bool {
+    let mut stand = downloading(10);
+    for _ in 0..timeouts {
+        stand.pause(ELECTION_TIMEOUT);
+        stand.receive(2, 3, install_message(&offer(2)));
+    }
+    receive_chunk(&mut stand, 0, "012345");
+    stand.step(held(6));
+    stand.clear_output();
+    for &offset in offsets {
+        stand.pause(ELECTION_TIMEOUT / 2);
+        assert!(!receive_chunk(&mut stand, offset, "x"));
+    }
+    !take_chunk_requests(&mut stand).is_empty()
+}
+
+#[test]
+fn duplicates_put_off_retry_for_one_run_and_one_more_for_each_timeout() {
+    let (one_run, two_runs) = ([0, 1, 2, 3, 4, 5], [0, 1, 2, 3, 4, 5].repeat(2));
+    assert!(!retries_during_duplicates(0, &one_run));
+    assert!(retries_during_duplicates(0, &two_runs));
+    assert!(!retries_during_duplicates(1, &two_runs));
+    assert!(retries_during_duplicates(1, &one_run.repeat(3)));
+    assert!(retries_during_duplicates(0, &[5; 6]));
+}
+
 #[test]
 fn failed_storage_gets_no_more_chunks() {
     let mut stand = downloading(10);

@@ -45,6 +45,10 @@ pub(super) struct Download {
     is_discarded: bool,
     /// Whether a chunk has come that begins after `received`.
     has_gap: bool,
+    /// How many runs of duplicates may still begin: one for each request after a timeout.
+    runs_expected: u32,
+    /// The end of the last duplicate that belonged to such a run.
+    run_end: u64,
     /// Whether the storage has reported since the last request.
     is_ack_due: bool,
     /// When to request the next chunk, for the first time or again.
@@ -88,6 +92,8 @@ impl Download {
             storing: 0,
             is_discarded: false,
             has_gap: false,
+            runs_expected: 0,
+            run_end: 0,
             is_ack_due: false,
             ask_due: now,
             wait: Duration::ZERO,
@@ -143,6 +149,7 @@ impl Download {
             // Fast retransmit. The chunk is lost and not slow, so this is no reason for more patience.
         } else if self.ask_due <= now && now < Instant::FAR_FUTURE {
             self.asked = Some(Attempts::Again);
+            self.runs_expected = self.runs_expected.saturating_add(1);
         } else {
             return None;
         }
@@ -200,10 +207,20 @@ impl Download {
         };
         let known = usize::try_from(known).ok().filter(|&known| known < length);
         if known.is_none() {
-            // Duplicates occupy the link. A timeout now would cause more of them, for ever.
-            self.ask_due = now.after(self.patience);
+            self.on_duplicate(now, offset, length);
         }
         known
+    }
+
+    /// Duplicates occupy the link, and a timeout now would cause more of them, for ever. But those that
+    /// no request explains may never end, so they must not put off the retry of a lost one.
+    fn on_duplicate(&mut self, now: Instant, offset: u64, length: usize) {
+        if offset < self.run_end {
+            let Some(left) = self.runs_expected.checked_sub(1) else { return };
+            self.runs_expected = left;
+        }
+        self.run_end = offset + length as u64;
+        self.ask_due = now.after(self.patience);
     }
 
     /// Sets how long the next chunk may take. If this one was requested more than once, the node
