@@ -282,10 +282,10 @@ impl<W: Workload> Simulation<W> {
             (Event::Committed { index }, _) => {
                 let left = admission.on_committed(GroupId(0), *index);
                 contacts.forget_directories(|id| left.contains(&id));
+                if left.is_empty() {
+                    return;
+                }
                 callers.retain(|id, _| !left.contains(id));
-                let back = left.into_iter().filter(|&id| admission.is_member(id));
-                let back: Vec<NodeId> = back.collect();
-                self.disconnect(back.into_iter().map(|other| (id, other)));
             }
             (_, Some(status)) => {
                 let (index, members) = (status.membership_index, &status.membership);
@@ -293,8 +293,13 @@ impl<W: Workload> Simulation<W> {
                 callers.retain(|&id, &mut (_, directory)| admission.may_be(id, directory));
                 contacts.forget_directories(|id| !admission.is_member(id));
             }
-            _ => {}
+            _ => return,
         }
+        // Only a handshake records the directory of a node that has become a member again.
+        let forgotten = contacts.all().iter().filter(|(_, contact)| contact.directory.is_none());
+        let unmet = forgotten.map(|(&other, _)| other).filter(|&other| admission.is_member(other));
+        let links: Vec<_> = unmet.map(|other| (id, other)).collect();
+        self.disconnect(links.into_iter());
     }
 
     /// Makes an initial member wait for the others at bootstrap, before it campaigns.
