@@ -25,6 +25,7 @@ mod replaced_leader;
 mod requests;
 mod restores;
 mod safety;
+mod shedding_limit;
 mod shutdown;
 mod slow_disks;
 mod slow_links;

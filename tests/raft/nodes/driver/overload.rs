@@ -3,13 +3,16 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use node_tests::simulated::{
-    Cluster, advance_time, block_on, send_few_heartbeats, simulate, simulate_seed, world,
+    Cluster, Node, advance_time, block_on, send_few_heartbeats, simulate, simulate_seed, world,
 };
 use raft_grpc::{NotApplied, ProposeError, RoleKind};
 use raft_testkit::{Link, Task, Work};
 use test_size::run_seeds;
 use tokio::time::{Instant, sleep};
+
+use super::shedding_limit::SheddingLimit;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The first wave of clients meets a queue that nobody has measured yet.
@@ -156,7 +159,7 @@ fn burst_after_quiet_time_or_outage_is_not_shed() {
     });
 }
 
-type Write = Task<Result<bytes::Bytes, ProposeError>>;
+type Write = Task<Result<Bytes, ProposeError>>;
 
 /// An open loop: small writes come at their rate, whatever the answers are.
 #[derive(Clone, Copy, Debug)]
@@ -174,6 +177,15 @@ impl Load {
     }
 
     fn offer(self, cluster: &Cluster, seconds: u64) -> Vec<Write> {
+        self.offer_through(cluster, seconds, Node::submit)
+    }
+
+    fn offer_through(
+        self,
+        cluster: &Cluster,
+        seconds: u64,
+        submit: impl Fn(&Node, Bytes) -> Write,
+    ) -> Vec<Write> {
         let nodes = [self.node, self.second_node.unwrap_or(self.node)]
             .map(|it| cluster.node(it).with_timeout(self.timeout));
         let write = |number: u64| {
@@ -181,7 +193,7 @@ impl Load {
             if number.is_multiple_of(self.per_second / 10) {
                 advance_time(Duration::from_millis(100));
             }
-            nodes[number as usize % 2].submit(vec![0; 100].into())
+            submit(&nodes[number as usize % 2], vec![0; 100].into())
         };
         (0..seconds * self.per_second).map(write).collect()
     }
@@ -264,7 +276,8 @@ fn writes_that_slow_disks_serve_in_time_are_not_shed() {
     });
 }
 
-/// Slowness is no overload: below half of what the majority can carry, at most 1 % is shed.
+/// Slowness is no overload: below half of what the majority can carry, at most 1 % is shed,
+/// unless the run meets the promise's [limit](SheddingLimit).
 #[test]
 #[ignore = "slow: left to the gate"]
 fn random_slowness_and_outages_below_half_of_capacity_are_not_shed() {
@@ -275,7 +288,11 @@ fn random_slowness_and_outages_below_half_of_capacity_are_not_shed() {
             assert_eq!(cluster.propose(1, 1), Ok(1));
             let timeout = Duration::from_secs(3 + draw(8));
             let mut load = Load::new(1 + draw(3) as usize, 20 << draw(5), timeout);
-            let (mut writes, mut history) = (load.offer(&cluster, 1), Vec::new());
+            let limit = SheddingLimit::new(&cluster, timeout);
+            let offer = |load: Load, cluster: &Cluster, seconds| {
+                load.offer_through(cluster, seconds, |node, command| limit.submit(node, command))
+            };
+            let (mut writes, mut history) = (offer(load, &cluster, 1), Vec::new());
             let mut latency = Duration::ZERO;
             for _ in 0..3 {
                 // Clients begin late at a follower, whose first writes may meet a fault.
@@ -307,19 +324,20 @@ fn random_slowness_and_outages_below_half_of_capacity_are_not_shed() {
                 cluster.set_links(Link::delayed(time_of("link", round_trip / 2)), |_, _| true);
                 writes.extend(match fault {
                     "outage" => load.offer_in_outage(&mut cluster, seconds),
-                    _ => load.offer(&cluster, seconds),
+                    _ => offer(load, &cluster, seconds),
                 });
             }
             // On slow links, an election can outlast the faults. The load goes on meanwhile.
             let deadline = world().now() + Duration::from_secs(30);
             while cluster.node(load.node).status().raft.leader.is_none() {
                 assert!(world().now() < deadline, "seed {seed}: no leader after {history:?}");
-                writes.extend(load.offer(&cluster, 1));
+                writes.extend(offer(load, &cluster, 1));
             }
-            writes.extend(load.offer(&cluster, 2));
+            writes.extend(offer(load, &cluster, 2));
             let seen = count_outcomes(writes);
             assert!(seen.applied >= load.per_second as usize * 2, "seed {seed}: {seen:?}");
-            assert!(100 * seen.shed <= seen.offered, "seed {seed}: {seen:?} {load:?} {history:?}");
+            let keeps_promise = 100 * seen.shed <= seen.offered || limit.is_met();
+            assert!(keeps_promise, "seed {seed}: {seen:?} {load:?} {history:?}");
         });
     });
 }
