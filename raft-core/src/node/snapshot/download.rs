@@ -167,13 +167,16 @@ impl Download {
         bytes: &Bytes,
         config: &Config,
     ) -> Result<Incoming, Ignored> {
+        if bytes.is_empty() {
+            return Err(Ignored::Malformed);
+        }
         let known = if self.waits_for(offset) {
             0
         } else {
             self.fit_into_window(now, offset, bytes.len(), config.snapshot_window_bytes)
                 .ok_or(Ignored::StaleSnapshot)?
         };
-        if bytes.is_empty() || bytes.len() as u64 > self.snapshot.length - offset {
+        if bytes.len() as u64 > self.snapshot.length - offset {
             return Err(Ignored::Malformed);
         }
         // A slice would keep the whole chunk in memory, beyond the window.
@@ -268,5 +271,6 @@ impl Download {
         let stall_timeout = timeout * CHUNK_RETRIES;
         forgetting.normalize_timer_start(&mut self.last_progress, stall_timeout, Alarm::Rest);
         (self.wait, self.patience) = (Duration::ZERO, timeout);
+        (self.runs_expected, self.run_end) = (0, 0);
     }
 }
