@@ -120,17 +120,14 @@ impl Node {
         };
         let last = self.log.last().index;
         for &id in members.iter().filter(|&&id| id != self.config.id) {
+            let mut added = Progress::new(id, last, self.now);
+            added.added_in = leader.round;
             match leader.peer_mut(id) {
-                Some(peer) if peer.departing.is_some() => {
-                    *peer = Progress::new(id, last, self.now);
-                    disks.retain(|disk| disk.id != id);
-                }
-                Some(_) => {}
-                None => {
-                    leader.peers.push(Progress::new(id, last, self.now));
-                    disks.retain(|disk| disk.id != id);
-                }
+                Some(peer) if peer.departing.is_some() => *peer = added,
+                Some(_) => continue,
+                None => leader.peers.push(added),
             }
+            disks.retain(|disk| disk.id != id);
         }
         leader.peers.sort_unstable_by_key(|peer| peer.id);
         for peer in &mut leader.peers {

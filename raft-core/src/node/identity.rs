@@ -51,6 +51,15 @@ impl Node {
         }
     }
 
+    /// Whether this node leads, and the peer has answered a round of heartbeats that began after its
+    /// addition. Earlier answers may be late ones of a node that had its number before.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_answered_since_added(&self, peer: NodeId) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        leader.peer(peer).is_some_and(|it| it.confirmed > it.added_in)
+    }
+
     /// Takes the id of the cluster from the log, as soon as it is certain.
     pub(super) fn learn_cluster_id(&mut self) {
         if self.cluster.is_some() {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::{Event, GroupId, Instant as Moment, Membership, Node, NodeId, RoleKind, Status};
+use raft_core::{Event, GroupId, Instant as Moment, Membership, Node, NodeId, RoleKind};
 
 use super::Driver;
 use crate::links::handshake::Identity;
@@ -47,11 +47,13 @@ impl Driver {
             return named;
         }
         // For its other groups, a host may still have the connection of a learner's dead predecessor,
-        // and get its late acknowledgements. But these end before the entry that adds the learner.
-        let Status { peers, membership_index, .. } = self.node.status();
-        let has_answered =
-            |id| peers.iter().any(|it| it.id == id && it.match_index >= membership_index);
-        let certain = named.nodes().filter(|&id| members.is_voter(id) || has_answered(id));
+        // and get its late acknowledgements.
+        let peers = self.node.status().peers;
+        let replicates = |id| {
+            peers.iter().any(|it| it.id == id && it.match_index.0 > 0)
+                && self.node.has_answered_since_added(id)
+        };
+        let certain = named.nodes().filter(|&id| members.is_voter(id) || replicates(id));
         members.named(named.cluster(), certain.filter_map(|id| Some((id, named.directory(id)?))))
     }
 }

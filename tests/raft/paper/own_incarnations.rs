@@ -3,7 +3,9 @@
 
 use raft_core::{Config, DirectoryId, Ignored, Incarnation, Message, Origin, Restored};
 
-use crate::builders::{append, at, config_entry, n, snapshot, ticket, voters, with_learners};
+use crate::builders::{
+    append, append_accepted, at, config_entry, n, snapshot, ticket, voters, with_learners,
+};
 use crate::s7_install::fetch_snapshot;
 use crate::s7_snapshots::follower;
 use crate::test_node::{ELECTION_TIMEOUT, TestNode};
@@ -51,6 +53,27 @@ fn leader_tracks_incarnation_of_departing_peer_until_it_is_added_again() {
     stand.lead_for(2 * ELECTION_TIMEOUT, &[2]);
     stand.change_members(&with_learners(&[1, 2], &[3])).unwrap();
     assert!(accepts(&mut stand, 3, UNNAMED, 0));
+}
+
+#[test]
+fn answer_counts_as_since_addition_only_from_later_round() {
+    let mut stand = TestNode::newly_elected(&[1, 2, 3]);
+    stand.receive_ack(2, 1);
+    assert_eq!([2, 3].map(|id| stand.node.has_answered_since_added(n(id))), [true, false]);
+    stand.change_members(&with_learners(&[1, 2, 3], &[4])).unwrap();
+    // The second disk resets the learner's progress.
+    for incarnation in [0, 1] {
+        assert!(accepts(&mut stand, 4, UNNAMED, incarnation));
+        let mut late = stand.envelope(4, stand.term(), append_accepted(1, 1, stand.round));
+        late.incarnation = Incarnation(incarnation);
+        stand.node.receive(stand.now, UNNAMED, late);
+        assert!(!stand.node.has_answered_since_added(n(4)));
+    }
+    stand.fire_timer();
+    let mut answer = stand.envelope(4, stand.term(), append_accepted(1, 1, stand.round));
+    answer.incarnation = Incarnation(1);
+    stand.node.receive(stand.now, UNNAMED, answer);
+    assert!(stand.node.has_answered_since_added(n(4)));
 }
 
 #[test]

@@ -208,6 +208,29 @@ fn learner_is_not_taken_for_its_predecessor_whose_acknowledgement_arrives_late()
     });
 }
 
+/// The next leader would take a learner without a directory and with half a log for a removed node.
+#[test]
+fn learner_catches_up_although_leader_changes_meanwhile() {
+    simulate(|| {
+        let cluster = Cluster::new(4);
+        let hosts = start_hosts::<4>(&cluster);
+        let nodes = [0, 1, 2].map(|place| hosts[place].found(GROUP, &ALL));
+        wait_for("the cluster id", || nodes[0].status().cluster_id);
+        nodes[0].transfer_leadership(id(1)).unwrap();
+        for _ in 0..20 {
+            block_on(nodes[0].submit(vec![0; 100_000].into())).unwrap();
+        }
+        let (learner, end) = (hosts[3].join(GROUP), nodes[0].status().raft.last.index);
+        cluster.set_links(Link::throttled(1_000_000), |_, to| to == 4);
+        nodes[0].add_member(id(4), &cluster.address(4)).unwrap();
+        wait_for("the directory", || nodes[0].status().raft.membership.directory(id(4)));
+        assert!(learner.status().raft.last.index < end);
+        nodes[0].transfer_leadership(id(2)).unwrap();
+        cluster.machine(1).power_off();
+        wait_until("the whole log", || learner.status().raft.commit > end);
+    });
+}
+
 #[test]
 #[ignore = "slow: left to the gate"]
 fn leftover_host_stops_no_group_0_of_new_cluster() {

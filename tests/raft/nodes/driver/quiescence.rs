@@ -125,6 +125,19 @@ fn group_stopped_on_live_host_is_idle_only_after_its_start() {
     });
 }
 
+#[test]
+fn learner_of_idle_group_gets_its_directory_recorded() {
+    simulate(|| {
+        let cluster = Cluster::new(4);
+        let (_hosts, nodes) = idle_group(&cluster);
+        let fourth = RunningHost::start(&cluster, 4);
+        let _learner = fourth.join(1);
+        nodes[0].add_member(id(4), &cluster.address(4)).unwrap();
+        advance_time(SECOND);
+        assert!(nodes[0].status().raft.membership.directory(id(4)).is_some());
+    });
+}
+
 /// A learner never asks for votes, which would wake the leader.
 #[test]
 #[ignore = "slow: left to the gate"]
