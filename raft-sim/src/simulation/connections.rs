@@ -296,8 +296,11 @@ impl<W: Workload> Simulation<W> {
             _ => return,
         }
         // Only a handshake records the directory of a node that has become a member again.
+        let is_unnamed = |other| {
+            admission.groups().any(|(_, it)| it.contains(other) && it.directory(other).is_none())
+        };
         let forgotten = contacts.all().iter().filter(|(_, contact)| contact.directory.is_none());
-        let unmet = forgotten.map(|(&other, _)| other).filter(|&other| admission.is_member(other));
+        let unmet = forgotten.map(|(&other, _)| other).filter(|&other| is_unnamed(other));
         let links: Vec<_> = unmet.map(|other| (id, other)).collect();
         self.disconnect(links.into_iter());
     }
