@@ -74,7 +74,18 @@ impl<S: StateMachine> SimHosts<S> {
         let others = self.servers(group).into_iter().filter(|&id| id != victim);
         let others = Vec::from_iter(others.filter_map(|id| self.status(id, group)));
         let leads = self.status(victim, group).is_some_and(|it| it.raft.leader == Some(victim));
-        let lacks_link = |id| leads && self.has_lost_link(id, victim, group, fault);
+        let is_connected = |id| self.are_connected(group, id, victim);
+        let has_follower =
+            others.iter().any(|it| it.raft.leader == Some(victim) && is_connected(it.raft.id));
+        let lacks_link = |id| match fault {
+            HostFault::OneWayCut => {
+                leads && self.world.is_partitioned(&self.machine(id), &self.machine(victim))
+            }
+            // A handshake is a large packet, so a connection that has ended stays down. To the leader
+            // that host looks dead, and it may go on with another one.
+            HostFault::LargePacketsLost => leads && has_follower && !is_connected(id),
+            _ => false,
+        };
         let is_waiting = |&id: &NodeId| {
             let waiting =
                 self.journal(group).lock_records().attempts.is_waiting(id, self.world.now());
@@ -89,21 +100,12 @@ impl<S: StateMachine> SimHosts<S> {
         self.has_default_timeouts && healthy.filter(is_waiting).count() > 0
     }
 
-    /// Whether not even small messages pass both ways. The victim cannot tell such a host from a dead
-    /// one, and may go on leading with another.
-    fn has_lost_link(&self, id: NodeId, victim: NodeId, group: GroupId, fault: HostFault) -> bool {
-        let is_down = |from, to| {
+    /// Whether small messages pass both ways between two hosts.
+    fn are_connected(&self, group: GroupId, one: NodeId, other: NodeId) -> bool {
+        [(one, other), (other, one)].into_iter().all(|(from, to)| {
             let mut links = self.status(from, group).into_iter().flat_map(|it| it.peers);
-            links.any(|it| it.id == to && !it.connected)
-        };
-        match fault {
-            HostFault::OneWayCut => {
-                self.world.is_partitioned(&self.machine(id), &self.machine(victim))
-            }
-            // A connection that has ended stays down, because a handshake is a large packet.
-            HostFault::LargePacketsLost => is_down(id, victim) || is_down(victim, id),
-            _ => false,
-        }
+            links.any(|it| it.id == to && it.connected)
+        })
     }
 
     /// Whether the test has stopped or cut off another voter.

@@ -208,13 +208,17 @@ impl Load {
         Duration::from_millis((millis / self.per_second).max(1))
     }
 
-    /// Offers the load while the other nodes are down.
-    fn offer_in_outage(self, cluster: &mut Cluster, seconds: u64) -> Vec<Write> {
+    /// Calls `offer` while the other nodes are down.
+    fn in_outage(
+        self,
+        cluster: &mut Cluster,
+        offer: impl FnOnce(&Cluster) -> Vec<Write>,
+    ) -> Vec<Write> {
         let others = || (1..=3).filter(|&it| it != self.node);
         for it in others() {
             cluster.kill(it);
         }
-        let writes = self.offer(cluster, seconds);
+        let writes = offer(cluster);
         for it in others() {
             cluster.start(it);
         }
@@ -249,7 +253,7 @@ fn writes_that_have_waited_through_outage_are_not_shed() {
         // More than one batch waits.
         let load = Load::new(cluster.leader(), 400, TIMEOUT);
         assert_eq!(cluster.propose(load.node, 1), Ok(1));
-        let mut writes = load.offer_in_outage(&mut cluster, 3);
+        let mut writes = load.in_outage(&mut cluster, |it| load.offer(it, 3));
         writes.extend(load.offer(&cluster, 1));
         assert_eq!(count_outcomes(writes).shed, 0);
     });
@@ -277,7 +281,7 @@ fn writes_that_slow_disks_serve_in_time_are_not_shed() {
 }
 
 /// Slowness is no overload: below half of what the majority can carry, at most 1 % is shed,
-/// unless the run meets the promise's [limit](SheddingLimit).
+/// beside the writes that fall under the promise's [limit](SheddingLimit).
 #[test]
 #[ignore = "slow: left to the gate"]
 fn random_slowness_and_outages_below_half_of_capacity_are_not_shed() {
@@ -323,7 +327,7 @@ fn random_slowness_and_outages_below_half_of_capacity_are_not_shed() {
                 slow_down_all(&cluster, Work::Apply, time_of("apply", apply));
                 cluster.set_links(Link::delayed(time_of("link", round_trip / 2)), |_, _| true);
                 writes.extend(match fault {
-                    "outage" => load.offer_in_outage(&mut cluster, seconds),
+                    "outage" => load.in_outage(&mut cluster, |it| offer(load, it, seconds)),
                     _ => offer(load, &cluster, seconds),
                 });
             }
@@ -336,8 +340,8 @@ fn random_slowness_and_outages_below_half_of_capacity_are_not_shed() {
             writes.extend(offer(load, &cluster, 2));
             let seen = count_outcomes(writes);
             assert!(seen.applied >= load.per_second as usize * 2, "seed {seed}: {seen:?}");
-            let keeps_promise = 100 * seen.shed <= seen.offered || limit.is_met();
-            assert!(keeps_promise, "seed {seed}: {seen:?} {load:?} {history:?}");
+            let shed = seen.shed - limit.excused();
+            assert!(100 * shed <= seen.offered, "seed {seed}: {seen:?} {load:?} {history:?}");
         });
     });
 }

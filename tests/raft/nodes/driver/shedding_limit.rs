@@ -1,14 +1,14 @@
-//! Finds out whether a run has met the limit "A node sheds writes after a backlog" of
+//! Counts the writes that are shed within the limit "A node sheds writes after a backlog" of
 //! `docs/guarantees.md`. It looks only at what a caller can see.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use node_tests::simulated::{Cluster, Node, world};
-use raft_grpc::{LogIndex, NodeId, NodeStatus, ProposeError, Term};
+use raft_grpc::{LogIndex, NodeId, NodeStatus, NotApplied, ProposeError, Term};
 use raft_testkit::Task;
 
 pub(super) struct SheddingLimit {
@@ -23,7 +23,9 @@ struct Seen {
     led_since: BTreeMap<(NodeId, Term), Duration>,
     /// A commit index that a node has not applied, and when it was seen.
     unapplied: BTreeMap<NodeId, (LogIndex, Duration)>,
-    is_met: bool,
+    /// The nodes that have met the limit.
+    may_shed: BTreeSet<NodeId>,
+    excused: usize,
 }
 
 impl SheddingLimit {
@@ -32,8 +34,9 @@ impl SheddingLimit {
         Self { timeout, seen: Rc::new(RefCell::new(Seen { first_term, ..Seen::default() })) }
     }
 
-    pub(super) fn is_met(&self) -> bool {
-        self.seen.borrow().is_met
+    /// The writes that a node has shed after it had met the limit.
+    pub(super) fn excused(&self) -> usize {
+        self.seen.borrow().excused
     }
 
     /// Like [`Node::submit`], and observes the node before and after the write.
@@ -42,7 +45,11 @@ impl SheddingLimit {
         seen.borrow_mut().observe(&node.status(), Duration::ZERO, timeout);
         node.spawn(async move |node| {
             let outcome = node.propose_within(command, timeout).await;
-            seen.borrow_mut().observe(&node.status(), world().now() - begun, timeout);
+            let (mut seen, status) = (seen.borrow_mut(), node.status());
+            if outcome == Err(NotApplied::Busy.into()) && seen.may_shed.contains(&status.raft.id) {
+                seen.excused += 1;
+            }
+            seen.observe(&status, world().now() - begun, timeout);
             Ok(outcome?.response)
         })
     }
@@ -54,12 +61,16 @@ impl Seen {
         // A write that has spent more than a quarter of its time without this leader excuses nothing.
         if status.leader.is_some() {
             let since = *self.led_since.entry((status.id, status.term)).or_insert(now);
-            self.is_met |= latency >= timeout / 20 * 19 && now - since >= timeout / 4 * 3;
+            if latency >= timeout / 20 * 19 && now - since >= timeout / 4 * 3 {
+                self.may_shed.insert(status.id);
+            }
         }
         match self.unapplied.get(&status.id) {
             // A run chooses its state machines so that they keep up with all but an election's backlog.
             Some(&(index, since)) if status.applied < index => {
-                self.is_met |= now - since >= timeout / 4 && status.term > self.first_term;
+                if now - since >= timeout / 4 && status.term > self.first_term {
+                    self.may_shed.insert(status.id);
+                }
             }
             _ => {
                 self.unapplied.insert(status.id, (status.commit, now));
