@@ -10,6 +10,7 @@ use super::role::Role;
 use crate::event::{Event, Ignored};
 use crate::message::{Envelope, Message};
 use crate::origin::{Origin, ids_conflict};
+use crate::progress::Progress;
 use crate::types::{DirectoryId, Incarnation, Instant, LogPosition, NodeId};
 
 /// The disk from which a peer's messages last came.
@@ -52,12 +53,12 @@ impl Node {
     }
 
     /// Whether this node leads, and the peer has answered a round of heartbeats that began after its
-    /// addition. Earlier answers may be late ones of a node that had its number before.
+    /// addition.
     #[doc(hidden)]
     #[must_use]
     pub fn has_answered_since_added(&self, peer: NodeId) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
-        leader.peer(peer).is_some_and(|it| it.confirmed > it.added_in)
+        leader.peer(peer).is_some_and(Progress::has_answered_since_added)
     }
 
     /// Takes the id of the cluster from the log, as soon as it is certain.

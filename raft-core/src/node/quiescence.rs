@@ -65,6 +65,7 @@ impl Node {
             false => {
                 (peer.match_index, peer.commit_told) == (self.commit_index, self.commit_index)
                     && peer.last_contact > since
+                    && peer.has_answered_since_added()
                     && self.lagging_peer_applied_index(peer).is_none()
             }
         };

@@ -5,10 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use node_tests::simulated::{
-    Cluster, Node, RunningHost, advance_time, id, number_command, simulate, wait_until, world,
+    Cluster, Node, RunningHost, advance_time, id, number_command, send_few_heartbeats, simulate,
+    wait_until, world,
 };
 use raft_grpc::{Consistency, Fact, RoleKind};
-use raft_testkit::Link;
+use raft_testkit::{Link, Work};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -125,17 +126,24 @@ fn group_stopped_on_live_host_is_idle_only_after_its_start() {
     });
 }
 
+/// With some of these disks, the learner has the whole log before the next heartbeat.
 #[test]
 fn learner_of_idle_group_gets_its_directory_recorded() {
-    simulate(|| {
-        let cluster = Cluster::new(4);
-        let (_hosts, nodes) = idle_group(&cluster);
-        let fourth = RunningHost::start(&cluster, 4);
-        let _learner = fourth.join(1);
-        nodes[0].add_member(id(4), &cluster.address(4)).unwrap();
-        advance_time(SECOND);
-        assert!(nodes[0].status().raft.membership.directory(id(4)).is_some());
-    });
+    for sync_ms in [1, 30, 60, 100, 150] {
+        simulate(move || {
+            let cluster = Cluster::new(2).with_config(send_few_heartbeats);
+            let hosts = [1, 2].map(|number| RunningHost::start(&cluster, number));
+            let _keeps_the_links = hosts.each_ref().map(|host| host.found(2, &[1, 2]));
+            let (leader, _learner) = (hosts[0].found(1, &[1]), hosts[1].join(1));
+            leader.propose(5).unwrap();
+            advance_time(5 * SECOND);
+            let sync = Duration::from_millis(sync_ms);
+            cluster.machine(2).slow_down(Work::Sync, sync..=sync);
+            leader.add_member(id(2), &cluster.address(2)).unwrap();
+            advance_time(2 * SECOND);
+            assert!(leader.status().raft.membership.directory(id(2)).is_some(), "{sync:?}");
+        });
+    }
 }
 
 /// A learner never asks for votes, which would wake the leader.
