@@ -34,7 +34,8 @@ impl Node {
     ///
     /// A follower is idle if its whole log is committed, and its leader is not down. A leader is
     /// idle if its whole log is applied, and each peer has it and has answered after `since`, or is
-    /// down. The caller must tell the followers when the node no longer leads.
+    /// down. A new member must have answered a later round of heartbeats than that of its addition.
+    /// The caller must tell the followers when the node no longer leads.
     #[doc(alias("quiescence", "hibernate"))]
     #[must_use]
     pub fn is_idle(&self, since: Instant, is_down: impl Fn(NodeId) -> bool) -> bool {

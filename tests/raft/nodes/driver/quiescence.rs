@@ -142,6 +142,7 @@ fn learner_of_idle_group_gets_its_directory_recorded() {
             leader.add_member(id(2), &cluster.address(2)).unwrap();
             advance_time(2 * SECOND);
             assert!(leader.status().raft.membership.directory(id(2)).is_some(), "{sync:?}");
+            assert_eq!(count_messages(|| advance_time(5 * SECOND)), 0, "{sync:?}");
         });
     }
 }

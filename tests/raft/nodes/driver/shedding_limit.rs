@@ -52,7 +52,10 @@ impl SheddingLimit {
             if outcome == Err(NotApplied::Busy.into()) && seen.may_shed(status.raft.id) {
                 seen.excused += 1;
             }
-            seen.observe(&status, world().now() - begun, timeout);
+            // A write that was refused, or found no leader, has measured no queue.
+            if !matches!(outcome, Err(ProposeError::NotApplied(_))) {
+                seen.observe(&status, world().now() - begun, timeout);
+            }
             Ok(outcome?.response)
         })
     }
