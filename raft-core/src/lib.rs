@@ -118,7 +118,7 @@
 //! | **requests** | of operators; the first also records directories | [`change_membership`](Node::change_membership), [`transfer_leadership`](Node::transfer_leadership), [`step_down`](Node::step_down) |
 //! | optional | looking at the node | [`status`](Node::status), [`role`](Node::role), [`leader`](Node::leader), [`last`](Node::last), [`entry`](Node::entry), [`position_at`](Node::position_at), [`lost`](Node::lost) |
 //! | optional | its measurements | [`led_until`](Node::led_until), [`election_latency`](Node::election_latency), [`commit_latency`](Node::commit_latency), [`is_disk_overtaken`](Node::is_disk_overtaken) |
-//! | optional | guards against lost and rolled-back disks | [`note_committed`](Node::note_committed), [`mark_joined`](Node::mark_joined) |
+//! | optional | guards against lost and rolled-back disks | [`note_committed`](Node::note_committed), [`mark_joined`](Node::mark_joined), [`has_answered_since_added`](Node::has_answered_since_added) |
 //! | optional | steering elections | [`campaign_from`](Node::campaign_from), [`postpone_campaign`](Node::postpone_campaign), [`note_applied`](Node::note_applied), [`note_preference`](Node::note_preference) |
 //! | optional | limiting memory and the log | [`compact_log`](Node::compact_log), [`peer_lag_bytes`](Node::peer_lag_bytes), [`unapplied_bytes`](Node::unapplied_bytes), [`assume_snapshot_length`](Node::assume_snapshot_length) |
 //! | optional | pipelined snapshots | [`report`](Node::report), [`note_report`](Node::note_report) |

@@ -53,8 +53,8 @@ impl Node {
     }
 
     /// Whether this node leads, and the peer has answered a round of heartbeats that began after its
-    /// addition.
-    #[doc(hidden)]
+    /// addition. If connections can outlast a removal, wait for this before you record a learner's
+    /// directory: earlier answers may be late ones of the node that had its number before.
     #[must_use]
     pub fn has_answered_since_added(&self, peer: NodeId) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
