@@ -72,6 +72,13 @@ fn only_voter_by_entry_that_is_not_durable_takes_no_cluster_id() {
 }
 
 #[test]
+fn only_voter_by_last_durable_entry_takes_cluster_id() {
+    let mut disk = TestNode::with_log(&[1, 2], 1, &[1]).disk;
+    disk.entries.push(config_entry(2, 1, voters(&[1])));
+    assert_eq!(start(disk, false).node.cluster_id(), DIRECTORY);
+}
+
+#[test]
 fn empty_joining_node_does_not_vote() {
     let mut stand = start(Restored::empty(voters(&[2, 3])), true);
     let candidate = Origin::new(DirectoryId::new(20), DirectoryId::new(20));

@@ -2,7 +2,7 @@
 
 use raft_core::{Consistency, Instant, LogIndex};
 
-use crate::builders::{append, at, config_entry, entries, n, snapshot, voters};
+use crate::builders::{append, at, config_entry, entries, n, snapshot, voters, with_learners};
 use crate::s7_install::install_message;
 use crate::s7_snapshots::follower;
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
@@ -53,6 +53,16 @@ fn follower_with_open_work_is_not_idle() {
 fn follower_is_idle_unless_its_leader_is_down() {
     assert!(is_idle(&follower(&[]), &[3]));
     assert!(!is_idle(&follower(&[]), &[2]));
+}
+
+#[test]
+fn leader_is_idle_only_once_new_member_has_answered_later_round() {
+    let mut stand = leader();
+    stand.change_members(&with_learners(&[1, 2, 3], &[4])).unwrap();
+    stand.receive_all_acks();
+    assert!(!is_idle(&stand, &[]));
+    stand.lead_for(HEARTBEAT, &[2, 3, 4]);
+    assert!(is_idle(&stand, &[]));
 }
 
 #[test]
