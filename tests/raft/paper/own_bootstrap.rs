@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use raft_core::{Config, DirectoryId, Founding, Instant, LogBase, Origin, Restored, RoleKind};
+use raft_core::{
+    Config, DirectoryId, Founding, Instant, LogBase, LogIndex, Origin, Restored, RoleKind,
+};
 
 use crate::builders::{
     append, at, config_entry, entries, joint_membership, n, snapshot, vote_request, voters,
@@ -76,6 +78,22 @@ fn only_voter_by_last_durable_entry_takes_cluster_id() {
     let mut disk = TestNode::with_log(&[1, 2], 1, &[1]).disk;
     disk.entries.push(config_entry(2, 1, voters(&[1])));
     assert_eq!(start(disk, false).node.cluster_id(), DIRECTORY);
+}
+
+#[test]
+fn joined_node_knows_first_members_only_from_snapshot_that_records_them_as_first() {
+    let (first, others) = (voters(&[2, 3]), voters(&[2, 4]));
+    for (members, index, is_known) in [(&first, 0, true), (&others, 0, false), (&first, 2, false)] {
+        let mut disk = TestNode::with_log(&[2, 3], 1, &[1, 1]).disk;
+        if index > 0 {
+            disk.entries[1] = config_entry(index, 1, members.clone());
+        }
+        let mut held = snapshot(at(2, 1), 10, members.clone());
+        held.base.membership_index = LogIndex(index);
+        disk.snapshot = Some(held);
+        let node = start(disk, true).node;
+        assert_eq!(node.knows_members_at(LogIndex(1)), is_known, "{members} as of {index}");
+    }
 }
 
 #[test]
