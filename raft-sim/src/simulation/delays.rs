@@ -31,6 +31,15 @@ pub(super) struct Delays {
     /// The longest wait for a commit, unless a quick commit has followed.
     pub(super) commit: Duration,
     election: Election,
+    download: Download,
+}
+
+/// The delays of the snapshot that the node is fetching, if any.
+#[derive(Default)]
+struct Download {
+    /// When the wait for the next chunk began, if faults can delay that.
+    since: Option<Instant>,
+    longest: Duration,
 }
 
 #[derive(Clone, Copy)]
@@ -58,6 +67,18 @@ impl Delays {
         (answer + sync).max(if is_transfer { self.commit } else { Duration::ZERO })
     }
 
+    /// How long the node has reason to expect the next chunk of a snapshot to take.
+    pub(super) const fn chunk(&self) -> Duration {
+        self.download.longest
+    }
+
+    fn on_chunk(&mut self, now: Instant, is_chaos: bool) {
+        if let Some(since) = self.download.since {
+            self.download.longest = self.download.longest.max(now.since(since));
+            self.download.since = is_chaos.then_some(now);
+        }
+    }
+
     pub(super) fn on_input(&mut self, now: Instant) {
         self.unpolled_since.get_or_insert(now);
     }
@@ -76,8 +97,19 @@ impl Delays {
         }
     }
 
-    fn on_event(&mut self, now: Instant, event: &Event, election_timeout: Duration) {
+    fn on_event(
+        &mut self,
+        now: Instant,
+        event: &Event,
+        election_timeout: Duration,
+        is_chaos: bool,
+    ) {
         match *event {
+            Event::SnapshotFetched { .. } => {
+                self.download =
+                    Download { since: is_chaos.then_some(now), longest: Duration::ZERO };
+            }
+            Event::SnapshotInstalled { .. } => self.download = Download::default(),
             Event::Committed { index } => self.on_commit(now, index),
             Event::Role { leader, .. } => {
                 self.uncommitted.clear();
@@ -138,10 +170,14 @@ impl<W: Workload> Simulation<W> {
         let (now, timeout) = (self.cluster.clock(id), self.stretched_election_timeout(id));
         let node = self.cluster.node(id);
         let (written, estimate) = (effects.wrote.then(|| node.status()), node.commit_latency());
+        let is_chaos = self.chaos;
         let delays = self.delays(id);
         let since = delays.unpolled_since.take().unwrap_or(now);
+        if effects.incoming > 0 {
+            delays.on_chunk(now, is_chaos);
+        }
         for event in &effects.events {
-            delays.on_event(now, event, timeout);
+            delays.on_event(now, event, timeout, is_chaos);
         }
         for envelope in &effects.messages {
             delays.on_sent(since, envelope);
