@@ -369,16 +369,26 @@ impl<W: Workload> Simulation<W> {
         }
     }
 
+    /// Such a node rightly ends at that restore, which a slow disk can put off until the faults are over.
+    fn awaits_restore_of_damaged_snapshot(&self, id: NodeId) -> bool {
+        if !self.cluster.is_up(id) || !self.without_snapshot.contains(&id) {
+            return false;
+        }
+        let applied = self.cluster.replica(id).applied().index;
+        self.cluster.node(id).status().snapshot.is_some_and(|it| it.position.index > applied)
+    }
+
     /// Ends all disk faults, and restarts the nodes that have damage which no start has found yet.
     pub(super) fn heal_disks(&mut self) {
         for id in self.cluster.ids() {
+            let is_doomed = self.awaits_restore_of_damaged_snapshot(id);
             let disk = self.disk(id);
             disk.sim.clear_faults();
             disk.sim.set_capacity(None);
             let _done_at_once = disk.sim.take_cost();
             // A node whose power failed while its disk did nothing important has not noticed it
             // yet.
-            let starts_again = disk.is_damaged() || disk.is_cut_off();
+            let starts_again = disk.is_damaged() || disk.is_cut_off() || is_doomed;
             if let Some((life, _)) = self.busy.remove(&id) {
                 // From now on the disk has its normal speed, also for its current operation.
                 self.schedule(Duration::ZERO, SimEvent::Sync(id, life));
