@@ -218,8 +218,12 @@ impl<W: Workload> Simulation<W> {
         };
         let open = self.possible_configurations();
         // A handshake knows of a configuration only after the poll that reports it.
-        let has_one = |id| self.doors[id].admission.groups().any(|(_, it)| open.contains(it));
-        ids.iter().all(|&id| open.iter().all(|open| votes(open, id))) && ids.iter().any(has_one)
+        let has_one = |id| self.doors[&id].admission.groups().any(|(_, it)| open.contains(it));
+        // One from before a node's removal can have the same members as that after its return.
+        let (committed_at, _) = self.committed_configuration();
+        let is_recent = |id| self.cluster.node(id).status().membership_index >= committed_at;
+        ids.iter().all(|&id| open.iter().all(|open| votes(open, id)))
+            && ids.iter().any(|&id| has_one(id) && is_recent(id))
     }
 
     /// Exchanges the known addresses over a connection, in both directions.

@@ -363,28 +363,33 @@ impl<W: Workload> Simulation<W> {
     /// The last committed configuration, and all later ones in any log, which may still be
     /// committed.
     pub(super) fn possible_configurations(&self) -> Vec<Membership> {
-        let committed = &self.cluster.checker.committed;
-        let of = |entry: &Entry| match &entry.payload {
-            Payload::Membership(membership) => Some((entry.index, membership.clone())),
-            Payload::Noop | Payload::Command(_) => None,
-        };
-        let (index, last) = committed
-            .iter()
-            .rev()
-            .find_map(of)
-            .unwrap_or((LogIndex(0), self.cluster.membership.clone()));
+        let (index, last) = self.committed_configuration();
         let mut open = vec![last];
         for member in self.cluster.members.values() {
             let on_disk = member.disk.durable().entries.iter().chain(member.disk.pending());
-            let on_disk = on_disk.filter_map(of);
+            let on_disk = on_disk.filter_map(configuration_of);
             open.extend(on_disk.filter(|(at, _)| *at > index).map(|(_, membership)| membership));
             if let Some(node) = &member.node {
                 let entries = (index.0 + 1..=node.status().last.index.0).map(LogIndex);
-                let in_memory = entries.filter_map(|index| node.entry(index).and_then(of));
+                let in_memory =
+                    entries.filter_map(|index| node.entry(index).and_then(configuration_of));
                 open.extend(in_memory.map(|(_, membership)| membership));
             }
         }
         open.dedup();
         open
+    }
+
+    /// The latest committed configuration, with its index.
+    pub(super) fn committed_configuration(&self) -> (LogIndex, Membership) {
+        let last = self.cluster.checker.committed.iter().rev().find_map(configuration_of);
+        last.unwrap_or_else(|| (LogIndex(0), self.cluster.membership.clone()))
+    }
+}
+
+fn configuration_of(entry: &Entry) -> Option<(LogIndex, Membership)> {
+    match &entry.payload {
+        Payload::Membership(membership) => Some((entry.index, membership.clone())),
+        Payload::Noop | Payload::Command(_) => None,
     }
 }
