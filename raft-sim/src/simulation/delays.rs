@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use raft_core::{
-    Ballot, BallotKind, Envelope, Event, Instant, LogIndex, LogPosition, Message, NodeId,
+    Ballot, BallotKind, Envelope, Event, Incoming, Instant, LogIndex, LogPosition, Message, NodeId,
 };
 
 use super::Simulation;
@@ -171,9 +171,13 @@ impl<W: Workload> Simulation<W> {
         let node = self.cluster.node(id);
         let (written, estimate) = (effects.wrote.then(|| node.status()), node.commit_latency());
         let is_chaos = self.chaos;
+        let is_abandoned =
+            matches!(self.cluster.members[&id].incoming.back(), Some(Incoming::Abandon(_)));
         let delays = self.delays(id);
         let since = delays.unpolled_since.take().unwrap_or(now);
-        if effects.incoming > 0 {
+        if is_abandoned {
+            delays.download = Download::default();
+        } else if effects.incoming > 0 {
             delays.on_chunk(now, is_chaos);
         }
         for event in &effects.events {
