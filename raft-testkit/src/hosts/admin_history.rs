@@ -40,9 +40,12 @@ impl AdminHistory {
     }
 
     pub(super) fn record(&mut self, fact: &Fact) {
-        if let Fact::Polled { status, commit_term, cluster: Some(cluster) } = fact {
+        // After a restart, a node can lead before it knows that the id in its log is committed.
+        if let Fact::Polled { status, commit_term, cluster } = fact
+            && let Some(cluster) = cluster.or_else(|| status.membership.cluster())
+        {
             self.now.0 += 1;
-            self.clusters.entry(*cluster).or_default().record(self.now, status, *commit_term);
+            self.clusters.entry(cluster).or_default().record(self.now, status, *commit_term);
         }
     }
 
