@@ -56,7 +56,7 @@ pub(crate) struct Quiescence {
     /// The last leader that has resigned. Its entries may still arrive, on their own connection.
     resigned: Option<(NodeId, Term)>,
     /// The term that this node leads.
-    leads: Option<Term>,
+    pub(super) leads: Option<Term>,
     commit: LogIndex,
 }
 

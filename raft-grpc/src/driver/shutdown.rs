@@ -50,8 +50,11 @@ impl Driver {
 
     /// Answers all pending requests and closes the log.
     pub(crate) async fn shut_down(self, mut end: Result<(), Fatal>) -> Result<(), Fatal> {
-        if self.quiescence.is_some() {
-            self.links.resign(self.group, self.node.role().1);
+        if let Some(quiescence) = &self.quiescence {
+            // Any other term may not be durable, so this node could still lead it after a restart.
+            let (role, term) = self.node.role();
+            let led = if role == RoleKind::Leader { Some(term) } else { quiescence.leads };
+            self.links.resign(self.group, led.unwrap_or_default());
         }
         drop((self.founder, self.quiescence));
         let Self { inbox, wal, apply, snapshots, state, publisher, requests, .. } = self;

@@ -8,8 +8,9 @@ use node_tests::simulated::{
     Cluster, Node, RunningHost, advance_time, id, number_command, send_few_heartbeats, simulate,
     wait_until, world,
 };
-use raft_grpc::{Consistency, Fact, RoleKind};
+use raft_grpc::{Consistency, Fact, GroupConfig, RoleKind};
 use raft_testkit::{Link, Work};
+use raft_wal::sim::{Fault, FaultRule, Operation};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -145,6 +146,34 @@ fn learner_of_idle_group_gets_its_directory_recorded() {
             assert_eq!(count_messages(|| advance_time(5 * SECOND)), 0, "{sync:?}");
         });
     }
+}
+
+#[test]
+fn candidate_that_stops_before_its_term_is_durable_leads_idle_group_in_that_term() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let (_hosts, nodes) = idle_group(&cluster);
+        let term = nodes[0].status().raft.term;
+        cluster.machine(1).power_off();
+        cluster.machine(3).power_off();
+        cluster
+            .machine(2)
+            .disk()
+            .add_fault(FaultRule::new(Fault::Error).on(Operation::CHANGES).always());
+        let third = RunningHost::start(&cluster, 3);
+        let never_campaigns = GroupConfig::join().settings(|it| it.election_timeout = 5 * SECOND);
+        let _follower = third.try_start_group_with(1, never_campaigns).unwrap();
+        assert!(nodes[1].wait_for_exit().is_err());
+        advance_time(SECOND / 10);
+        cluster.machine(2).power_off();
+        cluster.machine(2).disk().clear_faults();
+        let second = RunningHost::start(&cluster, 2);
+        let leader = second.join(1);
+        assert_eq!(leader.propose(1), Ok(6));
+        assert_eq!(leader.status().raft.term.0, term.0 + 1);
+        advance_time(5 * SECOND);
+        assert_eq!(count_messages(|| advance_time(30 * SECOND)), 0);
+    });
 }
 
 /// A learner never asks for votes, which would wake the leader.
