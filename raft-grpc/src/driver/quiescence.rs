@@ -56,7 +56,9 @@ pub(crate) struct Quiescence {
     /// The last leader that has resigned. Its entries may still arrive, on their own connection.
     resigned: Option<(NodeId, Term)>,
     /// The term that this node leads.
-    pub(super) leads: Option<Term>,
+    leads: Option<Term>,
+    /// The last term that it has led, or 0.
+    pub(super) last_led: Term,
     commit: LogIndex,
 }
 
@@ -75,6 +77,7 @@ impl Quiescence {
             trusted: None,
             resigned: None,
             leads: None,
+            last_led: Term(0),
             commit: LogIndex(0),
         }
     }
@@ -140,6 +143,9 @@ impl Quiescence {
     ) -> Option<Term> {
         match *event {
             Event::Role { role, term, .. } => {
+                if role == RoleKind::Leader {
+                    self.last_led = term;
+                }
                 return std::mem::replace(
                     &mut self.leads,
                     (role == RoleKind::Leader).then_some(term),

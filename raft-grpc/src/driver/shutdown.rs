@@ -53,8 +53,8 @@ impl Driver {
         if let Some(quiescence) = &self.quiescence {
             // Any other term may not be durable, so this node could still lead it after a restart.
             let (role, term) = self.node.role();
-            let led = if role == RoleKind::Leader { Some(term) } else { quiescence.leads };
-            self.links.resign(self.group, led.unwrap_or_default());
+            let led = if role == RoleKind::Leader { term } else { quiescence.last_led };
+            self.links.resign(self.group, led);
         }
         drop((self.founder, self.quiescence));
         let Self { inbox, wal, apply, snapshots, state, publisher, requests, .. } = self;
