@@ -9,7 +9,7 @@ use core::time::Duration;
 
 use super::Node;
 use super::role::{Follower, Leader, Role};
-use crate::config::Config;
+use crate::config::{Config, Promotion};
 use crate::progress::Progress;
 use crate::types::{Instant, NodeId};
 
@@ -35,6 +35,7 @@ impl Node {
     /// A follower is idle if its whole log is committed, and its leader is not down. A leader is
     /// idle if its whole log is applied, and each peer has it and has answered after `since`, or is
     /// down. A new member must have answered a later round of heartbeats than that of its addition.
+    /// Under [`Promotion::WhenCaughtUp`], each learner must be down.
     /// The caller must tell the followers when the node no longer leads.
     #[doc(alias("quiescence", "hibernate"))]
     #[must_use]
@@ -59,6 +60,10 @@ impl Node {
         since: Instant,
         is_down: impl Fn(NodeId) -> bool,
     ) -> bool {
+        // A round of catching up ends only with an answer, so it needs another heartbeat.
+        let awaits_promotion = |id| {
+            self.config.promotion == Promotion::WhenCaughtUp && !self.membership().is_voter(id)
+        };
         let needs_nothing = |peer: &Progress| match is_down(peer.id) {
             _ if peer.departing.is_some() => false,
             // Not before the status shows it.
@@ -67,6 +72,7 @@ impl Node {
                 (peer.match_index, peer.commit_told) == (self.commit_index, self.commit_index)
                     && peer.last_contact > since
                     && peer.has_answered_since_added()
+                    && !awaits_promotion(peer.id)
                     && self.lagging_peer_applied_index(peer).is_none()
             }
         };

@@ -1,6 +1,6 @@
 //! Quiescence: a node is idle only while nothing waits for its timer.
 
-use raft_core::{Consistency, Instant, LogIndex};
+use raft_core::{Config, Consistency, Instant, LogIndex, Promotion, Restored};
 
 use crate::builders::{append, at, config_entry, entries, n, snapshot, voters, with_learners};
 use crate::s7_install::install_message;
@@ -62,6 +62,26 @@ fn leader_is_idle_only_once_new_member_has_answered_later_round() {
     stand.receive_all_acks();
     assert!(!is_idle(&stand, &[]));
     stand.lead_for(HEARTBEAT, &[2, 3, 4]);
+    assert!(is_idle(&stand, &[]));
+}
+
+#[test]
+fn leader_is_not_idle_before_it_has_promoted_its_learner() {
+    let mut config = Config::new(n(1), 1);
+    config.promotion = Promotion::WhenCaughtUp;
+    let mut stand = TestNode::start(config, Restored::empty(with_learners(&[1, 2, 3], &[4])));
+    stand.win_election();
+    // The learner's first round of catching up is too slow.
+    stand.receive_ack(4, 0);
+    stand.lead_for(2 * ELECTION_TIMEOUT, &[2, 3]);
+    stand.receive_ack(4, 1);
+    for _ in 0..10 {
+        if is_idle(&stand, &[]) {
+            break;
+        }
+        stand.lead_for(HEARTBEAT, &[2, 3, 4]);
+    }
+    assert_eq!(stand.members(), voters(&[1, 2, 3, 4]).to_string());
     assert!(is_idle(&stand, &[]));
 }
 
