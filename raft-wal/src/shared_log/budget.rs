@@ -46,16 +46,15 @@ impl Budget {
         Self { bytes, due: now, holds_back: false }
     }
 
-    /// A group has answered its request.
-    pub(super) fn on_trimmed(&mut self, group: &OpenGroup, has_shrunk: bool, now: Instant) {
+    /// A group has answered its request. The next check ends the backoff if the log has shrunk.
+    pub(super) fn on_trimmed(&mut self, group: &OpenGroup, now: Instant) {
         if self.holds_back {
             // Its answer has released the group, but the trim may have freed too little.
             self.due = now;
         }
         let mut trim = lock(&group.trim);
         trim.is_asked = false;
-        trim.pause =
-            if has_shrunk { Duration::ZERO } else { (trim.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX) };
+        trim.pause = (trim.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
         trim.not_before = Some(now + trim.pause);
     }
 
@@ -81,6 +80,7 @@ impl Budget {
         let mut excess = total.saturating_sub(self.bytes / 4 * 3);
         self.holds_back = total / 2 > self.bytes;
         for (bytes, group) in logs {
+            end_backoff_if_shrunk(shared, &group);
             let is_throttled = self.holds_back && bytes > share;
             let mut has_news = group.is_throttled.swap(is_throttled, Relaxed) != is_throttled;
             if bytes > share && (excess > 0 || is_throttled) {
@@ -126,6 +126,16 @@ fn share(budget: u64, sizes: &[u64]) -> u64 {
         left -= bytes;
     }
     budget
+}
+
+/// Any snapshot counts, also one from the leader. The failures before it would otherwise lengthen
+/// the pause after the next one, however much later that comes.
+fn end_backoff_if_shrunk(shared: &Shared, group: &OpenGroup) {
+    let base = shared.base_index(group.id);
+    let mut trim = lock(&group.trim);
+    if trim.base != base {
+        (trim.base, trim.pause, trim.not_before) = (base, Duration::ZERO, None);
+    }
 }
 
 /// Returns false if the group has a request already, or rests after one that has failed.

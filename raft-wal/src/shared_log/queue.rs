@@ -82,6 +82,8 @@ pub(super) struct TrimState {
     pub(super) is_asked: bool,
     pub(super) pause: Duration,
     pub(super) not_before: Option<Instant>,
+    /// Where the log began at the last check.
+    pub(super) base: Option<LogIndex>,
 }
 
 impl OpenGroup {
@@ -187,9 +189,11 @@ impl Shared {
 
     /// Whether a compaction up to this index would free anything.
     pub(super) fn has_entries_up_to(&self, id: GroupId, index: LogIndex) -> bool {
-        let groups = self.groups();
-        let head = groups.by_id.get(&id).and_then(|group| group.head.as_ref());
-        head.is_some_and(|head| head.base.position.index < index)
+        self.base_index(id).is_some_and(|base| base < index)
+    }
+
+    pub(super) fn base_index(&self, id: GroupId) -> Option<LogIndex> {
+        Some(self.groups().by_id.get(&id)?.head.as_ref()?.base.position.index)
     }
 
     pub(super) fn open_groups(&self) -> Vec<Arc<OpenGroup>> {

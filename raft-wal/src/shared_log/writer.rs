@@ -183,7 +183,7 @@ impl Writer {
                 }
             }
             Task::Trim(group, base) if !self.shared.has_entries_up_to(group.id, base.index) => {
-                self.budget.on_trimmed(&group, false, now());
+                self.budget.on_trimmed(&group, now());
             }
             Task::Trim(group, base) => {
                 let trim = Compaction { known: base, through: base.index, cause: Cause::Trim };
@@ -328,7 +328,7 @@ impl Writer {
         let are_gone = self.compact(open, &compaction)?;
         match compaction.cause {
             Cause::Routine => {}
-            Cause::Trim => self.budget.on_trimmed(open, are_gone, now()),
+            Cause::Trim => self.budget.on_trimmed(open, now()),
             Cause::Purge(then) if are_gone => self.answers.purges.push(then),
             Cause::Purge(then) => then(Err(no_snapshot())),
         }

@@ -1,9 +1,12 @@
+use std::ops::Range;
 use std::sync::mpsc;
 
-use raft_core::GroupId;
+use raft_core::{GroupId, HardState, LogBase, LogIndex, Membership, NodeId};
 
 use super::*;
+use crate::format::header::LossRecord;
 use crate::meters::Meters;
+use crate::recovery::group::LogHead;
 use crate::shared_disk::SharedDisk;
 use crate::shared_log::groups::Groups;
 use crate::sim::SimDisk;
@@ -41,6 +44,38 @@ impl Host {
         for (id, &bytes) in (0..).zip(sizes) {
             groups.by_id.entry(GroupId(id)).or_default().bytes = bytes;
         }
+    }
+
+    /// Moves the base of group 0, as a snapshot does.
+    fn compact(&self, index: u64) {
+        let mut base = LogBase::initial(Membership::new(NodeId::new(1)).unwrap());
+        base.position.index = LogIndex(index);
+        self.shared.groups().by_id.entry(GroupId(0)).or_default().head = Some(LogHead {
+            id: 1,
+            joined: false,
+            is_sole_voter: true,
+            hard_state: HardState::default(),
+            repairs: LossRecord::default(),
+            last: base.position,
+            base,
+        });
+    }
+
+    /// Checks every 50 ms, answers each request of group 0 at once, and returns their times.
+    fn answer_trims(&mut self, times: Range<u64>, succeeds_at: Option<u64>) -> Vec<u64> {
+        let mut requests = Vec::new();
+        for ms in times.step_by(50) {
+            self.enforce(ms);
+            let group = &self.shared.open_groups()[0];
+            if lock(&group.trim).is_asked {
+                requests.push(ms);
+                if succeeds_at == Some(ms) {
+                    self.compact(ms);
+                }
+                self.budget.on_trimmed(group, self.at(ms));
+            }
+        }
+        requests
     }
 
     fn at(&self, ms: u64) -> Instant {
@@ -102,15 +137,16 @@ fn throttled_log_that_has_shrunk_is_released_without_writes() {
 
 #[test]
 fn trim_that_frees_nothing_doubles_pause_until_one_succeeds() {
-    let (mut host, mut requests) = (Host::new(&[900]), Vec::new());
-    for ms in (0..1000).step_by(50) {
-        if host.enforce(ms) == [0] {
-            requests.push(ms);
-            let has_shrunk = ms == 700;
-            host.budget.on_trimmed(&host.shared.open_groups()[0], has_shrunk, host.at(ms));
-        }
-    }
+    let requests = Host::new(&[900]).answer_trims(0..1000, Some(700));
     assert_eq!(requests, [0, 100, 300, 700, 750, 850]);
+}
+
+#[test]
+fn log_that_has_shrunk_without_trim_starts_backoff_anew() {
+    let mut host = Host::new(&[900]);
+    assert_eq!(host.answer_trims(0..1000, None), [0, 100, 300, 700]);
+    host.compact(1);
+    assert_eq!(host.answer_trims(1000..1400, None), [1000, 1100, 1300]);
 }
 
 #[test]
