@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use raft_core::LogIndex;
 use raft_env::sync::lock;
 
 use super::queue::{OpenGroup, Shared};
@@ -34,6 +35,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
+/// A log that has needed no trim for so long after its pause starts the backoff anew. One that
+/// still needs it is asked far sooner, even without writes.
+const BACKOFF_EXPIRY: Duration = Duration::from_secs(3);
+
 pub(super) struct Budget {
     bytes: u64,
     due: Instant,
@@ -46,7 +51,7 @@ impl Budget {
         Self { bytes, due: now, holds_back: false }
     }
 
-    /// A group has answered its request. The next check ends the backoff if the log has shrunk.
+    /// A group has answered its request. The pause holds only while the log does not shrink.
     pub(super) fn on_trimmed(&mut self, group: &OpenGroup, now: Instant) {
         if self.holds_back {
             // Its answer has released the group, but the trim may have freed too little.
@@ -80,11 +85,10 @@ impl Budget {
         let mut excess = total.saturating_sub(self.bytes / 4 * 3);
         self.holds_back = total / 2 > self.bytes;
         for (bytes, group) in logs {
-            end_backoff_if_shrunk(shared, &group);
             let is_throttled = self.holds_back && bytes > share;
             let mut has_news = group.is_throttled.swap(is_throttled, Relaxed) != is_throttled;
             if bytes > share && (excess > 0 || is_throttled) {
-                let is_asked_now = ask(&group, bytes, now);
+                let is_asked_now = ask(&group, bytes, shared.base_index(group.id), now);
                 has_news |= is_asked_now;
                 // An earlier request may never succeed, so the others must not rely on all of it.
                 let left = if is_asked_now { bytes / KEPT_SHARE } else { share };
@@ -128,19 +132,13 @@ fn share(budget: u64, sizes: &[u64]) -> u64 {
     budget
 }
 
-/// Any snapshot counts, also one from the leader. The failures before it would otherwise lengthen
-/// the pause after the next one, however much later that comes.
-fn end_backoff_if_shrunk(shared: &Shared, group: &OpenGroup) {
-    let base = shared.base_index(group.id);
+/// Returns false if the group has a request already, or rests after one that has failed.
+fn ask(group: &OpenGroup, bytes: u64, base: Option<LogIndex>, now: Instant) -> bool {
     let mut trim = lock(&group.trim);
-    if trim.base != base {
+    // Old failures must not lengthen the next pause. The leader's snapshot moves the base too.
+    if trim.base != base || trim.not_before.is_some_and(|moment| now > moment + BACKOFF_EXPIRY) {
         (trim.base, trim.pause, trim.not_before) = (base, Duration::ZERO, None);
     }
-}
-
-/// Returns false if the group has a request already, or rests after one that has failed.
-fn ask(group: &OpenGroup, bytes: u64, now: Instant) -> bool {
-    let mut trim = lock(&group.trim);
     if trim.is_asked || trim.not_before.is_some_and(|moment| now < moment) {
         return false;
     }

@@ -82,7 +82,7 @@ pub(super) struct TrimState {
     pub(super) is_asked: bool,
     pub(super) pause: Duration,
     pub(super) not_before: Option<Instant>,
-    /// Where the log began at the last check.
+    /// Where the log began when the budget last wanted a trim.
     pub(super) base: Option<LogIndex>,
 }
 

@@ -150,6 +150,15 @@ fn log_that_has_shrunk_without_trim_starts_backoff_anew() {
 }
 
 #[test]
+fn log_that_has_long_needed_no_trim_starts_backoff_anew() {
+    for (from, requests) in [(4500, vec![4500]), (4550, vec![4550, 4650, 4850])] {
+        let mut host = Host::new(&[900]);
+        assert_eq!(host.answer_trims(0..1000, None), [0, 100, 300, 700]);
+        assert_eq!(host.answer_trims(from..5000, None), requests);
+    }
+}
+
+#[test]
 fn share_is_what_smaller_logs_leave_and_at_least_an_equal_part() {
     assert_eq!(share(100, &[]), 100);
     assert_eq!(share(100, &[70, 20, 10, 0]), 100);
