@@ -51,9 +51,14 @@ impl DiskSpace {
 
     /// Whether proposals should wait in their queue for room. `unfit` is this node's verdict.
     pub(crate) fn delays_proposals(&self, unfit: Option<Unfit>) -> bool {
-        // After a long wait for the budget, they get the next leader or a refusal.
-        let has_waited_long = self.is_throttled && unfit == Some(Unfit::LogBudget);
-        self.is_low_on_space() && !has_waited_long
+        // After a long wait, they get the next leader or a refusal.
+        let cause = if self.is_throttled { Unfit::LogBudget } else { Unfit::SlowDisk };
+        self.is_low_on_space() && unfit != Some(cause)
+    }
+
+    /// Whether the log lacks room only until its next segment is prepared.
+    pub(crate) fn awaits_segment(&self) -> bool {
+        self.is_low_on_space() && !self.is_throttled
     }
 
     /// Whether the log waits for its next segment or for the budget. False if the disk is full: then
@@ -95,8 +100,7 @@ impl DiskSpace {
 
     /// Whether this message lacks room only until the next segment is prepared.
     pub(crate) fn awaits_segment_for(&self, envelope: &Envelope) -> bool {
-        self.is_low_on_space()
-            && !self.is_throttled
+        self.awaits_segment()
             && needed_bytes(envelope).is_some_and(|bytes| self.room_after(bytes).is_none())
     }
 
@@ -219,10 +223,12 @@ mod tests {
     }
 
     #[test]
-    fn proposals_without_room_wait_unless_throttled_and_unfit() {
+    fn proposals_without_room_wait_until_node_is_unfit_for_that_reason() {
         let released = DiskSpace { segment_bytes: 64 << 10, ..DiskSpace::default() };
         let throttled = DiskSpace { is_throttled: true, ..released };
         assert!(released.delays_proposals(Some(Unfit::LogBudget)));
+        assert!(!released.delays_proposals(Some(Unfit::SlowDisk)));
+        assert!(throttled.delays_proposals(Some(Unfit::SlowDisk)));
         assert!(throttled.delays_proposals(None));
         assert!(!throttled.delays_proposals(Some(Unfit::LogBudget)));
     }

@@ -72,6 +72,7 @@ impl Driver {
             commit_latency: self.node.commit_latency(),
             is_disk_overtaken: self.node.is_disk_overtaken(now),
             is_disk_full: self.state.full_disk.is_full(),
+            awaits_segment: self.state.full_disk.awaits_segment(),
             is_throttled: self.wal.is_throttled(),
             cannot_forward: follows.is_some_and(|leader| self.links.cannot_forward_to(leader)),
             links: status.peers.iter().map(|peer| (peer.id, symptoms(peer.id))).collect(),

@@ -246,6 +246,7 @@ impl Driver {
             applied,
             give_up_at,
             compaction,
+            full_disk,
             // An input, or the node's own timer, ends each wait of these.
             output: _,
             proposals: _,
@@ -258,13 +259,13 @@ impl Driver {
             changes: _,
             confirmations: _,
             transfer: _,
-            full_disk: _,
             naming_due: _,
             are_members_settled: _,
         } = &self.state;
         let can_be_named = |id| id == self.identity.id || !this.is_down(id);
         self.leadership.needs_timer()
             || compaction.needs_timer(&self.wal)
+            || full_disk.awaits_segment()
             || self.apply.needs_timer()
             || self.node.is_disk_overtaken(now)
             || *applied < this.commit

@@ -17,6 +17,8 @@ pub(super) struct Observation {
     /// Whether the disk is clearly behind those of a majority.
     pub(super) is_disk_overtaken: bool,
     pub(super) is_disk_full: bool,
+    /// Whether the log has no room for proposals until its next segment is prepared.
+    pub(super) awaits_segment: bool,
     /// Whether the budget of a host holds the log back.
     pub(super) is_throttled: bool,
     /// Whether proposals do not reach the leader that this node follows.

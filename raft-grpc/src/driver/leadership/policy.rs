@@ -110,8 +110,10 @@ impl Policy {
     }
 
     /// A slow disk is left to the core, which steps down unless the disk only stalls now and then.
+    /// But the core sees no wait for a segment.
     fn reason_to_give_way(&self) -> Option<Unfit> {
-        self.unfit().filter(|&reason| reason != Unfit::SlowDisk)
+        self.unfit()
+            .filter(|&reason| reason != Unfit::SlowDisk || self.watchdog.is_segment_overdue())
     }
 
     /// The core has accepted the handover of the last decision.

@@ -14,6 +14,7 @@
 //! | 4 | applied index, or it is slow | another voter [stays ahead](super::apply_lag) | `Apply`, if it stands still for *T* | [hands over](super::handover) |
 //! | 5 | applied index, for 3 *T* | otherwise: the entry may be slow everywhere | `Apply` | stays |
 //! | 6 | a follower's proposals, on their way here | probes show that large packets pass to or from no majority | `Replication` | steps down, if the others that answer heartbeats are a majority |
+//! | 7 | the end of the log, for 3 *T* and three commit latencies | the log waits for its next segment. It takes no entry, so no majority overtakes its disk | none | hands over |
 //!
 //! Rows 1 to 3 and 6 apply only to a leader, and take precedence. In rows 2 and 3 the silent voters may
 //! be down, in row 6 all links may be bad, and each step-down interrupts reads, so a node steps down only once in its
@@ -44,6 +45,8 @@ pub(super) struct Watchdog {
     apply_stall: Option<Stall>,
     commit: Option<StuckIndex>,
     apply: Option<StuckIndex>,
+    log_end: Option<StuckIndex>,
+    is_segment_overdue: bool,
     apply_lag: ApplyLag,
     /// When a follower has last reported lost proposals.
     unreached_at: Option<Moment>,
@@ -71,6 +74,7 @@ impl Watchdog {
     pub(super) fn observe(&mut self, seen: &Observation) {
         self.apply_stall = self.detect_apply_stall(seen);
         self.commit_stall = self.detect_commit_stall(seen);
+        self.is_segment_overdue = self.detect_overdue_segment(seen);
         self.unreached_at.take_if(|at| !seen.leads() || seen.now.since(*at) > PROBING_TIME);
     }
 
@@ -83,6 +87,9 @@ impl Watchdog {
         if self.is_overtaken() {
             return Some(Unfit::StateMachine);
         }
+        if self.is_segment_overdue {
+            return Some(Unfit::SlowDisk);
+        }
         match self.apply_stall.or(self.commit_stall)? {
             Stall::Apply => Some(Unfit::StateMachine),
             Stall::Replication => Some(Unfit::LargePackets),
@@ -93,6 +100,10 @@ impl Watchdog {
 
     pub(super) const fn is_overtaken(&self) -> bool {
         self.apply_lag.is_overtaken()
+    }
+
+    pub(super) const fn is_segment_overdue(&self) -> bool {
+        self.is_segment_overdue
     }
 
     pub(super) fn apply_goal(&self) -> Option<LogIndex> {
@@ -120,7 +131,7 @@ impl Watchdog {
     }
 
     pub(super) fn needs_timer(&self) -> bool {
-        self.stall().is_some() || self.unreached_at.is_some()
+        self.stall().is_some() || self.log_end.is_some() || self.unreached_at.is_some()
     }
 
     /// Row 6: whether a leader that proposals do not reach is to blame.
@@ -134,6 +145,20 @@ impl Watchdog {
 
     fn is_long_stall(&self, standstill: StuckIndex, now: Moment) -> bool {
         now.since(standstill.since) >= self.stall_timeout.saturating_mul(SHARED_STALL_FACTOR)
+    }
+
+    /// Whether slow commits cannot explain the standstill either.
+    fn is_unusually_long(&self, standstill: StuckIndex, seen: &Observation) -> bool {
+        seen.now.since(standstill.since) >= seen.allow_for_latency(self.stall_timeout)
+            && self.is_long_stall(standstill, seen.now)
+    }
+
+    /// Row 7.
+    fn detect_overdue_segment(&mut self, seen: &Observation) -> bool {
+        let end = seen.status.last.index;
+        let goal = if seen.awaits_segment { end.next() } else { end };
+        self.log_end = StuckIndex::track(self.log_end, end, goal, seen.now);
+        self.log_end.is_some_and(|it| self.is_unusually_long(it, seen))
     }
 
     /// Rows 4 and 5: whether the state machine hangs.
@@ -158,8 +183,7 @@ impl Watchdog {
         if !status.membership.is_quorum(gets_entries) {
             return Some(Stall::Replication);
         }
-        let is_unusual = now.since(standstill.since) >= seen.allow_for_latency(self.stall_timeout);
-        (is_unusual && self.is_long_stall(standstill, now)).then_some(Stall::Commit)
+        self.is_unusually_long(standstill, seen).then_some(Stall::Commit)
     }
 
     /// Rows 1 to 3: whether a leader with this stall should step down.

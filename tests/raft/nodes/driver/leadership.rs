@@ -346,6 +346,31 @@ fn leader_held_back_by_budget_hands_over_or_refuses() {
     }
 }
 
+/// It takes no entry meanwhile, so its followers never get ahead of its disk.
+#[test]
+fn leader_whose_next_segment_does_not_come_hands_over() {
+    async fn check(world: &World, group: Group<'_, Counter>) {
+        let leader = group.status(n(2)).unwrap().raft.leader.unwrap();
+        let follower = group.voters().into_iter().find(|&it| it != leader).unwrap();
+        group.machine(leader).stall_threads(Some("wal-spare"));
+        while group.write(follower).await {}
+        // That write has waited for 5 of the 6 seconds, and this one goes on to the next leader.
+        let begin = world.now();
+        assert!(group.write(follower).await);
+        assert!(world.now() < begin + 2 * SECOND);
+        assert_eq!(group.status(leader).unwrap().unfit, Some(Unfit::SlowDisk));
+        group.machine(leader).stall_threads(None);
+        world.sleep(2 * SECOND).await;
+        assert_eq!(group.status(leader).unwrap().unfit, None);
+    }
+    World::run(1, async |world| check(&world, Group::Alone(&start(&world, &[1; 3]).await)).await);
+    World::run(1, async |world| {
+        let hosts = SimHosts::start_with(&world, 3, |_, _| Counter::default(), |_| ());
+        hosts.found(GroupId(1), &[1, 2, 3].map(n)).await;
+        check(&world, Group::OnHosts(&hosts, GroupId(1))).await;
+    });
+}
+
 fn leaders(hosts: &SimHosts<Counter>) -> Vec<u64> {
     let leads =
         |id, group| hosts.status(id, group).is_some_and(|it| it.raft.role == RoleKind::Leader);

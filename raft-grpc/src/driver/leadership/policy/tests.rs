@@ -56,6 +56,7 @@ impl Check {
             commit_latency: Duration::ZERO,
             is_disk_overtaken: false,
             is_disk_full: false,
+            awaits_segment: false,
             is_throttled: false,
             cannot_forward: false,
             links: [2, 3].map(|id| (n(id), Default::default())).into(),
@@ -260,6 +261,35 @@ fn leader_without_room_hands_over_to_best_fit_voter() {
             Some((2000, HandOverAsUnfit(n(2), Unfit::LogBudget))),
         ),
         ("short backpressure", |it| it.seen.is_throttled = it.ms % 2000 > 0, None),
+    ]);
+}
+
+#[test]
+fn leader_without_next_segment_hands_over_only_after_long_standstill() {
+    fn wait(check: &mut Check) {
+        check.keep_log_still();
+        check.seen.awaits_segment = true;
+    }
+    assert_rows(&[
+        ("it waits", wait, Some((6000, HandOverAsUnfit(n(2), Unfit::SlowDisk)))),
+        ("its log grows meanwhile", |it| it.seen.awaits_segment = true, None),
+        (
+            "commits are slow",
+            |it| {
+                wait(it);
+                it.seen.commit_latency = Duration::from_millis(2500);
+            },
+            Some((7500, HandOverAsUnfit(n(2), Unfit::SlowDisk))),
+        ),
+        (
+            "the others wait too",
+            |it| {
+                wait(it);
+                it.reports[0].unfit = Some(Unfit::SlowDisk);
+                it.reports[1].unfit = Some(Unfit::SlowDisk);
+            },
+            None,
+        ),
     ]);
 }
 
