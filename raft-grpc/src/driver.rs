@@ -274,7 +274,10 @@ impl Driver {
             proposals: previous_is_done
                 && backlog < BACKLOG_BYTES_MAX_FOR_PROPOSALS
                 && !self.state.proposals.is_full()
-                && !space.delays_proposals(self.leadership.unfit()),
+                && !space.delays_proposals(
+                    self.leadership.unfit(),
+                    self.leadership.is_segment_overdue(),
+                ),
         }
     }
 

@@ -31,7 +31,8 @@ pub enum Unfit {
     Unreachable,
     /// It is shutting down or hands over on request, as it tells its peers.
     Stopping,
-    /// Its disk hangs, or stays far behind those of a majority. Its leader calls that `Lagging`.
+    /// Its disk hangs, stays far behind those of a majority, or takes seconds to prepare the next
+    /// segment of the log. Its leader calls that `Lagging`.
     SlowDisk,
 }
 

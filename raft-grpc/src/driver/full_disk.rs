@@ -50,10 +50,11 @@ impl DiskSpace {
     }
 
     /// Whether proposals should wait in their queue for room. `unfit` is this node's verdict.
-    pub(crate) fn delays_proposals(&self, unfit: Option<Unfit>) -> bool {
-        // After a long wait, they get the next leader or a refusal.
-        let cause = if self.is_throttled { Unfit::LogBudget } else { Unfit::SlowDisk };
-        self.is_low_on_space() && unfit != Some(cause)
+    pub(crate) fn delays_proposals(&self, unfit: Option<Unfit>, is_segment_overdue: bool) -> bool {
+        // After a long wait, they get the next leader, the room that is left, or a refusal.
+        let has_waited_long =
+            if self.is_throttled { unfit == Some(Unfit::LogBudget) } else { is_segment_overdue };
+        self.is_low_on_space() && !has_waited_long
     }
 
     /// Whether the log lacks room only until its next segment is prepared.
@@ -226,11 +227,10 @@ mod tests {
     fn proposals_without_room_wait_until_node_is_unfit_for_that_reason() {
         let released = DiskSpace { segment_bytes: 64 << 10, ..DiskSpace::default() };
         let throttled = DiskSpace { is_throttled: true, ..released };
-        assert!(released.delays_proposals(Some(Unfit::LogBudget)));
-        assert!(!released.delays_proposals(Some(Unfit::SlowDisk)));
-        assert!(throttled.delays_proposals(Some(Unfit::SlowDisk)));
-        assert!(throttled.delays_proposals(None));
-        assert!(!throttled.delays_proposals(Some(Unfit::LogBudget)));
+        assert!(released.delays_proposals(Some(Unfit::LogBudget), false));
+        assert!(!released.delays_proposals(Some(Unfit::SlowDisk), true));
+        assert!(throttled.delays_proposals(None, false));
+        assert!(!throttled.delays_proposals(Some(Unfit::LogBudget), false));
     }
 
     #[test]

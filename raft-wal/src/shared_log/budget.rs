@@ -142,7 +142,7 @@ fn ask(group: &OpenGroup, bytes: u64, base: Option<LogIndex>, now: Instant) -> b
     if trim.is_asked || trim.not_before.is_some_and(|moment| now < moment) {
         return false;
     }
-    trim.is_asked = true;
+    (trim.is_asked, trim.not_before) = (true, None);
     group.trim_to.store(bytes.div_ceil(KEPT_SHARE), Relaxed);
     true
 }

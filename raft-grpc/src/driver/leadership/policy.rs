@@ -112,8 +112,7 @@ impl Policy {
     /// A slow disk is left to the core, which steps down unless the disk only stalls now and then.
     /// But the core sees no wait for a segment.
     fn reason_to_give_way(&self) -> Option<Unfit> {
-        self.unfit()
-            .filter(|&reason| reason != Unfit::SlowDisk || self.watchdog.is_segment_overdue())
+        self.unfit().filter(|&reason| reason != Unfit::SlowDisk || self.is_segment_overdue())
     }
 
     /// The core has accepted the handover of the last decision.
@@ -228,6 +227,10 @@ impl Policy {
 
     pub(super) fn stall(&self) -> Option<Stall> {
         self.watchdog.stall()
+    }
+
+    pub(crate) const fn is_segment_overdue(&self) -> bool {
+        self.watchdog.is_segment_overdue()
     }
 
     pub(crate) const fn unfit(&self) -> Option<Unfit> {

@@ -37,7 +37,7 @@ const SHARED_STALL_FACTOR: u32 = 3;
 /// within a few seconds.
 const PROBING_TIME: Duration = Duration::from_secs(8);
 
-/// Watches the commit index and the applied index of a node.
+/// Watches the commit index, the applied index and the end of the log of a node.
 #[derive(Debug, Default)]
 pub(super) struct Watchdog {
     stall_timeout: Duration,
@@ -87,14 +87,11 @@ impl Watchdog {
         if self.is_overtaken() {
             return Some(Unfit::StateMachine);
         }
-        if self.is_segment_overdue {
-            return Some(Unfit::SlowDisk);
-        }
-        match self.apply_stall.or(self.commit_stall)? {
-            Stall::Apply => Some(Unfit::StateMachine),
-            Stall::Replication => Some(Unfit::LargePackets),
+        match self.apply_stall.or(self.commit_stall) {
+            Some(Stall::Apply) => Some(Unfit::StateMachine),
+            Some(Stall::Replication) => Some(Unfit::LargePackets),
             // If no majority stores this leader's entries, the trouble is the others'.
-            Stall::Commit => None,
+            Some(Stall::Commit) | None => self.is_segment_overdue.then_some(Unfit::SlowDisk),
         }
     }
 
@@ -153,12 +150,12 @@ impl Watchdog {
             && self.is_long_stall(standstill, seen.now)
     }
 
-    /// Row 7.
+    /// Row 7. Only the segment ends it: the first entry of the next leader needs no room.
     fn detect_overdue_segment(&mut self, seen: &Observation) -> bool {
         let end = seen.status.last.index;
         let goal = if seen.awaits_segment { end.next() } else { end };
         self.log_end = StuckIndex::track(self.log_end, end, goal, seen.now);
-        self.log_end.is_some_and(|it| self.is_unusually_long(it, seen))
+        self.log_end.is_some_and(|it| self.is_segment_overdue || self.is_unusually_long(it, seen))
     }
 
     /// Rows 4 and 5: whether the state machine hangs.

@@ -159,6 +159,14 @@ fn log_that_has_long_needed_no_trim_starts_backoff_anew() {
 }
 
 #[test]
+fn slow_trim_that_frees_nothing_doubles_pause_too() {
+    let mut host = Host::new(&[900]);
+    assert_eq!(host.answer_trims(0..300, None), [0, 100]);
+    host.enforce(300);
+    assert_eq!(host.answer_trims(9000..9500, None), [9000, 9400]);
+}
+
+#[test]
 fn share_is_what_smaller_logs_leave_and_at_least_an_equal_part() {
     assert_eq!(share(100, &[]), 100);
     assert_eq!(share(100, &[70, 20, 10, 0]), 100);

@@ -358,6 +358,7 @@ fn leader_whose_next_segment_does_not_come_hands_over() {
         let begin = world.now();
         assert!(group.write(follower).await);
         assert!(world.now() < begin + 2 * SECOND);
+        world.sleep(SECOND).await;
         assert_eq!(group.status(leader).unwrap().unfit, Some(Unfit::SlowDisk));
         group.machine(leader).stall_threads(None);
         world.sleep(2 * SECOND).await;
