@@ -155,14 +155,15 @@ impl Machine {
         if self.0.halt.take() == Some(Halt::Suspended) {
             self.0.shared.fabric.borrow_mut().online.insert(self.ip());
         }
-        let control = Arc::clone(&self.0.hardware.borrow().control);
+        // First, or a destructor that uses the disk would wait for ever for the end of a power loss.
+        self.with_disk_control(|control| {
+            *control = DiskControl { slowness: control.slowness.clone(), ..DiskControl::default() };
+        });
         if let Some(process) = self.0.process.take() {
             self.0.shared.trace.lock_lines().is_muted = true;
             process.kill();
             self.0.shared.trace.lock_lines().is_muted = false;
         }
-        let mut control = lock(&control);
-        *control = DiskControl { slowness: control.slowness.clone(), ..DiskControl::default() };
     }
 
     /// Power loss: a random part of what is not synced is lost, and nothing answers at its address.

@@ -22,8 +22,8 @@ const PREEMPT_ONE_IN: u8 = 16;
 /// How often all threads may run before the tasks get their turn.
 const ROUNDS_MAX: usize = 4;
 
-/// While one thread of a killed process unwinds, the others run on, and their timeouts pass at once.
-/// After so many they stand still, or a thread that waits in a loop would never yield.
+/// In a killed process, destructors run, and so may a thread that has caught its unwinding. Their timeouts
+/// pass at once. After so many they stand still, or a thread that waits in a loop would never yield.
 const TIMEOUTS_AFTER_KILL_MAX: u32 = 1000;
 
 /// The payload with which the threads of a killed process unwind.
@@ -43,6 +43,9 @@ pub(crate) struct Threads {
     /// The earliest end of a wait with a timeout.
     wake_at: Cell<Option<Instant>>,
     is_killed: Cell<bool>,
+    /// Whether the running thread may be unwinding. All share the flag of `std`, which alone would
+    /// keep a thread alive while the destructor of another waits for it.
+    may_be_unwinding: Cell<bool>,
     timeouts_after_kill: Cell<u32>,
     /// Threads whose name begins like this stand still.
     stalled: RefCell<Option<String>>,
@@ -57,6 +60,7 @@ impl Threads {
             has_progressed: Cell::new(false),
             wake_at: Cell::new(None),
             is_killed: Cell::new(false),
+            may_be_unwinding: Cell::new(false),
             timeouts_after_kill: Cell::new(0),
             stalled: RefCell::default(),
         }
@@ -101,6 +105,7 @@ impl Threads {
         self.rng.borrow_mut().shuffle(&mut threads);
         threads.retain_mut(|Thread { name, coroutine }| {
             self.running.replace(Some(Rc::clone(name)));
+            self.may_be_unwinding.set(false); // For a new thread. The others restore their own.
             coroutine.resume();
             self.has_progressed.set(self.has_progressed.get() || coroutine.is_done());
             !coroutine.is_done()
@@ -146,14 +151,18 @@ impl Threads {
 
     fn suspend(&self, until: Option<Instant>) {
         self.wake_at.set([self.wake_at.get(), until].into_iter().flatten().min());
+        let may_be_unwinding = std::thread::panicking();
         #[expect(deprecated, reason = "the scoped form cannot yield from a nested call")]
         generator::yield_with(());
+        self.may_be_unwinding.set(may_be_unwinding);
         self.unwind_if_killed();
     }
 
     fn unwind_if_killed(&self) {
         // A destructor that runs during the unwinding may wait for another thread.
-        if self.is_killed.get() && !std::thread::panicking() {
+        let is_unwinding = self.may_be_unwinding.get() && std::thread::panicking();
+        if self.is_killed.get() && !is_unwinding {
+            self.may_be_unwinding.set(true);
             resume_unwind(Box::new(Killed));
         }
     }

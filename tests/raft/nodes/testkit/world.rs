@@ -49,6 +49,56 @@ fn small_mtu_delays_only_large_packets_until_healed() {
 }
 
 #[test]
+fn thread_that_uses_disk_in_destructor_unwinds_after_power_loss_in_write() {
+    struct RemovesFile;
+    impl Drop for RemovesFile {
+        fn drop(&mut self) {
+            let _ = raft_env::disk("data".as_ref()).expect("it is simulated").remove("file");
+        }
+    }
+    World::run(1, async |world| {
+        let machine = world.machine("server");
+        let write = || {
+            let _cleanup = RemovesFile;
+            drop(raft_env::disk("data".as_ref()).expect("it is simulated").create("file"));
+        };
+        machine.power_off_after(0);
+        machine.spawn(async move { drop(raft_env::thread::spawn("writer", write)) });
+        world.sleep(SECOND).await;
+        assert!(!machine.is_running());
+    });
+    assert!(!std::thread::panicking());
+}
+
+#[test]
+fn kill_unwinds_hung_thread_that_destructor_of_another_waits_for() {
+    struct Joins(Option<raft_env::thread::JoinHandle<()>>);
+    impl Drop for Joins {
+        fn drop(&mut self) {
+            drop(self.0.take().map(|thread| thread.join()));
+        }
+    }
+    fn hang() {
+        loop {
+            raft_env::thread::sleep(SECOND);
+        }
+    }
+    // The seed decides which of the two unwinds first.
+    for seed in 0..8 {
+        World::run(seed, async |world| {
+            let machine = world.machine("server");
+            let own = || {
+                let _hung = Joins(raft_env::thread::spawn("hung", hang).ok());
+                hang();
+            };
+            machine.spawn(async move { drop(raft_env::thread::spawn("owner", own)) });
+            world.sleep(SECOND).await;
+        });
+        assert!(!std::thread::panicking(), "seed {seed}");
+    }
+}
+
+#[test]
 fn connect_is_refused_after_kill_and_hangs_after_power_loss() {
     World::run(1, async |world| {
         let (server, client) = (world.machine("server"), world.machine("client"));
