@@ -11,7 +11,6 @@ mod tests;
 
 use std::io::Write as _;
 use std::ops::RangeInclusive;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Mutex;
 use std::thread;
@@ -89,8 +88,18 @@ fn failed_seeds(seeds: RangeInclusive<u64>, run: &(impl Fn(u64) + Sync)) -> Vec<
     let workers = seeds.clone().take(processors).count();
     let seeds = Mutex::new(seeds);
     let next = || seeds.lock().expect("no seed runs under the lock").next();
+    // With the test's name, for their panics and for `replay_command`.
+    let named = || test_name().into_iter().fold(thread::Builder::new(), thread::Builder::name);
+    let run_to_end = |seed| {
+        run(seed);
+        assert!(!thread::panicking(), "a simulated thread hangs in a destructor");
+    };
     let fails = |&seed: &u64| {
-        let has_failed = catch_unwind(AssertUnwindSafe(|| run(seed))).is_err();
+        // On a new thread, so that no seed leaves state for the next, whose replay would lack it.
+        let has_failed = thread::scope(|scope| {
+            let runner = named().spawn_scoped(scope, || run_to_end(seed));
+            runner.expect("a test can start threads").join().is_err()
+        });
         if has_failed {
             eprintln!("seed {seed} has failed");
         }
@@ -98,8 +107,6 @@ fn failed_seeds(seeds: RangeInclusive<u64>, run: &(impl Fn(u64) + Sync)) -> Vec<
     };
     let work = || std::iter::from_fn(next).filter(fails).collect::<Vec<_>>();
     let mut failed = thread::scope(|scope| {
-        // With the test's name, for their panics and for `replay_command`.
-        let named = || test_name().into_iter().fold(thread::Builder::new(), thread::Builder::name);
         let spawn = |_| named().spawn_scoped(scope, work).expect("a test can start threads");
         let others: Vec<_> = (1..workers).map(spawn).collect();
         let mut failed = work();
