@@ -75,7 +75,7 @@ fn kill_unwinds_hung_thread_that_destructor_of_another_waits_for() {
     struct Joins(Option<raft_env::thread::JoinHandle<()>>);
     impl Drop for Joins {
         fn drop(&mut self) {
-            drop(self.0.take().map(|thread| thread.join()));
+            drop(self.0.take().map(raft_env::thread::JoinHandle::join));
         }
     }
     fn hang() {
