@@ -150,6 +150,9 @@ impl Machine {
     }
 
     /// Kills the process, as `kill -9` does: its connections close, and all its writes stay.
+    ///
+    /// Its threads unwind, so their destructors run. A `join` there returns an error: don't unwrap it,
+    /// or the test aborts.
     pub fn kill(&self) {
         self.disk().restart();
         if self.0.halt.take() == Some(Halt::Suspended) {
