@@ -28,6 +28,7 @@ mod transfer;
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use backoff::Backoff;
 use bytes::Bytes;
@@ -98,6 +99,8 @@ pub struct Node {
     backoff: Backoff,
     /// Times entries from this log to their commit.
     commit_time: Stopwatch,
+    /// Its estimate before a quick commit reset it, halved for each commit since.
+    former_commit_time: Duration,
     commit_time_expiry: Instant,
     overtaken: Option<Overtaken>,
     /// The caller does not allow it to campaign earlier.
@@ -190,6 +193,7 @@ impl Node {
             election_deadline,
             backoff: Backoff::default(),
             commit_time: Stopwatch::default(),
+            former_commit_time: Duration::ZERO,
             commit_time_expiry: Instant::default(),
             overtaken: None,
             campaigns_from: Instant::default(),

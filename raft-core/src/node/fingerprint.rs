@@ -27,6 +27,7 @@ impl Node {
             election_deadline,
             backoff,
             commit_time,
+            former_commit_time,
             commit_time_expiry,
             overtaken,
             campaigns_from,
@@ -58,7 +59,7 @@ impl Node {
         (commit_index, handed_out, applied).hash(hasher);
         (election_deadline, campaigns_from, gave_way, sticky_until).hash(hasher);
         (incarnation, disks, voted_directory, cluster, lost, losses, questions).hash(hasher);
-        (backoff, commit_time, commit_time_expiry, overtaken).hash(hasher);
+        (backoff, commit_time, former_commit_time, commit_time_expiry, overtaken).hash(hasher);
         (peer_commit, compacted_terms).hash(hasher);
         (proposals, change, reads_taken, patient_reads, snapshots).hash(hasher);
         outbox.fingerprint(hasher);

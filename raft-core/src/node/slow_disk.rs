@@ -59,11 +59,17 @@ impl Node {
         }
     }
 
+    fn former_commit_latency(&self) -> Duration {
+        if self.now < self.commit_time_expiry { self.former_commit_time } else { Duration::ZERO }
+    }
+
     /// Call this when the commit index has risen.
     pub(super) fn measure_commit(&mut self) {
         let Some(took) = self.commit_time.stop_at(self.commit_index.0, self.now) else { return };
         let (mut estimate, timeout) = (self.commit_estimate(), self.config.election_timeout);
+        self.former_commit_time = self.former_commit_latency() / 2;
         if took.saturating_mul(FAR_QUICKER) < estimate.get() {
+            self.former_commit_time = self.former_commit_time.max(estimate.get());
             estimate = Estimate::default();
         }
         if took >= estimate.get() / 2 {
@@ -76,9 +82,18 @@ impl Node {
     /// Whether this node's disk is clearly slower than those of a majority: it has lacked committed
     /// entries for an election timeout, and for three [commit latencies](Self::commit_latency). A leader
     /// steps down if its disk still does not keep up two seconds later.
+    ///
+    /// After a reset of the commit latency, its former value still counts here, and each further commit
+    /// halves that.
     #[must_use]
     pub fn is_disk_overtaken(&self, now: Instant) -> bool {
-        self.overtaken.is_some_and(|it| now >= it.since.after(self.catch_up_timeout()))
+        self.overtaken.is_some_and(|it| now >= it.since.after(self.disk_timeout()))
+    }
+
+    /// Where syncs vary widely, one commit can be quick by chance, and that must depose no leader. There
+    /// is no hurry, because the others commit without this disk.
+    fn disk_timeout(&self) -> Duration {
+        self.catch_up_timeout().max(self.former_commit_latency().saturating_mul(CATCH_UP_COMMITS))
     }
 
     /// The time in which a node that keeps up stores what the others have.
@@ -103,7 +118,7 @@ impl Node {
         let Some(Overtaken { since, grace_ends, .. }) = self.overtaken else {
             return Instant::FAR_FUTURE;
         };
-        since.max(grace_ends).after(self.catch_up_timeout())
+        since.max(grace_ends).after(self.disk_timeout())
     }
 
     /// Steps down, because a leader that cannot write sooner or later stops the whole cluster. It

@@ -40,6 +40,7 @@ impl Node {
         // A latency only moves a deadline, and the caller tries each deadline at every step.
         self.backoff.normalize_time();
         self.commit_time = Stopwatch::default();
+        self.former_commit_time = Duration::ZERO;
         self.commit_time_expiry = Alarm::ORIGIN;
         match (&self.role, &mut self.overtaken) {
             (Role::Leader(_), Some(it)) => it.normalize_time(forgetting, timeout),

@@ -30,6 +30,8 @@ pub(super) struct Delays {
     uncommitted: Vec<Append>,
     /// The longest wait for a commit, unless a quick commit has followed.
     pub(super) commit: Duration,
+    /// The same before the last commit, halved for each commit since. A disk is judged by this too.
+    pub(super) former_commit: Duration,
     election: Election,
     download: Download,
 }
@@ -129,6 +131,7 @@ impl Delays {
             let took = now.since(append.since);
             self.commit = self.commit.max(took);
             if append.is_alone {
+                self.former_commit = self.commit.max(self.former_commit / 2);
                 self.commit = self.commit.min(took * FAR_QUICKER);
             }
         }

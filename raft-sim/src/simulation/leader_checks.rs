@@ -20,7 +20,7 @@ pub(super) struct PendingWrites {
     durable: (LogIndex, Instant),
     /// A commit index that the disk has not reached, and since when it is known.
     goal: (LogIndex, Instant),
-    /// The longest catch-up timeout since then.
+    /// The longest disk timeout since then.
     timeout_max: Duration,
     /// Since when the node has found its disk overtaken at each receipt.
     late_since: Option<Instant>,
@@ -58,7 +58,7 @@ impl<W: Workload> Simulation<W> {
             return;
         }
         let (of, now) = ((self.boot_count(id), term), self.cluster.clock(id));
-        let timeout_max = self.catch_up_timeout(id);
+        let timeout_max = self.disk_timeout(id);
         let new = PendingWrites {
             of,
             durable: (durable, now),
@@ -94,6 +94,11 @@ impl<W: Workload> Simulation<W> {
         self.stretched_election_timeout(id).max(self.delays(id).commit * 3)
     }
 
+    /// The same for a node's own disk, where one quick commit does not yet show that slowness has ended.
+    fn disk_timeout(&mut self, id: NodeId) -> Duration {
+        self.catch_up_timeout(id).max(self.delays(id).former_commit * 3)
+    }
+
     /// When its timer expires, a leader must step down if its disk has been overtaken for longer than
     /// a tolerated stall.
     pub(super) fn check_disk_stall_step_down(&mut self, id: NodeId) {
@@ -107,7 +112,7 @@ impl<W: Workload> Simulation<W> {
             return; // Only its next poll shows how long the latest commit took.
         }
         let is_overtaken = node.is_disk_overtaken(now);
-        let timeout = self.catch_up_timeout(id);
+        let timeout = self.disk_timeout(id);
         let (stands_for, patience) = (now.since(known.durable.1), TOLERATED_STALL + timeout);
         assert!(stands_for < patience, "{id} leads on with a disk that hangs");
         // The node's own goal can be an earlier one. If the disk reaches that in time, a new stall is

@@ -308,6 +308,46 @@ fn leader_steps_down_for_hung_or_steadily_slow_disk_but_not_for_single_stalls() 
     assert_eq!(step_down_time(&[1990, 200, 1990, 200, 200]), None);
 }
 
+/// A leader whose commit latency is 1.2 s, until its disk hangs and the others commit so many entries at once.
+fn leader_after_quick_commits(count: usize) -> TestNode {
+    let mut node = TestNode::leader(&[1, 2, 3]);
+    node.propose(&["slow"]).expect("it leads");
+    node.pause(1200);
+    node.receive_all_acks();
+    node.stall_disk();
+    for _ in 0..count {
+        node.propose(&["quick"]).expect("it leads");
+        node.receive_all_acks();
+    }
+    node
+}
+
+/// Where syncs vary widely, those of the followers can all be quick by chance.
+#[test]
+fn leader_after_slow_commits_loses_half_of_its_allowance_with_each_further_quick_one() {
+    for (commits, allowance) in [(1, 3600), (2, 1800), (3, 900), (5, ELECTION_TIMEOUT)] {
+        let mut node = leader_after_quick_commits(commits);
+        assert_eq!(node.node.commit_latency(), Duration::ZERO);
+        let mut waited = 0;
+        while node.is_leader() {
+            node.receive_all_acks();
+            node.advance(STEP);
+            waited += STEP;
+        }
+        assert_eq!(waited, 2000 + allowance, "{commits} quick commits");
+    }
+}
+
+#[test]
+fn former_commit_latency_without_further_commits_is_forgotten() {
+    let mut node = leader_after_quick_commits(1);
+    node.sync_oldest_write();
+    node.lead_for(30_000, &[2, 3]);
+    node.propose(&["a"]).expect("it leads");
+    node.receive_all_acks();
+    assert!(node.node.is_disk_overtaken(node.now.after(Duration::from_millis(ELECTION_TIMEOUT))));
+}
+
 fn cluster_after_slow_commits() -> TimedCluster {
     let mut cluster = TimedCluster { slowness: (1000..=1000, 0..=0), ..TimedCluster::new(1) };
     cluster.run(5000);
