@@ -83,17 +83,18 @@ impl Node {
     /// entries for an election timeout, and for three [commit latencies](Self::commit_latency). A leader
     /// steps down if its disk still does not keep up two seconds later.
     ///
-    /// After a reset of the commit latency, its former value still counts here, and each further commit
-    /// halves that.
+    /// After a reset of the commit latency, its former value still counts here, for a wait of at most two
+    /// seconds. Each further commit halves that value.
     #[must_use]
     pub fn is_disk_overtaken(&self, now: Instant) -> bool {
         self.overtaken.is_some_and(|it| now >= it.since.after(self.disk_timeout()))
     }
 
-    /// Where syncs vary widely, one commit can be quick by chance, and that must depose no leader. There
-    /// is no hurry, because the others commit without this disk.
+    /// Where syncs vary widely, one commit can be quick by chance, and that must depose no leader. It
+    /// adds at most the time of one more stall, because the slowness may have ended, and the disk may hang.
     fn disk_timeout(&self) -> Duration {
-        self.catch_up_timeout().max(self.former_commit_latency().saturating_mul(CATCH_UP_COMMITS))
+        let former = self.former_commit_latency().saturating_mul(CATCH_UP_COMMITS);
+        self.catch_up_timeout().max(former.min(STALL_GRACE))
     }
 
     /// The time in which a node that keeps up stores what the others have.

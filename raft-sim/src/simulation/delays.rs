@@ -30,7 +30,7 @@ pub(super) struct Delays {
     uncommitted: Vec<Append>,
     /// The longest wait for a commit, unless a quick commit has followed.
     pub(super) commit: Duration,
-    /// The same before the last commit, halved for each commit since. A disk is judged by this too.
+    /// The same before quick commits lowered it, halved for each of them but the first.
     pub(super) former_commit: Duration,
     election: Election,
     download: Download,

@@ -96,7 +96,7 @@ impl<W: Workload> Simulation<W> {
 
     /// The same for a node's own disk, where one quick commit does not yet show that slowness has ended.
     fn disk_timeout(&mut self, id: NodeId) -> Duration {
-        self.catch_up_timeout(id).max(self.delays(id).former_commit * 3)
+        self.catch_up_timeout(id).max(TOLERATED_STALL.min(self.delays(id).former_commit * 3))
     }
 
     /// When its timer expires, a leader must step down if its disk has been overtaken for longer than

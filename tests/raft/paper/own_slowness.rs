@@ -324,8 +324,8 @@ fn leader_after_quick_commits(count: usize) -> TestNode {
 
 /// Where syncs vary widely, those of the followers can all be quick by chance.
 #[test]
-fn leader_after_slow_commits_loses_half_of_its_allowance_with_each_further_quick_one() {
-    for (commits, allowance) in [(1, 3600), (2, 1800), (3, 900), (5, ELECTION_TIMEOUT)] {
+fn allowance_of_disk_after_slow_commits_is_capped_and_halves_with_further_quick_ones() {
+    for (commits, allowance) in [(1, 2000), (2, 1800), (3, 900), (5, ELECTION_TIMEOUT)] {
         let mut node = leader_after_quick_commits(commits);
         assert_eq!(node.node.commit_latency(), Duration::ZERO);
         let mut waited = 0;
