@@ -129,6 +129,11 @@ impl Cluster {
             18 | 19 => {
                 let deadline = self.nodes.iter().map(|(id, node)| (node.deadline(), *id)).min();
                 let (at, id) = deadline.expect("five nodes");
+                // No timer runs while all voters wait for their disks.
+                if at == Instant::FAR_FUTURE {
+                    assert!(!self.writes.is_empty(), "no node will ever campaign");
+                    return;
+                }
                 self.now = self.now.max(at);
                 self.step_and_poll(id, Input::Timer);
             }
