@@ -139,6 +139,9 @@ fn assert_predicted_files(inspection: &Inspection, after: &[String], context: &s
 /// Damages a directory, or adds a snapshot from its future, as if its log had not got that far yet.
 fn damage_randomly(disk: &SimDisk, future: &SimDisk, random: &mut Random) -> String {
     let names = disk.names();
+    if names.is_empty() {
+        return "nothing".to_owned();
+    }
     let name = &names[random.below(names.len() as u64) as usize];
     let other = &names[random.below(names.len() as u64) as usize];
     match random.below(12) {
@@ -176,8 +179,10 @@ fn damage_randomly(disk: &SimDisk, future: &SimDisk, random: &mut Random) -> Str
         6 if name.starts_with("segment-") => {
             // If there is a mark, this loses nothing.
             let mut content = disk.read(name).unwrap();
-            let end = content.iter().rposition(|&byte| byte != 0).unwrap_or_default();
-            content[end] ^= 1;
+            let Some(last) = content.iter_mut().rfind(|byte| **byte != 0) else {
+                return "nothing".to_owned();
+            };
+            *last ^= 1;
             disk.put(name, content);
             format!("{name}: the last byte that is used")
         }
