@@ -30,7 +30,7 @@ pub(super) struct Delays {
     uncommitted: Vec<Append>,
     /// The longest wait for a commit, unless a quick commit has followed.
     pub(super) commit: Duration,
-    /// The same before quick commits lowered it, halved for each of them but the first.
+    /// The same before a quick commit lowered it, halved for each timed commit after that one.
     pub(super) former_commit: Duration,
     election: Election,
     download: Download,

@@ -339,6 +339,15 @@ fn allowance_of_disk_after_slow_commits_is_capped_and_halves_with_further_quick_
 }
 
 #[test]
+fn leader_after_one_quick_commit_keeps_role_through_two_syncs_of_under_two_seconds() {
+    let mut node = leader_after_quick_commits(1);
+    node.lead_for(3950, &[2, 3]);
+    node.sync_oldest_write();
+    node.lead_for(5000, &[2, 3]);
+    assert!(node.is_leader());
+}
+
+#[test]
 fn former_commit_latency_without_further_commits_is_forgotten() {
     let mut node = leader_after_quick_commits(1);
     node.sync_oldest_write();
