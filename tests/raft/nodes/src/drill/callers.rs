@@ -37,6 +37,8 @@ struct Caller<'a> {
     /// Each with the moment at which it began.
     pending: Vec<(Duration, LocalBoxFuture<'a, Result<(), ProposeError>>)>,
     retry_at: Option<Duration>,
+    /// It has repeated a write that may have been load, in place of its next one.
+    skips_turn: bool,
     /// `None` while the caller wants nothing.
     pauses: Option<Pauses>,
     /// When the latest write began that was acknowledged.
@@ -64,6 +66,10 @@ impl Caller<'_> {
         if is_acknowledged {
             self.pauses = (!self.pending.is_empty()).then(|| Pauses::since(now));
         }
+        // The promise is for a caller that keeps retrying. Under a light load, its next turn comes too late.
+        if self.pauses.is_some() && self.pending.is_empty() && self.retry_at.is_none() {
+            (self.retry_at, self.skips_turn) = (Some(now + RETRY_PAUSE), true);
+        }
     }
 }
 
@@ -82,7 +88,8 @@ impl<'a, S: StateMachine> Callers<'a, S> {
             turn = Some(self.writes % self.callers.len());
         }
         for (place, (&id, caller)) in self.callers.iter_mut().enumerate() {
-            if caller.retry_at.take_if(|at| *at <= now).is_some() || turn == Some(place) {
+            let has_turn = turn == Some(place) && !std::mem::take(&mut caller.skips_turn);
+            if caller.retry_at.take_if(|at| *at <= now).is_some() || has_turn {
                 let write = if self.timeout_min > REQUEST_TIMEOUT {
                     self.group.propose_within(id, self.timeout_min).boxed_local()
                 } else {
