@@ -8,7 +8,8 @@
 //! | writes at the node that has the fault | the promise is for healthy nodes. A node with a `Trouble` must write, or say why it does not |
 //! | pauses while all nodes hang, or while the leader is down beside a laggard | no majority has a *d* of at most 2 s |
 //! | beside a follower's trouble, a pause of 3 *d* on top of the second | a write takes that long without the trouble: it may be forwarded, and waits for the sync in progress |
-//! | three more syncs in any pause, once a healthy node has begun or deleted a segment | *d* has one sync, and a new segment needs those of its header, its name and the old one's seal |
+//! | five more syncs in any pause, once a healthy node has begun or deleted a segment | *d* has one sync. A new segment needs those of its header, its name and the old one's seal, and deleting needs two |
+//! | otherwise two more, once a healthy node has compacted its log | that takes a sync, which a write can meet at the leader and again at a follower |
 //! | no lasting slowness at all nodes in the runs of hosts and of priorities, and only one write in two round trips of their leader | their segments, budgets and queues are far below the defaults |
 
 mod callers;
@@ -18,7 +19,7 @@ mod stalls;
 
 use std::time::Duration;
 
-use raft_grpc::{NodeId, RoleKind, StateMachine, Term};
+use raft_grpc::{LogIndex, NodeId, RoleKind, StateMachine, Term};
 use raft_testkit::{Promise, Work, World};
 
 use crate::fitness::{COMMAND, Group};
@@ -37,8 +38,11 @@ const TERM_WATCH: Duration = Duration::from_secs(8);
 /// The syncs of a snapshot and of the trim that follows, with those that they wait for.
 const SYNCS_PER_TRIM: u32 = 8;
 
-/// A new segment of the log: its header, its name, and the seal of the one before.
-const SYNCS_PER_ROLL: u32 = 3;
+/// Three begin a segment of the log, and two delete an old one.
+const SYNCS_PER_ROLL: u32 = 5;
+
+/// One at the leader, and one at a follower.
+const SYNCS_PER_COMPACTION: u32 = 2;
 
 pub struct Drill<'a, S: StateMachine> {
     world: &'a World,
@@ -250,11 +254,18 @@ impl<'a, S: StateMachine> Drill<'a, S> {
 
     /// Goes on for this time, and then until each healthy node has acknowledged a new write.
     async fn hold_within(&mut self, time: Duration, pause_max: Duration) {
-        let (segments, end) = (self.segments(), self.world.now() + time);
+        let (segments, bases, end) = (self.segments(), self.bases(), self.world.now() + time);
         while !self.healthy().into_iter().all(|id| self.callers.has_written_since(id, end)) {
-            // The promise counts one sync for a write, and a roll comes on top.
-            let has_rolled = !self.shared.sync.is_zero() && self.segments() != segments;
-            let syncs = if has_rolled { SYNCS_PER_ROLL } else { 0 };
+            // The promise counts one sync for a write, and the log's own work comes on top.
+            let syncs = if self.shared.sync.is_zero() {
+                0
+            } else if self.segments() != segments {
+                SYNCS_PER_ROLL
+            } else if self.bases() != bases {
+                SYNCS_PER_COMPACTION
+            } else {
+                0
+            };
             self.step(pause_max + syncs * self.shared.sync).await;
         }
     }
@@ -263,6 +274,12 @@ impl<'a, S: StateMachine> Drill<'a, S> {
     fn segments(&self) -> Vec<String> {
         let files = self.healthy().into_iter().flat_map(|id| self.group.machine(id).disk().names());
         files.filter(|name| name.contains("segment-")).collect()
+    }
+
+    /// Where the healthy nodes' logs begin.
+    fn bases(&self) -> Vec<LogIndex> {
+        let statuses = self.healthy().into_iter().filter_map(|id| self.group.status(id));
+        statuses.map(|it| it.raft.base.index).collect()
     }
 
     async fn step(&mut self, pause_max: Duration) {
