@@ -15,7 +15,7 @@ use std::time::Duration;
 /// 3. Steady slowness that all nodes share costs no new term later than
 ///    [10 s + 10 *d*](Self::settling_time) after it began.
 ///
-/// The syncs with which a log begins or deletes a segment come on top of the pauses.
+/// The syncs with which a log compacts, or begins or deletes a segment, come on top of the pauses.
 #[doc(alias("liveness", "availability"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -9,7 +9,7 @@
 //! | pauses while all nodes hang, or while the leader is down beside a laggard | no majority has a *d* of at most 2 s |
 //! | beside a follower's trouble, a pause of 3 *d* on top of the second | a write takes that long without the trouble: it may be forwarded, and waits for the sync in progress |
 //! | five more syncs in any pause, once a healthy node has begun or deleted a segment | *d* has one sync. A new segment needs those of its header, its name and the old one's seal, and deleting needs two |
-//! | otherwise two more, once a healthy node has compacted its log | that takes a sync, which a write can meet at the leader and again at a follower |
+//! | otherwise two more, once a healthy node has compacted its log | that can take a sync. Group commit can hold a write back for the leader's, before it meets a follower's |
 //! | no lasting slowness at all nodes in the runs of hosts and of priorities, and only one write in two round trips of their leader | their segments, budgets and queues are far below the defaults |
 
 mod callers;

@@ -110,7 +110,7 @@ impl<'a, S: StateMachine> Callers<'a, S> {
     }
 
     pub(super) fn visit(&mut self, id: NodeId) {
-        self.callers.entry(id).or_default();
+        self.callers.entry(id).or_default().skips_turn = false;
     }
 
     pub(super) fn leave(&mut self, id: NodeId) {
