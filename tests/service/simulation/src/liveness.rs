@@ -89,7 +89,12 @@ impl Check<'_> {
     async fn hold(&self) -> Result<End, Violation> {
         let (world, callers) = (&self.site.world, &self.callers.all);
         let (mut pauses, mut total) = (Pauses::since(world.now()), 0);
+        let voter_sets = self.cluster.voter_sets();
         loop {
+            assert!(
+                self.cluster.voter_sets().iter().all(|voters| voter_sets.contains(voters)),
+                "the operator begins no change of the voters during this check"
+            );
             let slowness =
                 self.leader().map_or(Some(Duration::ZERO), |it| self.slowest_round_trip(&it));
             let Some(promise) = slowness.and_then(|it| promise_with(self.cluster, it)) else {

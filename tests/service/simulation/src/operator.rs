@@ -311,7 +311,7 @@ impl Operator {
 
     /// Waits until the next step of a procedure may begin. Returns whether it may replace a node.
     async fn may_continue(&self, cluster: &Cluster) -> bool {
-        self.site.world.until(|| !self.is_frozen.get()).await;
+        self.wait_while_frozen().await;
         let is_whole = cluster.members.borrow().iter().all(|it| it.impostors.get() == 0);
         is_whole && self.site.has_free_addresses()
     }
@@ -398,6 +398,8 @@ impl Operator {
     async fn repeat_change(&self, cluster: &Cluster, next: Servers, line: &str) {
         let sound: Servers = next.iter().filter(|it| it.is_sound.get()).cloned().collect();
         assert!(is_majority(&sound, &next), "the operator never gives up the majority");
+        // The checks choose their majorities and minorities by the voters as they are.
+        self.wait_while_frozen().await;
         cluster.next_members.replace(Some(next));
         while !self.try_command(cluster, line).await {
             self.site.sleep_random(100..=2000).await;
@@ -442,6 +444,10 @@ impl Operator {
 
     async fn pause(&self, millis: std::ops::RangeInclusive<u64>) {
         self.site.sleep_random(millis).await;
+        self.wait_while_frozen().await;
+    }
+
+    async fn wait_while_frozen(&self) {
         self.site.world.until(|| !self.is_frozen.get()).await;
     }
 }
