@@ -98,10 +98,12 @@ fn check(holds: bool, why: impl FnOnce() -> String) -> Result<(), String> {
 
 /// Restores a moment of the past, which must do no harm.
 fn go_back(world: &mut World) -> Result<String, String> {
-    let point = Point::Index(world.rng.u64(2..=world.log.len() as u64));
+    let start = world.rng.u64(2..=world.log.len() as u64);
+    let point = Point::Index(start);
     let Ok(Ending::Restored(_)) = run(world, Goal::At { point, mistake: None }, false) else {
         return Ok("at: refused".to_owned());
     };
+    world.seals_before_restore.forget_gone_after(start);
     let (before, after) = (&world.replaced, list(&world.state).expect("it is restored"));
     let mut found = harms(before.as_ref(), &after, &world.seals_before_restore);
     found.retain(|it| !matches!(it.0, Kind::Loss | Kind::SeasonLost));
@@ -161,6 +163,9 @@ fn undo(world: &mut World, forces: bool) -> Result<String, String> {
         if !mistake.contains(index) && !inherited.contains(index) {
             inherited.extend(undone);
         }
+    }
+    if let Some(first) = inherited.union(&mistake).next() {
+        world.seals_before_restore.forget_gone_after(first - 1);
     }
     let is_restored = matches!(ending, Ok(Ending::Restored(_)));
     let mut plain = replay_without(
@@ -229,7 +234,7 @@ fn check_named(
     for (kind, season) in harms(old, &new, seals) {
         let names_it = |(of, line): &(Kind, String)| *of == kind && line.contains(&season);
         if kind == Kind::Harm(Harm::SealChanged) && !named.iter().any(names_it) {
-            silent.insert(kind);
+            return Err(format!("the seal of {season} was forced, and is not among\n{named:?}"));
         }
     }
     check(silent.is_empty(), || format!("{silent:?} was forced, and is not among\n{named:?}"))

@@ -91,16 +91,31 @@ pub(super) fn list(state: &Leaderboard) -> Option<Listing> {
 /// The seals that the cluster has made.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Seals {
-    latest: BTreeMap<String, Option<u128>>,
+    /// By their seasons, each with the last entry after which the board had it.
+    latest: BTreeMap<String, (u128, u64)>,
     all: BTreeSet<u128>,
 }
 
 impl Seals {
-    pub(super) fn note<'a>(&mut self, seasons: impl Iterator<Item = (&'a str, Option<u128>)>) {
+    /// Notes the seasons that the board has after this entry.
+    pub(super) fn note<'a>(
+        &mut self,
+        index: u64,
+        seasons: impl Iterator<Item = (&'a str, Option<u128>)>,
+    ) {
         for (name, seal) in seasons {
-            self.latest.insert(name.to_owned(), seal);
+            match seal {
+                Some(seal) => self.latest.insert(name.to_owned(), (seal, index)),
+                None => self.latest.remove(name),
+            };
             self.all.extend(seal);
         }
+    }
+
+    /// Forgets the seals that were gone after this entry, with their board or their season. A restore
+    /// that leaves out only later entries cannot change them, even if it has a season of that name.
+    pub(super) fn forget_gone_after(&mut self, start: u64) {
+        self.latest.retain(|_, (_, last_seen)| start <= *last_seen);
     }
 }
 
@@ -112,7 +127,7 @@ pub(super) fn harms(
 ) -> BTreeSet<(Kind, String)> {
     let mut found = old.map(|old| harms_to_rows_and_rules(old, new)).unwrap_or_default();
     for (name, ranking) in &new.rankings {
-        if seals.latest.get(name).is_some_and(|it| it.is_some() && *it != ranking.seal) {
+        if seals.latest.get(name).is_some_and(|(seal, _)| Some(*seal) != ranking.seal) {
             found.insert((Kind::Harm(Harm::SealChanged), name.clone()));
         } else if ranking.seal.is_some_and(|it| !seals.all.contains(&it)) && ranking.has_ranks() {
             found.insert((Kind::Harm(Harm::SealUnreviewed), name.clone()));
