@@ -312,13 +312,14 @@ impl Operator {
     /// Waits until the next step of a procedure may begin. Returns whether it may replace a node.
     async fn may_continue(&self, cluster: &Cluster) -> bool {
         self.wait_while_frozen().await;
-        let is_whole = cluster.members.borrow().iter().all(|it| it.impostors.get() == 0);
-        is_whole && self.site.has_free_addresses()
+        !has_impostor(cluster) && self.site.has_free_addresses()
     }
 
     pub(crate) async fn migrate_node(&self, cluster: &Cluster, old: &Rc<Server>) {
         if self.may_continue(cluster).await {
             self.provision_and_add_node(cluster, None).await;
+            // A stranger could otherwise have half of the addresses that remain.
+            self.site.world.until(|| !self.is_frozen.get() && !has_impostor(cluster)).await;
             self.remove_member(cluster, old).await;
             self.decommission(old);
         }
@@ -450,4 +451,8 @@ impl Operator {
     async fn wait_while_frozen(&self) {
         self.site.world.until(|| !self.is_frozen.get()).await;
     }
+}
+
+fn has_impostor(cluster: &Cluster) -> bool {
+    cluster.members.borrow().iter().any(|it| it.impostors.get() > 0)
 }
