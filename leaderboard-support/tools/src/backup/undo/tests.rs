@@ -103,7 +103,7 @@ fn go_back(world: &mut World) -> Result<String, String> {
     let Ok(Ending::Restored(_)) = run(world, Goal::At { point, mistake: None }, false) else {
         return Ok("at: refused".to_owned());
     };
-    world.seals_before_restore.forget_gone_after(start);
+    world.seals_before_restore.forget_gone_by(start);
     let (before, after) = (&world.replaced, list(&world.state).expect("it is restored"));
     let mut found = harms(before.as_ref(), &after, &world.seals_before_restore);
     found.retain(|it| !matches!(it.0, Kind::Loss | Kind::SeasonLost));
@@ -164,9 +164,8 @@ fn undo(world: &mut World, forces: bool) -> Result<String, String> {
             inherited.extend(undone);
         }
     }
-    if let Some(first) = inherited.union(&mistake).next() {
-        world.seals_before_restore.forget_gone_after(first - 1);
-    }
+    let start = last_common_entry(world, &inherited, &mistake);
+    world.seals_before_restore.forget_gone_by(start);
     let is_restored = matches!(ending, Ok(Ending::Restored(_)));
     let mut plain = replay_without(
         &world.log[..world.log.len() - usize::from(is_restored)],
@@ -198,7 +197,11 @@ fn undo(world: &mut World, forces: bool) -> Result<String, String> {
                 .map(|()| "needless".to_owned())
         }
         Ok(Ending::Refused(conflicts)) => {
-            let found = plain.possible_conflicts(list(&world.state).as_ref(), &world.seals);
+            // The command may begin earlier than it must, and then heeds older seals too.
+            let (live, mut seals) = (list(&world.state), world.seals.clone());
+            let mut found = plain.possible_conflicts(live.as_ref(), &seals);
+            seals.forget_gone_by(start);
+            found.extend(plain.possible_conflicts(live.as_ref(), &seals));
             // After a refusal, the second run is on a course that no plain replay takes.
             let is_true = |kind| plain.has_refusal || found.contains(&kind);
             let first = conflicts.kinds().next().expect("it is a reason");
@@ -210,6 +213,21 @@ fn undo(world: &mut World, forces: bool) -> Result<String, String> {
         }
     };
     outcome.map_err(|why| format!("{said}: {why}"))
+}
+
+/// The entry up to which the board is the same with and without the mistake; 0 if that has no effect.
+fn last_common_entry(world: &World, inherited: &BTreeSet<u64>, mistake: &BTreeSet<u64>) -> u64 {
+    let first_effect = |entries: &BTreeSet<u64>| {
+        entries.iter().copied().find(|index| world.log[*index as usize - 1].outcome_counts())
+    };
+    let Some(mut first) = first_effect(mistake) else { return 0 };
+    // An undo that comes after the mistake stays in force, and may reach further back.
+    for (index, undone) in world.undos.iter().rev() {
+        if first < *index && !mistake.contains(index) && !inherited.contains(index) {
+            first = first.min(first_effect(undone).unwrap_or(first));
+        }
+    }
+    first - 1
 }
 
 /// The conflicts that the command has named or counted.

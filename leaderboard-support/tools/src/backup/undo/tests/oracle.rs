@@ -112,9 +112,9 @@ impl Seals {
         }
     }
 
-    /// Forgets the seals that were gone after this entry, with their board or their season. A restore
-    /// that leaves out only later entries cannot change them, even if it has a season of that name.
-    pub(super) fn forget_gone_after(&mut self, start: u64) {
+    /// Forgets the seals that had already gone by this entry, with their board or their season. A
+    /// restore that differs only after it cannot change them, even if it has a season of that name.
+    pub(super) fn forget_gone_by(&mut self, start: u64) {
         self.latest.retain(|_, (_, last_seen)| start <= *last_seen);
     }
 }

@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 
 use futures_util::FutureExt as _;
 use leaderboard_app_state::board::Submission;
-use leaderboard_app_state::model::{Action, Command, Presence, RulesChange, Version};
+use leaderboard_app_state::model::{Action, Command, Presence, RulesChange, SeasonAction, Version};
 use leaderboard_app_state::rules::{Operator, SeasonName};
 use leaderboard_app_state::types::Score;
 
@@ -120,6 +120,25 @@ fn undo_of_hiding_before_seal_blames_no_hiding_after_it() {
         panic!("the seal changes:\n{world}");
     };
     assert!(!conflicts.to_string().contains("would be ranked"), "{conflicts}");
+}
+
+#[test]
+fn undo_heeds_seal_of_deleted_board_only_with_its_deletion() {
+    let mut world = World::scripted(best_scores());
+    set_rules(&mut world, "spring", None);
+    let score = append(&mut world, submit("ann", 9));
+    for action in [SeasonAction::End, SeasonAction::Seal] {
+        append(&mut world, Action::ChangeSeason { board: "b", season: "spring", action });
+    }
+    let deletion = append(&mut world, Action::DeleteBoard { board: "b" });
+    assert_refused(&mut world, &[score, deletion], "seals would change or go: spring");
+
+    let rules = best_scores();
+    append(&mut world, Action::SetBoard { board: "b", presence: Presence::Absent, rules });
+    set_rules(&mut world, "spring", None);
+    let mistake = append(&mut world, submit("bea", 1));
+    let ending = run(&mut world, undo(&[mistake]), false);
+    assert!(matches!(ending, Ok(Ending::Restored(_))), "{world}");
 }
 
 fn set_rules(world: &mut World, season: &str, seasons_kept: Option<u16>) -> u64 {
