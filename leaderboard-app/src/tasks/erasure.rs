@@ -11,8 +11,11 @@ use std::{fs, io};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::model::{Action, Command};
 use raft_env::durable;
-use raft_grpc::{Consistency, LogIndex, RaftHandle, ReadError, SnapshotId};
+use raft_grpc::{
+    Consistency, LogIndex, NotApplied, ProposeError, RaftHandle, ReadError, SnapshotId, Unknown,
+};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// How often the node looks for removed persons. `docs/protection.md` promises twice this time,
 /// because an attempt may fail.
@@ -20,6 +23,9 @@ const INTERVAL: Duration = Duration::from_secs(12 * 60 * 60);
 
 /// The time limit of each step: a snapshot of millions of players takes a while.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+/// The wait before a refused request is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// For how long after a purge the log in memory is still served, so that a backup gets no gap.
 const BACKUP_GRACE: Duration = Duration::from_secs(30);
@@ -109,9 +115,10 @@ impl Erasure {
         };
         // It needs a newer entry, and this one changes nothing.
         let turn = Command::from(Action::Turn).encode(version);
-        let entry = raft.propose_within(turn, timeout).await.map_err(error_text)?;
-        let applied = Consistency::AtLeast(entry.position.index);
-        drop(raft.read_within(applied, timeout).await.map_err(error_text)?);
+        let propose = |within| raft.propose_within(turn.clone(), within);
+        let entry = retry(timeout, propose, is_momentary).await?;
+        let read = |within| raft.read_within(Consistency::AtLeast(entry.position.index), within);
+        drop(retry(timeout, read, |error| *error == ReadError::Busy).await?);
         let snapshot = raft.snapshot(timeout).await.map_err(error_text)?;
         raft.forget(timeout).await.map_err(error_text)?;
         let withheld = Arc::clone(&self.withheld);
@@ -137,6 +144,32 @@ impl Erasure {
             .map_err(error_text)?
             .map_err(error_text)
     }
+}
+
+/// Repeats an idempotent request within a time limit, because the next purge is half a day away.
+async fn retry<T, E: Display, F: Future<Output = Result<T, E>>>(
+    timeout: Duration,
+    request: impl Fn(Duration) -> F,
+    should_retry: impl Fn(&E) -> bool,
+) -> Result<T, String> {
+    let begun = Instant::now();
+    let remaining = || timeout.saturating_sub(begun.elapsed());
+    loop {
+        match request(remaining()).await {
+            Err(error) if should_retry(&error) && remaining() > RETRY_PAUSE => {}
+            answer => return answer.map_err(error_text),
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Whether the cause is overload or a failover, which pass without an operator.
+const fn is_momentary(error: &ProposeError) -> bool {
+    matches!(
+        error,
+        ProposeError::NotApplied(NotApplied::Busy | NotApplied::Superseded)
+            | ProposeError::Unknown(Unknown::ConnectionLost | Unknown::LeadershipLost)
+    )
 }
 
 /// Deletes `snapshot-….broken` and `segment-….broken`. Fails if one stays.

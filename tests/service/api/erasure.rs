@@ -1,7 +1,7 @@
 //! Erases a person in random histories, and searches the bytes of every disk and every answer for the
 //! name. The times are those of the table in `docs/protection.md`.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use fastrand::Rng;
@@ -250,4 +250,57 @@ async fn erase_and_search(world: World, seed: u64) {
 #[ignore = "slow: left to the gate"]
 fn erased_name_leaves_every_disk_and_answer_in_its_time() {
     run_seeds(6, |seed| World::run(seed, async |world| erase_and_search(world, seed).await));
+}
+
+/// A cluster that has just erased a person.
+async fn studio_with_erasure(world: World) -> Studio {
+    let studio = Studio::new(world);
+    studio.command("status --wait 30s").await;
+    studio.world.sleep(Duration::from_secs(2)).await;
+    studio.send("POST /add_vote".to_owned(), json!({ "player": MARK })).await.unwrap();
+    studio.send(format!("DELETE /v1/players/{MARK}"), json!(null)).await.unwrap();
+    studio.command("status --wait 30s").await;
+    studio
+}
+
+async fn vote_at(node: IpAddr, times: u32) {
+    let to = Endpoint(SocketAddr::new(node, 80));
+    let headers = [("content-type", "application/json")];
+    for _ in 0..times {
+        to.send("POST", "/add_vote", &headers, json!({ "player": "other" }).to_string()).await;
+    }
+}
+
+async fn assert_purges(studio: &Studio, node: &Machine) {
+    assert!(!marked_files(node).is_empty(), "the search sees into the log");
+    studio.run(&format!("snapshot --endpoints {}:80", node.ip())).await;
+    assert_eq!(marked_files(node), [] as [String; 0]);
+}
+
+#[test]
+fn purge_during_failover_succeeds() {
+    // The same seed elects the same leader, so one of these runs pauses it.
+    for paused in 0..3 {
+        World::run(1, async |world| {
+            let studio = studio_with_erasure(world).await;
+            let node = &studio.nodes[(paused + 1) % 3];
+            // Only on an open connection to the leader can a command be in doubt.
+            studio.front.spawn(vote_at(node.ip(), 1)).await.unwrap();
+            studio.nodes[paused].pause();
+            assert_purges(&studio, node).await;
+        });
+    }
+}
+
+#[test]
+fn purge_during_overload_succeeds() {
+    World::run(1, async |world| {
+        world.set_knob("queued proposals", 1);
+        let studio = studio_with_erasure(world).await;
+        for node in &studio.nodes {
+            drop(studio.front.spawn(vote_at(node.ip(), 40)));
+        }
+        futures_util::future::join_all(studio.nodes.iter().map(|it| assert_purges(&studio, it)))
+            .await;
+    });
 }
