@@ -312,21 +312,24 @@ impl Operator {
     /// Waits until the next step of a procedure may begin. Returns whether it may replace a node.
     async fn may_continue(&self, cluster: &Cluster) -> bool {
         self.wait_while_frozen().await;
-        !has_impostor(cluster) && self.site.has_free_addresses()
+        let is_whole = cluster.members.borrow().iter().all(|it| it.impostors.get() == 0);
+        is_whole && self.site.has_free_addresses()
     }
 
     pub(crate) async fn migrate_node(&self, cluster: &Cluster, old: &Rc<Server>) {
         if self.may_continue(cluster).await {
             self.provision_and_add_node(cluster, None).await;
-            // A stranger could otherwise have half of the addresses that remain.
-            self.site.world.until(|| !self.is_frozen.get() && !has_impostor(cluster)).await;
             self.remove_member(cluster, old).await;
             self.decommission(old);
         }
     }
 
     pub(crate) async fn remove_member(&self, cluster: &Cluster, node: &Rc<Server>) {
-        let rest = cluster.members.borrow().iter().filter(|it| *it != node).cloned().collect();
+        let rest: Servers =
+            cluster.members.borrow().iter().filter(|it| *it != node).cloned().collect();
+        // A balancer cannot know its cluster if strangers have half of its addresses.
+        let impostors = || rest.iter().filter(|it| it.impostors.get() > 0).count();
+        self.site.world.until(|| !self.is_frozen.get() && 2 * impostors() < rest.len()).await;
         self.change_voters(cluster, rest, &format!("members remove {}", node.id)).await;
     }
 
@@ -451,8 +454,4 @@ impl Operator {
     async fn wait_while_frozen(&self) {
         self.site.world.until(|| !self.is_frozen.get()).await;
     }
-}
-
-fn has_impostor(cluster: &Cluster) -> bool {
-    cluster.members.borrow().iter().any(|it| it.impostors.get() > 0)
 }
