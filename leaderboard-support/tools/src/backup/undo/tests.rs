@@ -154,6 +154,7 @@ fn undo(world: &mut World, forces: bool) -> Result<String, String> {
     let Some((goal, mut mistake)) = draw_mistake(world) else { return Ok("no mistake".to_owned()) };
     let (said, attempts_before) = (format!("{goal:?}"), world.begins);
     let is_last = matches!(goal, Goal::Last);
+    let last_before = world.log.len() as u64;
     let ending = run(world, goal, forces);
     if is_last {
         mistake = last_deletion(world).into_iter().collect(); // There may be a later one by now.
@@ -164,7 +165,7 @@ fn undo(world: &mut World, forces: bool) -> Result<String, String> {
             inherited.extend(undone);
         }
     }
-    let start = last_common_entry(world, &inherited, &mistake);
+    let start = last_common_entry(world, &inherited, &mistake).unwrap_or(last_before);
     world.seals_before_restore.forget_gone_by(start);
     let is_restored = matches!(ending, Ok(Ending::Restored(_)));
     let mut plain = replay_without(
@@ -215,19 +216,27 @@ fn undo(world: &mut World, forces: bool) -> Result<String, String> {
     outcome.map_err(|why| format!("{said}: {why}"))
 }
 
-/// The entry up to which the board is the same with and without the mistake; 0 if that has no effect.
-fn last_common_entry(world: &World, inherited: &BTreeSet<u64>, mistake: &BTreeSet<u64>) -> u64 {
-    let first_effect = |entries: &BTreeSet<u64>| {
-        entries.iter().copied().find(|index| world.log[*index as usize - 1].outcome_counts())
+/// The entry up to which the board is the same with and without the mistake, if that has an effect.
+fn last_common_entry(
+    world: &World,
+    inherited: &BTreeSet<u64>,
+    mistake: &BTreeSet<u64>,
+) -> Option<u64> {
+    // A removal holds even if it was refused because the board was gone.
+    let has_effect = |it: &Decided| {
+        it.outcome_counts() || matches!(it.logged().command.action, Action::RemovePlayer { .. })
     };
-    let Some(mut first) = first_effect(mistake) else { return 0 };
+    let first_effect = |entries: &BTreeSet<u64>| {
+        entries.iter().copied().find(|index| has_effect(&world.log[*index as usize - 1]))
+    };
+    let mut first = first_effect(mistake)?;
     // An undo that comes after the mistake stays in force, and may reach further back.
     for (index, undone) in world.undos.iter().rev() {
         if first < *index && !mistake.contains(index) && !inherited.contains(index) {
             first = first.min(first_effect(undone).unwrap_or(first));
         }
     }
-    first - 1
+    Some(first - 1)
 }
 
 /// The conflicts that the command has named or counted.

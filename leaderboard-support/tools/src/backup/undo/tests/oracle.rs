@@ -40,12 +40,6 @@ pub(super) struct Row {
     rest: String,
 }
 
-impl Listing {
-    pub(super) fn seals(&self) -> impl Iterator<Item = (&str, Option<u128>)> {
-        self.rankings.iter().map(|(name, it)| (&**name, it.seal))
-    }
-}
-
 impl fmt::Debug for Listing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", Value::from(self.rules.clone()))?;
@@ -91,9 +85,17 @@ pub(super) fn list(state: &Leaderboard) -> Option<Listing> {
 /// The seals that the cluster has made.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Seals {
-    /// By their seasons, each with the last entry after which the board had it.
-    latest: BTreeMap<String, (u128, u64)>,
+    /// By their seasons.
+    latest: BTreeMap<String, Seal>,
     all: BTreeSet<u128>,
+}
+
+#[derive(Clone, Debug)]
+struct Seal {
+    digest: u128,
+    /// The last entry after which the board had it.
+    last_seen: u64,
+    is_deleted: bool,
 }
 
 impl Seals {
@@ -104,18 +106,28 @@ impl Seals {
         seasons: impl Iterator<Item = (&'a str, Option<u128>)>,
     ) {
         for (name, seal) in seasons {
-            match seal {
-                Some(seal) => self.latest.insert(name.to_owned(), (seal, index)),
-                None => self.latest.remove(name),
-            };
-            self.all.extend(seal);
+            if let Some(digest) = seal {
+                let seal = Seal { digest, last_seen: index, is_deleted: false };
+                self.latest.insert(name.to_owned(), seal);
+                self.all.insert(digest);
+            } else if self.latest.get(name).is_some_and(|it| !it.is_deleted) {
+                self.latest.remove(name); // It was reopened.
+            }
+        }
+    }
+
+    /// Notes the board that this entry deletes. A new board of its name reopens none of its seasons.
+    pub(super) fn note_deletion(&mut self, index: u64, board: &Listing) {
+        self.note(index - 1, board.rankings.iter().map(|(name, it)| (&**name, it.seal)));
+        for seal in self.latest.values_mut() {
+            seal.is_deleted = true;
         }
     }
 
     /// Forgets the seals that had already gone by this entry, with their board or their season. A
     /// restore that differs only after it cannot change them, even if it has a season of that name.
     pub(super) fn forget_gone_by(&mut self, start: u64) {
-        self.latest.retain(|_, (_, last_seen)| start <= *last_seen);
+        self.latest.retain(|_, seal| start <= seal.last_seen);
     }
 }
 
@@ -127,7 +139,7 @@ pub(super) fn harms(
 ) -> BTreeSet<(Kind, String)> {
     let mut found = old.map(|old| harms_to_rows_and_rules(old, new)).unwrap_or_default();
     for (name, ranking) in &new.rankings {
-        if seals.latest.get(name).is_some_and(|(seal, _)| Some(*seal) != ranking.seal) {
+        if seals.latest.get(name).is_some_and(|it| Some(it.digest) != ranking.seal) {
             found.insert((Kind::Harm(Harm::SealChanged), name.clone()));
         } else if ranking.seal.is_some_and(|it| !seals.all.contains(&it)) && ranking.has_ranks() {
             found.insert((Kind::Harm(Harm::SealUnreviewed), name.clone()));

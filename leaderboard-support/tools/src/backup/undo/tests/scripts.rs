@@ -136,6 +136,7 @@ fn undo_heeds_seal_of_deleted_board_only_with_its_deletion() {
     let rules = best_scores();
     append(&mut world, Action::SetBoard { board: "b", presence: Presence::Absent, rules });
     set_rules(&mut world, "spring", None);
+    assert_refused(&mut world, &[score, deletion], "seals would change or go: spring");
     let mistake = append(&mut world, submit("bea", 1));
     let ending = run(&mut world, undo(&[mistake]), false);
     assert!(matches!(ending, Ok(Ending::Restored(_))), "{world}");

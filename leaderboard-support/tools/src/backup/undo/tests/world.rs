@@ -203,7 +203,9 @@ impl World {
         let before = deletes.then(|| list(&self.turned())).flatten();
         let response = apply(&mut self.state, id, bytes.clone());
         let deleted = before.filter(|_| self.state.board(&board()).is_none());
-        deleted.iter().for_each(|it| self.seals.note(id.index - 1, it.seals()));
+        if let Some(deleted) = &deleted {
+            self.seals.note_deletion(id.index, deleted);
+        }
         self.seals.note(
             id.index,
             self.state
