@@ -168,7 +168,9 @@ const fn is_momentary(error: &ProposeError) -> bool {
     matches!(
         error,
         ProposeError::NotApplied(NotApplied::Busy | NotApplied::Superseded)
-            | ProposeError::Unknown(Unknown::ConnectionLost | Unknown::LeadershipLost)
+            | ProposeError::Unknown(
+                Unknown::ConnectionLost | Unknown::LeadershipLost | Unknown::ShuttingDown
+            )
     )
 }
 
