@@ -26,7 +26,7 @@ use crate::backup::archive::point::Point;
 use crate::exit::Failure;
 use crate::output::console::capture;
 use oracle::{Listing, Replayed, harms, list, replay_without};
-use world::{Decided, World, board};
+use world::{Decided, Undo, World, board};
 
 /// Enough to reach each rare outcome.
 const CASES: u64 = 400;
@@ -154,13 +154,14 @@ fn undo(world: &mut World, forces: bool) -> Result<String, String> {
     let Some((goal, mut mistake)) = draw_mistake(world) else { return Ok("no mistake".to_owned()) };
     let (said, attempts_before) = (format!("{goal:?}"), world.begins);
     let is_last = matches!(goal, Goal::Last);
+    let earliest = earliest_start(world, &goal);
     let last_before = world.log.len() as u64;
     let ending = run(world, goal, forces);
     if is_last {
         mistake = last_deletion(world).into_iter().collect(); // There may be a later one by now.
     }
     let mut inherited = BTreeSet::new();
-    for (index, undone) in world.undos.iter().rev() {
+    for Undo { index, undone, .. } in world.undos.iter().rev() {
         if !mistake.contains(index) && !inherited.contains(index) {
             inherited.extend(undone);
         }
@@ -182,7 +183,7 @@ fn undo(world: &mut World, forces: bool) -> Result<String, String> {
         Ok(Ending::Needless) if forces => Ok("needless".to_owned()),
         Ok(Ending::Restored(restored)) => {
             let (earlier, attempts) = (world.undos.len(), world.begins - attempts_before);
-            world.undos.push((restored.index, mistake));
+            world.undos.push(Undo { index: restored.index, undone: mistake, earliest });
             check_result(world, world.replaced.as_ref(), &plain, &restored.late, is_last).map(
                 |()| match (earlier, attempts) {
                     (_, 2..) => "restored at a later attempt".to_owned(),
@@ -200,6 +201,7 @@ fn undo(world: &mut World, forces: bool) -> Result<String, String> {
         Ok(Ending::Refused(conflicts)) => {
             // The command may begin earlier than it must, and then heeds older seals too.
             let (live, mut seals) = (list(&world.state), world.seals.clone());
+            seals.forget_gone_by(earliest);
             let mut found = plain.possible_conflicts(live.as_ref(), &seals);
             seals.forget_gone_by(start);
             found.extend(plain.possible_conflicts(live.as_ref(), &seals));
@@ -214,6 +216,18 @@ fn undo(world: &mut World, forces: bool) -> Result<String, String> {
         }
     };
     outcome.map_err(|why| format!("{said}: {why}"))
+}
+
+/// The earliest entry after which the command may begin its second run.
+fn earliest_start(world: &World, goal: &Goal) -> u64 {
+    let Goal::Undo(selection) = goal else { return 0 };
+    let mut start = selection.first().expect("it names an entry") - 1;
+    for undo in world.undos.iter().rev() {
+        if start < undo.index {
+            start = start.min(undo.earliest);
+        }
+    }
+    start
 }
 
 /// The entry up to which the board is the same with and without the mistake, if that has an effect.
@@ -231,7 +245,7 @@ fn last_common_entry(
     };
     let mut first = first_effect(mistake)?;
     // An undo that comes after the mistake stays in force, and may reach further back.
-    for (index, undone) in world.undos.iter().rev() {
+    for Undo { index, undone, .. } in world.undos.iter().rev() {
         if first < *index && !mistake.contains(index) && !inherited.contains(index) {
             first = first.min(first_effect(undone).unwrap_or(first));
         }

@@ -90,6 +90,14 @@ impl Decided {
     }
 }
 
+/// An undo that has counted.
+pub(super) struct Undo {
+    pub(super) index: u64,
+    pub(super) undone: BTreeSet<u64>,
+    /// It had no reason to look at the board as it was before this entry.
+    pub(super) earliest: u64,
+}
+
 pub(super) struct World {
     pub(super) rng: Rng,
     /// The kinds of actions that this case draws, so that some cases are calm.
@@ -100,8 +108,7 @@ pub(super) struct World {
     pub(super) log: Vec<Decided>,
     pub(super) now: u64,
     disk: SimDisk,
-    /// The undos that have counted, each with its entries.
-    pub(super) undos: Vec<(u64, BTreeSet<u64>)>,
+    pub(super) undos: Vec<Undo>,
     pub(super) seals: Seals,
     pub(super) seals_before_restore: Seals,
     /// The board before the last restore.
