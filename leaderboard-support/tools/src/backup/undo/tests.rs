@@ -201,7 +201,10 @@ fn undo(world: &mut World, forces: bool) -> Result<String, String> {
         Ok(Ending::Refused(conflicts)) => {
             // The command may begin earlier than it must, and then heeds older seals too.
             let (live, mut seals) = (list(&world.state), world.seals.clone());
-            seals.forget_gone_by(earliest);
+            // For the last board, it begins at the end of the archive, which may be anywhere.
+            if !is_last {
+                seals.forget_gone_by(earliest);
+            }
             let mut found = plain.possible_conflicts(live.as_ref(), &seals);
             seals.forget_gone_by(start);
             found.extend(plain.possible_conflicts(live.as_ref(), &seals));
@@ -218,10 +221,13 @@ fn undo(world: &mut World, forces: bool) -> Result<String, String> {
     outcome.map_err(|why| format!("{said}: {why}"))
 }
 
-/// The earliest entry after which the command may begin its second run.
+/// The earliest entry that the record of this undo may name as the start of its second run.
 fn earliest_start(world: &World, goal: &Goal) -> u64 {
-    let Goal::Undo(selection) = goal else { return 0 };
-    let mut start = selection.first().expect("it names an entry") - 1;
+    let first = match goal {
+        Goal::Undo(selection) => selection.first(),
+        _ => last_deletion(world),
+    };
+    let mut start = first.expect("a goal means an entry") - 1;
     for undo in world.undos.iter().rev() {
         if start < undo.index {
             start = start.min(undo.earliest);
