@@ -74,6 +74,12 @@ impl Rerun {
 
     /// Leaves out an entry that the first run has just applied. Its time passes all the same.
     pub fn skip(&mut self, first: &Leaderboard, entry: EntryId) {
+        self.pass_time(first, entry);
+    }
+
+    /// Ends the seasons that are over. The leader logs no `Turn` for a board that only the second run has,
+    /// so each entry must do that, also one that concerns no board.
+    fn pass_time(&mut self, first: &Leaderboard, entry: EntryId) {
         let by = self.context(first, entry);
         // A season that is over ends at the first entry that concerns its board. Both runs must end it
         // at the same entry, so the second waits for the first.
@@ -113,6 +119,7 @@ impl Rerun {
             && !matches!(action, Action::SetScore { .. })
             && !self.state.condition_holds(command);
         let (outcome, mut conflicts) = self.redo(&action, *version, by);
+        self.pass_time(first, entry);
         if condition_fails {
             conflicts.push(Conflict::of_action(Harm::Conditional, &action));
         }

@@ -4,11 +4,12 @@ use std::num::NonZeroU64;
 
 use futures_util::FutureExt as _;
 use leaderboard_app_state::board::Submission;
+use leaderboard_app_state::calendar::Window;
 use leaderboard_app_state::model::{Action, Command, Presence, RulesChange, SeasonAction, Version};
 use leaderboard_app_state::rules::{Operator, SeasonName};
 use leaderboard_app_state::types::Score;
 
-use super::world::{VERSION_7, World, board};
+use super::world::{DAY, VERSION_7, World, board, zone};
 use super::{Ending, Goal, Point, Request, Runs, Selection, run, run_with_output};
 
 fn submit(player: &str, score: i64) -> Action<'_> {
@@ -221,6 +222,33 @@ fn restore_of_past_takes_repeated_hiding_for_no_unhiding() {
     world.propose(request).unwrap();
     let ending = run(&mut world, Goal::At { point, mistake: None }, false);
     assert!(matches!(ending, Ok(Ending::Restored(_))), "{world}");
+}
+
+#[test]
+fn restore_after_day_with_any_one_entry_has_season_of_that_day() {
+    for only_entry in [
+        Action::Note { text: "note" },
+        Action::RenewZone { zone: zone(120) },
+        Action::Ban { player: "bea", reason: None, keeps_scores: false },
+        Action::Unban { player: "cat" },
+        Action::HidePlayer { player: "ann", reason: "why" },
+        Action::RenamePlayer { player: "ann", to: "dan" },
+        Action::RemovePlayer { board: None, player: "ann" },
+    ] {
+        let mut rules = best_scores();
+        rules.basic.windows = Some([Window::Day].into_iter().collect());
+        let mut world = World::scripted(rules);
+        append(&mut world, Action::Vote { board: "other", player: "ann", delta: Score::default() });
+        append(&mut world, Action::Ban { player: "cat", reason: None, keeps_scores: false });
+        append(&mut world, Action::DeleteBoard { board: "b" });
+        world.now += DAY;
+        append(&mut world, only_entry);
+        world.now += DAY;
+
+        let ending = run(&mut world, Goal::Last, false);
+        assert!(matches!(ending, Ok(Ending::Restored(_))), "{world}");
+        assert_eq!(world.state.board(&board()).unwrap().seasons().count(), 3, "{world}");
+    }
 }
 
 #[test]

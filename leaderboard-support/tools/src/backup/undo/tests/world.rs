@@ -29,7 +29,7 @@ use crate::exit::Failure;
 
 const PLAYERS: [&str; 5] = ["ann", "bea", "cat", "dan", "eve"];
 const SEASONS: [&str; 3] = ["spring", "summer", "autumn"];
-const DAY: u64 = 86_400_000;
+pub(super) const DAY: u64 = 86_400_000;
 const KINDS: u8 = 24;
 
 pub(super) fn board() -> BoardId {
@@ -399,7 +399,7 @@ impl World {
     }
 }
 
-fn zone(minutes: i16) -> Zone {
+pub(super) fn zone(minutes: i16) -> Zone {
     Zone::new("Test/Zone", &[(Timestamp(0), minutes)]).unwrap()
 }
 
