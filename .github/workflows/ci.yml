@@ -22,6 +22,8 @@ jobs:
           apt-get update -q
           apt-get install -y -q --no-install-recommends ca-certificates curl gcc git libc6-dev
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # For the examples of the last release.
       - uses: dtolnay/rust-toolchain@stable
         with:
           components: clippy, rustfmt
