@@ -121,7 +121,7 @@ pub(crate) static FILES: &[StaticFile] = files! {
 mod tests {
     use std::collections::BTreeMap;
 
-    use leaderboard_app_http::model::Code;
+    use leaderboard_app_http::problem::Code;
 
     use super::*;
 

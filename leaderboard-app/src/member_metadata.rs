@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use leaderboard_app_state::model::Version;
+use leaderboard_app_state::version::Version;
 use raft_grpc::NodeConfig;
 
 /// The key of the HTTP address for clients.

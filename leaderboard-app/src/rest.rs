@@ -18,9 +18,8 @@ use leaderboard_app_http::headers::{
     COALESCE_BY, COALESCE_BY_VALUE, IDEMPOTENCY_REPLAYED, JOIN, RAFT_ADDRESS, RAFT_CLUSTER,
     RAFT_LEADER, RAFT_NODE, REQUEST_ID, SHARED_STREAM,
 };
-use leaderboard_app_http::model::{Caller, Requirement, Scope, Scopes};
 use leaderboard_app_http::protection::{
-    Guard, PlayerToken, Reservation, Usage, preflight_response,
+    Caller, Guard, PlayerToken, Requirement, Reservation, Scope, Scopes, Usage, preflight_response,
 };
 use leaderboard_app_http::{request_id, routes};
 use raft_grpc::NodeId;

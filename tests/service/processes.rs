@@ -104,11 +104,17 @@ fn stored_data_trials() -> Vec<Trial> {
         trial("release_0_1_1_directories_open_whole", |cluster, _| {
             Box::pin(released::directories_open_whole(cluster, "0.1.1"))
         }),
+        trial("release_0_1_1_directories_take_writes_with_a_voter_down", |cluster, _| {
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.1", 8))
+        }),
         trial("release_0_1_1_backup_restores_whole", |cluster, _| {
             Box::pin(released::backup_restores_whole(cluster, "0.1.1"))
         }),
         trial("release_0_1_2_directories_open_whole", |cluster, _| {
             Box::pin(released::directories_open_whole(cluster, "0.1.2"))
+        }),
+        trial("release_0_1_2_directories_take_writes_with_a_voter_down", |cluster, _| {
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.2", 8))
         }),
         trial("release_0_1_2_backup_restores_whole", |cluster, _| {
             Box::pin(released::backup_restores_whole(cluster, "0.1.2"))
@@ -124,6 +130,9 @@ fn stored_data_trials() -> Vec<Trial> {
         }),
         trial("release_0_1_3_directories_open_whole", |cluster, _| {
             Box::pin(released::directories_open_whole(cluster, "0.1.3"))
+        }),
+        trial("release_0_1_3_directories_take_writes_with_a_voter_down", |cluster, _| {
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.3", 7))
         }),
         trial("release_0_1_3_backup_restores_whole", |cluster, _| {
             Box::pin(released::backup_restores_whole(cluster, "0.1.3"))

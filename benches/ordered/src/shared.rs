@@ -6,7 +6,9 @@ use std::process::{self, Command as Process};
 
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Command, Presence, RulesChange, Version};
+use leaderboard_app_state::log::command::{Action, Command, Presence};
+use leaderboard_app_state::rules::RulesChange;
+use leaderboard_app_state::version::Version;
 use leaderboard_app_state::types::Score;
 use raft_state_machine::{AppliedEntry, LogIndex, LogPosition, Term, Timestamp};
 

@@ -12,7 +12,6 @@ use super::{Cli, Command, parse_with_definition, run_async};
 
 /// How an embedded command has ended.
 #[derive(Clone, Debug)]
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct Embedded {
     /// The exit code that the program would have.
@@ -24,7 +23,6 @@ pub struct Embedded {
 /// Runs a node, a balancer or a client command on the caller's runtime. `args` lacks the name of the
 /// program. It ignores `LEADERBOARD_…` variables, and leaves logging, signals and limits of the
 /// process alone. `shutdown` stops a node or a balancer; to stop another command, drop the future.
-#[doc(hidden)]
 pub async fn run_embedded(
     args: Vec<String>,
     shutdown: impl Future<Output = ()> + Send + 'static,

@@ -142,7 +142,7 @@ impl TopList {
         scores: Scores<'_>,
         wanted: &Subscription,
     ) -> Self {
-        let rows = scores.records_at(0).take(wanted.rows).map(|row| ListedPlayer {
+        let rows = scores.rows_at(0).take(wanted.rows).map(|row| ListedPlayer {
             player: row.name().map(str::to_owned),
             place: row.place,
             display_name: row.display_name.map(str::to_owned),

@@ -7,8 +7,10 @@ use hyper::body::Incoming;
 use leaderboard_app_http::body::{Body, Request, Response};
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_state::idempotency::IdempotencyKey;
-use leaderboard_app_state::model::{Action, Command, Logged, Version};
+use leaderboard_app_state::log::codec::Logged;
+use leaderboard_app_state::log::command::{Action, Command};
 use leaderboard_app_state::types::{Player, Score};
+use leaderboard_app_state::version::Version;
 
 use super::admin::operations;
 use super::boards::{rankings, votes};
@@ -72,7 +74,7 @@ async fn assert_vote_round_trips(request: Request) -> Result<Response, Problem> 
     let action = Action::Vote { board: "default", player: vote.player.as_str(), delta: vote.delta };
     let mut command = Command::from(action);
     command.key = writing.key.as_ref().map(IdempotencyKey::as_str);
-    for version in [Version::BASE, Version::NEWEST] {
+    for version in [Version::OLDEST_WRITTEN, Version::NEWEST] {
         let bytes = command.encode(version);
         assert_eq!(Logged::decode(&bytes).map(|it| it.command).as_ref(), Ok(&command));
     }

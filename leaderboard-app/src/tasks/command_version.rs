@@ -1,22 +1,25 @@
 //! The version of commands that the cluster writes. It is in the log, and only rises.
 //!
-//! The leader raises it to a version as soon as no member is known to run an older release, which
-//! would stop at that entry:
+//! No write comes before [`Version::OLDEST_WRITTEN`]: a node that finds the cluster below it raises it.
+//! The leader raises it further as soon as no member is known to run an older release, which would
+//! stop at that entry:
 //!
 //! | member | it has announced | holds the version back |
 //! |---|---|---|
 //! | any | that version, or a later one | no |
-//! | a voter, or connected | an older version | yes: going back stays possible |
-//! | a learner that is not connected | an older version | for [`GRACE`]: it may be restarting |
+//! | any | a version before the oldest written one | no: it cannot run beside this node |
+//! | a voter, or connected | another older version | yes: going back stays possible |
+//! | a learner that is not connected | another older version | for [`GRACE`]: it may be restarting |
 //! | connected, or not yet called | nothing | for [`GRACE`]: it is about to speak |
-//! | unreachable | nothing, or a version that cannot run beside this one | no |
+//! | unreachable | nothing | no |
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Command, Version};
+use leaderboard_app_state::log::command::{Action, Command};
+use leaderboard_app_state::version::Version;
 use raft_grpc::{Consistency, NodeId, NodeStatus, RaftHandle, ReadError, RoleKind};
 use tokio::sync::{SetOnce, watch};
 use tokio::time::{Instant, timeout};
@@ -52,25 +55,27 @@ impl CommandVersion {
         self.read(Consistency::Linearizable, within).await
     }
 
-    /// The same, but waits for a raise to `needed` that no member is known to prevent, as in a new cluster.
-    pub(crate) async fn after_pending_raise(
-        &self,
-        needed: Version,
-        within: Duration,
-    ) -> Result<Version, ReadError> {
-        let is_outdated =
-            |note: &str| member_metadata::command_version(note).is_some_and(|it| it < needed);
-        let wait = async {
-            loop {
-                let version = self.current(within).await?;
-                if version >= needed || self.raft.addresses().values().any(|it| is_outdated(&it.1))
-                {
-                    return Ok(version);
-                }
+    /// The version for a write. Raises the cluster to the oldest written one first, if it is below:
+    /// its state would ignore parts of the command.
+    pub(crate) async fn for_write(&self, within: Duration) -> Result<Version, ReadError> {
+        if self.at_least() < Version::OLDEST_WRITTEN {
+            // Boxed, because the future of every write would have this size.
+            let raising = Box::pin(timeout(within, self.reach_oldest_written(within)));
+            raising.await.unwrap_or(Err(ReadError::Timeout))?;
+        }
+        Ok(self.at_least())
+    }
+
+    /// Does not wait for the leader, whose release may let a member hold the version back.
+    async fn reach_oldest_written(&self, within: Duration) -> Result<(), ReadError> {
+        while self.current(within).await? < Version::OLDEST_WRITTEN {
+            self.wait_for_first_raise(within).await;
+            self.raise(Version::OLDEST_WRITTEN).await;
+            if self.at_least() < Version::OLDEST_WRITTEN {
                 tokio::time::sleep(INTERVAL).await;
             }
-        };
-        timeout(within, wait).await.unwrap_or(Err(ReadError::Timeout))
+        }
+        Ok(())
     }
 
     async fn read(&self, consistency: Consistency, within: Duration) -> Result<Version, ReadError> {
@@ -175,8 +180,9 @@ impl Holds {
     fn possible_version(&mut self, members: impl Iterator<Item = Member>, now: Instant) -> Version {
         let (before, mut possible) = (std::mem::take(&mut self.0), Version::NEWEST);
         for Member { id, is_voter, link, announced } in members {
-            match announced.filter(|version| *version >= Version::BASE) {
-                Some(version) if version >= Version::NEWEST => {}
+            match announced {
+                Some(version) if !(Version::OLDEST_WRITTEN..Version::NEWEST).contains(&version) => {
+                }
                 Some(version) if is_voter || link == Link::Connected => {
                     possible = possible.min(version);
                 }
@@ -185,7 +191,7 @@ impl Holds {
                     let since = before.get(&id).copied().unwrap_or(now);
                     self.0.insert(id, since);
                     if now - since < GRACE {
-                        possible = possible.min(version.unwrap_or(Version::BASE));
+                        possible = possible.min(version.unwrap_or(Version::OLDEST_WRITTEN));
                     }
                 }
             }
@@ -200,7 +206,7 @@ mod tests {
 
     #[test]
     fn member_holds_version_back_as_the_table_says() {
-        let (newest, previous) = (Some(Version::NEWEST), Some(Version::V6));
+        let (newest, previous) = (Some(Version::NEWEST), Some(Version::OLDEST_WRITTEN));
         for (is_voter, link, announced, at_first, after_grace) in [
             (true, Link::Connected, newest, false, false),
             (true, Link::Untried, newest, false, false),
@@ -212,12 +218,15 @@ mod tests {
             (true, Link::Unreachable, None, false, false),
             (false, Link::Unreachable, None, false, false),
             (true, Link::Unreachable, Some(Version::new(2)), false, false),
+            (true, Link::Unreachable, Some(Version::V6), false, false),
+            (true, Link::Untried, Some(Version::V6), false, false),
+            (true, Link::Connected, Some(Version::BASE), false, false),
         ] {
             let member = Member { id: NodeId::new(2).unwrap(), is_voter, link, announced };
             let (mut holds, now) = (Holds::default(), Instant::now());
             let possible =
                 [now, now + GRACE].map(|now| holds.possible_version([member].into_iter(), now));
-            let held_at = announced.unwrap_or(Version::BASE);
+            let held_at = announced.unwrap_or(Version::OLDEST_WRITTEN);
             let expected =
                 [at_first, after_grace].map(|holds| if holds { held_at } else { Version::NEWEST });
             assert_eq!(possible, expected, "{member:?}");

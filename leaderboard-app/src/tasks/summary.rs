@@ -6,7 +6,7 @@ use std::time::Duration;
 use leaderboard_app_state::agreement::Difference;
 use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::Version;
+use leaderboard_app_state::version::Version;
 use raft_grpc::{Consistency, LogPosition, RaftHandle};
 use tokio::sync::watch;
 

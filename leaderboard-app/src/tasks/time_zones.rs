@@ -7,7 +7,8 @@ use std::time::Duration;
 use jiff::tz::{Offset, TimeZoneDatabase};
 use leaderboard_app_state::board::Board;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Command, Zone};
+use leaderboard_app_state::log::command::{Action, Command};
+use leaderboard_app_state::zone::Zone;
 use raft_env::sim;
 use raft_grpc::{Consistency, RaftHandle, RoleKind, Timestamp};
 use tokio::sync::watch;
@@ -71,8 +72,10 @@ pub(crate) async fn renew_when_due(
 #[cfg(test)]
 mod tests {
     use leaderboard_app_state::calendar::Window;
-    use leaderboard_app_state::model::{Presence, RulesChange, Version};
+    use leaderboard_app_state::log::command::Presence;
+    use leaderboard_app_state::rules::RulesChange;
     use leaderboard_app_state::types::BoardId;
+    use leaderboard_app_state::version::Version;
     use raft_grpc::{AppliedEntry, LogIndex, LogPosition, Term};
 
     use super::*;
@@ -91,9 +94,11 @@ mod tests {
     #[test]
     fn days_in_a_zone_begin_at_local_midnight_all_year() {
         for name in ["Europe/Berlin", "America/Havana", "America/Santiago", "Australia/Lord_Howe"] {
-            let mut rules = RulesChange::default();
-            rules.basic.windows = Some([Window::Day].into_iter().collect());
-            rules.zone = Some(look_up(name, NEW_YEAR_2027));
+            let rules = RulesChange {
+                windows: Some([Window::Day].into_iter().collect()),
+                zone: Some(look_up(name, NEW_YEAR_2027)),
+                ..RulesChange::default()
+            };
             let set_up = [
                 Action::RaiseVersion,
                 Action::SetBoard { board: "default", presence: Presence::Present, rules },

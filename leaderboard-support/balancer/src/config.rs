@@ -8,8 +8,7 @@ use http::HeaderValue;
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::duration::parse_duration;
 use leaderboard_app_http::listen::ListenAddress;
-use leaderboard_app_http::model::ProtectionOptions;
-use leaderboard_app_http::protection::{Protection, bearer_header};
+use leaderboard_app_http::protection::{Protection, ProtectionOptions, bearer_header};
 use leaderboard_app_http::threads::Threads;
 
 use crate::BalancerError;
@@ -23,18 +22,8 @@ pub(crate) const ROUND_TRIP_MAX: Duration = Duration::from_millis(2500);
 /// TCP, TLS, the greeting and the upgrade take a round trip each.
 pub(crate) const OPEN_TIMEOUT: Duration = ROUND_TRIP_MAX.saturating_mul(4);
 
-/// Where the balancer may wait beyond the timeouts of its configuration, because nobody has chosen them.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Patience {
-    /// A write stays with a leader that is working on it, and an attempt at a far node takes longer.
-    pub(crate) with_attempts: bool,
-    /// Unless another node is quicker, a round trip may take [`ROUND_TRIP_MAX`].
-    pub(crate) with_far_nodes: bool,
-}
-
 /// Options of `leaderboard balancer`.
 #[derive(Clone, Debug, clap::Args)]
-#[doc(hidden)]
 #[non_exhaustive]
 pub struct Options {
     /// Address to listen on for clients
@@ -179,8 +168,9 @@ pub struct BalancerConfig {
     pub nodes_key: Option<HeaderValue>,
     /// How long a request may take, including all attempts.
     pub request_timeout: Duration,
-    /// How long one node may take to begin its answer.
-    pub try_timeout: Duration,
+    /// How long one node may take to begin its answer. If `None`, 3 s, but a write stays with a leader
+    /// that is working on it, and an attempt at a far node takes longer.
+    pub try_timeout: Option<Duration>,
     /// How many requests may be retried, in percent of those in the last ten seconds. A hundred
     /// retries in ten seconds are always allowed.
     pub retry_budget_percent: u32,
@@ -188,7 +178,7 @@ pub struct BalancerConfig {
     pub slow_start: Duration,
     /// The node that gets a write first.
     pub writes: WritesTo,
-    /// How long connecting to a node may take.
+    /// How long the first look-up of a node's name, or connecting to a near node, may take.
     pub connect_timeout: Duration,
     /// How long a client may take to send the head of a request, to stay idle between two requests,
     /// and to read the next part of an answer.
@@ -197,7 +187,8 @@ pub struct BalancerConfig {
     pub drain_timeout: Duration,
     /// How often a node that answers is probed.
     pub probe_interval: Duration,
-    /// How long a node may take to answer a probe, or to describe itself for `GET /lb/cluster`.
+    /// How long a node may take to answer a probe while a quicker one is at hand, or to describe itself
+    /// for `GET /lb/cluster`.
     pub probe_timeout: Duration,
     /// Maximum number of clients connected at once.
     pub connections_max: u32,
@@ -224,7 +215,7 @@ impl BalancerConfig {
             nodes_ca: None,
             nodes_key: None,
             request_timeout: Duration::from_secs(10),
-            try_timeout: TRY_TIMEOUT,
+            try_timeout: None,
             retry_budget_percent: 20,
             slow_start: Duration::from_secs(5),
             writes: WritesTo::Leader,
@@ -251,7 +242,7 @@ impl BalancerConfig {
             nodes_ca: args.nodes_ca,
             nodes_key: args.nodes_key,
             request_timeout: args.request_timeout,
-            try_timeout: args.try_timeout.unwrap_or(TRY_TIMEOUT),
+            try_timeout: args.try_timeout,
             retry_budget_percent: args.retry_budget,
             slow_start: args.slow_start,
             writes: args.writes,

@@ -35,7 +35,7 @@ use self::failover::Failover;
 use self::failures::{Failures, Limit};
 use self::reply::ReplyBody;
 use self::retry::{Cause, Event, RetryState, Step};
-use crate::config::{BalancerConfig, Patience, WritesTo};
+use crate::config::{BalancerConfig, TRY_TIMEOUT, WritesTo};
 use crate::lane::Lane;
 use crate::nodes::Nodes;
 use crate::nodes::cluster::{ClusterClaim, NO_CLUSTER};
@@ -96,7 +96,8 @@ pub(crate) struct Forwarder {
     nodes: Arc<Nodes>,
     prober: Prober,
     try_timeout: Duration,
-    patience: Patience,
+    /// The try timeout is set, so no attempt gets more time.
+    is_try_timeout_exact: bool,
     writes: WritesTo,
     admission: Admission,
     answers: AnswerBudget,
@@ -109,20 +110,15 @@ pub(crate) struct Forwarder {
 }
 
 impl Forwarder {
-    pub(crate) fn new(
-        nodes: Arc<Nodes>,
-        prober: Prober,
-        config: &BalancerConfig,
-        patience: Patience,
-    ) -> Self {
+    pub(crate) fn new(nodes: Arc<Nodes>, prober: Prober, config: &BalancerConfig) -> Self {
         let answers = AnswerBudget::default();
         answers.resize((config.connections_max as usize).saturating_mul(ANSWER_BYTES_PER_CLIENT));
         Self {
             nodes,
             prober,
             // There must be time for a second attempt.
-            try_timeout: config.try_timeout.min(config.request_timeout / 2),
-            patience,
+            try_timeout: config.try_timeout.unwrap_or(TRY_TIMEOUT).min(config.request_timeout / 2),
+            is_try_timeout_exact: config.try_timeout.is_some(),
             writes: config.writes,
             admission: Admission::new(config.connections_max as usize),
             answers,

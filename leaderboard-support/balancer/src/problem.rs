@@ -4,9 +4,9 @@ use bytes::Bytes;
 use http::header::{ALLOW, CONNECTION};
 use http::{HeaderValue, Response};
 use leaderboard_app_http::headers::RAFT_CLUSTER;
-pub(crate) use leaderboard_app_http::model::Code;
-use leaderboard_app_http::model::Denial;
+pub(crate) use leaderboard_app_http::problem::Code;
 pub(crate) use leaderboard_app_http::problem::{Outcome, Retry};
+use leaderboard_app_http::protection::Denial;
 use leaderboard_app_http::protection::QuotaExceeded;
 
 /// The refusal of a request that the guard denied.

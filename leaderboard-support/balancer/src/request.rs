@@ -29,8 +29,7 @@ use leaderboard_app_http::headers::{
     UNKNOWN_CLUSTER,
 };
 use leaderboard_app_http::keyed_hash::KeyedHash;
-use leaderboard_app_http::model::is_proxy_login;
-use leaderboard_app_http::protection::is_player_token;
+use leaderboard_app_http::protection::{is_player_token, is_proxy_login};
 use leaderboard_app_http::routes::Kind;
 use leaderboard_app_http::weight::Cost;
 use leaderboard_app_http::{hex, routes};

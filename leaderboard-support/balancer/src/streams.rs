@@ -19,7 +19,7 @@ use http::{HeaderValue, Response};
 use leaderboard_app_http::body::Body;
 use leaderboard_app_http::budget::{AnswerBudget, AnswerKind};
 use leaderboard_app_http::headers::{JOIN, RAFT_CLUSTER, RAFT_LEADER, SHARED_STREAM};
-use leaderboard_app_http::model::is_proxy_login;
+use leaderboard_app_http::protection::is_proxy_login;
 use leaderboard_app_http::weight;
 use percent_encoding::percent_decode_str;
 use raft_env::sim;

@@ -77,7 +77,6 @@ impl Connector {
     }
 
     /// The same connector, but it returns a connection only after a node has answered a probe.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_greeting(self) -> Self {
         Self { greets: true, ..self }
@@ -85,7 +84,6 @@ impl Connector {
 
     /// The same connector, but the addresses of a name overlap, and each gets the whole timeout.
     /// Otherwise they share it, one after the other.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_happy_eyeballs(self) -> Self {
         Self { races_addresses: true, ..self }
@@ -177,7 +175,6 @@ impl Service<Uri> for Connector {
 }
 
 /// How the error begins if the server runs, but its certificate is refused.
-#[doc(hidden)]
 pub const INVALID_CERTIFICATE: &str = "invalid peer certificate";
 
 fn explain_certificate_error(error: &CertificateError) -> String {

@@ -44,12 +44,10 @@ pub const IMPORT_ID: HeaderName = HeaderName::from_static("import-id");
 pub const IMPORT_OFFSET: HeaderName = HeaderName::from_static("import-offset");
 
 /// From a continuous backup: why its archive cannot be relied on.
-#[doc(hidden)]
 pub const BACKUP_TROUBLE: HeaderName = HeaderName::from_static("backup-trouble");
 
 /// With the log or a backup: the ids of the members' data directories, with commas between. They tell
 /// two clusters apart that were restored from one file.
-#[doc(hidden)]
 pub const RAFT_DIRECTORIES: HeaderName = HeaderName::from_static("raft-directories");
 
 /// From a balancer that shares the stream of a ranking; a node that supports this repeats it. With

@@ -41,7 +41,6 @@ use bytes::{Buf as _, Bytes, BytesMut};
 pub use client::{MuxClient, MuxError};
 use http::HeaderValue;
 pub use message::RequestHead;
-#[doc(hidden)]
 pub use server::ANSWER_BYTES_MAX;
 pub use server::{MuxServer, is_mux_upgrade};
 use tokio::io::{AsyncRead, AsyncReadExt as _};

@@ -7,7 +7,7 @@ use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
-use crate::problem::code::Code;
+use crate::problem::Code;
 use crate::routes::Route;
 
 mod operation;

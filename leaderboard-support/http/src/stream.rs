@@ -113,14 +113,12 @@ impl ResyncReason {
     }
 
     /// The reason in the data of a `resync` event, if this release knows it.
-    #[doc(hidden)]
     pub fn decode(data: &str) -> Option<Self> {
         let data: serde_json::Value = serde_json::from_str(data).ok()?;
         Self::deserialize(&data["why"]).ok()
     }
 
     /// Whether no event follows.
-    #[doc(hidden)]
     pub fn ends_stream(self) -> bool {
         match self {
             Self::BoardDeleted | Self::SeasonDeleted => true,

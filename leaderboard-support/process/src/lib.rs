@@ -12,7 +12,6 @@ pub mod config_file;
 pub mod log_lines;
 pub mod memory_limit;
 pub mod open_files;
-#[doc(hidden)]
 pub mod secrets;
 pub mod shutdown;
 pub mod variables;

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use leaderboard_app_state::model::to_nfc;
+use leaderboard_app_state::spelling::to_nfc;
 use leaderboard_app_state::types::NAME_BYTES_MAX;
 
 use super::columns::{Columns, JOINED_MAX, LISTED_MAX, OPTIONS};

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use clap::ValueEnum;
-use leaderboard_app_state::extra_rules::ScoreFormat;
+use leaderboard_app_state::rules::ScoreFormat;
 use leaderboard_app_state::types::Score;
 
 use super::clock::Clock;

@@ -4,8 +4,8 @@ mod legacy;
 
 use std::io::{Read, Seek};
 
-use leaderboard_app_state::model::to_nfc;
 use leaderboard_app_state::rules::METADATA_BYTES_MAX;
+use leaderboard_app_state::spelling::to_nfc;
 use leaderboard_app_state::types;
 use serde_json::value::RawValue;
 

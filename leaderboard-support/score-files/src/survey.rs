@@ -2,7 +2,7 @@
 
 use std::io::{Read, Seek};
 
-use leaderboard_app_state::model::to_nfc;
+use leaderboard_app_state::spelling::to_nfc;
 
 use super::census::Census;
 use super::namesakes::NameTally;
@@ -26,13 +26,10 @@ pub struct Survey {
     pub rows: u64,
     pub refused: u64,
     /// The number of different names among `rows`.
-    #[doc(hidden)]
     pub players: u64,
     /// The line and the quoted name of the first row that repeats one, if nearly all occur once.
-    #[doc(hidden)]
     pub rare_repeat: Option<(u64, String)>,
     /// For people, if rows with further columns share a name: how many, and what tells them apart.
-    #[doc(hidden)]
     pub namesakes: Option<String>,
     plan: Plan,
 }
@@ -45,7 +42,6 @@ impl Survey {
 
     /// Reads a file to its end, and shows `each` row. A question can come up in the last line, so
     /// every import calls this first, and lets nothing count unless it succeeds.
-    #[doc(hidden)]
     pub fn read(
         mut input: Input<impl Read + Seek>,
         options: Options,

@@ -4,7 +4,7 @@
 use raft_state_machine::LogIndex;
 
 use crate::encoding::digest::{Digest, Mark};
-use crate::log::model::Action;
+use crate::log::command::Action;
 
 /// A difference between this node's state and the leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,10 +7,8 @@ use bytes::BufMut;
 use raft_state_machine::{LogIndex, Timestamp};
 
 use crate::bans::Bans;
-use crate::board_rules;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
-use crate::extra_rules::{ExtraRules, ExtraRulesChange};
 use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::arc_allocation_size;
 use crate::ranking::names::{NameLookup, Names};
@@ -29,7 +27,6 @@ mod season;
 mod set_time;
 
 pub(crate) use hide::Rankings;
-#[doc(hidden)]
 pub use lifecycle::{Effects, SeasonAction};
 pub use season::{Seal, Season, SeasonKind};
 pub(crate) use season::{SeasonEnd, SeasonState};
@@ -81,7 +78,7 @@ pub(crate) struct BoardState {
     pub(crate) id: BoardId,
     /// The index of the entry that created it; 0 for the board that always exists.
     pub(crate) created: LogIndex,
-    pub(crate) rules: board_rules::Rules,
+    pub(crate) rules: Rules,
     pub(crate) all_time: Standings,
     pub(crate) open: Vec<SeasonState>,
     pub(crate) ended: Vec<SeasonState>,
@@ -104,13 +101,13 @@ impl BoardState {
         let scope = Scope { board: id.clone(), season: None };
         let mut all_time = Standings::new(scope, &rules);
         all_time.start_history_at(created);
-        Self::from_parts(id, rules.into(), created, all_time, [Vec::new(), Vec::new()], None)
+        Self::from_parts(id, rules, created, all_time, [Vec::new(), Vec::new()], None)
     }
 
     /// Restores a board from the parts of a snapshot, in which only an extended one has `effects`.
     pub(crate) fn from_parts(
         id: BoardId,
-        rules: board_rules::Rules,
+        rules: Rules,
         created: LogIndex,
         all_time: Standings,
         [mut open, mut ended]: [Vec<SeasonState>; 2],
@@ -146,7 +143,7 @@ impl BoardState {
 
     /// Appends the extra rules and the index of the effects.
     pub(crate) fn encode_extension(&self, bytes: &mut impl BufMut) {
-        ExtraRulesChange::from(self.rules.extra).encode_into(bytes);
+        RulesChange::extra_of(&self.rules).encode_extra_into(bytes);
         bytes.put_u64_le(self.effects.0.0);
     }
 
@@ -181,12 +178,15 @@ impl BoardState {
             codec::with_stack_buffer(put, |bytes| digest.add(bytes));
         }
         // The board of the first version adds nothing here, because its digest must stay the same.
-        if self.created != LogIndex::default() || self.rules.basic != Rules::of_votes() {
+        let basic = RulesChange::basic_diff_from_default(&self.rules);
+        if self.created != LogIndex::default()
+            || basic != RulesChange::basic_diff_from_default(&Rules::of_votes())
+        {
             let put = |bytes: &mut &mut [u8]| {
                 bytes.put_u8(b'r');
                 codec::put_short_string(bytes, self.id.as_str());
                 bytes.put_u64_le(self.created.0);
-                RulesChange::diff_from_default(&self.rules).encode_into(bytes);
+                basic.encode_basic_into(bytes);
             };
             codec::with_stack_buffer(put, |bytes| digest.add(bytes));
         }
@@ -242,7 +242,7 @@ impl BoardState {
             return Err(Refusal::MetadataTooLong);
         }
         let mut player = names.refresh_lookup(player, name);
-        if !self.rules.extra.submission_bounds.hold(score) {
+        if !self.rules.submission_bounds.hold(score) {
             let place = player_place(&self.all_time, player.number).unwrap_or_default();
             return Err(Refusal::OutOfBounds { score: place.score, delta: score });
         }
@@ -315,7 +315,7 @@ impl BoardState {
     pub(crate) fn change_rules(
         &mut self,
         names: &mut Names,
-        change: &board_rules::RulesChange,
+        change: &RulesChange,
         version: Version,
         by: ApplyContext,
     ) -> Result<Vec<Arc<str>>, Refusal> {
@@ -329,7 +329,7 @@ impl BoardState {
         if self.is_default_board() && (!same_order || rules.capacity.is_some()) {
             return Err(Refusal::BoardOfVotes);
         }
-        if !same_order && self.all_rankings().any(Standings::has_records) {
+        if !same_order && self.all_rankings().any(Standings::has_rows) {
             return Err(Refusal::BoardNotEmpty);
         }
         let new_name = rules.season.as_ref().filter(|_| rules.season != self.rules.season);
@@ -350,9 +350,9 @@ impl BoardState {
         }
         let merged = self.follow_calendar(&before, names, by);
         if !same_order {
-            let empty = Self::new(self.id.clone(), self.rules.basic.clone(), self.created);
-            let (rules, effects) = (self.rules.clone(), std::mem::take(&mut self.effects));
-            *self = Self { rules, effects, version: self.version, ..empty };
+            let empty = Self::new(self.id.clone(), self.rules.clone(), self.created);
+            let effects = std::mem::take(&mut self.effects);
+            *self = Self { effects, version: self.version, ..empty };
             self.all_time.start_history_at(by.index);
         }
         let Self { rules, all_time, open, .. } = self;
@@ -455,17 +455,10 @@ impl<'a> Board<'a> {
     /// The rules of the board.
     #[must_use]
     pub const fn rules(self) -> &'a Rules {
-        &self.state.rules.basic
-    }
-
-    /// The other rules of the board.
-    #[must_use]
-    pub fn extra_rules(self) -> ExtraRules {
-        self.state.rules.extra
+        &self.state.rules
     }
 
     /// The time zone of the board's days, weeks and months, unless they have a fixed offset.
-    #[doc(hidden)]
     #[must_use]
     pub const fn zone(self) -> Option<&'a Zone> {
         self.state.rules.zone.as_ref()
@@ -474,11 +467,10 @@ impl<'a> Board<'a> {
     /// When the rules will seal this season, which has ended.
     #[must_use]
     pub fn seal_time(self, season: Season<'_>) -> Option<Timestamp> {
-        season.state.auto_seal_time(&self.state.rules.extra)
+        season.state.auto_seal_time(&self.state.rules)
     }
 
     /// The digest of all display names, which the rows of any board may show.
-    #[doc(hidden)]
     #[must_use]
     pub const fn display_names_digest(self) -> Digest {
         self.names.display_digest()
@@ -497,14 +489,12 @@ impl<'a> Board<'a> {
     }
 
     /// All rankings, each with its season: first that of all time.
-    #[doc(hidden)]
     pub fn rankings(self) -> impl Iterator<Item = (Option<Season<'a>>, Scores<'a>)> {
         let seasons = self.seasons().map(|season| (Some(season), season.scores()));
         std::iter::once((None, self.all_time())).chain(seasons)
     }
 
     /// The ranking that stands for this season of another board, or for its ranking of all time.
-    #[doc(hidden)]
     #[must_use]
     pub fn counterpart(self, season: Option<Season<'_>>) -> Option<Scores<'a>> {
         let name = season.map(Season::name);

@@ -12,7 +12,7 @@ use raft_state_machine::Timestamp;
 
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
-use crate::log::model::Action;
+use crate::log::command::Action;
 
 /// If the boards are less than this behind the log, they use the time of the log.
 const CLOSE_MS: u64 = 1000;

@@ -37,7 +37,6 @@ pub enum WeekStart {
 
 impl WeekStart {
     /// Each is at the index of the number of days by which it comes before Monday.
-    #[doc(hidden)]
     pub const ALL: [Self; 7] = [
         Self::Monday,
         Self::Sunday,

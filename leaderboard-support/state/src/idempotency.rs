@@ -45,7 +45,7 @@ mod batches;
 mod packed_key;
 mod records;
 mod timeline;
-pub(crate) mod watermarks;
+pub mod watermarks;
 
 use batches::Batches;
 pub(crate) use batches::{Batch, BatchRecords};
@@ -56,7 +56,6 @@ pub(crate) use timeline::Timeline;
 use watermarks::Since;
 
 /// The maximum number of scores of a small request.
-#[doc(hidden)]
 pub const SMALL_MAX: usize = 20;
 pub(crate) use watermarks::Watermark;
 
@@ -127,7 +126,6 @@ impl Idempotency {
 /// A borrowed [`Idempotency`]. One that was read from bytes has been checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Asked<'a> {
-    #[doc(hidden)]
     pub key: &'a str,
     pub(crate) fingerprint: u128,
 }
@@ -290,7 +288,6 @@ impl IdempotencyTable {
     }
 
     /// The last entry whose keys have been kept as long as promised, by the time of the log.
-    #[doc(hidden)]
     #[must_use]
     pub fn trim_horizon(&self, now: Timestamp) -> Option<LogIndex> {
         self.timeline.last_older_than(self.limits.age, now)
@@ -322,7 +319,6 @@ impl IdempotencyTable {
     }
 
     /// Whether anything was decided under this key, so that a command with it changes nothing.
-    #[doc(hidden)]
     #[must_use]
     pub fn knows(&self, key: &IdempotencyKey) -> bool {
         let (hash, key) = (self.hasher.hash_one(key.as_str()), key.as_str());
@@ -426,7 +422,6 @@ impl IdempotencyTable {
     }
 
     /// Whether a trim up to this entry would find a record.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_any_through(&self, index: LogIndex) -> bool {
         self.oldest_if_at_or_before(index).is_some()

@@ -2,12 +2,12 @@
 //! of the allocator, which keeps freed pages: so they fall as soon as a board is deleted.
 
 use crate::board::{BoardState, SeasonState, Submission};
-use crate::board_rules::Rules;
 use crate::calendar::Window;
 use crate::leaderboard::Leaderboard;
-use crate::log::model::{Action, Command, Presence, RestoreStep};
+use crate::log::command::{Action, Command, Presence, RestoreStep};
 use crate::ranking::arc_allocation_size;
 use crate::ranking::standings::Standings;
+use crate::rules::Rules;
 use crate::staging::{Staging, sanctions_bytes};
 
 /// The memory of a day, week or month without rows.
@@ -38,14 +38,12 @@ pub enum Growth {
 
 impl Leaderboard {
     /// The memory of the bans and the hidden players, of which each restore keeps a copy.
-    #[doc(hidden)]
     #[must_use]
     pub fn sanctions_bytes(&self) -> usize {
         sanctions_bytes(self.bans(), &self.hidden)
     }
 
     /// Estimates the memory of the state. The time depends on the number of boards.
-    #[doc(hidden)]
     #[must_use]
     pub fn footprint(&self) -> Footprint {
         let (names, boards) = self.names_and_boards();
@@ -58,7 +56,6 @@ impl Leaderboard {
     }
 
     /// The most memory that time alone can add to the boards, as empty days, weeks and months.
-    #[doc(hidden)]
     #[must_use]
     pub fn calendar_bytes(&self) -> u64 {
         self.names_and_boards().1.values().map(|board| calendar_bytes(&board.rules)).sum()
@@ -75,7 +72,7 @@ fn calendar_bytes(rules: &Rules) -> u64 {
             Window::Month => 28,
         };
         // A season that gets its seal pushes out an older one only when the next season ends.
-        let grace = rules.extra.seal_after_seconds;
+        let grace = rules.seal_after_seconds;
         let unsealed = grace.map_or(0, |seconds| seconds.div_ceil(days_min * 86_400) + 1);
         1 + u64::from(unsealed) + u64::from(rules.seasons_kept)
     };
@@ -104,15 +101,13 @@ fn name_growth(state: &Leaderboard, player: &str, name: &str) -> Growth {
 
 impl Action<'_> {
     /// Whether [`Action::calendar_growth`] is above zero for any state.
-    #[doc(hidden)]
     #[must_use]
     pub fn may_grow_calendar(&self) -> bool {
         match self {
-            Self::SetBoard { rules, .. } => match rules.basic.windows {
+            Self::SetBoard { rules, .. } => match rules.windows {
                 Some(windows) => windows.iter().next().is_some(),
                 None => {
-                    rules.basic.seasons_kept.is_some()
-                        || rules.extra.seal_after_seconds.flatten().is_some()
+                    rules.seasons_kept.is_some() || rules.seal_after_seconds.flatten().is_some()
                 }
             },
             Self::Restore { step: RestoreStep::Finish { .. }, .. } => true,
@@ -121,7 +116,6 @@ impl Action<'_> {
     }
 
     /// The bytes that this action adds to [`Leaderboard::calendar_bytes`].
-    #[doc(hidden)]
     #[must_use]
     pub fn calendar_growth(&self, state: &Leaderboard) -> u64 {
         let rules_of = |board: &str| state.names_and_boards().1.get(board).map(|it| &it.rules);

@@ -53,7 +53,7 @@
 //! | bytes | version 5 |
 //! |---|---|
 //! | 1 | *board*, after its rules: 1 if the next two rows follow, else 0 |
-//! | extra rules, 8 | *board*: all its [extra rules](crate::extra_rules); the last entry that ended or discarded seasons |
+//! | extra rules, 8 | *board*: all its [extra rules](crate::rules::RulesChange); the last entry that ended or discarded seasons |
 //! | 8, texts, 8, texts | *board*: the seasons that this entry ended, and those that it discarded |
 //! | 1, 8, 16 | *season*, before its ranking: 1 if it is sealed, and then the index and digest of the seal |
 //! | text | *line* of an erased player in a sealed season: a 0 byte, and the number of its change in decimal |
@@ -130,7 +130,7 @@ use crate::version::Version;
 use crate::zone::Zone;
 
 mod outline;
-pub(crate) mod read;
+pub mod read;
 mod source;
 pub use read::{Contents, check};
 use read::{Decoder, TooLarge};
@@ -182,7 +182,6 @@ pub struct Captured {
 impl Leaderboard {
     /// Captures the whole state. The time depends on the number of boards and of thousands of keys,
     /// not on the number of players.
-    #[doc(hidden)]
     pub fn capture(&self) -> Captured {
         let (names, boards) = self.names_and_boards();
         Captured {
@@ -370,7 +369,7 @@ fn write_board(
     let head = out.buffer()?;
     codec::put_short_string(head, board.id.as_str());
     head.put_u64_le(board.created.0);
-    RulesChange::diff_from_default(&board.rules).encode_into(head);
+    RulesChange::basic_diff_from_default(&board.rules).encode_basic_into(head);
     if version >= VERSION_5 {
         head.put_u8(board.version.extends_boards().into());
     }
@@ -423,13 +422,15 @@ fn write_ranking(
 ) -> io::Result<()> {
     let head = out.buffer()?;
     head.put_u64_le(standings.change_count());
-    head.put_u64_le(standings.record_count());
+    head.put_u64_le(standings.row_count());
     if version >= VERSION_6 {
         return standings
-            .all_records(players)
-            .try_for_each(|record| out.buffer().map(|it| record.encode_into(it)));
+            .all_rows(players)
+            .try_for_each(|row| out.buffer().map(|it| row.encode_into(it)));
     }
-    standings.rows_after(players, 0).try_for_each(|row| out.buffer().map(|it| row.encode_into(it)))
+    standings
+        .rows_after(players, 0)
+        .try_for_each(|row| out.buffer().map(|it| row.encode_score_into(it)))
 }
 
 /// A writer that hashes its output.

@@ -16,7 +16,7 @@ use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::Digest;
 use crate::hiding::{HIDING_BYTES, HiddenPlayers};
 use crate::ranking::names::Names;
-use crate::ranking::standings::{Record, Standings};
+use crate::ranking::standings::{Row, Standings};
 use crate::types::BoardId;
 use crate::version::Version;
 
@@ -151,7 +151,7 @@ impl Staging {
         let ranking = usize::try_from(number).ok().and_then(|it| board.rankings_mut().nth(it));
         let (standings, is_sealed) = ranking.ok_or(UNFIT)?;
         while !reader.0.is_empty() {
-            let record = Record::read(reader, is_sealed)?;
+            let record = Row::read(reader, is_sealed)?;
             let (player, row) = (names.intern(record.player), (number, record.place.seq));
             if std::mem::replace(&mut self.last_row, row) >= row
                 || !(1..=standings.change_count()).contains(&record.place.seq)
@@ -206,7 +206,7 @@ pub(crate) fn parts(board: &BoardState, names: &Names, name: &BoardId) -> Vec<Ve
     let mut parts = vec![board.encode_outline(name)];
     let bytes_max = sim::knob("bytes in a part of a board", PART_BYTES, 30);
     for (number, standings) in (0..).zip(board.all_rankings()) {
-        let mut rows: Vec<_> = standings.all_records(names.name_store()).collect();
+        let mut rows: Vec<_> = standings.all_rows(names.name_store()).collect();
         rows.sort_unstable_by_key(|row| row.place.seq);
         let mut rows = rows.iter().peekable();
         while rows.peek().is_some() {
@@ -225,5 +225,5 @@ pub(crate) fn parts(board: &BoardState, names: &Names, name: &BoardId) -> Vec<Ve
 pub fn part_metadata(part: &[u8]) -> impl Iterator<Item = &str> {
     let mut reader = Reader(part);
     let _ranking = reader.varint();
-    std::iter::from_fn(move || Record::read(&mut reader, true).ok()).filter_map(|row| row.metadata)
+    std::iter::from_fn(move || Row::read(&mut reader, true).ok()).filter_map(|row| row.metadata)
 }

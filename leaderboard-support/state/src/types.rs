@@ -40,7 +40,6 @@ pub enum NameError {
 }
 
 /// Returns the name if it follows the rules of a [`Player`].
-#[doc(hidden)]
 pub fn checked(name: &str) -> Result<&str, NameError> {
     if name.is_empty() {
         return Err(NameError::Empty);
@@ -63,7 +62,6 @@ pub(crate) fn is_printable_ascii(text: &str) -> bool {
 }
 
 /// Whether a text has 1 to `bytes_max` bytes, and no control character.
-#[doc(hidden)]
 #[must_use]
 pub fn is_line(text: &str, bytes_max: usize) -> bool {
     (1..=bytes_max).contains(&text.len()) && !text.contains(char::is_control)

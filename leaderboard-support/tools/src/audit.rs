@@ -3,7 +3,10 @@
 use std::time::UNIX_EPOCH;
 
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Auditor, Logged, NewSeal, Response};
+use leaderboard_app_state::leaderboard::audit::{Auditor, NewSeal};
+use leaderboard_app_state::log::codec::Logged;
+use leaderboard_app_state::log::command::Action;
+use leaderboard_app_state::log::response::Response;
 use raft_grpc::{AppliedEntry, LogIndex, Timestamp};
 
 use crate::output::table::format_timestamp;

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use leaderboard_app_state::backup::Head;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::EntryId;
+use leaderboard_app_state::log::batch::EntryId;
 use leaderboard_app_state::snapshot::{self, Contents};
 use raft_env::durable::Draft;
 use raft_grpc::{

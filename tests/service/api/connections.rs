@@ -90,10 +90,9 @@ impl Role {
         // A slow probe on a busy machine must not mark the node as down.
         config.probe_timeout = TEST_TIMEOUT;
         let (stop, stopped) = oneshot::channel();
-        let (address, serving) =
-            Balancer::bind(config).await.unwrap().with_default_timing().serve(async {
-                let _ = stopped.await;
-            });
+        let (address, serving) = Balancer::bind(config).await.unwrap().serve(async {
+            let _ = stopped.await;
+        });
         Front { address, node, balancer: Some((stop, tokio::spawn(serving))) }
     }
 }

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use leaderboard_app::certs::{self, CertsArgs};
 use leaderboard_app::protection::CertificateFiles;
+use leaderboard_app_tools::offline::certs::{self, CertsArgs};
 use raft_env::net::Stream;
 use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::crypto::{CryptoProvider, SupportedKxGroup};

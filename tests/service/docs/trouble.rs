@@ -332,7 +332,7 @@ async fn status_reports_memory_limit_but_allows_restart(
         }
     }
     lab.stop(one).await?;
-    lab.settings.get_mut(&one).ok_or("no node")?.protection.memory_max = Some(1 << 20);
+    lab.settings.get_mut(&one).ok_or("no node")?.memory_max = Some(1 << 20);
     lab.restart(one).await?;
     wait_for_status_text(text, &[lab.address_of(leader)]).await?;
     lab.run_ok(&["status", "--wait", "30s"]).await.map(drop)

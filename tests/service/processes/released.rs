@@ -45,6 +45,45 @@ pub(crate) async fn directories_open_whole(cluster: &mut Cluster, release: &str)
     check_whole(cluster, &read_answers(files.path())?).await
 }
 
+/// The absent voter has last announced the release's version of commands, and holds it back only if
+/// that is still written.
+pub(crate) async fn directories_take_writes_with_a_voter_down(
+    cluster: &mut Cluster,
+    release: &str,
+    version_meanwhile: u8,
+) -> Result<()> {
+    let files = unpack(release)?;
+    replace_directories(cluster, files.path()).await?;
+    cluster.restart(1)?;
+    cluster.restart(2)?;
+    let client = Client::new();
+    // Only version 7 of commands has such a ban.
+    let ban = json!({
+        "method": "PUT", "path": "/v1/bans/nobody", "key": "ban-with-a-voter-down",
+        "body": {"reason": "why", "keep_scores": true}, "status": 200, "answer": {},
+    });
+    check_exchange(&client, cluster.address_of(2), &ban).await?;
+    // The release left this player with 100.
+    let score = json!({
+        "method": "POST", "path": "/v1/boards/later/scores", "key": "score-with-a-voter-down",
+        "body": {"player": "lea", "score": 1}, "status": 200, "answer": {"score": 101},
+    });
+    check_exchange(&client, cluster.address_of(1), &score).await?;
+    cluster
+        .wait_for_view(1, "version of commands", |it| it["command_version"] == version_meanwhile)
+        .await?;
+
+    cluster.restart(3)?;
+    check_exchange(&client, cluster.address_of(3), &score).await?;
+    cluster
+        .wait_for_view(3, "newest version of commands", |it| {
+            it["command_version"] == it["command_version_max"]
+        })
+        .await?;
+    cluster.wait_for_equal_digests(&NODES).await?;
+    Ok(())
+}
+
 pub(crate) async fn backup_restores_whole(cluster: &mut Cluster, release: &str) -> Result<()> {
     let files = unpack(release)?;
     restore(cluster, &files.path().join("backup")).await?;

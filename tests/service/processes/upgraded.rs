@@ -35,6 +35,11 @@ pub(crate) async fn check_upgrade_from(cluster: &mut Cluster, format: u32) -> Re
     add_scores(cluster, &ledger, 20).await?;
     // Format 2 has no cluster id, and gets one although node 3 is away.
     cluster.wait_for_view(1, "id of the cluster", |it| it["cluster_id"].is_string()).await?;
+    cluster
+        .wait_for_view(1, "newest version of commands", |it| {
+            it["command_version"] == it["command_version_max"]
+        })
+        .await?;
     cluster.restart(3)?;
     add_scores(cluster, &ledger, 20).await?;
     // Votes from before the upgrade do not count again.

@@ -16,7 +16,7 @@ use leaderboard_app_http::health::{Credential, CredentialTrouble};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::agreement::Difference;
-use leaderboard_app_state::model::Version;
+use leaderboard_app_state::version::Version;
 use raft_env::sync::lock;
 use raft_grpc::{
     Consistency, Joining, LogIndex, LogPosition, LogStatus, MissingLog, NodeId, NodeStatus,

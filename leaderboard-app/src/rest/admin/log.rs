@@ -10,7 +10,7 @@ use leaderboard_app_http::headers::{BACKUP_TROUBLE, RAFT_DIRECTORIES};
 use leaderboard_app_http::health::BackupTrouble;
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_state::model::{EntryId, LogBatch};
+use leaderboard_app_state::log::batch::{EntryId, LogBatch};
 use raft_env::sim;
 use raft_grpc::{CommittedEntries, Consistency, EntriesError, Entry, LogIndex, Payload, ReadError};
 use serde_json::json;

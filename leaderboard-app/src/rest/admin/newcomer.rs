@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use leaderboard_app_state::model::Version;
+use leaderboard_app_state::version::Version;
 use raft_grpc::{ChangeRefusal, Consistency, Lag, NodeId, OrderError};
 use tokio::time::{Instant, sleep};
 

@@ -1,6 +1,5 @@
 //! Corrections: an administrator sets a score, and renames or removes a player.
 
-use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use http::StatusCode;
@@ -10,8 +9,9 @@ use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::encoding::digest::Digest;
+use leaderboard_app_state::log::command::Action;
 use leaderboard_app_state::log::condition::Condition;
-use leaderboard_app_state::model::{Action, Applied, Refusal, Version};
+use leaderboard_app_state::outcome::{Applied, Refusal};
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use leaderboard_app_tools::audit::format_score;
 use raft_grpc::Consistency;
@@ -46,28 +46,18 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
             "Give `if_score` or a condition in a header, not both.",
         ));
     }
-    if if_score.is_some() {
-        writing.require_version(&api, Version::V6).await?;
-    }
-    let is_conditional = only_new || if_score.is_some();
-    if is_conditional || season.is_some() {
+    if only_new || if_score.is_some() {
         // A change just before this must count, also on a node that lags.
         let state =
             api.raft.read_within(Consistency::Linearizable, writing.deadline.remaining()).await;
         let state = state.map_err(Problem::from_read_error)?;
-        let (board, is_upgraded) = (state.board(&board), state.command_version().has_moderation());
-        veto = board
-            .zip(season)
-            .filter(|_| !is_upgraded)
-            .and_then(|(board, season)| veto_eviction(board, season));
-        match is_conditional.then(|| expect_score(board, season, &sent.player, if_score)) {
-            Some(Err(other)) => veto = Some(other),
+        match expect_score(state.board(&board), season, &sent.player, if_score) {
+            Err(other) => veto = Some(other),
             // The state checks again, because a score may come between this read and the entry.
-            Some(Ok(digest)) if is_upgraded && writing.condition == Condition::Always => {
+            Ok(digest) if writing.condition == Condition::Always => {
                 writing.condition = Condition::OneOf(vec![digest]);
             }
-
-            _ => {}
+            Ok(_) => {}
         }
     }
     let action = Action::SetScore { board: board.as_str(), season, score: sent.to_submission() };
@@ -87,7 +77,7 @@ fn expect_score(
     let season = season.map(|name| find_season(board, name)).transpose();
     let season = season.map_err(|problem| Veto { refusal: Refusal::UnknownSeason, problem })?;
     let scores = season.map_or(board.all_time(), Season::scores);
-    let detail = match scores.record_of(player.as_str()).map(|it| it.place.score) {
+    let detail = match scores.any_row_of(player.as_str()).map(|it| it.place.score) {
         score if score == expected => return Ok(scores.score_digest(player.as_str())),
         Some(score) => match format_score(Some(board), score) {
             shown if shown == score.to_string() => format!("The player has a score of {score}."),
@@ -98,25 +88,6 @@ fn expect_score(
     Err(Veto {
         refusal: Refusal::ConditionFailed,
         problem: Problem::client_error(Code::ConditionFailed, detail),
-    })
-}
-
-/// Vetoes a correction that would remove other players from an ended season: it kept them when the
-/// board got its capacity, and before version 6 of commands the correction would apply that to it.
-fn veto_eviction(board: Board<'_>, season: &str) -> Option<Veto> {
-    let players = board
-        .season(season)
-        .filter(|it| !it.is_open() && it.seal().is_none())
-        .map_or(0, |it| it.scores().len());
-    let capacity = board.rules().capacity.map(NonZeroU64::get);
-    capacity.filter(|capacity| players > *capacity).map(|capacity| {
-        let detail = format!(
-            "The season has ended with {players} players, and now the board's `capacity` is \
-             {capacity}, so this would remove the others. Raise `capacity`, set the score, and \
-             lower `capacity` again."
-        );
-        let problem = Problem::client_error(Code::TooManyPlayers, detail);
-        Veto { refusal: Refusal::TooManyEvictions, problem }
     })
 }
 

@@ -9,7 +9,7 @@ use std::ops::Range;
 use http::header::LINK;
 use http::{HeaderName, HeaderValue};
 use leaderboard_app_http::hex;
-use leaderboard_app_state::ranking::standings::{Place, Record, Scores};
+use leaderboard_app_state::ranking::standings::{Place, Row, Scores};
 use leaderboard_app_state::types::{BoardId, Score};
 use raft_grpc::LogIndex;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -25,10 +25,10 @@ pub(super) fn paginate(
     positions: Range<u64>,
     count: u64,
     after: Option<Place>,
-) -> (Vec<Record<'_>>, Option<Place>) {
+) -> (Vec<Row<'_>>, Option<Place>) {
     let first = positions.start.max(after.map_or(0, |place| scores.position_of(place).1));
     let left = positions.end.min(scores.len()).saturating_sub(first);
-    let rows: Vec<_> = scores.records_at(first).take(left.min(count) as usize).collect();
+    let rows: Vec<_> = scores.rows_at(first).take(left.min(count) as usize).collect();
     let end = rows.last().filter(|_| left > count).map(|row| row.place);
     (rows, end)
 }

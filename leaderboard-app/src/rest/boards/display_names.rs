@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use leaderboard_app_http::body::{Request, Response};
-use leaderboard_app_http::openapi::Document;
-use leaderboard_app_http::openapi::Operation;
+use leaderboard_app_http::openapi::{Document, Operation};
 use leaderboard_app_http::routes;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, DISPLAY_NAME_BYTES_MAX, Matches};
+use leaderboard_app_state::log::command::Action;
+use leaderboard_app_state::ranking::names::{DISPLAY_NAME_BYTES_MAX, Matches};
 use leaderboard_app_state::types::BoardId;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -133,8 +133,10 @@ pub(super) async fn find_rows(api: Arc<Api>, request: Request) -> Result<Respons
     let search = Search::from_params(&mut params)?;
     let look = |view: RankingView<'_>| {
         let (players, more) = search.first(view.scores.find_players(&search.text));
-        let rows =
-            players.filter_map(|player| view.scores.record_of(player)).map(RowJson::from).collect();
+        let rows = players
+            .filter_map(|player| view.scores.any_row_of(player))
+            .map(RowJson::from)
+            .collect();
         Ok(json(&FoundRows { head: view.common_response_fields(), rows, more }))
     };
     query.read_ranking(&api, &board, look).await

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use leaderboard_app_http::body::{Request, Response};
-use leaderboard_app_http::openapi::Document;
-use leaderboard_app_http::openapi::name_schema;
+use leaderboard_app_http::openapi::{Document, name_schema};
 use leaderboard_app_http::routes;
+use leaderboard_app_state::hiding::{Hiding, REASON_BYTES_MAX};
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Applied, Hiding, REASON_BYTES_MAX};
+use leaderboard_app_state::log::command::Action;
+use leaderboard_app_state::outcome::Applied;
 use leaderboard_app_state::types::{BoardId, is_line};
 use percent_encoding::utf8_percent_encode;
 use schemars::JsonSchema;

@@ -8,13 +8,13 @@ use http::{HeaderMap, StatusCode};
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_score_files::model::Options;
 use leaderboard_app_score_files::{
-    BadRow, Input, PREVIEW_ROWS, Row, Scale, Survey, is_failure, metadata, with_parameter_names,
+    BadRow, Input, Options, PREVIEW_ROWS, Row, Scale, Survey, is_failure, metadata,
+    with_parameter_names,
 };
 use leaderboard_app_state::board::{Board, Submission};
-use leaderboard_app_state::extra_rules::ScoreFormat;
-use leaderboard_app_state::model::{Action, SCORES_MAX};
+use leaderboard_app_state::log::command::{Action, SCORES_MAX};
+use leaderboard_app_state::rules::ScoreFormat;
 use leaderboard_app_state::types::{BoardId, Player};
 use raft_env::sim;
 use raft_env::task::spawn_blocking;
@@ -196,8 +196,8 @@ async fn add_board_rules(
     options: &mut Options,
 ) -> Result<(), Problem> {
     let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
-    let rules = state.map_err(Problem::from_read_error)?.board(board).map(Board::extra_rules);
-    if let Some(rules) = rules {
+    let state = state.map_err(Problem::from_read_error)?;
+    if let Some(rules) = state.board(board).map(Board::rules) {
         options.board_scale = Scale::of_board(rules.format, rules.decimals);
         options.expects_times = rules.format == ScoreFormat::Time;
     }
@@ -457,7 +457,7 @@ fn reading_parameters() -> [(&'static str, &'static str, serde_json::Value); 13]
 mod tests {
     use serde_json::Value;
 
-    use leaderboard_app_state::model::Refusal;
+    use leaderboard_app_state::outcome::Refusal;
     use leaderboard_app_state::types::BoardId;
     use raft_grpc::{NotApplied, ProposeError};
 

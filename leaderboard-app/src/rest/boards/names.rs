@@ -3,8 +3,8 @@
 //! beside the state, and is no part of the log.
 
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{confusable_reason, to_nfc};
-use leaderboard_app_state::ranking::standings::{Record, Scores};
+use leaderboard_app_state::ranking::standings::{Row, Scores};
+use leaderboard_app_state::spelling::{confusable_reason, to_nfc};
 use leaderboard_app_state::types::Player;
 use raft_grpc::Consistency;
 
@@ -14,9 +14,9 @@ use crate::rest::common::request::Deadline;
 
 /// The row of the player with exactly this name or, if there is none, with the composed spelling of
 /// it.
-pub(crate) fn find_row<'a>(scores: Scores<'a>, player: &Player) -> Option<Record<'a>> {
-    let composed = || scores.record_of(to_nfc(player.as_str())?.as_str());
-    scores.record_of(player.as_str()).or_else(composed).filter(|it| !it.hidden_by.any())
+pub(crate) fn find_row<'a>(scores: Scores<'a>, player: &Player) -> Option<Row<'a>> {
+    let composed = || scores.any_row_of(to_nfc(player.as_str())?.as_str());
+    scores.any_row_of(player.as_str()).or_else(composed).filter(|it| !it.hidden_by.any())
 }
 
 /// The players to whom a request gives scores, or the problem of each name. A name means the player

@@ -7,7 +7,7 @@ use http::StatusCode;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_state::ranking::standings::Record;
+use leaderboard_app_state::ranking::standings::Row;
 use leaderboard_app_state::rules::{Order, Ranking};
 use leaderboard_app_state::types::{Player, Score};
 use schemars::JsonSchema;
@@ -41,7 +41,7 @@ struct PlayerJson<'a> {
 }
 
 impl<'a> RankingView<'a> {
-    pub(super) fn row_of(self, player: &Player) -> Result<Record<'a>, Problem> {
+    pub(super) fn row_of(self, player: &Player) -> Result<Row<'a>, Problem> {
         names::find_row(self.scores, player).ok_or_else(|| {
             Problem::client_error(Code::UnknownPlayer, format!("{player} has no score here."))
         })
@@ -132,14 +132,14 @@ fn read_players(mut params: Params) -> Result<Vec<Player>, Problem> {
 }
 
 /// The rows in order, each with its rank within the group, by the rules of the board.
-fn rank_within_group<'a>(view: RankingView<'a>, mut rows: Vec<Record<'a>>) -> Vec<Among<'a>> {
+fn rank_within_group<'a>(view: RankingView<'a>, mut rows: Vec<Row<'a>>) -> Vec<Among<'a>> {
     let rules = view.board.rules();
     rows.sort_unstable_by_key(|row| {
         let score = row.place.score.get();
         (if rules.order == Order::Desc { -score } else { score }, row.place.seq)
     });
     let (mut last, mut rank) = (None, 0);
-    let among = |(before, row): (u64, Record<'a>)| {
+    let among = |(before, row): (u64, Row<'a>)| {
         let shares = last.replace(row.place.score) == Some(row.place.score);
         rank = match rules.ranking {
             Ranking::Competition | Ranking::Dense if shares => rank,

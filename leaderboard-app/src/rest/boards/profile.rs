@@ -7,10 +7,10 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board::{Board, Season};
-use leaderboard_app_state::extra_rules::ScoreFormat;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Record, Refusal};
-use leaderboard_app_state::ranking::standings::Scores;
+use leaderboard_app_state::outcome::Refusal;
+use leaderboard_app_state::ranking::standings::{Row, Scores};
+use leaderboard_app_state::rules::ScoreFormat;
 use percent_encoding::utf8_percent_encode;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -68,8 +68,8 @@ impl<'a> RankingJson<'a> {
                 _ => RankingState::Open,
             },
             seal_at_ms: season.and_then(|it| board.seal_time(it)).map(|it| it.0),
-            format: board.extra_rules().format,
-            decimals: board.extra_rules().decimals,
+            format: board.rules().format,
+            decimals: board.rules().decimals,
         }
     }
 }
@@ -101,7 +101,7 @@ struct ModeratedRow<'a> {
 }
 
 impl<'a> ModeratedRow<'a> {
-    fn new(scores: Scores<'_>, record: Record<'a>) -> Self {
+    fn new(scores: Scores<'_>, record: Row<'a>) -> Self {
         let by = &record.hidden_by;
         let causes = [
             (by.player, HiddenBy::Player),
@@ -220,19 +220,15 @@ pub(super) async fn review(api: Arc<Api>, request: Request) -> Result<Response, 
         let season = season.map(|name| find_season(board, &name)).transpose()?;
         let scores = scores_of(board, season);
         let rows =
-            scores.records_at(0).take(count).map(|it| reviewed_row(state, scores, it)).collect();
+            scores.rows_at(0).take(count).map(|it| reviewed_row(state, scores, it)).collect();
         let hidden =
-            scores.hidden_records().take(count).map(|it| reviewed_row(state, scores, it)).collect();
+            scores.hidden_rows().take(count).map(|it| reviewed_row(state, scores, it)).collect();
         Ok(json(&Review { ranking: RankingJson::new(board, season), rows, hidden }))
     };
     reading.read_all(&api, look).await
 }
 
-fn reviewed_row<'a>(
-    state: &Leaderboard,
-    scores: Scores<'_>,
-    record: Record<'a>,
-) -> ReviewedRow<'a> {
+fn reviewed_row<'a>(state: &Leaderboard, scores: Scores<'_>, record: Row<'a>) -> ReviewedRow<'a> {
     let of_player = state.hiding_of(record.player).filter(|_| record.hidden_by.player);
     let (banned, mut row) = (state.is_banned(record.player), ModeratedRow::new(scores, record));
     row.hiding = row.hiding.or(of_player.map(HidingJson::from));

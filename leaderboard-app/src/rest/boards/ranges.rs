@@ -7,7 +7,7 @@ use http::StatusCode;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_state::ranking::standings::{Record, Scores};
+use leaderboard_app_state::ranking::standings::{Row, Scores};
 use leaderboard_app_state::types::{BoardId, Score};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use schemars::JsonSchema;
@@ -44,7 +44,7 @@ struct Window<'a> {
 }
 
 impl<'a> Window<'a> {
-    fn from_rows(view: RankingView<'a>, rows: impl Iterator<Item = Record<'a>>) -> Self {
+    fn from_rows(view: RankingView<'a>, rows: impl Iterator<Item = Row<'a>>) -> Self {
         Self { head: view.common_response_fields(), rows: rows.map(RowJson::from).collect() }
     }
 }
@@ -152,7 +152,7 @@ pub(super) async fn get_neighbours(
         let (before, _) = view.scores.position_of(row.place);
         let first = before.saturating_sub(above);
         let count = usize::try_from(before - first + 1 + below).expect("at most 1001");
-        Ok(json(&Window::from_rows(view, view.scores.records_at(first).take(count))))
+        Ok(json(&Window::from_rows(view, view.scores.rows_at(first).take(count))))
     };
     query.read_ranking(&api, &board, window).await
 }

@@ -8,7 +8,7 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board::Board;
-use leaderboard_app_state::ranking::standings::{Place, Record};
+use leaderboard_app_state::ranking::standings::{Place, Row};
 use leaderboard_app_state::types::{BoardId, Player};
 use raft_grpc::LogIndex;
 use schemars::JsonSchema;
@@ -40,8 +40,8 @@ struct RowJson<'a> {
     score: i64,
 }
 
-impl<'a> From<Record<'a>> for RowJson<'a> {
-    fn from(row: Record<'a>) -> Self {
+impl<'a> From<Row<'a>> for RowJson<'a> {
+    fn from(row: Row<'a>) -> Self {
         Self {
             rank: row.rank,
             player: row.player,
@@ -63,7 +63,7 @@ struct PlayerJson<'a> {
 pub(crate) async fn top_n_scores(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let (rows, reading) = parse_top_request(&request, api.request_timeout)?;
     let top = |board: Board<'_>, _| {
-        let top = board.all_time().records_at(0).take(rows).map(RowJson::from);
+        let top = board.all_time().rows_at(0).take(rows).map(RowJson::from);
         Ok(json(&top.collect::<Vec<_>>()))
     };
     reading.read_board(&api, &BoardId::default(), top).await

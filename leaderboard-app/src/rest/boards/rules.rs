@@ -4,15 +4,12 @@ use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
 
 use leaderboard_app_state::calendar::{WeekStart, Window};
-use leaderboard_app_state::extra_rules::{
-    DECIMALS_MAX, ExtraRules, ExtraRulesChange, SEAL_AFTER_MAX, ScoreFormat, UTC_OFFSETS,
-};
-use leaderboard_app_state::model::{self, Zone};
 use leaderboard_app_state::rules::{
-    Bounds, METADATA_BYTES_MAX, OPERATORS, ORDERS, RANKINGS, Rules, RulesChange, SEASONS_KEPT_MAX,
-    SeasonName,
+    Bounds, DECIMALS_MAX, METADATA_BYTES_MAX, OPERATORS, ORDERS, RANKINGS, Rules, RulesChange,
+    SEAL_AFTER_MAX, SEASONS_KEPT_MAX, ScoreFormat, SeasonName,
 };
 use leaderboard_app_state::types::{NAME_BYTES_MAX, Score};
+use leaderboard_app_state::zone::{UTC_OFFSETS, Zone};
 use raft_grpc::Timestamp;
 use serde::Deserialize;
 use serde::de::IntoDeserializer as _;
@@ -45,12 +42,9 @@ pub(super) const NAMES: &[&str] = &[
 ];
 
 /// Parses the rules that are given; `now` decides which offsets of a time zone go into the log.
-pub(super) fn parse(params: &mut Params, now: Timestamp) -> Result<model::RulesChange, Problem> {
-    let mut change = model::RulesChange::from(parse_rules(params)?);
-    (change.extra, change.zone) = (parse_extra_rules(params)?, zone_param(params, now)?);
-    if matches!(change.zone, Some(Some(_)))
-        && change.extra.utc_offset_minutes.is_some_and(|it| it != 0)
-    {
+pub(super) fn parse(params: &mut Params, now: Timestamp) -> Result<RulesChange, Problem> {
+    let change = parse_rules(params, now)?;
+    if matches!(change.zone, Some(Some(_))) && change.utc_offset_minutes.is_some_and(|it| it != 0) {
         return Err(Problem::client_error(
             Code::InvalidRules,
             "Give `time_zone` or `utc_offset_minutes`, not both.",
@@ -70,7 +64,7 @@ fn zone_param(params: &mut Params, now: Timestamp) -> Result<Option<Option<Zone>
     Ok(Some(Some(zone)))
 }
 
-fn parse_rules(params: &mut Params) -> Result<RulesChange, Problem> {
+fn parse_rules(params: &mut Params, now: Timestamp) -> Result<RulesChange, Problem> {
     let capacity = nullable_u64_param(params, "capacity", 1..=Score::MAX.get())?
         .map(|it| NonZeroU64::new(it?));
     let season = if params.take_null("season") {
@@ -91,21 +85,17 @@ fn parse_rules(params: &mut Params) -> Result<RulesChange, Problem> {
         windows: windows.transpose()?,
         season,
         seasons_kept: u16_param(params, "seasons_kept", SEASONS_KEPT_MAX)?,
+        utc_offset_minutes: params.integer("utc_offset_minutes", UTC_OFFSETS)?.map(|it| it as i16),
+        week_start: enum_param(params, "week_start")?,
+        season_until_ms: nullable_u64_param(params, "season_until_ms", 0..=Score::MAX.get())?,
+        seal_after_seconds: nullable_u64_param(params, "seal_after_seconds", 0..=SEAL_AFTER_MAX)?
+            .map(|it| it.map(|seconds| seconds as u32)),
+        submission_bounds: bounds_param(params, "submission_bounds")?,
+        format: enum_param(params, "format")?,
+        decimals: params.integer("decimals", 0..=DECIMALS_MAX)?.map(|it| it as u8),
+        zone: zone_param(params, now)?,
+        resets_extra: false,
     })
-}
-
-fn parse_extra_rules(params: &mut Params) -> Result<ExtraRulesChange, Problem> {
-    let mut change = ExtraRulesChange::default();
-    change.utc_offset_minutes =
-        params.integer("utc_offset_minutes", UTC_OFFSETS)?.map(|it| it as i16);
-    change.week_start = enum_param(params, "week_start")?;
-    change.season_until_ms = nullable_u64_param(params, "season_until_ms", 0..=Score::MAX.get())?;
-    let seconds = nullable_u64_param(params, "seal_after_seconds", 0..=SEAL_AFTER_MAX)?;
-    change.seal_after_seconds = seconds.map(|it| it.map(|seconds| seconds as u32));
-    change.submission_bounds = bounds_param(params, "submission_bounds")?;
-    change.format = enum_param(params, "format")?;
-    change.decimals = params.integer("decimals", 0..=DECIMALS_MAX)?.map(|it| it as u8);
-    Ok(change)
 }
 
 /// A number that is not negative, or `null`.
@@ -215,10 +205,10 @@ pub(super) fn schema() -> Value {
         ),
         (json!({ "type": ["string", "null"] }), "The zone of `windows`, such as `Europe/Berlin`."),
     ];
-    let defaults = [json!(Rules::default()), json!(ExtraRules::default())];
+    let defaults = json!(Rules::default());
     let properties = NAMES.iter().zip(rules).map(|(name, (mut schema, description))| {
         // No `default`: generated clients would send it with each `PATCH`.
-        let default = defaults.iter().find_map(|rules| rules.get(name)).unwrap_or(&Value::Null);
+        let default = defaults.get(name).unwrap_or(&Value::Null);
         let default = if default.is_object() { &Value::Null } else { default };
         schema["description"] = format!("{description} Default: `{default}`.").into();
         (*name, schema)
@@ -251,8 +241,6 @@ mod tests {
     #[test]
     fn every_board_rule_is_parsed_and_in_schema() {
         let mut rules = json!(Rules::default());
-        let Value::Object(extra) = json!(ExtraRules::default()) else { panic!("it is a struct") };
-        rules.as_object_mut().unwrap().extend(extra);
         rules["time_zone"] = Value::Null;
         let mut names: Vec<_> = NAMES.to_vec();
         names.sort_unstable();
@@ -263,11 +251,19 @@ mod tests {
         }
         let mut params = Params::new(NAMES);
         params.add_json(rules.to_string().as_bytes()).unwrap();
-        assert_eq!(
-            parse_rules(&mut params).unwrap(),
-            (&Rules::default()).into(),
-            "what is told can be sent"
-        );
-        assert_eq!(parse_extra_rules(&mut params).unwrap(), ExtraRules::default().into());
+        let change = parse_rules(&mut params, Timestamp(0)).unwrap();
+        let all = RulesChange {
+            utc_offset_minutes: Some(0),
+            week_start: Some(WeekStart::Monday),
+            season_until_ms: Some(None),
+            seal_after_seconds: Some(None),
+            submission_bounds: Some(Bounds::default()),
+            format: Some(ScoreFormat::Number),
+            decimals: Some(0),
+            zone: Some(None),
+            resets_extra: false,
+            ..RulesChange::default().replacing(&Rules::default())
+        };
+        assert_eq!(change, all, "what is told can be sent");
     }
 }

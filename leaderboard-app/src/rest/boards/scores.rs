@@ -7,10 +7,10 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board::{Board, Submission};
-use leaderboard_app_state::model::{
-    ALL_TIME_ONLY, Action, Applied, Outcome, Refusal, SCORES_MAX, confusable_reason,
-};
+use leaderboard_app_state::log::command::{ALL_TIME_ONLY, Action, SCORES_MAX};
+use leaderboard_app_state::outcome::{Applied, Outcome, Refusal};
 use leaderboard_app_state::rules::{SeasonName, SeasonNameError};
+use leaderboard_app_state::spelling::confusable_reason;
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use raft_grpc::LogPosition;
 use schemars::JsonSchema;

@@ -6,9 +6,10 @@ use http::StatusCode;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_state::board::{Board, Season, SeasonKind};
+use leaderboard_app_state::board::{Board, Season, SeasonAction, SeasonKind};
 use leaderboard_app_state::calendar::Window;
-use leaderboard_app_state::model::{Action, Refusal, SeasonAction};
+use leaderboard_app_state::log::command::Action;
+use leaderboard_app_state::outcome::Refusal;
 use raft_grpc::Timestamp;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -92,7 +93,7 @@ pub(super) struct SeasonRank<'a> {
 /// The places for a receipt, which does not reveal that a row is hidden.
 pub(super) fn open_season_ranks<'a>(board: Board<'a>, player: &str) -> Vec<SeasonRank<'a>> {
     let rank = |season: Season<'a>| {
-        let record = season.scores().record_of(player)?;
+        let record = season.scores().any_row_of(player)?;
         let of = season.scores().len() + u64::from(record.hidden_by.any());
         Some(SeasonRank {
             season: season.name(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::{Operation, name_schema};
 use leaderboard_app_state::board::{Board, Season};
-use leaderboard_app_state::ranking::standings::{Record, Row, Scores};
+use leaderboard_app_state::ranking::standings::{Row, Scores};
 use leaderboard_app_state::types::BoardId;
 use raft_grpc::LogIndex;
 use schemars::JsonSchema;
@@ -161,9 +161,9 @@ pub(in crate::rest) fn with_season_param(operation: Operation<'_>) -> Operation<
     operation.query("season", description, &name).problem_codes(&[Code::UnknownSeason])
 }
 
-impl<'a> From<Record<'a>> for RowJson<'a> {
-    fn from(row: Record<'a>) -> Self {
-        let Row { rank, place, metadata, .. } = *row;
+impl<'a> From<Row<'a>> for RowJson<'a> {
+    fn from(row: Row<'a>) -> Self {
+        let Row { rank, place, metadata, .. } = row;
         // Only JSON is accepted, but other versions write to the log too.
         let metadata = metadata.and_then(|metadata| serde_json::from_str(metadata).ok());
         Self {

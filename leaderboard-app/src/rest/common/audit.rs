@@ -8,7 +8,8 @@ use http::HeaderMap;
 use leaderboard_app_http::body::Request;
 use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, IMPORT_ID, IMPORT_OFFSET};
 use leaderboard_app_http::routes;
-use leaderboard_app_state::model::{Action, Command, Provenance};
+use leaderboard_app_state::log::command::{Action, Command, Provenance};
+use leaderboard_app_state::version::Version;
 use leaderboard_app_tools::audit::LOG_TARGET;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -63,7 +64,7 @@ impl Audit {
         command.provenance = self.provenance();
         let (version, within) =
             (api.command_version.at_least(), NOTE_TIMEOUT.min(deadline.remaining() / 2));
-        if version < command.action.version_needed()
+        if version < Version::OLDEST_WRITTEN
             || api.raft.propose_within(command.encode(version), within).await.is_err()
         {
             let index = api.raft.watch_applied().borrow().0;

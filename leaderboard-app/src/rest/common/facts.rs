@@ -15,10 +15,8 @@ pub enum WriteFact {
     /// The node has answered `not_applied`, and names no entry of the log.
     NotApplied(HeaderValue),
     /// A copy with these headers has reached a node.
-    #[doc(hidden)]
     CopyReceived(HeaderMap),
     /// The node has answered that a copy with this `X-Request-Id` has had no effect.
-    #[doc(hidden)]
     CopyDeclined(HeaderValue),
 }
 

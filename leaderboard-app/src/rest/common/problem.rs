@@ -5,9 +5,9 @@ use leaderboard_app_http::body::Response;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::headers::{CONSISTENCY, IDEMPOTENCY_RECORDED, IDEMPOTENCY_SINCE};
-pub(crate) use leaderboard_app_http::model::Code;
-use leaderboard_app_http::model::Denial;
+pub(crate) use leaderboard_app_http::problem::Code;
 pub(crate) use leaderboard_app_http::problem::{Outcome, Retry};
+use leaderboard_app_http::protection::Denial;
 use leaderboard_app_http::protection::QuotaExceeded;
 use raft_grpc::{LogPosition, NodeId, NotApplied, ProposeError, ReadError};
 

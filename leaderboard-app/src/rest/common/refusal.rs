@@ -1,6 +1,8 @@
 //! Refusals of the state machine, as problems for clients.
 
-use leaderboard_app_state::model::{BANS_MAX, HIDDEN_PLAYERS_MAX, Refusal};
+use leaderboard_app_state::bans::BANS_MAX;
+use leaderboard_app_state::hiding::HIDDEN_PLAYERS_MAX;
+use leaderboard_app_state::outcome::Refusal;
 use leaderboard_app_state::types::BoardId;
 
 use super::problem::{Code, Problem};

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use http::header::{ACCESS_CONTROL_REQUEST_METHOD, CONTENT_LENGTH};
 use http::{HeaderValue, Method, StatusCode};
 use leaderboard_app_http::body::{Body, Request, Response};
-use leaderboard_app_http::model::PREFLIGHT_REFUSED;
+use leaderboard_app_http::protection::PREFLIGHT_REFUSED;
 use leaderboard_app_http::routes;
 use leaderboard_app_http::routes::{Path, Route};
 use metrics::{Histogram, Unit};

@@ -1,6 +1,7 @@
 //! Display names as people type them.
 
-use leaderboard_app_state::model::{DISPLAY_NAME_BYTES_MAX, confusable_reason};
+use leaderboard_app_state::ranking::names::DISPLAY_NAME_BYTES_MAX;
+use leaderboard_app_state::spelling::confusable_reason;
 use leaderboard_app_state::types::is_line;
 use unicode_normalization::UnicodeNormalization as _;
 

@@ -9,11 +9,12 @@ use leaderboard_app_http::body::{Body, Request, Response};
 use leaderboard_app_http::headers::IDEMPOTENCY_RECORDED;
 use leaderboard_app_http::protection::PlayerToken;
 use leaderboard_app_state::idempotency::IdempotencyKey;
+use leaderboard_app_state::idempotency::watermarks::Since;
 use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::log::command::{Action, Command};
 use leaderboard_app_state::log::condition::Condition;
-use leaderboard_app_state::model::{
-    self, Action, Applied, Command, Outcome, Outcomes, Provenance, Refusal, Since, Version,
-};
+use leaderboard_app_state::log::response::{self, Outcomes};
+use leaderboard_app_state::outcome::{Applied, Outcome, Refusal};
 use leaderboard_app_state::types::{self, BoardId};
 use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard};
 use serde::Serialize;
@@ -145,8 +146,8 @@ impl WriteOptions {
     /// Whether a short idempotency key is padded to [`SEEDED_BYTES_MIN`] before the keys of the later
     /// parts are hashed from it. Without padding, the parts of two requests can get the same key.
     ///
-    /// Releases before version 6 of commands hash the key as it is. A retry must derive the same keys,
-    /// also across the upgrade, so the version at the entry of the request's `first` part decides.
+    /// A state may have keys from before version 6 of commands, which were hashed without it. A retry
+    /// must derive the same keys, so the version at the entry of the request's `first` part decides.
     async fn pads_key(&self, api: &Api, first: LogIndex) -> Result<bool, Problem> {
         let state = api.raft.read_within(Consistency::AtLeast(first), self.deadline.remaining());
         Ok(state.await.map_err(Problem::from_read_before_write)?.was_raised_before(first))
@@ -159,17 +160,6 @@ impl WriteOptions {
     ) -> Result<ReadGuard<'a, Leaderboard>, Problem> {
         let state = api.raft.read_within(Consistency::Stale, self.deadline.remaining()).await;
         state.map_err(Problem::from_read_before_write)
-    }
-
-    /// Refuses the request while a member runs a release that lacks this version of commands.
-    pub(crate) async fn require_version(&self, api: &Api, needed: Version) -> Result<(), Problem> {
-        let version =
-            api.command_version.after_pending_raise(needed, self.deadline.remaining()).await;
-        if version.map_err(Problem::from_read_before_write)? < needed {
-            let detail = "A member still runs an older release, which cannot do this. Finish the upgrade first.";
-            return Err(Problem::client_error(Code::NodesDiffer, detail));
-        }
-        Ok(())
     }
 
     /// A state that has this change, for more details in its answer. If there is none in time, the answer
@@ -236,23 +226,13 @@ impl WriteOptions {
     }
 
     async fn commit(&self, api: &Api, command: &Command<'_>) -> Result<WriteResult, Problem> {
-        if command.action.version_needed() > Version::BASE {
-            Box::pin(self.require_version(api, command.action.version_needed())).await?;
-        }
-        // An older version would lose these, and nothing else.
-        let version = match command.since.is_some()
-            || command.claimed_name.is_some()
-            || command.provenance != Provenance::default()
-        {
-            true => api.command_version.current(self.deadline.remaining()).await,
-            false => Ok(api.command_version.at_least()),
-        };
+        let version = api.command_version.for_write(self.deadline.remaining()).await;
         let version = version.map_err(Problem::from_read_before_write)?;
         let bytes = command.encode(version);
         let has_key = self.key.is_some();
         let applied = api.raft.propose_within(bytes.clone(), self.deadline.remaining()).await;
         let applied = applied.map_err(|error| Problem::from_write_error(&error, has_key))?;
-        let response = model::Response::decode(&applied.response, &bytes, &command.action);
+        let response = response::Response::decode(&applied.response, &bytes, &command.action);
         let response = response.map_err(|error| Problem::unreadable_reply(error, has_key))?;
         Ok(WriteResult { response, has_key })
     }
@@ -291,7 +271,7 @@ pub(crate) async fn read_object(
 
 /// The result of a change.
 pub(crate) struct WriteResult {
-    pub(crate) response: model::Response,
+    pub(crate) response: response::Response,
     /// Whether the result is recorded under an idempotency key, even if it is a refusal.
     has_key: bool,
 }

@@ -108,9 +108,7 @@ impl Forwarder {
         // TCP, TLS and the greeting take a round trip each.
         let round_trips = 3 * node.lock_round_trips().latest();
         sleep(self.try_timeout + round_trips).await;
-        if self.patience.with_far_nodes {
-            self.prober.wait_outpaced(node).await;
-        }
+        self.prober.wait_outpaced(node).await;
     }
 
     /// Resolves when there is evidence that the request waits at the wrong node.

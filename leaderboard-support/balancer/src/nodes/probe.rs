@@ -3,7 +3,6 @@
 //! Far is not down. A node gets only the probe timeout while another node shows that a quick answer is
 //! possible. If all are late, the cause may be the way to them, or the balancer's own load.
 
-use std::future::pending;
 use std::time::Duration;
 
 use http::header::{CONNECTION, VIA};
@@ -16,9 +15,9 @@ use leaderboard_app_http::greeting::PROBE_TARGET;
 use leaderboard_app_http::headers::{RAFT_LEADER, REQUEST_TIMEOUT};
 use raft_env::resolver::Resolver;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
-use crate::config::{Patience, ROUND_TRIP_MAX};
+use crate::config::ROUND_TRIP_MAX;
 use crate::loops::{OwnVia, has_passed_balancer};
 use crate::nodes::health::Observation;
 use crate::nodes::node::Node;
@@ -30,7 +29,6 @@ pub(crate) struct Prober {
     resolver: Resolver,
     via: OwnVia,
     timeout: Duration,
-    patience: Patience,
     last_pass: watch::Sender<Option<Pass>>,
     last_late: watch::Sender<Option<NodeAddress>>,
 }
@@ -51,14 +49,9 @@ pub(crate) struct Probed {
 }
 
 impl Prober {
-    pub(crate) fn new(
-        resolver: Resolver,
-        via: OwnVia,
-        timeout: Duration,
-        patience: Patience,
-    ) -> Self {
+    pub(crate) fn new(resolver: Resolver, via: OwnVia, timeout: Duration) -> Self {
         let (last_pass, last_late) = Default::default();
-        Self { resolver, via, timeout, patience, last_pass, last_late }
+        Self { resolver, via, timeout, last_pass, last_late }
     }
 
     pub(crate) fn resolver(&self) -> &Resolver {
@@ -94,11 +87,7 @@ impl Prober {
     }
 
     /// Resolves after the probe timeout, but only once another node has passed a probe meanwhile.
-    /// Never with timeouts that somebody has chosen.
     pub(crate) async fn wait_outpaced(&self, node: &Node) {
-        if !self.patience.with_far_nodes {
-            return pending().await;
-        }
         let half = self.timeout / 2;
         sleep(half).await;
         // A near node that is cut off must not keep a far majority out.
@@ -119,11 +108,10 @@ impl Prober {
     }
 
     async fn send_in_time(&self, node: &Node, keeps_connection: bool) -> Result<Response, String> {
-        let begun = Instant::now();
-        let connection = self.limit(node, begun, 2, connect(node)).await?;
+        let connection = self.limit(node, 2, connect(node)).await?;
         let sent = Instant::now();
         let sending = self.send(node, connection, PROBE_TARGET, keeps_connection);
-        let answer = self.limit(node, begun, 1, sending).await?;
+        let answer = self.limit(node, 1, sending).await?;
         if answer.status() == StatusCode::OK && node.is_healthy() {
             self.last_pass.send_replace(Some(Pass {
                 node: node.address().clone(),
@@ -134,22 +122,18 @@ impl Prober {
         Ok(answer)
     }
 
-    /// Limits the time for one step, with so many round trips, of a probe that has `begun`.
+    /// Limits the time for one step, with so many round trips, of a probe.
     async fn limit<T>(
         &self,
         node: &Node,
-        begun: Instant,
         round_trips: u32,
         step: impl Future<Output = Result<T, String>>,
     ) -> Result<T, String> {
-        let (since, longest) = match self.patience.with_far_nodes {
-            true => (Instant::now(), round_trips * ROUND_TRIP_MAX),
-            false => (begun, self.timeout),
-        };
+        let longest = round_trips * ROUND_TRIP_MAX;
         let limit = tokio::select! {
             biased;
             result = step => return result,
-            () = sleep_until(since + longest) => longest,
+            () = sleep(longest) => longest,
             () = self.wait_outpaced(node) => self.timeout,
         };
         Err(format!("no answer to a probe within {limit:?}"))

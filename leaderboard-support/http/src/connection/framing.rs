@@ -19,7 +19,7 @@ use http::uri::Authority;
 use memchr::{memchr_iter, memchr3_iter};
 use tokio::io::ReadBuf;
 
-use crate::problem::code::Code;
+use crate::problem::Code;
 
 /// The target of the request that replaces a refused one.
 pub(super) const REFUSED_TARGET: &str = "/lb/refused";
@@ -83,7 +83,6 @@ pub enum FramingError {
 }
 
 impl FramingError {
-    #[doc(hidden)]
     pub const fn problem_code(self) -> Code {
         match self {
             Self::HeadTooLarge | Self::TooManyHeaders => Code::HeadTooLarge,

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{ALWAYS, Document, shared};
-use crate::problem::code::Code;
+use crate::problem::Code;
 
 /// An operation that is being described. [`Operation::finish`] adds it to the document.
 #[must_use = "it has to be ended"]
@@ -241,7 +241,6 @@ impl<'d> Operation<'d> {
     }
 
     /// The header `Raft-Directories` names the data directories of the members.
-    #[doc(hidden)]
     pub fn with_directories_header(mut self) -> Self {
         self.headers.push("Raft-Directories");
         self
@@ -320,7 +319,6 @@ impl<'d> Operation<'d> {
     }
 
     /// Adds reasons for a refusal.
-    #[doc(hidden)]
     pub fn problem_codes(mut self, codes: &[Code]) -> Self {
         self.refusals.extend(codes);
         self

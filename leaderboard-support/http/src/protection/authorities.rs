@@ -34,7 +34,6 @@ impl Authorities {
         self.0.follow(reload_logger("authorities")).await;
     }
 
-    #[doc(hidden)]
     pub fn trouble(&self) -> Option<CredentialTrouble> {
         Credential::NodeAuthority.check_files(self.0.is_refused())
     }

@@ -8,7 +8,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::cors::PREFLIGHT_REFUSED;
 use super::scope::{Scope, Scopes};
-use crate::problem::code::Code;
+use crate::problem::Code;
 
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -44,7 +44,6 @@ impl PlayerToken {
 
     /// Checks the players of a submission, by the names under which their scores would be stored.
     /// Names are not normalised here: two spellings may be two accounts of the game.
-    #[doc(hidden)]
     pub fn check_players<'a>(
         &self,
         mut players: impl ExactSizeIterator<Item = &'a str>,

@@ -25,7 +25,7 @@ impl BoardState {
         if metadata.is_some_and(|it| it.len() > usize::from(self.rules.metadata_bytes_max)) {
             return Err(Refusal::MetadataTooLong);
         }
-        let mut rules = Rules { operator: Operator::Latest, ..self.rules.basic.clone() };
+        let mut rules = Rules { operator: Operator::Latest, ..self.rules.clone() };
         let (standings, is_open) = match season {
             None => (&mut self.all_time, true),
             Some(name) => {
@@ -207,12 +207,7 @@ mod tests {
         let windows = [Window::Day].into_iter().collect();
         let rules = Rules { windows, ..rules };
         board
-            .change_rules(
-                &mut names,
-                &RulesChange::from(&rules).into(),
-                Version::V1,
-                apply_context(1),
-            )
+            .change_rules(&mut names, &RulesChange::basic_of(&rules), Version::V1, apply_context(1))
             .unwrap();
         for day in 1..4 {
             board.roll_over_seasons(apply_context(day));

@@ -35,7 +35,7 @@ impl BoardState {
             Rankings::All => true,
             Rankings::AllTime => false,
             Rankings::Season(name) => season.matches_name_or_alias(name),
-            Rankings::AwaitingSeal => season.auto_seal_time(&rules.extra).is_some(),
+            Rankings::AwaitingSeal => season.auto_seal_time(rules).is_some(),
         };
         let all_time = matches!(rankings, Rankings::All | Rankings::AllTime).then_some(all_time);
         let capacity = rules.capacity.map_or(u64::MAX, NonZeroU64::get);

@@ -10,12 +10,11 @@ use raft_state_machine::{LogIndex, Timestamp};
 
 use super::set_time::merge_scores;
 use super::{ApplyContext, BoardState, Seal, SeasonEnd, SeasonKind, SeasonState};
-use crate::board_rules::Rules;
 use crate::calendar::Window;
 use crate::discard::drop_in_background;
 use crate::outcome::Refusal;
 use crate::ranking::names::Names;
-use crate::rules::SeasonName;
+use crate::rules::{Rules, SeasonName};
 use crate::version::Version;
 
 /// What an administrator does with a season. Doing it again changes nothing.
@@ -51,7 +50,7 @@ impl BoardState {
         if now < self.next_end {
             return;
         }
-        if self.rules.extra.season_until_ms.is_some_and(|until| until <= now.0) {
+        if self.rules.season_until_ms.is_some_and(|until| until <= now.0) {
             self.set_named_season(None);
         }
         self.end_seasons(
@@ -59,9 +58,9 @@ impl BoardState {
             now,
         );
         self.open_missing_seasons(by);
-        let rules = self.rules.extra;
+        let rules = &self.rules;
         let is_due =
-            |season: &&mut SeasonState| season.auto_seal_time(&rules).is_some_and(|at| at <= now);
+            |season: &&mut SeasonState| season.auto_seal_time(rules).is_some_and(|at| at <= now);
         for season in self.ended.iter_mut().filter(|it| !by.holds_seals && is_due(it)) {
             season.seal(by.index);
             self.last_seal = by.index;
@@ -94,14 +93,14 @@ impl BoardState {
             SeasonEnd::Planned(end) => Some(end),
             SeasonEnd::Open | SeasonEnd::Ended(_) => None,
         });
-        let rules = self.rules.extra;
-        let seals = self.ended.iter().filter_map(|season| season.auto_seal_time(&rules));
+        let rules = &self.rules;
+        let seals = self.ended.iter().filter_map(|season| season.auto_seal_time(rules));
         ends.chain(seals).min().unwrap_or(Timestamp(u64::MAX))
     }
 
     pub(super) fn end_seasons(&mut self, is_over: impl Fn(&SeasonState) -> bool, now: Timestamp) {
         for mut season in self.open.extract_if(.., |season| is_over(season)) {
-            if season.standings.has_records() || self.version.keeps_empty_seasons() {
+            if season.standings.has_rows() || self.version.keeps_empty_seasons() {
                 season.end(now);
                 push_exact(&mut self.ended, season);
             }
@@ -114,10 +113,10 @@ impl BoardState {
     fn prune_ended_seasons(&mut self) {
         let (kept, lists_empty) =
             (usize::from(self.rules.seasons_kept), self.version.keeps_empty_seasons());
-        let is_empty = |season: &SeasonState| lists_empty && !season.standings.has_records();
-        let rules = self.rules.extra;
+        let is_empty = |season: &SeasonState| lists_empty && !season.standings.has_rows();
+        let rules = &self.rules;
         for kind in SeasonKind::ALL {
-            let counts = |it: &SeasonState| it.kind == kind && it.auto_seal_time(&rules).is_none();
+            let counts = |it: &SeasonState| it.kind == kind && it.auto_seal_time(rules).is_none();
             let of_kind = self.ended.iter().filter(|season| counts(season));
             let mut later_with_players = of_kind.clone().filter(|it| !is_empty(it)).count();
             let mut later = of_kind.count();
@@ -142,7 +141,7 @@ impl BoardState {
                 self.begin_calendar_season(window, by);
             }
         }
-        let until = self.rules.extra.season_until_ms.map(Timestamp);
+        let until = self.rules.season_until_ms.map(Timestamp);
         let until = until.map_or(SeasonEnd::Open, SeasonEnd::Planned);
         if let Some(open) = self.open.iter_mut().find(|season| season.kind == SeasonKind::Named) {
             open.until = until;
@@ -184,7 +183,7 @@ impl BoardState {
 
     fn begin_season(&mut self, mut season: SeasonState, index: LogIndex) {
         season.standings.start_history_at(index);
-        self.has_reopened |= season.standings.has_records();
+        self.has_reopened |= season.standings.has_rows();
         push_exact(&mut self.open, season);
     }
 
@@ -222,8 +221,7 @@ impl BoardState {
                 merge_scores(&mut season.standings, &ahead.standings, &self.rules, names, by);
                 merged.push(Arc::clone(&ahead.name));
                 drop_in_background(ahead);
-            } else if !season.standings.has_records() && self.ended.iter().all(|it| it.kind != kind)
-            {
+            } else if !season.standings.has_rows() && self.ended.iter().all(|it| it.kind != kind) {
                 merged.push(self.open.remove(at).name);
             }
         }
@@ -231,8 +229,8 @@ impl BoardState {
     }
 
     fn set_named_season(&mut self, name: Option<SeasonName>) {
-        self.rules.basic.season = name;
-        self.rules.extra.season_until_ms = None;
+        self.rules.season = name;
+        self.rules.season_until_ms = None;
         self.version = Version::V5;
     }
 

@@ -6,7 +6,6 @@ use raft_state_machine::{LogIndex, Timestamp};
 
 use crate::calendar::Window;
 use crate::encoding::digest::Digest;
-use crate::extra_rules::ExtraRules;
 use crate::ranking::names::Names;
 use crate::ranking::standings::{Scope, Scores, Standings};
 use crate::rules::Rules;
@@ -112,7 +111,7 @@ impl SeasonState {
     }
 
     /// When the rules seal a season that has ended, and has no seal.
-    pub(super) fn auto_seal_time(&self, rules: &ExtraRules) -> Option<Timestamp> {
+    pub(super) fn auto_seal_time(&self, rules: &Rules) -> Option<Timestamp> {
         let SeasonEnd::Ended(end) = self.until else { return None };
         let grace = rules.seal_after_seconds.filter(|_| self.seal.is_none())?;
         Some(Timestamp(end.0.saturating_add(u64::from(grace) * 1000)))

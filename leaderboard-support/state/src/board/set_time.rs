@@ -50,7 +50,7 @@ pub(super) fn merge_scores(
     by: ApplyContext,
 ) {
     let texts = names.name_store().clone();
-    let mut rows: Vec<_> = gathered.all_records(&texts).collect();
+    let mut rows: Vec<_> = gathered.all_rows(&texts).collect();
     rows.sort_unstable_by_key(|row| row.place.seq);
     for row in rows {
         let mut player = names.look_up(row.player);
@@ -103,7 +103,7 @@ mod tests {
             let rules = Rules { operator, windows, seasons_kept: 400, ..Rules::default() };
             let by = life.next_apply_context(0);
             life.board
-                .change_rules(&mut life.names, &RulesChange::from(&rules).into(), Version::V1, by)
+                .change_rules(&mut life.names, &RulesChange::basic_of(&rules), Version::V1, by)
                 .unwrap();
             life
         }

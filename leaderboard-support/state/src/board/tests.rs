@@ -29,12 +29,7 @@ fn new_board(rules: &Rules) -> (BoardState, Names) {
     let id = BoardId::new("b").unwrap();
     let mut board = BoardState::new(id, Rules::default(), LogIndex(1));
     board
-        .change_rules(
-            &mut names,
-            &RulesChange::from(rules).into(),
-            Version::V1,
-            apply_context(1, 0),
-        )
+        .change_rules(&mut names, &RulesChange::basic_of(rules), Version::V1, apply_context(1, 0))
         .unwrap();
     (board, names)
 }
@@ -205,9 +200,7 @@ fn new_named_season_ends_previous_one() {
         ..RulesChange::default()
     };
     let (mut board, mut names) = new_board(&Rules::default());
-    board
-        .change_rules(&mut names, &season("winter").into(), Version::V1, apply_context(2, 5))
-        .unwrap();
+    board.change_rules(&mut names, &season("winter"), Version::V1, apply_context(2, 5)).unwrap();
     board
         .submit(
             &mut names,
@@ -216,9 +209,7 @@ fn new_named_season_ends_previous_one() {
             apply_context(3, 6),
         )
         .unwrap();
-    board
-        .change_rules(&mut names, &season("spring").into(), Version::V1, apply_context(4, 9))
-        .unwrap();
+    board.change_rules(&mut names, &season("spring"), Version::V1, apply_context(4, 9)).unwrap();
     let number = board.find_open_season("spring");
     assert_eq!((board.find_open_season("winter"), number), (None, Some(0)));
     let outcome = board.submit(&mut names, &submission("a", 3), number, apply_context(5, 10));
@@ -231,7 +222,7 @@ fn new_named_season_ends_previous_one() {
     assert!(!winter.is_open() && view.season("current").unwrap().is_open());
     assert_eq!(winter.scores().len(), 1);
     assert_eq!(
-        board.change_rules(&mut names, &season("winter").into(), Version::V1, apply_context(6, 11)),
+        board.change_rules(&mut names, &season("winter"), Version::V1, apply_context(6, 11)),
         Err(Refusal::SeasonNotOpen)
     );
 }
@@ -243,20 +234,13 @@ fn reenabling_daily_seasons_reopens_same_season() {
     let days = |windows| RulesChange { windows: Some(windows), ..RulesChange::default() };
     let (mut board, mut names) = new_board(&Rules::default());
     let day = Windows::NONE.and(Window::Day);
-    board.change_rules(&mut names, &days(day).into(), Version::V1, apply_context(2, HOUR)).unwrap();
+    board.change_rules(&mut names, &days(day), Version::V1, apply_context(2, HOUR)).unwrap();
     board.submit(&mut names, &submission("a", 5), None, apply_context(3, 2 * HOUR)).unwrap();
     board
-        .change_rules(
-            &mut names,
-            &days(Windows::NONE).into(),
-            Version::V1,
-            apply_context(4, 3 * HOUR),
-        )
+        .change_rules(&mut names, &days(Windows::NONE), Version::V1, apply_context(4, 3 * HOUR))
         .unwrap();
     assert!(!board.view(&names).season("1970-01-01").unwrap().is_open());
-    board
-        .change_rules(&mut names, &days(day).into(), Version::V1, apply_context(5, 4 * HOUR))
-        .unwrap();
+    board.change_rules(&mut names, &days(day), Version::V1, apply_context(5, 4 * HOUR)).unwrap();
     board.submit(&mut names, &submission("b", 6), None, apply_context(6, 5 * HOUR)).unwrap();
     let seasons: Vec<_> = board.view(&names).seasons().collect();
     assert_eq!((seasons.len(), seasons[0].from(), seasons[0].scores().len()), (1, Timestamp(0), 2));
@@ -267,18 +251,16 @@ fn reenabling_daily_seasons_reopens_same_season() {
 fn ranking_rules_are_immutable_on_non_empty_board() {
     let (mut board, mut names) = new_board(&Rules::default());
     let dense = RulesChange { ranking: Some(Ranking::Dense), ..RulesChange::default() };
-    board
-        .change_rules(&mut names, &dense.clone().into(), Version::V1, apply_context(2, 0))
-        .unwrap();
+    board.change_rules(&mut names, &dense, Version::V1, apply_context(2, 0)).unwrap();
     board.submit(&mut names, &submission("a", 5), None, apply_context(3, 0)).unwrap();
     let digest = board.digest();
     let ordinal = RulesChange { ranking: Some(Ranking::Ordinal), ..dense.clone() };
     assert_eq!(
-        board.change_rules(&mut names, &ordinal.into(), Version::V1, apply_context(4, 0)),
+        board.change_rules(&mut names, &ordinal, Version::V1, apply_context(4, 0)),
         Err(Refusal::BoardNotEmpty)
     );
     assert_eq!(
-        board.change_rules(&mut names, &dense.clone().into(), Version::V1, apply_context(5, 0)),
+        board.change_rules(&mut names, &dense, Version::V1, apply_context(5, 0)),
         Ok(Vec::new())
     );
     assert_eq!(board.digest(), digest);
@@ -286,7 +268,7 @@ fn ranking_rules_are_immutable_on_non_empty_board() {
     let few = RulesChange { capacity: Some(NonZeroU64::new(9)), ..RulesChange::default() };
     for change in [dense, few] {
         assert_eq!(
-            of_votes.change_rules(&mut names, &change.into(), Version::V1, apply_context(6, 0)),
+            of_votes.change_rules(&mut names, &change, Version::V1, apply_context(6, 0)),
             Err(Refusal::BoardOfVotes)
         );
     }
@@ -310,7 +292,7 @@ fn ranking_has_no_history_before_its_creation() {
 
     let ranks = RulesChange { ranking: Some(Ranking::Dense), ..RulesChange::default() };
     let (mut board, mut names) = self::new_board(&rules);
-    board.change_rules(&mut names, &ranks.into(), Version::V1, apply_context(7, 0)).unwrap();
+    board.change_rules(&mut names, &ranks, Version::V1, apply_context(7, 0)).unwrap();
     let all_time = board.view(&names).all_time();
     assert!(all_time.top_at(LogIndex(6), 1).is_none(), "it was ranked in another way");
     assert!(all_time.top_at(LogIndex(7), 1).is_some());
@@ -329,7 +311,7 @@ fn capacity_reduction_respects_eviction_limit() {
     let mut keep = |players, version| {
         let capacity = Some(NonZeroU64::new(players));
         let change = RulesChange { capacity, ..RulesChange::default() };
-        board.change_rules(&mut names, &change.into(), version, apply_context(3, 0))
+        board.change_rules(&mut names, &change, version, apply_context(3, 0))
     };
     assert_eq!(keep(2, Version::V1), Err(Refusal::TooManyEvictions));
     assert_eq!(keep(2, Version::V2), Ok(Vec::new()));

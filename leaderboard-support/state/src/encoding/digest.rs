@@ -27,7 +27,6 @@ impl Digest {
     }
 
     /// Restores a digest from [`Digest::get`].
-    #[doc(hidden)]
     #[must_use]
     pub const fn of(number: u128) -> Self {
         Self(number)

@@ -4,21 +4,20 @@ use proptest::prelude::*;
 use raft_state_machine::{LogPosition, Term};
 
 use super::*;
-use crate::board::{Board, Effects, Seal, SeasonAction, Submission};
+use crate::board::{Effects, Seal, SeasonAction, Submission};
 use crate::calendar::{WeekStart, Window};
-use crate::extra_rules::ExtraRulesChange;
-use crate::idempotency::IdempotencyKey;
-use crate::log::admin::{AdminChange, AdminCommand, AdminReply};
-use crate::log::change::{Change, Presence};
-use crate::log::condition::Condition;
-use crate::reply::{Outcome, Refusal, Replies};
-use crate::rules::{Bounds, RANKINGS, RulesChange, SeasonName, Windows};
-use crate::types::{BoardId, Score};
+use crate::log::codec::Logged;
+use crate::log::codec::tests::keyed;
+use crate::log::command::{Command, Presence};
+use crate::outcome::{Applied, Outcome, Refusal};
+use crate::rules::{Bounds, Operator, RANKINGS, RulesChange, SeasonName, Windows};
+use crate::types::Score;
 
 const HOUR: u64 = 3_600_000;
 /// A Saturday, 0:00 UTC.
 const START: u64 = 1_798_243_200_000;
-const OVER: Outcome = Outcome::Refused(Refusal::SeasonOver);
+/// The newest version of a cluster, and the first one with these features.
+const VERSIONS: [Version; 2] = [Version::NEWEST, Version::V5];
 
 /// A state with the board `b`, and a twin that is restored from its snapshot before each entry.
 struct Game {
@@ -28,9 +27,12 @@ struct Game {
 }
 
 impl Game {
-    fn new(rules: RulesChange, extra: ExtraRulesChange) -> Self {
+    fn new(version: Version, rules: RulesChange) -> Self {
         let mut game = Self { state: Leaderboard::default(), index: 0, now: START };
-        assert_eq!(game.set_rules(rules, extra).replies.single(), Some(Outcome::BoardCreated));
+        if version == Version::NEWEST {
+            game.state = game.state.in_newest_version();
+        }
+        assert_eq!(game.set_rules(rules), Ok(Applied::BoardCreated));
         game
     }
 
@@ -46,32 +48,26 @@ impl Game {
         reply
     }
 
-    fn apply_admin(&mut self, change: &AdminChange<'_>, key: Option<&str>) -> AdminReply {
-        let key = key.map(|key| IdempotencyKey::new(key).unwrap());
-        let command = change.encode(key.as_ref(), &Condition::Always, None);
-        assert_eq!(AdminCommand::decode(&command).unwrap().change, *change);
-        AdminReply::decode(&self.apply(command)).unwrap()
+    fn send(&mut self, command: &Command<'_>) -> Response {
+        let bytes = command.encode_in_cluster(self.state.command_version());
+        assert_eq!(Logged::decode(&bytes).unwrap().command, *command);
+        Response::decode(&self.apply(bytes.clone()), &bytes, &command.action).unwrap()
     }
 
-    fn set_rules(&mut self, rules: RulesChange, extra: ExtraRulesChange) -> AdminReply {
-        self.apply_admin(&set_board_change(rules, extra), None)
+    fn run(&mut self, action: Action<'_>) -> Outcome {
+        self.send(&action.into()).outcome()
+    }
+
+    fn set_rules(&mut self, rules: RulesChange) -> Outcome {
+        self.run(set_board(rules))
     }
 
     fn apply_season_action(&mut self, action: SeasonAction, season: &str) -> Outcome {
-        self.apply_admin(&AdminChange::Season { board: "b", season, action }, None)
-            .replies
-            .single()
-            .unwrap()
-    }
-
-    fn apply_change(&mut self, change: &Change<'_>) -> Outcome {
-        let replies =
-            Replies::decode(&self.apply(change.encode_v2(None, &Condition::Always))).unwrap();
-        replies.single().unwrap_or_else(|| replies.per_score()[0])
+        self.run(Action::ChangeSeason { board: "b", season, action })
     }
 
     fn submit(&mut self, player: &str, score: i64) -> Outcome {
-        self.apply_change(&Change::Submit {
+        self.run(Action::Submit {
             board: "b",
             season: None,
             scores: vec![submission(player, score)],
@@ -81,8 +77,8 @@ impl Game {
     /// Lets time pass, and proposes what a leader would.
     fn advance_clock(&mut self, ms: u64) {
         self.now += ms;
-        if let Some(due) = self.state.due(Timestamp(self.now)) {
-            self.apply_change(&due);
+        if let Some(due) = self.state.due_action(Timestamp(self.now)) {
+            self.run(due).unwrap();
         }
     }
 
@@ -113,8 +109,8 @@ impl Game {
     }
 }
 
-fn set_board_change(rules: RulesChange, extra: ExtraRulesChange) -> AdminChange<'static> {
-    AdminChange::SetBoard { board: "b", presence: Presence::Either, rules, extra, replaces: false }
+fn set_board(rules: RulesChange) -> Action<'static> {
+    Action::SetBoard { board: "b", presence: Presence::Either, rules }
 }
 
 fn submission(player: &str, score: i64) -> Submission<'_> {
@@ -132,267 +128,282 @@ fn calendar_season_rules(windows: &[Window]) -> RulesChange {
     }
 }
 
-fn unchanged_extra_rules() -> ExtraRulesChange {
-    ExtraRulesChange::default()
+fn days(utc_offset_minutes: i16) -> RulesChange {
+    RulesChange {
+        utc_offset_minutes: Some(utc_offset_minutes),
+        ..calendar_season_rules(&[Window::Day])
+    }
 }
 
 #[test]
 fn sealed_season_is_immutable_except_for_player_erasure() {
-    let mut game = Game::new(named_season_rules("w1"), unchanged_extra_rules());
-    for (player, score) in [("gus", 9), ("hal", 8), ("ida", 7)] {
-        game.submit(player, score);
+    for version in VERSIONS {
+        let mut game = Game::new(version, named_season_rules("w1"));
+        for (player, score) in [("gus", 9), ("hal", 8), ("ida", 7)] {
+            game.submit(player, score).unwrap();
+        }
+        assert_eq!(
+            game.apply_season_action(SeasonAction::Seal, "w1"),
+            Err(Refusal::SeasonState),
+            "it is open"
+        );
+        game.set_rules(named_season_rules("w2")).unwrap();
+        assert!(game.apply_season_action(SeasonAction::Seal, "previous").is_err(), "no alias");
+        assert_eq!(game.apply_season_action(SeasonAction::Seal, "w1"), Ok(Applied::SeasonChanged));
+        let (seal, season) = (game.board().season("w1").unwrap().seal(), "w1");
+        assert_eq!(seal.unwrap().index, LogIndex(game.index));
+        let score = submission("new", 99);
+        assert_eq!(
+            game.run(Action::SetScore { board: "b", season: Some(season), score }),
+            Err(Refusal::SeasonSealed)
+        );
+        assert_eq!(
+            game.run(Action::RemoveFromSeason { board: "b", season, player: "hal" }),
+            Err(Refusal::SeasonSealed)
+        );
+        assert_eq!(
+            game.apply_season_action(SeasonAction::Reopen, season),
+            Err(Refusal::SeasonState)
+        );
+        game.run(Action::RemovePlayer { board: None, player: "gus" }).unwrap();
+        game.run(Action::plain_ban("hal")).unwrap();
+        assert_eq!(
+            game.apply_season_action(SeasonAction::Seal, season),
+            Ok(Applied::SeasonChanged)
+        );
+        assert_eq!(game.rows(season), [(1, None, 9), (2, Some("hal"), 8), (3, Some("ida"), 7)]);
+        assert_eq!(game.board().season(season).unwrap().seal(), seal);
+        assert!(!game.state.to_snapshot().windows(3).any(|bytes| bytes == b"gus"));
     }
-    assert_eq!(game.apply_season_action(SeasonAction::Seal, "w1"), OVER, "it is open");
-    game.set_rules(named_season_rules("w2"), unchanged_extra_rules());
-    assert!(game.apply_season_action(SeasonAction::Seal, "previous").is_refusal(), "no alias");
-    assert_eq!(game.apply_season_action(SeasonAction::Seal, "w1"), Outcome::BoardChanged);
-    let (seal, season) = (game.board().season("w1").unwrap().seal(), "w1");
-    assert_eq!(seal.unwrap().index, LogIndex(game.index));
-    let score = submission("new", 99);
-    assert_eq!(
-        game.apply_change(&Change::SetScore { board: "b", season: Some(season), score }),
-        OVER
-    );
-    assert_eq!(
-        game.apply_change(&Change::RemoveFromSeason { board: "b", season, player: "hal" }),
-        OVER
-    );
-    assert_eq!(game.apply_season_action(SeasonAction::Reopen, season), OVER);
-    game.apply_change(&Change::RemovePlayer { board: None, player: "gus" });
-    game.apply_admin(&AdminChange::Ban { player: "hal" }, None);
-    assert_eq!(game.apply_season_action(SeasonAction::Seal, season), Outcome::BoardChanged);
-    assert_eq!(game.rows(season), [(1, None, 9), (2, Some("hal"), 8), (3, Some("ida"), 7)]);
-    assert_eq!(game.board().season(season).unwrap().seal(), seal);
-    assert!(!game.state.to_snapshot().windows(3).any(|bytes| bytes == b"gus"));
 }
 
 #[test]
 fn weekly_season_ends_and_seals_in_local_time_zone() {
-    let extra = ExtraRulesChange {
-        utc_offset_minutes: Some(540),
-        week_start: Some(WeekStart::Sunday),
-        seal_after_seconds: Some(Some(3600)),
-        ..unchanged_extra_rules()
-    };
-    let mut game = Game::new(calendar_season_rules(&[Window::Week]), extra);
-    game.submit("ann", 1);
-    for (wait, seasons) in [
-        (15 * HOUR - 1, "2026-W52*"),
-        (1, "2026-W53* 2026-W52"),
-        (HOUR - 1, "2026-W53* 2026-W52"),
-        (1, "2026-W53* 2026-W52!"),
-        (7 * 24 * HOUR, "2027-W01* 2026-W53! 2026-W52!"),
-    ] {
-        game.advance_clock(wait);
-        assert_eq!(game.describe_seasons(), seasons);
+    for version in VERSIONS {
+        let extra = RulesChange {
+            utc_offset_minutes: Some(540),
+            week_start: Some(WeekStart::Sunday),
+            seal_after_seconds: Some(Some(3600)),
+            ..calendar_season_rules(&[Window::Week])
+        };
+        let mut game = Game::new(version, extra);
+        game.submit("ann", 1).unwrap();
+        for (wait, seasons) in [
+            (15 * HOUR - 1, "2026-W52*"),
+            (1, "2026-W53* 2026-W52"),
+            (HOUR - 1, "2026-W53* 2026-W52"),
+            (1, "2026-W53* 2026-W52!"),
+            (7 * 24 * HOUR, "2027-W01* 2026-W53! 2026-W52!"),
+        ] {
+            game.advance_clock(wait);
+            assert_eq!(game.describe_seasons(), seasons);
+        }
+        assert_eq!(game.rows("previous"), [], "nobody raced last week");
     }
-    assert_eq!(game.rows("previous"), [], "nobody raced last week");
 }
 
 #[test]
 fn season_end_time_is_not_inherited_by_next_season() {
-    let until = |ms| ExtraRulesChange {
-        season_until_ms: Some(Some(START + ms)),
-        ..unchanged_extra_rules()
-    };
-    let mut game = Game::new(named_season_rules("w1"), until(HOUR));
-    let invalid = Some(Outcome::Refused(Refusal::InvalidRules));
-    assert_eq!(
-        game.set_rules(named_season_rules("w1"), until(0)).replies.single(),
-        invalid,
-        "it is past"
-    );
-    assert_eq!(
-        game.set_rules(named_season_rules(""), until(HOUR)).replies.single(),
-        invalid,
-        "there is no season"
-    );
-    game.advance_clock(2 * HOUR);
-    assert_eq!((&*game.describe_seasons(), &game.board().rules().season), ("w1", &None));
-    assert_eq!(game.board().season("w1").unwrap().until(), Some(Timestamp(START + HOUR)));
-    assert_eq!(game.set_rules(named_season_rules("w1"), until(HOUR)).replies.single(), Some(OVER));
-    game.set_rules(named_season_rules("w2"), until(3 * HOUR));
-    game.set_rules(named_season_rules("w3"), unchanged_extra_rules());
-    game.advance_clock(2 * HOUR);
-    assert_eq!(game.describe_seasons(), "w3* w2 w1");
+    for version in VERSIONS {
+        let until = |season, ms| RulesChange {
+            season_until_ms: Some(Some(START + ms)),
+            ..named_season_rules(season)
+        };
+        let mut game = Game::new(version, until("w1", HOUR));
+        let invalid = Err(Refusal::InvalidRules);
+        assert_eq!(game.set_rules(until("w1", 0)), invalid, "it is past");
+        assert_eq!(game.set_rules(until("", HOUR)), invalid, "there is no season");
+        game.advance_clock(2 * HOUR);
+        assert_eq!((&*game.describe_seasons(), &game.board().rules().season), ("w1", &None));
+        assert_eq!(game.board().season("w1").unwrap().until(), Some(Timestamp(START + HOUR)));
+        assert_eq!(game.set_rules(until("w1", HOUR)), Err(Refusal::SeasonNotOpen));
+        game.set_rules(until("w2", 3 * HOUR)).unwrap();
+        game.set_rules(named_season_rules("w3")).unwrap();
+        game.advance_clock(2 * HOUR);
+        assert_eq!(game.describe_seasons(), "w3* w2 w1");
+    }
 }
 
 #[test]
 fn accidentally_ended_season_is_reported_and_can_reopen() {
-    let mut game = Game::new(named_season_rules("w1"), unchanged_extra_rules());
-    game.submit("ann", 1);
-    game.set_rules(named_season_rules("w2"), unchanged_extra_rules());
-    game.submit("bea", 2);
-    let accident = set_board_change(
-        RulesChange { seasons_kept: Some(1), ..named_season_rules("") },
-        unchanged_extra_rules(),
-    );
-    let effects = Some(Effects { ended: vec!["w2".into()], discarded: vec!["w1".into()] });
-    assert_eq!(game.apply_admin(&accident, Some("k")).effects, effects);
-    assert_eq!(game.apply_season_action(SeasonAction::Reopen, "w2"), Outcome::BoardChanged);
-    let again = game.apply_admin(&accident, Some("k"));
-    assert_eq!((again.replies.replayed, again.effects), (true, effects));
-    game.submit("cat", 3);
-    assert_eq!(game.rows("current"), [(1, Some("cat"), 3), (2, Some("bea"), 2)]);
+    for version in VERSIONS {
+        let mut game = Game::new(version, named_season_rules("w1"));
+        game.submit("ann", 1).unwrap();
+        game.set_rules(named_season_rules("w2")).unwrap();
+        game.submit("bea", 2).unwrap();
+        let accident = set_board(RulesChange { seasons_kept: Some(1), ..named_season_rules("") });
+        let effects = Some(Effects { ended: vec!["w2".into()], discarded: vec!["w1".into()] });
+        assert_eq!(game.send(&keyed(Some("k"), accident.clone())).effects, effects);
+        assert_eq!(
+            game.apply_season_action(SeasonAction::Reopen, "w2"),
+            Ok(Applied::SeasonChanged)
+        );
+        let again = game.send(&keyed(Some("k"), accident.clone()));
+        assert_eq!((again.replayed, again.effects), (true, effects));
+        game.submit("cat", 3).unwrap();
+        assert_eq!(game.rows("current"), [(1, Some("cat"), 3), (2, Some("bea"), 2)]);
+    }
 }
 
 #[test]
-fn v3_request_retried_as_v5_is_deduplicated() {
-    let mut game = Game::new(named_season_rules("w1"), unchanged_extra_rules());
-    let change = Change::SetBoard {
-        board: "b",
-        presence: Presence::Either,
-        rules: named_season_rules("w2"),
-    };
-    game.apply(change.encode_v3(IdempotencyKey::new("k").ok().as_ref(), &Condition::Always, None));
-    assert!(
-        game.apply_admin(
-            &set_board_change(named_season_rules("w2"), unchanged_extra_rules()),
-            Some("k")
-        )
-        .replies
-        .replayed
-    );
+fn v3_request_retried_in_later_version_is_deduplicated() {
+    for version in VERSIONS {
+        let mut game = Game::new(version, named_season_rules("w1"));
+        let command = keyed(Some("k"), set_board(named_season_rules("w2")));
+        game.apply(command.encode_old(Version::V3));
+        assert!(game.send(&command).replayed);
+    }
 }
 
 #[test]
 fn empty_seasons_do_not_evict_populated_ones() {
-    let mut game = Game::new(
-        RulesChange { seasons_kept: Some(2), ..named_season_rules("a") },
-        unchanged_extra_rules(),
-    );
-    game.submit("ann", 1);
-    for season in ["b", "c", "d", "e"] {
-        game.set_rules(named_season_rules(season), unchanged_extra_rules());
+    for version in VERSIONS {
+        let mut game =
+            Game::new(version, RulesChange { seasons_kept: Some(2), ..named_season_rules("a") });
+        game.submit("ann", 1).unwrap();
+        for season in ["b", "c", "d", "e"] {
+            game.set_rules(named_season_rules(season)).unwrap();
+        }
+        assert_eq!(game.describe_seasons(), "e* d c a");
     }
-    assert_eq!(game.describe_seasons(), "e* d c a");
 }
 
 #[test]
 fn season_that_waits_for_its_seal_is_kept() {
-    let extra =
-        ExtraRulesChange { seal_after_seconds: Some(Some(3600)), ..unchanged_extra_rules() };
-    let mut game =
-        Game::new(RulesChange { seasons_kept: Some(1), ..named_season_rules("a") }, extra);
-    for season in ["b", "c"] {
-        game.submit("ann", 1);
-        game.set_rules(named_season_rules(season), unchanged_extra_rules());
+    for version in VERSIONS {
+        let mut game = Game::new(
+            version,
+            RulesChange {
+                seasons_kept: Some(1),
+                seal_after_seconds: Some(Some(3600)),
+                ..named_season_rules("a")
+            },
+        );
+        for season in ["b", "c"] {
+            game.submit("ann", 1).unwrap();
+            game.set_rules(named_season_rules(season)).unwrap();
+        }
+        game.advance_clock(HOUR);
+        assert_eq!(game.describe_seasons(), "c* b! a!");
     }
-    game.advance_clock(HOUR);
-    assert_eq!(game.describe_seasons(), "c* b! a!");
 }
 
 #[test]
 fn calendar_mistake_undone_reopens_season_with_all_scores() {
-    let week = |day| ExtraRulesChange { week_start: Some(day), ..unchanged_extra_rules() };
-    let offset =
-        |minutes| ExtraRulesChange { utc_offset_minutes: Some(minutes), ..unchanged_extra_rules() };
-    for (window, name, mistake, undo) in [
-        (Window::Week, "2026-W52", week(WeekStart::Saturday), week(WeekStart::Monday)),
-        (Window::Day, "2026-12-26", offset(840), offset(0)),
-    ] {
-        let operator = Some(crate::rules::Operator::Sum);
-        let mut game =
-            Game::new(RulesChange { operator, ..calendar_season_rules(&[window]) }, undo);
-        game.advance_clock(15 * HOUR);
-        game.submit("ann", 1);
-        game.submit("cheat", 9);
-        game.set_rules(RulesChange::default(), mistake);
-        game.apply_admin(&AdminChange::Ban { player: "cheat" }, None);
-        game.submit("ann", 2);
-        game.submit("bea", 1);
-        game.set_rules(RulesChange::default(), undo);
-        assert_eq!(game.describe_seasons(), format!("{name}*"));
-        game.advance_clock(48 * HOUR);
-        assert_eq!(game.rows(name), [(1, Some("ann"), 3), (2, Some("bea"), 1)]);
+    for version in VERSIONS {
+        let week = |day| RulesChange { week_start: Some(day), ..RulesChange::default() };
+        let offset =
+            |minutes| RulesChange { utc_offset_minutes: Some(minutes), ..RulesChange::default() };
+        for (window, name, mistake, undo) in [
+            (Window::Week, "2026-W52", week(WeekStart::Saturday), week(WeekStart::Monday)),
+            (Window::Day, "2026-12-26", offset(840), offset(0)),
+        ] {
+            let operator = Some(Operator::Sum);
+            let mut game = Game::new(
+                version,
+                RulesChange { operator, windows: Some(Windows::NONE.and(window)), ..undo.clone() },
+            );
+            game.advance_clock(15 * HOUR);
+            game.submit("ann", 1).unwrap();
+            game.submit("cheat", 9).unwrap();
+            game.set_rules(mistake).unwrap();
+            game.run(Action::plain_ban("cheat")).unwrap();
+            game.submit("ann", 2).unwrap();
+            game.submit("bea", 1).unwrap();
+            game.set_rules(undo).unwrap();
+            assert_eq!(game.describe_seasons(), format!("{name}*"));
+            game.advance_clock(48 * HOUR);
+            assert_eq!(game.rows(name), [(1, Some("ann"), 3), (2, Some("bea"), 1)]);
+        }
     }
 }
 
 #[test]
 fn season_named_previous_wins_over_the_alias() {
-    let mut game = Game::new(named_season_rules("w1"), unchanged_extra_rules());
-    game.set_rules(named_season_rules("previous"), unchanged_extra_rules());
-    assert!(game.board().season("previous").unwrap().is_open());
+    for version in VERSIONS {
+        let mut game = Game::new(version, named_season_rules("w1"));
+        game.set_rules(named_season_rules("previous")).unwrap();
+        assert!(game.board().season("previous").unwrap().is_open());
+    }
 }
 
 #[test]
 fn calendar_moved_back_reopens_no_sealed_season() {
-    let offset =
-        |minutes| ExtraRulesChange { utc_offset_minutes: Some(minutes), ..unchanged_extra_rules() };
-    let mut game = Game::new(calendar_season_rules(&[Window::Day]), offset(540));
-    game.submit("ann", 1);
-    game.advance_clock(15 * HOUR);
-    game.apply_season_action(SeasonAction::Seal, "2026-12-26");
-    for minutes in [0, 540] {
-        game.set_rules(RulesChange::default(), offset(minutes));
-        assert_eq!(game.describe_seasons(), "2026-12-27* 2026-12-26!");
+    for version in VERSIONS {
+        let mut game = Game::new(version, days(540));
+        game.submit("ann", 1).unwrap();
+        game.advance_clock(15 * HOUR);
+        game.apply_season_action(SeasonAction::Seal, "2026-12-26").unwrap();
+        for minutes in [0, 540] {
+            game.set_rules(RulesChange { windows: None, ..days(minutes) }).unwrap();
+            assert_eq!(game.describe_seasons(), "2026-12-27* 2026-12-26!");
+        }
     }
 }
 
 #[test]
 fn day_that_the_calendar_reopens_has_no_banned_player() {
-    let offset =
-        |minutes| ExtraRulesChange { utc_offset_minutes: Some(minutes), ..unchanged_extra_rules() };
-    let mut game = Game::new(calendar_season_rules(&[Window::Day]), offset(540));
-    game.advance_clock(16 * HOUR);
-    game.submit("cheat", 1);
-    game.set_rules(calendar_season_rules(&[]), unchanged_extra_rules());
-    game.apply_admin(&AdminChange::Ban { player: "cheat" }, None);
-    game.set_rules(calendar_season_rules(&[Window::Day]), offset(0));
-    game.advance_clock(8 * HOUR);
-    assert_eq!((&*game.describe_seasons(), game.rows("day")), ("2026-12-27* 2026-12-26", vec![]));
+    for version in VERSIONS {
+        let mut game = Game::new(version, days(540));
+        game.advance_clock(16 * HOUR);
+        game.submit("cheat", 1).unwrap();
+        game.set_rules(calendar_season_rules(&[])).unwrap();
+        game.run(Action::plain_ban("cheat")).unwrap();
+        game.set_rules(days(0)).unwrap();
+        game.advance_clock(8 * HOUR);
+        assert_eq!(
+            (&*game.describe_seasons(), game.rows("day")),
+            ("2026-12-27* 2026-12-26", vec![])
+        );
+    }
 }
 
 #[test]
 fn legacy_commands_keep_legacy_snapshot_format() {
     let mut game = Game { state: Leaderboard::default(), index: 0, now: START };
     for season in ["w1", "w2", "w1"] {
-        game.apply_change(&Change::SetBoard {
-            board: "b",
-            presence: Presence::Either,
-            rules: named_season_rules(season),
-        });
+        game.apply(Command::from(set_board(named_season_rules(season))).encode_old(Version::V2));
     }
     assert_eq!((&*game.describe_seasons(), game.state.to_snapshot()[0]), ("w1*", 2));
 }
 
 #[test]
 fn banned_player_is_removed_and_rejected_until_unbanned() {
-    let mut game = Game::new(named_season_rules("w1"), unchanged_extra_rules());
-    game.submit("cheat", 9);
-    game.set_rules(named_season_rules("w2"), unchanged_extra_rules());
-    game.submit("cheat", 9);
-    game.submit("ann", 1);
-    let banned = game.apply_admin(&AdminChange::Ban { player: "cheat" }, None).replies.single();
-    assert_eq!(banned, Some(Outcome::PlayerRemoved { boards: 1 }));
-    assert_eq!((game.board().all_time().len(), game.rows("w2").len()), (1, 1));
-    assert_eq!(game.rows("w1"), [(1, Some("cheat"), 9)]);
-    game.apply_season_action(SeasonAction::Reopen, "w1");
-    assert_eq!(game.rows("w1"), []);
-    let score = submission("cheat", 9);
-    assert_eq!(game.submit("cheat", 9), Outcome::Refused(Refusal::UnknownPlayer));
-    assert_eq!(
-        game.apply_change(&Change::SetScore { board: "b", season: None, score }),
-        Outcome::Refused(Refusal::UnknownPlayer)
-    );
-    assert!(game.apply_change(&Change::RenamePlayer { player: "ann", to: "cheat" }).is_refusal());
-    game.apply_admin(&AdminChange::Unban { player: "cheat" }, None);
-    assert!(matches!(game.submit("cheat", 9), Outcome::Added(_)));
+    for version in VERSIONS {
+        let mut game = Game::new(version, named_season_rules("w1"));
+        game.submit("cheat", 9).unwrap();
+        game.set_rules(named_season_rules("w2")).unwrap();
+        game.submit("cheat", 9).unwrap();
+        game.submit("ann", 1).unwrap();
+        let banned = game.run(Action::plain_ban("cheat"));
+        assert_eq!(banned, Ok(Applied::Banned(1)));
+        assert_eq!((game.board().all_time().len(), game.rows("w2").len()), (1, 1));
+        assert_eq!(game.rows("w1"), [(1, Some("cheat"), 9)]);
+        game.apply_season_action(SeasonAction::Reopen, "w1").unwrap();
+        assert_eq!(game.rows("w1"), []);
+        let score = submission("cheat", 9);
+        assert_eq!(game.submit("cheat", 9), Err(Refusal::PlayerBanned));
+        assert_eq!(
+            game.run(Action::SetScore { board: "b", season: None, score }),
+            Err(Refusal::PlayerBanned)
+        );
+        assert!(game.run(Action::RenamePlayer { player: "ann", to: "cheat" }).is_err());
+        game.run(Action::Unban { player: "cheat" }).unwrap();
+        assert!(matches!(game.submit("cheat", 9), Ok(Applied::Improved(_))));
+    }
 }
 
 #[test]
 fn score_bounds_apply_per_submission_not_to_total() {
-    let bounds = Bounds { min: Score::new(0).unwrap(), max: Score::new(1000).unwrap() };
-    let sum =
-        RulesChange { operator: Some(crate::rules::Operator::Sum), ..named_season_rules("w1") };
-    let mut game = Game::new(
-        sum,
-        ExtraRulesChange { submission_bounds: Some(bounds), ..unchanged_extra_rules() },
-    );
-    for score in [900, 1001, -1, 200] {
-        assert_eq!(game.submit("ann", score).is_refusal(), !(0..=1000).contains(&score));
+    for version in VERSIONS {
+        let bounds = Bounds { min: Score::new(0).unwrap(), max: Score::new(1000).unwrap() };
+        let sum = RulesChange { operator: Some(Operator::Sum), ..named_season_rules("w1") };
+        let mut game = Game::new(version, RulesChange { submission_bounds: Some(bounds), ..sum });
+        for score in [900, 1001, -1, 200] {
+            assert_eq!(game.submit("ann", score).is_err(), !(0..=1000).contains(&score));
+        }
+        assert_eq!(game.rows("w1"), [(1, Some("ann"), 1100)]);
     }
-    assert_eq!(game.rows("w1"), [(1, Some("ann"), 1100)]);
 }
 
 /// Makes one of all kinds of changes.
@@ -401,44 +412,33 @@ fn apply_random_change(game: &mut Game, kind: u8, pick: u8) {
     let seasons: Vec<String> = game.board().seasons().map(|it| it.name().to_owned()).collect();
     let season = seasons.get(usize::from(pick) % (seasons.len() + 1)).map_or("previous", |it| it);
     let (board, score) = ("b", submission(player, i64::from(pick % 3)));
-    let extra = ExtraRulesChange {
+    let extra = RulesChange {
         utc_offset_minutes: Some([0, 840, -720][usize::from(pick % 3)]),
         week_start: Some(WeekStart::ALL[usize::from(pick % 7)]),
         seal_after_seconds: Some([None, Some(0), Some(7200)][usize::from(pick / 3 % 3)]),
-        ..unchanged_extra_rules()
+        ..RulesChange::default()
     };
-    let until = ExtraRulesChange {
-        season_until_ms: Some(Some(game.now + 5 * HOUR)),
-        ..unchanged_extra_rules()
-    };
+    let until =
+        RulesChange { season_until_ms: Some(Some(game.now + 5 * HOUR)), ..RulesChange::default() };
     let capacity = Some(std::num::NonZeroU64::new((pick % 3).into()));
     match kind {
-        0 => drop(game.set_rules(
-            named_season_rules(["", "a", "b", "c"][usize::from(pick % 4)]),
-            unchanged_extra_rules(),
-        )),
-        1 => drop(game.set_rules(
-            calendar_season_rules(&Window::ALL[..usize::from(pick % 4)]),
-            unchanged_extra_rules(),
-        )),
-        2 => drop(game.set_rules(RulesChange::default(), if pick < 200 { extra } else { until })),
-        3 => drop(game.set_rules(
-            RulesChange { capacity, ..RulesChange::default() },
-            unchanged_extra_rules(),
-        )),
-        4..7 => drop(game.apply_season_action(SeasonAction::ALL[usize::from(kind - 4)], season)),
-        7 => drop(game.apply_change(&Change::SetScore { board, season: Some(season), score })),
-        8 => drop(game.apply_change(&Change::RemoveFromSeason { board, season, player })),
-        9 => drop(game.apply_change(&Change::RemovePlayer { board: None, player })),
-        10 => drop(game.apply_change(&Change::RenamePlayer { player, to: "eve" })),
-        11 => drop(game.apply_admin(&AdminChange::Ban { player }, None)),
-        12 => drop(game.apply_admin(&AdminChange::Unban { player }, None)),
+        0 => _ = game.set_rules(named_season_rules(["", "a", "b", "c"][usize::from(pick % 4)])),
+        1 => _ = game.set_rules(calendar_season_rules(&Window::ALL[..usize::from(pick % 4)])),
+        2 => _ = game.set_rules(if pick < 200 { extra } else { until }),
+        3 => _ = game.set_rules(RulesChange { capacity, ..RulesChange::default() }),
+        4..7 => _ = game.apply_season_action(SeasonAction::ALL[usize::from(kind - 4)], season),
+        7 => _ = game.run(Action::SetScore { board, season: Some(season), score }),
+        8 => _ = game.run(Action::RemoveFromSeason { board, season, player }),
+        9 => _ = game.run(Action::RemovePlayer { board: None, player }),
+        10 => _ = game.run(Action::RenamePlayer { player, to: "eve" }),
+        11 => _ = game.run(Action::plain_ban(player)),
+        12 => _ = game.run(Action::Unban { player }),
         13 => {
             let now = Timestamp(game.now - u64::from(pick) * HOUR);
-            game.apply_change(&Change::SetTime { now, back: true });
+            game.run(Action::SetTime { now, back: true }).unwrap();
         }
         14 | 15 => game.advance_clock(u64::from(pick) * HOUR / 4),
-        _ => drop(game.submit(player, i64::from(pick % 3))),
+        _ => _ = game.submit(player, i64::from(pick % 3)),
     }
 }
 
@@ -447,11 +447,12 @@ proptest! {
 
     #[test]
     fn sealed_season_ranks_never_change(
+        version in prop::sample::select(&VERSIONS),
         ranking in prop::sample::select(&RANKINGS[..]),
         changes in prop::collection::vec((0_u8..22, any::<u8>()), 0..60),
     ) {
         let rules = RulesChange { ranking: Some(ranking), seasons_kept: Some(400), ..calendar_season_rules(&Window::ALL) };
-        let mut game = Game::new(rules, unchanged_extra_rules());
+        let mut game = Game::new(version, rules);
         let mut sealed: Vec<(String, Seal, Vec<_>)> = Vec::new();
         for (kind, pick) in changes {
             apply_random_change(&mut game, kind, pick);
@@ -477,8 +478,9 @@ proptest! {
         kind in prop::sample::select(&[3_u8, 13, 14, 15, 16, 17][..]),
         rest in prop::collection::vec(prop_oneof![0_u8..3, Just(b'b'), any::<u8>()], 0..30),
     ) {
-        let mut game = Game::new(named_season_rules("b"), unchanged_extra_rules());
-        let reply = game.apply([&[5, kind, 0, 0, 0], &rest[..]].concat().into());
-        prop_assert!(AdminReply::decode(&reply).is_ok());
+        let mut game = Game::new(Version::V5, named_season_rules("b"));
+        let command = Bytes::from([&[5, kind, 0, 0, 0], &rest[..]].concat());
+        let reply = game.apply(command.clone());
+        prop_assert!(Response::decode(&reply, &command, &Action::Turn).is_ok());
     }
 }

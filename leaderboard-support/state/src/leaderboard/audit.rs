@@ -10,7 +10,7 @@ use raft_state_machine::{AppliedEntry, LogIndex, Timestamp};
 use super::Leaderboard;
 use crate::board::{Board, Season, SeasonAction};
 use crate::log::codec;
-use crate::log::model::Action;
+use crate::log::command::Action;
 use crate::log::response::Response;
 
 /// An observer of all entries but submissions, and of seals.
@@ -36,7 +36,6 @@ pub struct NewSeal<'a> {
 
 impl Leaderboard {
     /// The same state, which reports to this auditor when it runs as a state machine.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_auditor(self, auditor: Arc<dyn Auditor>) -> Self {
         Self { auditor: Some(auditor), ..self }
@@ -58,7 +57,6 @@ impl Leaderboard {
     }
 
     /// The seals of the entry that was applied last, which has this action and index.
-    #[doc(hidden)]
     pub fn new_seals<'a>(
         &'a self,
         action: &'a Action<'_>,

@@ -11,9 +11,11 @@ use super::Leaderboard;
 use super::tests::log_position;
 use crate::board::Submission;
 use crate::calendar::Window;
-use crate::model::{Action, Command, Presence, RulesChange, Version, Zone};
-use crate::rules::RANKINGS;
+use crate::log::command::{Action, Command, Presence};
+use crate::rules::{RANKINGS, RulesChange};
 use crate::types::Score;
+use crate::version::Version;
+use crate::zone::Zone;
 
 const DAY_MS: u64 = 86_400_000;
 /// The empty tables of the index of names, which count as a part of the program.
@@ -63,7 +65,7 @@ impl Game {
     }
 
     fn create(&mut self, board: &str, mut rules: RulesChange) {
-        rules.basic.ranking = self.random.choice(RANKINGS);
+        rules.ranking = self.random.choice(RANKINGS);
         self.apply(Action::SetBoard { board, presence: Presence::Absent, rules });
     }
 
@@ -101,9 +103,11 @@ impl Game {
 
     /// Most of these seasons stay empty.
     fn add_old_seasons(&mut self) {
-        let mut rules = RulesChange::default();
-        rules.basic.windows = Some(Window::ALL.into_iter().take(self.random.usize(1..4)).collect());
-        rules.extra.seal_after_seconds = Some(Some(60));
+        let mut rules = RulesChange {
+            windows: Some(Window::ALL.into_iter().take(self.random.usize(1..4)).collect()),
+            seal_after_seconds: Some(Some(60)),
+            ..RulesChange::default()
+        };
         let offsets: Vec<_> = (0..200).map(|n| (Timestamp(n * 180 * DAY_MS), 60)).collect();
         rules.zone = self.random.bool().then(|| Zone::new("Europe/Berlin", &offsets));
         let boards: Vec<_> = (0..100).map(|n| format!("track-{}-{n}", self.index)).collect();
@@ -123,8 +127,10 @@ impl Game {
         for player in &self.sample(100) {
             self.apply(Action::HidePlayer { player, reason });
         }
-        let mut rules = RulesChange::default();
-        rules.basic.windows = Some(Window::ALL.into_iter().take(self.random.usize(..4)).collect());
+        let rules = RulesChange {
+            windows: Some(Window::ALL.into_iter().take(self.random.usize(..4)).collect()),
+            ..RulesChange::default()
+        };
         self.create("cup", rules);
         let players = self.sample(1000);
         self.submit("cup", &players, None);
@@ -244,11 +250,13 @@ fn footprint_of_mixed_shapes_survives_a_load() {
 fn footprint_of_idle_board_grows_by_at_most_its_calendar_bytes() {
     run_seeds(test_size::share(16), |seed| {
         let mut game = Game::new(seed);
-        let mut rules = RulesChange::default();
-        rules.basic.windows = Some(Window::ALL.into_iter().skip(game.random.usize(..3)).collect());
-        rules.basic.seasons_kept = Some(game.random.u16(..6));
+        let mut rules = RulesChange {
+            windows: Some(Window::ALL.into_iter().skip(game.random.usize(..3)).collect()),
+            seasons_kept: Some(game.random.u16(..6)),
+            ..RulesChange::default()
+        };
         let grace = game.random.u32(..80) * 43_200;
-        rules.extra.seal_after_seconds = Some(game.random.bool().then_some(grace));
+        rules.seal_after_seconds = Some(game.random.bool().then_some(grace));
         game.create("cup", rules);
         for _ in 0..game.random.usize(..10) {
             game.now += DAY_MS;

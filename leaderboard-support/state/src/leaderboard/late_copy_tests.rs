@@ -7,9 +7,12 @@ use proptest::prelude::*;
 use super::tests::log_position;
 use super::*;
 use crate::board::Submission;
-use crate::model::{Action, Command, Refusal, Response, Since, TooLarge};
-use crate::types::Player;
-use crate::types::Score;
+use crate::idempotency::watermarks::Since;
+use crate::log::command::{Action, Command};
+use crate::log::response::Response;
+use crate::outcome::Refusal;
+use crate::snapshot::read::TooLarge;
+use crate::types::{Player, Score};
 
 const LIMITS: Limits =
     Limits { kept_at_least: 2, kept_at_most: 4, age: Duration::from_secs(600), dropped_at_once: 8 };
@@ -28,7 +31,7 @@ impl Cluster {
     /// Applies an entry, a second after the last one.
     fn apply(&mut self, command: &Command<'_>, version: Version) -> Response {
         self.index += 1;
-        let (bytes, time) = (command.encode(version), Timestamp(1000 * self.index));
+        let (bytes, time) = (command.encode_in_cluster(version), Timestamp(1000 * self.index));
         let entry = AppliedEntry::new(log_position(self.index), time, bytes.clone());
         let mut restored = Leaderboard::from_snapshot(&self.state.to_snapshot()).unwrap();
         let response = self.state.apply(&entry);

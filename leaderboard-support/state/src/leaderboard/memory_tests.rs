@@ -7,10 +7,11 @@ use raft_state_machine::{AppliedEntry, Timestamp};
 use super::test_cluster::*;
 use super::tests::log_position;
 use crate::board::{BoardState, Submission};
-use crate::log::model::Presence;
+use crate::log::command::{Action, Command, Presence, RestoreStep};
 use crate::memory::Growth::{self, New, Update};
-use crate::model::{Action, Command, RestoreStep, RulesChange, Version};
+use crate::rules::RulesChange;
 use crate::types::Score;
+use crate::version::Version;
 
 impl Cluster {
     fn growth<'a>(&self, command: impl Into<Command<'a>>) -> Growth {
@@ -27,8 +28,7 @@ fn submit_with<'a>(player: &'a str, metadata: &'a str) -> Action<'a> {
 }
 
 fn set_board(board: &str, capacity: u64) -> Action<'_> {
-    let mut rules = RulesChange::default();
-    rules.basic.capacity = Some(NonZeroU64::new(capacity));
+    let rules = RulesChange { capacity: Some(NonZeroU64::new(capacity)), ..RulesChange::default() };
     Action::SetBoard { board, presence: Presence::Either, rules }
 }
 
@@ -105,8 +105,7 @@ fn footprint_counts_each_board_and_each_sanction() {
 fn rules_grow_only_if_they_keep_more_calendar_seasons() {
     let cluster = Cluster::new();
     let keep = |seasons| {
-        let mut rules = RulesChange::default();
-        rules.basic.seasons_kept = Some(seasons);
+        let rules = RulesChange { seasons_kept: Some(seasons), ..RulesChange::default() };
         cluster.growth(Action::SetBoard { board: "b", presence: Presence::Present, rules })
     };
     assert_eq!([9, 10, 11].map(keep), [Growth::None, Growth::None, Update]);

@@ -4,7 +4,7 @@ use super::Leaderboard;
 use crate::bans::Ban;
 use crate::board::{ApplyContext, Rankings};
 use crate::hiding::{HiddenBy, Hiding};
-use crate::log::model::ALL_TIME_ONLY;
+use crate::log::command::ALL_TIME_ONLY;
 use crate::outcome::{Applied, Outcome, Refusal};
 
 impl Leaderboard {

@@ -5,16 +5,15 @@ use raft_state_machine::{LogIndex, Timestamp};
 
 use super::Leaderboard;
 use super::test_cluster::*;
-use crate::board::{Board, Season, Submission};
+use crate::board::{Board, Season, SeasonAction, Submission};
+use crate::log::command::{ALL_TIME_ONLY, Action, Command, Presence, RestoreStep};
 use crate::log::condition::Condition;
-use crate::log::model::Presence;
-use crate::model::{
-    ALL_TIME_ONLY, Action, Applied, Command, Refusal, RestoreStep, RulesChange, SeasonAction, Zone,
-};
+use crate::outcome::{Applied, Refusal};
 use crate::ranking::standings::Scores;
-use crate::rules::{Operator, SeasonName};
+use crate::rules::{Operator, RulesChange, SeasonName};
 use crate::types::{Player, Score};
 use crate::version::Version;
+use crate::zone::Zone;
 
 const HOUR: u64 = 3_600_000;
 
@@ -115,8 +114,8 @@ fn unhiding_scores_lifts_only_a_ban_that_does_not_keep_them() {
     let unhide = |player| Action::UnhideScores { board: "b", season: None, player };
     let mut cluster = Cluster::new();
     assert_eq!(cluster.apply(hide("dan")), Err(Refusal::UnknownPlayer));
-    cluster.apply(patch(|it| it.extra.seal_after_seconds = Some(Some(3600)))).unwrap();
-    cluster.apply(patch(|it| it.basic.season = Some(SeasonName::new("autumn").ok()))).unwrap();
+    cluster.apply(patch(|it| it.seal_after_seconds = Some(Some(3600)))).unwrap();
+    cluster.apply(patch(|it| it.season = Some(SeasonName::new("autumn").ok()))).unwrap();
     cluster.apply(Action::plain_ban("ann")).unwrap();
     cluster.apply(Action::Ban { player: "bea", reason: None, keeps_scores: true }).unwrap();
     assert_eq!(cluster.top("summer"), ["cat"]);
@@ -187,12 +186,12 @@ fn hidden_score_stays_hidden_when_its_player_is_unhidden() {
 #[test]
 fn board_with_only_hidden_rows_is_not_empty() {
     let mut cluster = Cluster::new();
-    cluster.apply(patch(|it| it.basic.seasons_kept = Some(0))).unwrap();
+    cluster.apply(patch(|it| it.seasons_kept = Some(0))).unwrap();
     for player in ["ann", "bea", "cat"] {
         cluster.apply(hide(player)).unwrap();
     }
     assert_eq!(
-        cluster.apply(patch(|it| it.basic.operator = Some(Operator::Max))),
+        cluster.apply(patch(|it| it.operator = Some(Operator::Max))),
         Err(Refusal::BoardNotEmpty)
     );
 }
@@ -200,7 +199,7 @@ fn board_with_only_hidden_rows_is_not_empty() {
 #[test]
 fn unhiding_beyond_capacity_evicts_only_from_open_rankings() {
     let mut cluster = Cluster::new();
-    let capacity = patch(|it| it.basic.capacity = Some(NonZeroU64::new(3)));
+    let capacity = patch(|it| it.capacity = Some(NonZeroU64::new(3)));
     let end = change_season("summer", SeasonAction::End);
     for action in [
         capacity,
@@ -224,7 +223,7 @@ fn ban_hides_winner_only_where_the_seal_is_automatic() {
     cluster.apply(set_season("autumn")).unwrap();
     cluster.apply(Action::plain_ban("bea")).unwrap();
     assert_eq!(cluster.state.banned_winners(cluster.scores("summer")), ["bea"]);
-    cluster.apply(patch(|it| it.extra.seal_after_seconds = Some(Some(60)))).unwrap();
+    cluster.apply(patch(|it| it.seal_after_seconds = Some(Some(60)))).unwrap();
     for action in
         [Action::plain_ban("cat"), Action::plain_ban("ann"), Action::Unban { player: "ann" }]
     {
@@ -270,7 +269,7 @@ fn claim_replaces_claims_but_no_name_that_was_set() {
         (claim("3", "Rude"), "Kind"),
     ] {
         cluster.apply(command).unwrap();
-        assert_eq!(cluster.scores("spring").record_of("ann").unwrap().display_name, Some(shown));
+        assert_eq!(cluster.scores("spring").any_row_of("ann").unwrap().display_name, Some(shown));
     }
 }
 
@@ -316,8 +315,9 @@ fn row_has_the_time_at_which_its_score_was_reached() {
     let reached = Some(Timestamp(cluster.now));
     cluster.apply(submit("dan", 0, None)).unwrap();
     cluster.apply(submit("eve", Score::MAX.get(), Some(ALL_TIME_ONLY))).unwrap();
-    let rows = ["dan", "eve"]
-        .map(|it| cluster.scores("all").record_of(it).map(|it| (it.place.score, it.time)).unwrap());
+    let rows = ["dan", "eve"].map(|it| {
+        cluster.scores("all").any_row_of(it).map(|it| (it.place.score, it.time)).unwrap()
+    });
     assert_eq!(rows, [(Score::MIN, reached), (Score::MAX, None)]);
 }
 
@@ -328,9 +328,7 @@ fn renewed_zone_moves_scores_back_with_times_and_hidings_and_discards_nothing() 
         key: Some("k"),
         ..patch(|it| it.zone = Some(Some(zone(minutes)))).into()
     };
-    for back in
-        [Action::RenewZone { zone: zone(0) }, patch(|it| it.extra.utc_offset_minutes = Some(0))]
-    {
+    for back in [Action::RenewZone { zone: zone(0) }, patch(|it| it.utc_offset_minutes = Some(0))] {
         let mut cluster = Cluster::new();
         cluster.apply(set(60)).unwrap();
         cluster.apply(set(-60)).expect("a retry at a node with other zone data");
@@ -338,7 +336,7 @@ fn renewed_zone_moves_scores_back_with_times_and_hidings_and_discards_nothing() 
         cluster.apply(submit("dan", 99, None)).unwrap();
         cluster.apply(hide("dan")).unwrap();
         let dan = |cluster: &Cluster| {
-            cluster.scores("day").record_of("dan").map(|it| (it.time, it.hidden_by))
+            cluster.scores("day").any_row_of("dan").map(|it| (it.time, it.hidden_by))
         };
         let before = dan(&cluster);
         cluster.apply(back).unwrap();
@@ -377,9 +375,9 @@ fn restore_to_before_a_hiding_keeps_the_score_hidden() {
     {
         cluster.apply(action).unwrap();
     }
-    let hidden_by = cluster.scores("summer").record_of("cat").unwrap().hidden_by;
+    let hidden_by = cluster.scores("summer").any_row_of("cat").unwrap().hidden_by;
     cluster.step("b", RestoreStep::Finish { id, parts: parts.len() as u64, undo: None }).unwrap();
-    assert_eq!(cluster.scores("summer").record_of("cat").unwrap().hidden_by, hidden_by);
+    assert_eq!(cluster.scores("summer").any_row_of("cat").unwrap().hidden_by, hidden_by);
 }
 
 #[test]
@@ -459,7 +457,7 @@ proptest! {
         for board in cluster.state.boards() {
             let seasons = board.seasons().filter(|it| it.seal().is_none()).map(Season::scores);
             for scores in seasons.chain([board.all_time()]) {
-                for row in scores.records_at(0).chain(scores.hidden_records()) {
+                for row in scores.rows_at(0).chain(scores.hidden_rows()) {
                     prop_assert_eq!(row.hidden_by.player, cluster.state.hidden.contains(row.player));
                 }
             }

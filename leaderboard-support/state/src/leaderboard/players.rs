@@ -7,18 +7,17 @@ use crate::bans::Ban;
 use crate::board::{ApplyContext, Board};
 use crate::encoding::digest::Digest;
 use crate::hiding::Hiding;
-use crate::log::model::{Action, Command};
+use crate::log::command::{Action, Command};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Refusal};
 use crate::ranking::names::{DisplayName, Matches};
-use crate::ranking::standings::{Record, Scores};
+use crate::ranking::standings::{Row, Scores};
 use crate::types::Player;
 
 /// How many rows of a ranking may expect a prize.
 const WINNERS: usize = 100;
 
 /// Finds the records of one player, even hidden ones.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct RecordFinder(Option<u32>);
 
@@ -28,12 +27,11 @@ impl RecordFinder {
         self.0.is_some_and(|player| board.has_player(player))
     }
 
-    pub fn find(self, scores: Scores<'_>) -> Option<Record<'_>> {
-        scores.record_by_number(self.0?)
+    pub fn find(self, scores: Scores<'_>) -> Option<Row<'_>> {
+        scores.row_by_number(self.0?)
     }
 }
 
-#[doc(hidden)]
 impl Leaderboard {
     /// Whether this player has a row in any ranking, or a display name, or is banned or hidden.
     pub fn has_player(&self, player: &Player) -> bool {

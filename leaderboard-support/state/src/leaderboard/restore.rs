@@ -13,17 +13,17 @@
 //! `apply` runs these steps, so what they decide is frozen, like the rules for the backlog and the
 //! conflicts in [`v7`] and [`legacy`]. Only the command runs [`preview`].
 
-pub(crate) mod conflict;
+pub mod conflict;
 mod legacy;
 mod preview;
-pub(crate) mod v7;
+pub mod v7;
 
 use raft_state_machine::LogIndex;
 
 use super::Leaderboard;
 use crate::board::{ApplyContext, BoardState};
 use crate::discard::drop_in_background;
-use crate::log::model::{Command, RestoreStep};
+use crate::log::command::{Command, RestoreStep};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Outcome, Refusal};
 use crate::staging::{Mode, STAGINGS_MAX, Staging, Terms};

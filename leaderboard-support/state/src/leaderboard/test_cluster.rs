@@ -6,12 +6,12 @@ use raft_state_machine::{AppliedEntry, LogIndex, LogPosition, Term, Timestamp};
 use super::Leaderboard;
 use crate::board::{Seal, SeasonAction, Submission};
 use crate::calendar::Window;
-use crate::log::model::Presence;
-use crate::model::{
-    ALL_TIME_ONLY, Action, Command, EntryId, Outcome, Refusal, RestoreStep, Version,
-};
+use crate::log::batch::EntryId;
+use crate::log::command::{ALL_TIME_ONLY, Action, Command, Presence, RestoreStep};
+use crate::outcome::{Outcome, Refusal};
 use crate::rules::{Operator, Ranking, Rules, RulesChange, SeasonName};
 use crate::types::{BoardId, Score};
+use crate::version::Version;
 
 pub(super) const PLAYERS: [&str; 5] = ["ann", "bea", "cat", "dan", "eve"];
 pub(super) const SEASONS: [&str; 3] = ["spring", "summer", "autumn"];
@@ -57,7 +57,7 @@ impl Cluster {
     ) -> Outcome {
         (self.index, self.now) = (self.index + 1, self.now + 1000);
         let position = LogPosition::new(Term(1), LogIndex(self.index));
-        let command = command.into().encode(version);
+        let command = command.into().encode_as(version);
         let entry = AppliedEntry::new(position, Timestamp(self.now), command);
         let snapshot = self.state.to_snapshot();
         assert_eq!(crate::snapshot::check(&mut &*snapshot).unwrap().digest, self.state.digest());
@@ -112,10 +112,7 @@ impl Cluster {
                 (
                     name,
                     seal,
-                    it.records_at(0)
-                        .chain(it.hidden_records())
-                        .map(|row| format!("{row:?}"))
-                        .collect(),
+                    it.rows_at(0).chain(it.hidden_rows()).map(|row| format!("{row:?}")).collect(),
                 )
             })
             .collect(),
@@ -138,7 +135,7 @@ pub(super) fn set_season(name: &str) -> Action<'static> {
     Action::SetBoard {
         board: "b",
         presence: Presence::Either,
-        rules: RulesChange::from(&rules).into(),
+        rules: RulesChange::basic_of(&rules),
     }
 }
 
@@ -175,9 +172,11 @@ pub(super) fn any_action() -> impl Strategy<Value = Action<'static>> {
             13 => Action::UnhideScores { board: "b", season: None, player },
             14 => Action::SetDisplayName { player, name: (other > 0).then_some(season) },
             15 => {
-                let mut rules = crate::model::RulesChange::default();
-                rules.basic.capacity = Some(std::num::NonZeroU64::new(2 * other as u64));
-                rules.extra.seal_after_seconds = Some(Some(8));
+                let rules = RulesChange {
+                    capacity: Some(std::num::NonZeroU64::new(2 * other as u64)),
+                    seal_after_seconds: Some(Some(8)),
+                    ..RulesChange::default()
+                };
                 Action::SetBoard { board: "b", presence: Presence::Present, rules }
             }
             _ => submit(player, other as i64, None),

@@ -5,13 +5,12 @@ use raft_state_machine::{LogPosition, Term};
 
 use super::*;
 use crate::board::Submission;
-use crate::idempotency::{Idempotency, IdempotencyKey};
-use crate::log::change::{Change, Presence};
-use crate::log::command::tests::arb_vote;
-use crate::log::command::{AddVote, Command};
+use crate::log::codec::Logged;
+use crate::log::codec::tests::{arb_vote, keyed};
+use crate::log::command::{Command, Presence};
 use crate::log::condition::Condition;
-use crate::log::trim::TrimKeys;
-use crate::reply::{Outcome, Refusal, Replies, Reply};
+use crate::log::response::Outcomes;
+use crate::outcome::{Applied, Refusal};
 use crate::rules::RulesChange;
 use crate::types::{Player, Score};
 
@@ -19,388 +18,293 @@ pub(crate) fn log_position(index: u64) -> LogPosition {
     LogPosition::new(Term(1), LogIndex(index))
 }
 
-pub(crate) fn vote(player: &str, delta: i64, key: Option<&str>) -> AddVote {
-    let mut vote = AddVote {
-        board: BoardId::default(),
-        player: Player::new(player).unwrap(),
-        delta: Score::new(delta).unwrap(),
-        idempotency: None,
-    };
-    let fingerprint = vote.fingerprint();
-    vote.idempotency =
-        key.map(|key| Idempotency { key: IdempotencyKey::new(key).unwrap(), fingerprint });
-    vote
+pub(crate) fn vote<'a>(player: &'a str, delta: i64, key: Option<&'a str>) -> Command<'a> {
+    keyed(key, Action::Vote { board: "default", player, delta: Score::new(delta).unwrap() })
 }
 
-fn apply_vote(leaderboard: &mut Leaderboard, index: u64, vote: AddVote) -> Reply {
-    let command = Command::AddVote(vote).encode();
-    leaderboard.apply_command(log_position(index), Timestamp(index), &command)
+pub(super) fn submit<'a>(board: &'a str, scores: &[(&'a str, i64)]) -> Action<'a> {
+    let score =
+        |&(player, score)| Submission { player, score: Score::new(score).unwrap(), metadata: None };
+    Action::Submit { board, season: None, scores: scores.iter().map(score).collect() }
 }
 
-fn score_of(leaderboard: &Leaderboard, player: &str) -> Option<i64> {
-    let board = leaderboard.board(&BoardId::default()).unwrap();
-    board.all_time().row_of(&Player::new(player).unwrap()).map(|row| row.place.score.get())
+pub(super) fn set_board(presence: Presence) -> Action<'static> {
+    Action::SetBoard { board: "b", presence, rules: RulesChange::default() }
+}
+
+pub(super) const REMOVE: Action<'static> = Action::RemovePlayer { board: None, player: "a" };
+
+pub(super) fn replayed(first: Response) -> Response {
+    Response { replayed: true, ..first }
+}
+
+/// A state, and the version of the commands that it gets.
+pub(super) struct Log {
+    pub(super) state: Leaderboard,
+    version: Version,
+    index: u64,
+}
+
+impl Log {
+    pub(super) fn new(version: Version) -> Self {
+        Self::with_limits(version, Limits::default())
+    }
+
+    fn with_limits(version: Version, limits: Limits) -> Self {
+        let state = Leaderboard::with_limits(limits);
+        let state = if version == Version::NEWEST { state.in_newest_version() } else { state };
+        Self { state, version, index: 0 }
+    }
+
+    /// One for the newest version, and one for an old version that must decide alike.
+    fn newest_and(old: Version) -> [Self; 2] {
+        [Version::NEWEST, old].map(Self::new)
+    }
+
+    pub(super) fn apply<'a>(&mut self, command: impl Into<Command<'a>>) -> Response {
+        let command = command.into();
+        // Among the old versions, only the first has votes.
+        let is_old_vote =
+            self.version <= Version::V5 && matches!(command.action, Action::Vote { .. });
+        self.apply_bytes(command.encode_in(if is_old_vote { Version::V1 } else { self.version }))
+    }
+
+    pub(super) fn apply_bytes(&mut self, command: Bytes) -> Response {
+        self.index += 1;
+        let (position, timestamp) = (log_position(self.index), Timestamp(self.index));
+        self.state.apply_entry(&AppliedEntry::new(position, timestamp, command))
+    }
+
+    pub(super) fn score_of(&self, player: &str) -> Option<i64> {
+        let board = self.state.board(&BoardId::default()).unwrap();
+        board.all_time().row_of(&Player::new(player).unwrap()).map(|row| row.place.score.get())
+    }
 }
 
 #[test]
 fn retried_vote_counts_once_and_gets_same_reply() {
-    let mut leaderboard = Leaderboard::default();
-    let first = apply_vote(&mut leaderboard, 1, vote("a", 5, Some("k")));
-    apply_vote(&mut leaderboard, 2, vote("b", 9, None));
-    let digest = leaderboard.digest();
-    let again = apply_vote(&mut leaderboard, 3, vote("a", 5, Some("k")));
-    assert_eq!(again, Reply { replayed: true, ..first });
-    assert_eq!(again.position, log_position(1), "the receipt is the first one, rank and all");
-    let other = apply_vote(&mut leaderboard, 4, vote("a", 6, Some("k")));
-    assert_eq!((other.replayed, other.outcome), (false, Outcome::KeyReused));
-    assert_eq!(leaderboard.digest(), digest);
-    assert_eq!(score_of(&leaderboard, "a"), Some(5));
+    for mut log in Log::newest_and(Version::V1) {
+        let first = log.apply(vote("a", 5, Some("k")));
+        log.apply(vote("b", 9, None));
+        let digest = log.state.digest();
+        let again = log.apply(vote("a", 5, Some("k")));
+        assert_eq!(again, replayed(first));
+        assert_eq!(again.position, log_position(1), "the receipt is the first one, rank and all");
+        let other = log.apply(vote("a", 6, Some("k")));
+        assert_eq!((other.replayed, other.outcome()), (false, Err(Refusal::KeyReused)));
+        assert_eq!(log.state.digest(), digest);
+        assert_eq!(log.score_of("a"), Some(5));
+    }
 }
-
-fn apply_v2(
-    leaderboard: &mut Leaderboard,
-    index: u64,
-    key: Option<&str>,
-    condition: &Condition,
-    change: &Change<'_>,
-) -> Replies {
-    let key = key.map(|key| IdempotencyKey::new(key).unwrap());
-    let command = change.encode_v2(key.as_ref(), condition);
-    leaderboard.apply_change(log_position(index), Timestamp(index), &command)
-}
-
-fn submit_change<'a>(board: &'a str, scores: &[(&'a str, i64)]) -> Change<'a> {
-    let score = |(player, score): &(&'a str, i64)| Submission {
-        player,
-        score: Score::new(*score).unwrap(),
-        metadata: None,
-    };
-    Change::Submit { board, season: None, scores: scores.iter().map(score).collect() }
-}
-
-const ALWAYS: &Condition = &Condition::Always;
 
 /// A delayed copy of the request may arrive when the reason has gone.
 #[test]
 fn rejected_scores_stay_rejected_on_retry() {
-    let mut leaderboard = Leaderboard::default();
-    let [one, two] = [&[("a", 1)][..], &[("a", 1), ("b", 2)]].map(|rows| submit_change("b", rows));
-    let (never, unknown) = (Condition::OneOf(Vec::new()), Err(Outcome::UnknownBoard));
-    let failed = Err(Outcome::Refused(Refusal::ConditionFailed));
-    let rules = RulesChange::default();
-    let set = Change::SetBoard { board: "b", presence: Presence::Absent, rules };
-    let mut refused = Vec::new();
-    for (key, scores) in [("k", &one), ("l", &two)] {
-        let first = apply_v2(&mut leaderboard, 1, Some(key), ALWAYS, scores);
-        assert_eq!(first.outcomes, unknown);
-        refused.push((key, scores, first));
+    for mut log in Log::newest_and(Version::V2) {
+        let [one, two] = [&[("a", 1)][..], &[("a", 1), ("b", 2)]].map(|rows| submit("b", rows));
+        let mut refused = Vec::new();
+        for (key, scores) in [("k", &one), ("l", &two)] {
+            let first = log.apply(keyed(Some(key), scores.clone()));
+            assert_eq!(first.outcomes, Outcomes::Single(Err(Refusal::UnknownBoard)));
+            refused.push((key, scores, first));
+        }
+        log.apply(set_board(Presence::Absent));
+        for (key, scores) in [("m", &one), ("n", &two)] {
+            let never = Condition::OneOf(Vec::new());
+            let first = log.apply(Command { condition: never, ..keyed(Some(key), scores.clone()) });
+            assert_eq!(first.outcomes, Outcomes::Single(Err(Refusal::ConditionFailed)));
+            refused.push((key, scores, first));
+        }
+        log.apply(submit("default", &[("a", Score::MAX.get()), ("a", 1)]));
+        let more = submit("default", &[("a", 1), ("a", 2)]);
+        let first = log.apply(keyed(Some("o"), more.clone()));
+        assert!(matches!(first.outcomes.as_slice(), [Err(_), Err(_)]));
+        refused.push(("o", &more, first));
+        log.apply(REMOVE);
+        let digest = log.state.digest();
+        for (key, scores, first) in refused {
+            assert_eq!(log.apply(keyed(Some(key), scores.clone())), replayed(first), "{key}");
+        }
+        assert_eq!(log.state.digest(), digest);
     }
-    apply_v2(&mut leaderboard, 2, None, ALWAYS, &set);
-    for (key, scores) in [("m", &one), ("n", &two)] {
-        let first = apply_v2(&mut leaderboard, 3, Some(key), &never, scores);
-        assert_eq!(first.outcomes, failed);
-        refused.push((key, scores, first));
-    }
-    let beyond = submit_change("default", &[("a", Score::MAX.get()), ("a", 1)]);
-    apply_v2(&mut leaderboard, 4, None, ALWAYS, &beyond);
-    let more = submit_change("default", &[("a", 1), ("a", 2)]);
-    let first = apply_v2(&mut leaderboard, 5, Some("o"), ALWAYS, &more);
-    assert!(first.outcomes.as_ref().unwrap().iter().all(Outcome::is_refusal));
-    refused.push(("o", &more, first));
-    let remove = Change::RemovePlayer { board: None, player: "a" };
-    apply_v2(&mut leaderboard, 6, None, ALWAYS, &remove);
-    let digest = leaderboard.digest();
-    for (key, scores, first) in refused {
-        let again = apply_v2(&mut leaderboard, 7, Some(key), ALWAYS, scores);
-        assert_eq!(again, Replies { replayed: true, ..first }, "{key}");
-    }
-    assert_eq!(leaderboard.digest(), digest);
-}
-
-/// The late copy may come from a node that does not know yet that all members know version 3.
-#[test]
-fn v3_rejection_is_replayed_for_retries_of_any_version() {
-    let mut leaderboard = Leaderboard::default();
-    let key = IdempotencyKey::new("k").unwrap();
-    let remove = Change::RemovePlayer { board: None, player: "a" };
-    let third = remove.encode_v3(Some(&key), ALWAYS, None);
-    let refused = leaderboard.apply_change(log_position(1), Timestamp(1), &third);
-    apply_v2(&mut leaderboard, 2, None, ALWAYS, &submit_change("default", &[("a", 1)]));
-    for copy in [remove.encode(Some(&key)), remove.encode_v2(Some(&key), ALWAYS), third] {
-        let late = leaderboard.apply_change(log_position(3), Timestamp(3), &copy);
-        assert_eq!(late, Replies { replayed: true, ..refused.clone() });
-    }
-    assert_eq!(score_of(&leaderboard, "a"), Some(1));
 }
 
 #[test]
 fn retry_of_applied_change_is_not_rejected_by_limit() {
-    let mut leaderboard = Leaderboard::default();
-    let key = IdempotencyKey::new("k").unwrap();
-    let rules = RulesChange::default();
-    let set = Change::SetBoard { board: "b", presence: Presence::Either, rules };
-    for veto in [None, Some(Refusal::TooManyBoards)] {
-        let command = set.encode_v3(Some(&key), ALWAYS, veto);
-        let replies = leaderboard.apply_change(log_position(1), Timestamp(1), &command);
-        assert_eq!(replies.single(), Some(Outcome::BoardCreated));
+    for mut log in Log::newest_and(Version::V3) {
+        for veto in [None, Some(Refusal::TooManyBoards)] {
+            let command = Command { veto, ..keyed(Some("k"), set_board(Presence::Either)) };
+            assert_eq!(log.apply(command).outcome(), Ok(Applied::BoardCreated));
+        }
     }
-}
-
-/// Logs have such entries, and must replay to the state that they had.
-#[test]
-fn rejected_v2_change_is_reevaluated_on_retry() {
-    let mut leaderboard = Leaderboard::default();
-    let remove = Change::RemovePlayer { board: None, player: "a" };
-    let refused = apply_v2(&mut leaderboard, 1, Some("k"), ALWAYS, &remove);
-    assert_eq!(refused.single(), Some(Outcome::Refused(Refusal::UnknownPlayer)));
-    apply_v2(&mut leaderboard, 2, None, ALWAYS, &submit_change("default", &[("a", 1)]));
-    let removed = apply_v2(&mut leaderboard, 3, Some("k"), ALWAYS, &remove);
-    assert_eq!(
-        (removed.replayed, removed.single()),
-        (false, Some(Outcome::PlayerRemoved { boards: 1 }))
-    );
-}
-
-/// Index, timestamp and command of the entries in a log that commit `706cc769` wrote, and the digest
-/// that it reported. The log has a deletion that is refused, and later made under the same key.
-#[test]
-fn v2_log_replays_to_original_digest() {
-    let mut leaderboard = Leaderboard::default();
-    for entry in include_str!("version_2.txt").lines() {
-        let [index, time, hex] = entry.split(' ').collect::<Vec<_>>()[..] else {
-            panic!("{entry}")
-        };
-        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
-        let command: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
-        let (position, time) =
-            (log_position(index.parse().unwrap()), Timestamp(time.parse().unwrap()));
-        leaderboard.apply_change(position, time, &command);
-    }
-    assert_eq!(leaderboard.digest().to_string(), "0b42bf82407085400b729cadb56d7f1b");
 }
 
 /// A snapshot does not tell who was removed before it, and this node's disk may have the name.
 #[test]
 fn snapshot_restore_counts_as_player_removal() {
-    let mut leaderboard = Leaderboard::default();
-    assert_eq!(leaderboard.last_removal(), (0, LogIndex(0)));
-    apply_v2(&mut leaderboard, 1, None, ALWAYS, &submit_change("default", &[("a", 1)]));
-    let remove = Change::RemovePlayer { board: None, player: "a" };
-    apply_v2(&mut leaderboard, 2, None, ALWAYS, &remove);
-    let before = leaderboard.last_removal();
-    assert_eq!(before, (0, LogIndex(2)));
-    let restored = leaderboard.restore(&mut &leaderboard.to_snapshot()[..]).unwrap();
-    assert!(restored.last_removal() > before);
-    let again = restored.restore(&mut &restored.to_snapshot()[..]).unwrap();
-    assert!(again.last_removal() > restored.last_removal());
+    for mut log in Log::newest_and(Version::V2) {
+        assert_eq!(log.state.last_removal(), (0, LogIndex(0)));
+        log.apply(submit("default", &[("a", 1)]));
+        log.apply(REMOVE);
+        let before = log.state.last_removal();
+        assert_eq!(before, (0, LogIndex(2)));
+        let restored = log.state.restore(&mut &log.state.to_snapshot()[..]).unwrap();
+        assert!(restored.last_removal() > before);
+        let again = restored.restore(&mut &restored.to_snapshot()[..]).unwrap();
+        assert!(again.last_removal() > restored.last_removal());
+    }
 }
 
 /// An import must not push out the keys of live retries.
 #[test]
 fn batch_idempotency_keys_are_stored_separately() {
     let limits = Limits { kept_at_least: 2, kept_at_most: 3, ..Limits::default() };
-    let mut leaderboard = Leaderboard::with_limits(limits);
-    apply_vote(&mut leaderboard, 1, vote("a", 5, Some("k")));
-    let rows = [("a", 5), ("b", Score::MAX.get()), ("a", 1), ("b", 1)];
-    let several = submit_change("default", &rows);
-    let counted = apply_v2(&mut leaderboard, 2, Some("import"), ALWAYS, &several);
-    for index in 3..50 {
-        let key = format!("import-{index}");
-        apply_v2(
-            &mut leaderboard,
-            index,
-            Some(&key),
-            ALWAYS,
-            &submit_change("default", &rows[2..3]),
-        );
-        let key = format!("imports-{index}");
-        apply_v2(
-            &mut leaderboard,
-            index,
-            Some(&key),
-            ALWAYS,
-            &submit_change("default", &rows[2..]),
-        );
+    for version in [Version::NEWEST, Version::V2] {
+        let mut log = Log::with_limits(version, limits);
+        let import = |key, rows| keyed(Some(key), submit("default", rows));
+        log.apply(vote("a", 5, Some("k")));
+        let rows = [("a", 5), ("b", Score::MAX.get()), ("a", 1), ("b", 1)];
+        let counted = log.apply(import("import", &rows[..]));
+        for number in 3..50 {
+            log.apply(keyed(Some(&format!("import-{number}")), submit("default", &rows[2..3])));
+            log.apply(keyed(Some(&format!("imports-{number}")), submit("default", &rows[2..])));
+        }
+        let digest = log.state.digest();
+        let again = log.apply(import("import", &rows[..]));
+        assert_eq!(again, replayed(counted));
+        assert!(matches!(again.outcomes.as_slice()[3], Err(Refusal::OutOfBounds { .. })));
+        for other in [&rows[..1], &rows[1..]] {
+            let refused = log.apply(import("import", other));
+            assert_eq!(refused.outcomes, Outcomes::Single(Err(Refusal::KeyReused)));
+        }
+        assert_eq!(log.apply(vote("a", 5, Some("import"))).outcome(), Err(Refusal::KeyReused));
+        assert_eq!(log.state.digest(), digest);
+        let copy = Leaderboard::from_snapshot(&log.state.to_snapshot()).unwrap();
+        assert_eq!(copy.to_snapshot(), log.state.to_snapshot());
     }
-    let digest = leaderboard.digest();
-    let again = apply_v2(&mut leaderboard, 50, Some("import"), ALWAYS, &several);
-    assert_eq!(again, Replies { replayed: true, ..counted });
-    assert!(matches!(again.outcomes.unwrap()[3], Outcome::OutOfBounds { .. }));
-    for other in [&rows[..1], &rows[1..]] {
-        let other = submit_change("default", other);
-        let refused = apply_v2(&mut leaderboard, 51, Some("import"), ALWAYS, &other);
-        assert_eq!(refused.single(), Some(Outcome::KeyReused));
-    }
-    let refused = apply_vote(&mut leaderboard, 52, vote("a", 5, Some("import")));
-    assert_eq!(refused.outcome, Outcome::KeyReused);
-    assert_eq!(leaderboard.digest(), digest);
-    let copy = Leaderboard::from_snapshot(&leaderboard.to_snapshot()).unwrap();
-    assert_eq!(copy.to_snapshot(), leaderboard.to_snapshot());
-}
-
-/// A request from before the upgrade may be repeated after it.
-#[test]
-fn v1_batch_retried_as_v2_counts_once() {
-    let mut leaderboard = Leaderboard::default();
-    let rows = [("a", 5), ("b", 7)];
-    let first = submit_v1(&mut leaderboard, 1, "k", &rows);
-    let again = apply_v2(&mut leaderboard, 2, Some("k"), ALWAYS, &submit_change("default", &rows));
-    assert_eq!(again, Replies { replayed: true, ..first });
 }
 
 #[test]
 fn change_applies_only_if_precondition_holds() {
-    let mut leaderboard = Leaderboard::default();
-    let failed = Err(Outcome::Refused(Refusal::ConditionFailed));
-    let rules = RulesChange::default();
-    let set = Change::SetBoard { board: "b", presence: Presence::Either, rules };
-    let delete = Change::DeleteBoard { board: "b" };
-    let mut index = 0;
-    let mut apply = |condition: &Condition, wanted: &Change<'_>| {
-        index += 1;
-        let outcomes = apply_v2(&mut leaderboard, index, Some("k"), condition, wanted).outcomes;
-        let board = leaderboard.board(&BoardId::new("b").unwrap());
-        (outcomes, Condition::OneOf(board.map(crate::board::Board::digest).into_iter().collect()))
-    };
-    assert_eq!(apply(&Condition::Exists, &set).0, failed);
-    assert_eq!(apply(&Condition::Exists, &delete).0, Err(Outcome::UnknownBoard));
-    let (created, before) = apply(ALWAYS, &set);
-    assert_eq!(created, Err(Outcome::BoardCreated));
-    assert_eq!(apply(&before, &set).0, created, "a repetition gets the first answer");
-    let now = apply_v2(&mut leaderboard, 9, None, &before, &submit_change("b", &[("a", 1)]));
-    assert!(now.outcomes.is_ok());
-    for condition in [&before, &Condition::OneOf(Vec::new())] {
-        let outcomes = apply_v2(&mut leaderboard, 10, Some("l"), condition, &delete).outcomes;
-        assert_eq!(outcomes, failed);
+    for mut log in Log::newest_and(Version::V2) {
+        // Only version 2 leaves the key of a refused change free.
+        let records_refusals = log.version.records_all_refusals();
+        let keys = |shared, own| Some(if records_refusals { own } else { shared });
+        let (set, delete) = (set_board(Presence::Either), Action::DeleteBoard { board: "b" });
+        let mut apply = |key, condition: &Condition, action: &Action<'static>| {
+            let command = Command { condition: condition.clone(), ..keyed(key, action.clone()) };
+            let outcome = log.apply(command).outcome();
+            let board = log.state.board(&BoardId::new("b").unwrap());
+            (outcome, Condition::OneOf(board.map(Board::digest).into_iter().collect()))
+        };
+        let (exists, failed) = (&Condition::Exists, Err(Refusal::ConditionFailed));
+        assert_eq!(apply(keys("k", "a"), exists, &set).0, failed);
+        assert_eq!(apply(keys("k", "b"), exists, &delete).0, Err(Refusal::UnknownBoard));
+        let (created, before) = apply(Some("k"), &Condition::Always, &set);
+        assert_eq!(created, Ok(Applied::BoardCreated));
+        assert_eq!(
+            apply(Some("k"), &before, &set).0,
+            created,
+            "a repetition gets the first answer"
+        );
+        assert!(apply(None, &before, &submit("b", &[("a", 1)])).0.is_ok());
+        for (own, condition) in [("c", &before), ("d", &Condition::OneOf(Vec::new()))] {
+            assert_eq!(apply(keys("l", own), condition, &delete).0, failed);
+        }
+        assert_eq!(apply(Some("l"), exists, &delete).0, Ok(Applied::BoardDeleted));
     }
-    let removed = apply_v2(&mut leaderboard, 11, Some("l"), &Condition::Exists, &delete);
-    assert_eq!(removed.single(), Some(Outcome::BoardDeleted));
 }
 
 #[test]
 fn rejected_vote_stays_rejected_on_retry() {
-    let mut leaderboard = Leaderboard::default();
-    apply_vote(&mut leaderboard, 1, vote("a", Score::MAX.get(), None));
-    let refused = apply_vote(&mut leaderboard, 2, vote("a", 1, Some("k")));
-    let outcome = Outcome::OutOfBounds { score: Score::MAX, delta: Score::new(1).unwrap() };
-    assert_eq!(refused, Reply { position: log_position(2), replayed: false, outcome });
-    apply_vote(&mut leaderboard, 3, vote("a", -10, None));
-    let again = apply_vote(&mut leaderboard, 4, vote("a", 1, Some("k")));
-    assert_eq!(again, Reply { replayed: true, ..refused });
-    assert_eq!(score_of(&leaderboard, "a"), Some(Score::MAX.get() - 10));
+    for mut log in Log::newest_and(Version::V1) {
+        log.apply(vote("a", Score::MAX.get(), None));
+        let refused = log.apply(vote("a", 1, Some("k")));
+        let refusal = Refusal::OutOfBounds { score: Score::MAX, delta: Score::new(1).unwrap() };
+        assert_eq!(refused, Response::refusal(log_position(2), refusal));
+        log.apply(vote("a", -10, None));
+        assert_eq!(log.apply(vote("a", 1, Some("k"))), replayed(refused));
+        assert_eq!(log.score_of("a"), Some(Score::MAX.get() - 10));
+    }
 }
 
 #[test]
 fn unknown_board_or_undecodable_command_changes_nothing() {
-    let mut leaderboard = Leaderboard::default();
-    let digest = leaderboard.digest();
-    let elsewhere = AddVote { board: BoardId::new("other").unwrap(), ..vote("a", 1, None) };
-    assert_eq!(apply_vote(&mut leaderboard, 1, elsewhere).outcome, Outcome::UnknownBoard);
-    for command in [&b""[..], b"\x01", b"\x09\x01", b"garbage"] {
-        let reply = leaderboard.apply_command(log_position(2), Timestamp(2), command);
-        assert_eq!(reply.outcome, Outcome::Unreadable);
+    for mut log in Log::newest_and(Version::V1) {
+        let digest = log.state.digest();
+        let elsewhere = Action::Vote { board: "other", player: "a", delta: Score::new(1).unwrap() };
+        assert_eq!(log.apply(elsewhere).outcome(), Err(Refusal::UnknownBoard));
+        for command in [&b""[..], b"\x01", b"\x09\x01", b"garbage"] {
+            assert_eq!(log.apply_bytes(command.into()).outcome(), Err(Refusal::Unreadable));
+        }
+        assert_eq!(log.state.digest(), digest);
     }
-    assert_eq!(leaderboard.digest(), digest);
-}
-
-fn submit_v1(
-    leaderboard: &mut Leaderboard,
-    index: u64,
-    key: &str,
-    scores: &[(&str, i64)],
-) -> Replies {
-    let scores = scores.iter().map(|(player, score)| Submission {
-        player,
-        score: Score::new(*score).unwrap(),
-        metadata: None,
-    });
-    let change = Change::Submit { board: "default", season: None, scores: scores.collect() };
-    let command = change.encode(Some(&IdempotencyKey::new(key).unwrap()));
-    leaderboard.apply_change(log_position(index), Timestamp(index), &command)
 }
 
 #[test]
 fn score_batch_with_same_key_counts_once() {
-    let mut leaderboard = Leaderboard::default();
-    let scores = [("a", 5), ("b", Score::MAX.get()), ("a", 1)];
-    let first = submit_v1(&mut leaderboard, 1, "k", &scores);
-    let again = submit_v1(&mut leaderboard, 2, "k", &scores);
-    assert_eq!(again, Replies { replayed: true, ..first.clone() });
-    assert_eq!(first.outcomes.unwrap().len(), 3);
-    assert_eq!((score_of(&leaderboard, "a"), leaderboard.keys().len()), (Some(6), 3));
-    let digest = leaderboard.digest();
-    for other in [&scores[..1], &scores[1..], &[("a", 5), ("b", 1), ("a", 1)]] {
-        let refused = submit_v1(&mut leaderboard, 3, "k", other);
-        assert_eq!((refused.replayed, refused.outcomes), (false, Err(Outcome::KeyReused)));
+    // Version 1 has a key for each score.
+    for (version, keys) in [(Version::NEWEST, None), (Version::V1, Some(3))] {
+        let mut log = Log::new(version);
+        let scores = [("a", 5), ("b", Score::MAX.get()), ("a", 1)];
+        let first = log.apply(keyed(Some("k"), submit("default", &scores)));
+        assert_eq!(first.outcomes.as_slice().len(), 3);
+        assert_eq!(log.apply(keyed(Some("k"), submit("default", &scores))), replayed(first));
+        assert_eq!(log.score_of("a"), Some(6));
+        assert!(keys.is_none_or(|keys| log.state.keys().len() == keys));
+        let digest = log.state.digest();
+        for other in [&scores[..1], &scores[1..], &[("a", 5), ("b", 1), ("a", 1)]] {
+            let refused = log.apply(keyed(Some("k"), submit("default", other)));
+            assert_eq!(refused, Response::refusal(log_position(log.index), Refusal::KeyReused));
+        }
+        assert_eq!(log.apply(vote("a", 5, Some("k"))).outcome(), Err(Refusal::KeyReused));
+        assert_eq!(log.state.digest(), digest);
     }
-    assert_eq!(
-        apply_vote(&mut leaderboard, 4, vote("a", 5, Some("k"))).outcome,
-        Outcome::KeyReused
-    );
-    assert_eq!(leaderboard.digest(), digest);
-}
-
-/// Clients can compute the keys that are derived from other keys.
-#[test]
-fn idempotency_key_collision_never_double_counts() {
-    let mut leaderboard = Leaderboard::default();
-    let key = crate::idempotency::derive_per_score_key("k", 1);
-    apply_vote(&mut leaderboard, 1, vote("z", 1, Some(&key)));
-    let first = submit_v1(&mut leaderboard, 2, "k", &[("a", 1), ("b", 2)]).outcomes.unwrap();
-    assert!(first.iter().all(|outcome| matches!(outcome, Outcome::Added(_))));
-    let again = submit_v1(&mut leaderboard, 3, "k", &[("a", 1), ("b", 2)]);
-    assert_eq!(again.outcomes, Ok(vec![first[0], Outcome::KeyReused]));
-    assert_eq!(score_of(&leaderboard, "b"), Some(2));
 }
 
 #[test]
 fn boards_are_created_changed_and_deleted() {
-    let mut leaderboard = Leaderboard::default();
-    let start = leaderboard.digest();
-    let mut index = 0;
-    let mut apply = |change: Change<'_>| {
-        index += 1;
-        let command = change.encode(None);
-        leaderboard.apply_change(log_position(index), Timestamp(index), &command).single().unwrap()
-    };
-    let set = |presence| Change::SetBoard { board: "b", presence, rules: RulesChange::default() };
-    assert_eq!(apply(set(Presence::Present)), Outcome::UnknownBoard);
-    assert_eq!(apply(set(Presence::Absent)), Outcome::BoardCreated);
-    assert_eq!(apply(set(Presence::Absent)), Outcome::Refused(Refusal::BoardExists));
-    assert_eq!(apply(set(Presence::Either)), Outcome::BoardChanged);
-    let unknown = Outcome::Refused(Refusal::UnknownPlayer);
-    assert_eq!(apply(Change::RemovePlayer { board: Some("b"), player: "a" }), unknown);
-    let of_votes = Outcome::Refused(Refusal::BoardOfVotes);
-    assert_eq!(apply(Change::DeleteBoard { board: "default" }), of_votes);
-    assert_eq!(apply(Change::DeleteBoard { board: "b" }), Outcome::BoardDeleted);
-    assert_eq!(apply(Change::DeleteBoard { board: "b" }), Outcome::UnknownBoard);
-    assert_eq!(leaderboard.digest(), start);
+    for mut log in Log::newest_and(Version::V1) {
+        let start = log.state.digest();
+        for (action, outcome) in [
+            (set_board(Presence::Present), Err(Refusal::UnknownBoard)),
+            (set_board(Presence::Absent), Ok(Applied::BoardCreated)),
+            (set_board(Presence::Absent), Err(Refusal::BoardExists)),
+            (set_board(Presence::Either), Ok(Applied::BoardChanged)),
+            (Action::RemovePlayer { board: Some("b"), player: "a" }, Err(Refusal::UnknownPlayer)),
+            (Action::DeleteBoard { board: "default" }, Err(Refusal::BoardOfVotes)),
+            (Action::DeleteBoard { board: "b" }, Ok(Applied::BoardDeleted)),
+            (Action::DeleteBoard { board: "b" }, Err(Refusal::UnknownBoard)),
+        ] {
+            assert_eq!(log.apply(action).outcomes, Outcomes::Single(outcome));
+        }
+        assert_eq!(log.state.digest(), start);
+    }
 }
 
 #[test]
 fn player_removal_covers_all_boards() {
-    let mut leaderboard = Leaderboard::default();
-    let rules = RulesChange::default();
-    let set = Change::SetBoard { board: "b", presence: Presence::Either, rules };
-    leaderboard.apply_change(log_position(1), Timestamp(1), &set.encode(None));
-    for board in ["b", "default"] {
-        let score = Submission { player: "a", score: Score::MAX, metadata: Some("1") };
-        let change = Change::Submit { board, season: None, scores: vec![score] };
-        leaderboard.apply_change(log_position(2), Timestamp(2), &change.encode(None));
+    for mut log in Log::newest_and(Version::V1) {
+        log.apply(set_board(Presence::Either));
+        for board in ["b", "default"] {
+            let score = Submission { player: "a", score: Score::MAX, metadata: Some("1") };
+            log.apply(Action::Submit { board, season: None, scores: vec![score] });
+        }
+        assert_eq!(log.apply(REMOVE).outcome(), Ok(Applied::PlayerRemoved(2)));
+        assert!(log.state.boards().all(|board| board.all_time().is_empty()));
     }
-    let remove = Change::RemovePlayer { board: None, player: "a" }.encode(None);
-    let removed = leaderboard.apply_change(log_position(3), Timestamp(3), &remove);
-    assert_eq!(removed.single(), Some(Outcome::PlayerRemoved { boards: 2 }));
-    assert!(leaderboard.boards().all(|board| board.all_time().is_empty()));
 }
 
 #[test]
 fn digest_covers_idempotency_keys() {
-    let mut with_key = Leaderboard::default();
-    apply_vote(&mut with_key, 1, vote("a", 1, Some("k")));
-    let mut without_key = Leaderboard::default();
-    apply_vote(&mut without_key, 1, vote("a", 1, None));
-    assert_ne!(with_key.digest(), without_key.digest());
+    for version in [Version::NEWEST, Version::V1] {
+        let [with_key, without_key] = [Some("k"), None].map(|key| {
+            let mut log = Log::new(version);
+            log.apply(vote("a", 1, key));
+            log.state.digest()
+        });
+        assert_ne!(with_key, without_key);
+    }
 }
 
 proptest! {
@@ -411,12 +315,13 @@ proptest! {
     fn replicas_with_same_log_have_equal_replies_and_digests(
         commands in prop::collection::vec(
             prop_oneof![
-                3 => ("[ab]", -5_i64..5, prop::option::of("[kl]")).prop_map(
-                    |(player, delta, key)| {
-                        Command::AddVote(vote(&player, delta, key.as_deref())).encode()
+                3 => ("[ab]", -5_i64..5, prop::option::of("[kl]"), any::<bool>()).prop_map(
+                    |(player, delta, key, is_old)| {
+                        let version = if is_old { Version::V1 } else { Version::NEWEST };
+                        vote(&player, delta, key.as_deref()).encode_in(version)
                     }
                 ),
-                1 => arb_vote().prop_map(|vote| Command::AddVote(vote).encode()),
+                1 => arb_vote(),
                 1 => prop::collection::vec(any::<u8>(), 0..80).prop_map(Bytes::from),
                 // A version and a kind that may exist.
                 1 => prop::collection::vec(0..20_u8, 2..6).prop_map(Bytes::from),
@@ -430,11 +335,7 @@ proptest! {
         for (index, command) in (1..).zip(commands) {
             let entry = AppliedEntry::new(log_position(index), Timestamp(index), command);
             let answer = one.apply(&entry);
-            if codec::version_of(&entry.command) >= crate::version::Version::V5 {
-                prop_assert!(crate::log::admin::AdminReply::decode(&answer).is_ok());
-            } else {
-                prop_assert!(Replies::decode(&answer).is_ok());
-            }
+            prop_assert!(Response::decode(&answer, &entry.command, &Action::Turn).is_ok());
             prop_assert_eq!(answer, other.apply(&entry));
             prop_assert_eq!(one.digest(), other.digest());
         }
@@ -443,15 +344,15 @@ proptest! {
 
 #[test]
 fn only_votes_and_small_batches_apply_inline() {
-    let key = IdempotencyKey::new("6f9619ff-8b86-d011-b42d-00c04fc964ff").unwrap();
-    let is_quick =
-        |change: Change<'_>| Leaderboard::is_quick(&change.encode_v2(Some(&key), ALWAYS));
-    assert!(Leaderboard::is_quick(&Command::AddVote(vote("a", 1, Some("k"))).encode()));
-    assert!(is_quick(submit_change("race", &[("alice", 1)])));
-    assert!(!is_quick(submit_change("race", &[("a", 1); 16])));
-    assert!(
-        !is_quick(Change::Turn) && !is_quick(Change::RemovePlayer { board: None, player: "a" })
-    );
+    let key = Some("6f9619ff-8b86-d011-b42d-00c04fc964ff");
+    for version in [Version::NEWEST, Version::BASE] {
+        let is_quick =
+            |action| Leaderboard::is_quick(&keyed(key, action).encode_in_cluster(version));
+        assert!(is_quick(vote("a", 1, None).action));
+        assert!(is_quick(submit("race", &[("alice", 1)])));
+        assert!(!is_quick(submit("race", &[("a", 1); 16])));
+        assert!(!is_quick(Action::Turn) && !is_quick(REMOVE));
+    }
 }
 
 impl Leaderboard {
@@ -459,13 +360,6 @@ impl Leaderboard {
     pub(crate) fn name_gc_parts(&mut self) -> (&mut NameCollector, &mut Names, &Boards) {
         (&mut self.collector, &mut self.names, &self.boards)
     }
-}
-
-/// Applies a request with this many scores under a key.
-fn submit_with_key(leaderboard: &mut Leaderboard, index: u64, key: &str, scores: usize) -> Replies {
-    let score = Submission { player: "a", score: Score::new(1).unwrap(), metadata: None };
-    let submit = Change::Submit { board: "default", season: None, scores: vec![score; scores] };
-    apply_v2(leaderboard, index, Some(key), &Condition::Always, &submit)
 }
 
 #[test]
@@ -483,28 +377,32 @@ fn idempotency_trim_drops_only_old_small_requests() {
         ("young".to_owned(), 1, true),
         ("young small".to_owned(), 2, true),
     ];
-    let mut state = Leaderboard::default();
-    for (index, (key, scores, _)) in (1..).zip(&requests) {
-        submit_with_key(&mut state, index, key, *scores);
-    }
-    let bytes = |state: &Leaderboard| {
-        let mut bytes = Vec::new();
-        state.capture().write(&mut bytes).unwrap();
-        bytes
-    };
-    let (trim, before) = (TrimKeys { through: LogIndex(8), count: 2 }, state.footprint());
-    assert_eq!(TrimKeys::decode(&trim.encode()), Some(Ok(trim)));
-    assert!(TrimKeys::decode(&trim.encode()[..17]).unwrap().is_err());
-    for index in [11, 12] {
-        assert!(state.keys().has_any_through(trim.through));
-        let mut restored = state.restore(&mut &bytes(&state)[..]).unwrap();
-        let entry = AppliedEntry::new(log_position(index), Timestamp(index), trim.encode());
-        assert_eq!(state.apply(&entry), restored.apply(&entry));
-        assert_eq!((state.digest(), bytes(&state)), (restored.digest(), bytes(&restored)));
-    }
-    assert!(!state.keys().has_any_through(trim.through));
-    assert!(state.footprint().keys < before.keys);
-    for (index, (key, scores, is_kept)) in (13..).zip(&requests) {
-        assert_eq!(submit_with_key(&mut state, index, key, *scores).replayed, *is_kept, "{key}");
+    for (version, trim_version) in [(Version::NEWEST, Version::NEWEST), (Version::V2, Version::V4)]
+    {
+        let mut log = Log::new(version);
+        let send = |log: &mut Log, key: &str, scores| {
+            log.apply(keyed(Some(key), submit("default", &vec![("a", 1); scores])))
+        };
+        for (key, scores, _) in &requests {
+            send(&mut log, key, *scores);
+        }
+        let (through, before) = (LogIndex(8), log.state.footprint());
+        let command = Command::from(Action::TrimKeys { through, count: 2 });
+        let trim = command.encode_in(trim_version);
+        assert_eq!(Logged::decode(&trim).unwrap().command, command);
+        assert!(Logged::decode(&trim[..17]).is_err());
+        for _ in 0..2 {
+            assert!(log.state.keys().has_any_through(through));
+            let state = log.state.restore(&mut &log.state.to_snapshot()[..]).unwrap();
+            let mut restored = Log { state, ..log };
+            assert_eq!(log.apply_bytes(trim.clone()), restored.apply_bytes(trim.clone()));
+            assert_eq!(log.state.digest(), restored.state.digest());
+            assert_eq!(log.state.to_snapshot(), restored.state.to_snapshot());
+        }
+        assert!(!log.state.keys().has_any_through(through));
+        assert!(log.state.footprint().keys < before.keys);
+        for (key, scores, is_kept) in &requests {
+            assert_eq!(send(&mut log, key, *scores).replayed, *is_kept, "{key}");
+        }
     }
 }

@@ -8,7 +8,7 @@ use bytes::{BufMut as _, Bytes};
 use raft_state_machine::LogPosition;
 
 use super::codec::read_name;
-use super::model::Action;
+use super::command::Action;
 use crate::board::Effects;
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::outcome::{Applied, Outcome, Refusal, to_stored};
@@ -190,7 +190,7 @@ fn put_effects(bytes: &mut Vec<u8>, effects: Option<&Effects>) {
     }
 }
 
-pub(crate) fn read_effects(reader: &mut Reader<'_>) -> Result<Option<Effects>, DecodeError> {
+fn read_effects(reader: &mut Reader<'_>) -> Result<Option<Effects>, DecodeError> {
     if !reader.read_bool()? {
         return Ok(None);
     }

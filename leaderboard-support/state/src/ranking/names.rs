@@ -19,12 +19,9 @@ mod display;
 mod fold;
 mod search;
 
-#[doc(hidden)]
 pub use display::DISPLAY_NAME_BYTES_MAX;
 pub(crate) use display::DisplayName;
-#[doc(hidden)]
 pub use fold::fold_name;
-#[doc(hidden)]
 pub use search::Matches;
 
 /// A name of up to 16 bytes, padded with zeros, which no name contains; or [`IS_LONG`] for a

@@ -25,8 +25,6 @@ mod hidden;
 mod row;
 mod view;
 pub(crate) use builder::StandingsBuilder;
-#[doc(hidden)]
-pub use row::Record;
 pub use row::Row;
 pub(crate) use row::erased_player_name;
 pub use view::{CapturedScores, Lines, Scores};
@@ -50,7 +48,7 @@ pub(crate) struct Scope {
 ///
 /// Invariants: `index` has exactly the players of `places` who are not in `hidden`, each at its place;
 /// every `seq` is unique and at most `self.seq`; `levels` has one key for each score in `index` if
-/// ranks are dense, and none otherwise; `records_digest` is that of the ranked records,
+/// ranks are dense, and none otherwise; `rows_digest` is that of the ranked rows,
 /// `hidden_digest` that of the others, and `own_digest` that of `scope` and `seq`.
 #[derive(Clone, Debug)]
 pub(crate) struct Standings {
@@ -66,7 +64,7 @@ pub(crate) struct Standings {
     metadata: SparseArray<Option<Arc<str>>>,
     /// The memory of the texts in `metadata` and `hidden`.
     text_bytes: usize,
-    records_digest: Digest,
+    rows_digest: Digest,
     hidden: SparseArray<HiddenBy>,
     hidden_digest: Digest,
     own_digest: Digest,
@@ -92,21 +90,21 @@ impl Standings {
             levels: OrderedIndex::default(),
             metadata: SparseArray::default(),
             text_bytes: 0,
-            records_digest: Digest::default(),
+            rows_digest: Digest::default(),
             hidden: SparseArray::default(),
             hidden_digest: Digest::default(),
             history: History::default(),
         }
     }
 
-    /// The digest of the records, and of the ranking itself.
+    /// The digest of the rows, and of the ranking itself.
     pub(crate) const fn digest(&self) -> Digest {
         self.ranked_digest().and(self.hidden_digest)
     }
 
-    /// The same without the hidden records.
+    /// The same without the hidden rows.
     pub(crate) const fn ranked_digest(&self) -> Digest {
-        self.records_digest.and(self.own_digest)
+        self.rows_digest.and(self.own_digest)
     }
 
     /// The number of changes so far.
@@ -222,7 +220,7 @@ impl Standings {
         true
     }
 
-    /// Takes out all of a player's record, and returns as [`unlink`](Self::unlink) does.
+    /// Takes out all of a player's row, and returns as [`unlink`](Self::unlink) does.
     fn take(&mut self, player: u32, name: &str) -> Option<Place> {
         let before = self.unlink(player, name, self.slot_of(player)?);
         self.places.take(player);
@@ -245,7 +243,7 @@ impl Standings {
         self.set_metadata(player, name, metadata);
     }
 
-    /// Gives the record of one player to another one, who has none.
+    /// Gives the row of one player to another one, who has none.
     pub(crate) fn rename(&mut self, from: (u32, &str), to: (u32, &str), by: LogIndex) {
         let Some(slot) = self.slot_of(from.0) else { return };
         let (metadata, hidden_by) =
@@ -256,8 +254,8 @@ impl Standings {
     }
 
     /// Puts a player without a place at one whose `seq` no other has. That is no change of its own.
-    pub(crate) fn insert(&mut self, player: u32, record: Record<'_>) {
-        self.put((player, record.player), record.slot(), record.metadata, record.hidden_by);
+    pub(crate) fn insert(&mut self, player: u32, row: Row<'_>) {
+        self.put((player, row.player), row.slot(), row.metadata, row.hidden_by);
     }
 
     /// Removes all players after the best `capacity` ones.
@@ -378,53 +376,45 @@ impl Standings {
         self.metadata.get(player)?.as_deref()
     }
 
-    /// The ranked rows in order, without the first `position` ones, each with the number of its player.
-    fn numbered_rows_after<'a>(
+    /// The ranked rows in order, without the first `position` ones.
+    pub(crate) fn rows_after<'a>(
         &'a self,
         texts: &'a NameStore,
         position: u64,
-    ) -> impl Iterator<Item = (u32, Row<'a>)> {
+    ) -> impl Iterator<Item = Row<'a>> {
         let start = usize::try_from(position).unwrap_or(usize::MAX);
         let mut ranks = RankCounter { ranking: self.ranking, last: None };
         self.index.iter_from(start).zip(position..).map(move |(key, position)| {
             let place = Place::from_index_key(key, self.order);
             let rank =
                 ranks.next_rank(position, place.score, || self.rank_at(position, place.score));
-            (key.player, self.row(texts, key.player, place, rank))
+            self.ranked_row(texts, key.player, place, rank)
         })
     }
 
-    pub(crate) fn rows_after<'a>(
+    fn ranked_row<'a>(
         &'a self,
         texts: &'a NameStore,
-        position: u64,
-    ) -> impl Iterator<Item = Row<'a>> {
-        self.numbered_rows_after(texts, position).map(|(_, row)| row)
+        player: u32,
+        place: Place,
+        rank: u64,
+    ) -> Row<'a> {
+        Row {
+            rank,
+            player: texts.get(player),
+            place,
+            metadata: self.metadata_of(player),
+            time: self.slot_of(player).and_then(Slot::time),
+            display_name: texts.display_name(player).map(|it| it.text),
+            hidden_by: HiddenBy::default(),
+        }
     }
 
-    fn records_after<'a>(
-        &'a self,
-        texts: &'a NameStore,
-        position: u64,
-    ) -> impl Iterator<Item = Record<'a>> {
-        self.numbered_rows_after(texts, position)
-            .map(|(player, row)| self.ranked_record(texts, player, row))
-    }
-
-    fn row<'a>(&'a self, texts: &'a NameStore, player: u32, place: Place, rank: u64) -> Row<'a> {
-        Row { rank, player: texts.get(player), place, metadata: self.metadata_of(player) }
-    }
-
-    fn ranked_record<'a>(&self, texts: &'a NameStore, player: u32, row: Row<'a>) -> Record<'a> {
-        let display_name = texts.display_name(player).map(|it| it.text);
-        Record { time: self.slot_of(player).and_then(Slot::time), display_name, ..row.into() }
-    }
-
-    /// The record of a player, even a hidden one.
-    fn record_of<'a>(&'a self, texts: &'a NameStore, player: u32) -> Option<Record<'a>> {
+    /// The row of a player, even a hidden one.
+    fn any_row_of<'a>(&'a self, texts: &'a NameStore, player: u32) -> Option<Row<'a>> {
         let place = self.player_place(player)?;
-        let row = self.row(texts, player, place, self.rank_of(player, place));
-        Some(Record { hidden_by: self.hidden_by(player), ..self.ranked_record(texts, player, row) })
+        let row = self.ranked_row(texts, player, place, self.rank_of(player, place));
+        Some(Row { hidden_by: self.hidden_by(player), ..row })
     }
 
     /// The first places right after the entry at `index`; `None` if the history no longer reaches
@@ -462,12 +452,12 @@ impl Standings {
     }
 
     fn update_player_digest(&mut self, hash: Hash, is_hidden: bool, name: &str, slot: Slot) {
-        let digest = if is_hidden { &mut self.hidden_digest } else { &mut self.records_digest };
+        let digest = if is_hidden { &mut self.hidden_digest } else { &mut self.rows_digest };
         self.scope.with_player_bytes(name, slot, |bytes| hash(digest, bytes));
     }
 
     fn update_metadata_digest(&mut self, hash: Hash, is_hidden: bool, name: &str, metadata: &str) {
-        let digest = if is_hidden { &mut self.hidden_digest } else { &mut self.records_digest };
+        let digest = if is_hidden { &mut self.hidden_digest } else { &mut self.rows_digest };
         hash(digest, &self.scope.metadata_bytes(name, metadata));
     }
 }

@@ -11,20 +11,18 @@ use super::source::Source;
 use super::{VERSION_1, VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8};
 use crate::bans::{Ban, Bans};
 use crate::board::{ApplyContext, BoardState, Effects, Seal, SeasonEnd, SeasonKind, SeasonState};
-use crate::board_rules;
 use crate::board_time::BoardTime;
 use crate::boards::Boards;
 use crate::calendar::Window;
 use crate::encoding::codec::{DecodeError, Reader};
 use crate::encoding::digest::Digest;
-use crate::extra_rules::{ExtraRules, ExtraRulesChange};
 use crate::hiding::{HiddenPlayers, Hiding};
 use crate::idempotency::{
     Asked, Batch, Decision, IdempotencyKey, IdempotencyTable, Limits, Timeline, Watermark,
 };
 use crate::leaderboard::Leaderboard;
 use crate::ranking::names::{DisplayName, Names};
-use crate::ranking::standings::{Record, Row, Scope, Standings, StandingsBuilder};
+use crate::ranking::standings::{Row, Scope, Standings, StandingsBuilder};
 use crate::reply::Outcome;
 use crate::rules::{Rules, RulesChange, SeasonName};
 use crate::staging::{Staging, Stagings, Terms};
@@ -69,7 +67,7 @@ pub fn check(from: &mut dyn io::Read) -> io::Result<Contents> {
 }
 
 /// The extra rules of a board, the last entry that had effects on it, and these.
-type Extension = (ExtraRules, (LogIndex, Arc<Effects>));
+type Extension = (RulesChange, (LogIndex, Arc<Effects>));
 
 /// Reads a snapshot.
 pub(super) struct Decoder<'a> {
@@ -309,9 +307,8 @@ impl<'a> Decoder<'a> {
         if self.version < VERSION_5 || !self.source.read_record(Reader::read_bool)? {
             return Ok(None);
         }
-        let told = self.source.read_record(ExtraRulesChange::read)?;
-        let rules = told.applied_to(&ExtraRules::default());
-        if told != rules.into() {
+        let rules = self.source.read_record(|it| RulesChange::default().read_extra(it))?;
+        if rules != RulesChange::extra_of(&rules.applied_to(&Rules::default())) {
             return Err(DecodeError::Damaged("a board lacks a rule"));
         }
         let index = LogIndex(self.source.read_record(Reader::u64)?);
@@ -358,20 +355,20 @@ impl<'a> Decoder<'a> {
             let created = LogIndex::default();
             return Ok(BoardState::from_parts(
                 id,
-                rules.into(),
+                rules,
                 created,
                 all_time,
                 Default::default(),
                 None,
             ));
         }
-        let (created, told) = self
-            .source
-            .read_record(|reader| Ok((LogIndex(reader.u64()?), RulesChange::read(reader)?)))?;
+        let (created, told) = self.source.read_record(|reader| {
+            Ok((LogIndex(reader.u64()?), RulesChange::read_basic(reader)?))
+        })?;
         let rules = told.applied_to(&Rules::default());
         let is_of_votes = id == BoardId::default();
         if !rules.are_valid()
-            || told != RulesChange::diff_from_default(&rules)
+            || told != RulesChange::basic_diff_from_default(&rules)
             || is_of_votes && !rules.has_same_ranking_rules(&Rules::of_votes())
         {
             return Err(DecodeError::Damaged("a board cannot have these rules"));
@@ -379,7 +376,7 @@ impl<'a> Decoder<'a> {
         let (extra, effects) = self.decode_board_extension()?.unzip();
         let zone =
             if self.version >= VERSION_6 { self.source.read_record(Zone::read)? } else { None };
-        let rules = board_rules::Rules { basic: rules, extra: extra.unwrap_or_default(), zone };
+        let rules = Rules { zone, ..extra.unwrap_or_default().applied_to(&rules) };
         let all_time = self.decode_all_time_ranking(scope, &rules)?;
         let counts = self.source.read_record(|reader| Ok([reader.u64()?, reader.u64()?]))?;
         let mut seasons: [Vec<SeasonState>; 2] = [Vec::new(), Vec::new()];
@@ -394,7 +391,7 @@ impl<'a> Decoder<'a> {
             }
         }
         let [open, ended] = &seasons;
-        let until = rules.extra.season_until_ms.map(Timestamp);
+        let until = rules.season_until_ms.map(Timestamp);
         if !open_seasons_match_rules(open, &rules, until)
             || !ended.iter().all(has_ended)
             || effects.is_none() && ended.iter().any(|season| season.seal.is_some())
@@ -443,8 +440,8 @@ impl<'a> Decoder<'a> {
         while left > 0 {
             let Self { source, names, version, keeps, .. } = self;
             let rows = source.read_buffered_records(left, |reader| match *version {
-                VERSION_6.. => Record::read(reader, is_sealed),
-                version => Row::read(reader, version > VERSION_1, is_sealed).map(Record::from),
+                VERSION_6.. => Row::read(reader, is_sealed),
+                version => Row::read_score(reader, version > VERSION_1, is_sealed),
             })?;
             left -= rows.len() as u64;
             if *keeps {

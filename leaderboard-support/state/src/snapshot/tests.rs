@@ -9,13 +9,11 @@ use raft_state_machine::{AppliedEntry, LogIndex, StateMachine as _};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::*;
-use crate::idempotency::IdempotencyKey;
+use crate::idempotency::watermarks::Since;
 use crate::leaderboard::tests::{log_position, vote};
-use crate::log::change::Change;
-use crate::log::change::tests::arb_change;
-use crate::log::command::Command;
+use crate::log::codec::tests::{arb_action, keyed};
+use crate::log::command::{Action, Command};
 use crate::log::condition::Condition;
-use crate::model;
 use crate::types::{BoardId, Score};
 
 /// Small enough that keys are dropped by number and by age within a few commands.
@@ -30,7 +28,7 @@ const LIMITS: Limits = Limits {
 type Step = (u64, Bytes);
 
 fn vote_command(player: &str, delta: i64, key: Option<&str>) -> Bytes {
-    Command::AddVote(vote(player, delta, key)).encode()
+    vote(player, delta, key).encode_old(Version::V1)
 }
 
 /// Votes, and changes of all kinds within hours and months.
@@ -41,24 +39,22 @@ fn arb_steps(count: usize) -> impl Strategy<Value = Vec<Step>> {
         (pause, vote_command(&player, delta, key.as_deref()))
     });
     let pause = prop_oneof![4 => 0_u64..12, 1 => 0_u64..3_000_000_000];
-    let change = (pause, arb_change(), key(), 0..6).prop_map(|(pause, change, key, version)| {
-        let key = key.map(|key| IdempotencyKey::new(&key).unwrap());
-        let bytes = match version {
-            0 => change.as_change().encode(key.as_ref()),
-            1 => change.as_change().encode_v2(key.as_ref(), &Condition::Exists),
-            2 | 3 => change.as_change().encode_v2(key.as_ref(), &Condition::Always),
-            _ => change.as_change().encode_v3(key.as_ref(), &Condition::Always, None),
-        };
-        (pause, bytes)
-    });
-    let newest = (0_u64..12, arb_change(), key(), 0_u64..30, 0..4).prop_map(
-        |(pause, change, key, since, kind)| {
-            let mut command = model::Command::from(match kind {
-                0 => model::Action::RaiseVersion,
-                _ => change.as_change().to_action(),
+    let change =
+        (pause, arb_action(), key(), 0..6_usize).prop_map(|(pause, action, key, version)| {
+            let mut command = keyed(key.as_deref(), action.as_action());
+            if version == 1 {
+                command.condition = Condition::Exists;
+            }
+            let bytes = command.encode_old(Version::new([1, 2, 2, 2, 3, 3][version]));
+            (pause, bytes)
+        });
+    let newest = (0_u64..12, arb_action(), key(), 0_u64..30, 0..4).prop_map(
+        |(pause, action, key, since, kind)| {
+            let mut command = Command::from(match kind {
+                0 => Action::RaiseVersion,
+                _ => action.as_action(),
             });
-            (command.key, command.since) =
-                (key.as_deref(), Some(model::Since::new(LogIndex(since), 30)));
+            (command.key, command.since) = (key.as_deref(), Some(Since::new(LogIndex(since), 30)));
             (pause, command.encode(Version::NEWEST))
         },
     );
@@ -220,14 +216,14 @@ proptest! {
 #[ignore = "slow: left to the gate"]
 fn snapshots_written_during_votes_restore_correctly() {
     let keys = Limits { kept_at_least: 3_000, kept_at_most: 5_000, ..LIMITS };
-    let mut leaderboard = Leaderboard::with_limits(keys);
+    let mut leaderboard = Leaderboard::with_limits(keys).in_newest_version();
     let mut under_way = Vec::new();
     for index in 1..=30_000_u64 {
         let player = format!("player {}", index * 7_919 % 10_007);
         let key = format!("lb-{index:032x}");
         let vote = vote(&player, i64::from(index as u32 % 100) - 30, Some(&key));
-        let command = Command::AddVote(vote).encode();
-        leaderboard.apply_command(log_position(index), Timestamp(index / 100), &command);
+        let command = vote.encode(Version::NEWEST);
+        leaderboard.apply(&AppliedEntry::new(log_position(index), Timestamp(index / 100), command));
         if index % 3_000 == 0 {
             under_way.push((leaderboard.digest(), spawn_snapshot_writer(leaderboard.capture())));
         }
@@ -369,7 +365,10 @@ fn clock_rewind_reopens_season_from_legacy_snapshot() {
     assert_eq!(days(&leaderboard), [(open, true, 2), (ended.clone(), false, 1)]);
     let log = NOW.0 + 40 * 86_400_000;
     let mut life = TestState { leaderboard, index: 100, now: log };
-    life.apply(&(0, Change::SetTime { now: NOW, back: true }.encode(None)));
+    life.apply(&(
+        0,
+        Command::from(Action::SetTime { now: NOW, back: true }).encode(Version::NEWEST),
+    ));
     assert_eq!(days(&life.leaderboard), [(ended, true, 3)]);
     assert_eq!(life.leaderboard.ahead_of(NOW), Duration::ZERO);
     let again = Leaderboard::from_snapshot(&life.leaderboard.to_snapshot()).unwrap();
@@ -379,8 +378,8 @@ fn clock_rewind_reopens_season_from_legacy_snapshot() {
     );
     // The day ends at midnight, though the time of the log stands still.
     let midnight = life.leaderboard.next_turn().unwrap();
-    assert_eq!(life.leaderboard.due(NOW), None);
-    let due = life.leaderboard.due(midnight).unwrap();
-    life.apply(&(0, due.encode(None)));
+    assert_eq!(life.leaderboard.due_action(NOW), None);
+    let due = life.leaderboard.due_action(midnight).unwrap();
+    life.apply(&(0, Command::from(due).encode(Version::NEWEST)));
     assert_eq!(days(&life.leaderboard)[0], ("2026-12-24".to_owned(), true, 0));
 }

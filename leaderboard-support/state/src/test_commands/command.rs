@@ -19,7 +19,7 @@ use crate::encoding::codec::DecodeError;
 use crate::idempotency::{Asked, Idempotency, IdempotencyKey};
 use crate::log::codec::vote::{VERSION, VoteRef, vote_fingerprint};
 use crate::log::codec::{Logged, has_kind, kind};
-use crate::log::model::Action;
+use crate::log::command::Action;
 use crate::types::{BoardId, Player, Score};
 
 /// A change of the leaderboard, replicated in the log and applied on every node.

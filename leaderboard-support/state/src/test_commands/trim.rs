@@ -6,7 +6,7 @@ use raft_state_machine::LogIndex;
 
 use crate::encoding::codec::DecodeError;
 use crate::log::codec::{Logged, kind};
-use crate::log::model::{Action, Command};
+use crate::log::command::{Action, Command};
 use crate::version::Version;
 
 /// The version of commands that all members must know.

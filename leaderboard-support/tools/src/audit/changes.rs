@@ -2,13 +2,14 @@
 
 use std::ops::RangeInclusive;
 
-use leaderboard_app_state::board::Board;
+use leaderboard_app_state::board::{Board, SeasonAction};
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{
-    ALL_TIME_ONLY, Action, Applied, Command, Outcome, Refusal, Response, RestoreStep, SeasonAction,
-    UndoRecord, Zone,
-};
+use leaderboard_app_state::log::command::{ALL_TIME_ONLY, Action, Command, RestoreStep};
+use leaderboard_app_state::log::response::Response;
+use leaderboard_app_state::log::undo::UndoRecord;
+use leaderboard_app_state::outcome::{Applied, Outcome, Refusal};
 use leaderboard_app_state::types::{BoardId, Score};
+use leaderboard_app_state::zone::Zone;
 use serde_json::{Map, Value, json};
 
 use crate::output::table::format_timestamp;
@@ -50,7 +51,7 @@ impl Summary {
 /// All rules of a board, by the names that they have in the API.
 pub(crate) fn rules_of(board: Board<'_>) -> Map<String, Value> {
     let zone = json!({ "time_zone": board.zone().map(Zone::name) });
-    let rules = [json!(board.rules()), json!(board.extra_rules()), zone];
+    let rules = [json!(board.rules()), zone];
     rules.iter().filter_map(Value::as_object).flat_map(Map::clone).collect()
 }
 
@@ -75,7 +76,7 @@ pub(crate) fn board_of<'s>(state: &'s Leaderboard, action: &Action<'_>) -> Optio
 /// The score as the board shows it.
 #[must_use]
 pub fn format_score(board: Option<Board<'_>>, score: Score) -> String {
-    board.map(|it| ScoreStyle::of(it.extra_rules())).unwrap_or_default().format(score.get())
+    board.map(|it| ScoreStyle::of(it.rules())).unwrap_or_default().format(score.get())
 }
 
 /// Whether the game, and not its staff, has named a player.

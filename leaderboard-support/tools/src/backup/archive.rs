@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `ARCHIVE` | the [`manifest`] |
 //! | `base-<index>.backup` | a *base*: an ordinary backup |
-//! | `log-<index>-<term>-<time>` | a *segment*: [batches](leaderboard_app_state::model::LogBatch) of the entries after that one |
+//! | `log-<index>-<term>-<time>` | a *segment*: [batches](leaderboard_app_state::log::batch::LogBatch) of the entries after that one |
 //! | `log-….unlisted-<number>` | a segment that a start has found beyond the end of the manifest |
 //!
 //! **The manifest names only what is durable, and nothing else counts.** So a torn write is never

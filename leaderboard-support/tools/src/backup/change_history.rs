@@ -11,9 +11,11 @@ use std::time::Duration;
 use clap::Args;
 use leaderboard_app_state::board::{Board, Submission};
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{
-    ALL_TIME_ONLY, Action, Applied, EntryId, Logged, Outcome, Refusal, Response,
-};
+use leaderboard_app_state::log::batch::EntryId;
+use leaderboard_app_state::log::codec::Logged;
+use leaderboard_app_state::log::command::{ALL_TIME_ONLY, Action};
+use leaderboard_app_state::log::response::Response;
+use leaderboard_app_state::outcome::{Applied, Outcome, Refusal};
 use raft_grpc::LogIndex;
 use tokio::time::{Instant, sleep};
 

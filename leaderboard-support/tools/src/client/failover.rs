@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use http::{Method, StatusCode};
 use leaderboard_app_http::advice;
-use leaderboard_app_http::model::Denial;
+use leaderboard_app_http::protection::Denial;
 use leaderboard_app_http::routes::Route;
 use serde::de::DeserializeOwned;
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 pub(crate) use leaderboard_app_http::health::view::{ClusterView, MemberView};
-use leaderboard_app_http::model::Scope;
+use leaderboard_app_http::protection::Scope;
 use serde_json::Value;
 
 use crate::output::escape::sanitize;

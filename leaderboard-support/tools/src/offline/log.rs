@@ -15,6 +15,7 @@ use crate::output::text;
 mod commands;
 mod dump;
 mod records;
+mod rules;
 mod table;
 mod verify;
 

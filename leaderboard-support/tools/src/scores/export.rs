@@ -4,8 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum as _};
-use leaderboard_app_score_files::model::Options;
-use leaderboard_app_score_files::{Format, Input, Survey};
+use leaderboard_app_score_files::{Format, Input, Options, Survey};
 
 use super::input::parse_name;
 use super::requests::percent_encode;

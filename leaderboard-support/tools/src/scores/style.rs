@@ -2,8 +2,7 @@
 
 use http::Method;
 use leaderboard_app_score_files::Scale;
-use leaderboard_app_state::extra_rules::ExtraRules;
-use leaderboard_app_state::extra_rules::{DECIMALS_MAX, ScoreFormat};
+use leaderboard_app_state::rules::{DECIMALS_MAX, Rules, ScoreFormat};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -11,7 +10,7 @@ use super::requests::board_path;
 use crate::client::Client;
 use crate::exit::Failure;
 
-/// The rules of a board that say how its scores are shown. Older nodes have none.
+/// The rules of a board that say how its scores are shown.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct ScoreStyle {
@@ -24,7 +23,7 @@ impl ScoreStyle {
         Self { format, decimals }
     }
 
-    pub(crate) const fn of(rules: ExtraRules) -> Self {
+    pub(crate) const fn of(rules: &Rules) -> Self {
         Self { format: rules.format, decimals: rules.decimals }
     }
 

@@ -39,7 +39,7 @@ async fn start_with_try_timeout(
     try_timeout: Duration,
 ) -> TestBalancer {
     let mut config = test_config(&nodes.each_ref());
-    (config.try_timeout, config.request_timeout) = (try_timeout, NEVER);
+    (config.try_timeout, config.request_timeout) = (Some(try_timeout), NEVER);
     config.probe_timeout = probe_timeout;
     for (id, node) in (1..).zip(nodes) {
         node.set_probe_reply(ProbeReply::IdAndLeader(id, 1));

@@ -46,18 +46,10 @@ impl TestBalancer {
         Self::with_config(test_config(nodes)).await
     }
 
-    /// With the timing of the command.
     pub(crate) async fn with_config(config: BalancerConfig) -> Self {
-        Self::with_timing(config, Balancer::with_default_timing).await
-    }
-
-    pub(crate) async fn with_timing(
-        config: BalancerConfig,
-        timing: fn(Balancer) -> Balancer,
-    ) -> Self {
         service_tests::raise_open_files_limit();
         let (stop, stopped) = oneshot::channel();
-        let balancer = timing(Balancer::bind(config).await.unwrap());
+        let balancer = Balancer::bind(config).await.unwrap();
         let (address, serving) = balancer.serve(async {
             // Dropping the sender stops the balancer too.
             let _ = stopped.await;

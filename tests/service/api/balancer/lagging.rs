@@ -93,7 +93,7 @@ fn leaderless_node_is_tried_last() {
         let nodes = cluster.nodes.clone();
         let front = TestBalancer::with_config(BalancerConfig {
             probe_interval: Duration::from_millis(50),
-            try_timeout: Duration::from_millis(400),
+            try_timeout: Some(Duration::from_millis(400)),
             ..BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes)
         })
         .await;
@@ -128,7 +128,7 @@ fn browser_reads_stay_monotonic_while_node_lags() {
         let front = TestBalancer::with_config(BalancerConfig {
             // Without probes the balancer does not notice which node lags.
             probe_interval: Duration::from_secs(3600),
-            try_timeout: Duration::from_millis(400),
+            try_timeout: Some(Duration::from_millis(400)),
             ..BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes)
         })
         .await;

@@ -41,7 +41,7 @@ fn unresponsive_mux_costs_one_attempt_and_is_replaced() {
     simulate(async {
         let node = Node::replying_with_name("a").await;
         let mut config = test_config(&[&node]);
-        config.try_timeout = Duration::from_millis(300);
+        config.try_timeout = Some(Duration::from_millis(300));
         let front = Transport::Mux.start_with_config(config, &[&node]).await;
         front.get("/").await;
         let silent = node.requests()[0].trunk;

@@ -107,15 +107,13 @@ fn late_node_is_down_only_while_a_quick_one_is_at_hand() {
 }
 
 #[test]
-fn balancer_of_a_program_keeps_exactly_its_timeouts() {
+fn balancer_of_a_program_keeps_its_only_node_when_that_is_late() {
     simulate(async {
         let node = Node::start(answer(1)).await;
         let config = BalancerConfig { probe_timeout: SECOND / 2, ..test_config(&[&node]) };
-        let exact = TestBalancer::with_timing(config.clone(), |as_bound| as_bound).await;
-        let patient = TestBalancer::with_config(config).await;
+        let front = TestBalancer::with_config(config).await;
         node.set_delay(SECOND);
-        exact.wait_for_health(&[false]).await;
-        sleep(5 * SECOND).await;
-        assert_eq!(patient.ejections().await, 0);
+        sleep(7 * SECOND).await;
+        assert_eq!(front.ejections().await, 0);
     });
 }

@@ -101,14 +101,13 @@ fn probe_answered_by_stranger_takes_address_out_until_node_returns() {
     });
 }
 
-/// With a program's exact timeouts, each probe times out, and a greeting and a request together take longer than an attempt may.
+/// Each probe times out, and a greeting and a request together take longer than an attempt may.
 #[test]
 fn slow_node_keeps_getting_requests() {
     simulate(async {
         let node = Node::replying_with_name("a").await;
-        let config = BalancerConfig::new("127.0.0.1:0".parse().unwrap(), vec![node.address.into()]);
-        node.set_delay(config.try_timeout * 2 / 3);
-        let front = TestBalancer::with_timing(config, |as_bound| as_bound).await;
+        node.set_delay(Duration::from_millis(2700));
+        let front = TestBalancer::with_flags(&[&node], "--try-timeout 3s").await;
         front.wait_for_health(&[false]).await;
         for _ in 0..3 {
             assert_eq!(front.post("/add_vote", "{}").await.text(), "a");

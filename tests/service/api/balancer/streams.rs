@@ -21,7 +21,7 @@ async fn open_stream() -> (Node, TestBalancer, mpsc::Sender<Bytes>, Incoming) {
     let (feed, streaming) = streaming_behaviour();
     let node = Node::start(streaming).await;
     let mut config = test_config(&[&node]);
-    (config.request_timeout, config.try_timeout) = (LONG / 2, LONG / 2);
+    (config.request_timeout, config.try_timeout) = (LONG / 2, Some(LONG / 2));
     config.probe_timeout = LONG;
     let front = TestBalancer::with_config(config).await;
     feed.send("first".into()).await.unwrap();

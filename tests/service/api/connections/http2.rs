@@ -48,7 +48,7 @@ impl TlsFront {
         if let Role::Node = role {
             (settings.protection, settings.head_timeout) = (protection, limits.head_timeout);
             settings.connections_max = limits.connections;
-            settings.protection.memory_max = limits.memory_max;
+            settings.memory_max = limits.memory_max;
             return Self {
                 address: Node::start(settings).await.unwrap().http_address(),
                 directory,
@@ -63,11 +63,8 @@ impl TlsFront {
             connections_max: limits.connections.try_into().unwrap(),
             ..BalancerConfig::new(([127, 0, 0, 1], 0).into(), vec![node.into()])
         };
-        let (address, serving) = Balancer::bind(config)
-            .await
-            .unwrap()
-            .with_default_timing()
-            .serve(std::future::pending());
+        let (address, serving) =
+            Balancer::bind(config).await.unwrap().serve(std::future::pending());
         tokio::spawn(serving);
         Self { address, directory }
     }

@@ -312,8 +312,7 @@ const ONE: &str = r#"{"score":1}"#;
 #[tokio::test(flavor = "multi_thread")]
 async fn retry_with_same_idempotency_key_replays_rejection() {
     let directory = tempfile::tempdir().unwrap();
-    let server =
-        Server::start_in(directory, |settings| settings.protection.boards_max = Some(2)).await;
+    let server = Server::start_in(directory, |settings| settings.boards_max = 2).await;
     let client = server.client;
     for (number, ((method, target, body), code, cure)) in REFUSED_CHANGES.into_iter().enumerate() {
         let key = number.to_string();
@@ -592,8 +591,7 @@ async fn percent_encoded_names_work_in_paths() {
 #[tokio::test(flavor = "multi_thread")]
 async fn board_list_is_paginated_and_board_count_is_capped() {
     let directory = tempfile::tempdir().unwrap();
-    let server =
-        Server::start_in(directory, |settings| settings.protection.boards_max = Some(4)).await;
+    let server = Server::start_in(directory, |settings| settings.boards_max = 4).await;
     let client = server.client;
     for board in ["b", "a b", "c"] {
         let target = format!("/v1/boards/{}", board.replace(' ', "%20"));

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use leaderboard_app::certs::{self, CertsArgs};
 use leaderboard_app::protection::Protection;
 use leaderboard_app_http::protection::{Authorities, Guard};
+use leaderboard_app_tools::offline::certs::{self, CertsArgs};
 use raft_grpc::{PeerSecurity, TlsFiles};
 use raft_testkit::World;
 use serde_json::{Value, json};

@@ -1,7 +1,8 @@
 //! A copy of a request that arrives after its key was dropped has no effect.
 
 use http::StatusCode;
-use leaderboard_app_state::model::{Action, Command, Version};
+use leaderboard_app_state::log::command::{Action, Command};
+use leaderboard_app_state::version::Version;
 use raft_grpc::LogIndex;
 use serde_json::json;
 use service_tests::client::Endpoint;

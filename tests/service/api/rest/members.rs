@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
-use leaderboard_app::leaderboard::Leaderboard;
+use leaderboard_app::leaderboard::{Action, Command, Leaderboard, Score, Submission, Version};
 use leaderboard_app::node::{Node, NodeError, NodeSettings};
 use raft_grpc::{NodeId, RaftHandle};
 use serde_json::{Value, json};
@@ -47,14 +47,15 @@ impl Plan {
 
     async fn start(&self, id: u64, memory_max: u64) -> Node {
         let mut settings = self.settings(id);
-        settings.protection.memory_max = Some(memory_max);
+        settings.memory_max = Some(memory_max);
         Node::start(settings).await.unwrap()
     }
 
-    /// A node that announces the version of the previous release. It should not lead.
-    async fn start_old(&self, id: u64) -> RaftHandle<Leaderboard> {
+    /// A node that announces an old version of commands, and raises none. Beside others, it should not lead.
+    async fn start_old(&self, id: u64, version: u8) -> RaftHandle<Leaderboard> {
         let mut config = self.settings(id).raft;
-        (config.note, config.election_timeout) = ("commands=5".into(), Duration::from_secs(60));
+        (config.note, config.election_timeout) =
+            (format!("commands={version}"), Duration::from_secs(60));
         raft_grpc::start(config, Leaderboard::default()).await.unwrap().0
     }
 
@@ -105,12 +106,12 @@ async fn silent_members_hold_back_no_version() {
 #[ignore = "slow: left to the gate"]
 async fn version_rises_once_old_voter_is_upgraded() {
     let plan = Plan::new(2);
-    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2));
+    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 7));
     let client = ready_client(&first).await;
     assert_eq!(plan.add(client, 3, true).await.status, StatusCode::OK);
     assert_eq!(client.send("PUT", "/v1/bans/a", &[], "").await.status, StatusCode::OK);
     let view = client.get("/v1/cluster").await.json();
-    assert_eq!((&view["command_version"], &view["outdated_members"]), (&json!(5), &json!([2])));
+    assert_eq!((&view["command_version"], &view["outdated_members"]), (&json!(7), &json!([2])));
     old.shutdown().await;
     let again = json!({ "id": 2, "raft": plan.address(2).to_string(), "http": "127.0.0.1:1" });
     let headers = [("content-type", "application/json"), ("request-timeout", "200ms")];
@@ -126,34 +127,68 @@ async fn version_rises_once_old_voter_is_upgraded() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
-async fn import_repeated_after_upgrade_counts_once() {
+async fn voter_before_oldest_written_version_holds_back_none() {
     let plan = Plan::new(2);
-    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2));
+    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 6));
+    wait_for(ready_client(&first).await, "/command_version", json!(8)).await;
+    old.shutdown().await;
+    first.stop().await.unwrap();
+}
+
+/// The leader raises no version, as one of 0.1.6 or 0.1.7 whose voter has last announced version 5.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
+async fn follower_raises_version_before_its_first_write() {
+    let plan = Plan::new(2);
+    let (leading, mut following) = (plan.settings(2).raft, plan.settings(1));
+    following.raft.election_timeout = Duration::from_secs(60);
+    let (first, old) =
+        tokio::join!(Node::start(following), raft_grpc::start(leading, Leaderboard::default()));
+    let (first, old) = (first.unwrap(), old.unwrap().0);
+    let client = ready_client(&first).await;
+    assert_eq!(client.get("/v1/cluster").await.json()["command_version"], 5);
+    let headers = [("content-type", "application/json")];
+    let ban = client.send("PUT", "/v1/bans/a", &headers, r#"{"reason":"why"}"#).await;
+    assert_eq!(ban.status, StatusCode::OK);
+    wait_for(client, "/command_version", json!(7)).await;
+    old.shutdown().await;
+    first.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
+async fn import_repeated_after_upgrade_counts_once() {
+    let plan = Plan::new(1);
+    let old = raft_grpc::start(plan.settings(1).raft, Leaderboard::default()).await.unwrap().0;
+    let unpadded_key = |part| format!("import-{:032x}", xxh3_128_with_seed(b"k", part));
+    for key in ["k".to_owned(), unpadded_key(1), unpadded_key(2)] {
+        let score = Submission { player: "a", score: Score::new(1).unwrap(), metadata: None };
+        let part = Action::Submit { board: "default", season: None, scores: vec![score; 1000] };
+        let part = Command { key: Some(&key), ..part.into() };
+        old.propose_within(part.encode(Version::BASE), TEST_TIMEOUT).await.unwrap();
+    }
+    old.shutdown().await;
+    let first = plan.start(1, LARGE).await;
     let client = ready_client(&first).await;
     let import = async |key: &str, rows| {
         let headers = [("content-type", "text/csv"), ("idempotency-key", key)];
         let file = format!("player,score\n{}", "a,1\n".repeat(rows));
         client.send("POST", "/v1/boards/default/import", &headers, file).await.json()
     };
-    assert_eq!(import("k", 3000).await["counted"], 3000);
-    let released_key = format!("import-{:032x}", xxh3_128_with_seed(b"k", 2));
-    let reused = import(&released_key, 1).await;
+    let reused = import(&unpadded_key(2), 1).await;
     assert_eq!(reused["code"], "idempotency_key_reused");
     assert!(reused["detail"].as_str().unwrap().contains("may have counted"), "{reused}");
-    old.shutdown().await;
-    let second = plan.start(2, LARGE).await;
     wait_for(client, "/command_version", json!(8)).await;
     assert_eq!(import("k", 3000).await["counted"], 3000);
     assert_eq!(client.get("/v1/boards/default/players/a").await.json()["score"], 3000);
     first.stop().await.unwrap();
-    second.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn node_older_than_cluster_is_not_added() {
     let plan = Plan::new(1);
-    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2));
+    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 7));
     let client = ready_client(&first).await;
     for learner in [false, true] {
         let refused = plan.add(client, 2, learner).await.json();
@@ -236,7 +271,7 @@ async fn snapshot_beyond_memory_limit_prevents_start() {
     assert_eq!(server.client.send("POST", "/v1/snapshots", &[], "").await.status, StatusCode::OK);
     let directory = server.stop().await;
     let mut small = settings(directory.path(), 1);
-    small.protection.memory_max = Some(SMALL / 2);
+    small.memory_max = Some(SMALL / 2);
     let Err(error @ NodeError::Start(_)) = Node::start(small).await else { panic!("it starts") };
     assert!(error.to_string().contains("raise --memory-max"), "{error}");
     Server::start_in(directory, |_| {}).await.stop().await;

@@ -16,7 +16,7 @@ use crate::server::Server;
 const LIMIT: u64 = 2 << 20;
 
 fn set_memory_limit(settings: &mut NodeSettings) {
-    settings.protection.memory_max = Some(LIMIT);
+    settings.memory_max = Some(LIMIT);
 }
 
 /// Sends a request such as `PUT /path {}`.
@@ -123,7 +123,7 @@ async fn idempotent_retry_succeeds_at_memory_limit() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn full_idempotency_table_rejects_only_large_batches() {
-    let tiny = |settings: &mut NodeSettings| settings.protection.memory_max = Some(LIMIT / 2);
+    let tiny = |settings: &mut NodeSettings| settings.memory_max = Some(LIMIT / 2);
     let server = Server::start_in(tempfile::tempdir().unwrap(), tiny).await;
     let scores = vec![json!({ "player": "a", "score": 1 }); 1000];
     let update = format!("POST /v1/boards/default/scores {}", json!({ "scores": scores }));
@@ -146,7 +146,7 @@ async fn full_idempotency_table_rejects_only_large_batches() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn keys_of_deletions_are_bounded_and_stop_no_node() {
-    let tiny = |settings: &mut NodeSettings| settings.protection.memory_max = Some(LIMIT / 8);
+    let tiny = |settings: &mut NodeSettings| settings.memory_max = Some(LIMIT / 8);
     let server = Server::start_in(tempfile::tempdir().unwrap(), tiny).await;
     let delete =
         async |key| send(server.client, "DELETE /v1/players/a", Some(&format!("{key:0128}"))).await;

@@ -47,8 +47,7 @@ async fn error_link_at_node_or_balancer_is_html_only_for_browsers() {
     let server = Server::start().await;
     let mut config = BalancerConfig::new(([127, 0, 0, 1], 0).into(), vec![server.client.0.into()]);
     config.probe_timeout = TEST_TIMEOUT;
-    let (address, serving) =
-        Balancer::bind(config).await.unwrap().with_default_timing().serve(std::future::pending());
+    let (address, serving) = Balancer::bind(config).await.unwrap().serve(std::future::pending());
     let serving = tokio::spawn(serving);
     let ready = async { while Endpoint(address).get("/top_n_scores").await.status != 200 {} };
     with_timeout("a first answer", ready).await;

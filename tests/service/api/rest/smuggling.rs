@@ -45,8 +45,7 @@ async fn balancer_forwards_no_smuggled_request() {
         BalancerConfig::new("127.0.0.1:0".parse().unwrap(), vec![server.client.0.into()]);
     // A slow probe on a busy machine must not mark the node as down.
     config.probe_timeout = TEST_TIMEOUT;
-    let (address, serving) =
-        Balancer::bind(config).await.unwrap().with_default_timing().serve(std::future::pending());
+    let (address, serving) = Balancer::bind(config).await.unwrap().serve(std::future::pending());
     let serving = tokio::spawn(serving);
     assert_no_smuggling(address, &server).await;
     // The balancer passes on no request for a trunk, which only it may open.

@@ -77,7 +77,7 @@ async fn balancer_uses_tls_only_with_trusted_nodes() {
         config.nodes_ca = ca.map(|directory| directory.join("ca.pem"));
         // A handshake may be slow on a busy machine.
         (config.connect_timeout, config.probe_timeout) = (TEST_TIMEOUT, TEST_TIMEOUT);
-        let balancer = Balancer::bind(config).await?.with_default_timing();
+        let balancer = Balancer::bind(config).await?;
         let (address, serving) = balancer.serve(std::future::pending());
         tokio::spawn(serving);
         Ok::<_, BalancerError>(Endpoint(address))

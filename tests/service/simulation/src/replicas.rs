@@ -7,10 +7,9 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use leaderboard_app::WriteFact;
-use leaderboard_app::digest::Digest;
-use leaderboard_app::leaderboard::Leaderboard;
-use leaderboard_app::types::BoardId;
-use leaderboard_app_state::model::{Logged, Response};
+use leaderboard_app::leaderboard::{BoardId, Digest, Leaderboard};
+use leaderboard_app_state::log::codec::Logged;
+use leaderboard_app_state::log::response::Response;
 use raft_core::{Entry, LogPosition, Payload, RoleKind, Status, Term, Timestamp};
 use raft_grpc::Fact;
 

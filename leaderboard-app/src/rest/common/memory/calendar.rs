@@ -8,7 +8,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::Action;
+use leaderboard_app_state::log::command::Action;
 
 use super::{Problem, Reservation, format_bytes, limit, memory_full};
 

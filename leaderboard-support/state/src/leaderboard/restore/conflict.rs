@@ -2,7 +2,7 @@
 //!
 //! The frozen rules in `v7.rs` compare conflicts, so which ones are equal must never change.
 
-use crate::log::model::Action;
+use crate::log::command::Action;
 
 /// What a restore would do that nobody has asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,7 +8,7 @@ use crate::board::{ApplyContext, BoardState, Rankings, Season, SeasonAction};
 use crate::hiding::HiddenPlayers;
 use crate::leaderboard::Leaderboard;
 use crate::log::codec::Logged;
-use crate::log::model::{ALL_TIME_ONLY, Action, Command};
+use crate::log::command::{ALL_TIME_ONLY, Action, Command};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Refusal};
 use crate::ranking::standings::Scores;
@@ -28,7 +28,7 @@ pub(super) fn defer(
         if change.version_needed() > Version::V6 {
             return false;
         }
-        staging.defer(by, &Command::from(change).encode(Version::V6));
+        staging.defer(by, &Command::from(change).encode_as(Version::V6));
     }
     true
 }
@@ -87,7 +87,7 @@ fn redo(state: &mut Leaderboard, merges: bool, logged: &Logged<'_>, by: ApplyCon
 fn would_unhide(board: &BoardState, cluster: &Leaderboard) -> bool {
     let board = board.view(&cluster.names);
     let seasons = board.seasons().filter(|it| it.seal().is_none()).map(Season::scores);
-    let mut hidden = seasons.chain([board.all_time()]).flat_map(Scores::hidden_records);
+    let mut hidden = seasons.chain([board.all_time()]).flat_map(Scores::hidden_rows);
     hidden.any(|it| it.hidden_by.player && !cluster.hidden.contains(it.player))
 }
 

@@ -16,7 +16,7 @@ use crate::board::{ApplyContext, Board, BoardState, Season};
 use crate::leaderboard::Leaderboard;
 use crate::log::batch::EntryId;
 use crate::log::codec::Logged;
-use crate::log::model::Action;
+use crate::log::command::Action;
 use crate::log::response::Response;
 use crate::outcome::{Applied, Outcome};
 use crate::ranking::names::Names;
@@ -217,7 +217,6 @@ impl Leaderboard {
     }
 
     /// A copy of a board, whose seasons have followed the time up to this entry.
-    #[doc(hidden)]
     #[must_use]
     pub fn board_at(&self, id: &BoardId, entry: EntryId) -> Option<Settled<'_>> {
         let mut settled = Settled::new(self.boards.get(id)?.clone(), &self.names);

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::board::SeasonAction;
 use crate::leaderboard::test_cluster::*;
-use crate::log::model::{ALL_TIME_ONLY, Action};
+use crate::log::command::{ALL_TIME_ONLY, Action};
 use crate::log::undo::UndoRecord;
 use crate::version::Version;
 

@@ -12,8 +12,8 @@
 //! A restore that *merges*, such as an undo, keeps the later scores. Any other restores a *board of the
 //! past*, which gets no later score, but must not bring back a player who was removed or hidden since.
 
-pub(crate) mod rerun;
-pub(crate) mod settled;
+pub mod rerun;
+pub mod settled;
 
 use std::collections::BTreeSet;
 
@@ -26,8 +26,8 @@ use crate::bans::Bans;
 use crate::board::{ApplyContext, Board, BoardState};
 use crate::leaderboard::Leaderboard;
 use crate::log::codec::Logged;
+use crate::log::command::{ALL_TIME_ONLY, Action, Command};
 use crate::log::condition::Condition;
-use crate::log::model::{ALL_TIME_ONLY, Action, Command};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Refusal};
 use crate::staging::{Staging, Terms};

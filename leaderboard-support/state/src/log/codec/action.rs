@@ -5,14 +5,12 @@ use raft_state_machine::{LogIndex, Timestamp};
 
 use super::{PRESENCES, kind, restore};
 use crate::board::{SeasonAction, Submission};
-use crate::board_rules::RulesChange;
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::{Digest, Mark};
-use crate::extra_rules::ExtraRulesChange;
 use crate::hiding::REASON_BYTES_MAX;
-use crate::log::model::{Action, SCORES_MAX};
+use crate::log::command::{Action, SCORES_MAX};
 use crate::ranking::names::DISPLAY_NAME_BYTES_MAX;
-use crate::rules::{self, METADATA_BYTES_MAX};
+use crate::rules::{METADATA_BYTES_MAX, RulesChange};
 use crate::types;
 use crate::version::Version;
 use crate::zone::Zone;
@@ -62,7 +60,7 @@ impl<'a> Action<'a> {
             Self::SetBoard { board, presence, ref rules } => {
                 put_names(bytes, [board]);
                 bytes.put_u8(presence as u8);
-                put_rules(bytes, rules, version);
+                put_rules(bytes, rules);
             }
             Self::DeleteBoard { board } => put_names(bytes, [board]),
             Self::RemovePlayer { board, player } => {
@@ -226,15 +224,11 @@ fn read_submit<'a>(reader: &mut Reader<'a>) -> Result<Action<'a>, DecodeError> {
     Ok(Action::Submit { board, season, scores })
 }
 
-fn put_rules(bytes: &mut Vec<u8>, rules: &RulesChange, version: Version) {
-    rules.basic.encode_into(bytes);
-    if version.extends_boards() {
-        bytes.put_u8(rules.resets_extra.into());
-        rules.extra.encode_into(bytes);
-    }
-    if let Some(zone) = &rules.zone
-        && version.has_moderation()
-    {
+fn put_rules(bytes: &mut Vec<u8>, rules: &RulesChange) {
+    rules.encode_basic_into(bytes);
+    bytes.put_u8(rules.resets_extra.into());
+    rules.encode_extra_into(bytes);
+    if let Some(zone) = &rules.zone {
         Zone::encode_into(zone.as_ref(), bytes);
     }
 }
@@ -246,10 +240,10 @@ fn read_set_board<'a>(
     let board = read_name(reader)?;
     let presence = PRESENCES.get(usize::from(reader.u8()?)).copied();
     let presence = presence.ok_or(DecodeError::Damaged("no such presence"))?;
-    let mut rules = RulesChange::from(rules::RulesChange::read(reader)?);
+    let mut rules = RulesChange::read_basic(reader)?;
     if version.extends_boards() {
         rules.resets_extra = reader.read_bool()?;
-        rules.extra = ExtraRulesChange::read(reader)?;
+        rules = rules.read_extra(reader)?;
     }
     if version.has_moderation() && !reader.0.is_empty() {
         rules.zone = Some(Zone::read(reader)?);

@@ -4,7 +4,7 @@ use bytes::BufMut as _;
 use raft_state_machine::LogIndex;
 
 use crate::encoding::codec::{self, DecodeError, Reader};
-use crate::log::model::RestoreStep;
+use crate::log::command::RestoreStep;
 use crate::log::undo::UndoRecord;
 use crate::version::Version;
 

@@ -1,6 +1,6 @@
 //! Restores a ranking from its lines, or only checks them.
 
-use super::{Record, Row, Scope, Standings};
+use super::{Row, Scope, Standings};
 use crate::encoding::codec::DecodeError;
 use crate::encoding::digest::Digest;
 use crate::ranking::ordered_index::{Builder, Key, OrderedIndex};
@@ -32,8 +32,8 @@ impl StandingsBuilder {
     }
 
     /// Checks the next line, and adds it to the digest only. Ignores its rank.
-    pub(crate) fn check_row(&mut self, record: &Record<'_>) -> Result<(), DecodeError> {
-        let Row { player: name, place, metadata, .. } = record.row;
+    pub(crate) fn check_row(&mut self, row: &Row<'_>) -> Result<(), DecodeError> {
+        let Row { player: name, place, metadata, .. } = *row;
         if place.seq == 0 || place.seq > self.standings.seq {
             return Err(NOT_ONE_CHANGE);
         }
@@ -41,11 +41,11 @@ impl StandingsBuilder {
         if self.last.replace(key).is_some_and(|last| last >= key) {
             return Err(DecodeError::Damaged("the lines of a board are not in order"));
         }
-        let is_hidden = record.hidden_by.any();
+        let is_hidden = row.hidden_by.any();
         if is_hidden {
-            self.standings.update_causes_digest(Digest::add, name, &record.hidden_by);
+            self.standings.update_causes_digest(Digest::add, name, &row.hidden_by);
         }
-        self.standings.update_player_digest(Digest::add, is_hidden, name, record.slot());
+        self.standings.update_player_digest(Digest::add, is_hidden, name, row.slot());
         if let Some(metadata) = metadata {
             self.standings.update_metadata_digest(Digest::add, is_hidden, name, metadata);
         }
@@ -53,18 +53,18 @@ impl StandingsBuilder {
     }
 
     /// Adds the next line, of the player with this number.
-    pub(crate) fn add_row(&mut self, record: &Record<'_>, player: u32) -> Result<(), DecodeError> {
-        self.check_row(record)?;
-        if self.standings.places.insert(player, record.slot()).exists() {
+    pub(crate) fn add_row(&mut self, row: &Row<'_>, player: u32) -> Result<(), DecodeError> {
+        self.check_row(row)?;
+        if self.standings.places.insert(player, row.slot()).exists() {
             return Err(DecodeError::Damaged("a board has a player twice"));
         }
-        if let Some(metadata) = record.metadata {
+        if let Some(metadata) = row.metadata {
             self.standings.replace_metadata(player, metadata);
         }
-        if record.hidden_by.any() {
-            self.standings.insert_causes(player, record.hidden_by.clone());
+        if row.hidden_by.any() {
+            self.standings.insert_causes(player, row.hidden_by.clone());
         } else {
-            self.index.push(record.place.index_key(self.standings.order, player)).expect(ASCEND);
+            self.index.push(row.place.index_key(self.standings.order, player)).expect(ASCEND);
         }
         self.rows += 1;
         Ok(())

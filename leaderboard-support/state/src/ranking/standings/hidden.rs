@@ -1,9 +1,9 @@
-//! The hidden records of a ranking. They keep their places, and lack only their keys in the index,
+//! The hidden rows of a ranking. They keep their places, and lack only their keys in the index,
 //! from which all ranks, pages, streams and exports come.
 
 use raft_state_machine::LogIndex;
 
-use super::{Hash, Record, Standings};
+use super::{Hash, Row, Standings};
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
 use crate::hiding::HiddenBy;
@@ -13,13 +13,13 @@ use crate::ranking::ordered_index::Key;
 use crate::ranking::recent_changes::Change;
 
 impl Standings {
-    /// The number of records, ranked and hidden.
-    pub(crate) fn record_count(&self) -> u64 {
+    /// The number of rows, ranked and hidden.
+    pub(crate) fn row_count(&self) -> u64 {
         self.len() + self.hidden.len() as u64
     }
 
-    pub(crate) fn has_records(&self) -> bool {
-        self.record_count() > 0
+    pub(crate) fn has_rows(&self) -> bool {
+        self.row_count() > 0
     }
 
     pub(crate) fn is_hidden(&self, player: u32) -> bool {
@@ -30,7 +30,7 @@ impl Standings {
         self.hidden.get(player).cloned().unwrap_or_default()
     }
 
-    /// Changes the causes that hide a player's record, if there is one. That takes no `seq`, so the
+    /// Changes the causes that hide a player's row, if there is one. That takes no `seq`, so the
     /// opposite change restores even the digest.
     pub(crate) fn change_hiding(
         &mut self,
@@ -49,7 +49,7 @@ impl Standings {
         }
     }
 
-    /// Only for a player who has no record at the moment.
+    /// Only for a player who has no row at the moment.
     pub(super) fn set_causes(&mut self, player: u32, name: &str, hidden_by: HiddenBy) {
         if self.is_hidden(player) {
             let before = self.hidden.take(player);
@@ -77,7 +77,7 @@ impl Standings {
         hash(&mut self.hidden_digest, &bytes);
     }
 
-    /// The keys that the hidden records would have, in order.
+    /// The keys that the hidden rows would have, in order.
     pub(crate) fn hidden_keys(&self) -> Vec<Key> {
         let key = |&player| Some(self.player_place(player)?.index_key(self.order, player));
         let players = self.hidden.numbers_from(0, self.hidden.len());
@@ -86,21 +86,15 @@ impl Standings {
         keys
     }
 
-    pub(super) fn hidden_records<'a>(
-        &'a self,
-        texts: &'a NameStore,
-    ) -> impl Iterator<Item = Record<'a>> {
-        self.hidden_keys().into_iter().filter_map(|key| self.record_of(texts, key.player))
+    pub(super) fn hidden_rows<'a>(&'a self, texts: &'a NameStore) -> impl Iterator<Item = Row<'a>> {
+        self.hidden_keys().into_iter().filter_map(|key| self.any_row_of(texts, key.player))
     }
 
-    /// The ranked and the hidden records, in the order of their places.
-    pub(crate) fn all_records<'a>(
-        &'a self,
-        texts: &'a NameStore,
-    ) -> impl Iterator<Item = Record<'a>> {
-        let key = |record: &Record<'_>| record.place.index_key(self.order, 0);
-        let mut ranked = self.records_after(texts, 0).peekable();
-        let mut hidden = self.hidden_records(texts).peekable();
+    /// The ranked and the hidden rows, in the order of their places.
+    pub(crate) fn all_rows<'a>(&'a self, texts: &'a NameStore) -> impl Iterator<Item = Row<'a>> {
+        let key = |row: &Row<'_>| row.place.index_key(self.order, 0);
+        let mut ranked = self.rows_after(texts, 0).peekable();
+        let mut hidden = self.hidden_rows(texts).peekable();
         std::iter::from_fn(move || match hidden.peek() {
             Some(next) => ranked.next_if(|it| key(it) < key(next)).or_else(|| hidden.next()),
             None => ranked.next(),

@@ -1,7 +1,5 @@
 //! One line of a ranking, and its bytes.
 
-use std::ops::Deref;
-
 use bytes::BufMut as _;
 use raft_state_machine::Timestamp;
 
@@ -12,9 +10,10 @@ use crate::rules::METADATA_BYTES_MAX;
 use crate::types;
 
 /// One line of a ranking.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row<'a> {
     /// The rank; 1 is the best. The board's [`Ranking`](crate::rules::Ranking) decides whether equal scores share a rank.
+    /// A hidden row has the rank that it would get.
     pub rank: u64,
     /// The name of the player.
     pub player: &'a str,
@@ -22,6 +21,12 @@ pub struct Row<'a> {
     pub place: Place,
     /// The metadata of the score: JSON, or nothing.
     pub metadata: Option<&'a str>,
+    /// When the player reached the score, if that is known.
+    pub time: Option<Timestamp>,
+    /// It belongs to the player, and is no part of the row's bytes.
+    pub display_name: Option<&'a str>,
+    /// Why the row is hidden, if it is.
+    pub hidden_by: HiddenBy,
 }
 
 impl<'a> Row<'a> {
@@ -32,15 +37,37 @@ impl<'a> Row<'a> {
         Some(self.player).filter(|name| !name.starts_with(ERASED))
     }
 
-    /// Appends the row as in a [snapshot](crate::snapshot), without its rank.
+    pub(super) fn slot(&self) -> Slot {
+        Slot::new(self.place, self.time)
+    }
+
+    /// Appends the row as in a [snapshot](crate::snapshot) from version 6 on, without its rank.
     pub(crate) fn encode_into(&self, bytes: &mut Vec<u8>) {
+        self.encode_score_into(bytes);
+        codec::put_varint(bytes, self.time.unwrap_or_default().0);
+        self.hidden_by.encode_into(bytes);
+    }
+
+    pub(crate) fn read(reader: &mut Reader<'a>, is_sealed: bool) -> Result<Self, DecodeError> {
+        let row = Self::read_score(reader, true, is_sealed)?;
+        let time = Some(Timestamp(reader.varint()?)).filter(|time| time.0 > 0);
+        let row = Self { time, hidden_by: HiddenBy::read(reader)?, ..row };
+        if row.slot().time() == time {
+            Ok(row)
+        } else {
+            Err(DecodeError::Damaged("a score has no valid time"))
+        }
+    }
+
+    /// Appends player, place and metadata, which are the whole row in snapshots before version 6.
+    pub(crate) fn encode_score_into(&self, bytes: &mut Vec<u8>) {
         codec::put_short_string(bytes, self.player);
         bytes.put_i64_le(self.place.score.get());
         bytes.put_u64_le(self.place.seq);
         codec::put_varint_bytes(bytes, self.metadata.unwrap_or_default().as_bytes());
     }
 
-    pub(crate) fn read(
+    pub(crate) fn read_score(
         reader: &mut Reader<'a>,
         has_metadata: bool,
         is_sealed: bool,
@@ -52,59 +79,15 @@ impl<'a> Row<'a> {
         }
         let metadata =
             if has_metadata { reader.read_varint_string(METADATA_BYTES_MAX.into())? } else { "" };
-        Ok(Self { rank: 0, player, place, metadata: Some(metadata).filter(|it| !it.is_empty()) })
-    }
-}
-
-/// A row with all that is known about it. Programs make a [`Row`] with struct literals, so that cannot grow.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Record<'a> {
-    /// A hidden row has the rank that it would get.
-    pub row: Row<'a>,
-    /// When the player reached the score, if that is known.
-    pub time: Option<Timestamp>,
-    /// It belongs to the player, and is no part of the record's bytes.
-    pub display_name: Option<&'a str>,
-    /// Why the row is hidden, if it is.
-    pub hidden_by: HiddenBy,
-}
-
-impl<'a> Deref for Record<'a> {
-    type Target = Row<'a>;
-
-    fn deref(&self) -> &Row<'a> {
-        &self.row
-    }
-}
-
-impl<'a> From<Row<'a>> for Record<'a> {
-    fn from(row: Row<'a>) -> Self {
-        Self { row, time: None, display_name: None, hidden_by: HiddenBy::default() }
-    }
-}
-
-impl<'a> Record<'a> {
-    pub(super) fn slot(&self) -> Slot {
-        Slot::new(self.place, self.time)
-    }
-
-    /// Appends the record as in a [snapshot](crate::snapshot) of version 6.
-    pub(crate) fn encode_into(&self, bytes: &mut Vec<u8>) {
-        self.row.encode_into(bytes);
-        codec::put_varint(bytes, self.time.unwrap_or_default().0);
-        self.hidden_by.encode_into(bytes);
-    }
-
-    pub(crate) fn read(reader: &mut Reader<'a>, is_sealed: bool) -> Result<Self, DecodeError> {
-        let row = Row::read(reader, true, is_sealed)?;
-        let time = Some(Timestamp(reader.varint()?)).filter(|time| time.0 > 0);
-        let record = Self { time, hidden_by: HiddenBy::read(reader)?, ..row.into() };
-        if record.slot().time() == time {
-            Ok(record)
-        } else {
-            Err(DecodeError::Damaged("a score has no valid time"))
-        }
+        Ok(Self {
+            rank: 0,
+            player,
+            place,
+            metadata: Some(metadata).filter(|it| !it.is_empty()),
+            time: None,
+            display_name: None,
+            hidden_by: HiddenBy::default(),
+        })
     }
 }
 

@@ -166,7 +166,7 @@ proptest! {
         let mut other_names = Names::default();
         let mut again = StandingsBuilder::new(all_time_scope(), &rules, standings.change_count()).unwrap();
         for row in standings.rows_after(names.name_store(), 0) {
-            again.add_row(&row.into(), other_names.intern(row.player)).unwrap();
+            again.add_row(&row, other_names.intern(row.player)).unwrap();
         }
         let mut again = again.finish().unwrap();
         prop_assert_eq!(again.digest(), standings.digest());

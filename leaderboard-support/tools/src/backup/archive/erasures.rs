@@ -3,7 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Command, EntryId, Logged, Refusal, Response};
+use leaderboard_app_state::log::batch::EntryId;
+use leaderboard_app_state::log::codec::Logged;
+use leaderboard_app_state::log::command::{Action, Command};
+use leaderboard_app_state::log::response::Response;
+use leaderboard_app_state::outcome::Refusal;
 use raft_grpc::{AppliedEntry, Timestamp};
 
 use super::manifest::Span;

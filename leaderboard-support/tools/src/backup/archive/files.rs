@@ -5,7 +5,7 @@ use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use leaderboard_app_state::model::EntryId;
+use leaderboard_app_state::log::batch::EntryId;
 use raft_env::{Disk, DiskFile};
 
 pub(super) fn base_name(index: u64) -> String {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _};
 use std::ops::RangeInclusive;
 
-use leaderboard_app_state::model::EntryId;
+use leaderboard_app_state::log::batch::EntryId;
 use raft_env::Disk;
 use raft_env::durable::Draft;
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use clap::Args;
-use leaderboard_app_state::model::EntryId;
+use leaderboard_app_state::log::batch::EntryId;
 
 use crate::output::table::format_timestamp;
 use crate::time_input::{TIME_FORMS, parse_time};

@@ -10,8 +10,10 @@ use bytes::Bytes;
 use leaderboard_app_http::health::BackupTrouble;
 use leaderboard_app_state::backup::{self, Head};
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Command, EntryId, LogBatch, Version};
+use leaderboard_app_state::log::batch::{EntryId, LogBatch};
+use leaderboard_app_state::log::command::{Action, Command};
 use leaderboard_app_state::types::Score;
+use leaderboard_app_state::version::Version;
 use raft_grpc::{AppliedEntry, Timestamp};
 use raft_wal::sim::{Fault, FaultRule, SimDisk};
 
@@ -34,7 +36,7 @@ fn entry(index: u64) -> (EntryId, Bytes) {
     let (player, delta) = (&format!("p{index}"), Score::new(1).unwrap());
     (
         id(index),
-        Command::from(Action::Vote { board: "default", player, delta }).encode(Version::BASE),
+        Command::from(Action::Vote { board: "default", player, delta }).encode(Version::NEWEST),
     )
 }
 

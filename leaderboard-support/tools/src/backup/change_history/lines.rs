@@ -3,7 +3,8 @@
 use std::ops::RangeInclusive;
 
 use leaderboard_app_state::board::Submission;
-use leaderboard_app_state::model::{EntryId, Outcome};
+use leaderboard_app_state::log::batch::EntryId;
+use leaderboard_app_state::outcome::Outcome;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use leaderboard_app_state::board::{Board, Season};
-use leaderboard_app_state::model::Record;
-use leaderboard_app_state::ranking::standings::Scores;
+use leaderboard_app_state::ranking::standings::{Row, Scores};
 use leaderboard_app_state::rules::{Operator, Order, Rules};
 use leaderboard_app_state::types::Score;
 
@@ -23,13 +22,13 @@ pub(super) fn is_same(live: Board<'_>, restored: Board<'_>) -> bool {
     fn head(it: Season<'_>) -> impl PartialEq {
         (it.name(), it.is_open(), it.until(), it.seal())
     }
-    fn row(it: Record<'_>) -> impl PartialEq {
-        (it.row.name(), it.place.score, it.row.metadata, it.time, it.hidden_by)
+    fn row(it: Row<'_>) -> impl PartialEq {
+        (it.name(), it.place.score, it.metadata, it.time, it.hidden_by)
     }
     rules_of(live) == rules_of(restored)
         && live.seasons().map(head).eq(restored.seasons().map(head))
         && (live.rankings().zip(restored.rankings()))
-            .all(|(old, new)| old.1.all_records().map(row).eq(new.1.all_records().map(row)))
+            .all(|(old, new)| old.1.all_rows().map(row).eq(new.1.all_rows().map(row)))
 }
 
 /// Finds the rules that differ, although the mistake has not changed them.
@@ -70,7 +69,7 @@ pub(super) fn check_losses(
             }
             continue;
         };
-        for row in old.all_records() {
+        for row in old.all_rows() {
             let is_lost = new
                 .score_of(row.player)
                 .is_none_or(|it| has_less(live.rules(), it, row.place.score));
@@ -161,7 +160,7 @@ fn describe_rows(old: Option<Scores<'_>>, new: Scores<'_>) -> Option<String> {
     let mut kept = 0;
     let mut changed = 0;
     let mut removed = 0;
-    for row in old.into_iter().flat_map(Scores::all_records) {
+    for row in old.into_iter().flat_map(Scores::all_rows) {
         let Some(score) = new.score_of(row.player) else {
             removed += 1;
             continue;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use leaderboard_app_state::model::{Conflict, Harm};
+use leaderboard_app_state::leaderboard::restore::conflict::{Conflict, Harm};
 
 use crate::output::text::{list_some, quote_if_needed as quote};
 

@@ -5,7 +5,8 @@ use std::num::NonZeroU64;
 
 use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Provenance, Record};
+use leaderboard_app_state::log::command::{Action, Provenance};
+use leaderboard_app_state::ranking::standings::Row;
 use raft_grpc::{LogIndex, Timestamp};
 use serde_json::{Map, Value};
 use xxhash_rust::xxh3::xxh3_64;
@@ -79,7 +80,7 @@ impl Mistake {
                 let rows = board
                     .into_iter()
                     .flat_map(Board::rankings)
-                    .filter_map(|it| it.1.record_of(player));
+                    .filter_map(|it| it.1.any_row_of(player));
                 let latest = rows.filter_map(|it| it.hidden_by.score).map(|it| it.time).max();
                 self.pardon(player).scores.extend(latest);
             }
@@ -105,7 +106,7 @@ impl Mistake {
     pub(super) fn add_restore(&mut self, without: Board<'_>, with: Board<'_>) {
         for (season, scores) in with.rankings() {
             let other = without.counterpart(season);
-            let rows = scores.all_records();
+            let rows = scores.all_rows();
             let changed = rows.filter(|row| {
                 other.and_then(|it| it.score_of(row.player)) != Some(row.place.score)
             });
@@ -140,7 +141,7 @@ impl Mistake {
     }
 
     /// Whether all that hides this row is undone.
-    pub(super) fn pardons(&self, season: Option<Season<'_>>, row: &Record<'_>) -> bool {
+    pub(super) fn pardons(&self, season: Option<Season<'_>>, row: &Row<'_>) -> bool {
         let Some(pardon) = self.pardons.get(row.player) else { return false };
         let sealed_at = season.and_then(Season::seal).map(|seal| seal.index);
         let by = &row.hidden_by;

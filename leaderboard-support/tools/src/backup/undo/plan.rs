@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use leaderboard_app_http::health::view::MemoryView;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{EntryId, Harm, LogBatch, RestoreStep, Seals, Settled};
+use leaderboard_app_state::leaderboard::restore::conflict::Harm;
+use leaderboard_app_state::leaderboard::restore::v7::settled::{Seals, Settled};
+use leaderboard_app_state::log::batch::{EntryId, LogBatch};
+use leaderboard_app_state::log::command::RestoreStep;
 use leaderboard_app_state::types::BoardId;
 
 use super::compare::{check_rules, is_same, preview};

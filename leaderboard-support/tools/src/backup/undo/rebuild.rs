@@ -23,7 +23,10 @@ mod outcome;
 use std::collections::{BTreeMap, BTreeSet};
 
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, EntryId, Rerun, Seals};
+use leaderboard_app_state::leaderboard::restore::v7::rerun::Rerun;
+use leaderboard_app_state::leaderboard::restore::v7::settled::Seals;
+use leaderboard_app_state::log::batch::EntryId;
+use leaderboard_app_state::log::command::Action;
 use leaderboard_app_state::types::BoardId;
 use serde_json::{Map, Value};
 

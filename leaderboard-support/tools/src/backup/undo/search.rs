@@ -1,7 +1,11 @@
 //! The search for the last moment at which a source has a board. It replays no entry twice.
 
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Applied, EntryId, Logged, Response};
+use leaderboard_app_state::log::batch::EntryId;
+use leaderboard_app_state::log::codec::Logged;
+use leaderboard_app_state::log::command::Action;
+use leaderboard_app_state::log::response::Response;
+use leaderboard_app_state::outcome::Applied;
 use leaderboard_app_state::types::BoardId;
 
 use crate::backup::archive::replay::{Observer, Replay};

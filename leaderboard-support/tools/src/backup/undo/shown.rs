@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use leaderboard_app_state::board::{Board, Season};
-use leaderboard_app_state::model::{Action, Conflict, HiddenBy};
+use leaderboard_app_state::hiding::HiddenBy;
+use leaderboard_app_state::leaderboard::restore::conflict::Conflict;
+use leaderboard_app_state::log::command::Action;
 use raft_grpc::Timestamp;
 
 /// A player's rankings by their season (`None` is all time), each with the times at which the score
@@ -40,7 +42,7 @@ impl Shown {
         let Some(live) = live else { return };
         let Some(player) = unhidden_player(action) else { return };
         for (season, scores) in live.rankings() {
-            if let Some(row) = scores.record_of(player).filter(|row| row.hidden_by.any()) {
+            if let Some(row) = scores.any_row_of(player).filter(|row| row.hidden_by.any()) {
                 self.hidden_before.insert(name_of(season), score_hiding(&row.hidden_by));
             }
         }
@@ -55,7 +57,7 @@ impl Shown {
             let name = name_of(season);
             let Some(hiding_before) = self.hidden_before.get(&name) else { continue };
             let Some(hidings) = rankings.get_mut(&name) else { continue };
-            let Some(row) = scores.record_of(player) else { continue };
+            let Some(row) = scores.any_row_of(player) else { continue };
             // Only this row's hiding is lifted, and not that of a row that it has replaced.
             if let Some(time) = hiding_before
                 && row.hidden_by.score.is_none()

@@ -12,8 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use futures_util::FutureExt as _;
+use leaderboard_app_state::leaderboard::restore::conflict::Harm;
+use leaderboard_app_state::log::command::Action;
 use leaderboard_app_state::log::condition::Condition;
-use leaderboard_app_state::model::{Action, Harm};
 use raft_env::sync::lock;
 use test_size::{has_default_seeds, run_seeds};
 

@@ -1,7 +1,8 @@
 //! The steps of a restore. **Each later change reaches the board once**: the command follows the log up
 //! to the entry that begins the restore, and from there on the nodes do.
 
-use leaderboard_app_state::model::{RestoreStep, UndoRecord};
+use leaderboard_app_state::log::command::RestoreStep;
+use leaderboard_app_state::log::undo::UndoRecord;
 use raft_grpc::LogIndex;
 
 use super::conflicts::{Conflicts, Kind};

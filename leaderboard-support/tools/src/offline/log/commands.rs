@@ -1,15 +1,15 @@
 //! Commands in the log, decoded for people and for programs.
 
 use leaderboard_app_http::hex;
-use leaderboard_app_state::board::Submission;
+use leaderboard_app_state::board::{SeasonAction, Submission};
 use leaderboard_app_state::encoding::codec::DecodeError;
-use leaderboard_app_state::extra_rules::ExtraRules;
-use leaderboard_app_state::model::{
-    Action, Logged, Presence, RestoreStep, RulesChange, SeasonAction, Version,
-};
-use leaderboard_app_state::rules::Rules;
+use leaderboard_app_state::log::codec::Logged;
+use leaderboard_app_state::log::command::{Action, Presence, RestoreStep};
+use leaderboard_app_state::rules::{Rules, RulesChange};
+use leaderboard_app_state::version::Version;
 use serde::Serialize;
 
+use super::rules::{BasicRulesJson, ExtraRulesJson};
 use super::text;
 use crate::output::table::format_timestamp;
 
@@ -52,9 +52,9 @@ pub(super) enum CommandField {
         /// Whether the board must exist or must not; `None` if both will do.
         exists: Option<bool>,
         /// The rules that a new board would have.
-        rules: Box<Rules>,
+        rules: Box<BasicRulesJson>,
         #[serde(skip_serializing_if = "Option::is_none")]
-        extra_rules: Option<ExtraRules>,
+        extra_rules: Option<ExtraRulesJson>,
         #[serde(skip_serializing_if = "Option::is_none")]
         time_zone: Option<String>,
         key: Option<String>,
@@ -242,10 +242,10 @@ impl CommandField {
         key: Option<String>,
     ) -> Self {
         let exists = (presence != Presence::Either).then_some(presence == Presence::Present);
-        let extra_rules =
-            version.extends_boards().then(|| rules.extra.applied_to(&ExtraRules::default()));
-        let time_zone = rules.zone.clone().flatten().map(|zone| zone.name().to_owned());
-        let rules = Box::new(rules.basic.applied_to(&Rules::default()));
+        let rules = rules.applied_to(&Rules::default());
+        let extra_rules = version.extends_boards().then(|| ExtraRulesJson::from(&rules));
+        let time_zone = rules.zone.as_ref().map(|zone| zone.name().to_owned());
+        let rules = Box::new(BasicRulesJson::from(&rules));
         Self::SetBoard { board: board.to_owned(), exists, rules, extra_rules, time_zone, key }
     }
 

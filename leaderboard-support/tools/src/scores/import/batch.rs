@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use leaderboard_app_score_files::{Format, Row, Writer};
-use leaderboard_app_state::model::{ALL_TIME_ONLY, SCORES_MAX};
+use leaderboard_app_state::log::command::{ALL_TIME_ONLY, SCORES_MAX};
 use raft_env::sim;
 use serde_json::json;
 use xxhash_rust::xxh3::Xxh3;

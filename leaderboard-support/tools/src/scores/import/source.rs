@@ -10,10 +10,9 @@ use std::time::SystemTime;
 
 use clap::Args;
 use indicatif::ProgressBar;
-use leaderboard_app_score_files::model::{Options, Quoting};
 use leaderboard_app_score_files::{
-    BadRow, DecimalMark, Format, Gaps, Inclusion, Input, Reader, Row, RowError, Scale, Separator,
-    Sheet, Survey, Times,
+    BadRow, DecimalMark, Format, Gaps, Inclusion, Input, Options, Quoting, Reader, Row, RowError,
+    Scale, Separator, Sheet, Survey, Times,
 };
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 

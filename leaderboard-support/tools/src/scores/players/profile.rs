@@ -1,6 +1,6 @@
 //! `leaderboard players show`: one player across all boards.
 
-use leaderboard_app_state::extra_rules::ScoreFormat;
+use leaderboard_app_state::rules::ScoreFormat;
 use serde::Deserialize;
 
 use crate::client::Client;

@@ -1,7 +1,7 @@
 //! Finds players by display name, and catches a display name that is given in place of an id.
 
 use http::Method;
-use leaderboard_app_state::model::fold_name;
+use leaderboard_app_state::ranking::names::fold_name;
 use serde::Deserialize;
 use unicode_normalization::UnicodeNormalization as _;
 

@@ -12,8 +12,7 @@ async fn start_balancer(nodes: &[SocketAddr], connections_max: u32) -> Endpoint 
         nodes.iter().map(|&it| it.into()).collect(),
     );
     let config = BalancerConfig { connections_max, probe_timeout: TEST_TIMEOUT, ..config };
-    let (address, serving) =
-        Balancer::bind(config).await.unwrap().with_default_timing().serve(std::future::pending());
+    let (address, serving) = Balancer::bind(config).await.unwrap().serve(std::future::pending());
     tokio::spawn(serving);
     let ready = async { while Endpoint(address).get("/top_n_scores").await.status != 200 {} };
     with_timeout("a first answer", ready).await;

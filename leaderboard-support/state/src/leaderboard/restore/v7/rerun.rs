@@ -15,7 +15,7 @@ use crate::board::{ApplyContext, BoardState};
 use crate::hiding::HiddenPlayers;
 use crate::leaderboard::Leaderboard;
 use crate::leaderboard::restore::conflict::{Conflict, Harm};
-use crate::log::model::Action;
+use crate::log::command::Action;
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::names::Names;

@@ -114,7 +114,7 @@ impl<'a> Settled<'a> {
         let banned: Vec<_> = cluster.bans.iter_after("").filter(is_known).collect();
         for (season, own) in board.rankings() {
             let Some(live_scores) = live.counterpart(season) else { continue };
-            let hidden = live_scores.hidden_records().map(|record| record.row.player);
+            let hidden = live_scores.hidden_rows().map(|record| record.player);
             for player in hidden.chain(banned.iter().copied()) {
                 if own.ranks(player) && !live_scores.ranks(player) {
                     shown.push(Conflict::new(Harm::Shown, Some(player), season.map(Season::name)));

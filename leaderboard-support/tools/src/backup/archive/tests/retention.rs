@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fastrand::Rng;
-use leaderboard_app_state::model::{EntryId, LogBatch};
+use leaderboard_app_state::log::batch::{EntryId, LogBatch};
 use raft_env::sync::lock;
 use raft_env::{Disk, DiskFile};
 use raft_wal::sim::{Fault, SimDisk};

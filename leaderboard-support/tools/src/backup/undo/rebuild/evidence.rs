@@ -3,7 +3,10 @@
 
 use leaderboard_app_state::board::Season;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Conflict, EntryId, Rerun, Seals};
+use leaderboard_app_state::leaderboard::restore::conflict::Conflict;
+use leaderboard_app_state::leaderboard::restore::v7::rerun::Rerun;
+use leaderboard_app_state::leaderboard::restore::v7::settled::Seals;
+use leaderboard_app_state::log::batch::EntryId;
 
 use super::Rebuild;
 use super::outcome::row_of;
@@ -50,7 +53,7 @@ impl Rebuild {
         let Some(live) = first.board(&self.id) else { return };
         let Some(second) = self.second.as_ref().and_then(Rerun::board) else { return };
         for (season, scores) in live.rankings() {
-            if let Some(row) = scores.record_of(player)
+            if let Some(row) = scores.any_row_of(player)
                 && row.hidden_by.any()
                 && !self.undone.pardons(season, &row)
                 && second.counterpart(season).is_some_and(|it| it.ranks(player))

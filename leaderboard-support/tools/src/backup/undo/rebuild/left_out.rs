@@ -2,7 +2,11 @@
 //! of earlier undos. What they have changed is noted, because the restored board may differ in that.
 
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Applied, Logged, Rerun, Response};
+use leaderboard_app_state::leaderboard::restore::v7::rerun::Rerun;
+use leaderboard_app_state::log::codec::Logged;
+use leaderboard_app_state::log::command::Action;
+use leaderboard_app_state::log::response::Response;
+use leaderboard_app_state::outcome::Applied;
 use raft_grpc::LogIndex;
 
 use super::{Goal, Rebuild, is_submission};

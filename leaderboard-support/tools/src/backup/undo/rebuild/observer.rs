@@ -2,9 +2,12 @@
 //! run, and calls `applied`. There the second run follows the entry or skips it.
 
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{
-    Action, Applied, EntryId, Logged, Rerun, Response, RestoreStep,
-};
+use leaderboard_app_state::leaderboard::restore::v7::rerun::Rerun;
+use leaderboard_app_state::log::batch::EntryId;
+use leaderboard_app_state::log::codec::Logged;
+use leaderboard_app_state::log::command::{Action, RestoreStep};
+use leaderboard_app_state::log::response::Response;
+use leaderboard_app_state::outcome::Applied;
 use raft_grpc::LogIndex;
 
 use super::{EarlierUndo, Goal, Rebuild, is_submission};

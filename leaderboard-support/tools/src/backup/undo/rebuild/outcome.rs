@@ -1,10 +1,15 @@
 //! The result of a rebuild at the end of the log: the restored board, its conflicts with the live board,
 //! the record that later undos read, and the description for the operator.
 
-use leaderboard_app_http::advice::{self, Argument::Positional};
+use leaderboard_app_http::advice;
+use leaderboard_app_http::advice::Argument::Positional;
 use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Conflict, EntryId, Record, Settled, UndoRecord};
+use leaderboard_app_state::leaderboard::restore::conflict::Conflict;
+use leaderboard_app_state::leaderboard::restore::v7::settled::Settled;
+use leaderboard_app_state::log::batch::EntryId;
+use leaderboard_app_state::log::undo::UndoRecord;
+use leaderboard_app_state::ranking::standings::Row;
 use leaderboard_app_state::types::Score;
 
 use super::{Goal, Rebuild, failure};
@@ -166,9 +171,9 @@ fn ranked_score(board: Board<'_>, conflict: &Conflict) -> Option<Score> {
 pub(super) fn row_of<'a>(
     board: Board<'a>,
     conflict: &Conflict,
-) -> Option<(Option<Season<'a>>, Record<'a>)> {
+) -> Option<(Option<Season<'a>>, Row<'a>)> {
     let (season, scores) = board
         .rankings()
         .find(|(season, _)| season.map(Season::name) == conflict.season.as_deref())?;
-    Some((season, scores.record_of(conflict.player.as_deref()?)?))
+    Some((season, scores.any_row_of(conflict.player.as_deref()?)?))
 }

@@ -6,8 +6,10 @@ use std::fmt;
 
 use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::leaderboard::restore::conflict::Harm;
+use leaderboard_app_state::log::command::{Action, Command};
 use leaderboard_app_state::log::condition::Condition;
-use leaderboard_app_state::model::{Action, Applied, Command, Harm, Outcome, Refusal};
+use leaderboard_app_state::outcome::{Applied, Outcome, Refusal};
 use serde_json::{Map, Value};
 
 use super::world::{Decided, VERSION_7, apply, board};
@@ -67,7 +69,7 @@ impl Ranking {
 pub(super) fn list(state: &Leaderboard) -> Option<Listing> {
     let board = state.board(&board())?;
     let rankings = board.rankings().map(|(season, scores)| {
-        let rows = scores.all_records().map(|it| Row {
+        let rows = scores.all_rows().map(|it| Row {
             player: it.name().unwrap_or_default().to_owned(),
             score: it.place.score.get(),
             is_ranked: !it.hidden_by.any(),

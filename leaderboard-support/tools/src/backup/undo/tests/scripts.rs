@@ -3,11 +3,12 @@
 use std::num::NonZeroU64;
 
 use futures_util::FutureExt as _;
-use leaderboard_app_state::board::Submission;
+use leaderboard_app_state::board::{SeasonAction, Submission};
 use leaderboard_app_state::calendar::Window;
-use leaderboard_app_state::model::{Action, Command, Presence, RulesChange, SeasonAction, Version};
-use leaderboard_app_state::rules::{Operator, SeasonName};
+use leaderboard_app_state::log::command::{Action, Command, Presence};
+use leaderboard_app_state::rules::{Operator, RulesChange, SeasonName};
 use leaderboard_app_state::types::Score;
+use leaderboard_app_state::version::Version;
 
 use super::world::{DAY, VERSION_7, World, board, zone};
 use super::{Ending, Goal, Point, Request, Runs, Selection, run, run_with_output};
@@ -28,16 +29,16 @@ fn undo(entries: &[u64]) -> Goal {
 }
 
 fn best_scores() -> RulesChange {
-    let mut rules = RulesChange::default();
-    rules.basic.operator = Some(Operator::Best);
-    rules
+    RulesChange { operator: Some(Operator::Best), ..RulesChange::default() }
 }
 
 /// Lets the season `spring` end in so many milliseconds.
 fn set_end(world: &mut World, ms: u64) -> u64 {
-    let mut rules = RulesChange::default();
-    rules.basic.season = Some(SeasonName::new("spring").ok());
-    rules.extra.season_until_ms = Some(Some(world.now + ms));
+    let rules = RulesChange {
+        season: Some(SeasonName::new("spring").ok()),
+        season_until_ms: Some(Some(world.now + ms)),
+        ..RulesChange::default()
+    };
     append(world, Action::SetBoard { board: "b", presence: Presence::Present, rules })
 }
 
@@ -67,8 +68,7 @@ fn with_automatic_seal(version: Version) -> (World, u64) {
     let mut world = World::scripted_in(version, best_scores());
     set_end(&mut world, 1000);
     append(&mut world, submit("ann", 9));
-    let mut rules = RulesChange::default();
-    rules.extra.seal_after_seconds = Some(Some(1000));
+    let rules = RulesChange { seal_after_seconds: Some(Some(1000)), ..RulesChange::default() };
     let rule =
         append(&mut world, Action::SetBoard { board: "b", presence: Presence::Present, rules });
     (world, rule)
@@ -144,9 +144,11 @@ fn undo_heeds_seal_of_deleted_board_only_with_its_deletion() {
 }
 
 fn set_rules(world: &mut World, season: &str, seasons_kept: Option<u16>) -> u64 {
-    let mut rules = RulesChange::default();
-    rules.basic.season = Some(SeasonName::new(season).ok());
-    rules.basic.seasons_kept = seasons_kept;
+    let rules = RulesChange {
+        season: Some(SeasonName::new(season).ok()),
+        seasons_kept,
+        ..RulesChange::default()
+    };
     append(world, Action::SetBoard { board: "b", presence: Presence::Present, rules })
 }
 
@@ -158,8 +160,7 @@ fn undo_that_ranks_banned_player_in_dropped_season_is_refused() {
     let extension = set_end(&mut world, 9000);
     world.now += 2000;
     append(&mut world, BAN);
-    let mut rules = RulesChange::default();
-    rules.basic.seasons_kept = Some(1);
+    let rules = RulesChange { seasons_kept: Some(1), ..RulesChange::default() };
     let rule =
         append(&mut world, Action::SetBoard { board: "b", presence: Presence::Present, rules });
     for season in ["summer", "autumn"] {
@@ -208,8 +209,7 @@ fn undo_that_ranks_hidden_score_of_player_with_new_row_is_refused() {
 
 #[test]
 fn restore_of_past_takes_repeated_hiding_for_no_unhiding() {
-    let mut rules = RulesChange::default();
-    rules.basic.operator = Some(Operator::Sum);
+    let rules = RulesChange { operator: Some(Operator::Sum), ..RulesChange::default() };
     let mut world = World::scripted(rules);
     let point = Point::Index(append(&mut world, submit("ann", 100)));
     append(&mut world, submit("ann", -50));
@@ -236,7 +236,7 @@ fn restore_after_day_with_any_one_entry_has_season_of_that_day() {
         Action::RemovePlayer { board: None, player: "ann" },
     ] {
         let mut rules = best_scores();
-        rules.basic.windows = Some([Window::Day].into_iter().collect());
+        rules.windows = Some([Window::Day].into_iter().collect());
         let mut world = World::scripted(rules);
         append(&mut world, Action::Vote { board: "other", player: "ann", delta: Score::default() });
         append(&mut world, Action::Ban { player: "cat", reason: None, keeps_scores: false });
@@ -254,8 +254,7 @@ fn restore_after_day_with_any_one_entry_has_season_of_that_day() {
 #[test]
 fn undo_after_lifted_hiding_calls_nobody_hidden() {
     for operator in [Operator::Best, Operator::Sum] {
-        let mut rules = RulesChange::default();
-        rules.basic.operator = Some(operator);
+        let rules = RulesChange { operator: Some(operator), ..RulesChange::default() };
         let mut world = World::scripted(rules);
         let import = append(&mut world, submit("ann", 50));
         append(
@@ -265,8 +264,7 @@ fn undo_after_lifted_hiding_calls_nobody_hidden() {
         append(&mut world, submit("ann", 70));
         append(&mut world, submit("bea", 5));
         let removal = append(&mut world, Action::RemovePlayer { board: Some("b"), player: "bea" });
-        let mut rules = RulesChange::default();
-        rules.basic.metadata_bytes_max = Some(1);
+        let rules = RulesChange { metadata_bytes_max: Some(1), ..RulesChange::default() };
         let rule =
             append(&mut world, Action::SetBoard { board: "b", presence: Presence::Present, rules });
         append(&mut world, Action::UnhideScores { board: "b", season: None, player: "ann" });
@@ -290,7 +288,7 @@ fn undo_without_log_after_its_last_step_warns() {
 fn conflicts_during_upload_are_all_named_beside_many_earlier_ones() {
     let names = |prefix| Vec::from_iter((10..22).map(|it| &*format!("{prefix}{it}").leak()));
     let mut rules = best_scores();
-    rules.basic.capacity = Some(NonZeroU64::new(24));
+    rules.capacity = Some(NonZeroU64::new(24));
     let mut world = World::scripted(rules);
     let mut removals = Vec::new();
     for player in [names("a"), names("b")].concat() {

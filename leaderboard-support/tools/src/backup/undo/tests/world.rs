@@ -7,16 +7,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use leaderboard_app_state::board::{Board, Submission};
+use leaderboard_app_state::board::{Board, SeasonAction, Submission};
 use leaderboard_app_state::calendar::Window;
 use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::log::batch::{EntryId, LogBatch};
+use leaderboard_app_state::log::codec::Logged;
+use leaderboard_app_state::log::command::{ALL_TIME_ONLY, Action, Command, Presence, RestoreStep};
 use leaderboard_app_state::log::condition::Condition;
-use leaderboard_app_state::model::{
-    ALL_TIME_ONLY, Action, Applied, Command, EntryId, LogBatch, Logged, Outcome, Presence, Refusal,
-    Response, RestoreStep, RulesChange, SeasonAction, Version, Zone,
-};
-use leaderboard_app_state::rules::{Bounds, Operator, Order, SeasonName};
+use leaderboard_app_state::log::response::Response;
+use leaderboard_app_state::outcome::{Applied, Outcome, Refusal};
+use leaderboard_app_state::rules::{Bounds, Operator, Order, RulesChange, SeasonName};
 use leaderboard_app_state::types::{BoardId, Score};
+use leaderboard_app_state::version::Version;
+use leaderboard_app_state::zone::Zone;
 use raft_grpc::{AppliedEntry, LogIndex, Timestamp};
 use raft_wal::sim::SimDisk;
 
@@ -140,9 +143,9 @@ impl World {
             Operator::First,
             Operator::Min,
         ];
-        first_rules.basic.operator = rng.choice(operators);
-        first_rules.basic.order = rng.choice([Order::Desc, Order::Asc]);
-        first_rules.extra.season_until_ms = None;
+        first_rules.operator = rng.choice(operators);
+        first_rules.order = rng.choice([Order::Desc, Order::Asc]);
+        first_rules.season_until_ms = None;
         let version = if seed % 4 < 2 { Version::NEWEST } else { VERSION_7 };
         Self::with_rules(seed, rng, kinds, first_rules, version)
     }
@@ -200,7 +203,7 @@ impl World {
     }
 
     pub(super) fn propose<'a>(&mut self, command: impl Into<Command<'a>>) -> Outcome {
-        self.append(command.into().encode(self.version))
+        self.append(command.into().encode_as(self.version))
     }
 
     fn append(&mut self, bytes: Bytes) -> Outcome {
@@ -234,7 +237,7 @@ impl World {
     fn turned(&self) -> Leaderboard {
         let mut state = self.state.clone();
         let id = EntryId { index: self.log.len() as u64 + 1, term: 1, time_ms: self.now };
-        apply(&mut state, id, Command::from(Action::Turn).encode(self.version));
+        apply(&mut state, id, Command::from(Action::Turn).encode_as(self.version));
         state
     }
 
@@ -404,22 +407,21 @@ pub(super) fn zone(minutes: i16) -> Zone {
 }
 
 fn change_rule(rng: &mut Rng, rules: &mut RulesChange, now: u64) {
-    let RulesChange { basic, extra, .. } = rules;
     match rng.u8(..14) {
-        0 => basic.capacity = Some(NonZeroU64::new(rng.u64(..4))),
+        0 => rules.capacity = Some(NonZeroU64::new(rng.u64(..4))),
         1 => {
             let max = Score::new(rng.choice([25, 60, 1000]).unwrap()).unwrap();
-            basic.bounds = Some(Bounds { min: Score::default(), max });
+            rules.bounds = Some(Bounds { min: Score::default(), max });
         }
-        2 => basic.metadata_bytes_max = rng.choice([1, 100]),
-        3 | 4 => basic.windows = Some([Window::Day].into_iter().take(rng.usize(..3)).collect()),
-        5..9 => basic.season = Some(SeasonName::new(rng.choice(SEASONS).unwrap()).ok()),
-        9 => basic.seasons_kept = Some(rng.u16(1..4)),
-        10 | 11 => extra.seal_after_seconds = rng.choice([None, Some(3), Some(20)]),
-        12 => extra.season_until_ms = Some(Some(now + 5000)),
+        2 => rules.metadata_bytes_max = rng.choice([1, 100]),
+        3 | 4 => rules.windows = Some([Window::Day].into_iter().take(rng.usize(..3)).collect()),
+        5..9 => rules.season = Some(SeasonName::new(rng.choice(SEASONS).unwrap()).ok()),
+        9 => rules.seasons_kept = Some(rng.u16(1..4)),
+        10 | 11 => rules.seal_after_seconds = rng.choice([None, Some(3), Some(20)]),
+        12 => rules.season_until_ms = Some(Some(now + 5000)),
         _ => match rng.u8(..3) {
-            0 => extra.decimals = Some(rng.u8(..3)),
-            1 => basic.operator = Some(Operator::Best),
+            0 => rules.decimals = Some(rng.u8(..3)),
+            1 => rules.operator = Some(Operator::Best),
             _ => rules.zone = Some(Some(zone(60))),
         },
     }

@@ -3,8 +3,7 @@
 use std::io::Cursor;
 use std::sync::Arc;
 
-use leaderboard_app_score_files::model::Options;
-use leaderboard_app_score_files::{DecimalMark, Inclusion, Reader, Row};
+use leaderboard_app_score_files::{DecimalMark, Inclusion, Options, Reader, Row};
 
 use super::Source;
 

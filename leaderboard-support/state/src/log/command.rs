@@ -1,5 +1,5 @@
-//! The one model of commands. The state machine, the handlers and the tools work with it;
-//! [`codec`](super::codec) maps it to the versions in the log.
+//! Commands, as the state machine, the handlers and the tools work with them.
+//! [`codec`](super::codec) maps them to the versions in the log.
 
 use std::borrow::Cow;
 use std::num::NonZeroU64;
@@ -9,10 +9,10 @@ use raft_state_machine::{LogIndex, Timestamp};
 use super::condition::Condition;
 use super::undo::UndoRecord;
 use crate::board::{SeasonAction, Submission};
-use crate::board_rules::RulesChange;
 use crate::encoding::digest::Mark;
 use crate::idempotency::watermarks::Since;
 use crate::outcome::Refusal;
+use crate::rules::RulesChange;
 use crate::types::Score;
 use crate::version::Version;
 use crate::zone::Zone;
@@ -26,7 +26,6 @@ pub const ALL_TIME_ONLY: &str = "all";
 
 /// An action, and the terms on which it is wanted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Command<'a> {
     /// The change to make.
     pub action: Action<'a>,
@@ -217,8 +216,7 @@ impl<'a> Action<'a> {
     }
 
     /// The oldest version of a cluster that can take the action.
-    #[must_use]
-    pub fn version_needed(&self) -> Version {
+    pub(crate) fn version_needed(&self) -> Version {
         match self {
             Self::Restore { step: RestoreStep::Finish { undo: Some(_), .. }, .. }
             | Self::Ban { reason: Some(_), .. }
