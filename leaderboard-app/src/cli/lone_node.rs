@@ -4,8 +4,8 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 
 use clap::{Arg, ArgMatches, Command};
+use leaderboard_app_process::hostname::Hostname;
 use leaderboard_app_tools::data_home::data_dir;
-use leaderboard_app_tools::hostname::Hostname;
 
 /// The same command with defaults for a node that is told neither its number nor the members. One that is told only
 /// one of these may belong to a cluster, so the other is required.

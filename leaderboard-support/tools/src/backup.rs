@@ -13,6 +13,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use leaderboard_app_process::peers;
 use leaderboard_app_state::backup::Head;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::batch::EntryId;
@@ -34,9 +35,9 @@ use crate::client::download::{
     BUFFER_BYTES, PRIVATE, PartialFile, download, download_to_stdout, file_failure,
 };
 use crate::client::request_error::RequestError;
+use crate::exit;
 use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
 use crate::output::{console, print_line, print_progress as tell, progress};
-use crate::{exit, peers};
 
 mod archive;
 mod change_history;

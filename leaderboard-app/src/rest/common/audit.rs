@@ -10,11 +10,11 @@ use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, IMPORT_ID, IMPORT_OFFSET};
 use leaderboard_app_http::routes;
 use leaderboard_app_state::log::command::{Action, Command, Provenance};
 use leaderboard_app_state::version::Version;
-use leaderboard_app_tools::audit::LOG_TARGET;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::api::Api;
 use super::request::Deadline;
+use crate::audit::LOG_TARGET;
 
 /// How long the answer to a change waits for its note.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(1);

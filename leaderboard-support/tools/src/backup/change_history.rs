@@ -10,27 +10,27 @@ use std::time::Duration;
 
 use clap::Args;
 use leaderboard_app_state::board::{Board, Submission};
+use leaderboard_app_state::describe::{
+    Summary, board_of, describe, describe_automatic_seal, format_score, is_routine, undo_record,
+};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::batch::EntryId;
 use leaderboard_app_state::log::codec::Logged;
 use leaderboard_app_state::log::command::{ALL_TIME_ONLY, Action};
 use leaderboard_app_state::log::response::Response;
 use leaderboard_app_state::outcome::{Applied, Outcome, Refusal};
+use leaderboard_app_state::text::{pluralize, quote_if_needed as quote};
+use lines::{Details, Line, Printer};
 use raft_grpc::LogIndex;
 use tokio::time::{Instant, sleep};
 
-use crate::audit::changes::{
-    Summary, board_of, describe, describe_automatic_seal, format_score, is_routine, undo_record,
-};
 use crate::backup::archive::manifest::Span;
 use crate::backup::archive::point::{Point, format_gap, format_moment};
 use crate::backup::archive::replay::{Observer, Replay};
 use crate::backup::archive::source::Source;
 use crate::exit::Failure;
-use crate::output::text::{pluralize, quote_if_needed as quote};
 use crate::output::{Output, print_progress};
 use crate::scores::input::parse_name;
-use lines::{Details, Line, Printer};
 
 /// So many lines wait in memory, because a later part of an import changes its line.
 const BLOCK_LINES: usize = 10_000;

@@ -1,6 +1,5 @@
 //! Tables for people: columns as wide as they need to be.
 
-use time::OffsetDateTime;
 use unicode_width::UnicodeWidthStr as _;
 
 use crate::output::escape::sanitize;
@@ -31,17 +30,6 @@ pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// Milliseconds since 1970 as `2026-11-27T08:07:05.123Z`; as a number if no calendar goes that far.
-pub(crate) fn format_timestamp(milliseconds: u64) -> String {
-    let Ok(time) = OffsetDateTime::from_unix_timestamp_nanos(i128::from(milliseconds) * 1_000_000)
-    else {
-        return format!("{milliseconds}ms");
-    };
-    let ((year, month, day), (hour, minute, second)) = (time.to_calendar_date(), time.to_hms());
-    let (month, millisecond) = (u8::from(month), time.millisecond());
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millisecond:03}Z")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -60,20 +48,5 @@ mod tests {
     fn last_cell_of_short_row_widens_no_column() {
         let rows = [vec!["12".to_owned(), "a long error".to_owned()]];
         assert_eq!(format_table(&["A", "B", "C"], &rows), "A   B  C\n12  a long error");
-    }
-
-    #[test]
-    fn timestamps_format_as_rfc3339() {
-        for (milliseconds, shown) in [
-            (0, "1970-01-01T00:00:00.000Z"),
-            (951_782_400_000, "2000-02-29T00:00:00.000Z"),
-            (1_709_251_199_999, "2024-02-29T23:59:59.999Z"),
-            (1_735_689_599_001, "2024-12-31T23:59:59.001Z"),
-            (4_107_542_400_000, "2100-03-01T00:00:00.000Z"),
-            (253_402_300_799_999, "9999-12-31T23:59:59.999Z"),
-            (u64::MAX, "18446744073709551615ms"),
-        ] {
-            assert_eq!(format_timestamp(milliseconds), shown);
-        }
     }
 }

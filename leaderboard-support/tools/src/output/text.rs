@@ -25,13 +25,6 @@ pub(crate) fn escape_unprintable(text: &str) -> Cow<'_, str> {
     Cow::Owned(shown)
 }
 
-/// A name as one word, quoted if it could be taken for several words or for something else.
-pub(crate) fn quote_if_needed(name: &str) -> String {
-    let plain =
-        |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.' | ':' | '@' | '/' | '+');
-    if !name.is_empty() && name.chars().all(plain) { name.to_owned() } else { format!("{name:?}") }
-}
-
 /// Cuts a line to `width` characters; the last one shows that there are more.
 pub(crate) fn truncate(line: &str, width: usize) -> Cow<'_, str> {
     if line.len() <= width || line.chars().count() <= width {
@@ -80,23 +73,6 @@ pub(crate) fn format_size(bytes: u64) -> String {
     }
 }
 
-/// `1 record`, `2 records`.
-pub(crate) fn pluralize(number: u64, what: &str) -> String {
-    format!("{number} {what}{}", if number == 1 { "" } else { "s" })
-}
-
-/// How many things a line of text lists.
-pub(crate) const LISTED_MAX: usize = 10;
-
-/// The first of `count` things, and the number of the others.
-pub(crate) fn list_some(things: impl IntoIterator<Item = String>, count: usize) -> String {
-    let listed: Vec<_> = things.into_iter().take(LISTED_MAX).collect();
-    match count.saturating_sub(listed.len()) {
-        0 => listed.join(", "),
-        more => format!("{} and {more} more", listed.join(", ")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -110,10 +86,6 @@ mod tests {
             escape_unprintable("\u{9b}1m \u{202e}gnp \u{200b}"),
             "\\u{9b}1m \\u{202e}gnp \\u{200b}"
         );
-        assert_eq!(quote_if_needed("alice"), "alice");
-        assert_eq!(quote_if_needed("al ice"), "\"al ice\"");
-        assert_eq!(quote_if_needed(""), "\"\"");
-        assert_eq!(quote_if_needed("x=\"\u{202e}"), "\"x=\\\"\\u{202e}\"");
     }
 
     #[test]

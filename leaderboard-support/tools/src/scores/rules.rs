@@ -1,13 +1,14 @@
 //! The rules of a board, as people type and read them.
 
 use clap::Args;
+use leaderboard_app_state::text::format_timestamp;
 use leaderboard_app_state::types::Score;
 use serde_json::{Map, Value, json};
 
 use super::score_input::ScoreInput;
 use super::style::ScoreStyle;
 use crate::exit::{BAD_USAGE, Failure};
-use crate::output::table::{format_table, format_timestamp};
+use crate::output::table::format_table;
 use crate::time_input::{PERIOD_FORMS, TIME_FORMS, parse_offset, parse_period, parse_time};
 
 /// Options for a board's rules. The nodes check the values, so that newer nodes can accept more.

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 use http::Method;
+use leaderboard_app_state::text::format_timestamp;
 use serde::Deserialize;
 
 use super::input::{confirm, is_interactive, parse_name};
@@ -10,7 +11,7 @@ use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::exit::Failure;
 use crate::output::escape::sanitize;
-use crate::output::table::{format_table, format_timestamp, or_dash};
+use crate::output::table::{format_table, or_dash};
 use crate::output::{Output, print_json, print_line, print_progress};
 
 mod review;

@@ -1,13 +1,11 @@
 //! Whether a player or a row is ranked, hidden or banned, in words.
 
-use leaderboard_app_http::advice::{
-    self,
-    Argument::{Named, Positional},
-};
+use leaderboard_app_http::advice;
+use leaderboard_app_http::advice::Argument::{Named, Positional};
+use leaderboard_app_state::text::format_timestamp;
 use serde::Deserialize;
 
 use crate::output::escape::sanitize;
-use crate::output::table::format_timestamp;
 
 /// Why and since when a player or a row is hidden.
 #[derive(Deserialize)]

@@ -2,7 +2,8 @@
 
 use http::Method;
 use leaderboard_app_score_files::Scale;
-use leaderboard_app_state::rules::{DECIMALS_MAX, Rules, ScoreFormat};
+use leaderboard_app_state::rules::ScoreFormat;
+use leaderboard_app_state::text::format_score_as;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -21,10 +22,6 @@ pub(crate) struct ScoreStyle {
 impl ScoreStyle {
     pub(super) const fn new(format: ScoreFormat, decimals: u8) -> Self {
         Self { format, decimals }
-    }
-
-    pub(crate) const fn of(rules: &Rules) -> Self {
-        Self { format: rules.format, decimals: rules.decimals }
     }
 
     pub(super) fn is_time(self) -> bool {
@@ -57,21 +54,6 @@ impl ScoreStyle {
     }
 
     pub(crate) fn format(self, score: i64) -> String {
-        let decimals = self.decimals.min(DECIMALS_MAX as u8);
-        let (unit, digits) = (10_u64.pow(decimals.into()), usize::from(decimals));
-        let (whole, fraction) = (score.unsigned_abs() / unit, score.unsigned_abs() % unit);
-        let whole = match (self.format, whole / 3600, whole / 60 % 60, whole % 60) {
-            (ScoreFormat::Time, 0, minutes, seconds) => format!("{minutes}:{seconds:02}"),
-            (ScoreFormat::Time, hours, minutes, seconds) => {
-                format!("{hours}:{minutes:02}:{seconds:02}")
-            }
-            _ => whole.to_string(),
-        };
-        let sign = if score < 0 { "-" } else { "" };
-        if digits == 0 {
-            format!("{sign}{whole}")
-        } else {
-            format!("{sign}{whole}.{fraction:0digits$}")
-        }
+        format_score_as(score, self.format, self.decimals)
     }
 }

@@ -10,6 +10,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use http::Method;
 use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_process::hostname::sibling_address;
 use serde_json::json;
 
 use super::{LOOK_TIMEOUT, MEMBERS, PAUSE, add};
@@ -18,7 +19,6 @@ use crate::client::args::parse_duration_arg;
 use crate::client::request_error::RequestError;
 use crate::client::view::ClusterView;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
-use crate::hostname::sibling_address;
 use crate::output::escape::sanitize;
 use crate::output::{print_line, print_progress};
 

@@ -8,6 +8,7 @@ use leaderboard_app_state::log::codec::Logged;
 use leaderboard_app_state::log::command::{Action, Command};
 use leaderboard_app_state::log::response::Response;
 use leaderboard_app_state::outcome::Refusal;
+use leaderboard_app_state::text::pluralize;
 use raft_grpc::{AppliedEntry, Timestamp};
 
 use super::manifest::Span;
@@ -15,7 +16,6 @@ use super::point::{format_gap, format_moment};
 use super::replay::{Observer, Replay};
 use super::source::Source;
 use crate::exit::Failure;
-use crate::output::text::pluralize;
 
 /// What a source knows of the erasures after a state. It names players by their ids in that state.
 #[derive(Default)]

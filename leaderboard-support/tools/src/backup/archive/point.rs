@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use clap::Args;
 use leaderboard_app_state::log::batch::EntryId;
+use leaderboard_app_state::text::format_timestamp;
 
-use crate::output::table::format_timestamp;
 use crate::time_input::{TIME_FORMS, parse_time};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,9 +6,9 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use leaderboard_app_http::duration::format_duration;
+use leaderboard_app_state::text::format_timestamp;
 
 use super::manifest::{Base, Manifest, Retention};
-use crate::output::table::format_timestamp;
 
 const KEEP_DEFAULT: Duration = Duration::from_secs(7 * 86_400);
 

@@ -3,14 +3,15 @@
 use std::ops::RangeInclusive;
 
 use leaderboard_app_state::board::Submission;
+use leaderboard_app_state::describe::format_item;
 use leaderboard_app_state::log::batch::EntryId;
 use leaderboard_app_state::outcome::Outcome;
+use leaderboard_app_state::text::format_timestamp;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::audit::changes::format_item;
-use crate::output::table::{format_table, format_timestamp, or_dash};
+use crate::output::table::{format_table, or_dash};
 use crate::output::{Output, print_json, print_line};
 
 /// Prints one table, or one JSON array, in several blocks.

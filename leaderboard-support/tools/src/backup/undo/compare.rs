@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use leaderboard_app_state::board::{Board, Season};
+use leaderboard_app_state::describe::{format_score, rules_of};
 use leaderboard_app_state::ranking::standings::{Row, Scores};
 use leaderboard_app_state::rules::{Operator, Order, Rules};
+use leaderboard_app_state::text::{pluralize, quote_if_needed as quote};
 use leaderboard_app_state::types::Score;
 
 use super::conflicts::{Conflicts, Kind, place};
 use super::mistake::Mistake;
-use crate::audit::changes::{format_score, rules_of};
-use crate::output::text::{pluralize, quote_if_needed as quote};
 
 /// How many rows of the top, and how many losers, a preview shows.
 const SHOWN: usize = 5;

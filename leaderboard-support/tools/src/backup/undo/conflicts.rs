@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use leaderboard_app_state::leaderboard::restore::conflict::{Conflict, Harm};
-
-use crate::output::text::{list_some, quote_if_needed as quote};
+use leaderboard_app_state::text::{list_some, quote_if_needed as quote};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {

@@ -7,11 +7,10 @@ use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::command::{Action, Provenance};
 use leaderboard_app_state::ranking::standings::Row;
+use leaderboard_app_state::text::pluralize;
 use raft_grpc::{LogIndex, Timestamp};
 use serde_json::{Map, Value};
 use xxhash_rust::xxh3::xxh3_64;
-
-use crate::output::text::pluralize;
 
 /// Each of a pair changes with the other.
 const TWIN_RULES: [[&str; 2]; 2] =

@@ -9,6 +9,7 @@ use leaderboard_app_state::leaderboard::restore::conflict::Harm;
 use leaderboard_app_state::leaderboard::restore::v7::settled::{Seals, Settled};
 use leaderboard_app_state::log::batch::{EntryId, LogBatch};
 use leaderboard_app_state::log::command::RestoreStep;
+use leaderboard_app_state::text::pluralize;
 use leaderboard_app_state::types::BoardId;
 
 use super::compare::{check_rules, is_same, preview};
@@ -17,7 +18,6 @@ use super::rebuild::{Goal, Rebuild, Undos, failure};
 use crate::backup::archive::replay::{Observer as _, Replay};
 use crate::backup::archive::source::Source;
 use crate::exit::Failure;
-use crate::output::text::pluralize;
 
 /// A long replay leaves the command behind the log that the nodes keep, so it looks at the archive again.
 const ROUNDS: usize = 3;

@@ -6,12 +6,12 @@ use leaderboard_app_state::encoding::codec::DecodeError;
 use leaderboard_app_state::log::codec::Logged;
 use leaderboard_app_state::log::command::{Action, Presence, RestoreStep};
 use leaderboard_app_state::rules::{Rules, RulesChange};
+use leaderboard_app_state::text::format_timestamp;
 use leaderboard_app_state::version::Version;
 use serde::Serialize;
 
 use super::rules::{BasicRulesJson, ExtraRulesJson};
 use super::text;
-use crate::output::table::format_timestamp;
 
 /// How many bytes of a command that cannot be read are shown to people.
 const UNKNOWN_BYTES_SHOWN: usize = 16;

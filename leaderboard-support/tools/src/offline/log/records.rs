@@ -1,12 +1,12 @@
 //! Records as lines, of text or of JSON.
 
 use leaderboard_app_http::hex;
+use leaderboard_app_state::text::format_timestamp;
 use raft_core::{Entry, HardState, LogBase, LogIndex, Membership, NodeId, Payload};
 use raft_wal::inspect::{LocatedRecord, Record};
 use serde::Serialize;
 
 use super::commands::{self, CommandField};
-use crate::output::table::format_timestamp;
 
 /// The index that a record is about; `None` for votes and seals.
 pub(super) fn record_index(record: &Record) -> Option<LogIndex> {

@@ -3,10 +3,10 @@
 
 use leaderboard_app_score_files::{Row, Survey};
 use leaderboard_app_state::rules::Order;
+use leaderboard_app_state::text::pluralize;
 
 use crate::output::escape::sanitize;
 use crate::output::print_progress;
-use crate::output::text::pluralize;
 use crate::scores::style::ScoreStyle;
 
 const ROWS_AT_EACH_END: usize = 3;

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use http::Method;
+use leaderboard_app_state::text::pluralize;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -11,7 +12,6 @@ use super::profile::{Profile, player_path, scores_table};
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::escape::sanitize;
-use crate::output::text::pluralize;
 use crate::output::{Output, print_json, print_line, print_progress};
 use crate::scores::input::{ask_to_type, is_interactive};
 use crate::scores::requests::{

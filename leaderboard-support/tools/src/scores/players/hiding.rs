@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use clap::Args;
 use http::Method;
+use leaderboard_app_state::text::{format_timestamp, pluralize};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -11,8 +12,7 @@ use super::change::{report, row_path, send};
 use super::profile::{Profile, ProfileScore, player_path, scores_table};
 use crate::client::Client;
 use crate::exit::Failure;
-use crate::output::table::{format_table, format_timestamp, or_dash};
-use crate::output::text::pluralize;
+use crate::output::table::{format_table, or_dash};
 use crate::output::{Output, print_json, print_line, print_progress};
 use crate::scores::input::parse_name;
 use crate::scores::requests::{

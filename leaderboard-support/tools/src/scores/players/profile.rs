@@ -1,11 +1,12 @@
 //! `leaderboard players show`: one player across all boards.
 
 use leaderboard_app_state::rules::ScoreFormat;
+use leaderboard_app_state::text::format_timestamp;
 use serde::Deserialize;
 
 use crate::client::Client;
 use crate::exit::Failure;
-use crate::output::table::{format_table, format_timestamp, or_dash};
+use crate::output::table::{format_table, or_dash};
 use crate::output::{Output, print_json, print_line};
 use crate::scores::requests::{
     check_answer_names_player, fetch_all_pages, from_raw_json, player_query, to_json_line,

@@ -2,14 +2,14 @@
 //! of `seal`.
 
 use http::Method;
+use leaderboard_app_state::text::{format_timestamp, pluralize};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::escape::sanitize;
-use crate::output::table::{format_table, format_timestamp, or_dash};
-use crate::output::text::pluralize;
+use crate::output::table::{format_table, or_dash};
 use crate::output::{Output, print_json, print_line, print_progress};
 use crate::scores::requests::{
     board_path, fetch_optional, from_raw_json, percent_encode, to_json_line,

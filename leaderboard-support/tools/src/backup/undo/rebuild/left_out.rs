@@ -1,18 +1,18 @@
 //! Which entries the second run leaves out: the mistake that the operator has named, and the mistakes
 //! of earlier undos. What they have changed is noted, because the restored board may differ in that.
 
+use leaderboard_app_state::describe::rules_of;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::leaderboard::restore::v7::rerun::Rerun;
 use leaderboard_app_state::log::codec::Logged;
 use leaderboard_app_state::log::command::Action;
 use leaderboard_app_state::log::response::Response;
 use leaderboard_app_state::outcome::Applied;
+use leaderboard_app_state::text::{list_some, quote_if_needed as quote};
 use raft_grpc::LogIndex;
 
 use super::{Goal, Rebuild, is_submission};
-use crate::audit::changes::rules_of;
 use crate::backup::undo::conflicts::Kind;
-use crate::output::text::{list_some, quote_if_needed as quote};
 
 impl Rebuild {
     /// Decides whether the second run leaves out an entry, and notes what such an entry has changed.

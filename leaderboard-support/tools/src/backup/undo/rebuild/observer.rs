@@ -1,6 +1,7 @@
 //! The way of one entry through a rebuild. The replay calls `before`, applies the entry to the first
 //! run, and calls `applied`. There the second run follows the entry or skips it.
 
+use leaderboard_app_state::describe::{rules_of, undo_record};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::leaderboard::restore::v7::rerun::Rerun;
 use leaderboard_app_state::log::batch::EntryId;
@@ -11,7 +12,6 @@ use leaderboard_app_state::outcome::Applied;
 use raft_grpc::LogIndex;
 
 use super::{EarlierUndo, Goal, Rebuild, is_submission};
-use crate::audit::changes::{rules_of, undo_record};
 use crate::backup::archive::point::format_gap;
 use crate::backup::archive::replay::Observer;
 use crate::exit::Failure;

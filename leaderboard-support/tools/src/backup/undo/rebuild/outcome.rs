@@ -10,6 +10,7 @@ use leaderboard_app_state::leaderboard::restore::v7::settled::Settled;
 use leaderboard_app_state::log::batch::EntryId;
 use leaderboard_app_state::log::undo::UndoRecord;
 use leaderboard_app_state::ranking::standings::Row;
+use leaderboard_app_state::text::{list_some, pluralize, quote_if_needed as quote};
 use leaderboard_app_state::types::Score;
 
 use super::{Goal, Rebuild, failure};
@@ -19,7 +20,6 @@ use crate::backup::undo::compare::{check_losses, check_rules, check_unhidden};
 use crate::backup::undo::conflicts::Conflicts;
 use crate::backup::undo::mistake::Mistake;
 use crate::exit::Failure;
-use crate::output::text::{list_some, pluralize, quote_if_needed as quote};
 
 impl Rebuild {
     /// The board of the second run, under the bans and hidden players of the first.

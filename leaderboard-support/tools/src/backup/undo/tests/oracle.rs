@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use leaderboard_app_state::board::{Board, Season};
+use leaderboard_app_state::describe::rules_of;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::leaderboard::restore::conflict::Harm;
 use leaderboard_app_state::log::command::{Action, Command};
@@ -13,7 +14,6 @@ use leaderboard_app_state::outcome::{Applied, Outcome, Refusal};
 use serde_json::{Map, Value};
 
 use super::world::{Decided, VERSION_7, apply, board};
-use crate::audit::changes::rules_of;
 use crate::backup::undo::conflicts::Kind;
 
 /// All that a client can see of the board.

@@ -2,34 +2,27 @@
 
 use std::time::UNIX_EPOCH;
 
+use leaderboard_app_state::describe::{Summary, describe, describe_automatic_seal, is_routine};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::leaderboard::audit::{Auditor, NewSeal};
 use leaderboard_app_state::log::codec::Logged;
 use leaderboard_app_state::log::command::Action;
 use leaderboard_app_state::log::response::Response;
+use leaderboard_app_state::text::format_timestamp;
 use raft_grpc::{AppliedEntry, LogIndex, Timestamp};
 
-use crate::output::table::format_timestamp;
-
-pub(crate) mod changes;
-
-pub use changes::format_score;
-use changes::{Summary, describe, describe_automatic_seal, is_routine};
-
-/// Log filters depend on this name.
-pub const LOG_TARGET: &str = "leaderboard_app::audit";
+/// The target of all audit lines, also of those that other modules write.
+pub(crate) const LOG_TARGET: &str = module_path!();
 
 /// Writes the lines.
 #[derive(Debug)]
-#[non_exhaustive]
-pub struct AuditLog {
+pub(crate) struct AuditLog {
     started_ms: u128,
 }
 
 impl AuditLog {
     /// For a node that starts now.
-    #[must_use]
-    pub fn start() -> Self {
+    pub(crate) fn start() -> Self {
         Self {
             started_ms: raft_env::wall_clock()
                 .duration_since(UNIX_EPOCH)
@@ -61,7 +54,7 @@ impl Auditor for AuditLog {
             let replay_of = self.replay_of(entry.timestamp);
             let (key, board) = (command.provenance.key_name, command.action.board());
             let index = entry.position.index.0;
-            tracing::info!(target: LOG_TARGET, key, board, index, replay_of, "{change}");
+            tracing::info!(key, board, index, replay_of, "{change}");
         }
         response
     }
@@ -70,14 +63,17 @@ impl Auditor for AuditLog {
         let (board, season, index) = (seal.board.id().as_str(), seal.season.name(), index.0);
         if seal.is_automatic {
             let (change, replay_of) = (describe_automatic_seal(season), self.replay_of(time));
-            tracing::info!(target: LOG_TARGET, board, index, replay_of, "{change}");
+            tracing::info!(board, index, replay_of, "{change}");
         }
         let players = state.banned_winners(seal.season.scores());
         if players.is_empty() {
             return;
         }
         tracing::warn!(
-            target: LOG_TARGET, board, season, index, ?players,
+            board,
+            season,
+            index,
+            ?players,
             "a season is sealed with banned players near its top: check before you pay prizes"
         );
     }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use http::uri::Authority;
-use raft_grpc::NodeId;
+use leaderboard_app_http::listen::HOST_PORT;
+use raft_core::NodeId;
 
 /// The members that `option` lists, if it names none twice.
 pub fn member_map(
@@ -34,9 +35,6 @@ pub(crate) fn parse_peer_address(text: &str) -> Result<String, String> {
     let is_address = text.parse::<SocketAddr>().is_ok() || text.parse().is_ok_and(is_name);
     is_address.then(|| text.to_owned()).ok_or_else(|| HOST_PORT.to_owned())
 }
-
-/// The message for a wrong address.
-pub(crate) const HOST_PORT: &str = leaderboard_app_http::listen::HOST_PORT;
 
 /// Parses `ID=HOST:PORT`.
 pub fn parse_member(text: &str) -> Result<(NodeId, String), String> {

@@ -2,29 +2,29 @@
 
 use std::ops::RangeInclusive;
 
-use leaderboard_app_state::board::{Board, SeasonAction};
-use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::log::command::{ALL_TIME_ONLY, Action, Command, RestoreStep};
-use leaderboard_app_state::log::response::Response;
-use leaderboard_app_state::log::undo::UndoRecord;
-use leaderboard_app_state::outcome::{Applied, Outcome, Refusal};
-use leaderboard_app_state::types::{BoardId, Score};
-use leaderboard_app_state::zone::Zone;
 use serde_json::{Map, Value, json};
 
-use crate::output::table::format_timestamp;
-use crate::output::text::{list_some, pluralize, quote_if_needed as quote};
-use crate::scores::style::ScoreStyle;
+use crate::board::{Board, SeasonAction};
+use crate::leaderboard::Leaderboard;
+use crate::log::command::{ALL_TIME_ONLY, Action, Command, RestoreStep};
+use crate::log::response::Response;
+use crate::log::undo::UndoRecord;
+use crate::outcome::{Applied, Outcome, Refusal};
+use crate::text::{
+    format_score_as, format_timestamp, list_some, pluralize, quote_if_needed as quote,
+};
+use crate::types::{BoardId, Score};
+use crate::zone::Zone;
 
 /// A board before or after a change.
-pub(crate) struct Summary {
+pub struct Summary {
     players: u64,
     rules: Map<String, Value>,
 }
 
 impl Summary {
     /// The board that an action is about to change as a whole.
-    pub(crate) fn before(state: &Leaderboard, action: &Action<'_>) -> Option<Self> {
+    pub fn before(state: &Leaderboard, action: &Action<'_>) -> Option<Self> {
         matches!(
             action,
             Action::SetBoard { .. } | Action::DeleteBoard { .. } | Action::Restore { .. }
@@ -49,14 +49,14 @@ impl Summary {
 }
 
 /// All rules of a board, by the names that they have in the API.
-pub(crate) fn rules_of(board: Board<'_>) -> Map<String, Value> {
+pub fn rules_of(board: Board<'_>) -> Map<String, Value> {
     let zone = json!({ "time_zone": board.zone().map(Zone::name) });
     let rules = [json!(board.rules()), zone];
     rules.iter().filter_map(Value::as_object).flat_map(Map::clone).collect()
 }
 
 /// The record of the undo that this action has completed, if it has.
-pub(crate) fn undo_record<'a>(action: &Action<'a>, response: &Response) -> Option<UndoRecord<'a>> {
+pub fn undo_record<'a>(action: &Action<'a>, response: &Response) -> Option<UndoRecord<'a>> {
     match (action, response.outcome()) {
         (Action::Restore { step: RestoreStep::Finish { undo, .. }, .. }, Ok(_)) => *undo,
         _ => None,
@@ -64,28 +64,31 @@ pub(crate) fn undo_record<'a>(action: &Action<'a>, response: &Response) -> Optio
 }
 
 /// An index or a range, as `--undo` takes it.
-pub(crate) fn format_item(item: RangeInclusive<u64>) -> String {
+pub fn format_item(item: RangeInclusive<u64>) -> String {
     let (first, last) = item.into_inner();
     if first == last { first.to_string() } else { format!("{first}..{last}") }
 }
 
-pub(crate) fn board_of<'s>(state: &'s Leaderboard, action: &Action<'_>) -> Option<Board<'s>> {
+/// The board that the action is about, if it exists.
+pub fn board_of<'s>(state: &'s Leaderboard, action: &Action<'_>) -> Option<Board<'s>> {
     state.board(&BoardId::new(action.board()?).ok()?)
 }
 
 /// The score as the board shows it.
 #[must_use]
 pub fn format_score(board: Option<Board<'_>>, score: Score) -> String {
-    board.map(|it| ScoreStyle::of(it.rules())).unwrap_or_default().format(score.get())
+    let (format, decimals) =
+        board.map(|it| (it.rules().format, it.rules().decimals)).unwrap_or_default();
+    format_score_as(score.get(), format, decimals)
 }
 
 /// Whether the game, and not its staff, has named a player.
-pub(crate) const fn is_routine(command: &Command<'_>) -> bool {
+pub const fn is_routine(command: &Command<'_>) -> bool {
     matches!(command.action, Action::SetDisplayName { .. }) && command.provenance.key_name.is_none()
 }
 
 /// The change that an administrator's command made, if any. `state` is as it is afterwards.
-pub(crate) fn describe(
+pub fn describe(
     before: Option<&Summary>,
     state: &Leaderboard,
     action: &Action<'_>,
@@ -131,7 +134,7 @@ pub(crate) fn describe(
     (!changes.is_empty()).then(|| changes.join(", "))
 }
 
-pub(crate) fn describe_automatic_seal(season: &str) -> String {
+pub fn describe_automatic_seal(season: &str) -> String {
     format!("sealed the season {} automatically", quote(season))
 }
 

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use raft_grpc::NodeId;
+use raft_core::NodeId;
 
 use crate::peers::parse_peer_address;
 
@@ -81,7 +81,7 @@ pub fn check_expanded(address: &str) -> Result<(), String> {
 }
 
 /// The address of node `id`, if `address`, of node `owner`, begins with that node's host name.
-pub(crate) fn sibling_address(address: &str, owner: u64, id: u64) -> Option<String> {
+pub fn sibling_address(address: &str, owner: u64, id: u64) -> Option<String> {
     let (scheme, rest) = address.split_at(address.find("://").map_or(0, |at| at + "://".len()));
     let (label, rest) = rest.split_at(rest.find(['.', ':'])?);
     let host = label.parse::<Hostname>().ok().filter(|host| host.id.get() == owner)?;
