@@ -102,11 +102,6 @@ export class Leaderboard {
   #corsSuspects = new Set();
   #hasWarnedOfCors = false;
   #streamsMax;
-  /**
-   * Whether CORS lets `Idempotency-Since` pass, which that of release 0.1.1 does not. Until that is known, it is sent.
-   * @type {boolean | undefined}
-   */
-  #sincePasses = IS_BROWSER ? undefined : true;
   #token;
   /** @type {Promise<string> | undefined} */
   #cachedToken;
@@ -358,7 +353,7 @@ export class Leaderboard {
     for (let failures = 0, renewals = 0; ; failures++) {
       const sentAt = Date.now();
       if (!write?.isInDoubt) doubtSince = sentAt;
-      if (write?.mayMoveSince && this.#sincePasses !== false) write.since = this.#index;
+      if (write?.mayMoveSince) write.since = this.#index;
       const headers = { ...init.headers, ...(write?.since !== undefined && { "Idempotency-Since": String(write.since) }) };
       const endpoint = this.#current;
       const limitMs = Math.min(this.#attemptMs, deadline - performance.now());
@@ -373,8 +368,6 @@ export class Leaderboard {
           Object.assign(error, { code: "aborted", message: "aborted: The caller has ended the request.", cause: signal.reason });
         }
         if (write) {
-          // It may be CORS, after a step back or at another endpoint.
-          if (error.code === "no_answer") this.#doubtThatSincePasses();
           // The index has expired. Had the browser sent a copy that counted, its key would be known, unless the device slept.
           const isRenewable = error.headers?.has("Idempotency-Since") && Date.now() - sentAt <= DOUBT_MAX_MS;
           const hasTime = performance.now() + ATTEMPT_MIN_MS <= deadline;
@@ -482,45 +475,26 @@ export class Leaderboard {
   }
 
   /**
-   * Asks once for a newer index after an idle time, by the wall clock, or to set `#sincePasses`.
-   * A failure keeps the old one.
+   * Asks once for a newer index after an idle time, by the wall clock. A failure keeps the old one.
    * @param {AbortSignal | undefined} signal
    */
   async #refreshOldIndex(signal) {
     const isFresh = Date.now() - this.#indexSeenAt <= INDEX_AGE_MAX_MS;
-    if (this.#index === undefined || (isFresh && this.#sincePasses)) return;
+    if (this.#index === undefined || isFresh) return;
     const endpoint = this.#current;
     const attempt = new AbortController();
     // Most of the call's time is for the write.
-    const limitMs = this.#sincePasses === undefined ? 3 * INDEX_REFRESH_MS : INDEX_REFRESH_MS;
-    const cancel = watchdog(Math.min(limitMs, this.#attemptMs, this.#timeoutMs / 4), signal, () => attempt.abort());
-    /** @param {Record<string, string>} headers */
-    const ask = async (headers) => {
-      const response = await fetch(`${this.#endpoints[endpoint]}/readyz?level=stale`, { headers, redirect: "manual", signal: attempt.signal });
+    const cancel = watchdog(Math.min(INDEX_REFRESH_MS, this.#attemptMs, this.#timeoutMs / 4), signal, () => attempt.abort());
+    try {
+      const response = await fetch(`${this.#endpoints[endpoint]}/readyz?level=stale`, { redirect: "manual", signal: attempt.signal });
       this.#recordAnswer(response.headers);
       await response.text();
-    };
-    const since = { "Idempotency-Since": "0" };
-    const passes = () => ask(since).then(() => true, () => false);
-    try {
-      if (!IS_BROWSER) return await ask(since);
-      // A browser does not tell a refusal by CORS from an outage. Only the first lets a request without
-      // the header through, between two that fail with it.
-      const isAllowed = (await passes()) || (this.#sincePasses !== false && (await ask({}).then(passes)));
-      if (this.#sincePasses !== false) attempt.signal.throwIfAborted();
-      this.#sincePasses = isAllowed;
     } catch {
       // There, the write would probably end in doubt, with the old index.
       if (!signal?.aborted) this.#failOver(endpoint);
-      this.#doubtThatSincePasses();
     } finally {
       cancel();
     }
-  }
-
-  /** Makes the next write ask again. A known refusal stands until the header passes. */
-  #doubtThatSincePasses() {
-    if (IS_BROWSER && this.#sincePasses) this.#sincePasses = undefined;
   }
 
   /** Simultaneous requests share one call of the token function. */

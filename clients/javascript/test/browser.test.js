@@ -85,21 +85,6 @@ test("page_of_other_origin_with_expired_since_renews_it", async (t) => {
   assert.deepEqual(sinces(seen).map((it) => it === 1e9), [true, false]);
 });
 
-test("page_of_other_origin_at_release_without_since_sends_none", async (t) => {
-  const { cluster, page, origin } = await setUp(t, { size: 1, isOpen: true });
-  await page.goto(`${origin}/blank`);
-  // The preflight of 0.1.1, whose balancer may stand before newer nodes.
-  const preflight = answer(204, "", { "Access-Control-Allow-Headers": "Content-Type, Idempotency-Key, Request-Timeout" });
-  const seen = [];
-  const url = await serve(t, (incoming, outgoing) => {
-    if (incoming.method === "OPTIONS") return preflight(outgoing);
-    seen.push(incoming.headers);
-    pass(outgoing, (then) => incoming.pipe(request(cluster.balancer + incoming.url, { method: incoming.method, headers: incoming.headers }, then)));
-  });
-  assert.equal((await submitAfterRead(page, url)).score, 1);
-  assert.deepEqual(sinces(seen), [undefined]);
-});
-
 test("page_of_other_origin_with_unanswered_readyz_sends_since", async (t) => {
   const { cluster, page, origin } = await setUp(t, { size: 1, isOpen: true });
   await page.goto(`${origin}/blank`);

@@ -26,6 +26,6 @@ await client.createBoard("race", { window: ["week"] });
 // @ts-expect-error A misspelt value.
 await client.createBoard("race", { windows: ["weak"] });
 
-// What the types of release 0.1.1 allow.
+// An error with a code of the caller's own, and a fake for tests.
 export const ownError = (code: string) => new LeaderboardError(code, "detail");
 export const fake: Pick<Leaderboard, "top"> = { top: async (board) => ({ board, season: "all", of: 0, rows: [] }) };

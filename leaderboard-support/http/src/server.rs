@@ -34,18 +34,6 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How long data may stay unconfirmed before the other side counts as vanished.
 pub(crate) const VANISHED_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Logs under the target of the balancer or of a node, by which operators filter. A target must be
-/// a constant that depends on no type.
-macro_rules! log {
-    ($handler:ty, $level:ident, $($line:tt)*) => {
-        if <$handler>::IS_BALANCER {
-            $level!(target: "leaderboard_app::balancer::server", $($line)*);
-        } else {
-            $level!(target: "leaderboard_app::rest::server", $($line)*);
-        }
-    };
-}
-
 /// Serves until `shutdown` resolves. Then sets `stop` to true, accepts no more connections, and
 /// lets requests in progress finish.
 pub async fn serve<H: Handler>(
@@ -74,7 +62,7 @@ pub async fn serve<H: Handler>(
     };
     if timeout(limits.drain_timeout, drained).await.is_err() {
         let cut = connections.len();
-        log!(H, warn, cut, "some HTTP requests were cut off: they took too long to finish");
+        warn!(cut, "some HTTP requests were cut off: they took too long to finish");
     }
     connections.shutdown().await;
 }
@@ -120,7 +108,7 @@ impl Server {
             match backlog.accept().await {
                 Ok((stream, client)) => {
                     let Some(client_permit) = self.guard.try_connection_permit(client.ip()) else {
-                        log!(H, debug, %client, "closed a connection: its client has too many");
+                        debug!(%client, "closed a connection: its client has too many");
                         continue;
                     };
                     let slot = limit.acquire(client_permit).await;
@@ -131,7 +119,7 @@ impl Server {
                     connections.spawn(Arc::clone(&self.intake).pace(slot, serving));
                 }
                 Err(error) => {
-                    log!(H, warn, %error, "cannot accept an HTTP connection");
+                    warn!(%error, "cannot accept an HTTP connection");
                     sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -144,10 +132,10 @@ impl Server {
         if let Some(socket) = stream.as_tcp() {
             // Replies are small and complete: waiting to fill a packet would only delay them.
             if let Err(error) = socket.set_nodelay(true) {
-                log!(H, debug, %error, "cannot set TCP_NODELAY");
+                debug!(%error, "cannot set TCP_NODELAY");
             }
             if let Err(error) = set_tcp_user_timeout(socket, head_timeout) {
-                log!(H, debug, %error, "cannot set TCP_USER_TIMEOUT");
+                debug!(%error, "cannot set TCP_USER_TIMEOUT");
             }
         }
         let accepted = self.guard.negotiate(stream, head_timeout, &mut self.stopping).await;
@@ -164,7 +152,7 @@ impl Server {
         };
         if let Err(error) = ended {
             // Clients come and go as they like: nothing here is the operator's concern.
-            log!(H, debug, %error, "an HTTP connection failed");
+            debug!(%error, "an HTTP connection failed");
         }
     }
 }

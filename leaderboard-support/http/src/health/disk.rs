@@ -33,7 +33,7 @@ pub(super) fn report_slow_disk(view: &ClusterView) -> Option<Finding> {
              what else uses it"
         )));
     }
-    // Earlier releases tell no times.
+    // A disk can be far behind the others although its own times are below the limits.
     is_overtaken(view).then(|| {
         Finding::note(format!(
             "the disk of node {node} hangs, or is much slower than the others': check that disk"
@@ -54,7 +54,7 @@ pub(super) fn is_overtaken(view: &ClusterView) -> bool {
     view.unfit.as_deref() == Some("slow_disk")
 }
 
-/// Earlier releases have no verdict.
+/// By the node's verdict, or by the state of its log.
 pub(super) fn is_full(view: &ClusterView) -> bool {
     view.unfit.as_deref() == Some("disk_full") || view.log.space == "low"
 }

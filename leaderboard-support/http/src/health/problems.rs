@@ -194,11 +194,7 @@ fn report_passed_over(leader: &ClusterView) -> impl Iterator<Item = String> {
 /// The nodes whose limit refuses writes, each once.
 fn report_memory_full(views: &[&ClusterView]) -> impl Iterator<Item = String> {
     let full = views.iter().filter(|view| view.memory.full);
-    let limiting = |view: &&ClusterView| match view.memory.limiting_node {
-        0 => view.node, // Release 0.1.1 does not name it.
-        node => node,
-    };
-    let nodes: BTreeSet<u64> = full.map(limiting).collect();
+    let nodes: BTreeSet<u64> = full.map(|view| view.memory.limiting_node).collect();
     nodes.into_iter().map(|node| {
         format!(
             "the memory of node {node} is full, so new players and boards are refused: delete a \

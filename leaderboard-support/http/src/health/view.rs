@@ -43,7 +43,7 @@ pub struct ClusterView {
     #[serde(default)]
     pub command_version: u8,
     /// The newest version of commands that this node knows.
-    #[serde(default = "command_version_of_0_1_2")]
+    #[serde(default)]
     pub command_version_max: u8,
     /// The members that have announced an older version of commands than this node knows.
     #[serde(default)]
@@ -242,11 +242,6 @@ pub struct TroubleView {
     pub kind: String,
     /// How long ago it last said so.
     pub age_seconds: u64,
-}
-
-/// That release names outdated members, but not its own newest version.
-const fn command_version_of_0_1_2() -> u8 {
-    6
 }
 
 /// The schema describes what a node writes.

@@ -27,9 +27,6 @@ pub struct Limits {
 
 /// Answers the requests of one client. Dropped when the connection has ended.
 pub trait Handler: Clone + Send + Sync + 'static {
-    /// Selects the target of log lines.
-    const IS_BALANCER: bool = false;
-
     /// The body of an answer.
     type Body: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>>
         + Send

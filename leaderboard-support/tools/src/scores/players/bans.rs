@@ -62,12 +62,11 @@ pub(super) async fn ban(
     if !yes && !keep_scores && is_interactive() {
         confirm_ban(client, player).await?;
     }
-    // Older nodes take no body.
-    let body = match reason {
-        Some(reason) => Some(json!({ "keep_scores": keep_scores, "reason": reason })),
-        None => keep_scores.then(|| json!({ "keep_scores": true })),
-    };
-    let answer = send(client, Method::PUT, &ban_path(player), body, player).await?;
+    let mut body = json!({ "keep_scores": keep_scores });
+    if let Some(reason) = reason {
+        body["reason"] = json!(reason);
+    }
+    let answer = send(client, Method::PUT, &ban_path(player), Some(body), player).await?;
     let BanEffects { boards, hidden_in, still_ranked_in } = from_json(answer.clone())?;
     let boards = pluralize(boards, "board");
     let fate = if *keep_scores { "hidden on" } else { "removed from" };
