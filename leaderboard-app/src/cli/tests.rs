@@ -250,3 +250,29 @@ fn node_help_shows_env_variables_and_defaults() {
     }
     assert!(!help.contains("exit-with-stdin"));
 }
+
+#[test]
+fn every_duration_flag_takes_the_same_forms() {
+    let (mut commands, mut flags) = (vec![command()], 0);
+    while let Some(command) = commands.pop() {
+        commands.extend(command.get_subcommands().cloned());
+        let is_duration =
+            |it: &&clap::Arg| it.get_value_names().is_some_and(|it| it == ["DURATION"]);
+        for flag in command.get_arguments().filter(is_duration) {
+            let value = clap::Arg::new("value").value_parser(flag.get_value_parser().clone());
+            let parser = clap::Command::new("flag").arg(value);
+            let takes = |text| parser.clone().try_get_matches_from(["flag", text]).is_ok();
+            let name = flag.get_long().unwrap();
+            assert_eq!(["60000ms", "60s", "1m"].map(takes), [true; 3], "{name}");
+            // That of one request is at most a minute.
+            assert_eq!(
+                ["1h", "1d", "1w", "1mo", "1y"].map(takes),
+                [name != "timeout"; 5],
+                "{name}"
+            );
+            assert_eq!(["1", "1.5s", "1 s", "1M"].map(takes), [false; 4], "{name}");
+            flags += 1;
+        }
+    }
+    assert!(flags >= 17, "{flags}");
+}

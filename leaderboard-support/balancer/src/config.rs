@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use leaderboard_app_http::address::NodeAddress;
-use leaderboard_app_http::duration::parse_duration;
+use leaderboard_app_http::duration::{parse_duration, parse_nonzero_duration};
 use leaderboard_app_http::listen::ListenAddress;
 use leaderboard_app_http::protection::{Protection, ProtectionOptions, bearer_header};
 use leaderboard_app_http::threads::Threads;
@@ -92,7 +92,7 @@ pub struct Options {
         env = "LEADERBOARD_SLOW_START",
         value_name = "DURATION",
         default_value = "5s",
-        value_parser = parse_duration_arg
+        value_parser = parse_duration
     )]
     pub slow_start: Duration,
     /// Where the balancer sends the first attempt of a write
@@ -107,7 +107,7 @@ pub struct Options {
         value_parser = parse_nonzero_duration
     )]
     pub drain_timeout: Duration,
-    /// Close a connection after this long without a request (ms, s, m). The same limit applies to a
+    /// Close a connection after this long without a request. The same limit applies to a
     /// client that is slow to send a request's headers, or stops reading a response. Must exceed
     /// the idle timeout of a proxy in front
     #[arg(
@@ -255,27 +255,9 @@ impl BalancerConfig {
     }
 }
 
-fn parse_nonzero_duration(text: &str) -> Result<Duration, String> {
-    parse_duration_arg(text).and_then(|duration| match duration.is_zero() {
-        true => Err("expected a duration longer than zero, as in 800ms or 10s".to_owned()),
-        false => Ok(duration),
-    })
-}
-
-fn parse_duration_arg(text: &str) -> Result<Duration, String> {
-    parse_duration(text)
-        .ok_or_else(|| "expected a whole number of ms, s or m, as in 800ms or 10s".to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn zero_duration_argument_is_rejected() {
-        assert_eq!(parse_nonzero_duration("10s"), Ok(Duration::from_secs(10)));
-        assert!(parse_nonzero_duration("0ms").is_err());
-    }
 
     #[test]
     fn node_address_requires_host_and_port() {

@@ -1,30 +1,54 @@
-//! Durations as people write them: `800ms`, `10s`, `2m`.
+//! Durations as people write them: `800ms`, `10s`, `7d`. Every option takes the same forms.
 
 use std::time::Duration;
 
-/// Reads a whole number with the unit `ms`, `s` or `m`, nothing before, between or after. `None` for
-/// anything else and for more than 2^32 − 1 of a unit.
-#[must_use]
-pub fn parse_duration(text: &str) -> Option<Duration> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let number: u32 = number.parse().ok()?;
-    let milliseconds = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        _ => return None,
+const DAY: u64 = 86_400_000;
+
+/// In milliseconds. A month and a year are as long as the longest in the calendar, so that nothing
+/// expires early.
+const UNITS: [(&str, u64); 8] = [
+    ("ms", 1),
+    ("s", 1000),
+    ("m", 60_000),
+    ("h", 3_600_000),
+    ("d", DAY),
+    ("w", 7 * DAY),
+    ("mo", 31 * DAY),
+    ("y", 366 * DAY),
+];
+
+/// About 8,000 years, which no clock overflows with.
+const LONGEST: Duration = Duration::from_secs(60 * u32::MAX as u64);
+
+/// Reads a whole number below 2^32 and its unit, with nothing before, between or after.
+pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    let (number, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+    let parse = || {
+        let (_, milliseconds) = UNITS.into_iter().find(|(name, _)| *name == unit)?;
+        let duration = Duration::from_millis(milliseconds).checked_mul(number.parse().ok()?)?;
+        (duration <= LONGEST).then_some(duration)
     };
-    Some(Duration::from_millis(u64::from(number) * milliseconds))
+    parse().ok_or_else(|| {
+        "a duration is a whole number of ms, s, m (minutes), h, d, w, mo (months) or y, as in 30s"
+            .to_owned()
+    })
+}
+
+/// The same for an option that cannot be zero.
+pub fn parse_nonzero_duration(text: &str) -> Result<Duration, String> {
+    match parse_duration(text)? {
+        Duration::ZERO => Err("it must be longer than zero".to_owned()),
+        duration => Ok(duration),
+    }
 }
 
 /// The longest time limit that a request may set.
-const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(60);
+pub const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 /// Parses the header `Request-Timeout`, for nodes and the balancer: a duration from 1ms to 60s.
 #[must_use]
 pub fn parse_request_timeout(text: &str) -> Option<Duration> {
-    parse_duration(text).filter(|it| !it.is_zero() && *it <= REQUEST_TIMEOUT_MAX)
+    parse_nonzero_duration(text).ok().filter(|it| *it <= REQUEST_TIMEOUT_MAX)
 }
 
 /// The duration for people, rounded to a suitable unit.
@@ -45,13 +69,34 @@ mod tests {
 
     #[test]
     fn duration_requires_integer_and_unit() {
-        assert_eq!(parse_duration("800ms"), Some(Duration::from_millis(800)));
-        assert_eq!(parse_duration("10s"), Some(Duration::from_secs(10)));
-        assert_eq!(parse_duration("2m"), Some(Duration::from_secs(120)));
-        assert_eq!(parse_duration("0s"), Some(Duration::ZERO));
-        for text in ["", "10", "ms", "-1s", "+1s", "1.5s", "10 s", "4294967296ms", "1h", "٣s"] {
-            assert_eq!(parse_duration(text), None, "{text}");
+        assert_eq!(parse_duration("800ms"), Ok(Duration::from_millis(800)));
+        assert_eq!(parse_duration("10s"), Ok(Duration::from_secs(10)));
+        assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
+        assert_eq!(parse_duration("0s"), Ok(Duration::ZERO));
+        for text in [
+            "",
+            "10",
+            "ms",
+            "-1s",
+            "+1s",
+            "1.5s",
+            "10 s",
+            "4294967296ms",
+            "6M",
+            "1d2h",
+            "9000y",
+            "٣s",
+        ] {
+            assert!(parse_duration(text).is_err(), "{text}");
         }
+        assert!(parse_nonzero_duration("0ms").is_err());
+    }
+
+    #[test]
+    fn duration_tells_minutes_from_months() {
+        let hours = ["360m", "1h", "1d", "2w", "6mo", "1y"]
+            .map(|it| parse_duration(it).unwrap().as_secs() / 3600);
+        assert_eq!(hours, [6, 1, 24, 14 * 24, 186 * 24, 366 * 24]);
     }
 
     #[test]

@@ -1,35 +1,10 @@
-//! Times and periods as people type them. All options take the same forms.
-
-use std::time::Duration;
+//! Times as people type them. All options take the same forms.
 
 use time::format_description::well_known::Rfc3339;
 use time::{Date, Month, OffsetDateTime};
 
 pub(crate) const TIME_FORMS: &str = "a date, a time and its offset from UTC, as in \
     '2030-12-31 18:00 +09:00' or 2030-12-31T09:00Z, or seconds since 1970, as in @1924938000";
-
-pub(crate) const PERIOD_FORMS: &str =
-    "a whole number of s, m (minutes), h, d, w, mo (months) or y, as in 7d";
-
-const DAY: u64 = 86_400;
-
-/// In seconds. A month and a year are as long as the longest in the calendar, so that nothing expires early.
-const UNITS: [(&str, u64); 7] = [
-    ("s", 1),
-    ("m", 60),
-    ("h", 3600),
-    ("d", DAY),
-    ("w", 7 * DAY),
-    ("mo", 31 * DAY),
-    ("y", 366 * DAY),
-];
-
-pub(crate) fn parse_period(text: &str) -> Option<Duration> {
-    UNITS.into_iter().find_map(|(unit, seconds)| {
-        let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
-        Some(Duration::from_secs(u64::from(count) * seconds))
-    })
-}
 
 /// Milliseconds since 1970. The offset is required: the zones of this machine, of a board and of UTC
 /// would all be plausible.
@@ -107,13 +82,5 @@ mod tests {
         {
             assert_eq!(parse_time(text), None, "{text}");
         }
-    }
-
-    #[test]
-    fn period_tells_minutes_from_months() {
-        let days = |text| parse_period(text).map(|it| it.as_secs() as f64 / DAY as f64);
-        let expected = [0.25, 14.0, 186.0, 366.0].map(Some);
-        assert_eq!(["360m", "2w", "6mo", "1y"].map(days), expected);
-        assert_eq!(["6", "1.5d", "-1d", "6M", "1d2h"].map(days), [None; 5]);
     }
 }

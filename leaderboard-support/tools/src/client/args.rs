@@ -6,13 +6,12 @@ use std::time::Duration;
 use clap::Args;
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::advice;
-use leaderboard_app_http::duration::parse_duration;
+use leaderboard_app_http::duration::{REQUEST_TIMEOUT_MAX, parse_nonzero_duration};
 use leaderboard_app_http::protection::{Authorities, HOW_TO_NAME_ONE};
 
 use super::{ApiKey, Client};
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 use crate::output::cluster_options;
-use crate::time_input::parse_period;
 
 /// Addresses of `leaderboard cluster`: its balancer, then its nodes.
 const DEFAULT_ENDPOINTS: [&str; 4] =
@@ -35,7 +34,7 @@ pub(crate) struct EndpointArgs {
     /// certs`
     #[arg(long, global = true, env = "LEADERBOARD_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// Time limit for one request (ms, s, m), at most 60s
+    /// Time limit for one request, at most 60s
     #[arg(
         long,
         global = true,
@@ -117,15 +116,7 @@ pub(crate) fn parse_node_id(text: &str) -> Result<u64, String> {
     id.ok_or_else(|| "a node's id is a whole number from 1".to_owned())
 }
 
-pub(crate) fn parse_duration_arg(text: &str) -> Result<Duration, String> {
-    let longest = Duration::from_secs(60 * u64::from(u32::MAX));
-    (parse_duration(text).or_else(|| parse_period(text)).filter(|it| *it <= longest))
-        .ok_or_else(|| "expected a whole number of ms, s, m or h, as in 30s".to_owned())
-}
-
 fn parse_timeout(text: &str) -> Result<Duration, String> {
-    let range = Duration::from_millis(1)..=Duration::from_secs(60);
-    parse_duration(text)
-        .filter(|timeout| range.contains(timeout))
-        .ok_or_else(|| "expected a whole number of ms, s or m, up to 60s".to_owned())
+    let timeout = parse_nonzero_duration(text)?;
+    (timeout <= REQUEST_TIMEOUT_MAX).then_some(timeout).ok_or_else(|| "give up to 60s".to_owned())
 }

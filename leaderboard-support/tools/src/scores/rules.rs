@@ -1,6 +1,7 @@
 //! The rules of a board, as people type and read them.
 
 use clap::Args;
+use leaderboard_app_http::duration::parse_duration;
 use leaderboard_app_state::text::format_timestamp;
 use leaderboard_app_state::types::Score;
 use serde_json::{Map, Value, json};
@@ -9,7 +10,7 @@ use super::score_input::ScoreInput;
 use super::style::ScoreStyle;
 use crate::exit::{BAD_USAGE, Failure};
 use crate::output::table::format_table;
-use crate::time_input::{PERIOD_FORMS, TIME_FORMS, parse_offset, parse_period, parse_time};
+use crate::time_input::{TIME_FORMS, parse_offset, parse_time};
 
 /// Options for a board's rules. The nodes check the values, so that newer nodes can accept more.
 #[derive(Clone, Debug, Args)]
@@ -211,8 +212,10 @@ fn parse_grace_period(text: &str) -> Result<Value, String> {
     if text == "never" {
         return Ok(Value::Null);
     }
-    let seconds = parse_period(text).map(|it| it.as_secs().into());
-    seconds.ok_or_else(|| format!("expected {PERIOD_FORMS}; or never"))
+    match parse_duration(text).map_err(|why| format!("{why}; or never"))? {
+        period if period.subsec_millis() == 0 => Ok(period.as_secs().into()),
+        _ => Err("give whole seconds".to_owned()),
+    }
 }
 
 /// Milliseconds since 1970, or `null`.

@@ -10,12 +10,12 @@ use clap::Args;
 use futures_util::future::join_all;
 use http::Method;
 use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_http::duration::parse_duration;
 use leaderboard_app_process::hostname::sibling_address;
 use serde_json::json;
 
 use super::{LOOK_TIMEOUT, MEMBERS, PAUSE, add};
 use crate::client::Client;
-use crate::client::args::parse_duration_arg;
 use crate::client::request_error::RequestError;
 use crate::client::view::ClusterView;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
@@ -37,7 +37,7 @@ pub(super) struct ReconcileArgs {
     #[arg(value_name = "COUNT", value_parser = clap::value_parser!(u64).range(3..=255))]
     count: u64,
     /// Time limit for the whole command (e.g. 30s, 5m)
-    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_duration_arg)]
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_duration)]
     wait: Duration,
 }
 
