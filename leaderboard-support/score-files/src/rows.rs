@@ -1,6 +1,6 @@
 //! Which format a file has, and the cells of its rows, before they are interpreted.
 
-use std::io::{Read, Seek};
+use std::io::{Read, Seek, SeekFrom};
 use std::sync::Arc;
 
 use super::columns::Columns;
@@ -44,17 +44,20 @@ pub(crate) enum Layout {
 
 impl<R: Read + Seek> Rows<R> {
     pub(crate) fn open(input: Input<R>, options: &Options) -> Result<Self, RowError> {
-        let mut text = match input {
-            Input::Text(from) => TextReader::open(from, options.encoding.as_deref())?,
+        let mut from = match input {
+            Input::Text(from) => from,
             Input::Sheet(sheet) => {
                 return detect_in_sheet(&sheet, options).map(|table| Self::Sheet(sheet, 0, table));
             }
         };
-        if json::detect(text.buffered(), options) {
-            let json = Json::open(&mut text, options)?;
-            return Ok(Self::Text(text.rewind(options.encoding.as_deref())?, Layout::Json(json)));
-        }
-        detect_in_text(text.buffered(), options).map(|layout| Self::Text(text, layout))
+        let (start, encoding) = (from.stream_position()?, options.encoding.as_deref());
+        let mut text = TextReader::open(&mut from, encoding)?;
+        let layout = match json::detect(text.buffered(), options) {
+            true => Layout::Json(Json::open(&mut text, options)?),
+            false => detect_in_text(text.buffered(), options)?,
+        };
+        from.seek(SeekFrom::Start(start))?;
+        Ok(Self::Text(TextReader::open(from, encoding)?, layout))
     }
 }
 

@@ -1,8 +1,9 @@
 //! The text of a file: UTF-8, whatever its encoding was, in lines.
 
-use std::io::{self, Read, Seek};
+use std::io::{self, Chain, Cursor, Read};
 
-use encoding_rs::{CoderResult, Decoder, Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8};
+use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 
 use super::{RowError, fatal_error};
 
@@ -10,11 +11,12 @@ use super::{RowError, fatal_error};
 pub(crate) const ITEM_BYTES_MAX: usize = 64 << 10;
 const PIECE_BYTES: usize = 16 << 10;
 
+const UNMARKED_UTF_16: &str = "it has zero bytes, as UTF-16 without a byte order mark has: name the \
+    encoding of the file, as in --encoding utf-16le or --encoding utf-16be";
+
 /// A text that is read piece by piece.
 pub(crate) struct TextReader<R> {
-    from: R,
-    /// `None` for UTF-8, whose errors belong to a line and are found there.
-    decoder: Option<Decoder>,
+    from: DecodeReaderBytes<Chain<Cursor<Vec<u8>>, R>, Vec<u8>>,
     ready: Vec<u8>,
     /// The begin of what has not been taken.
     at: usize,
@@ -24,51 +26,26 @@ pub(crate) struct TextReader<R> {
 }
 
 impl<R: Read> TextReader<R> {
-    /// Opens a file. Without `encoding`, its first bytes decide.
+    /// Opens a file. A byte order mark decides its encoding; without one it is `encoding`, or UTF-8.
     pub(crate) fn open(mut from: R, encoding: Option<&str>) -> Result<Self, RowError> {
-        let mut first = [0; 4];
-        let mut read = 0;
-        while read < first.len() {
-            match from.read(&mut first[read..]) {
-                Ok(0) => break,
-                Ok(more) => read += more,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        let first = &first[..read];
-        reject_binary_files(first)?;
-        let (encoding, mark) = match (Encoding::for_bom(first), encoding) {
-            (Some(found), _) => found,
-            (None, Some(name)) => match Encoding::for_label(name.trim().as_bytes()) {
-                Some(encoding) => (encoding, 0),
-                None => {
-                    return fatal_error(
-                        1,
-                        format!("{name:?} is not the name of an encoding, such as windows-1252"),
-                    );
-                }
-            },
-            (None, None) => match first {
-                [1..=255, 0, ..] => (UTF_16LE, 0),
-                [0, 1..=255, ..] => (UTF_16BE, 0),
-                _ => (UTF_8, 0),
-            },
+        let mut first = Vec::new();
+        from.by_ref().take(4).read_to_end(&mut first)?;
+        reject_binary_files(&first)?;
+        let encoding = match (Encoding::for_bom(&first), encoding) {
+            (Some((marked, _)), _) => marked,
+            (None, Some(name)) => encoding_by_name(name)?,
+            (None, None) if first.contains(&0) => return fatal_error(1, UNMARKED_UTF_16),
+            (None, None) => UTF_8,
         };
-        let decoder = (encoding != UTF_8).then(|| encoding.new_decoder_without_bom_handling());
-        let mut text = Self { from, decoder, ready: Vec::new(), at: 0, is_over: false, line: 1 };
-        text.decode_chunk(&first[mark..], false);
+        // UTF-8 passes as it is: its errors belong to a line, and are found there.
+        let from = DecodeReaderBytesBuilder::new()
+            .encoding(Some(encoding).filter(|it| *it != UTF_8))
+            .utf8_passthru(true)
+            .strip_bom(true)
+            .build(Cursor::new(first).chain(from));
+        let mut text = Self { from, ready: Vec::new(), at: 0, is_over: false, line: 1 };
         text.look_ahead()?;
         Ok(text)
-    }
-
-    /// Begins the file anew.
-    pub(crate) fn rewind(mut self, encoding: Option<&str>) -> Result<Self, RowError>
-    where
-        R: Seek,
-    {
-        self.from.rewind()?;
-        Self::open(self.from, encoding)
     }
 
     /// The next [`ITEM_BYTES_MAX`] bytes or more, or all that are left.
@@ -86,22 +63,6 @@ impl<R: Read> TextReader<R> {
         self.line
     }
 
-    fn decode_chunk(&mut self, bytes: &[u8], is_last: bool) {
-        self.ready.drain(..self.at);
-        self.at = 0;
-        let Some(decoder) = &mut self.decoder else {
-            self.ready.extend_from_slice(bytes);
-            return;
-        };
-        let room = decoder.max_utf8_buffer_length(bytes.len()).unwrap_or(4 * bytes.len() + 16);
-        let before = self.ready.len();
-        self.ready.resize(before + room, 0);
-        let (result, _, written, _) =
-            decoder.decode_to_utf8(bytes, &mut self.ready[before..], is_last);
-        debug_assert_eq!(result, CoderResult::InputEmpty, "there was room for all");
-        self.ready.truncate(before + written);
-    }
-
     /// Reads more of the file. Returns false at its end.
     fn read_more(&mut self) -> io::Result<bool> {
         if self.is_over {
@@ -115,7 +76,9 @@ impl<R: Read> TextReader<R> {
             }
         };
         self.is_over = read == 0;
-        self.decode_chunk(&piece[..read], self.is_over);
+        self.ready.drain(..self.at);
+        self.at = 0;
+        self.ready.extend_from_slice(&piece[..read]);
         Ok(!self.is_over)
     }
 
@@ -173,6 +136,11 @@ impl<R: Read> TextReader<R> {
         }
         decode_utf8(line, bytes).map(|text| Some((line, text)))
     }
+}
+
+fn encoding_by_name(name: &str) -> Result<&'static Encoding, RowError> {
+    let unknown = || format!("{name:?} is not the name of an encoding, such as windows-1252");
+    Encoding::for_label(name.trim().as_bytes()).map_or_else(|| fatal_error(1, unknown()), Ok)
 }
 
 /// The bytes as text.
