@@ -1,11 +1,18 @@
 //! The calendar: the names, begins and ends of days, weeks and months.
 
+use jiff::civil::{Date, DateTime, Time, date};
+use jiff::{SignedDuration, ToSpan as _};
 use raft_state_machine::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use time::{Date, Duration, Month, OffsetDateTime, Weekday};
 
 use crate::zone::Transition;
+
+/// The moment from which a [`Timestamp`] counts, in UTC.
+pub const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
+
+/// The calendar library ends a year later, so that there is always a next day.
+const LAST_DAY: Date = date(9998, 12, 31);
 
 /// A season that the calendar begins and ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -94,51 +101,32 @@ impl Window {
     pub(crate) fn span_at(self, moment: Timestamp) -> Span {
         let day = day_of(moment);
         let (label, from, until) = match self {
-            Self::Day => {
-                let (year, month, of_month) = day.to_calendar_date();
-                let label = format!("{year:04}-{:02}-{of_month:02}", u8::from(month));
-                (label, day, day + Duration::DAY)
-            }
+            Self::Day => (day.to_string(), day, day + 1.day()),
             Self::Week => {
-                let (year, week, _) = day.to_iso_week_date();
-                let days = i64::from(day.weekday().number_days_from_monday());
-                let monday = day - Duration::days(days);
-                (format!("{year:04}-W{week:02}"), monday, monday + Duration::WEEK)
+                let week = day.iso_week_date();
+                let monday = day - day.weekday().to_monday_zero_offset().days();
+                (format!("{:04}-W{:02}", week.year(), week.week()), monday, monday + 1.week())
             }
             Self::Month => {
-                let (year, month) = (day.year(), day.month());
-                let next = if month == Month::December { year + 1 } else { year };
-                let first = |year, month| Date::from_calendar_date(year, month, 1);
-                let exists = "every month has a first, and no year is beyond 9999";
-                let from = first(year, month).expect(exists);
-                let until = first(next, month.next()).expect(exists);
-                (format!("{year:04}-{:02}", u8::from(month)), from, until)
+                let first = day.first_of_month();
+                (format!("{:04}-{:02}", day.year(), day.month()), first, first + 1.month())
             }
         };
-        let until =
-            if until > last_supported_day() { Timestamp(u64::MAX) } else { start_of_day(until) };
+        let until = if until > LAST_DAY { Timestamp(u64::MAX) } else { start_of_day(until) };
         Span { label, from: start_of_day(from), until }
     }
 }
 
-/// The calendar library ends a year later, so that there is always a next day.
-fn last_supported_day() -> Date {
-    Date::from_calendar_date(9998, Month::December, 31).expect("it is in the calendar")
-}
-
 fn day_of(moment: Timestamp) -> Date {
-    let seconds = i64::try_from(moment.0 / 1000).unwrap_or(i64::MAX);
-    let time = OffsetDateTime::from_unix_timestamp(seconds);
-    time.map_or(last_supported_day(), |time| time.date().min(last_supported_day()))
+    let since_1970 = SignedDuration::from_millis(i64::try_from(moment.0).unwrap_or(i64::MAX));
+    EPOCH.checked_add(since_1970).map_or(LAST_DAY, |time| time.date().min(LAST_DAY))
 }
 
 fn start_of_day(day: Date) -> Timestamp {
-    let seconds = day.midnight().assume_utc().unix_timestamp();
+    let since_1970 = day.to_datetime(Time::midnight()).duration_since(EPOCH);
     // The week of the first day of 1970 began in 1969.
-    Timestamp(u64::try_from(seconds).unwrap_or_default() * 1000)
+    Timestamp(u64::try_from(since_1970.as_millis()).unwrap_or_default())
 }
-
-const _: () = assert!(Weekday::Monday as u8 == 0, "weeks begin on Monday, as in ISO 8601");
 
 #[cfg(test)]
 mod tests {
@@ -157,6 +145,25 @@ mod tests {
         assert_eq!(calendar_labels(1_798_761_600), ["2027-01-01", "2026-W53", "2027-01"]);
         assert_eq!(calendar_labels(1_798_761_599), ["2026-12-31", "2026-W53", "2026-12"]);
         assert_eq!(calendar_labels(951_782_400), ["2000-02-29", "2000-W09", "2000-02"]);
+    }
+
+    /// The calendar decides what `apply` does, so no update of its library may change a span.
+    #[test]
+    #[ignore = "slow: left to the gate"]
+    fn spans_of_every_day_stay_the_same() {
+        const DAY_MS: u64 = 86_400_000;
+        // Until after the year 10000, at times of the day that include its first and last moment.
+        let moments =
+            (0..2_940_000).map(|day| day * DAY_MS + [0, DAY_MS / 2, DAY_MS - 1][day as usize % 3]);
+        let mut hash = xxhash_rust::xxh3::Xxh3::new();
+        for moment in moments.chain([i64::MAX as u64, u64::MAX]) {
+            for Span { label, from, until } in Window::ALL.map(|it| it.span_at(Timestamp(moment))) {
+                hash.update(label.as_bytes());
+                hash.update(&from.0.to_le_bytes());
+                hash.update(&until.0.to_le_bytes());
+            }
+        }
+        assert_eq!(hash.digest(), 0x2a79_ee6f_8094_33f3);
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Times as people type them. All options take the same forms.
 
-use time::format_description::well_known::Rfc3339;
-use time::{Date, Month, OffsetDateTime};
+use jiff::fmt::temporal::Pieces;
+use jiff::tz::Offset;
+use leaderboard_app_state::calendar::EPOCH;
 
 pub(crate) const TIME_FORMS: &str = "a date, a time and its offset from UTC, as in \
     '2030-12-31 18:00 +09:00' or 2030-12-31T09:00Z, or seconds since 1970, as in @1924938000";
@@ -13,24 +14,13 @@ pub(crate) fn parse_time(text: &str) -> Option<u64> {
         let (seconds, milliseconds) = split_fraction(seconds)?;
         return seconds.parse::<u64>().ok()?.checked_mul(1000)?.checked_add(milliseconds.into());
     }
-    let time = OffsetDateTime::parse(text, &Rfc3339).ok().or_else(|| parse_leniently(text))?;
-    u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok()
-}
-
-/// Also without seconds, with spaces, and with the offsets and the comma that `date` prints.
-fn parse_leniently(text: &str) -> Option<OffsetDateTime> {
-    let (date, rest) = text.split_once(['T', ' '])?;
-    let (clock, offset) = rest.split_at(rest.find(['+', '-', 'Z', 'U'])?);
-    let [year, month, day] = *date.split('-').collect::<Vec<_>>() else { return None };
-    let month = Month::try_from(two_digits(month)?).ok()?;
-    let date = Date::from_calendar_date(year.parse().ok()?, month, two_digits(day)?).ok()?;
-    let (clock, milliseconds) = split_fraction(clock.trim())?;
-    let time = match *clock.split(':').map(two_digits).collect::<Option<Vec<_>>>()? {
-        [hour, minute] if milliseconds == 0 => date.with_hms(hour, minute, 0),
-        [hour, minute, second] => date.with_hms_milli(hour, minute, second, milliseconds),
-        _ => return None,
-    };
-    time.ok()?.assume_utc().checked_sub(time::Duration::minutes(parse_offset(offset).ok()?))
+    // `date` prints a space before the offset, and `UTC` for `Z`.
+    let (date, clock) = text.split_once(['T', 't', ' '])?;
+    let text = format!("{date}T{}", clock.replace(' ', "").replace("UTC", "Z"));
+    let pieces = Pieces::parse(&text).ok()?;
+    let local = pieces.date().to_datetime(pieces.time()?).duration_since(EPOCH);
+    let ahead = pieces.to_numeric_offset()?.duration_since(Offset::UTC);
+    u64::try_from((local - ahead).as_millis()).ok()
 }
 
 /// What comes before a decimal fraction of a second, and its milliseconds.
@@ -40,7 +30,7 @@ fn split_fraction(text: &str) -> Option<(&str, u16)> {
     Some((whole, format!("{digits:0<3.3}").parse().ok()?))
 }
 
-/// A field of a date or a time.
+/// The hours or minutes of an offset.
 fn two_digits(text: &str) -> Option<u8> {
     text.parse().ok().filter(|_| text.len() == 2 && !text.starts_with('+'))
 }
@@ -72,10 +62,13 @@ mod tests {
             "2030-12-31T18:00:00+0900",
             "2030-12-31T05:30:00,000999999-03:30",
             "2030-12-31 09:00:00 UTC",
+            "2030-12-31 10:00:00+01:00",
+            "2030-12-31 10:00:00.000000000 +0100",
             "@1924938000",
         ] {
             assert_eq!(parse_time(text), Some(1_924_938_000_000), "{text}");
         }
+        assert_eq!(parse_time("9999-12-31 23:59:59Z"), Some(253_402_300_799_000));
         assert_eq!(parse_time("@1.5"), Some(1500));
         for text in
             ["1924938000", "2030-12-31", "2030-12-31 09:00", "1969-01-01 00:00Z", "@", "@-1"]

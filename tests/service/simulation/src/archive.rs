@@ -12,8 +12,6 @@ use leaderboard_app_state::board_time::AHEAD_MAX;
 use raft_core::LogPosition;
 use raft_testkit::Machine;
 use raft_wal::sim::Fault;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::cluster::{Cluster, endpoints};
 use crate::credentials::BACKUP_KEY;
@@ -139,10 +137,10 @@ impl<'a> Archive<'a> {
     async fn check_time(&self, reach: &str) -> Result<(), Violation> {
         let ranges = reach.lines().filter(|line| line.starts_with("it reaches"));
         let Some(range) = self.site.pick(&ranges.collect::<Vec<_>>()) else { return Ok(()) };
-        let mut times = range.split(' ').filter_map(|it| OffsetDateTime::parse(it, &Rfc3339).ok());
+        let mut times = range.split(' ').filter_map(|it| it.parse::<jiff::Timestamp>().ok());
         let (start, end) = times.next().zip(times.next()).expect("a range has two times");
-        let restore = async |time: OffsetDateTime| {
-            let point = format!("@{}.{:03}", time.unix_timestamp(), time.millisecond());
+        let restore = async |time: jiff::Timestamp| {
+            let point = format!("@{}.{:03}", time.as_second(), time.subsec_millisecond());
             self.restore(&point).await.map(|(position, _)| (time, position))
         };
         // The archive may lack more entries of its last millisecond, and then refuses that.

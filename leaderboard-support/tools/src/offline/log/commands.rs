@@ -6,12 +6,11 @@ use leaderboard_app_state::encoding::codec::DecodeError;
 use leaderboard_app_state::log::codec::Logged;
 use leaderboard_app_state::log::command::{Action, Presence, RestoreStep};
 use leaderboard_app_state::rules::{Rules, RulesChange};
-use leaderboard_app_state::text::format_timestamp;
+use leaderboard_app_state::text::{format_timestamp, pluralize, quote_if_needed};
 use leaderboard_app_state::version::Version;
 use serde::Serialize;
 
 use super::rules::{BasicRulesJson, ExtraRulesJson};
-use super::text;
 
 /// How many bytes of a command that cannot be read are shown to people.
 const UNKNOWN_BYTES_SHOWN: usize = 16;
@@ -25,7 +24,7 @@ pub(super) fn format_command(bytes: &[u8]) -> String {
         Err(error) => {
             let shown = &bytes[..bytes.len().min(UNKNOWN_BYTES_SHOWN)];
             let more = if shown.len() < bytes.len() { "…" } else { "" };
-            let length = text::pluralize(bytes.len() as u64, "byte");
+            let length = pluralize(bytes.len() as u64, "byte");
             format!("0x{}{more} ({length}: {error})", hex::encode(shown))
         }
     }
@@ -252,33 +251,29 @@ impl CommandField {
     fn to_line(&self) -> String {
         let (what, key) = match self {
             Self::AddVote { board, player, delta, key } => {
-                let (board, player) = (text::quote_if_needed(board), text::quote_if_needed(player));
+                let (board, player) = (quote_if_needed(board), quote_if_needed(player));
                 (format!("add_vote {board} {player} {delta:+}"), key)
             }
             Self::Submit { board, season, scores, key } => {
-                let (board, season) =
-                    (text::quote_if_needed(board), season_suffix(season.as_deref()));
+                let (board, season) = (quote_if_needed(board), season_suffix(season.as_deref()));
                 (format!("submit {board} {}{season}", format_scores(scores)), key)
             }
             Self::SetBoard { board, key, .. } => {
-                (format!("set_board {}", text::quote_if_needed(board)), key)
+                (format!("set_board {}", quote_if_needed(board)), key)
             }
             Self::Plain { kind, fields, key } => (format!("{kind} {}", format_fields(fields)), key),
             Self::RemovePlayer { board, player, key } => {
-                let board =
-                    board.as_deref().map_or("(all boards)".to_owned(), text::quote_if_needed);
-                (format!("remove_player {board} {}", text::quote_if_needed(player)), key)
+                let board = board.as_deref().map_or("(all boards)".to_owned(), quote_if_needed);
+                (format!("remove_player {board} {}", quote_if_needed(player)), key)
             }
-            Self::Season { action, board, season, key } => (
-                format!("{action} {}{}", text::quote_if_needed(board), season_suffix(Some(season))),
-                key,
-            ),
-            Self::Ban { player, lifted, key } => (
-                format!("{}ban {}", if *lifted { "un" } else { "" }, text::quote_if_needed(player)),
-                key,
-            ),
+            Self::Season { action, board, season, key } => {
+                (format!("{action} {}{}", quote_if_needed(board), season_suffix(Some(season))), key)
+            }
+            Self::Ban { player, lifted, key } => {
+                (format!("{}ban {}", if *lifted { "un" } else { "" }, quote_if_needed(player)), key)
+            }
             Self::Restore { board, step, key } => {
-                (format!("restore {} {step}", text::quote_if_needed(board)), key)
+                (format!("restore {} {step}", quote_if_needed(board)), key)
             }
             Self::Turn => ("turn seasons".to_owned(), &None),
             Self::RaiseVersion { version } => {
@@ -294,39 +289,31 @@ impl CommandField {
                 (format!("set the time{back} to {}", format_timestamp(*now_ms)), &None)
             }
             Self::SetScore { board, season, score: ScoreField { player, score, .. }, key } => {
-                let (board, season) =
-                    (text::quote_if_needed(board), season_suffix(season.as_deref()));
-                (
-                    format!("set_score {board} {} {score}{season}", text::quote_if_needed(player)),
-                    key,
-                )
+                let (board, season) = (quote_if_needed(board), season_suffix(season.as_deref()));
+                (format!("set_score {board} {} {score}{season}", quote_if_needed(player)), key)
             }
             Self::RenamePlayer { player, to, key } => (
-                format!(
-                    "rename_player {} to {}",
-                    text::quote_if_needed(player),
-                    text::quote_if_needed(to)
-                ),
+                format!("rename_player {} to {}", quote_if_needed(player), quote_if_needed(to)),
                 key,
             ),
             Self::RemoveFromSeason { board, season, player, key } => {
-                let (board, season) = (text::quote_if_needed(board), season_suffix(Some(season)));
-                (format!("remove_player {board} {}{season}", text::quote_if_needed(player)), key)
+                let (board, season) = (quote_if_needed(board), season_suffix(Some(season)));
+                (format!("remove_player {board} {}{season}", quote_if_needed(player)), key)
             }
         };
-        let key = key.as_deref().map(|key| format!("  key={}", text::quote_if_needed(key)));
+        let key = key.as_deref().map(|key| format!("  key={}", quote_if_needed(key)));
         format!("{what}{}", key.unwrap_or_default())
     }
 }
 
 fn format_fields(fields: &Fields) -> String {
     let texts = fields.iter().filter_map(|(_, text)| text.as_deref());
-    texts.map(text::quote_if_needed).collect::<Vec<_>>().join(" ")
+    texts.map(quote_if_needed).collect::<Vec<_>>().join(" ")
 }
 
 /// The first scores, and how many more there are.
 fn format_scores(scores: &[ScoreField]) -> String {
-    let format = |it: &ScoreField| format!("{} {}", text::quote_if_needed(&it.player), it.score);
+    let format = |it: &ScoreField| format!("{} {}", quote_if_needed(&it.player), it.score);
     let shown = scores.iter().take(SCORES_SHOWN).map(format).collect::<Vec<_>>().join(", ");
     match scores.len().saturating_sub(SCORES_SHOWN) {
         0 => shown,
@@ -344,7 +331,7 @@ fn format_step(step: RestoreStep<'_>) -> String {
 }
 
 fn season_suffix(season: Option<&str>) -> String {
-    season.map(|season| format!("  season={}", text::quote_if_needed(season))).unwrap_or_default()
+    season.map(|season| format!("  season={}", quote_if_needed(season))).unwrap_or_default()
 }
 
 impl From<Submission<'_>> for ScoreField {

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::ops::RangeInclusive;
 
+use leaderboard_app_state::text::pluralize;
 use raft_core::Snapshot;
 use raft_wal::OpenError;
 use raft_wal::inspect::{
@@ -12,7 +13,7 @@ use raft_wal::inspect::{
 use serde::Serialize;
 
 use super::records::{self, MembersField, RecordLine};
-use super::{DumpArgs, LogError, Output, Printer, no_log_error, open_inspector, text};
+use super::{DumpArgs, LogError, Output, Printer, no_log_error, open_inspector};
 use crate::exit::REFUSED_FOR_SAFETY;
 
 /// Runs the command; returns the exit code.
@@ -195,7 +196,7 @@ impl<W: Write> Dump<'_, W> {
         if summary.header_copies == 0 {
             return Ok(());
         }
-        let records = text::pluralize(*records, "record");
+        let records = pluralize(*records, "record");
         let batches =
             if *batches == 1 { "1 batch".to_owned() } else { format!("{batches} batches") };
         let vote = Record::HardState(summary.hard_state);

@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use leaderboard_app_state::text::pluralize;
 use raft_core::{LogPosition, NodeId, Snapshot};
 use raft_wal::inspect::{Fate, Inspection, Opening, Record, Start};
 use raft_wal::{Damage, MarkerKind, OpenError};
@@ -9,7 +10,7 @@ use serde::Serialize;
 
 use super::records::MembersField;
 use super::table::{self, FileField};
-use super::{LogError, Output, Printer, VerifyArgs, no_log_error, open_inspector, text};
+use super::{LogError, Output, Printer, VerifyArgs, no_log_error, open_inspector};
 use crate::exit::{DISK_FAILURE, REFUSED_FOR_SAFETY};
 use crate::output::progress;
 
@@ -246,7 +247,7 @@ fn describe_recovery(opening: &Opening) -> String {
     }
     let mut clauses = Vec::new();
     if report.torn_bytes > 0 {
-        let bytes = text::pluralize(report.torn_bytes, "byte");
+        let bytes = pluralize(report.torn_bytes, "byte");
         clauses.push(format!("drops a torn write of {bytes}, which was never acknowledged"));
     }
     let entries = match report.entries {

@@ -35,7 +35,7 @@ pub(super) struct ReadingArgs {
     /// Format of the file [default: detected from the content]
     #[arg(long, value_name = "FORMAT")]
     format: Option<Format>,
-    /// Encoding of the file, such as windows-1252 or shift_jis [default: UTF-8 or UTF-16]
+    /// Encoding of the file, such as windows-1252 or shift_jis [default: UTF-8, or UTF-16 with a byte order mark]
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
     /// The decimal mark of the file. It decides whether 1.234 and 1,234 are fractions or whole
