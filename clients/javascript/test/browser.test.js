@@ -147,7 +147,7 @@ test("game_with_login_shows_week_and_ranks_around_player", async (t) => {
   const page = await browser.newPage();
   const server = spawn("python3", ["game/server.py", cluster.secrets, "--port=0", `--service=${cluster.balancer}`]);
   t.after(() => (server.kill(), page.close().finally(() => cluster.stop())));
-  const [greeting] = await once(server.stdout, "data", { signal: AbortSignal.timeout(60_000) });
+  const [firstLine] = await once(server.stdout, "data", { signal: AbortSignal.timeout(60_000) });
   await cluster.start();
   await cluster.createBoard("dots");
   await cluster.admin.submit("dots", "veteran", 999);
@@ -156,7 +156,7 @@ test("game_with_login_shows_week_and_ranks_around_player", async (t) => {
   await cluster.admin.submitMany("dots", names.map((player, at) => ({ player, score: at * at })));
   await page.clock.install({ time: 0 });
   await page.clock.pauseAt(3_600_000);
-  await page.goto(`http://${HOST}:${/\d+/.exec(greeting)}`);
+  await page.goto(`http://${HOST}:${/\d+/.exec(firstLine)}`);
   await page.getByLabel("Your name").fill("Alice");
   await page.getByRole("button", { name: "Play" }).click();
   for (let catches = 0; catches < 2; catches++) await page.getByLabel("The dot").click();

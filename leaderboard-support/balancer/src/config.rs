@@ -19,7 +19,7 @@ pub(crate) const TRY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The longest round trip to a node that is used, and half a second for the node's work.
 pub(crate) const ROUND_TRIP_MAX: Duration = Duration::from_millis(2500);
 
-/// TCP, TLS, the greeting and the upgrade take a round trip each.
+/// TCP, TLS, the first probe and the upgrade take a round trip each.
 pub(crate) const OPEN_TIMEOUT: Duration = ROUND_TRIP_MAX.saturating_mul(4);
 
 /// Options of `leaderboard balancer`.

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use http::header::VIA;
 use http::{HeaderMap, HeaderValue, Response};
-use leaderboard_app_http::greeting::GREETING_VIA;
+use leaderboard_app_http::first_probe::FIRST_PROBE_VIA;
 
 use crate::problem::{Code, Problem};
 
@@ -21,7 +21,7 @@ pub(crate) const BALANCER_VIA: HeaderValue = HeaderValue::from_static(NAME);
 pub(crate) enum Arrival {
     Direct,
     Relayed,
-    /// It has passed this balancer, or is a greeting. It must not be forwarded.
+    /// It has passed this balancer, or is a first probe. It must not be forwarded.
     Looped,
 }
 
@@ -40,7 +40,8 @@ impl OwnVia {
     }
 
     pub(crate) fn arrival(&self, headers: &HeaderMap) -> Arrival {
-        let is_own = |entry: &[u8]| entry == self.0.as_bytes() || entry == GREETING_VIA.as_bytes();
+        let is_own =
+            |entry: &[u8]| entry == self.0.as_bytes() || entry == FIRST_PROBE_VIA.as_bytes();
         match has_passed_balancer(headers) {
             false => Arrival::Direct,
             true if via_entries(headers).any(is_own) => Arrival::Looped,
@@ -84,6 +85,6 @@ mod tests {
         assert_eq!(arrival(&["1.1 proxy"]), Arrival::Direct);
         assert_eq!(arrival(&[NAME, theirs]), Arrival::Relayed);
         assert_eq!(arrival(&[theirs, &format!("1.1 a, {mine}, 1.1 b")]), Arrival::Looped);
-        assert_eq!(arrival(&[GREETING_VIA, NAME]), Arrival::Looped);
+        assert_eq!(arrival(&[FIRST_PROBE_VIA, NAME]), Arrival::Looped);
     }
 }

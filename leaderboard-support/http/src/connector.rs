@@ -25,7 +25,7 @@ use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
 use crate::address::NodeAddress;
-use crate::greeting::greet;
+use crate::first_probe::send_first_probe;
 use crate::protection::Authorities;
 #[cfg(target_os = "linux")]
 use crate::server::VANISHED_TIMEOUT;
@@ -46,7 +46,7 @@ pub struct Connector {
     /// How long the other side may take to accept, and then for its part of the TLS handshake.
     connect_timeout: Duration,
     authorities: Option<Authorities>,
-    greets: bool,
+    sends_first_probe: bool,
     races_addresses: bool,
 }
 
@@ -73,13 +73,20 @@ impl Connector {
         tcp.set_keepalive_interval(Some(KEEPALIVE));
         #[cfg(target_os = "linux")]
         tcp.set_tcp_user_timeout(Some(VANISHED_TIMEOUT));
-        Self { tcp, resolver, connect_timeout, authorities, greets: false, races_addresses: false }
+        Self {
+            tcp,
+            resolver,
+            connect_timeout,
+            authorities,
+            sends_first_probe: false,
+            races_addresses: false,
+        }
     }
 
     /// The same connector, but it returns a connection only after a node has answered a probe.
     #[must_use]
-    pub fn with_greeting(self) -> Self {
-        Self { greets: true, ..self }
+    pub fn with_first_probe(self) -> Self {
+        Self { sends_first_probe: true, ..self }
     }
 
     /// The same connector, but the addresses of a name overlap, and each gets the whole timeout.
@@ -165,7 +172,7 @@ impl Service<Uri> for Connector {
         let mut this = self.clone();
         Box::pin(async move {
             let mut connection = this.open(&uri).await?;
-            if this.greets && !greet(&mut connection, &uri).await? {
+            if this.sends_first_probe && !send_first_probe(&mut connection, &uri).await? {
                 // A proxy in front of the node may take only one request on each connection.
                 return this.open(&uri).await;
             }

@@ -1,4 +1,4 @@
-//! Fuzzing of protobuf: bytes from a peer, which are taken for a frame of envelopes, a greeting,
+//! Fuzzing of protobuf: bytes from a peer, which are taken for a frame of envelopes, a hello,
 //! or answers to what was forwarded.
 
 #![no_main]

@@ -105,7 +105,7 @@ impl Forwarder {
     }
 
     async fn wait_connect_overdue(&self, node: &Node) {
-        // TCP, TLS and the greeting take a round trip each.
+        // TCP, TLS and the first probe take a round trip each.
         let round_trips = 3 * node.lock_round_trips().latest();
         sleep(self.try_timeout + round_trips).await;
         self.prober.wait_outpaced(node).await;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use leaderboard_app_http::greeting::PROBE_TARGET;
+use leaderboard_app_http::first_probe::PROBE_TARGET;
 use leaderboard_app_http::headers::RAFT_LEADER;
 use leaderboard_app_http::routes::READYZ;
 use tokio::sync::Notify;

@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderValue, Request, StatusCode};
 use http_body_util::Full;
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::body::Response;
-use leaderboard_app_http::greeting::PROBE_TARGET;
+use leaderboard_app_http::first_probe::PROBE_TARGET;
 use leaderboard_app_http::headers::{RAFT_LEADER, REQUEST_TIMEOUT};
 use raft_env::resolver::Resolver;
 use tokio::sync::watch;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, StatusCode};
-use leaderboard_app_http::greeting::PROBE_TARGET;
+use leaderboard_app_http::first_probe::PROBE_TARGET;
 use raft_env::sync::lock;
 use tokio::time::{Instant, timeout};
 

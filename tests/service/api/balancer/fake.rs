@@ -16,7 +16,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use leaderboard_app_http::greeting::GREETING_VIA;
+use leaderboard_app_http::first_probe::FIRST_PROBE_VIA;
 use leaderboard_app_http::headers::{COALESCE_BY, COALESCE_BY_VALUE};
 use raft_env::net::{Listener, Stream};
 use serde_json::json;
@@ -149,7 +149,7 @@ pub(crate) enum ProbeReply {
     /// Ready and with a leader, but fails read probes.
     RefusingReads,
     NotReady,
-    /// Answers only greetings, so that requests still arrive.
+    /// Answers only first probes, so that requests still arrive.
     Silent,
 }
 
@@ -224,7 +224,7 @@ impl Node {
         *self.desk.delay.lock().unwrap() = delay;
     }
 
-    /// Greetings and read probes do not count.
+    /// First probes and read probes do not count.
     pub(crate) fn was_probed(&self) -> bool {
         self.desk.was_probed.load(Ordering::Relaxed)
     }
@@ -298,11 +298,11 @@ async fn handle(
     let is_node = desk.stranger.lock().unwrap().is_none();
     if is_node && request.uri().path() == "/readyz" {
         let probes = *desk.probes.lock().unwrap();
-        let is_greeting = request.headers().get("via").is_some_and(|via| via == GREETING_VIA);
+        let is_first_probe = request.headers().get("via").is_some_and(|via| via == FIRST_PROBE_VIA);
         let is_read = request.uri().query().is_none();
-        let is_periodic = !is_greeting && !is_read;
+        let is_periodic = !is_first_probe && !is_read;
         desk.was_probed.fetch_or(is_periodic, Ordering::Relaxed);
-        return Ok(named(answer_probe(probes, is_greeting, is_read).await));
+        return Ok(named(answer_probe(probes, is_first_probe, is_read).await));
     }
     if is_node && request.uri().path() == "/v1/trunk" {
         if desk.ignores_upgrades.load(Ordering::Relaxed) {
@@ -337,7 +337,7 @@ async fn handle(
 
 async fn answer_probe(
     probes: ProbeReply,
-    is_greeting: bool,
+    is_first_probe: bool,
     is_read: bool,
 ) -> Response<ChannelBody> {
     let mut ready = empty_response(StatusCode::OK);
@@ -367,7 +367,7 @@ async fn answer_probe(
             }
         }
         ProbeReply::NotReady => *ready.status_mut() = StatusCode::SERVICE_UNAVAILABLE,
-        ProbeReply::Silent if is_greeting => {}
+        ProbeReply::Silent if is_first_probe => {}
         ProbeReply::Silent => std::future::pending().await,
     }
     ready

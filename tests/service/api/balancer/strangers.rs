@@ -101,7 +101,7 @@ fn probe_answered_by_stranger_takes_address_out_until_node_returns() {
     });
 }
 
-/// Each probe times out, and a greeting and a request together take longer than an attempt may.
+/// Each probe times out, and a first probe and a request together take longer than an attempt may.
 #[test]
 fn slow_node_keeps_getting_requests() {
     simulate(async {
