@@ -2,7 +2,7 @@
 // had, asked for again and again. `docs/stream.md` of the service describes the events.
 
 import { pathOf } from "./boards.js";
-import { ask, paced, parsed, patience, Problem, reach, recordIndex, refusal } from "./service.js";
+import { ask, paced, parsed, backoffMs, Problem, reach, recordIndex, refusal } from "./service.js";
 
 const HEAD_MS_MAX = 6000; // until the first bytes of a stream are here
 const SILENCE_MS_MAX = 8000; // a stream gives a sign of life every five seconds
@@ -47,7 +47,7 @@ export function follow({ board, season, from, n }, told) {
           // Under a rate limit, the next request that is allowed opens a stream: it needs no more.
           if (problem.status === 429 && streams) pollUntil = 0;
           failures += 1;
-          rest = patience(failures, problem);
+          rest = backoffMs(failures, problem);
           told.failed(problem);
         }
       }

@@ -113,10 +113,10 @@ export function makeKey() {
 export const expired = ({ at }) => Date.now() - at > KEY_LIFE_MS;
 
 /**
- * Repeats `send`, one try of the write, until an answer settles it, or patience or the key runs
+ * Repeats `send`, one try of the write, until an answer settles it, or the time or the key runs
  * out: "committed", "refused" or "unknown". Sets the write's `tries`, and its `answer` or `problem`.
  */
-export async function untilSettled(write, send, progressed, patienceMs = ALL_TRIES_MS) {
+export async function untilSettled(write, send, progressed, timeoutMs = ALL_TRIES_MS) {
   const began = Date.now();
   for (let round = 0; !expired(write); round += 1) {
     write.tries += 1;
@@ -130,7 +130,7 @@ export async function untilSettled(write, send, progressed, patienceMs = ALL_TRI
       // Once a try may have counted, a later "not applied" only speaks for itself; only a refusal
       // that is recorded under the key also tells that no earlier try got through.
       if (problem.retry === "never" && problem.recorded) return "refused";
-      if (problem.retry === "never" || Date.now() - began > patienceMs) break;
+      if (problem.retry === "never" || Date.now() - began > timeoutMs) break;
       progressed(write);
       await backOff(round, problem);
     }
@@ -228,7 +228,7 @@ export function parsed(text) {
 export const paced = (restMs) => (Date.now() < limitedUntil ? Math.max(restMs, LIMITED_POLL_MS) : restMs);
 
 /** How long to rest after so many failures, by a little chance: not all pages come back at once. */
-export function patience(failures, problem = null) {
+export function backoffMs(failures, problem = null) {
   const backoff = Math.min(POLL_MS * 1.6 ** failures, POLL_MS_MAX);
   return Math.max(backoff * (0.85 + Math.random() * 0.3), problem?.restMs ?? 0);
 }
@@ -257,7 +257,7 @@ export function poller(task, { every = () => POLL_MS, failed = () => {} } = {}) 
     } catch (problem) {
       if (!(problem instanceof Problem)) throw problem;
       failures += 1;
-      rest = patience(failures, problem);
+      rest = backoffMs(failures, problem);
       failed(problem);
     } finally {
       running = false;

@@ -35,8 +35,8 @@ export function drawStatus({ state, fresh, since, problem, live, partial }) {
     locked: lockedWords(),
     error: problem?.words,
   }[state];
-  const patience = ["error", "limited", "locked"].includes(state) ? 0 : BANNER_AFTER_MS;
-  const shown = words !== undefined && Date.now() - since >= patience;
+  const delayMs = ["error", "limited", "locked"].includes(state) ? 0 : BANNER_AFTER_MS;
+  const shown = words !== undefined && Date.now() - since >= delayMs;
   $("banner").hidden = !shown;
   if (!shown) return;
   setText($("banner-text"), words);

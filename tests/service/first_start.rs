@@ -20,8 +20,8 @@ pub(crate) fn trials() -> Vec<Trial> {
 
 async fn launcher_names_pages_and_nodes_log_no_warning(keep: &Path) -> Result<()> {
     // The nodes inherit this. A leader whose peers starve for an election timeout rightly warns.
-    let patient = ["env", "LEADERBOARD_ELECTION_TIMEOUT=1500ms"].map(str::to_owned);
-    let launcher = Launcher::start_under(keep, &patient, &[]).await?;
+    let long_timeout = ["env", "LEADERBOARD_ELECTION_TIMEOUT=1500ms"].map(str::to_owned);
+    let launcher = Launcher::start_under(keep, &long_timeout, &[]).await?;
     for node in 1..=3 {
         let log = timeout(Duration::from_secs(60), log_with_leader(&launcher, node)).await??;
         let mut warnings = log.lines().filter(|line| line.contains("WARN"));

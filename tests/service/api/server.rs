@@ -44,7 +44,7 @@ impl Server {
 }
 
 /// Settings with which a node starts quickly, and a busy machine causes no election and no timeout.
-pub(crate) fn patient_settings(mut raft: NodeConfig, http: SocketAddr) -> NodeSettings {
+pub(crate) fn long_timeout_settings(mut raft: NodeConfig, http: SocketAddr) -> NodeSettings {
     service_tests::raise_open_files_limit();
     raft.segment_bytes = service_tests::program::SEGMENT_BYTES;
     raft.election_timeout = Duration::from_secs(1);

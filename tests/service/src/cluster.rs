@@ -73,7 +73,7 @@ impl Cluster {
     }
 
     /// Like [`Cluster::start`], with nodes that do not take a starved peer for a dead one.
-    pub async fn start_patient(keep: &Path) -> Result<Self> {
+    pub async fn start_with_long_timeouts(keep: &Path) -> Result<Self> {
         let nodes = &["--election-timeout=1500ms", "--heartbeat-interval=150ms"];
         Self::start_with(keep, NODES, &|_| Vec::new(), MoreArguments { nodes, balancer: &[] }).await
     }

@@ -24,7 +24,7 @@ pub(crate) trait Recipient: Send + Sync {
     fn progress(&self) -> &Progress;
 
     /// How long it may make no progress.
-    fn patience(&self) -> Duration {
+    fn stall_timeout(&self) -> Duration {
         STALL
     }
 
@@ -129,7 +129,7 @@ impl Pool {
         for Entry { bytes, begun, recipient } in entries {
             let Some(recipient) = recipient.upgrade() else { continue };
             let since = lock(&recipient.progress().0).0.map_or(begun, |at| at.max(begun));
-            if since + recipient.patience() <= now {
+            if since + recipient.stall_timeout() <= now {
                 stalled.push((since, bytes, recipient));
             }
         }

@@ -56,7 +56,7 @@ impl Recipient for Outbox {
 
     /// Longer than the two seconds for which a process may stall and keep its writes: a cut puts all
     /// writes on this connection in doubt.
-    fn patience(&self) -> Duration {
+    fn stall_timeout(&self) -> Duration {
         STALL_MAX / 2
     }
 

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use super::fake::{self, Action, ProbeReply, SeenRequest};
 use super::harness::{TestBalancer, test_config};
-use crate::server::patient_settings;
+use crate::server::long_timeout_settings;
 
 /// A cluster of one node.
 struct SoloCluster {
@@ -33,7 +33,7 @@ impl SoloCluster {
         let directory = tempfile::tempdir().unwrap();
         let peers = BTreeMap::from([(id, SocketAddr::new(local.ip(), 1).to_string())]);
         let raft = NodeConfig::new("twin", id, directory.path(), local, peers);
-        let node = Node::start(patient_settings(raft, local)).await.unwrap();
+        let node = Node::start(long_timeout_settings(raft, local)).await.unwrap();
         wait_until("a leader", || node.raft().leader().is_some()).await;
         wait_until("an id", || node.raft().status().cluster_id.is_some()).await;
         Self { node, _directory: directory }
@@ -210,7 +210,7 @@ async fn lone_wiped_node_gets_no_writes_at_startup() {
     let directory = tempfile::tempdir().unwrap();
     let peers = [(one, format!("{}:1", local.ip()))].into();
     let raft = NodeConfig::new("twin", one, directory.path(), local, peers);
-    let empty = Node::start(patient_settings(raft, local)).await.unwrap();
+    let empty = Node::start(long_timeout_settings(raft, local)).await.unwrap();
     let silent = [fake::Node::dead().await, fake::Node::dead().await];
     let mut config = test_config(&[&silent[0], &silent[1]]);
     config.nodes.push(empty.http_address().into());
@@ -225,7 +225,7 @@ async fn node_without_cluster_id_serves_only_status() {
     let peers = [one, two].map(|id| (id, format!("{}:{}", local.ip(), id.get()))).into();
     let directory = tempfile::tempdir().unwrap();
     let raft = NodeConfig::new("twin", one, directory.path(), local, peers);
-    let waiting = Node::start(patient_settings(raft, local)).await.unwrap();
+    let waiting = Node::start(long_timeout_settings(raft, local)).await.unwrap();
     let addresses = [TcpProxy::start(&own).await];
     let front = start_balancer(&addresses).await;
     assert_eq!(post_vote(&front).await, 200);

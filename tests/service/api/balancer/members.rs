@@ -17,7 +17,7 @@ use service_tests::polling::{wait_until, with_timeout};
 use service_tests::response::TestResponse;
 
 use super::harness::TestBalancer;
-use crate::server::patient_settings;
+use crate::server::long_timeout_settings;
 
 const KEY: (&str, &str) = ("authorization", "Bearer play");
 
@@ -28,7 +28,7 @@ async fn start_node(id: u64, at: SocketAddr, first: SocketAddr, directory: &Path
     let mut raft = NodeConfig::new("growing", id, directory.join(id.to_string()), at, peers);
     raft.join = id.get() != 1;
     raft.advertise = Some(at.to_string());
-    let mut settings = patient_settings(raft, local);
+    let mut settings = long_timeout_settings(raft, local);
     settings.protection.access = Access::Keys(directory.join("keys"));
     Node::start(settings).await.unwrap()
 }

@@ -20,7 +20,7 @@ use service_tests::worlds::simulate;
 use super::fake::{self};
 use super::harness::{TestBalancer, test_config};
 use super::mux::Transport;
-use crate::server::patient_settings;
+use crate::server::long_timeout_settings;
 
 mod matrix;
 mod quotas;
@@ -148,7 +148,8 @@ impl Service {
         std::fs::write(&token_keys, format!("old HS256 {OLD}")).unwrap();
         let (id, local) = (NodeId::new(1).unwrap(), SocketAddr::from(([127, 0, 0, 1], 0)));
         let peers = std::collections::BTreeMap::from([(id, "127.0.0.1:1".to_owned())]);
-        let mut settings = patient_settings(NodeConfig::new("test", id, data, local, peers), local);
+        let mut settings =
+            long_timeout_settings(NodeConfig::new("test", id, data, local, peers), local);
         settings.protection.access = Access::Keys(keys);
         settings.protection.token_keys = Some(token_keys.clone());
         settings.protection.token_rate_limit = Some("1000/s".parse().unwrap());

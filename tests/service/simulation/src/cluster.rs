@@ -276,7 +276,7 @@ impl Cluster {
         join_all(checks).await;
     }
 
-    /// After this delay, sends up to so many large writes to the server, with much patience.
+    /// After this delay, sends up to so many large writes to the server, with a long timeout.
     pub(crate) fn start_writer(&self, server: &Server, delay: Duration, writes: u32) {
         let (history, endpoint) = (self.history.clone(), server.http_ip_address());
         let (servers, is_balancer) = (self.addresses(Self::queryable_servers), server.id == 0);
@@ -284,7 +284,7 @@ impl Cluster {
             tokio::time::sleep(delay).await;
             for _ in 0..writes {
                 if !servers().contains(&endpoint)
-                    || !history.probe_patiently(&endpoint, is_balancer).await
+                    || !history.probe_with_long_timeout(&endpoint, is_balancer).await
                 {
                     break;
                 }

@@ -61,13 +61,13 @@ impl History {
     }
 
     /// Sends the call of the record `number` once. `timeout` is the `Request-Timeout`, and
-    /// `patience` the client's own.
+    /// `client_timeout` the client's own.
     pub(super) async fn send_attempt(
         &self,
         connection: &mut Connection,
         (number, call): (usize, &Call),
         timeout: Option<Duration>,
-        patience: Duration,
+        client_timeout: Duration,
     ) -> Attempt {
         let open_attempts = |key: &str, change| {
             let mut shared = self.shared.borrow_mut();
@@ -75,7 +75,7 @@ impl History {
             *open = open.saturating_add_signed(change);
         };
         call.key.iter().for_each(|key| open_attempts(key, 1));
-        let attempt = self.exchange(connection, (number, call), timeout, patience).await;
+        let attempt = self.exchange(connection, (number, call), timeout, client_timeout).await;
         match (&attempt, &call.key) {
             (Attempt::NotApplied { .. } | Attempt::Expired { renewal: Some(_) }, Some(key)) => {
                 open_attempts(key, -1);
@@ -92,11 +92,11 @@ impl History {
         connection: &mut Connection,
         (number, call): (usize, &Call),
         timeout: Option<Duration>,
-        patience: Duration,
+        client_timeout: Duration,
     ) -> Attempt {
         let request = self.build_request(call, &connection.endpoint, timeout);
         let (method, headers) = (request.method().clone(), request.headers().clone());
-        let result = connection.send(request, patience).await;
+        let result = connection.send(request, client_timeout).await;
         let log = |text: &dyn std::fmt::Display| {
             tracing::info!(target: "client", "#{number} {}: {text}", connection.endpoint);
         };

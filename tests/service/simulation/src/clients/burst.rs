@@ -56,8 +56,10 @@ impl History {
         let request = request.body(Bytes::new().into()).expect("the path needs no escaping");
         let headers = request.headers().clone();
         // Some callers leave while their requests wait or run.
-        let patience = Duration::from_millis(if rng.u8(..4) == 0 { rng.u64(..2000) } else { 5000 });
-        let Ok(response) = Connection::for_endpoint(endpoint).send(request, patience).await else {
+        let client_timeout =
+            Duration::from_millis(if rng.u8(..4) == 0 { rng.u64(..2000) } else { 5000 });
+        let Ok(response) = Connection::for_endpoint(endpoint).send(request, client_timeout).await
+        else {
             return;
         };
         self.increment_stat("burst_read");

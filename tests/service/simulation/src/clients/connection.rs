@@ -48,10 +48,10 @@ impl Connection {
     pub(super) async fn send(
         &mut self,
         request: Request<Full<Bytes>>,
-        patience: Duration,
+        client_timeout: Duration,
     ) -> Result<Response<Bytes>, Failure> {
-        let deadline = Instant::now() + patience;
-        let (response, open) = self.send_head(request, patience).await?;
+        let deadline = Instant::now() + client_timeout;
+        let (response, open) = self.send_head(request, client_timeout).await?;
         let (head, body) = response.into_parts();
         let Ok(Ok(body)) = timeout_at(deadline, body.collect()).await else {
             return Err(Failure::NoAnswer);
@@ -64,7 +64,7 @@ impl Connection {
     pub(super) async fn send_head(
         &mut self,
         request: Request<Full<Bytes>>,
-        patience: Duration,
+        client_timeout: Duration,
     ) -> Result<(Response<Incoming>, OpenConnection), Failure> {
         let (now, kept) = (Instant::now(), self.open.take());
         let ready = async {
@@ -75,9 +75,9 @@ impl Connection {
             }
             connect(&self.endpoint).await
         };
-        let ready = timeout_at(now + patience.min(CONNECT_TIMEOUT), ready).await;
+        let ready = timeout_at(now + client_timeout.min(CONNECT_TIMEOUT), ready).await;
         let Ok(Ok(mut open)) = ready else { return Err(Failure::NotSent) };
-        let answer = timeout_at(now + patience, open.sender.send_request(request)).await;
+        let answer = timeout_at(now + client_timeout, open.sender.send_request(request)).await;
         let Ok(Ok(response)) = answer else { return Err(Failure::NoAnswer) };
         Ok((response, open))
     }

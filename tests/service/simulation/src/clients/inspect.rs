@@ -122,7 +122,7 @@ impl History {
     }
 
     /// A large write that outlasts elections. A balancer has to add `Idempotency-Since` itself.
-    pub(crate) async fn probe_patiently(&self, endpoint: &str, is_balancer: bool) -> bool {
+    pub(crate) async fn probe_with_long_timeout(&self, endpoint: &str, is_balancer: bool) -> bool {
         self.probe_padded_write(endpoint, Duration::from_secs(15), LARGE_PROBE_BYTES, !is_balancer)
             .await
     }

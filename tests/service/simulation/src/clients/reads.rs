@@ -90,9 +90,13 @@ impl History {
                 call.headers.push(("raft-min-index", least.to_string()));
             }
             let number = self.record_call(call.board, &call.operation, !is_session);
-            let (mut connection, patience) = (Connection::for_endpoint(endpoint), 2 * time);
-            let sent =
-                self.send_attempt(&mut connection, (number, &call), Some(patience), patience);
+            let (mut connection, client_timeout) = (Connection::for_endpoint(endpoint), 2 * time);
+            let sent = self.send_attempt(
+                &mut connection,
+                (number, &call),
+                Some(client_timeout),
+                client_timeout,
+            );
             if let Attempt::Answered { seen, .. } = sent.await {
                 self.finish_read(&Read { number, call, least }, seen);
             }
@@ -119,7 +123,7 @@ impl History {
         endpoints: Vec<String>,
         seed: u64,
     ) {
-        let (mut rng, patience) = (Rng::with_seed(seed), Duration::from_secs(2));
+        let (mut rng, client_timeout) = (Rng::with_seed(seed), Duration::from_secs(2));
         // A balancer lets only reads with equal headers share an answer.
         let header_seeds = [rng.u64(..), rng.u64(..)];
         let read = async |endpoint: String, mut rng: Rng| {
@@ -134,8 +138,12 @@ impl History {
             let mut headers = Rng::with_seed(header_seeds[usize::from(rng.u8(..3) == 0)]);
             let read = self.begin_read(board, action.clone().into(), 0, &mut headers);
             let timeout = Some(Duration::from_secs(1));
-            let sent =
-                self.send_attempt(&mut connection, (read.number, &read.call), timeout, patience);
+            let sent = self.send_attempt(
+                &mut connection,
+                (read.number, &read.call),
+                timeout,
+                client_timeout,
+            );
             if let Attempt::Answered { seen, .. } = sent.await {
                 self.finish_read(&read, seen);
             }

@@ -287,13 +287,17 @@ impl Client {
         }
         let timeouts = [None, Some(5), Some(100), Some(500), Some(1000), Some(1000), Some(3000)];
         let timeout = timeouts[self.rng.usize(..timeouts.len())].map(Duration::from_millis);
-        // An impatient client leaves its request behind, to race with the retry.
-        let patience = match self.rng.u8(..8) {
+        // A client with a short timeout leaves its request behind, to race with the retry.
+        let client_timeout = match self.rng.u8(..8) {
             0 => Duration::from_millis(self.rng.u64(1..300)),
             _ => timeout.unwrap_or(Duration::from_secs(10)) + Duration::from_secs(1),
         };
-        let sent =
-            self.history.send_attempt(&mut self.connection, (number, call), timeout, patience);
+        let sent = self.history.send_attempt(
+            &mut self.connection,
+            (number, call),
+            timeout,
+            client_timeout,
+        );
         let attempt = sent.await;
         match &attempt {
             Attempt::Answered { seen, .. } => self.index = self.index.max(seen.index.unwrap_or(0)),
