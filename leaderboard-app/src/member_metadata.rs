@@ -1,4 +1,4 @@
-//! The note of a node, [`NodeConfig::note`], which it sends to the others with its Raft address:
+//! The metadata of a node, [`NodeConfig::note`], which it sends to the others with its Raft address:
 //! `key=value` pairs, separated by spaces. Nodes ignore unknown keys.
 
 use std::net::SocketAddr;
@@ -15,47 +15,48 @@ const COMMANDS: &str = "commands=";
 /// The key of the node's limit on memory, in bytes.
 const MEMORY: &str = "memory=";
 
-/// The longest note that [`NodeConfig::note`] allows.
+/// The longest metadata that [`NodeConfig::note`] allows.
 const BYTES_MAX: usize = 256;
 
-/// The note of a node with this HTTP address.
+/// The metadata of a node with this HTTP address.
 pub(crate) fn from_http_address(address: &str) -> String {
     format!("{HTTP}{address}")
 }
 
-/// The note that an operator gives a member, with all else that the member has `announced`.
+/// The metadata that an operator gives a member, with all else that the member has `announced`.
 pub(crate) fn with_announced(given: &str, announced: &str) -> String {
     let rest = announced.split(' ').filter(|word| !word.starts_with(HTTP));
-    let note = std::iter::once(given).chain(rest).collect::<Vec<_>>().join(" ");
-    if given.is_empty() || note.len() > BYTES_MAX { given } else { note.trim_end() }.to_owned()
+    let metadata = std::iter::once(given).chain(rest).collect::<Vec<_>>().join(" ");
+    if given.is_empty() || metadata.len() > BYTES_MAX { given } else { metadata.trim_end() }
+        .to_owned()
 }
 
-/// The HTTP address in a note, if there is one.
-pub(crate) fn http_address(note: &str) -> Option<&str> {
-    let address = note.split(' ').find_map(|word| word.strip_prefix(HTTP));
+/// The HTTP address in metadata, if there is one.
+pub(crate) fn http_address(metadata: &str) -> Option<&str> {
+    let address = metadata.split(' ').find_map(|word| word.strip_prefix(HTTP));
     address.filter(|address| !address.is_empty())
 }
 
-/// Adds to the note of this node the newest version of commands that it knows.
-pub(crate) fn with_command_version(note: &str) -> String {
-    format!("{note} {COMMANDS}{}", Version::NEWEST.get()).trim_start().to_owned()
+/// Adds to the metadata of this node the newest version of commands that it knows.
+pub(crate) fn with_command_version(metadata: &str) -> String {
+    format!("{metadata} {COMMANDS}{}", Version::NEWEST.get()).trim_start().to_owned()
 }
 
-/// The newest version of commands that the node with this note knows, if it has spoken.
-pub(crate) fn command_version(note: &str) -> Option<Version> {
-    let version = note.split(' ').find_map(|word| word.strip_prefix(COMMANDS));
+/// The newest version of commands that the node with this metadata knows, if it has spoken.
+pub(crate) fn command_version(metadata: &str) -> Option<Version> {
+    let version = metadata.split(' ').find_map(|word| word.strip_prefix(COMMANDS));
     version?.parse().ok().map(Version::new)
 }
 
-/// Adds the limit on this node's memory to its note, if there is room.
-pub(crate) fn with_memory_max(note: &str, bytes: u64) -> String {
-    let longer = format!("{note} {MEMORY}{bytes}");
-    if longer.len() <= BYTES_MAX { longer } else { note.to_owned() }
+/// Adds the limit on this node's memory to its metadata, if there is room.
+pub(crate) fn with_memory_max(metadata: &str, bytes: u64) -> String {
+    let longer = format!("{metadata} {MEMORY}{bytes}");
+    if longer.len() <= BYTES_MAX { longer } else { metadata.to_owned() }
 }
 
-/// The limit on the memory of the node with this note, if it tells one.
-pub(crate) fn memory_max(note: &str) -> Option<u64> {
-    note.split(' ').find_map(|word| word.strip_prefix(MEMORY))?.parse().ok()
+/// The limit on the memory of the node with this metadata, if it tells one.
+pub(crate) fn memory_max(metadata: &str) -> Option<u64> {
+    metadata.split(' ').find_map(|word| word.strip_prefix(MEMORY))?.parse().ok()
 }
 
 /// The address where others reach the HTTP port of a node. If the node listens at a wildcard
@@ -118,12 +119,12 @@ mod tests {
     fn member_metadata_round_trips_and_ignores_unknown_keys() {
         assert_eq!(http_address(&from_http_address("a:1")), Some("a:1"));
         assert_eq!(http_address("zone=b http=a:1 x"), Some("a:1"));
-        for note in ["", "http", "http=", "xhttp=a:1"] {
-            assert_eq!(http_address(note), None, "{note}");
+        for metadata in ["", "http", "http=", "xhttp=a:1"] {
+            assert_eq!(http_address(metadata), None, "{metadata}");
             assert_eq!(
-                (command_version(note), command_version(&with_command_version(note))),
+                (command_version(metadata), command_version(&with_command_version(metadata))),
                 (None, Some(Version::NEWEST)),
-                "{note}"
+                "{metadata}"
             );
         }
         assert_eq!(http_address(&with_command_version(&from_http_address("a:1"))), Some("a:1"));

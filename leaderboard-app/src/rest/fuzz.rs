@@ -53,9 +53,9 @@ pub(crate) async fn handle(request: http::Request<Incoming>) -> Response {
         }
         "/v1/cluster/members" => {
             operations::read_new_member(request, TIMEOUT).await.map(|(addition, _)| {
-                // The note for the other nodes contains the HTTP address, or nothing.
-                let tells = crate::member_metadata::http_address(&addition.note).is_some();
-                assert!(tells || addition.note.is_empty(), "{}", addition.note);
+                // The metadata for the other nodes contains the HTTP address, or nothing.
+                let tells = crate::member_metadata::http_address(&addition.metadata).is_some();
+                assert!(tells || addition.metadata.is_empty(), "{}", addition.metadata);
                 json(&addition.id.get())
             })
         }

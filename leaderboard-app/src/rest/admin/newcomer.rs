@@ -77,8 +77,8 @@ pub(super) async fn take_back(api: &Api, id: NodeId, deadline: Deadline) -> bool
     loop {
         let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
         let Ok(index) = state.map(|state| state.applied().index) else { return false };
-        let note = api.raft.addresses().remove(&id).unwrap_or_default().1;
-        if member_metadata::command_version(&note)
+        let metadata = api.raft.addresses().remove(&id).unwrap_or_default().1;
+        if member_metadata::command_version(&metadata)
             .is_none_or(|it| it >= api.command_version.at_least())
         {
             return false;
