@@ -166,7 +166,7 @@ pub(super) fn describe_cluster(api: &Api, summary: Summary) -> ClusterView {
         snapshot_index: raft.snapshot.map_or(0, |snapshot| snapshot.position.index.0),
         digest: digest.to_string(),
         diverged: difference.map(describe_difference),
-        incarnation: format_id(status.incarnation),
+        directory_id: format_id(status.incarnation),
         cluster_id: status.cluster_id.map(|id| format_id(id.get())),
         bootstrapping: is_bootstrapping(&status),
         joining: status.joining.map(|why| match why {
@@ -410,7 +410,7 @@ fn example() -> ClusterView {
         command_version: Version::NEWEST.get(),
         command_version_max: Version::NEWEST.get(),
         digest: "caf1000b47cd0fd1a1d7fcd4b1d9ca11".to_owned(),
-        incarnation: "0000000000000000000000006943f5a1".to_owned(),
+        directory_id: "0000000000000000000000006943f5a1".to_owned(),
         links: vec![link(2), link(3)],
         backup_age_seconds: Some(0),
         log: LogView {

@@ -65,7 +65,8 @@ pub struct ClusterView {
     /// The difference from the leader's state at the last comparison: a bug, or faulty hardware.
     pub diverged: Option<DivergedView>,
     #[serde(default)]
-    pub incarnation: String,
+    #[serde(rename = "incarnation")]
+    pub directory_id: String,
     #[serde(default)]
     pub links: Vec<LinkView>,
     /// By how much the time of the boards is ahead of the clocks, because a leader's clock was.

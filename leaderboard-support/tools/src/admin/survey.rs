@@ -35,7 +35,7 @@ pub(crate) async fn collect_views(
 ) -> (Vec<ClusterView>, BTreeMap<String, String>) {
     let mut views: Vec<ClusterView> = Vec::new();
     for view in given {
-        if views.iter().all(|it| (it.node, &it.incarnation) != (view.node, &view.incarnation)) {
+        if views.iter().all(|it| (it.node, &it.directory_id) != (view.node, &view.directory_id)) {
             views.push(view);
         }
     }

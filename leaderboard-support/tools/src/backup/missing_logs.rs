@@ -46,7 +46,7 @@ pub(super) async fn find_backup_source(client: &Client) -> Option<BackupSource> 
     };
     // By directory too, because an outdated address may lead to a replaced node with the same id.
     let mut nodes = BTreeMap::new();
-    let identity = |view: &ClusterView| (view.node, view.incarnation.clone());
+    let identity = |view: &ClusterView| (view.node, view.directory_id.clone());
     let mut members = Vec::new();
     for address in &client.endpoints {
         let Some(view) = view_at(address).await else { continue };
@@ -102,7 +102,7 @@ fn find_doubt(source: &ClusterView, views: &[&ClusterView]) -> Option<&'static s
     let end = (missing.last_term, missing.last_index);
     let confirms = |view: &ClusterView| {
         // By directory, because a replaced node has the id of a voter that may have acknowledged more.
-        missing.voter_directories.contains(&view.incarnation)
+        missing.voter_directories.contains(&view.directory_id)
             // A damaged log has lost entries that it had acknowledged.
             && !view.log.limping
             && last_log_position(view).is_some_and(|own| own <= end)
@@ -171,7 +171,7 @@ mod tests {
     fn has_doubt(change: impl FnOnce(&mut [ClusterView])) -> bool {
         let mut views = voter_views(&[Some((1, 5)), None, Some((1, 9))]);
         for (at, directory) in ["a", "b", "c"].into_iter().enumerate() {
-            views[at].incarnation = directory.to_owned();
+            views[at].directory_id = directory.to_owned();
             log_of_source(&mut views).voter_directories.push(directory.to_owned());
         }
         change(&mut views);
@@ -186,7 +186,7 @@ mod tests {
     #[test]
     fn backup_source_without_majority_of_intact_named_voters_is_in_doubt() {
         assert!(!has_doubt(|_| {}));
-        assert!(has_doubt(|views| views[0].incarnation = "replaced".to_owned()));
+        assert!(has_doubt(|views| views[0].directory_id = "replaced".to_owned()));
         assert!(has_doubt(|views| views[0].log.limping = true));
         assert!(has_doubt(|views| log_of_source(views).voter_directories.clear()));
         assert!(has_doubt(|views| log_of_source(views).joint = true));
