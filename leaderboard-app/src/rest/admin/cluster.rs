@@ -84,7 +84,7 @@ fn describe_log(status: &LogStatus, missing: Option<MissingView>) -> LogView {
             Space::Ample => "ample".to_owned(),
             Space::Low => "low".to_owned(),
         },
-        limping: limping_until.is_some(),
+        degraded: limping_until.is_some(),
         missing,
         backlog_bytes: *backlog_bytes,
         syncs: stats.batches,

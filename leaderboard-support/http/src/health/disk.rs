@@ -61,7 +61,7 @@ pub(super) fn is_full(view: &ClusterView) -> bool {
 
 pub(super) fn report_corruption(view: &ClusterView) -> Option<Finding> {
     let (node, log) = (view.node, &view.log);
-    if log.limping {
+    if log.degraded {
         return Some(Cause::EntriesLost.to_finding(format!(
             "node {node} has lost entries to damage on its disk: restart no node until the leader \
              has sent them again"

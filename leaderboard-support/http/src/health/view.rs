@@ -131,7 +131,8 @@ pub struct LogView {
     pub space: String,
     /// Whether the log has lost entries that the node may have acknowledged, and waits for the
     /// leader to send them again.
-    pub limping: bool,
+    #[serde(rename = "limping")]
+    pub degraded: bool,
     /// Set if a file of the log was deleted, moved or replaced. The node then takes no part in the
     /// cluster, and only keeps its data for a backup.
     pub missing: Option<MissingView>,

@@ -104,7 +104,7 @@ fn find_doubt(source: &ClusterView, views: &[&ClusterView]) -> Option<&'static s
         // By directory, because a replaced node has the id of a voter that may have acknowledged more.
         missing.voter_directories.contains(&view.directory_id)
             // A damaged log has lost entries that it had acknowledged.
-            && !view.log.limping
+            && !view.log.degraded
             && last_log_position(view).is_some_and(|own| own <= end)
     };
     let confirmations = views.iter().filter(|view| confirms(view)).count();
@@ -187,7 +187,7 @@ mod tests {
     fn backup_source_without_majority_of_intact_named_voters_is_in_doubt() {
         assert!(!has_doubt(|_| {}));
         assert!(has_doubt(|views| views[0].directory_id = "replaced".to_owned()));
-        assert!(has_doubt(|views| views[0].log.limping = true));
+        assert!(has_doubt(|views| views[0].log.degraded = true));
         assert!(has_doubt(|views| log_of_source(views).voter_directories.clear()));
         assert!(has_doubt(|views| log_of_source(views).joint = true));
         let fourth = serde_json::from_value(json!({ "id": 4, "kind": "voter" })).unwrap();

@@ -53,7 +53,8 @@ enum Verdict {
     Sound,
     Torn,
     Damaged,
-    Limping,
+    #[serde(rename = "limping")]
+    Degraded,
     Refused,
     Unreadable,
 }
@@ -65,7 +66,7 @@ impl Verdict {
             Start::Refuse(error) if error.is_disk_failure() => Self::Unreadable,
             Start::Refuse(_) => Self::Refused,
             Start::Open(_) if stored_verdict(inspection).is_some() => Self::Refused,
-            Start::Open(opening) if opening.report.limping => Self::Limping,
+            Start::Open(opening) if opening.report.limping => Self::Degraded,
             Start::Open(_) if !inspection.is_sound() => Self::Damaged,
             Start::Open(opening) if opening.report.torn_bytes > 0 => Self::Torn,
             Start::Open(_) => Self::Sound,
@@ -76,7 +77,7 @@ impl Verdict {
     fn exit_code(self) -> u8 {
         match self {
             Self::Sound | Self::Torn => 0,
-            Self::Damaged | Self::Limping | Self::Refused => REFUSED_FOR_SAFETY,
+            Self::Damaged | Self::Degraded | Self::Refused => REFUSED_FOR_SAFETY,
             Self::Unreadable => DISK_FAILURE,
         }
     }
@@ -88,7 +89,7 @@ impl Verdict {
                 "sound, with a torn write at its end, which a power cut or a kill leaves behind"
             }
             Self::Damaged => "damaged, but nothing is lost that is still needed",
-            Self::Limping => {
+            Self::Degraded => {
                 "damaged, and entries are lost here that this node may have acknowledged"
             }
             Self::Refused => "a node cannot start on this",
@@ -103,7 +104,7 @@ impl Verdict {
                 "start the node, it repairs this by itself; then check the disk (kernel log, SMART): \
                  something that was written has changed"
             }
-            Self::Limping => {
+            Self::Degraded => {
                 "keep a copy of the directory, then start the node while the others have a \
                  leader: the leader sends the lost entries; and check the disk (kernel log, SMART): something that was \
                  written has changed"
@@ -307,7 +308,8 @@ enum StartField {
 
 #[derive(Serialize)]
 struct OpeningField {
-    limping: bool,
+    #[serde(rename = "limping")]
+    degraded: bool,
     begins_behind_snapshot: bool,
     torn_bytes: u64,
     entries: u64,
@@ -325,7 +327,7 @@ struct OpeningField {
 impl OpeningField {
     fn from_opening(opening: &Opening) -> Self {
         Self {
-            limping: opening.report.limping,
+            degraded: opening.report.limping,
             begins_behind_snapshot: opening.begins_behind_snapshot,
             torn_bytes: opening.report.torn_bytes,
             entries: opening.report.entries,
