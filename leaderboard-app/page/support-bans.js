@@ -13,9 +13,9 @@ import { plural } from "./words.js";
 
 /** @param {Ban} [ban] */
 export function banWords({ keep_scores: keeps, reason, time_ms: time } = { keep_scores: false }) {
-  const fate = keeps ? "The scores are kept" : "The scores were deleted";
-  if (time === undefined) return `${fate}.`;
-  return phrase`${fate}: ${reasonWords({ reason: reason ?? "no reason given", time_ms: time })}`;
+  const effect = keeps ? "The scores are kept" : "The scores were deleted";
+  if (time === undefined) return `${effect}.`;
+  return phrase`${effect}: ${reasonWords({ reason: reason ?? "no reason given", time_ms: time })}`;
 }
 
 /** @param {Score} score What a ban that deletes does to it. */
@@ -60,8 +60,8 @@ export function ban(profile) {
  */
 function banAndDelete(profile) {
   const { player, scores } = profile;
-  /** @param {ReturnType<typeof fateOf>} fate */
-  const having = (fate) => scores.filter((it) => fateOf(it) === fate);
+  /** @param {ReturnType<typeof fateOf>} effect */
+  const having = (effect) => scores.filter((it) => fateOf(it) === effect);
   const [deleted, staying] = [having("deletes"), having("stays").filter((it) => !isHidden(it))];
   const count = plural(deleted.length, "score", "scores");
   const [also, reason] = [alsoField("Hide the player there too"), reasonField()];

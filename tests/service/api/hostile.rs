@@ -31,7 +31,7 @@ pub(crate) enum ExpectedHandling {
 #[derive(Debug)]
 pub(crate) struct SmugglingCase {
     pub(crate) bytes: String,
-    pub(crate) fate: ExpectedHandling,
+    pub(crate) handling: ExpectedHandling,
 }
 
 /// Headers that make the end or the meaning of the request ambiguous. An empty chunked body
@@ -132,8 +132,9 @@ const HARMLESS: &[&str] = &[
 
 /// All requests, each with its expected handling.
 pub(crate) fn smuggling_cases() -> Vec<SmugglingCase> {
-    let refused = |status, bytes| SmugglingCase { bytes, fate: ExpectedHandling::Refused(status) };
-    let whole = |bytes| SmugglingCase { bytes, fate: ExpectedHandling::ReadAsBody };
+    let refused =
+        |status, bytes| SmugglingCase { bytes, handling: ExpectedHandling::Refused(status) };
+    let whole = |bytes| SmugglingCase { bytes, handling: ExpectedHandling::ReadAsBody };
     let mut all = Vec::new();
     for headers in HEADERS {
         all.push(refused(400, format!("{VOTE}{headers}\r\n\r\n0\r\n\r\n{HIDDEN}")));

@@ -19,7 +19,7 @@ async fn smuggled_requests_never_reach_node(way: Transport) {
         let answers = hostile.send(front.address).await;
         let seen = node.requests().split_off(before);
         let targets: Vec<_> = seen.iter().map(|seen| &*seen.target).collect();
-        match hostile.fate {
+        match hostile.handling {
             ExpectedHandling::Refused(status) => {
                 assert_eq!((answers, targets), (vec![status], vec![]), "{hostile:?}");
             }

@@ -13,7 +13,7 @@ use crate::server::Server;
 async fn assert_no_smuggling(asked: SocketAddr, server: &Server) {
     let digest = server.client.digest().await;
     for hostile in smuggling_cases() {
-        let expected = match hostile.fate {
+        let expected = match hostile.handling {
             ExpectedHandling::Refused(status) => vec![status],
             // The body is not valid JSON.
             ExpectedHandling::ReadAsBody => vec![400, 200],
@@ -22,7 +22,7 @@ async fn assert_no_smuggling(asked: SocketAddr, server: &Server) {
         assert_eq!(server.client.digest().await, digest, "it changed something: {hostile:?}");
     }
     // The hidden request must work by itself, or the test would prove nothing.
-    let alone = SmugglingCase { bytes: HIDDEN.to_owned(), fate: ExpectedHandling::ReadAsBody };
+    let alone = SmugglingCase { bytes: HIDDEN.to_owned(), handling: ExpectedHandling::ReadAsBody };
     assert_eq!(alone.send(asked).await, [200, 200]);
     assert_ne!(server.client.digest().await, digest);
 }

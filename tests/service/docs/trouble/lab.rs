@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-/// The fate of the packets of a link.
+/// What happens to the packets of a link.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum LinkState {
     Sound,

@@ -69,8 +69,8 @@ pub(super) async fn ban(
     let answer = send(client, Method::PUT, &ban_path(player), Some(body), player).await?;
     let BanEffects { boards, hidden_in, still_ranked_in } = from_json(answer.clone())?;
     let boards = pluralize(boards, "board");
-    let fate = if *keep_scores { "hidden on" } else { "removed from" };
-    report(output, &answer, &format!("{player} is banned, and {fate} {boards}"));
+    let effect = if *keep_scores { "hidden on" } else { "removed from" };
+    report(output, &answer, &format!("{player} is banned, and {effect} {boards}"));
     if output == Output::Text && !keep_scores {
         for Place { board, season, rank } in hidden_in {
             print_line(&sanitize(&format!(

@@ -44,12 +44,12 @@ struct Ban {
 
 impl Ban {
     fn describe(&self) -> Option<String> {
-        let (since, fate) = (
+        let (since, effect) = (
             format_timestamp(self.time_ms?),
             if self.keep_scores { "keeps" } else { "has removed" },
         );
         let reason = self.reason.as_ref().map(|it| format!(": {it:?}")).unwrap_or_default();
-        Some(format!("the ban of {since} {fate} the scores{reason}"))
+        Some(format!("the ban of {since} {effect} the scores{reason}"))
     }
 }
 

@@ -46,13 +46,13 @@ pub(super) struct Tally {
 #[derive(Clone, Copy, Debug)]
 struct Point {
     sent: Duration,
-    fate: Fate,
-    /// The tick of the history at which the fate was known.
+    outcome: WriteOutcome,
+    /// The tick of the history at which the outcome was known.
     settled: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum WriteOutcome {
     Unknown,
     NotApplied,
     Acknowledged(Duration),
@@ -137,44 +137,45 @@ impl Client<'_> {
             // Only its summer time gives this zone the midnight of UTC.
             "time_zone": self.seal_after.is_multiple_of(2).then_some("Atlantic/Azores"),
         });
-        let fate = self.write("PUT", &self.history.tally_board(), None, rules.to_string()).await;
-        self.history.shared.borrow_mut().tally.has_board = matches!(fate, Fate::Acknowledged(_));
+        let outcome = self.write("PUT", &self.history.tally_board(), None, rules.to_string()).await;
+        self.history.shared.borrow_mut().tally.has_board =
+            matches!(outcome, WriteOutcome::Acknowledged(_));
     }
 
     async fn submit(&mut self, padding: usize) {
-        let players = self.history.new_players(1, Fate::Unknown);
+        let players = self.history.new_players(1, WriteOutcome::Unknown);
         let claims = json!({ "sub": players[0], "boards": [self.history.tally_board()] });
         let token = sign_token(claims, TOKEN_SECRET);
         let bearer = Some(if self.rng.bool() { &token } else { SUBMITTER_KEY });
         let body = json!({ "player": players[0], "score": 1 }).to_string() + &" ".repeat(padding);
         let path = format!("{}/scores", self.history.tally_board());
-        let fate =
+        let outcome =
             self.write("POST", &path, bearer.filter(|_| self.history.is_protected()), body).await;
-        self.history.settle(&players, fate, "tally_score");
+        self.history.settle(&players, outcome, "tally_score");
     }
 
     async fn import(&mut self) {
         let count = self.rng.usize(2..30);
-        let players = self.history.new_players(count, Fate::Unknown);
+        let players = self.history.new_players(count, WriteOutcome::Unknown);
         let path = format!("{}/import", self.history.tally_board());
-        let fate = self.write("POST", &path, None, score_file(&players)).await;
-        self.history.settle(&players, fate, "import");
+        let outcome = self.write("POST", &path, None, score_file(&players)).await;
+        self.history.settle(&players, outcome, "import");
     }
 
     /// Imports a file that only the rules of a new board make valid, at whichever node lags.
     async fn use_new_board(&mut self) {
         let board = format!("{}new{}", self.history.prefix, self.history.tick());
         let (answered, usual) = (self.answered.len(), Rc::clone(&self.endpoints.usual));
-        if let Fate::Acknowledged(_) =
+        if let WriteOutcome::Acknowledged(_) =
             self.write("PUT", &board, None, json!({ "decimals": 2 }).to_string()).await
         {
             self.endpoints.usual = Rc::clone(&self.endpoints.all);
             let (path, file) = (format!("{board}/import"), "player,score\np,1.25\n".to_owned());
-            let fate = self.write("POST", &path, None, file).await;
+            let outcome = self.write("POST", &path, None, file).await;
             self.endpoints.usual = usual;
             self.history.increment_stat("new_board");
             // A late copy of the import would meet no board.
-            if fate != Fate::Unknown {
+            if outcome != WriteOutcome::Unknown {
                 self.write("DELETE", &board, None, String::new()).await;
             }
         }
@@ -202,26 +203,26 @@ impl Client<'_> {
         Ok(response)
     }
 
-    /// Sends a write to a path below `/v1/boards` under one key, until its fate is certain, or it gives up.
+    /// Sends a write to a path below `/v1/boards` under one key, until its outcome is certain, or it gives up.
     async fn write(
         &mut self,
         method: &'static str,
         path: &str,
         bearer: Option<&str>,
         body: String,
-    ) -> Fate {
+    ) -> WriteOutcome {
         let history = self.history;
         let path = format!("/v1/boards/{path}");
         let key = history.new_idempotency_key();
         let since = history.shared.borrow().highest;
         let mut write = Write { method, path, bearer: bearer.map(str::to_owned), key, since, body };
-        let mut fate = Fate::NotApplied;
+        let mut outcome = WriteOutcome::NotApplied;
         for _ in 0..self.rng.u32(1..=self.attempts_max) {
             let response = match self.attempt(&write).await {
                 Ok(response) => response,
                 Err(Failure::NotSent) => continue,
                 Err(Failure::NoAnswer) => {
-                    fate = Fate::Unknown;
+                    outcome = WriteOutcome::Unknown;
                     continue;
                 }
             };
@@ -230,10 +231,10 @@ impl Client<'_> {
             match renewal.and_then(|it| it.to_str().ok()?.parse().ok()) {
                 _ if status.is_success() => {
                     self.answered.push(write);
-                    return Fate::Acknowledged(now());
+                    return WriteOutcome::Acknowledged(now());
                 }
-                Some(index) if fate == Fate::NotApplied => write.since = index,
-                _ if answer["outcome"] != "not_applied" => fate = Fate::Unknown,
+                Some(index) if outcome == WriteOutcome::NotApplied => write.since = index,
+                _ if answer["outcome"] != "not_applied" => outcome = WriteOutcome::Unknown,
                 _ if answer["retry"] == "never" && status.is_client_error() => {
                     history.fail(format!("tally: {} gets {answer}", write.path));
                 }
@@ -241,7 +242,7 @@ impl Client<'_> {
             }
             sleep(Duration::from_millis(self.rng.u64(..300))).await;
         }
-        fate
+        outcome
     }
 
     /// Submits a score with credentials that do not allow it.
@@ -252,8 +253,10 @@ impl Client<'_> {
         if self.rng.u8(..3) == 0 {
             return self.read_with_expired_token().await;
         }
-        let (player, board) =
-            (&self.history.new_players(1, Fate::NotApplied)[0], &self.history.tally_board());
+        let (player, board) = (
+            &self.history.new_players(1, WriteOutcome::NotApplied)[0],
+            &self.history.tally_board(),
+        );
         let (sign, earlier) =
             (|it| sign_token(it, TOKEN_SECRET), MIDNIGHT.as_secs() - YEAR_SECONDS);
         let bearer = match self.rng.u8(..10) {
@@ -313,23 +316,23 @@ impl History {
         format!("{}tally", self.prefix)
     }
 
-    fn new_players(&self, count: usize, fate: Fate) -> Vec<String> {
+    fn new_players(&self, count: usize, outcome: WriteOutcome) -> Vec<String> {
         let players = &mut self.shared.borrow_mut().tally.players;
         let names: Vec<_> = (players.len()..).take(count).map(|it| format!("t{it}")).collect();
         players.extend(
-            names.iter().map(|name| (name.clone(), Point { sent: now(), fate, settled: 0 })),
+            names.iter().map(|name| (name.clone(), Point { sent: now(), outcome, settled: 0 })),
         );
         names
     }
 
-    fn settle(&self, players: &[String], fate: Fate, stat: &'static str) {
+    fn settle(&self, players: &[String], outcome: WriteOutcome, stat: &'static str) {
         self.increment_stat(stat);
         let settled = self.tick();
         let points = &mut self.shared.borrow_mut().tally.players;
         for player in players {
             points
                 .entry(player.clone())
-                .and_modify(|point| *point = Point { fate, settled, ..*point });
+                .and_modify(|point| *point = Point { outcome, settled, ..*point });
         }
     }
 
@@ -346,12 +349,13 @@ impl History {
         }
         // Only a machine has a clock.
         let history = self.clone();
-        let players = machine.spawn(async move { history.new_players(count, Fate::Unknown) }).await;
+        let players =
+            machine.spawn(async move { history.new_players(count, WriteOutcome::Unknown) }).await;
         let players = players.unwrap_or_default();
         let has_counted = import(&self.tally_board(), score_file(&players)).await;
         let end = machine.spawn(async { now() }).await.filter(|_| has_counted);
-        let fate = end.map_or(Fate::Unknown, Fate::Acknowledged);
-        self.settle(&players, fate, "import_command");
+        let outcome = end.map_or(WriteOutcome::Unknown, WriteOutcome::Acknowledged);
+        self.settle(&players, outcome, "import_command");
         has_counted
     }
 

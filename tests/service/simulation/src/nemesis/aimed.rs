@@ -167,7 +167,7 @@ impl Nemesis {
     }
 
     /// Its last entries reach the others, who go on so far that it may need a snapshot to learn
-    /// their fate.
+    /// their outcome.
     fn deafen_leader(&mut self, cluster: &Cluster) {
         let mut others = cluster.directly_queryable_members();
         let Some(leader) = self.site.last_leader(&others) else { return };

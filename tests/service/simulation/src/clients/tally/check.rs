@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{Fate, MIDNIGHT, Point, SEAL_AFTER_SECONDS_MAX, now, parse_json};
+use super::{MIDNIGHT, Point, SEAL_AFTER_SECONDS_MAX, WriteOutcome, now, parse_json};
 use crate::clients::History;
 use crate::clients::answers::parse_export;
 use crate::clients::connection::Connection;
@@ -18,7 +18,7 @@ const SEASONS: [[&str; 2]; 3] =
 const CLOCK_SLACK: Duration = Duration::from_secs(3);
 
 impl History {
-    /// Checks the points whose fate was known before this tick, and that no ranking has a player
+    /// Checks the points whose outcome was known before this tick, and that no ranking has a player
     /// whom that of all time lacks. Returns the players of all time.
     ///
     /// # Errors
@@ -31,7 +31,7 @@ impl History {
         let mut points = self.shared.borrow().tally.players.clone();
         let has_players = points
             .values()
-            .any(|it| matches!(it.fate, Fate::Acknowledged(_)) && it.settled < before);
+            .any(|it| matches!(it.outcome, WriteOutcome::Acknowledged(_)) && it.settled < before);
         if !has_players && before != u64::MAX {
             return Ok(BTreeSet::new()); // The board may be missing.
         }
@@ -50,9 +50,9 @@ impl History {
         {
             return Err(format!("{player} is only in a season, or was never sent"));
         }
-        points.retain(|_, point| point.fate != Fate::Unknown && point.settled < before);
+        points.retain(|_, point| point.outcome != WriteOutcome::Unknown && point.settled < before);
         let is_wrong = |(player, point): &(&String, &Point)| {
-            all.contains(*player) == (point.fate == Fate::NotApplied)
+            all.contains(*player) == (point.outcome == WriteOutcome::NotApplied)
         };
         match points.iter().find(is_wrong) {
             Some((player, point)) => Err(format!("the board disagrees with {point:?} of {player}")),
@@ -101,10 +101,9 @@ impl History {
                 *players = self.export_players(&mut connection, name).await?;
             }
             for player in &all {
-                let point @ Point { sent, fate, .. } =
+                let point @ Point { sent, outcome, .. } =
                     *points.get(player).ok_or("a player is invented")?;
-                let is_early =
-                    matches!(fate, Fate::Acknowledged(at) if at + CLOCK_SLACK < MIDNIGHT);
+                let is_early = matches!(outcome, WriteOutcome::Acknowledged(at) if at + CLOCK_SLACK < MIDNIGHT);
                 let is_right = match days.each_ref().map(|day| day.contains(player)) {
                     [true, false] => sent < MIDNIGHT + CLOCK_SLACK,
                     [false, true] => !is_early,
@@ -135,7 +134,8 @@ impl History {
                 .and_then(|it| points.get(it))
                 .ok_or("a player is invented")?;
             let Some(time) = row["time_ms"].as_u64().map(Duration::from_millis) else { continue };
-            let is_late = matches!(point.fate, Fate::Acknowledged(at) if at + CLOCK_SLACK < time);
+            let is_late =
+                matches!(point.outcome, WriteOutcome::Acknowledged(at) if at + CLOCK_SLACK < time);
             if is_late || time + CLOCK_SLACK < point.sent {
                 return Err(format!("{row} has not the time of {point:?}"));
             }
