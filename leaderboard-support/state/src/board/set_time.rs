@@ -98,14 +98,14 @@ mod tests {
         fn new(operator: Operator) -> Self {
             let id = BoardId::new("b").unwrap();
             let board = BoardState::new(id, Rules::default(), LogIndex(1));
-            let mut life = Self { board, names: Names::default(), index: 1 };
+            let mut run = Self { board, names: Names::default(), index: 1 };
             let windows = Window::ALL.into_iter().collect();
             let rules = Rules { operator, windows, seasons_kept: 400, ..Rules::default() };
-            let by = life.next_apply_context(0);
-            life.board
-                .change_rules(&mut life.names, &RulesChange::basic_of(&rules), Version::V1, by)
+            let by = run.next_apply_context(0);
+            run.board
+                .change_rules(&mut run.names, &RulesChange::basic_of(&rules), Version::V1, by)
                 .unwrap();
-            life
+            run
         }
 
         fn next_apply_context(&mut self, now: u64) -> ApplyContext {
@@ -146,12 +146,12 @@ mod tests {
     fn clock_rewind_moves_future_scores_to_current_season() {
         for (operator, ann) in [(Operator::Sum, 150), (Operator::Latest, 50), (Operator::Best, 100)]
         {
-            let mut life = TestBoard::new(operator);
-            life.submit(DAY, "old", 1);
-            life.submit(2 * DAY, "ann", 100);
-            life.submit(42 * DAY, "ann", 50);
-            life.submit(42 * DAY, "bea", 50);
-            life.set_time(2 * DAY + 5);
+            let mut run = TestBoard::new(operator);
+            run.submit(DAY, "old", 1);
+            run.submit(2 * DAY, "ann", 100);
+            run.submit(42 * DAY, "ann", 50);
+            run.submit(42 * DAY, "bea", 50);
+            run.set_time(2 * DAY + 5);
             let today = [("ann", ann), ("bea", 50)];
             let mut best_first = today.to_vec();
             best_first.sort_by_key(|(_, score)| -score);
@@ -162,40 +162,40 @@ mod tests {
                 season_summary("1970-01", true, &with_old),
                 season_summary("1970-01-02", false, &[("old", 1)]),
             ];
-            assert_eq!(life.seasons(), seasons, "{operator:?}");
+            assert_eq!(run.seasons(), seasons, "{operator:?}");
             // The next day begins when it should.
-            life.submit(3 * DAY, "cat", 7);
-            assert!(life.seasons()[0].1);
-            let day = life.board.view(&life.names).season("day").unwrap();
+            run.submit(3 * DAY, "cat", 7);
+            assert!(run.seasons()[0].1);
+            let day = run.board.view(&run.names).season("day").unwrap();
             assert_eq!((day.name(), day.scores().len()), ("1970-01-04", 1));
         }
     }
 
     #[test]
     fn season_ended_by_wrong_clock_restarts_on_its_real_day() {
-        let mut life = TestBoard::new(Operator::Sum);
-        life.submit(0, "ann", 1);
-        life.submit(2 * DAY, "bea", 2);
-        life.submit(3 * DAY, "cat", 3);
-        life.set_time(1);
+        let mut run = TestBoard::new(Operator::Sum);
+        run.submit(0, "ann", 1);
+        run.submit(2 * DAY, "bea", 2);
+        run.submit(3 * DAY, "cat", 3);
+        run.set_time(1);
         let early = season_summary("1970-01-03", false, &[("bea", 2)]);
-        assert!(life.seasons().contains(&early), "it has ended, and stays");
-        life.submit(2 * DAY, "dan", 4);
-        assert!(life.seasons().contains(&season_summary("1970-01-03", true, &[("dan", 4)])));
+        assert!(run.seasons().contains(&early), "it has ended, and stays");
+        run.submit(2 * DAY, "dan", 4);
+        assert!(run.seasons().contains(&season_summary("1970-01-03", true, &[("dan", 4)])));
     }
 
     #[test]
     fn clock_rewind_survives_score_overflow() {
-        let mut life = TestBoard::new(Operator::Sum);
+        let mut run = TestBoard::new(Operator::Sum);
         let most = Score::MAX.get();
-        life.submit(0, "ann", most);
-        life.submit(0, "ann", -most);
-        life.submit(0, "ann", most);
-        life.submit(40 * DAY, "ann", -1);
-        life.submit(40 * DAY, "ann", 1);
-        life.submit(80 * DAY, "ann", -most);
-        life.submit(80 * DAY, "ann", most);
-        life.set_time(1);
-        assert_eq!(life.seasons()[0].2, [("ann".to_owned(), most)]);
+        run.submit(0, "ann", most);
+        run.submit(0, "ann", -most);
+        run.submit(0, "ann", most);
+        run.submit(40 * DAY, "ann", -1);
+        run.submit(40 * DAY, "ann", 1);
+        run.submit(80 * DAY, "ann", -most);
+        run.submit(80 * DAY, "ann", most);
+        run.set_time(1);
+        assert_eq!(run.seasons()[0].2, [("ann".to_owned(), most)]);
     }
 }

@@ -75,11 +75,11 @@ impl TestState {
     }
 
     fn from_steps(steps: &[Step]) -> Self {
-        let mut life = Self::new();
+        let mut run = Self::new();
         for step in steps {
-            life.apply(step);
+            run.apply(step);
         }
-        life
+        run
     }
 
     fn apply(&mut self, (pause, command): &Step) -> Bytes {
@@ -116,12 +116,12 @@ fn check_rejected_or_valid_snapshot(bytes: &[u8], later: &[Step]) -> Result<bool
     if bytes[0] != VERSION_1 {
         prop_assert_eq!(&leaderboard.to_snapshot()[..], bytes);
     }
-    let mut life = TestState { leaderboard, index: 1 << 40, now: 1 << 40 };
+    let mut run = TestState { leaderboard, index: 1 << 40, now: 1 << 40 };
     for step in later {
-        life.apply(step);
+        run.apply(step);
     }
-    let again = Leaderboard::from_snapshot(&life.leaderboard.to_snapshot()).unwrap();
-    prop_assert_eq!(again.digest(), life.leaderboard.digest());
+    let again = Leaderboard::from_snapshot(&run.leaderboard.to_snapshot()).unwrap();
+    prop_assert_eq!(again.digest(), run.leaderboard.digest());
     Ok(true)
 }
 
@@ -160,11 +160,11 @@ proptest! {
     /// applied.
     #[test]
     fn captured_snapshot_ignores_later_writes(before in arb_steps(40), later in arb_steps(40)) {
-        let mut life = TestState::from_steps(&before);
-        let snapshot = life.leaderboard.to_snapshot();
-        let writing = spawn_snapshot_writer(life.leaderboard.capture());
+        let mut run = TestState::from_steps(&before);
+        let snapshot = run.leaderboard.to_snapshot();
+        let writing = spawn_snapshot_writer(run.leaderboard.capture());
         for step in &later {
-            life.apply(step);
+            run.apply(step);
         }
         prop_assert_eq!(writing.join().unwrap(), snapshot);
     }
@@ -237,11 +237,11 @@ fn snapshots_written_during_votes_restore_correctly() {
 /// Forging unchanged bytes gives the same snapshot, so the refusals above come from the reader.
 #[test]
 fn recomputed_checksums_leave_valid_snapshot_unchanged() {
-    let life = TestState::from_steps(&[
+    let run = TestState::from_steps(&[
         (0, vote_command("a", 1, Some("k"))),
         (3, vote_command("b", 2, None)),
     ]);
-    let snapshot = life.leaderboard.to_snapshot();
+    let snapshot = run.leaderboard.to_snapshot();
     assert_eq!(with_valid_digest(&snapshot), snapshot);
     assert!(
         check_rejected_or_valid_snapshot(&snapshot, &[(0, vote_command("a", 1, Some("k")))])
@@ -334,18 +334,18 @@ const HASH: u128 = 0x79f706c3_648ec8f9_a032d702_c82b4191;
 
 #[test]
 fn v1_snapshot_stays_readable() {
-    let mut life = TestState::new();
+    let mut run = TestState::new();
     for step in [
         (0, vote_command("zoë", -2, None)),
         (10, vote_command("b", 5, Some("k1"))),
         (10, vote_command("b", 2, None)),
         (10, vote_command("b", Score::MAX.get(), Some("k2"))),
     ] {
-        life.apply(&step);
+        run.apply(&step);
     }
     let restored = Leaderboard::from_snapshot(&snapshot_of_version_1()).unwrap();
-    assert_eq!(restored.digest(), life.leaderboard.digest());
-    assert_eq!(restored.to_snapshot(), life.leaderboard.to_snapshot());
+    assert_eq!(restored.digest(), run.leaderboard.digest());
+    assert_eq!(restored.to_snapshot(), run.leaderboard.to_snapshot());
 }
 
 /// Written by the release without a time of the boards, after a clock that was 40 days ahead had
@@ -364,22 +364,22 @@ fn clock_rewind_reopens_season_from_legacy_snapshot() {
     let (ended, open) = ("2026-12-23".to_owned(), "2027-02-01".to_owned());
     assert_eq!(days(&leaderboard), [(open, true, 2), (ended.clone(), false, 1)]);
     let log = NOW.0 + 40 * 86_400_000;
-    let mut life = TestState { leaderboard, index: 100, now: log };
-    life.apply(&(
+    let mut run = TestState { leaderboard, index: 100, now: log };
+    run.apply(&(
         0,
         Command::from(Action::SetTime { now: NOW, back: true }).encode(Version::NEWEST),
     ));
-    assert_eq!(days(&life.leaderboard), [(ended, true, 3)]);
-    assert_eq!(life.leaderboard.ahead_of(NOW), Duration::ZERO);
-    let again = Leaderboard::from_snapshot(&life.leaderboard.to_snapshot()).unwrap();
+    assert_eq!(days(&run.leaderboard), [(ended, true, 3)]);
+    assert_eq!(run.leaderboard.ahead_of(NOW), Duration::ZERO);
+    let again = Leaderboard::from_snapshot(&run.leaderboard.to_snapshot()).unwrap();
     assert_eq!(
         (again.board_time(), again.digest()),
-        (life.leaderboard.board_time(), life.leaderboard.digest())
+        (run.leaderboard.board_time(), run.leaderboard.digest())
     );
     // The day ends at midnight, though the time of the log stands still.
-    let midnight = life.leaderboard.next_turn().unwrap();
-    assert_eq!(life.leaderboard.due_action(NOW), None);
-    let due = life.leaderboard.due_action(midnight).unwrap();
-    life.apply(&(0, Command::from(due).encode(Version::NEWEST)));
-    assert_eq!(days(&life.leaderboard)[0], ("2026-12-24".to_owned(), true, 0));
+    let midnight = run.leaderboard.next_turn().unwrap();
+    assert_eq!(run.leaderboard.due_action(NOW), None);
+    let due = run.leaderboard.due_action(midnight).unwrap();
+    run.apply(&(0, Command::from(due).encode(Version::NEWEST)));
+    assert_eq!(days(&run.leaderboard)[0], ("2026-12-24".to_owned(), true, 0));
 }

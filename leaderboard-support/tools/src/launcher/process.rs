@@ -33,7 +33,7 @@ pub(crate) struct Process {
 
 impl Process {
     /// Starts this program again with these arguments. The second value is the
-    /// child's life, which has to be awaited for signals to be sent.
+    /// child's exit, which has to be awaited for signals to be sent.
     ///
     /// The child holds the other end of a pipe as its standard input and stops when it closes:
     /// when this process ends, however it ends, no child stays behind. It is in a process group of

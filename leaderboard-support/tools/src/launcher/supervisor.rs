@@ -100,7 +100,7 @@ struct Launcher<'a> {
     exe: PathBuf,
     running: BTreeMap<Member, Process>,
     /// The futures that wait for the end of each process.
-    lives: JoinSet<(Member, io::Result<ExitStatus>)>,
+    exits: JoinSet<(Member, io::Result<ExitStatus>)>,
     client: Client,
     /// Status requests that are under way, at most one for each node.
     questions: JoinSet<(u16, u32, Option<ClusterView>)>,
@@ -123,7 +123,7 @@ impl<'a> Launcher<'a> {
             screen: Screen::new(),
             exe,
             running: BTreeMap::new(),
-            lives: JoinSet::new(),
+            exits: JoinSet::new(),
             client: client.clone(),
             questions: JoinSet::new(),
             asked: BTreeSet::new(),
@@ -149,7 +149,7 @@ impl<'a> Launcher<'a> {
     fn start(&mut self, member: Member) -> Result<u32, String> {
         let log = self.plan.log_path(member);
         let key = self.plan.api_key().filter(|_| member == Member::Backup).map(ApiKey::reveal);
-        let (process, life) =
+        let (process, exit) =
             Process::start(&self.exe, &self.plan.process_arguments(member), key, &log)
                 .map_err(|error| format!("cannot start {member}: {error}"))?;
         let pid = process.pid;
@@ -157,7 +157,7 @@ impl<'a> Launcher<'a> {
             relays.set_pid(id, pid);
         }
         self.running.insert(member, process);
-        self.lives.spawn(async move { (member, life.await) });
+        self.exits.spawn(async move { (member, exit.await) });
         Ok(pid)
     }
 
@@ -204,7 +204,7 @@ impl<'a> Launcher<'a> {
         loop {
             tokio::select! {
                 () = stop_requests.next() => return Ok(()),
-                Some(Ok((member, status))) = self.lives.join_next() => {
+                Some(Ok((member, status))) = self.exits.join_next() => {
                     self.on_process_exit(member, &status);
                     if self.plan.node_ids().all(|id| self.failed.contains(&id)) {
                         return Err(failure("no node is left running; see the logs".to_owned()));
@@ -358,7 +358,7 @@ impl<'a> Launcher<'a> {
     /// Waits until none of these processes runs.
     async fn wait_for_exit(&mut self, members: &[Member]) {
         while members.iter().any(|member| self.running.contains_key(member)) {
-            let Some(ended) = self.lives.join_next().await else { return };
+            let Some(ended) = self.exits.join_next().await else { return };
             let Ok((member, status)) = ended else { continue };
             self.running.remove(&member);
             if !status.as_ref().is_ok_and(ExitStatus::success) {
