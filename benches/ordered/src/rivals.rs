@@ -79,7 +79,7 @@ pub struct Board<O> {
 
 impl<O: Order> Side for Board<O> {
     type Update = (Name, i64);
-    type Question = Name;
+    type Query = Name;
 
     fn new() -> Self {
         Self { changes: 0, places: HashMap::new(), order: O::new() }
@@ -89,7 +89,7 @@ impl<O: Order> Side for Board<O> {
         (name, by)
     }
 
-    fn question(name: Name) -> Name {
+    fn query(name: Name) -> Name {
         name
     }
 

@@ -10,18 +10,18 @@ pub trait Side {
     /// An update, which is prepared before the measurement.
     type Update;
     /// A query for a player, also prepared.
-    type Question;
+    type Query;
 
     fn new() -> Self;
     fn update(name: Name, by: i64) -> Self::Update;
-    fn question(name: Name) -> Self::Question;
+    fn query(name: Name) -> Self::Query;
     /// Adds to the scores of these players, one after the other.
     fn add(&mut self, updates: &[Self::Update]);
     /// The rank of a player.
-    fn rank(&mut self, question: &Self::Question) -> u64;
+    fn rank(&mut self, query: &Self::Query) -> u64;
     /// The ranks of many players.
-    fn ranks(&mut self, questions: &[Self::Question]) -> u64 {
-        questions.iter().map(|question| self.rank(question)).fold(0, u64::wrapping_add)
+    fn ranks(&mut self, queries: &[Self::Query]) -> u64 {
+        queries.iter().map(|query| self.rank(query)).fold(0, u64::wrapping_add)
     }
     /// Reads the first hundred players.
     fn top(&mut self) -> u64;
@@ -82,14 +82,14 @@ pub fn figures<S: Side>(players: u64) -> Vec<Figure> {
     }
     tell("bytes per player after that", (resident(board.process()) - before) / players as f64);
     let count = if S::RANKS { QUESTIONS } else { 20 };
-    let questions: Vec<_> =
-        (0..count).map(|_| S::question(name(random.below(players as i64) as u64))).collect();
+    let queries: Vec<_> =
+        (0..count).map(|_| S::query(name(random.below(players as i64) as u64))).collect();
     let begin = processor_nanos(board.process());
-    black_box(board.ranks(&questions));
+    black_box(board.ranks(&queries));
     let processor = processor_nanos(board.process()) - begin;
     tell("rank: µs", processor / count as f64 / 1e3);
-    let some = questions.iter().take(100_000);
-    let mut times: Vec<_> = some.map(|question| time(|| board.rank(question))).collect();
+    let some = queries.iter().take(100_000);
+    let mut times: Vec<_> = some.map(|query| time(|| board.rank(query))).collect();
     times.sort_unstable();
     tell("rank, p50: µs", times[times.len() / 2].as_secs_f64() * 1e6);
     tell("rank, p99: µs", times[times.len() * 99 / 100].as_secs_f64() * 1e6);

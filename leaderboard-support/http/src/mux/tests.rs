@@ -135,8 +135,8 @@ async fn large_messages_over_tls_are_flushed() {
         .expect("it supports multiplexing");
     let body = vec![b'x'; 300_000];
     for _ in 0..20 {
-        let questions = [&body[..], b"short", &body].map(|body| send_request(&mux, "/", body));
-        let [first, short, last] = questions;
+        let requests = [&body[..], b"short", &body].map(|body| send_request(&mux, "/", body));
+        let [first, short, last] = requests;
         let (first, short, last) = tokio::join!(first, short, last);
         assert_eq!([first, short, last].map(|it| it.unwrap().body().len()), [300_000, 5, 300_000]);
     }

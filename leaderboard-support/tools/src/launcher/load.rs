@@ -188,12 +188,12 @@ async fn write_scores(work: &Arc<Workload>) {
 /// Compares the board with the acknowledged scores, until all of them were found there.
 async fn verify_scores(work: &Workload) {
     let names: Vec<String> = (0..PLAYERS).map(player_name).collect();
-    let question = json!({ "players": names });
+    let body = json!({ "players": names });
     let mut is_on = work.is_on.subscribe();
     loop {
         let has_ended = work.lock_error_message().is_some();
         let before = work.lock_tally().snapshot_before_read();
-        let answer = work.request(&Method::POST, "/players:batchGet", &question, None).await;
+        let answer = work.request(&Method::POST, "/players:batchGet", &body, None).await;
         let board = match answer {
             Ok(body) => parse_response::<Board>(&body).ok(),
             // The board existed before, so all its scores are lost.

@@ -103,7 +103,7 @@ struct Launcher<'a> {
     exits: JoinSet<(Member, io::Result<ExitStatus>)>,
     client: Client,
     /// Status requests that are under way, at most one for each node.
-    questions: JoinSet<(u16, u32, Option<ClusterView>)>,
+    view_requests: JoinSet<(u16, u32, Option<ClusterView>)>,
     asked: BTreeSet<u16>,
     observer: Observer,
     /// Nodes that ended on their own, not by a signal.
@@ -125,7 +125,7 @@ impl<'a> Launcher<'a> {
             running: BTreeMap::new(),
             exits: JoinSet::new(),
             client: client.clone(),
-            questions: JoinSet::new(),
+            view_requests: JoinSet::new(),
             asked: BTreeSet::new(),
             observer: Observer::default(),
             failed: BTreeSet::new(),
@@ -210,7 +210,7 @@ impl<'a> Launcher<'a> {
                         return Err(failure("no node is left running; see the logs".to_owned()));
                     }
                 }
-                Some(Ok((node, pid, view))) = self.questions.join_next() => {
+                Some(Ok((node, pid, view))) = self.view_requests.join_next() => {
                     self.on_node_status(node, pid, view);
                 }
                 _ = ask_time.tick() => self.poll_nodes(),
@@ -235,7 +235,7 @@ impl<'a> Launcher<'a> {
             if self.asked.insert(id) {
                 let (client, node) = (self.client.clone(), self.plan.http_address(id));
                 let pid = process.pid;
-                self.questions.spawn(async move { (id, pid, fetch_view(&client, node).await) });
+                self.view_requests.spawn(async move { (id, pid, fetch_view(&client, node).await) });
             }
         }
     }
