@@ -228,7 +228,7 @@ kinds! {
         /// A cluster of one node has grown.
         GrowFromOne,
         /// The node that began alone loses its disk.
-        FounderWiped,
+        InitialMemberWiped,
         /// After a change of the members, a bare majority runs, with a member that has missed it.
         MajorityAfterChange,
         /// After a change of the members, only a minority and the retired machines run.

@@ -52,14 +52,14 @@ impl Operator {
     ) -> Result<(), Violation> {
         let site = &self.site;
         let members = cluster.members.borrow().clone();
-        if let [founder] = &members[..] {
+        if let [initial_member] = &members[..] {
             self.pause(100..=3000).await;
             self.provision_and_add_node(cluster, None).await;
             self.provision_and_add_node(cluster, None).await;
             site.count_event(Kind::GrowFromOne);
             self.pause(200..=8000).await;
-            if !site.one_in(3) && self.try_procedure(Kind::Wipe, cluster, founder).await? {
-                site.count_event(Kind::FounderWiped);
+            if !site.one_in(3) && self.try_procedure(Kind::Wipe, cluster, initial_member).await? {
+                site.count_event(Kind::InitialMemberWiped);
             }
         }
         loop {

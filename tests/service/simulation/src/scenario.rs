@@ -176,7 +176,7 @@ async fn launch(site: &RunContext, cluster: &Rc<Cluster>) -> Result<(), Violatio
     }
     cluster.start_clients();
     if cluster.directly_queryable_members().len() == cluster.nodes().len() {
-        // Until then, a founder that loses its disk or its place is no member to replace.
+        // Until then, an initial member that loses its disk or its place is no member to replace.
         check_status(site, &cluster.nodes()).await?;
     }
     Ok(())
