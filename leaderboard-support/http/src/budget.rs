@@ -12,5 +12,5 @@ mod tests;
 
 pub use answers::{AnswerBudget, AnswerKind};
 pub use bodies::{BodyBudget, BodyLease, NoRoomForBody};
-pub use pool::Pool;
+pub use pool::BytePool;
 pub(crate) use pool::{Lease, Progress, Recipient};

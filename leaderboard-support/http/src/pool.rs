@@ -15,7 +15,7 @@ type HttpClient = Client<Connector, Full<Bytes>>;
 
 /// Sends requests; a clone shares the connections.
 #[derive(Clone, Debug)]
-pub struct Pool(Arc<PoolKind>);
+pub struct PooledClient(Arc<PoolKind>);
 
 #[derive(Debug)]
 enum PoolKind {
@@ -29,7 +29,7 @@ enum PoolKind {
     },
 }
 
-impl Pool {
+impl PooledClient {
     pub fn new(connector: Connector, configure: impl FnOnce(&mut Builder) -> &mut Builder) -> Self {
         let mut builder = Client::builder(TokioExecutor::new());
         configure(builder.pool_timer(TokioTimer::new()));

@@ -39,7 +39,7 @@ type Sender = http1::SendRequest<Full<Bytes>>;
 type Idle = Mutex<VecDeque<(Instant, Sender)>>;
 
 #[derive(Debug)]
-pub(crate) struct Pool {
+pub(crate) struct ConnectionPool {
     dialer: Arc<Dialer>,
     idle: Mutex<Arc<Idle>>,
 }
@@ -65,7 +65,7 @@ pub(crate) enum SendError {
     Foreign(#[from] Stranger),
 }
 
-impl Pool {
+impl ConnectionPool {
     pub(crate) fn new(dialer: Arc<Dialer>) -> Self {
         Self { dialer, idle: Mutex::default() }
     }

@@ -1,6 +1,6 @@
 //! The bound on answers: each that is not small counts until its client has it.
 //!
-//! Long answers to reads, short ones, answers to writes and fixed files each have a [`Pool`], so that
+//! Long answers to reads, short ones, answers to writes and fixed files each have a [`BytePool`], so that
 //! no kind takes the room of another. A read is refused when its answer is known, and a write only
 //! before it runs.
 
@@ -11,7 +11,7 @@ use http_body::Body as _;
 use raft_env::sim;
 
 use super::held_body::{HeldBody, small_bytes_max};
-use super::pool::Pool;
+use super::pool::BytePool;
 use crate::body::Body;
 use crate::routes::Path;
 
@@ -44,10 +44,10 @@ impl AnswerKind {
 
 #[derive(Clone, Debug)]
 pub struct AnswerBudget {
-    long: Arc<Pool>,
-    short: Arc<Pool>,
-    writes: Arc<Pool>,
-    files: Arc<Pool>,
+    long: Arc<BytePool>,
+    short: Arc<BytePool>,
+    writes: Arc<BytePool>,
+    files: Arc<BytePool>,
 }
 
 /// The smallest budget.
@@ -79,7 +79,7 @@ impl AnswerBudget {
     }
 
     /// The pool for which a read of many rows waits before it is rendered.
-    pub fn long_answers(&self) -> &Pool {
+    pub fn long_answers(&self) -> &BytePool {
         &self.long
     }
 
@@ -94,7 +94,7 @@ impl AnswerBudget {
     }
 
     /// `None` for a small answer, which is part of the memory of its connection.
-    pub(crate) fn pool_for(&self, bytes: usize, kind: AnswerKind) -> Option<&Arc<Pool>> {
+    pub(crate) fn pool_for(&self, bytes: usize, kind: AnswerKind) -> Option<&Arc<BytePool>> {
         match kind {
             _ if !self.counts(bytes) => None,
             AnswerKind::Write => Some(&self.writes),

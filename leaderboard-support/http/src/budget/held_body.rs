@@ -13,7 +13,7 @@ use http_body::{Body as _, Frame, SizeHint};
 use raft_env::sim;
 use raft_env::sync::lock;
 
-use super::pool::{Lease, Pool, Progress, Recipient};
+use super::pool::{BytePool, Lease, Progress, Recipient};
 use crate::body::Body;
 
 /// The size of a piece, and so of an answer that does not count.
@@ -29,7 +29,7 @@ struct CutOff;
 
 pub(super) struct HeldBody {
     reader: Arc<Reader>,
-    pool: Arc<Pool>,
+    pool: Arc<BytePool>,
     /// The bytes that are still to come; `None` for an event stream.
     remaining: Option<u64>,
 }
@@ -64,19 +64,19 @@ impl Recipient for Reader {
 
 impl HeldBody {
     /// A body of a known length, which counts as so many `bytes` until it is dropped.
-    pub(super) fn whole(source: Body, pool: &Arc<Pool>, bytes: usize) -> Self {
+    pub(super) fn whole(source: Body, pool: &Arc<BytePool>, bytes: usize) -> Self {
         pool.make_room();
         let remaining = source.size_hint().exact();
         Self { reader: Reader::new(source, Some((pool, bytes))), pool: Arc::clone(pool), remaining }
     }
 
-    pub(super) fn by_message(source: Body, pool: &Arc<Pool>) -> Self {
+    pub(super) fn by_message(source: Body, pool: &Arc<BytePool>) -> Self {
         Self { reader: Reader::new(source, None), pool: Arc::clone(pool), remaining: None }
     }
 }
 
 impl Reader {
-    fn new(source: Body, share: Option<(&Arc<Pool>, usize)>) -> Arc<Self> {
+    fn new(source: Body, share: Option<(&Arc<BytePool>, usize)>) -> Arc<Self> {
         Arc::new_cyclic(|reader: &Weak<Self>| {
             let lease = share.map(|(pool, bytes)| pool.lease(bytes, reader.clone()));
             let unsent = Unsent { bytes: Bytes::new(), source, lease, waiter: None };

@@ -47,7 +47,7 @@ impl Progress {
 }
 
 #[derive(Debug, Default)]
-pub struct Pool {
+pub struct BytePool {
     leases: Mutex<Leases>,
     has_room_again: Notify,
 }
@@ -71,11 +71,11 @@ struct Entry {
 /// Bytes that count until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Lease {
-    pool: Arc<Pool>,
+    pool: Arc<BytePool>,
     number: u64,
 }
 
-impl Pool {
+impl BytePool {
     pub(super) fn resize(&self, bytes_max: usize) {
         lock(&self.leases).bytes_max = bytes_max;
     }
