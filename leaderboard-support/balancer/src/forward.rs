@@ -1,13 +1,13 @@
 //! Forwarding of a request: tries nodes until one answers, or the [policy](crate::forward::retry), the
 //! deadline or the budget ends that.
 
-pub(crate) mod admission;
 mod attempt;
 pub(crate) mod budget;
 mod coalesce;
 mod connect;
 mod failover;
 mod failures;
+pub(crate) mod lane_limits;
 mod poison;
 pub(crate) mod reply;
 mod retry;
@@ -27,12 +27,12 @@ use leaderboard_app_http::weight::AnswerSizes;
 use raft_env::sim;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::admission::Admission;
 use self::attempt::{AttemptResult, is_final_for_all_attempts};
 use self::budget::RetryBudgets;
 use self::coalesce::{Coalescer, Flight, Turn};
 use self::failover::Failover;
 use self::failures::{Failures, Limit};
+use self::lane_limits::LaneLimits;
 use self::reply::ReplyBody;
 use self::retry::{Cause, Event, RetryState, Step};
 use crate::config::{BalancerConfig, TRY_TIMEOUT, WritesTo};
@@ -99,7 +99,7 @@ pub(crate) struct Forwarder {
     /// The try timeout is set, so no attempt gets more time.
     is_try_timeout_exact: bool,
     writes: WritesTo,
-    admission: Admission,
+    lane_limits: LaneLimits,
     answers: AnswerBudget,
     sizes: AnswerSizes,
     retries: RetryCounters,
@@ -120,7 +120,7 @@ impl Forwarder {
             try_timeout: config.try_timeout.unwrap_or(TRY_TIMEOUT).min(config.request_timeout / 2),
             is_try_timeout_exact: config.try_timeout.is_some(),
             writes: config.writes,
-            admission: Admission::new(config.connections_max as usize),
+            lane_limits: LaneLimits::new(config.connections_max as usize),
             answers,
             sizes: AnswerSizes::default(),
             retries: RetryCounters::default(),
@@ -143,8 +143,8 @@ impl Forwarder {
         &self.nodes
     }
 
-    pub(crate) fn admission(&self) -> &Admission {
-        &self.admission
+    pub(crate) fn lane_limits(&self) -> &LaneLimits {
+        &self.lane_limits
     }
 
     pub(crate) fn answers(&self) -> &AnswerBudget {
@@ -162,7 +162,7 @@ impl Forwarder {
     /// Returns a node's answer, or a problem if there is none.
     pub(crate) async fn forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         self.budgets.for_request(request.is_write()).record_request(request.arrived);
-        let _request = self.admission.track_request();
+        let _request = self.lane_limits.track_request();
         let turn = match request.coalescing_key(|| self.nodes.allow_coalescing()) {
             Some(key) => self.coalescer.wait_for_turn(key, request.deadline).await,
             None => Turn::Alone,
@@ -217,9 +217,9 @@ impl Forwarder {
     async fn admit_and_forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         let lane = request.lane(self.nodes.index());
         let weight = request.cost.expected_weight(&self.sizes);
-        let places = self.admission.enter(lane, weight, request.arrived, request.deadline);
+        let places = self.lane_limits.enter(lane, weight, request.arrived, request.deadline);
         let Some(_places) = places.await else {
-            return self.admission.drop_request(lane).response().map(ReplyBody::from);
+            return self.lane_limits.drop_request(lane).response().map(ReplyBody::from);
         };
         // Before the first attempt, because the answer to a write that has run is never refused.
         if request.is_write() && weight > 1 && !self.answers.admits_heavy_write() {
@@ -294,7 +294,7 @@ impl Forwarder {
             }
         };
         if failures.lacked_only_a_place() && !state.is_in_doubt() {
-            return self.admission.drop_request(lane).response().map(ReplyBody::from);
+            return self.lane_limits.drop_request(lane).response().map(ReplyBody::from);
         }
         failures.into_response(request, state, limit)
     }

@@ -27,8 +27,8 @@ use tokio::time::Instant;
 use crate::config::BalancerConfig;
 use crate::counters::Counters;
 use crate::forward::Forwarder;
-use crate::forward::admission::LaneSnapshot;
 use crate::forward::budget::{BudgetSnapshot, WINDOW};
+use crate::forward::lane_limits::LaneSnapshot;
 use crate::nodes::cluster;
 use crate::nodes::health::circuit_breaker::Availability;
 use crate::nodes::view::fetch_cluster_view;
@@ -302,8 +302,8 @@ impl StatusHandler {
             connections: self.counters.connections.load(Ordering::Relaxed),
             in_flight: self.counters.in_flight.load(Ordering::Relaxed),
             requests: self.counters.requests.load(Ordering::Relaxed),
-            requests_max: forwarder.admission().requests_max,
-            lanes: forwarder.admission().status_report(),
+            requests_max: forwarder.lane_limits().requests_max,
+            lanes: forwarder.lane_limits().status_report(),
             retries: RetryCounts {
                 unreachable: retries.unreachable.load(Ordering::Relaxed),
                 broken: retries.broken.load(Ordering::Relaxed),

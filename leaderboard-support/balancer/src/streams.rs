@@ -89,7 +89,7 @@ struct Running {
 
 impl Streams {
     pub(crate) fn new(forwarder: Arc<Forwarder>) -> Arc<Self> {
-        let viewers = forwarder.admission().viewers_max;
+        let viewers = forwarder.lane_limits().viewers_max;
         Arc::new(Self {
             forwarder,
             upstreams: Arc::new(Semaphore::new(viewers.min(UPSTREAMS))),
@@ -105,7 +105,7 @@ impl Streams {
         let detail =
             "this balancer has as many viewers as its --connections-max allows; try again later";
         self.forwarder
-            .admission()
+            .lane_limits()
             .try_admit_viewer()
             .ok_or_else(|| Problem::new(Code::Overloaded, detail))
     }

@@ -33,7 +33,7 @@ pub(crate) fn render(
     }
     counter!("balancer_requests_total").absolute(now(&counters.requests));
     counter!("balancer_requests_failed_total").absolute(now(&counters.failed));
-    for (kind, lane) in forwarder.admission().status_report() {
+    for (kind, lane) in forwarder.lane_limits().status_report() {
         gauge!("balancer_requests_in_progress", "kind" => kind).set(lane.in_progress as f64);
         gauge!("balancer_requests_waiting", "kind" => kind).set(lane.waiting as f64);
         counter!("balancer_requests_dropped_total", "kind" => kind).absolute(lane.dropped);

@@ -33,7 +33,7 @@ const LIGHT_SHARE: usize = 4;
 const HEAVIEST_SHARE: usize = 8;
 
 #[derive(Debug)]
-pub(crate) struct Admission {
+pub(crate) struct LaneLimits {
     queues: [Queue; Lane::ALL.len()],
     /// Requests in all lanes, and reads that wait to share the answer to one of them.
     requests: AtomicUsize,
@@ -68,7 +68,7 @@ pub(crate) struct LaneSnapshot {
     pub(crate) dropped: u64,
 }
 
-impl Admission {
+impl LaneLimits {
     pub(crate) fn new(connections_max: usize) -> Self {
         let queues = Lane::ALL.map(|lane| Queue {
             places: lane.places(),
@@ -187,26 +187,26 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(10);
 
-    async fn enter(admission: &Admission, lane: Lane) -> Option<Places<'_>> {
-        enter_with(admission, lane, 1).await
+    async fn enter(lane_limits: &LaneLimits, lane: Lane) -> Option<Places<'_>> {
+        enter_with(lane_limits, lane, 1).await
     }
 
-    async fn enter_with(admission: &Admission, lane: Lane, weight: usize) -> Option<Places<'_>> {
-        let _request = admission.track_request();
-        admission.enter(lane, weight, Instant::now(), Instant::now() + TIMEOUT).await
+    async fn enter_with(lane_limits: &LaneLimits, lane: Lane, weight: usize) -> Option<Places<'_>> {
+        let _request = lane_limits.track_request();
+        lane_limits.enter(lane, weight, Instant::now(), Instant::now() + TIMEOUT).await
     }
 
-    async fn fill(admission: &Admission, lane: Lane) -> Vec<Option<Places<'_>>> {
-        join_all((0..lane.places()).map(|_| enter(admission, lane))).await
+    async fn fill(lane_limits: &LaneLimits, lane: Lane) -> Vec<Option<Places<'_>>> {
+        join_all((0..lane.places()).map(|_| enter(lane_limits, lane))).await
     }
 
     #[tokio::test(start_paused = true)]
     async fn full_lane_drops_after_half_of_the_time_and_blocks_no_other() {
-        let admission = Admission::new(60_000);
+        let lane_limits = LaneLimits::new(60_000);
         for full in Lane::ALL {
-            let (_places, begun) = (fill(&admission, full).await, Instant::now());
+            let (_places, begun) = (fill(&lane_limits, full).await, Instant::now());
             for lane in Lane::ALL {
-                assert_eq!(enter(&admission, lane).await.is_some(), lane != full);
+                assert_eq!(enter(&lane_limits, lane).await.is_some(), lane != full);
             }
             assert_eq!(begun.elapsed(), TIMEOUT / 2);
         }
@@ -214,12 +214,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn heaviest_request_gets_its_turn_among_light_ones_in_every_lane() {
-        let admission = Admission::new(60_000);
+        let lane_limits = LaneLimits::new(60_000);
         for lane in Lane::ALL {
-            let light = fill(&admission, lane).await;
-            let mut heavy = Box::pin(enter_with(&admission, lane, usize::MAX));
+            let light = fill(&lane_limits, lane).await;
+            let mut heavy = Box::pin(enter_with(&lane_limits, lane, usize::MAX));
             assert!(heavy.as_mut().now_or_never().is_none());
-            let mut later = Vec::from_iter(light.iter().map(|_| Box::pin(enter(&admission, lane))));
+            let mut later =
+                Vec::from_iter(light.iter().map(|_| Box::pin(enter(&lane_limits, lane))));
             later.retain_mut(|request| request.now_or_never().is_none());
             drop(light);
             assert!(tokio::task::unconstrained(heavy).now_or_never().unwrap().is_some());
@@ -228,16 +229,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn queue_leaves_connections_to_other_lanes_and_drains() {
-        let admission = Admission::new(32);
-        let places = fill(&admission, Lane::Operation).await;
-        let in_progress: Vec<_> = places.iter().map(|_| admission.track_request()).collect();
-        let viewers = [(); 5].map(|()| admission.try_admit_viewer().unwrap());
+        let lane_limits = LaneLimits::new(32);
+        let places = fill(&lane_limits, Lane::Operation).await;
+        let in_progress: Vec<_> = places.iter().map(|_| lane_limits.track_request()).collect();
+        let viewers = [(); 5].map(|()| lane_limits.try_admit_viewer().unwrap());
         let mut queue: Vec<_> =
-            (0..20).map(|_| Box::pin(enter(&admission, Lane::Operation))).collect();
+            (0..20).map(|_| Box::pin(enter(&lane_limits, Lane::Operation))).collect();
         queue.retain_mut(|request| request.now_or_never().is_none());
         assert_eq!(in_progress.len() + viewers.len() + queue.len(), 28);
-        assert!(enter(&admission, Lane::Stale).await.is_some());
+        assert!(enter(&lane_limits, Lane::Stale).await.is_some());
         drop((places, queue));
-        assert!(admission.status_report().values().all(|it| it.in_progress + it.waiting == 0));
+        assert!(lane_limits.status_report().values().all(|it| it.in_progress + it.waiting == 0));
     }
 }
