@@ -23,10 +23,10 @@ mod busy_time;
 mod handler;
 mod http1;
 mod http2;
-mod intake;
+mod request_gate;
 use backlog::Backlog;
 pub use handler::{Handler, Limits};
-use intake::{ACCEPT_BATCH, Intake};
+use request_gate::{ACCEPT_BATCH, RequestGate};
 
 /// The pause after a failed accept (no free file descriptors, say), instead of a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -47,9 +47,9 @@ pub async fn serve<H: Handler>(
     let mut connections = JoinSet::new();
     let requests = Arc::new(Semaphore::new(limits.connections_max.min(Semaphore::MAX_PERMITS)));
     // Dropping the set ends the task, which the drain needs too.
-    let (intake, mut refills) = (Intake::new(), JoinSet::new());
-    refills.spawn(Arc::clone(&intake).run());
-    let server = Server { guard, limits, requests, intake, stopping: stop.subscribe() };
+    let (gate, mut refills) = (RequestGate::new(), JoinSet::new());
+    refills.spawn(Arc::clone(&gate).run());
+    let server = Server { guard, limits, requests, gate, stopping: stop.subscribe() };
     tokio::select! {
         () = server.accept_loop(&listener, &handler, &mut connections) => {}
         () = shutdown => {}
@@ -84,7 +84,7 @@ struct Server {
     limits: Limits,
     /// For the requests of connections with HTTP/2, beyond a few for each.
     requests: Arc<Semaphore>,
-    intake: Arc<Intake>,
+    gate: Arc<RequestGate>,
     stopping: watch::Receiver<bool>,
 }
 
@@ -100,7 +100,7 @@ impl Server {
         let mut backlog = Backlog::new(listener);
         for place_in_batch in (0..ACCEPT_BATCH).cycle() {
             if place_in_batch == 0 {
-                self.intake.pause_accepting().await;
+                self.gate.pause_accepting().await;
                 limit.discard_rate().pause_accepting().await;
             }
             // Ended connections are removed before more begin, so the set stays bounded.
@@ -116,7 +116,7 @@ impl Server {
                         self.clone().serve_connection(stream, handler(client), Arc::clone(&slot));
                     // Boxed, or the task would have room for it twice.
                     let serving = Arc::clone(&slot).serve(Box::pin(serving));
-                    connections.spawn(Arc::clone(&self.intake).pace(slot, serving));
+                    connections.spawn(Arc::clone(&self.gate).pace(slot, serving));
                 }
                 Err(error) => {
                     warn!(%error, "cannot accept an HTTP connection");
@@ -142,9 +142,9 @@ impl Server {
         let Some((stream, is_http2)) = accepted else { return };
         let stream = ClientStream::new(stream, head_bytes_max, slot.exchange().clone())
             .with_write_timeout(head_timeout, Arc::clone(&slot));
-        let Self { limits, requests, intake, stopping, .. } = &mut self;
+        let Self { limits, requests, gate, stopping, .. } = &mut self;
         let ended = if is_http2 {
-            let serving = http2::serve(stream, handler, slot, *limits, requests, intake, stopping);
+            let serving = http2::serve(stream, handler, slot, *limits, requests, gate, stopping);
             Box::pin(serving).await.map_err(|error| error.to_string())
         } else {
             let serving = http1::serve(stream, &handler, &slot, *limits, stopping);

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use super::busy_body::hold_until_sent;
 use super::handler::{Handler, Limits};
-use super::intake::Intake;
+use super::request_gate::RequestGate;
 use crate::connection::exchange::expects_continue;
 use crate::connection::framing::{FramingError, HEADERS_MAX, is_valid_host};
 use crate::connection::slots::{BusyGuard, Slot};
@@ -61,7 +61,7 @@ struct Connection<H> {
     /// A few requests can always run. More need a permit that all connections share.
     own_permits: Arc<Semaphore>,
     shared_permits: Arc<Semaphore>,
-    intake: Arc<Intake>,
+    gate: Arc<RequestGate>,
     /// An answer has said `Connection: close`.
     close: Notify,
 }
@@ -72,7 +72,7 @@ pub(super) async fn serve<H: Handler>(
     slot: Arc<Slot>,
     limits: Limits,
     shared_permits: &Arc<Semaphore>,
-    intake: &Arc<Intake>,
+    gate: &Arc<RequestGate>,
     stopping: &mut watch::Receiver<bool>,
 ) -> Result<(), h2::Error> {
     let Limits { head_timeout, head_bytes_max, .. } = limits;
@@ -84,7 +84,7 @@ pub(super) async fn serve<H: Handler>(
         running: Arc::new(Semaphore::new(STREAMS_MAX as usize)),
         own_permits: Arc::new(Semaphore::new(OWN_PERMITS)),
         shared_permits: Arc::clone(shared_permits),
-        intake: Arc::clone(intake),
+        gate: Arc::clone(gate),
         close: Notify::new(),
     });
     let handshake = Builder::new()
@@ -165,7 +165,7 @@ impl<H: Handler> Connection<H> {
         tokio::select! {
             biased;
             reason = poll_fn(|cx| respond.poll_reset(cx)) => return Err(reason?.into()),
-            () = self.intake.take_turn() => {}
+            () = self.gate.take_turn() => {}
         }
         let wants_body = request.method() != Method::HEAD;
         // Boxed, so that an event stream does not keep the room.

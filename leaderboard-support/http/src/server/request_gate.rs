@@ -1,4 +1,4 @@
-//! The intake of a server: work in progress goes before new work.
+//! The request gate of a server: work in progress goes before new work.
 //!
 //! The scheduler runs tasks in the order in which they are woken. Under overload, each answer and
 //! each probe would wait behind thousands of new requests, until their callers have left. So a new
@@ -43,11 +43,11 @@ pub(super) const ACCEPT_BATCH: usize = 32;
 const ACCEPT_PAUSE_MIN: Duration = Duration::from_millis(1);
 const ACCEPT_PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// Other tasks may keep the scheduler busy for ever, and must not stop the intake.
+/// Other tasks may keep the scheduler busy for ever, and must not stop the gate.
 const YIELDS_MAX: usize = 64;
 
 #[derive(Debug)]
-pub(super) struct Intake {
+pub(super) struct RequestGate {
     queue: Mutex<Queue>,
     /// Half of the turns, so that the other half can be used while these come back.
     refill_at: usize,
@@ -68,14 +68,14 @@ struct Queue {
 
 /// A place in the queue. Dropping it leaves the queue, or spends the turn that it has got.
 struct Ticket<'a> {
-    intake: &'a Intake,
+    gate: &'a RequestGate,
     number: u64,
     turn: oneshot::Receiver<()>,
 }
 
-impl Intake {
+impl RequestGate {
     pub(super) fn new() -> Arc<Self> {
-        let turns = sim::knob("turns of the intake", TURNS, 2);
+        let turns = sim::knob("turns of the gate", TURNS, 2);
         let queue = Mutex::new(Queue {
             free: turns,
             spent: 0,
@@ -151,7 +151,7 @@ impl Intake {
         queue.arrivals += 1;
         let (number, (sender, turn)) = (queue.arrivals, oneshot::channel());
         queue.waiting.insert(number, (Instant::now(), sender));
-        Some(Ticket { intake: self, number, turn })
+        Some(Ticket { gate: self, number, turn })
     }
 
     fn spend_turn(&self, queue: &mut Queue) {
@@ -189,9 +189,9 @@ impl Queue {
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
-        let mut queue = lock(&self.intake.queue);
+        let mut queue = lock(&self.gate.queue);
         if queue.waiting.remove(&self.number).is_none() {
-            self.intake.spend_turn(&mut queue);
+            self.gate.spend_turn(&mut queue);
         }
     }
 }
