@@ -2,7 +2,9 @@
 
 use std::time::UNIX_EPOCH;
 
-use leaderboard_app_state::describe::{Summary, describe, describe_automatic_seal, is_routine};
+use leaderboard_app_state::describe::{
+    BoardSummary, describe, describe_automatic_seal, is_routine,
+};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::leaderboard::audit::{Auditor, NewSeal};
 use leaderboard_app_state::log::codec::Logged;
@@ -42,7 +44,7 @@ impl Auditor for AuditLog {
         let Ok(Logged { mut command, .. }) = Logged::decode(&entry.command) else {
             return state.apply_entry(entry);
         };
-        let before = Summary::before(state, &command.action);
+        let before = BoardSummary::before(state, &command.action);
         let response = state.apply_entry(entry);
         if let Action::RemovePlayer { board: None, player } = &mut command.action {
             *player = "somebody"; // An erasure must not write the name somewhere else.

@@ -19,7 +19,8 @@ use leaderboard_app_http::headers::{
     RAFT_LEADER, RAFT_NODE, REQUEST_ID, SHARED_STREAM,
 };
 use leaderboard_app_http::protection::{
-    Caller, Guard, PlayerToken, Requirement, Reservation, Scope, Scopes, Usage, preflight_response,
+    Caller, Guard, PlayerToken, QuotaKind, QuotaShare, Requirement, Scope, Scopes,
+    preflight_response,
 };
 use leaderboard_app_http::{request_id, routes};
 use raft_grpc::NodeId;
@@ -206,13 +207,13 @@ impl Rest {
         route: &routes::Path,
         peer: IpAddr,
         token: Option<&PlayerToken>,
-    ) -> Result<Option<Reservation>, Problem> {
+    ) -> Result<Option<QuotaShare>, Problem> {
         let is_stream = route.is_followed(request.method())
             && request.headers().get(SHARED_STREAM) != Some(&JOIN);
         let usage = if is_stream {
-            Usage::Stream
+            QuotaKind::Stream
         } else {
-            Usage::Request(request.body().size_hint().upper())
+            QuotaKind::Request(request.body().size_hint().upper())
         };
         self.guard.reserve(peer, token, usage).map_err(|why| Problem::over_quota(&why))
     }

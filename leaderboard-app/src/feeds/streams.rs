@@ -24,7 +24,7 @@ const ROWS_MIN: usize = 32_000;
 
 /// Why a ranking cannot be followed.
 #[derive(Debug)]
-pub(crate) enum Refusal {
+pub(crate) enum FollowRefusal {
     NotFound(NotFound),
     /// Other lists have as many rows as the node's memory allows.
     NoRoom,
@@ -84,17 +84,17 @@ impl Streams {
         self: &Arc<Self>,
         wanted: Subscription,
         state: &State<'_>,
-    ) -> Result<(Arc<Feed>, watch::Receiver<Arc<Step>>), Refusal> {
+    ) -> Result<(Arc<Feed>, watch::Receiver<Arc<Step>>), FollowRefusal> {
         let mut feeds = self.lock_feeds();
         // A feed that has ended will be removed in a moment.
         if let Some(feed) = feeds.get(&wanted).filter(|feed| !feed.latest_step().is_last) {
             return Ok((Arc::clone(feed), feed.subscribe()));
         }
         if self.rows.load(Relaxed) + wanted.weight() > self.rows_max.load(Relaxed) {
-            return Err(Refusal::NoRoom);
+            return Err(FollowRefusal::NoRoom);
         }
         let feed =
-            Feed::new(wanted.clone(), self.raft.clone(), state).map_err(Refusal::NotFound)?;
+            Feed::new(wanted.clone(), self.raft.clone(), state).map_err(FollowRefusal::NotFound)?;
         let feed = Arc::new(feed);
         let steps = feed.subscribe();
         self.rows.fetch_add(wanted.weight(), Relaxed);

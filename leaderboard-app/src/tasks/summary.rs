@@ -18,7 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state right after one entry.
 #[derive(Clone, Copy)]
-pub(crate) struct Summary {
+pub(crate) struct StateSummary {
     pub(crate) applied: LogPosition,
     pub(crate) digest: Digest,
     pub(crate) difference: Option<Difference>,
@@ -30,13 +30,13 @@ pub(crate) struct Summary {
 /// The newest summary that this node has made.
 pub(crate) struct SummaryCache {
     raft: RaftHandle<Leaderboard>,
-    last: watch::Sender<Summary>,
+    last: watch::Sender<StateSummary>,
 }
 
 impl SummaryCache {
     pub(crate) fn new(raft: RaftHandle<Leaderboard>) -> Self {
         let (applied, digest) = (LogPosition::ZERO, Leaderboard::default().digest());
-        let empty = Summary {
+        let empty = StateSummary {
             applied,
             digest,
             difference: None,
@@ -47,9 +47,9 @@ impl SummaryCache {
     }
 
     /// Of the current state, or else the last one.
-    pub(crate) async fn current_or_cached(&self) -> Summary {
+    pub(crate) async fn current_or_cached(&self) -> StateSummary {
         if let Ok(state) = self.raft.read_within(Consistency::Stale, READ_TIMEOUT).await {
-            self.last.send_replace(Summary {
+            self.last.send_replace(StateSummary {
                 applied: state.applied(),
                 digest: state.digest(),
                 difference: state.agreement().difference(),
@@ -60,7 +60,7 @@ impl SummaryCache {
         self.cached()
     }
 
-    pub(crate) fn cached(&self) -> Summary {
+    pub(crate) fn cached(&self) -> StateSummary {
         *self.last.borrow()
     }
 

@@ -29,12 +29,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::attempt::{AttemptResult, is_final_for_all_attempts};
 use self::budget::RetryBudgets;
-use self::coalesce::{Coalescer, Flight, Turn};
+use self::coalesce::{Coalescer, Flight, ReadStep};
 use self::failover::Failover;
-use self::failures::{Failures, Limit};
+use self::failures::{AttemptLimit, Failures};
 use self::lane_limits::LaneLimits;
 use self::reply::ReplyBody;
-use self::retry::{Cause, Event, RetryState, Step};
+use self::retry::{AttemptEnd, Cause, RetryState, RetryStep};
 use crate::config::{BalancerConfig, TRY_TIMEOUT, WritesTo};
 use crate::lane::Lane;
 use crate::nodes::Nodes;
@@ -165,14 +165,14 @@ impl Forwarder {
         let _request = self.lane_limits.track_request();
         let turn = match request.coalescing_key(|| self.nodes.allow_coalescing()) {
             Some(key) => self.coalescer.wait_for_turn(key, request.deadline).await,
-            None => Turn::Alone,
+            None => ReadStep::Alone,
         };
         let mut response = match turn {
-            Turn::Shared(response) if is_as_good_as_own(&response, request) => {
+            ReadStep::Shared(response) if is_as_good_as_own(&response, request) => {
                 sim::probe("a read shares the answer to another");
                 response.map(ReplyBody::from)
             }
-            Turn::Send(flight) if flight.is_shared() => {
+            ReadStep::Send(flight) if flight.is_shared() => {
                 // Boxed, so that the future of other requests stays small.
                 Box::pin(self.forward_and_share(request, flight)).await
             }
@@ -244,7 +244,7 @@ impl Forwarder {
         }
         let limit = loop {
             let Some(node) = next_node.take().or_else(|| round.next()) else {
-                let Some((next, pause)) = state.next_round() else { break Limit::Policy };
+                let Some((next, pause)) = state.next_round() else { break AttemptLimit::Policy };
                 sleep(pause.min(request.time_left())).await;
                 (state, round) = (next, self.nodes.attempt_order_from(None));
                 continue;
@@ -253,44 +253,46 @@ impl Forwarder {
                 continue; // It may be waiting for this balancer: see `loops`.
             }
             if last_step.is_some() && request.time_left() < RETRY_MIN {
-                break Limit::Deadline;
+                break AttemptLimit::Deadline;
             }
-            if last_step == Some(Step::NextNode { is_charged: true }) && !self.charge_retry(request)
+            if last_step == Some(RetryStep::NextNode { is_charged: true })
+                && !self.charge_retry(request)
             {
-                break Limit::Budget;
+                break AttemptLimit::Budget;
             }
             let result = self.attempt(&node, request, lane, state, &mut failures).await;
             let (next, step) = state.next_step(self.event_of(&result, &node, request));
             (state, last_step) = (next, Some(step));
             match (step, result) {
-                (Step::HandOn, AttemptResult::Answered(answer)) => return answer,
-                (Step::HandOnWithoutRenewal, AttemptResult::Answered(mut answer)) => {
+                (RetryStep::HandOn, AttemptResult::Answered(answer)) => return answer,
+                (RetryStep::HandOnWithoutRenewal, AttemptResult::Answered(mut answer)) => {
                     sim::probe("the key of a retry has expired");
                     answer.headers_mut().remove(IDEMPOTENCY_SINCE);
                     return answer;
                 }
-                (Step::RefuseCluster, AttemptResult::Misdirected(ClusterClaim::Id(id, _))) => {
+                (RetryStep::RefuseCluster, AttemptResult::Misdirected(ClusterClaim::Id(id, _))) => {
                     return wrong_cluster(id).map(ReplyBody::from);
                 }
-                (Step::SameNode, AttemptResult::Answered(answer))
+                (RetryStep::SameNode, AttemptResult::Answered(answer))
                     if request.time_left() < RETRY_MIN =>
                 {
                     return answer;
                 }
-                (Step::SameNode, _) => round = self.nodes.attempt_order_from(Some(node)),
+                (RetryStep::SameNode, _) => round = self.nodes.attempt_order_from(Some(node)),
                 (_, result) => {
-                    if let (Step::FollowLeader, AttemptResult::LeaderChanged(new)) = (step, &result)
+                    if let (RetryStep::FollowLeader, AttemptResult::LeaderChanged(new)) =
+                        (step, &result)
                     {
                         round = self.nodes.attempt_order_from(Some(Arc::clone(&new.leader)));
                     }
                     report_to_simulation(&result, request, state);
                     self.retries.record(&result);
                     failures.record(&node, result);
-                    next_node = (step == Step::Resend).then_some(node);
+                    next_node = (step == RetryStep::Resend).then_some(node);
                 }
             }
-            if step == Step::GiveUp {
-                break Limit::Policy;
+            if step == RetryStep::GiveUp {
+                break AttemptLimit::Policy;
             }
         };
         if failures.lacked_only_a_place() && !state.is_in_doubt() {
@@ -319,40 +321,45 @@ impl Forwarder {
     }
 
     /// The row of the policy for this result.
-    fn event_of(&self, result: &AttemptResult, node: &Node, request: &ClientRequest) -> Event {
+    fn event_of(&self, result: &AttemptResult, node: &Node, request: &ClientRequest) -> AttemptEnd {
         match result {
-            AttemptResult::Answered(answer) if is_expired(answer) => Event::KeyExpired,
+            AttemptResult::Answered(answer) if is_expired(answer) => AttemptEnd::KeyExpired,
             AttemptResult::Answered(answer) => {
-                Event::Answered { is_final: is_final_for_all_attempts(answer) }
+                AttemptEnd::Answered { is_final: is_final_for_all_attempts(answer) }
             }
             AttemptResult::Refused(refused) => {
                 let is_shed = refused.is_overload()
                     && request.is_write()
                     && !request.is_upload()
                     && node.id() == Some(self.nodes.last_leader());
-                Event::Refused(refused.outcome, if is_shed { Cause::Shed } else { refused.cause() })
+                AttemptEnd::Refused(
+                    refused.outcome,
+                    if is_shed { Cause::Shed } else { refused.cause() },
+                )
             }
             AttemptResult::Misdirected(ClusterClaim::Id(id, _))
                 if request.names_cluster && self.nodes.cluster_id().as_ref() == Some(id) =>
             {
-                Event::WrongCluster
+                AttemptEnd::WrongCluster
             }
             AttemptResult::Misdirected(ClusterClaim::Id(id, _))
                 if self.nodes.served_cluster().is_some_and(|it| it.is_confirmed && it.id == id) =>
             {
-                Event::OutdatedCluster
+                AttemptEnd::OutdatedCluster
             }
             AttemptResult::Misdirected(_)
             | AttemptResult::Unreachable(_)
-            | AttemptResult::NoPlace => Event::NotDelivered,
-            AttemptResult::Withdrawn(_) => Event::Withdrawn,
-            AttemptResult::Diverted { was_sent } => Event::Diverted { was_sent: *was_sent },
+            | AttemptResult::NoPlace => AttemptEnd::NotDelivered,
+            AttemptResult::Withdrawn(_) => AttemptEnd::Withdrawn,
+            AttemptResult::Diverted { was_sent } => AttemptEnd::Diverted { was_sent: *was_sent },
             AttemptResult::Broken(_)
             | AttemptResult::Abandoned(_)
             | AttemptResult::Stalled
             | AttemptResult::Overtaken
-            | AttemptResult::Unpinned => Event::NoAnswer,
-            AttemptResult::LeaderChanged(new) => Event::NewLeader(new.leader.id().unwrap_or(0)),
+            | AttemptResult::Unpinned => AttemptEnd::NoAnswer,
+            AttemptResult::LeaderChanged(new) => {
+                AttemptEnd::NewLeader(new.leader.id().unwrap_or(0))
+            }
         }
     }
 

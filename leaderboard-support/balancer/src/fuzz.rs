@@ -15,7 +15,7 @@ use leaderboard_app_http::routes;
 use leaderboard_app_http::routes::Kind;
 
 use crate::config::BalancerConfig;
-use crate::request::origin::Origin;
+use crate::request::origin::ClientOrigin;
 use crate::request::{self, ClientRequest, KeyGenerator};
 
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -37,7 +37,7 @@ pub async fn handle_request(mut request: Request<Incoming>) -> Response {
         body_bytes_max: BODY_BYTES_MAX,
         ..BalancerConfig::new(client, Vec::new())
     };
-    let origin = Origin::new(client, "http", &Proxies::default());
+    let origin = ClientOrigin::new(client, "http", &Proxies::default());
     let route = routes::find(request.uri().path());
     match request::validate_and_buffer(
         &mut request,

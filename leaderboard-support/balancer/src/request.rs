@@ -35,7 +35,7 @@ use leaderboard_app_http::weight::Cost;
 use leaderboard_app_http::{hex, routes};
 use tokio::time::{Instant, timeout_at};
 
-use self::origin::Origin;
+use self::origin::ClientOrigin;
 use self::session::{Session, parse_index};
 use crate::config::BalancerConfig;
 use crate::nodes::cluster::{NO_CLUSTER, ServedCluster};
@@ -240,7 +240,7 @@ impl ClientRequest {
 pub(crate) async fn validate_and_buffer<B>(
     request: &mut Request<B>,
     route: &routes::Path,
-    origin: &Origin,
+    origin: &ClientOrigin,
     config: &BalancerConfig,
     bodies: &Arc<BodyBudget>,
     keys: &KeyGenerator,

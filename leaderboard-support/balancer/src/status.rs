@@ -60,7 +60,7 @@ struct CachedOverview {
 /// `GET /lb/status`.
 #[derive(Serialize)]
 struct StatusDocument {
-    nodes: Vec<NodeStatus>,
+    nodes: Vec<BackendStatus>,
     #[serde(flatten)]
     balancer: BalancerStatus,
 }
@@ -124,7 +124,7 @@ struct RetryBudgetStatus {
 }
 
 #[derive(Serialize)]
-struct NodeStatus {
+struct BackendStatus {
     address: String,
     /// Whether requests are sent to it first.
     healthy: bool,
@@ -221,7 +221,7 @@ impl StatusHandler {
         let all = forwarder.nodes().all();
         let nodes = all.iter().map(|node| {
             let now = node.status_report(self.slow_start);
-            NodeStatus {
+            BackendStatus {
                 address: node.address().to_string(),
                 healthy: now.is_healthy(),
                 place: now.ejection.availability,

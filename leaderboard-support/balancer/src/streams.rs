@@ -55,12 +55,12 @@ pub(crate) struct Streams {
     forwarder: Arc<Forwarder>,
     /// For streams from nodes. When these are used up, such a stream takes the permit of a viewer.
     upstreams: Arc<Semaphore>,
-    subscriptions: Mutex<HashMap<Key, Weak<Subscription>>>,
+    subscriptions: Mutex<HashMap<StreamKey, Weak<Subscription>>>,
 }
 
 /// Viewers with equal keys share a stream.
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Key {
+struct StreamKey {
     /// With sorted parameters, and without the point of resumption.
     target: String,
     /// Whether the viewers have player tokens, which the balancer itself has checked and watches.
@@ -74,7 +74,7 @@ struct Key {
 /// One list. It lasts as long as it has viewers.
 struct Subscription {
     streams: Arc<Streams>,
-    key: Key,
+    key: StreamKey,
     /// Set when a node has admitted a viewer.
     running: OnceLock<Running>,
     _permit: OwnedSemaphorePermit,
@@ -111,7 +111,7 @@ impl Streams {
     }
 
     /// The subscription with this key, and whether it is new.
-    fn subscribe(self: &Arc<Self>, key: Key) -> Result<(Arc<Subscription>, bool), Problem> {
+    fn subscribe(self: &Arc<Self>, key: StreamKey) -> Result<(Arc<Subscription>, bool), Problem> {
         // Declared first, so that it outlives the lock: dropping a subscription takes that too.
         let known;
         let mut subscriptions = lock(&self.subscriptions);
@@ -147,7 +147,7 @@ impl Streams {
         }
         let authorization = request.headers.get(AUTHORIZATION).and_then(copy);
         let (target, resumes) = list_target(request);
-        let key = Key {
+        let key = StreamKey {
             target,
             has_token,
             // A proxy's password is no key, and may differ for each viewer.

@@ -13,4 +13,4 @@ mod tests;
 pub use answers::{AnswerBudget, AnswerKind};
 pub use bodies::{BodyBudget, BodyLease, NoRoomForBody};
 pub use pool::BytePool;
-pub(crate) use pool::{Lease, Progress, Recipient};
+pub(crate) use pool::{Lease, Recipient, RecipientProgress};

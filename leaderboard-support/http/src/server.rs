@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use super::connection::slots::{ConnectionLimit, Slot};
+use super::connection::slots::{ConnectionLimit, ConnectionSlot};
 use super::connection::stream::ClientStream;
 use super::protection::Guard;
 
@@ -24,7 +24,7 @@ mod handler;
 mod http1;
 mod http2;
 mod request_gate;
-use backlog::Backlog;
+use backlog::UnsentBytes;
 pub use handler::{Handler, Limits};
 use request_gate::{ACCEPT_BATCH, RequestGate};
 
@@ -97,7 +97,7 @@ impl Server {
         connections: &mut JoinSet<()>,
     ) {
         let limit = ConnectionLimit::new(self.limits.connections_max);
-        let mut backlog = Backlog::new(listener);
+        let mut backlog = UnsentBytes::new(listener);
         for place_in_batch in (0..ACCEPT_BATCH).cycle() {
             if place_in_batch == 0 {
                 self.gate.pause_accepting().await;
@@ -127,7 +127,12 @@ impl Server {
     }
 
     /// Serves one connection to its last request, or until it switches to another protocol.
-    async fn serve_connection<H: Handler>(mut self, stream: Stream, handler: H, slot: Arc<Slot>) {
+    async fn serve_connection<H: Handler>(
+        mut self,
+        stream: Stream,
+        handler: H,
+        slot: Arc<ConnectionSlot>,
+    ) {
         let Limits { head_timeout, head_bytes_max, .. } = self.limits;
         if let Some(socket) = stream.as_tcp() {
             // Replies are small and complete: waiting to fill a packet would only delay them.

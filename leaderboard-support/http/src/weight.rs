@@ -8,7 +8,7 @@ use percent_encoding::percent_decode;
 use crate::routes::{self, Kind, Path};
 
 mod sizes;
-pub use sizes::{ANSWER_BYTES_PER_WEIGHT, AnswerSizes, Shape};
+pub use sizes::{ANSWER_BYTES_PER_WEIGHT, AnswerSizes, ReadShape};
 
 /// A write weighs one more for so many bytes of its body: about thirty scores.
 const BYTES_PER_WEIGHT: usize = 1 << 10;
@@ -33,7 +33,7 @@ const READ_WEIGHT_MAX: usize = ROWS_MAX / ROWS_PER_WEIGHT;
 pub struct Cost {
     pub weight: usize,
     /// Only reads have one.
-    pub shape: Option<Shape>,
+    pub shape: Option<ReadShape>,
 }
 
 impl Cost {
@@ -77,14 +77,14 @@ impl Cost {
     }
 }
 
-fn shape_of_read(route: &Path, (path, query): (&str, Option<&str>), rows: usize) -> Shape {
+fn shape_of_read(route: &Path, (path, query): (&str, Option<&str>), rows: usize) -> ReadShape {
     let below = path.strip_prefix("/v1/boards/").unwrap_or_default();
     let board = below.split_once('/').map_or(below, |(board, _)| board);
     let season = query_value(query, "season").unwrap_or_default();
     // A few ranks have many rows only where many players share them.
     let has_few_ranks = rows <= FEW_RANKS && route.pattern == routes::RANKS.pattern;
     let from = has_few_ranks.then(|| query_value(query, "from")).flatten().unwrap_or_default();
-    Shape::new(route.number, rows, [board, &season, &from])
+    ReadShape::new(route.number, rows, [board, &season, &from])
 }
 
 /// The size of a followed list, in rows without metadata.

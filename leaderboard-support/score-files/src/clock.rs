@@ -2,7 +2,7 @@
 
 /// The parts of such a time, as digits.
 #[derive(Clone, Copy)]
-pub(crate) struct Clock<'a> {
+pub(crate) struct ClockTime<'a> {
     hours: Option<&'a str>,
     pub first: &'a str,
     pub second: &'a str,
@@ -12,7 +12,7 @@ pub(crate) struct Clock<'a> {
     pub is_ambiguous: bool,
 }
 
-impl<'a> Clock<'a> {
+impl<'a> ClockTime<'a> {
     pub(crate) fn parse(text: &'a str) -> Option<Self> {
         if text.len() > 20 || !text.starts_with(|c: char| c.is_ascii_digit()) {
             return None;

@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use super::options::Options;
-use super::record::{Cell, Kind, LOOK_AT, Record};
+use super::record::{Cell, CellKind, LOOK_AT, Record};
 use super::text::{ITEM_BYTES_MAX, TextReader, decode_utf8};
 use super::{Format, RowError, fatal_error};
 
@@ -107,7 +107,7 @@ pub(crate) fn next_record<R: Read>(
                     true => cell + after.trim_end(),
                     false => trim_bare(&cell).to_owned(),
                 };
-                let kind = if is_quoted { Kind::Quoted } else { Kind::Text };
+                let kind = if is_quoted { CellKind::Quoted } else { CellKind::Text };
                 cells.push(Cell { text: cell, kind, is_aggregate: false });
                 (is_quoted, may_open) = (false, true);
                 if end == Some(b'\r') && text.peek()? == Some(b'\n') {

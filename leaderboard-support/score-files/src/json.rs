@@ -17,8 +17,10 @@ use super::{BadRow, Cells, Format, RowError, fatal_error, quoted};
 
 mod cursor;
 mod places;
-use cursor::{Cursor, OUTSIDE, Step, has_several_documents, peek_value, skip_comments, take_value};
-use places::{Places, note};
+use cursor::{
+    JsonCursor, OUTSIDE, Step, has_several_documents, peek_value, skip_comments, take_value,
+};
+use places::{JsonPlaces, note};
 
 /// How many names a column such as `user.profile.name` can have.
 const PARTS_MAX: usize = 4;
@@ -27,7 +29,7 @@ const PARTS_MAX: usize = 4;
 const COLUMNS_MAX: usize = 64;
 
 pub(crate) struct Json {
-    cursor: Cursor,
+    cursor: JsonCursor,
     /// Where the rows are. `None` if each line is one, so that a broken line does no harm to the others.
     path: Option<String>,
     chosen: ColumnSelection,
@@ -132,7 +134,7 @@ impl Json {
         text: &mut TextReader<R>,
         options: &Options,
     ) -> Result<Self, RowError> {
-        let (cursor, chosen) = (Cursor::default(), ColumnSelection::from_options(options));
+        let (cursor, chosen) = (JsonCursor::default(), ColumnSelection::from_options(options));
         let mut json = Self { cursor, path: None, chosen, columns: None, unknown: None };
         let first =
             skip_comments(text.buffered()).split(|byte| matches!(byte, b'\r' | b'\n')).next();
@@ -189,8 +191,8 @@ impl Json {
         options: &Options,
         has_several: bool,
     ) -> Result<String, RowError> {
-        let (mut cursor, mut documents) = (Cursor::default(), 0_u64);
-        let mut places = Places::default();
+        let (mut cursor, mut documents) = (JsonCursor::default(), 0_u64);
+        let mut places = JsonPlaces::default();
         loop {
             let key = match cursor.step(text)? {
                 Step::End => break,

@@ -1,14 +1,14 @@
-//! The notation of the column of scores. One notation holds for all its cells: [`Evidence`] sees
+//! The notation of the column of scores. One notation holds for all its cells: [`ColumnShapes`] sees
 //! every cell before the first is read, and asks if the cells leave a choice.
 
 use super::Cells;
-use super::clock::Clock;
+use super::clock::ClockTime;
 use super::number::{self, DecimalMark};
 use super::options::Times;
-use super::record::Kind;
+use super::record::CellKind;
 
 mod evidence;
-pub(crate) use evidence::Evidence;
+pub(crate) use evidence::ColumnShapes;
 
 /// A time in the wrong unit is off by a factor of 60. The times of one race differ by far less.
 const TIMES_RATIO_MAX: i128 = 10;
@@ -95,11 +95,11 @@ impl Notation {
     }
 
     /// `None` if the text needs no other spelling.
-    fn usual_spelling(&self, text: &str, kind: &Kind) -> Option<String> {
-        if let Some(clock) = Clock::parse(text) {
+    fn usual_spelling(&self, text: &str, kind: &CellKind) -> Option<String> {
+        if let Some(clock) = ClockTime::parse(text) {
             let as_written = clock.with_seconds_last();
             // A real 1:02:00 is near the other times. A mistaken one is 60 times as long.
-            let is_real = |time| *kind != Kind::HoursAndMinutes && time <= self.real_time_max;
+            let is_real = |time| *kind != CellKind::HoursAndMinutes && time <= self.real_time_max;
             return Some(match self.times {
                 _ if !clock.is_ambiguous => clock.with_fraction_last(),
                 Some(Times::MinutesSecondsFraction) => clock.with_fraction_last(),
@@ -121,7 +121,7 @@ impl Notation {
             _ => false,
         };
         // A number in a sheet has lost the last zero of 18.40.
-        let padded = (is_dotted && matches!(kind, Kind::Number { .. }))
+        let padded = (is_dotted && matches!(kind, CellKind::Number { .. }))
             .then(|| text.parse::<f64>().ok().map(|it| format!("{it:.2}")))
             .flatten();
         match two_parts(padded.as_deref().unwrap_or(text), if is_dotted { '.' } else { ':' }) {

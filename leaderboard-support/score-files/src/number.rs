@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use leaderboard_app_state::rules::ScoreFormat;
 use leaderboard_app_state::types::Score;
 
-use super::clock::Clock;
+use super::clock::ClockTime;
 
 /// 1 in billionths, the unit in which scores are compared before their scale is known.
 pub(crate) const ONE: i128 = 1_000_000_000;
@@ -94,7 +94,7 @@ pub(crate) fn is_number(text: &str) -> bool {
     text.contains(char::is_numeric)
         && (parse(text, None) != Err(NotANumber)
         // 12.03.26 is more often a date.
-        || Clock::parse(text).is_some_and(|it| !(it.is_dotted && it.is_ambiguous))
+        || ClockTime::parse(text).is_some_and(|it| !(it.is_dotted && it.is_ambiguous))
         || expand_vulgar_fraction(text).is_some())
 }
 

@@ -10,7 +10,7 @@ use super::columns::Columns;
 use super::header::Header;
 use super::lines::ExtraCells;
 use super::namesakes::Namesakes;
-use super::notation::{Evidence, Notation};
+use super::notation::{ColumnShapes, Notation};
 use super::options::Options;
 use super::passed_over::PassedOver;
 use super::rivals::Rivals;
@@ -21,7 +21,7 @@ use super::{Cells, RowError, fatal_error};
 
 /// All that the reading of a row takes from other rows.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Plan {
+pub(crate) struct ReadingPlan {
     /// With the decimal mark and the scale that the file implies.
     pub options: Options,
     /// `None` if each cell is read alone.
@@ -32,7 +32,7 @@ pub(crate) struct Plan {
     pub notices: Vec<String>,
 }
 
-impl Plan {
+impl ReadingPlan {
     /// Reads the input, and returns to its beginning.
     pub(crate) fn of(
         input: &mut Input<impl Read + Seek>,
@@ -89,7 +89,7 @@ impl Plan {
 
 #[derive(Default)]
 struct Findings {
-    scores: Evidence,
+    scores: ColumnShapes,
     totals: Totals,
     namesakes: Namesakes,
     rivals: Rivals,
@@ -134,7 +134,7 @@ impl Findings {
     }
 
     /// The plan, or all questions that do not depend on the answer to another.
-    fn conclude<R>(self, rows: &Rows<R>, mut options: Options) -> Result<Plan, RowError> {
+    fn conclude<R>(self, rows: &Rows<R>, mut options: Options) -> Result<ReadingPlan, RowError> {
         let (mut questions, mut notices) = (Vec::new(), Vec::new());
         if let Some((line, player)) = &self.first_row {
             notices.extend(rows.first_row_notice(*line, player, &options));
@@ -146,7 +146,7 @@ impl Findings {
             let mut left = self.rivals.judge(columns, &options, self.namesakes.has_repeats());
             // Only once, so that a file takes a bounded number of passes.
             if !options.has_ruled_out() && rule_out(columns, &left, &mut options) {
-                return Ok(Plan { options, ..Plan::default() });
+                return Ok(ReadingPlan { options, ..ReadingPlan::default() });
             }
             for part in (0..2).filter(|part| columns.is_open[*part] || columns.is_tied[*part]) {
                 left[part] = columns.candidates(part);
@@ -173,7 +173,7 @@ impl Findings {
         match plan {
             // The next pass comes to the same questions, and perhaps to more.
             Some(plan) if questions.is_empty() || plan.notation.is_none() => {
-                Ok(Plan { notices, ..plan })
+                Ok(ReadingPlan { notices, ..plan })
             }
             _ => Err(with_notices(join_questions(questions), &notices)),
         }
@@ -185,14 +185,14 @@ impl Findings {
         rows: &Rows<R>,
         mut options: Options,
         questions: &mut Vec<RowError>,
-    ) -> Option<Plan> {
+    ) -> Option<ReadingPlan> {
         let expects_fractions = options.round
             || options.expects_times
             || options.scale.or(options.board_scale).is_some_and(|it| it.0 > 0);
         let expects_thousands = rows.is_comma_separated() && !expects_fractions;
         if let mark @ Some(_) = note(questions, self.scores.missing_mark(expects_thousands))? {
             options.decimal_mark = mark;
-            return Some(Plan { options, ..Plan::default() });
+            return Some(ReadingPlan { options, ..ReadingPlan::default() });
         }
         let columns = rows.columns();
         let is_export = columns.is_some_and(Columns::are_of_export);
@@ -207,7 +207,12 @@ impl Findings {
             let stop = read_score(row, *mark, &options).err();
             questions.extend(stop.filter(|it| matches!(it, RowError::Stop { .. })));
         }
-        Some(Plan { totals: totals?, notation: Some(notation?), options, notices: Vec::new() })
+        Some(ReadingPlan {
+            totals: totals?,
+            notation: Some(notation?),
+            options,
+            notices: Vec::new(),
+        })
     }
 }
 

@@ -15,7 +15,7 @@ use super::header::Header;
 use super::namesakes::NameTally;
 use super::number::{Scale, is_number};
 use super::options::Inclusion;
-use super::plan::Plan;
+use super::plan::ReadingPlan;
 use super::rows::{Input, Rows};
 use super::scaling::read_score;
 use super::totals::{NAMED_MAX, TOTAL};
@@ -24,7 +24,7 @@ use super::{BadRow, Cells, Row, RowError, fatal_error, metadata, quoted};
 /// The rows of a file. After a bad row the next ones follow, after any other fault nothing.
 pub struct Reader<R> {
     rows: Rows<R>,
-    plan: Plan,
+    plan: ReadingPlan,
     is_over: bool,
     skipped_totals: u64,
     /// The first of their names, so that a person sees a player among them.
@@ -32,7 +32,7 @@ pub struct Reader<R> {
 }
 
 impl<R: Read + Seek> Reader<R> {
-    pub(crate) fn with_plan(input: Input<R>, plan: Plan) -> Result<Self, RowError> {
+    pub(crate) fn with_plan(input: Input<R>, plan: ReadingPlan) -> Result<Self, RowError> {
         let rows = Rows::open(input, &plan.options)?;
         if let Some(Header { columns, line, .. }) = rows.header().filter(|it| it.is_open()) {
             return fatal_error((*line).max(1), question_without_rows(columns));

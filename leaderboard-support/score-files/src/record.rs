@@ -17,14 +17,14 @@ pub(crate) struct Record {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cell {
     pub text: String,
-    pub kind: Kind,
+    pub kind: CellKind,
     /// A formula over its own column, or a cell in the totals row of a table.
     pub is_aggregate: bool,
 }
 
 /// The type of a cell. CSV has only the first two.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum CellKind {
     #[default]
     Text,
     Quoted,
@@ -47,8 +47,8 @@ pub(crate) enum Kind {
 impl Cell {
     pub(crate) fn as_name(&self) -> &str {
         match &self.kind {
-            Kind::Number { as_name: Some(name) } => name,
-            Kind::Merged(above) => above.as_name(),
+            CellKind::Number { as_name: Some(name) } => name,
+            CellKind::Merged(above) => above.as_name(),
             _ => &self.text,
         }
     }

@@ -7,7 +7,7 @@ use leaderboard_app_state::spelling::to_nfc;
 use super::census::Census;
 use super::namesakes::NameTally;
 use super::options::Options;
-use super::plan::{Plan, with_notices};
+use super::plan::{ReadingPlan, with_notices};
 use super::{BadRow, Input, Reader, Row, RowError, Scale};
 
 /// How many rows a dry run shows.
@@ -31,7 +31,7 @@ pub struct Survey {
     pub rare_repeat: Option<(u64, String)>,
     /// For people, if rows with further columns share a name: how many, and what tells them apart.
     pub namesakes: Option<String>,
-    plan: Plan,
+    plan: ReadingPlan,
 }
 
 impl Survey {
@@ -47,7 +47,7 @@ impl Survey {
         options: Options,
         mut each: impl FnMut(Result<Row, BadRow>),
     ) -> Result<Self, RowError> {
-        let mut survey = Self { plan: Plan::of(&mut input, options)?, ..Self::default() };
+        let mut survey = Self { plan: ReadingPlan::of(&mut input, options)?, ..Self::default() };
         let (mut reader, mut names) = (survey.reread(input)?, NameTally::default());
         let (mut census, mut with_refused) = (Census::default(), NameTally::default());
         while let Some(row) = reader.next_with(Some((&mut census, &mut with_refused))) {

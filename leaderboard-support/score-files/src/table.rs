@@ -8,7 +8,7 @@ use super::header::Header;
 use super::headings::{is_attribute, is_known_column, may_name_players, normalize_name};
 use super::number::{self, DecimalMark};
 use super::options::{Inclusion, Options};
-use super::record::{Cell, Kind, Record};
+use super::record::{Cell, CellKind, Record};
 use super::totals::{TOTAL, is_total_label};
 use super::{BadRow, Cells, RowError, fatal_error, quoted};
 
@@ -98,7 +98,7 @@ impl Table {
             }
             let name = record.cells.get(columns.player).map(|cell| &cell.kind);
             let is_second_line =
-                matches!(name, Some(Kind::Merged(_))) && record.text(columns.score).is_empty();
+                matches!(name, Some(CellKind::Merged(_))) && record.text(columns.score).is_empty();
             if is_second_line || record.is_hidden && options.hidden == Some(Inclusion::Skip) {
                 continue;
             }
@@ -125,7 +125,7 @@ impl Table {
         }
         let score = record.cells.get(columns.score).unwrap_or(&empty);
         let name_cell = |at: usize| match record.cells.get(at) {
-            Some(Cell { kind: Kind::Merged(above), .. }) => &**above,
+            Some(Cell { kind: CellKind::Merged(above), .. }) => &**above,
             cell => cell.unwrap_or(&empty),
         };
         let row = BadRow {
@@ -154,8 +154,9 @@ impl Table {
         }
         let is_total = options.totals != Some(Inclusion::Keep)
             && (score.is_aggregate || refused_list.is_some() && record.text(1) == TOTAL);
-        let names = || columns.player_parts().map(name_cell).filter(|it| it.kind != Kind::Quoted);
-        if !is_total && score.kind == Kind::Uncalculated {
+        let names =
+            || columns.player_parts().map(name_cell).filter(|it| it.kind != CellKind::Quoted);
+        if !is_total && score.kind == CellKind::Uncalculated {
             let why = "it has a formula that was never calculated: open the workbook in a \
                        spreadsheet, recalculate all cells (Ctrl+Shift+F9 in LibreOffice), and save \
                        it. If the result is really 0, save the sheet as CSV";
@@ -166,17 +167,17 @@ impl Table {
             return BadRow { player: String::new(), ..row }.reject(&why);
         }
         let no_name = names().find(|cell| match cell.kind {
-            Kind::Text => is_error_text(&cell.text) && !columns.are_of_export(),
-            Kind::Number { .. } => false,
+            CellKind::Text => is_error_text(&cell.text) && !columns.are_of_export(),
+            CellKind::Number { .. } => false,
             _ => true,
         });
-        let is_text = matches!(score.kind, Kind::Text | Kind::Quoted);
+        let is_text = matches!(score.kind, CellKind::Text | CellKind::Quoted);
         let filled = cells.iter().zip(1..u64::BITS).filter(|(cell, _)| !cell.text.is_empty());
         Ok(Cells {
             mark: if is_text { options.decimal_mark } else { Some(DecimalMark::Point) },
             kind: score.kind.clone(),
             no_name: no_name.map(|cell| match cell.kind {
-                Kind::Uncalculated => "a formula that was never calculated".to_owned(),
+                CellKind::Uncalculated => "a formula that was never calculated".to_owned(),
                 _ => quoted(&cell.text),
             }),
             is_total,

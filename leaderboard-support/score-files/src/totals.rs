@@ -25,7 +25,7 @@ pub(crate) fn is_total_label(name: &str) -> bool {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Verdict {
+enum TotalsVerdict {
     /// Likely if it is the last row, or the file has more such rows.
     Possible,
     Likely,
@@ -35,11 +35,11 @@ enum Verdict {
 struct Candidate {
     line: u64,
     name: String,
-    verdict: Verdict,
+    verdict: TotalsVerdict,
 }
 
 impl Candidate {
-    fn new(cells: &Cells, verdict: Verdict) -> Self {
+    fn new(cells: &Cells, verdict: TotalsVerdict) -> Self {
         // A cell can be long, and many names are kept.
         Self { line: cells.row.line, name: cells.row.player.chars().take(64).collect(), verdict }
     }
@@ -78,20 +78,20 @@ impl Totals {
         let is_above_all = self.players.terms > 1 && score > self.players.max;
         let verdict = match sum {
             _ if cells.has_total_label && (sum.is_some() || self.has_unreadable) => {
-                Some(Verdict::Certain)
+                Some(TotalsVerdict::Certain)
             }
             Some(sum) if sum.terms > 1 && follows_total => {
-                judge(cells, sum, usual).max(Some(Verdict::Possible))
+                judge(cells, sum, usual).max(Some(TotalsVerdict::Possible))
             }
             Some(sum) if sum.terms > 1 && score != previous => judge(cells, sum, usual),
-            _ if cells.has_total_label && is_above_all => Some(Verdict::Likely),
-            _ if is_above_all && self.players.nearly_equals(score) => Some(Verdict::Possible),
+            _ if cells.has_total_label && is_above_all => Some(TotalsVerdict::Likely),
+            _ if is_above_all && self.players.nearly_equals(score) => Some(TotalsVerdict::Possible),
             _ => {
                 let is_subtotal = self.group.terms == 1 && self.group.value == score;
                 let is_mean = self.players.has_mean(score);
                 let is_likely = is_mean && follows_total
                     || (is_mean || is_subtotal) && has_caption(&cells.row.player);
-                is_likely.then_some(Verdict::Likely)
+                is_likely.then_some(TotalsVerdict::Likely)
             }
         };
         self.sums_up_candidates =
@@ -126,14 +126,15 @@ impl Totals {
         if ends_with_total && self.sums_up_candidates {
             // The total shows that the others are players, unless their names say otherwise.
             let last = self.candidates.pop();
-            self.candidates.retain(|it| it.verdict == Verdict::Certain || has_caption(&it.name));
+            self.candidates
+                .retain(|it| it.verdict == TotalsVerdict::Certain || has_caption(&it.name));
             self.candidates.extend(last);
         }
         let least = match choice {
             Some(Inclusion::Keep) => return Ok(BTreeSet::new()),
-            None if may_have_written => Verdict::Certain,
-            _ if ends_with_total || self.candidates.len() > 1 => Verdict::Possible,
-            _ => Verdict::Likely,
+            None if may_have_written => TotalsVerdict::Certain,
+            _ if ends_with_total || self.candidates.len() > 1 => TotalsVerdict::Possible,
+            _ => TotalsVerdict::Likely,
         };
         if let Some((first, score)) = &self.first
             && self.after_first.terms > 1
@@ -144,7 +145,7 @@ impl Totals {
         }
         self.candidates.retain(|it| it.verdict >= least);
         let unsure: Vec<_> =
-            self.candidates.iter().filter(|it| it.verdict < Verdict::Certain).collect();
+            self.candidates.iter().filter(|it| it.verdict < TotalsVerdict::Certain).collect();
         if let (Some(first), None) = (unsure.first(), choice) {
             let names: Vec<_> = unsure.iter().take(NAMED_MAX).map(|it| quoted(&it.name)).collect();
             let why = format!(
@@ -160,14 +161,14 @@ impl Totals {
 
 /// Judges a row whose score equals the sum; `None` if that is chance. A row stands out by a caption, or
 /// if it lacks one of the `usual` cells, such as a rank.
-fn judge(cells: &Cells, sum: &Sum, usual: u64) -> Option<Verdict> {
+fn judge(cells: &Cells, sum: &Sum, usual: u64) -> Option<TotalsVerdict> {
     let has_caption = has_caption(&cells.row.player);
     match (sum.is_distinctive(), has_caption || usual & !cells.filled != 0) {
-        _ if cells.row.player.is_empty() => Some(Verdict::Certain),
+        _ if cells.row.player.is_empty() => Some(TotalsVerdict::Certain),
         (false, false) => None,
-        (true, true) => Some(Verdict::Likely),
-        _ if sum.terms > 2 || has_caption => Some(Verdict::Likely),
-        _ => Some(Verdict::Possible),
+        (true, true) => Some(TotalsVerdict::Likely),
+        _ if sum.terms > 2 || has_caption => Some(TotalsVerdict::Likely),
+        _ => Some(TotalsVerdict::Possible),
     }
 }
 

@@ -7,7 +7,7 @@ use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Xlsx};
 
 use super::number::DecimalMark;
 use super::options::Inclusion;
-use super::record::{Cell, Kind, LOOK_AT, Record};
+use super::record::{Cell, CellKind, LOOK_AT, Record};
 use crate::offer;
 
 mod cell;
@@ -17,8 +17,8 @@ mod structure;
 #[cfg(test)]
 mod tests;
 use fingerprint::Fingerprint;
-use package::{Fault, Package, too_large};
-use structure::{COLUMNS_MAX, Position, ROWS_MAX, Structure};
+use package::{Package, PackageFault, too_large};
+use structure::{COLUMNS_MAX, CellPosition, ROWS_MAX, Structure};
 
 /// Maximum bytes of the unpacked parts of a workbook, and of the text of its sheet. Its typed cells
 /// may take three times as much.
@@ -31,7 +31,7 @@ const SHEETS_MAX: usize = 64;
 pub struct Sheet {
     pub(crate) name: String,
     /// In order, and without the empty ones, which may be billions.
-    cells: Vec<(Position, Cell)>,
+    cells: Vec<(CellPosition, Cell)>,
     /// By column and first row: the cells that are merged downwards, with their last rows.
     merged: BTreeMap<u32, BTreeMap<u32, (u32, Cell)>>,
     structure: Structure,
@@ -57,7 +57,7 @@ impl Sheet {
         limit: usize,
         mut file: impl Read + Seek,
         wanted: Option<&str>,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, PackageFault> {
         Package::open(&mut file)?.check_unpacked_size(limit)?;
         let (name, width) = choose_sheet(&mut Xlsx::new(&mut file)?, wanted)?;
         let structure = Structure::read(&mut Package::open(&mut file)?, &name)?;
@@ -79,7 +79,7 @@ impl Sheet {
                 }
                 _ if !structure.has_formula(at) => {}
                 // The search for the header is to take it for a number.
-                DataRef::Empty => (cell.text, cell.kind) = ("0".to_owned(), Kind::Uncalculated),
+                DataRef::Empty => (cell.text, cell.kind) = ("0".to_owned(), CellKind::Uncalculated),
                 DataRef::Float(0.0) => zeros.push(cells.len()),
                 DataRef::DateTime(time) if time.as_f64() == 0.0 => zeros.push(cells.len()),
                 _ => calculated_columns.extend((!cell.is_aggregate).then_some(column)),
@@ -89,7 +89,7 @@ impl Sheet {
             }
             let last_row = structure.last_merged_row(at);
             let copies = 1 + usize::from(last_row > row);
-            let bytes = copies * (size_of::<(Position, Cell)>() + cell.text.len());
+            let bytes = copies * (size_of::<(CellPosition, Cell)>() + cell.text.len());
             left = left.checked_sub(bytes).ok_or_else(|| too_large(limit))?;
             if last_row > row {
                 merged.entry(column).or_default().insert(row, (last_row, cell.clone()));
@@ -101,7 +101,7 @@ impl Sheet {
         for at in zeros {
             let ((_, column), cell) = &mut cells[at];
             if !calculated_columns.contains(column) {
-                cell.kind = Kind::Uncalculated;
+                cell.kind = CellKind::Uncalculated;
             }
         }
         cells.sort_by_key(|(at, _)| *at);
@@ -170,7 +170,7 @@ impl Sheet {
             let at = *column as usize;
             if row <= *last_row && cells.get(at).is_none_or(|cell| cell.text.is_empty()) {
                 cells.resize(cells.len().max(at + 1), Cell::default());
-                cells[at].kind = Kind::Merged(Box::new(above.clone()));
+                cells[at].kind = CellKind::Merged(Box::new(above.clone()));
             }
         }
     }
@@ -180,7 +180,7 @@ impl Sheet {
 fn choose_sheet(
     workbook: &mut Xlsx<impl Read + Seek>,
     wanted: Option<&str>,
-) -> Result<(String, u32), Fault> {
+) -> Result<(String, u32), PackageFault> {
     let mut sheets = workbook.sheets_metadata().to_vec();
     sheets.retain(|sheet| sheet.typ == SheetType::WorkSheet);
     sheets.sort_by_key(|sheet| sheet.visible != SheetVisible::Visible);

@@ -32,14 +32,14 @@ const HASH_BYTES: usize = size_of::<u128>();
 
 /// The head of a backup, before the snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Head {
+pub struct BackupHead {
     pub cluster: String,
     /// The last entry in the backup.
     pub position: LogPosition,
     pub taken: Timestamp,
 }
 
-impl Head {
+impl BackupHead {
     fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(HEAD_BYTES_MAX);
         bytes.extend_from_slice(MAGIC);
@@ -101,7 +101,7 @@ impl Head {
 }
 
 /// Writes a backup of a captured state.
-pub fn write(head: &Head, state: &Captured, to: &mut dyn Write) -> io::Result<()> {
+pub fn write(head: &BackupHead, state: &Captured, to: &mut dyn Write) -> io::Result<()> {
     head.write(to)?;
     state.write(to)
 }
@@ -115,9 +115,9 @@ mod tests {
     use super::*;
     use crate::leaderboard::Leaderboard;
 
-    fn sample_head() -> Head {
+    fn sample_head() -> BackupHead {
         let position = LogPosition::new(Term(3), LogIndex(70));
-        Head { cluster: "zoë's".to_owned(), position, taken: Timestamp(1_000) }
+        BackupHead { cluster: "zoë's".to_owned(), position, taken: Timestamp(1_000) }
     }
 
     #[test]
@@ -126,14 +126,14 @@ mod tests {
         let state = Leaderboard::default();
         write(&sample_head(), &state.capture(), &mut bytes).unwrap();
         let mut rest = &bytes[..];
-        assert_eq!(Head::read(&mut rest).unwrap(), sample_head());
+        assert_eq!(BackupHead::read(&mut rest).unwrap(), sample_head());
         assert_eq!(Leaderboard::from_snapshot(rest).unwrap().digest(), state.digest());
         let length = bytes.len() - rest.len();
         for at in 0..length {
             let mut damaged = bytes.clone();
             damaged[at] ^= 1;
             for bytes in [&damaged[..], &bytes[..at]] {
-                let error = Head::read(&mut &*bytes).unwrap_err();
+                let error = BackupHead::read(&mut &*bytes).unwrap_err();
                 assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{at}: {error}");
             }
         }

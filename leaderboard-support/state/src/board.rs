@@ -13,7 +13,7 @@ use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::arc_allocation_size;
 use crate::ranking::names::{NameLookup, Names};
 use crate::ranking::recent_changes::RecentChanges;
-use crate::ranking::standings::{Place, Scope, Scores, Standings};
+use crate::ranking::standings::{Place, RankingScope, Scores, Standings};
 use crate::reply::Receipt;
 use crate::rules::{Operator, Order, Rules, RulesChange};
 use crate::types::{BoardId, Score};
@@ -98,7 +98,7 @@ pub(crate) struct BoardState {
 impl BoardState {
     /// Creates a board without players. It has no season until [`BoardState::roll_over_seasons`].
     pub(crate) fn new(id: BoardId, rules: Rules, created: LogIndex) -> Self {
-        let scope = Scope { board: id.clone(), season: None };
+        let scope = RankingScope { board: id.clone(), season: None };
         let mut all_time = Standings::new(scope, &rules);
         all_time.start_history_at(created);
         Self::from_parts(id, rules, created, all_time, [Vec::new(), Vec::new()], None)

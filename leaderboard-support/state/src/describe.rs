@@ -17,12 +17,12 @@ use crate::types::{BoardId, Score};
 use crate::zone::Zone;
 
 /// A board before or after a change.
-pub struct Summary {
+pub struct BoardSummary {
     players: u64,
     rules: Map<String, Value>,
 }
 
-impl Summary {
+impl BoardSummary {
     /// The board that an action is about to change as a whole.
     pub fn before(state: &Leaderboard, action: &Action<'_>) -> Option<Self> {
         matches!(
@@ -89,7 +89,7 @@ pub const fn is_routine(command: &Command<'_>) -> bool {
 
 /// The change that an administrator's command made, if any. `state` is as it is afterwards.
 pub fn describe(
-    before: Option<&Summary>,
+    before: Option<&BoardSummary>,
     state: &Leaderboard,
     action: &Action<'_>,
     response: &Response,
@@ -97,7 +97,7 @@ pub fn describe(
     let (board, had) = (board_of(state, action), before.map(|it| pluralize(it.players, "player")));
     let change = match (action, response.outcome()) {
         (Action::SetBoard { .. }, Ok(Applied::BoardChanged)) => {
-            Summary::of(board?).changes_since(before?).join(", ")
+            BoardSummary::of(board?).changes_since(before?).join(", ")
         }
         (Action::SetBoard { .. }, Ok(_)) => "created the board".to_owned(),
         (Action::DeleteBoard { .. }, Ok(_)) => format!("deleted the board, with {}", had?),

@@ -26,20 +26,20 @@ pub(crate) struct HashIndex {
 /// one after it, with no empty slot in between.
 #[derive(Clone, Debug, Default)]
 struct Shard {
-    slots: Vec<Slot>,
+    slots: Vec<HashSlot>,
     used: usize,
 }
 
 /// A part of a hash, which is not 0, and a number; or 0 for an empty slot.
-type Slot = u64;
+type HashSlot = u64;
 
-const fn pack_slot(hash: u64, number: u32) -> Slot {
+const fn pack_slot(hash: u64, number: u32) -> HashSlot {
     (hash | 1) << 32 | number as u64
 }
 
 /// Truncates the slot to its number on purpose.
 #[expect(clippy::cast_possible_truncation)]
-const fn slot_value(slot: Slot) -> u32 {
+const fn slot_value(slot: HashSlot) -> u32 {
     slot as u32
 }
 
@@ -89,7 +89,7 @@ const fn shard_index(hash: u64) -> usize {
 impl Shard {
     /// The home slot of a hash: the hash, scaled to the length of the table, which need not be a
     /// power of two.
-    fn home_slot(&self, slot: Slot) -> usize {
+    fn home_slot(&self, slot: HashSlot) -> usize {
         (((slot >> 32) * self.slots.len() as u64) >> 32) as usize
     }
 
@@ -97,7 +97,7 @@ impl Shard {
         if at + 1 == self.slots.len() { 0 } else { at + 1 }
     }
 
-    fn find(&self, hash: u64, is_it: impl Fn(Slot) -> bool) -> Option<usize> {
+    fn find(&self, hash: u64, is_it: impl Fn(HashSlot) -> bool) -> Option<usize> {
         let wanted = pack_slot(hash, 0);
         let mut at = self.home_slot(wanted);
         loop {
@@ -112,7 +112,7 @@ impl Shard {
         }
     }
 
-    fn insert(&mut self, slot: Slot) {
+    fn insert(&mut self, slot: HashSlot) {
         // At most four fifths of the slots are used: with more, searches would take long.
         if (self.used + 1) * 5 > self.slots.len() * 4 {
             // 4, 5, 6, 7, 8, 10, 12, 14, 16, 20 …: the size classes of allocators.
@@ -134,7 +134,7 @@ impl Shard {
         }
     }
 
-    fn put_in_free_slot(&mut self, slot: Slot) {
+    fn put_in_free_slot(&mut self, slot: HashSlot) {
         let mut at = self.home_slot(slot);
         while self.slots[at] != 0 {
             at = self.next_slot(at);

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use leaderboard_app_process::peers;
-use leaderboard_app_state::backup::Head;
+use leaderboard_app_state::backup::BackupHead;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::batch::EntryId;
 use leaderboard_app_state::snapshot::{self, Contents};
@@ -298,13 +298,13 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
 
 fn verify_backup_of_one_node(file: &Path) -> Result<String, Failure> {
     let about = verify(file)?;
-    let head = File::open(file).and_then(|it| Head::read(&mut BufReader::new(it)));
+    let head = File::open(file).and_then(|it| BackupHead::read(&mut BufReader::new(it)));
     tell_last_entry(&head.map_err(|error| file_failure(file, &error))?);
     Ok(about)
 }
 
 /// For the choice among several nodes: a longer log of an earlier term can lack acknowledged writes.
-fn tell_last_entry(Head { position, .. }: &Head) {
+fn tell_last_entry(BackupHead { position, .. }: &BackupHead) {
     tell(&format!(
         "this node's state ends in term {}, at entry {}",
         position.term.0, position.index.0
@@ -327,7 +327,7 @@ fn verify(file: &Path) -> Result<String, Failure> {
         if from.fill_buf()?.starts_with(GZIP) {
             return Err(io::Error::other("it is compressed: unpack it first, with gunzip"));
         }
-        Ok((Head::read(&mut from)?, snapshot::check(&mut from)?))
+        Ok((BackupHead::read(&mut from)?, snapshot::check(&mut from)?))
     };
     let (head, contents) = read().map_err(|error: io::Error| file_failure(file, &error))?;
     let Contents { boards, scores, digest } = contents;
@@ -355,7 +355,7 @@ fn save_from_data_dir(dir: &Path, to: &PartialFile) -> Result<BufWriter<Draft<'s
     if let Some(lost) = lost {
         tell(&format!("its disk has lost entries, up to {lost}: another node may have them"));
     }
-    let head = Head { cluster, position, taken: timestamp };
+    let head = BackupHead { cluster, position, taken: timestamp };
     tell_last_entry(&head);
     write_file(to, |file| head.write(file).and_then(|()| state.write(file)))
 }
@@ -385,7 +385,7 @@ fn open_backup(file: &Path, past: PastArgs) -> Result<Box<dyn Read>, Failure> {
 
 fn restore(file: &Path, past: PastArgs, args: &RestoreArgs) -> Result<(), Failure> {
     let mut from = open_backup(file, past)?;
-    let head = Head::read(&mut from).map_err(|error| file_failure(file, &error))?;
+    let head = BackupHead::read(&mut from).map_err(|error| file_failure(file, &error))?;
     let usage = |message: String| Failure { exit_code: BAD_USAGE, message };
     if args.cluster == head.cluster {
         return Err(usage(format!(

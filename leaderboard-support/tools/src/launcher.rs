@@ -24,7 +24,7 @@ mod screen;
 mod supervisor;
 
 pub use plan::ClusterArgs;
-use plan::Plan;
+use plan::RestorePlan;
 
 /// The end of its `--help`.
 pub const CLUSTER_HELP: &str = "\

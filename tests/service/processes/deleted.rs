@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::BufReader;
 use std::path::Path;
 
-use leaderboard_app_state::backup::Head;
+use leaderboard_app_state::backup::BackupHead;
 use leaderboard_app_state::snapshot;
 use service_tests::Result;
 use service_tests::client::Client;
@@ -76,7 +76,7 @@ pub(crate) async fn backup_after_deleting_all_directories_is_complete(
         run_command(&["backup", "save", &file.to_string_lossy()], &[cluster.address_of(1)]).await?;
     assert!(is_saved && !said.contains("may lack"), "{said}");
     let mut saved = BufReader::new(File::open(file)?);
-    Head::read(&mut saved)?;
+    BackupHead::read(&mut saved)?;
     assert_eq!(snapshot::check(&mut saved)?.scores, 4);
     assert_eq!(cluster.stop(1).await?, Some(4));
 
@@ -87,7 +87,7 @@ pub(crate) async fn backup_after_deleting_all_directories_is_complete(
     let (is_saved, said) = run_command(&["backup", "save", &file], &endpoints).await?;
     assert!(!is_saved && said.contains("give --stale"), "{said}");
     let (_, said) = run_command(&["backup", "save", &file, "--stale"], &endpoints).await?;
-    let last = Head::read(&mut BufReader::new(File::open(file)?))?.position;
+    let last = BackupHead::read(&mut BufReader::new(File::open(file)?))?.position;
     let end = format!("ends in term {}, at entry {}", last.term.0, last.index.0);
     assert!(said.contains(&end) && said.contains("scores: 4"), "{said}");
     Ok(())

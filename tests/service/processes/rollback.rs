@@ -5,7 +5,7 @@ use std::io::BufReader;
 use std::path::Path;
 use std::process::Command;
 
-use leaderboard_app_state::backup::Head;
+use leaderboard_app_state::backup::BackupHead;
 use leaderboard_app_state::snapshot;
 use service_tests::Result;
 use service_tests::client::Client;
@@ -100,7 +100,7 @@ pub(crate) async fn contradicted_node_stays_stopped_and_its_advice_works(
     let (code, output) = run(leaderboard_command(save));
     assert_eq!(code, Some(0), "{output}");
     let mut saved = BufReader::new(File::open(&file)?);
-    Head::read(&mut saved)?;
+    BackupHead::read(&mut saved)?;
     assert_eq!(snapshot::check(&mut saved)?.scores, 21);
 
     cluster.run_command(remove, &COPIES).await?;

@@ -30,13 +30,13 @@ use super::events;
 use super::operations::refuse_if_stopping;
 use crate::member_metadata;
 use crate::rest::common::api::{Api, format_id};
-use crate::rest::common::memory::Usage;
+use crate::rest::common::memory::MemoryUsage;
 use crate::rest::common::params::Params;
 use crate::rest::common::problem::{Code, Problem};
 use crate::rest::common::request::Deadline;
 use crate::rest::common::response::json;
 use crate::tasks::disk_space::DiskSpace;
-use crate::tasks::summary::Summary;
+use crate::tasks::summary::StateSummary;
 
 /// How long `/readyz` waits for a leader to confirm a read, unless the request says less.
 const READY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -138,8 +138,8 @@ pub(crate) async fn get_cluster(api: Arc<Api>, request: Request) -> Result<Respo
     Ok(json(&cluster))
 }
 
-pub(super) fn describe_cluster(api: &Api, summary: Summary) -> ClusterView {
-    let Summary { applied, digest, difference, ahead, commands } = summary;
+pub(super) fn describe_cluster(api: &Api, summary: StateSummary) -> ClusterView {
+    let StateSummary { applied, digest, difference, ahead, commands } = summary;
     let status = api.raft.status();
     let raft = &status.raft;
     // The published status may be a moment older than the state machine.
@@ -151,7 +151,7 @@ pub(super) fn describe_cluster(api: &Api, summary: Summary) -> ClusterView {
         let announced = addresses.get(id).and_then(|it| member_metadata::command_version(&it.1));
         announced.is_some_and(|version| version < Version::NEWEST)
     };
-    let Usage { used_bytes, max_bytes, limiting_node, full } = api.memory.usage();
+    let MemoryUsage { used_bytes, max_bytes, limiting_node, full } = api.memory.usage();
     let missing = api.raft.missing_log().map(|it| describe_missing_log(it, &status, applied));
     ClusterView {
         node: raft.id.get(),

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use super::with_season_param;
 use crate::feeds::feed::{Feed, ResumePoint};
 use crate::feeds::list::{NotFound, Subscription};
-use crate::feeds::streams::Refusal;
+use crate::feeds::streams::FollowRefusal;
 use crate::rest::admin::events::{SubscriberGuard, event_stream};
 use crate::rest::common::api::Api;
 use crate::rest::common::params::Params;
@@ -92,8 +92,8 @@ pub(crate) async fn stream_ranking(api: Arc<Api>, request: Request) -> Result<Re
         let subscribed =
             in_turn.await.map(|(state, _turn)| streams.subscribe(wanted.clone(), &state));
         let (feed, steps) = subscribed?.map_err(|refusal| match refusal {
-            Refusal::NotFound(what) => missing(what),
-            Refusal::NoRoom => Problem::retryable(Code::Overloaded, NO_ROOM_FOR_LIST),
+            FollowRefusal::NotFound(what) => missing(what),
+            FollowRefusal::NoRoom => Problem::retryable(Code::Overloaded, NO_ROOM_FOR_LIST),
         })?;
         if had == ResumePoint::Nothing {
             // After this time, the rest arrives as a change.

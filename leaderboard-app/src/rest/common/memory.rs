@@ -25,7 +25,7 @@ use crate::member_metadata;
 mod calendar;
 mod limit;
 
-use limit::Limit;
+use limit::MemoryLimit;
 
 /// With more boards, refused writes wait for the regular measurement: each of their own would delay heartbeats.
 const MEASURED_BOARDS_MAX: usize = 1000;
@@ -51,7 +51,7 @@ const IMPORTS_MAX: u64 = 8;
 
 /// The memory of a node.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Usage {
+pub(crate) struct MemoryUsage {
     /// The memory that the node may need: for the state, copies of the boards, the log and buffers.
     pub(crate) used_bytes: u64,
     /// The smallest `--memory-max` of the connected voters.
@@ -62,7 +62,7 @@ pub(crate) struct Usage {
     pub(crate) full: bool,
 }
 
-impl Usage {
+impl MemoryUsage {
     const fn free_bytes(self) -> u64 {
         self.max_bytes.saturating_sub(self.used_bytes)
     }
@@ -103,12 +103,12 @@ impl Usage {
 /// The limit of this node, and how much of it is used.
 #[derive(Debug)]
 pub(crate) struct MemoryBudget {
-    own: Limit,
+    own: MemoryLimit,
     /// Why this node must stop, once the state has outgrown it.
     outgrown: SetOnce<String>,
     /// The most bytes of commands in the log.
     log_bytes: u64,
-    last: Mutex<(Usage, Footprint)>,
+    last: Mutex<(MemoryUsage, Footprint)>,
     /// How many bytes writes may need before the next one measures the state.
     credit: AtomicU64,
     /// How many bytes of keys a full node has admitted since it last measured the state.
@@ -166,9 +166,13 @@ impl MemoryBudget {
         raft.restore_backlog_bytes_max = raft.restore_backlog_bytes_max.min(after + before);
         raft.note = member_metadata::with_memory_max(&raft.note, own_max);
         let after = raft.snapshot_after_bytes.max(raft.snapshot_after_bytes_max);
-        let usage = Usage { max_bytes: own_max, limiting_node: raft.id.get(), ..Usage::default() };
+        let usage = MemoryUsage {
+            max_bytes: own_max,
+            limiting_node: raft.id.get(),
+            ..MemoryUsage::default()
+        };
         Self {
-            own: Limit { bytes: own_max, node: raft.id },
+            own: MemoryLimit { bytes: own_max, node: raft.id },
             outgrown: SetOnce::new(),
             log_bytes: after + raft.trailing_bytes_max,
             last: Mutex::new((usage, Footprint::default())),
@@ -197,12 +201,12 @@ impl MemoryBudget {
         self.outgrown.wait().await.clone()
     }
 
-    fn lock_measurement(&self) -> MutexGuard<'_, (Usage, Footprint)> {
+    fn lock_measurement(&self) -> MutexGuard<'_, (MemoryUsage, Footprint)> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The result of the last measurement.
-    pub(crate) fn usage(&self) -> Usage {
+    pub(crate) fn usage(&self) -> MemoryUsage {
         self.lock_measurement().0
     }
 
@@ -223,7 +227,7 @@ impl MemoryBudget {
     /// Whether idempotency keys leave no room to install a snapshot. Those of large requests
     /// are never trimmed, so they stop only other large requests.
     fn idempotency_keys_over_budget(&self, is_large: bool) -> bool {
-        let (Usage { used_bytes, max_bytes, .. }, footprint) = *self.lock_measurement();
+        let (MemoryUsage { used_bytes, max_bytes, .. }, footprint) = *self.lock_measurement();
         let keys = footprint.keys - if is_large { 0 } else { footprint.large_keys };
         let only_for_backup = footprint.boards.saturating_sub(footprint.keys);
         keys > max_bytes / 8 && used_bytes - only_for_backup >= max_bytes
@@ -232,7 +236,7 @@ impl MemoryBudget {
     /// Whether keys have brought the state so close to what a node holds with a snapshot that not even a deletion may
     /// add one.
     fn has_no_room_for_any_key(&self) -> bool {
-        let (Usage { max_bytes, .. }, Footprint { boards, keys, large_keys }) =
+        let (MemoryUsage { max_bytes, .. }, Footprint { boards, keys, large_keys }) =
             *self.lock_measurement();
         keys - large_keys > max_bytes / 8
             && 2 * boards + keys > limit::state_bytes_max(max_bytes) - max_bytes / 16
@@ -256,7 +260,7 @@ impl MemoryBudget {
         &self,
         raft: &RaftHandle<Leaderboard>,
         footprint: Footprint,
-    ) -> Usage {
+    ) -> MemoryUsage {
         let limit = self.own.of_cluster(&raft.watch_status().borrow(), footprint);
         if self.own.is_outgrown(footprint, limit) {
             let _ = self.outgrown.set(format!(
@@ -271,7 +275,8 @@ impl MemoryBudget {
         let log = self.log_bytes.min(after + before) * 3 / 2;
         let base = BASE_BYTES.min(max_bytes / 2);
         let used_bytes = base + log + peak_bytes(footprint);
-        let usage = Usage { used_bytes, max_bytes, limiting_node, full: used_bytes >= max_bytes };
+        let usage =
+            MemoryUsage { used_bytes, max_bytes, limiting_node, full: used_bytes >= max_bytes };
         *self.lock_measurement() = (usage, footprint);
         let free = usage.free_bytes().saturating_sub(self.pending.load(Relaxed));
         self.credit.store(free / UNMEASURED_SHARE, Relaxed);
@@ -329,7 +334,7 @@ impl MemoryBudget {
             adds_key && self.idempotency_keys_over_budget(is_large)
                 || key.is_some() && self.has_no_room_for_any_key()
         };
-        let Usage { full, max_bytes, .. } = self.usage();
+        let MemoryUsage { full, max_bytes, .. } = self.usage();
         let may_skip_measuring = full
             && self.unmeasured_keys.fetch_add(key_bytes, Relaxed)
                 < max_bytes / (2 * UNMEASURED_SHARE);
@@ -406,7 +411,7 @@ impl MemoryBudget {
         let state = raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
         let footprint = state.map_err(Problem::from_read_error)?.footprint();
         let usage = self.update_usage(raft, footprint);
-        if bytes >= usage.max_bytes || (Limit { bytes, node }).holds(footprint, 2) {
+        if bytes >= usage.max_bytes || (MemoryLimit { bytes, node }).holds(footprint, 2) {
             return Ok(());
         }
         let detail = format!(
@@ -440,7 +445,7 @@ const NO_ROOM_FOR_RESTORE: (&str, &str) = (
 );
 const TRY_LATER: &str = "Try later, when old ones have been dropped";
 
-fn memory_full(usage: Usage, what: &str, advice: &str) -> Problem {
+fn memory_full(usage: MemoryUsage, what: &str, advice: &str) -> Problem {
     let detail = format!(
         "Nothing was added: {what} fill the {} that node {} may use. {advice}, or raise its \
          `--memory-max`.",
@@ -525,7 +530,7 @@ mod tests {
             let footprint = Footprint { boards, keys: small + large_keys, large_keys };
             let used_bytes = 76 + peak_bytes(footprint);
             *memory.lock_measurement() =
-                (Usage { used_bytes, max_bytes: 200, ..Usage::default() }, footprint);
+                (MemoryUsage { used_bytes, max_bytes: 200, ..MemoryUsage::default() }, footprint);
             assert!(
                 !memory.idempotency_keys_over_budget(false)
                     || memory.should_trim_idempotency_keys()

@@ -47,7 +47,7 @@ struct Flights {
 }
 
 /// The next step of a read.
-pub(crate) enum Turn<'a> {
+pub(crate) enum ReadStep<'a> {
     /// It is answered by a copy of this.
     Shared(Response<Bytes>),
     /// It is sent now, also for the others in its batch.
@@ -66,12 +66,12 @@ pub(crate) struct Flight<'a> {
 
 impl Coalescer {
     /// Waits for the turn of a read. Reads with the same `key` must get the same answer from a node.
-    pub(crate) async fn wait_for_turn(&self, key: Bytes, deadline: Instant) -> Turn<'_> {
+    pub(crate) async fn wait_for_turn(&self, key: Bytes, deadline: Instant) -> ReadStep<'_> {
         let joined = {
             let mut pages = lock(&self.0);
             let flights = pages.entry(key.clone()).or_default();
             match &flights.open {
-                Some((_, ends)) if *ends > deadline + DEADLINE_SLACK => return Turn::Alone,
+                Some((_, ends)) if *ends > deadline + DEADLINE_SLACK => return ReadStep::Alone,
                 Some((answer, _)) => {
                     flights.joined += 1;
                     if flights.joined == sim::knob("reads in a batch", BATCH_TARGET, 1) {
@@ -93,14 +93,14 @@ impl Coalescer {
         match joined {
             Ok(mut answer) => {
                 let shared = answer.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
-                shared.map_or(Turn::Alone, Turn::Shared)
+                shared.map_or(ReadStep::Alone, ReadStep::Shared)
             }
             Err((mut flight, send_now)) => {
                 if flight.is_open {
                     let _ = timeout(LINGER_MAX, send_now.notified()).await;
                     flight.close();
                 }
-                Turn::Send(flight)
+                ReadStep::Send(flight)
             }
         }
     }
@@ -151,12 +151,12 @@ mod tests {
 
     use super::*;
 
-    fn read(coalescer: &Coalescer, seconds: u64) -> impl Future<Output = Turn<'_>> {
+    fn read(coalescer: &Coalescer, seconds: u64) -> impl Future<Output = ReadStep<'_>> {
         coalescer.wait_for_turn("top".into(), Instant::now() + Duration::from_secs(seconds))
     }
 
-    fn flight(turn: Option<Turn<'_>>) -> Flight<'_> {
-        let Some(Turn::Send(flight)) = turn else { panic!("it is not its turn to be sent") };
+    fn flight(turn: Option<ReadStep<'_>>) -> Flight<'_> {
+        let Some(ReadStep::Send(flight)) = turn else { panic!("it is not its turn to be sent") };
         flight
     }
 
@@ -172,7 +172,7 @@ mod tests {
         let mut late = pin!(read(&coalescer, 5));
         assert!((&mut late).now_or_never().is_none());
         second.share(&Response::new("rows".into()));
-        assert!(matches!(third.await, Turn::Shared(answer) if answer.body() == "rows"));
+        assert!(matches!(third.await, ReadStep::Shared(answer) if answer.body() == "rows"));
         drop(flight(late.now_or_never()));
         assert!(lock(&coalescer.0).is_empty());
     }
@@ -203,8 +203,8 @@ mod tests {
         let _first = flight(read(&coalescer, 5).now_or_never());
         let (mut sender, mut other) = (Box::pin(read(&coalescer, 5)), pin!(read(&coalescer, 9)));
         assert!((&mut sender).now_or_never().is_none() && (&mut other).now_or_never().is_none());
-        assert!(matches!(read(&coalescer, 1).now_or_never(), Some(Turn::Alone)));
+        assert!(matches!(read(&coalescer, 1).now_or_never(), Some(ReadStep::Alone)));
         drop(sender);
-        assert!(matches!(other.now_or_never(), Some(Turn::Alone)));
+        assert!(matches!(other.now_or_never(), Some(ReadStep::Alone)));
     }
 }

@@ -20,7 +20,7 @@ pub(crate) const LEADER_CHANGED: &str = "the leader changed";
 
 /// Why there is no further attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Limit {
+pub(crate) enum AttemptLimit {
     Policy,
     Deadline,
     Budget,
@@ -97,7 +97,7 @@ impl Failures {
         self,
         request: &ClientRequest,
         state: RetryState,
-        limit: Limit,
+        limit: AttemptLimit,
     ) -> Response<ReplyBody> {
         let outcome = if state.is_in_doubt() { Outcome::Unknown } else { Outcome::NotApplied };
         // A node's own refusal is more precise, unless it claims more than is certain.
@@ -111,12 +111,12 @@ impl Failures {
             _ => self.last_error.as_deref().unwrap_or("no node gave an answer"),
         };
         let (code, more) = match limit {
-            Limit::Policy => (Code::NoNodeReachable, ""),
-            Limit::Deadline if self.was_unreachable && !self.was_sent => {
+            AttemptLimit::Policy => (Code::NoNodeReachable, ""),
+            AttemptLimit::Deadline if self.was_unreachable && !self.was_sent => {
                 (Code::NoNodeReachable, "")
             }
-            Limit::Deadline => (Code::DeadlinePassed, ""),
-            Limit::Budget => (
+            AttemptLimit::Deadline => (Code::DeadlinePassed, ""),
+            AttemptLimit::Budget => (
                 Code::NoNodeReachable,
                 "; not retried, because too many requests have failed recently",
             ),

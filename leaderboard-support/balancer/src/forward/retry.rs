@@ -51,7 +51,7 @@ const RENEWALS_MAX: u32 = 8;
 
 /// The end of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Event {
+pub(crate) enum AttemptEnd {
     /// The request has reached no node of its cluster.
     NotDelivered,
     /// The request has stopped waiting for a connection.
@@ -92,7 +92,7 @@ pub(crate) enum Cause {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub(crate) enum RetryStep {
     HandOn,
     /// Hand the answer on without its index: the node's word that this is the only copy does not hold.
     HandOnWithoutRenewal,
@@ -136,48 +136,49 @@ impl RetryState {
 
     /// The table.
     #[expect(clippy::match_same_arms, reason = "the arms follow the rows of the table")]
-    pub(crate) fn next_step(mut self, event: Event) -> (Self, Step) {
+    pub(crate) fn next_step(mut self, event: AttemptEnd) -> (Self, RetryStep) {
         let may_have_acted = matches!(
             event,
-            Event::NoAnswer
-                | Event::NewLeader(_)
-                | Event::Refused(Outcome::Unknown, _)
-                | Event::Diverted { was_sent: true }
+            AttemptEnd::NoAnswer
+                | AttemptEnd::NewLeader(_)
+                | AttemptEnd::Refused(Outcome::Unknown, _)
+                | AttemptEnd::Diverted { was_sent: true }
         );
         self.is_in_doubt |= may_have_acted && self.kind != RequestKind::Read;
-        self.has_hope |= matches!(event, Event::Refused(_, Cause::Unavailable | Cause::Transient));
-        self.has_hope |= event == Event::Withdrawn;
+        self.has_hope |=
+            matches!(event, AttemptEnd::Refused(_, Cause::Unavailable | Cause::Transient));
+        self.has_hope |= event == AttemptEnd::Withdrawn;
         // A write in doubt may be bound to the cluster that it has named, so another round may not help.
-        self.has_hope |= event == Event::OutdatedCluster && !self.is_in_doubt;
+        self.has_hope |= event == AttemptEnd::OutdatedCluster && !self.is_in_doubt;
         let step = match event {
-            _ if self.is_in_doubt && self.kind == RequestKind::Operation => Step::GiveUp,
-            Event::WrongCluster if !self.is_in_doubt => Step::RefuseCluster,
-            Event::Diverted { .. } => Step::Resend,
-            Event::NotDelivered
-            | Event::Withdrawn
-            | Event::OutdatedCluster
-            | Event::WrongCluster => Step::NextNode { is_charged: false },
-            Event::NoAnswer => Step::NextNode { is_charged: true },
+            _ if self.is_in_doubt && self.kind == RequestKind::Operation => RetryStep::GiveUp,
+            AttemptEnd::WrongCluster if !self.is_in_doubt => RetryStep::RefuseCluster,
+            AttemptEnd::Diverted { .. } => RetryStep::Resend,
+            AttemptEnd::NotDelivered
+            | AttemptEnd::Withdrawn
+            | AttemptEnd::OutdatedCluster
+            | AttemptEnd::WrongCluster => RetryStep::NextNode { is_charged: false },
+            AttemptEnd::NoAnswer => RetryStep::NextNode { is_charged: true },
             // Otherwise the round would never end.
-            Event::NewLeader(id) if self.followed_leader == Some(id) => {
-                Step::NextNode { is_charged: false }
+            AttemptEnd::NewLeader(id) if self.followed_leader == Some(id) => {
+                RetryStep::NextNode { is_charged: false }
             }
-            Event::NewLeader(id) => {
+            AttemptEnd::NewLeader(id) => {
                 self.followed_leader = Some(id);
-                Step::FollowLeader
+                RetryStep::FollowLeader
             }
-            Event::Refused(Outcome::NotApplied, Cause::Unavailable) => {
-                Step::NextNode { is_charged: false }
+            AttemptEnd::Refused(Outcome::NotApplied, Cause::Unavailable) => {
+                RetryStep::NextNode { is_charged: false }
             }
-            Event::Refused(_, Cause::Shed) if !self.is_in_doubt => Step::GiveUp,
-            Event::Refused(..) => Step::NextNode { is_charged: true },
-            Event::KeyExpired if self.is_in_doubt => Step::HandOnWithoutRenewal,
-            Event::KeyExpired if self.takes_latest_index() && self.renewals < RENEWALS_MAX => {
+            AttemptEnd::Refused(_, Cause::Shed) if !self.is_in_doubt => RetryStep::GiveUp,
+            AttemptEnd::Refused(..) => RetryStep::NextNode { is_charged: true },
+            AttemptEnd::KeyExpired if self.is_in_doubt => RetryStep::HandOnWithoutRenewal,
+            AttemptEnd::KeyExpired if self.takes_latest_index() && self.renewals < RENEWALS_MAX => {
                 self.renewals += 1;
-                Step::SameNode
+                RetryStep::SameNode
             }
-            Event::Answered { is_final: false } if self.is_in_doubt => Step::GiveUp,
-            Event::KeyExpired | Event::Answered { .. } => Step::HandOn,
+            AttemptEnd::Answered { is_final: false } if self.is_in_doubt => RetryStep::GiveUp,
+            AttemptEnd::KeyExpired | AttemptEnd::Answered { .. } => RetryStep::HandOn,
         };
         (self, step)
     }

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use self::circuit_breaker::{CircuitBreaker, Transition};
+use self::circuit_breaker::{BreakerTransition, CircuitBreaker};
 
 pub(crate) const LATE: &str = "it answers much later than the other nodes";
 const REFUSING: &str = "it fails /readyz, which the other nodes pass";
@@ -59,16 +59,16 @@ pub(crate) enum Observation {
 
 /// The effects of an observation.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Verdict {
-    pub(crate) change: Option<Change>,
+pub(crate) struct HealthVerdict {
+    pub(crate) change: Option<HealthChange>,
     /// Later requests get new connections in place of these.
     pub(crate) drops: Option<Connections>,
     /// Tells the requests that wait at the node.
-    pub(crate) alarm: Option<Alarm>,
+    pub(crate) alarm: Option<HealthAlarm>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub(crate) enum HealthChange {
     Down(String),
     Outlier(&'static str),
     Rests(Duration),
@@ -82,7 +82,7 @@ pub(crate) enum Connections {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Alarm {
+pub(crate) enum HealthAlarm {
     /// The node will not finish its requests.
     Silent,
     /// Other nodes would answer sooner.
@@ -117,8 +117,8 @@ impl Health {
     }
 
     /// The table.
-    pub(crate) fn observe(&mut self, now: Instant, observation: Observation) -> Verdict {
-        let mut verdict = Verdict::default();
+    pub(crate) fn observe(&mut self, now: Instant, observation: Observation) -> HealthVerdict {
+        let mut verdict = HealthVerdict::default();
         match observation {
             Observation::Ready { has_leader } => verdict = self.on_ready(now, has_leader),
             Observation::NotReady(error) => {
@@ -129,7 +129,7 @@ impl Health {
                 verdict = down(self.breaker.on_probe_failure(now, &error), error);
                 // Only once: later requests come as a last resort, and have nowhere else to go.
                 if !replace(&mut self.is_silent, true) {
-                    verdict.alarm = Some(Alarm::Silent);
+                    verdict.alarm = Some(HealthAlarm::Silent);
                 }
             }
             Observation::KeptUp => self.breaker.clear_outlier(),
@@ -137,7 +137,7 @@ impl Health {
             Observation::Late => {
                 verdict.change = self.on_outlier(now, LATE);
                 verdict.drops = Some(Connections::Trunk);
-                verdict.alarm = Some(Alarm::Overtaken);
+                verdict.alarm = Some(HealthAlarm::Overtaken);
             }
             Observation::Answered => self.breaker.on_request_success(),
             Observation::ServerError { begun, error } => {
@@ -155,31 +155,31 @@ impl Health {
         verdict
     }
 
-    fn on_ready(&mut self, now: Instant, has_leader: bool) -> Verdict {
+    fn on_ready(&mut self, now: Instant, has_leader: bool) -> HealthVerdict {
         self.is_silent = false;
         let had_no_leader = replace(&mut self.has_no_leader, !has_leader);
         let change = match self.breaker.on_probe_success(now) {
-            Transition::Unchanged => None,
-            Transition::HalfOpened(down_for) => Some(Change::Returned { down_for }),
-            Transition::StaysOpen(rest) => Some(Change::Rests(rest)),
+            BreakerTransition::Unchanged => None,
+            BreakerTransition::HalfOpened(down_for) => Some(HealthChange::Returned { down_for }),
+            BreakerTransition::StaysOpen(rest) => Some(HealthChange::Rests(rest)),
         };
         // The name may have moved from a replaced machine, to which connections still lead.
         let drops = (had_no_leader && has_leader).then_some(Connections::All);
-        Verdict { change, drops, alarm: None }
+        HealthVerdict { change, drops, alarm: None }
     }
 
-    fn on_outlier(&mut self, now: Instant, error: &'static str) -> Option<Change> {
-        self.breaker.on_read_probe_failure(now, error).then_some(Change::Outlier(error))
+    fn on_outlier(&mut self, now: Instant, error: &'static str) -> Option<HealthChange> {
+        self.breaker.on_read_probe_failure(now, error).then_some(HealthChange::Outlier(error))
     }
 
-    fn on_failed(&mut self, now: Instant, begun: Instant, error: String) -> Verdict {
+    fn on_failed(&mut self, now: Instant, begun: Instant, error: String) -> HealthVerdict {
         self.breaker.consecutive_errors = 0;
         if self.breaker.is_readmitted_since(begun) {
-            return Verdict::default(); // The node has returned since then, on new connections.
+            return HealthVerdict::default(); // The node has returned since then, on new connections.
         }
         let is_news = self.breaker.on_request_failure(now, &error);
         if !is_news && begun < self.dropped_at {
-            return Verdict::default(); // Or each request on a dead trunk would cost a new trunk.
+            return HealthVerdict::default(); // Or each request on a dead trunk would cost a new trunk.
         }
         down(is_news, error)
     }
@@ -187,7 +187,7 @@ impl Health {
 
 /// A connection can be dead while new ones work, and TCP takes long to notice. One through a proxy
 /// can lead to another server by now.
-fn down(is_news: bool, error: String) -> Verdict {
-    let change = is_news.then_some(Change::Down(error));
-    Verdict { change, drops: Some(Connections::All), alarm: None }
+fn down(is_news: bool, error: String) -> HealthVerdict {
+    let change = is_news.then_some(HealthChange::Down(error));
+    HealthVerdict { change, drops: Some(Connections::All), alarm: None }
 }

@@ -11,7 +11,7 @@ use leaderboard_app_http::protection::Proxies;
 
 /// The other end of a connection, with header values that all requests on it share.
 #[derive(Clone, Debug)]
-pub(crate) struct Origin {
+pub(crate) struct ClientOrigin {
     pub(crate) peer: SocketAddr,
     /// For the [session](crate::request::session) of a browser.
     pub(crate) highest_index: Arc<AtomicU64>,
@@ -24,7 +24,7 @@ pub(crate) struct Origin {
     element: HeaderValue,
 }
 
-impl Origin {
+impl ClientOrigin {
     pub(crate) fn new(peer: SocketAddr, scheme: &'static str, proxies: &Proxies) -> Self {
         let address = peer.ip().to_canonical();
         let element = match address {
@@ -85,8 +85,12 @@ mod tests {
     fn forwarded_headers_format_ipv4_and_ipv6_addresses() {
         let tell = |peer: &str| {
             let mut headers = HeaderMap::new();
-            Origin::new(SocketAddr::new(peer.parse().unwrap(), 1), "http", &Proxies::default())
-                .set_forwarded_headers(&mut headers, None);
+            ClientOrigin::new(
+                SocketAddr::new(peer.parse().unwrap(), 1),
+                "http",
+                &Proxies::default(),
+            )
+            .set_forwarded_headers(&mut headers, None);
             let text = |name: HeaderName| headers[name].to_str().unwrap().to_owned();
             [text(FORWARDED_FOR), text(FORWARDED)]
         };

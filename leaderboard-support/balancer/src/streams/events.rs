@@ -5,7 +5,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
 use memchr::memmem;
 
-use super::position::Position;
+use super::position::ListAtIndex;
 use crate::forward::reply::ReplyBody;
 
 /// Several times the longest list.
@@ -60,10 +60,10 @@ impl Events {
 
     /// Reads the beginning of a stream. Returns a viewer's first bytes, and where they take it. A viewer that
     /// `resumes` gets what follows the snapshot, in place of that.
-    pub(super) async fn read_start(&mut self, resumes: bool) -> Option<(Bytes, Position)> {
+    pub(super) async fn read_start(&mut self, resumes: bool) -> Option<(Bytes, ListAtIndex)> {
         let retry_delay = self.next().await.ok()??;
         let snapshot = self.next().await.ok()??;
-        let position = Position::from_snapshot(snapshot.data())?;
+        let position = ListAtIndex::from_snapshot(snapshot.data())?;
         let mut first = BytesMut::from(&retry_delay.0[..]);
         if !resumes {
             first.extend_from_slice(&snapshot.0);

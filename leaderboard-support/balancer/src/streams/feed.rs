@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
-use super::position::Position;
+use super::position::ListAtIndex;
 use super::step::Step;
 
 /// So many viewers are woken at once. If all were, each step of a write would queue behind thousands.
@@ -58,7 +58,7 @@ impl Feed {
 
     pub(super) fn add_viewer(
         self: &Arc<Self>,
-        mut position: Position,
+        mut position: ListAtIndex,
         authorization: Option<HeaderValue>,
     ) -> Viewer {
         gauge!("balancer_viewers").increment(1);
@@ -78,7 +78,12 @@ impl Feed {
         lock(&self.state).step.position.index
     }
 
-    pub(super) fn publish(&self, position: &Position, leader: Option<u64>, resync: Option<Bytes>) {
+    pub(super) fn publish(
+        &self,
+        position: &ListAtIndex,
+        leader: Option<u64>,
+        resync: Option<Bytes>,
+    ) {
         let mut state = lock(&self.state);
         state.step = Arc::new(state.step.next(position, leader, resync));
         state.version += 1;
@@ -144,7 +149,7 @@ pub(super) struct Viewer {
     feed: Arc<Feed>,
     pub(super) number: u64,
     wake: Arc<Notify>,
-    position: Position,
+    position: ListAtIndex,
     /// That of the last step that it has got.
     version: u64,
     has_ended: bool,

@@ -9,12 +9,12 @@ pub(super) type List = stream::List<RelayedRow>;
 
 /// A list, and the log entry that it reflects.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Position {
+pub(super) struct ListAtIndex {
     pub(super) index: u64,
     pub(super) list: Arc<List>,
 }
 
-impl Position {
+impl ListAtIndex {
     pub(super) fn from_snapshot(json: &str) -> Option<Self> {
         let (index, list) = List::from_snapshot(json)?;
         Some(Self { index, list: Arc::new(list) })

@@ -6,13 +6,13 @@ use std::sync::{Arc, Mutex, OnceLock};
 use bytes::Bytes;
 use raft_env::sync::lock;
 
-use super::position::{List, Position};
+use super::position::{List, ListAtIndex};
 
 /// From how many different lists a step keeps the message. Most viewers have one of the last few.
 const MESSAGES_MAX: usize = 16;
 
 pub(super) struct Step {
-    pub(super) position: Position,
+    pub(super) position: ListAtIndex,
     /// `None` while no node is known to be up to date.
     leader: Option<u64>,
     /// The last event `resync`, and the index of the snapshot after it.
@@ -22,7 +22,7 @@ pub(super) struct Step {
 }
 
 impl Step {
-    pub(super) fn first(position: Position, leader: Option<u64>) -> Self {
+    pub(super) fn first(position: ListAtIndex, leader: Option<u64>) -> Self {
         Self {
             position,
             leader,
@@ -35,7 +35,7 @@ impl Step {
     /// The step after a node's event. Another node may have shown a later list already.
     pub(super) fn next(
         &self,
-        position: &Position,
+        position: &ListAtIndex,
         leader: Option<u64>,
         resync: Option<Bytes>,
     ) -> Self {
@@ -51,7 +51,7 @@ impl Step {
     }
 
     /// Moves a viewer to this step, unless it is further. Returns its message.
-    pub(super) fn advance(&self, viewer: &mut Position) -> Bytes {
+    pub(super) fn advance(&self, viewer: &mut ListAtIndex) -> Bytes {
         let to = &self.position;
         if viewer.index > to.index {
             return viewer.encode_bookmark(self.leader);
@@ -82,11 +82,11 @@ mod tests {
 
     use super::*;
 
-    fn position(index: u64, rows: &[(u8, i64)]) -> Position {
+    fn position(index: u64, rows: &[(u8, i64)]) -> ListAtIndex {
         let row =
             |(player, score): &(u8, i64)| json!({ "player": player.to_string(), "score": score });
         let snapshot = json!({ "index": index, "rows": Vec::from_iter(rows.iter().map(row)) });
-        Position::from_snapshot(&snapshot.to_string()).unwrap()
+        ListAtIndex::from_snapshot(&snapshot.to_string()).unwrap()
     }
 
     #[test]

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::events::Events;
 use super::feed::Feed;
-use super::position::Position;
+use super::position::ListAtIndex;
 use crate::forward::Forwarder;
 use crate::loops::BALANCER_VIA;
 use crate::nodes::node::header_u64;
@@ -53,7 +53,7 @@ pub(super) struct Upstream {
 /// An open stream, and the list that its events have built.
 pub(super) struct Source {
     pub(super) events: Events,
-    pub(super) position: Position,
+    pub(super) position: ListAtIndex,
     pub(super) leader: Option<u64>,
     /// The viewer whose token it has.
     pub(super) viewer: Option<u64>,
@@ -159,12 +159,12 @@ impl Upstream {
         let event = events.next().await.ok().flatten();
         let next = match event.as_ref().map(|it| (it.name(), it)) {
             None => None,
-            Some(("snapshot", event)) => Position::from_snapshot(event.data()),
+            Some(("snapshot", event)) => ListAtIndex::from_snapshot(event.data()),
             Some(("delta", event)) => position.after_delta(event.data()),
             Some(("bookmark", event)) => {
                 serde_json::from_str(event.data()).ok().and_then(|bookmark: Bookmark| {
                     *leader = bookmark.leader;
-                    leader.map(|_| Position { index: bookmark.index, ..position.clone() })
+                    leader.map(|_| ListAtIndex { index: bookmark.index, ..position.clone() })
                 })
             }
             Some(("resync", event))

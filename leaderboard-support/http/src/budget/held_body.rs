@@ -13,7 +13,7 @@ use http_body::{Body as _, Frame, SizeHint};
 use raft_env::sim;
 use raft_env::sync::lock;
 
-use super::pool::{BytePool, Lease, Progress, Recipient};
+use super::pool::{BytePool, Lease, Recipient, RecipientProgress};
 use crate::body::Body;
 
 /// The size of a piece, and so of an answer that does not count.
@@ -37,7 +37,7 @@ pub(super) struct HeldBody {
 struct Reader {
     /// `None` once the client is cut off.
     unsent: Mutex<Option<Unsent>>,
-    progress: Progress,
+    progress: RecipientProgress,
 }
 
 struct Unsent {
@@ -50,7 +50,7 @@ struct Unsent {
 }
 
 impl Recipient for Reader {
-    fn progress(&self) -> &Progress {
+    fn progress(&self) -> &RecipientProgress {
         &self.progress
     }
 
@@ -80,7 +80,7 @@ impl Reader {
         Arc::new_cyclic(|reader: &Weak<Self>| {
             let lease = share.map(|(pool, bytes)| pool.lease(bytes, reader.clone()));
             let unsent = Unsent { bytes: Bytes::new(), source, lease, waiter: None };
-            Self { unsent: Mutex::new(Some(unsent)), progress: Progress::default() }
+            Self { unsent: Mutex::new(Some(unsent)), progress: RecipientProgress::default() }
         })
     }
 }

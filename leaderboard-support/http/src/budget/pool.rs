@@ -21,7 +21,7 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(50);
 
 /// The connection or stream for which bytes wait.
 pub(crate) trait Recipient: Send + Sync {
-    fn progress(&self) -> &Progress;
+    fn progress(&self) -> &RecipientProgress;
 
     /// How long it may make no progress.
     fn stall_timeout(&self) -> Duration {
@@ -34,9 +34,9 @@ pub(crate) trait Recipient: Send + Sync {
 
 /// When a recipient last took [`PROGRESS_BYTES`], and what it has taken since.
 #[derive(Debug, Default)]
-pub(crate) struct Progress(Mutex<(Option<Instant>, usize)>);
+pub(crate) struct RecipientProgress(Mutex<(Option<Instant>, usize)>);
 
-impl Progress {
+impl RecipientProgress {
     pub(crate) fn record(&self, bytes: usize) {
         let (at, taken) = &mut *lock(&self.0);
         *taken += bytes;

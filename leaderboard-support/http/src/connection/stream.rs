@@ -21,7 +21,7 @@ use tokio::time::Sleep;
 
 use super::exchange::Exchange;
 use super::framing::FramingFilter;
-use super::slots::{BusyGuard, Slot};
+use super::slots::{BusyGuard, ConnectionSlot};
 
 /// Maximum bytes that are discarded after the last answer.
 pub(crate) const DISCARDED_BYTES_MAX: usize = 8 << 20;
@@ -48,7 +48,7 @@ pub struct ClientStream<S> {
 #[derive(Debug)]
 struct WriteTimeout {
     limit: Duration,
-    slot: Arc<Slot>,
+    slot: Arc<ConnectionSlot>,
     /// Runs while a write is blocked, and keeps the connection busy for that time.
     stalled: Option<(Pin<Box<Sleep>>, BusyGuard)>,
 }
@@ -66,7 +66,7 @@ impl<S> ClientStream<S> {
     }
 
     /// Ends the connection if the client does not read on within `limit`.
-    pub(crate) fn with_write_timeout(mut self, limit: Duration, slot: Arc<Slot>) -> Self {
+    pub(crate) fn with_write_timeout(mut self, limit: Duration, slot: Arc<ConnectionSlot>) -> Self {
         self.write_timeout = Some(WriteTimeout { limit, slot, stalled: None });
         self
     }
@@ -359,7 +359,7 @@ mod tests {
     }
 
     /// The bytes that a client can send of an endless body, after the server has begun to close.
-    async fn bytes_sent_while_closing(slot: Arc<Slot>) -> usize {
+    async fn bytes_sent_while_closing(slot: Arc<ConnectionSlot>) -> usize {
         let (connection, exchange, mut client) = stream_after_head(0).await;
         let mut connection = connection.with_write_timeout(DISCARD_TIMEOUT, slot);
         drop(exchange.track(post_request(false)));

@@ -13,7 +13,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::timeout;
 
 use super::PREFIX_BYTES;
-use crate::budget::{Lease, Progress, Recipient};
+use crate::budget::{Lease, Recipient, RecipientProgress};
 
 /// Backpressure: when this many bytes wait, requests use another connection, and a node stops
 /// reading requests.
@@ -37,7 +37,7 @@ pub(super) struct Outbox {
     changed: Notify,
     /// Something was written.
     has_room: Notify,
-    progress: Progress,
+    progress: RecipientProgress,
     /// The peer has stalled, and others need the room of its answers.
     cut: Notify,
 }
@@ -50,7 +50,7 @@ pub(super) struct Share {
 }
 
 impl Recipient for Outbox {
-    fn progress(&self) -> &Progress {
+    fn progress(&self) -> &RecipientProgress {
         &self.progress
     }
 

@@ -21,7 +21,7 @@ const BODY_BYTES_MAX: u64 = 1 << 20;
 /// The resource that a request holds.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub enum Usage {
+pub enum QuotaKind {
     Stream,
     /// With the length of its body, if that is known.
     Request(Option<u64>),
@@ -45,7 +45,7 @@ pub(super) struct Quotas {
 /// A request's share of the quotas. As an extension of the response, it lasts until that is sent.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Reservation {
+pub struct QuotaShare {
     _permits: Arc<[Option<ClientPermit>; 2]>,
     player: Option<Holder>,
     connections: Arc<ClientLimit>,
@@ -66,13 +66,13 @@ impl Quotas {
         &self,
         address: Option<IpAddr>,
         token: Option<&PlayerToken>,
-        usage: Usage,
-    ) -> Result<Reservation, QuotaExceeded> {
+        usage: QuotaKind,
+    ) -> Result<QuotaShare, QuotaExceeded> {
         let (limit, amount, of_address, advice) = match usage {
-            Usage::Stream => {
+            QuotaKind::Stream => {
                 (&self.streams, 1, self.streams_of_address.as_ref(), "streams at once; close one")
             }
-            Usage::Request(bytes) => {
+            QuotaKind::Request(bytes) => {
                 let units =
                     bytes.unwrap_or(ASSUMED_BYTES).min(BODY_BYTES_MAX).div_ceil(UPLOAD_UNIT_BYTES);
                 let advice = "requests in progress, and each 64 KiB of a body count as one; wait for an answer";
@@ -92,7 +92,7 @@ impl Quotas {
                 .map(|(limit, it)| acquire(limit, it.into(), "An address"))
                 .transpose()?,
         ];
-        Ok(Reservation {
+        Ok(QuotaShare {
             _permits: Arc::new(permits),
             player,
             connections: Arc::clone(&self.connections),
@@ -100,7 +100,7 @@ impl Quotas {
     }
 }
 
-impl Reservation {
+impl QuotaShare {
     /// Counts a connection for the player. `None` if the player has too many.
     pub(crate) fn try_connection_permit(&self) -> Option<ClientPermit> {
         self.player

@@ -8,14 +8,14 @@ use http::{HeaderValue, Response};
 use http_body::{Body, Frame, SizeHint};
 
 use crate::connection::slots::BusyGuard;
-use crate::protection::Reservation;
+use crate::protection::QuotaShare;
 
 /// Also closes a connection that is one too many for its player.
 pub(super) fn hold_until_sent<B>(
     mut response: Response<B>,
     busy: BusyGuard,
 ) -> Response<BusyBody<B>> {
-    let reservation = response.extensions_mut().remove::<Reservation>();
+    let reservation = response.extensions_mut().remove::<QuotaShare>();
     if let Some(reservation) = &reservation
         && !busy.replace_permit(|| reservation.try_connection_permit())
     {
@@ -29,7 +29,7 @@ pub(super) fn hold_until_sent<B>(
 pub(super) struct BusyBody<B> {
     body: B,
     _busy: BusyGuard,
-    _reservation: Option<Reservation>,
+    _reservation: Option<QuotaShare>,
 }
 
 impl<B: Body + Unpin> Body for BusyBody<B> {

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use super::busy_body::hold_until_sent;
 use super::handler::{Handler, Limits};
-use crate::connection::slots::Slot;
+use crate::connection::slots::ConnectionSlot;
 use crate::connection::stream::ClientStream;
 use crate::protection::Stream;
 
@@ -27,7 +27,7 @@ const BUFFER_BYTES_MIN: usize = 8 << 10;
 pub(super) async fn serve<H: Handler>(
     stream: ClientStream<Stream>,
     handler: &H,
-    slot: &Arc<Slot>,
+    slot: &Arc<ConnectionSlot>,
     limits: Limits,
     stopping: &mut watch::Receiver<bool>,
 ) -> hyper::Result<()> {

@@ -19,7 +19,7 @@ use super::handler::{Handler, Limits};
 use super::request_gate::RequestGate;
 use crate::connection::exchange::expects_continue;
 use crate::connection::framing::{FramingError, HEADERS_MAX, is_valid_host};
-use crate::connection::slots::{BusyGuard, Slot};
+use crate::connection::slots::{BusyGuard, ConnectionSlot};
 use crate::connection::stream::ClientStream;
 use crate::protection::Stream;
 
@@ -54,7 +54,7 @@ const GOAWAY_GRACE: Duration = Duration::from_secs(1);
 
 struct Connection<H> {
     handler: H,
-    slot: Arc<Slot>,
+    slot: Arc<ConnectionSlot>,
     limits: Limits,
     /// The protocol no longer counts a request that was reset, although it may still run.
     running: Arc<Semaphore>,
@@ -69,7 +69,7 @@ struct Connection<H> {
 pub(super) async fn serve<H: Handler>(
     stream: ClientStream<Stream>,
     handler: H,
-    slot: Arc<Slot>,
+    slot: Arc<ConnectionSlot>,
     limits: Limits,
     shared_permits: &Arc<Semaphore>,
     gate: &Arc<RequestGate>,
@@ -127,7 +127,7 @@ pub(super) async fn serve<H: Handler>(
     }
 }
 
-async fn wait_idle(slot: &Slot, time: Duration) {
+async fn wait_idle(slot: &ConnectionSlot, time: Duration) {
     while let Some(left) = time.checked_sub(slot.idle_time()).filter(|it| !it.is_zero()) {
         sleep(left).await;
     }

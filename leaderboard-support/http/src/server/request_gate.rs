@@ -24,7 +24,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
 use super::busy_time::BusyTime;
-use crate::connection::slots::Slot;
+use crate::connection::slots::ConnectionSlot;
 
 /// Fewer turns make the batches to the nodes smaller, and more let work in progress wait longer.
 const TURNS: usize = 256;
@@ -112,7 +112,7 @@ impl RequestGate {
     /// Drives a connection, which needs a turn whenever it wakes between two requests.
     pub(super) async fn pace(
         self: Arc<Self>,
-        slot: Arc<Slot>,
+        slot: Arc<ConnectionSlot>,
         connection: impl Future<Output = ()>,
     ) {
         let (mut connection, mut ticket) = (pin!(connection), None);

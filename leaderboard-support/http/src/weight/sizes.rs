@@ -11,9 +11,9 @@ const ENTRIES: usize = 4096;
 
 /// A hash of what similar reads have in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shape(u64);
+pub struct ReadShape(u64);
 
-impl Shape {
+impl ReadShape {
     /// Reads of one route with the same `names` are similar if they ask for about as many rows.
     pub(super) fn new(route: usize, rows: usize, names: [&str; 3]) -> Self {
         let magnitude = rows.checked_ilog2().map_or(0, |it| it as u8 + 1);
@@ -40,12 +40,12 @@ impl Default for AnswerSizes {
 
 impl AnswerSizes {
     /// The bytes of the last answer to such a read; 0 if they were few.
-    pub fn expected(&self, shape: Shape) -> usize {
+    pub fn expected(&self, shape: ReadShape) -> usize {
         let entry = self.entry(shape).load(Ordering::Relaxed);
         if entry >> 32 == shape.tag() { entry as u32 as usize } else { 0 }
     }
 
-    pub fn record(&self, shape: Shape, bytes: usize) {
+    pub fn record(&self, shape: ReadShape, bytes: usize) {
         let bytes = if bytes > ANSWER_BYTES_PER_WEIGHT { bytes } else { 0 };
         // Most answers are short. They leave the entry to other shapes, and to the caches of all threads.
         if bytes != self.expected(shape) {
@@ -54,7 +54,7 @@ impl AnswerSizes {
         }
     }
 
-    fn entry(&self, shape: Shape) -> &AtomicU64 {
+    fn entry(&self, shape: ReadShape) -> &AtomicU64 {
         &self.0[shape.0 as usize % ENTRIES]
     }
 }

@@ -17,7 +17,7 @@ const ROOT: &str = ".";
 const PATH_BYTES_MAX: usize = 1024;
 
 #[derive(Default)]
-pub(super) struct Cursor {
+pub(super) struct JsonCursor {
     open: Vec<Container>,
 }
 
@@ -45,7 +45,7 @@ pub(super) enum Step {
     End,
 }
 
-impl Cursor {
+impl JsonCursor {
     pub(super) fn parent(&mut self) -> Option<&mut Container> {
         self.open.last_mut()
     }

@@ -8,7 +8,7 @@ use crate::{RowError, fatal_error};
 const PLACES_MAX: usize = 8;
 
 #[derive(Default)]
-pub(super) struct Places {
+pub(super) struct JsonPlaces {
     pub(super) sure: Vec<String>,
     /// They count if none is sure.
     pub(super) possible: Vec<String>,
@@ -26,7 +26,7 @@ pub(super) fn note(places: &mut Vec<String>, path: &str) {
     }
 }
 
-impl Places {
+impl JsonPlaces {
     /// Judges a list or an object whose members are all known.
     pub(super) fn close(&mut self, it: &Container) {
         // A map with an odd value competes with the others, and a wrapper does not.

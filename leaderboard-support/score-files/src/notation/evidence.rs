@@ -1,10 +1,10 @@
 //! The shapes of all cells of a column, and the notation or the question that follows from them.
 
 use super::{Notation, TIMES_RATIO_MAX, split_plus, two_parts};
-use crate::clock::{Clock, is_sexagesimal};
+use crate::clock::{ClockTime, is_sexagesimal};
 use crate::number::{self, DecimalMark, NumberError, ONE, Scale};
 use crate::options::{Gaps, Options, Times};
-use crate::record::Kind;
+use crate::record::CellKind;
 use crate::{BadRow, Cells, RowError, fatal_error, quoted};
 
 const HOUR: i128 = 3600 * ONE;
@@ -46,7 +46,7 @@ impl Shape {
 
 /// The shapes that occur in a column.
 #[derive(Default)]
-pub(crate) struct Evidence {
+pub(crate) struct ColumnShapes {
     /// The rows are a few of a file, so their sizes say nothing.
     pub is_excerpt: bool,
     /// `1.234`, taken as a fraction.
@@ -86,11 +86,11 @@ pub(crate) struct Evidence {
     finest: Option<((BadRow, Option<DecimalMark>), i128)>,
 }
 
-impl Evidence {
+impl ColumnShapes {
     /// Notes the shape of a score. Returns its most likely value, in billionths.
     pub(crate) fn observe(&mut self, cells: &Cells, options: &Options) -> Option<i128> {
         let (has_plus, written) = split_plus(&cells.row.score);
-        let clock = Clock::parse(written).filter(|it| it.is_ambiguous);
+        let clock = ClockTime::parse(written).filter(|it| it.is_ambiguous);
         if let Some(clock) = clock.filter(|it| it.is_dotted || !is_sexagesimal(it.last)) {
             self.unclear_times.add(cells, 0);
             self.shown.add(cells, 0);
@@ -126,8 +126,8 @@ impl Evidence {
         }
         if clock.is_some_and(|it| it.last == "00") {
             self.round_times.add(cells, value);
-            self.has_time_cells |= cells.kind == Kind::Time;
-            self.hides_seconds |= cells.kind == Kind::HoursAndMinutes;
+            self.has_time_cells |= cells.kind == CellKind::Time;
+            self.hides_seconds |= cells.kind == CellKind::HoursAndMinutes;
         } else if is_time {
             self.exact_times.add(cells, value);
         } else if value.abs() >= SECONDS_MAX {

@@ -3,45 +3,46 @@
 use calamine::DataRef;
 
 use crate::number::spell;
-use crate::record::{Cell, Kind};
+use crate::record::{Cell, CellKind};
 
 /// From so many days on, a value with the format of a time is a date whose day is not shown.
 const DAYS_MAX: f64 = 10_000.0;
 
 pub(super) fn typed(value: &DataRef<'_>, format: &str) -> Cell {
-    let plain = |text: &str| (text.trim().replace(['\r', '\n'], " "), Kind::Text);
+    let plain = |text: &str| (text.trim().replace(['\r', '\n'], " "), CellKind::Text);
     let (text, kind) = match value {
         DataRef::Empty => plain(""),
         DataRef::String(text) => plain(text),
         DataRef::SharedString(text) => plain(text),
         DataRef::Int(whole) => number(*whole as f64, format),
         DataRef::Float(value) => number(*value, format),
-        DataRef::Bool(truth) => (truth.to_string(), Kind::Other),
-        DataRef::Error(error) => (error.to_string(), Kind::Other),
-        DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => (text.clone(), Kind::Time),
+        DataRef::Bool(truth) => (truth.to_string(), CellKind::Other),
+        DataRef::Error(error) => (error.to_string(), CellKind::Other),
+        DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => (text.clone(), CellKind::Time),
         DataRef::DateTime(time) => {
             let (days, has) = (time.as_f64(), |codes| has_code(format, codes));
             if time.is_duration() || days < 1.0 || has("hs") && !has("dy") && days < DAYS_MAX {
                 // Below a microsecond is the error of the stored fraction of a day.
                 let microseconds = (days * 86_400e6).round() as i64;
-                let kind = if has("h") && !has("s") { Kind::HoursAndMinutes } else { Kind::Time };
+                let kind =
+                    if has("h") && !has("s") { CellKind::HoursAndMinutes } else { CellKind::Time };
                 let first = tokens(format).into_iter().next().filter(|_| days >= 0.0);
                 let is_gap = matches!(first, Some(Token::Code('+') | Token::Literal('+')));
                 let time = spell(i128::from(microseconds) * 1000, true);
                 (if is_gap { format!("+{time}") } else { time }, kind)
             } else {
-                ("a date".to_owned(), Kind::Other)
+                ("a date".to_owned(), CellKind::Other)
             }
         }
     };
     Cell { text, kind, is_aggregate: false }
 }
 
-fn number(value: f64, format: &str) -> (String, Kind) {
+fn number(value: f64, format: &str) -> (String, CellKind) {
     if value.fract() != 0.0 {
         // A spreadsheet shows 15 digits, which hides the error of most calculations.
         let shown = format!("{value:.14e}").parse().ok().filter(|_| value.abs() < 1e14);
-        return (shown.unwrap_or(value).to_string(), Kind::Number { as_name: None });
+        return (shown.unwrap_or(value).to_string(), CellKind::Number { as_name: None });
     }
     let digits = value.to_string();
     let name = match value.abs() >= 1e15 {
@@ -51,12 +52,12 @@ fn number(value: f64, format: &str) -> (String, Kind) {
     };
     // With the format `00\:00`, people type times without the colon.
     if name.contains(':') && name.chars().all(|it| it.is_ascii_digit() || ":.,".contains(it)) {
-        return (name, Kind::Text);
+        return (name, CellKind::Text);
     }
     // On a board with decimals, 41.00 is not a stored score.
     let text = if has_code(format, ".") && !has_code(format, "e") { digits + ".0" } else { digits };
     let as_name = (name != text).then(|| name.into());
-    (text, Kind::Number { as_name })
+    (text, CellKind::Number { as_name })
 }
 
 /// A whole number in a format such as `0000` or `"P-"000`; `None` for other formats.

@@ -3,8 +3,8 @@
 
 use calamine::DataRef;
 
-use super::package::{Fault, too_large};
-use super::structure::Position;
+use super::package::{PackageFault, too_large};
+use super::structure::CellPosition;
 use crate::number::DecimalMark;
 
 #[derive(Debug, Default)]
@@ -12,7 +12,7 @@ pub(super) struct Fingerprint {
     text: String,
     /// The offsets of the decimal points of numbers.
     points: Vec<usize>,
-    last: Option<Position>,
+    last: Option<CellPosition>,
     width: u32,
     limit: usize,
 }
@@ -24,9 +24,9 @@ impl Fingerprint {
 
     pub(super) fn add(
         &mut self,
-        (row, column): Position,
+        (row, column): CellPosition,
         value: &DataRef<'_>,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), PackageFault> {
         let text = cell_text(value);
         if text.is_empty() {
             return Ok(());

@@ -8,9 +8,9 @@ use quick_xml::XmlVersion;
 use quick_xml::events::{BytesStart, Event};
 use zip::ZipArchive;
 
-pub(super) type Fault = Box<dyn Error + Send + Sync>;
+pub(super) type PackageFault = Box<dyn Error + Send + Sync>;
 
-pub(super) fn too_large(limit: usize) -> Fault {
+pub(super) fn too_large(limit: usize) -> PackageFault {
     format!("it unpacks to more than {} MiB", limit >> 20).into()
 }
 
@@ -22,13 +22,13 @@ pub(super) struct Package<R> {
 
 /// A piece of XML. Elements have their local names.
 #[derive(Clone, Copy)]
-pub(super) enum Node<'a> {
+pub(super) enum XmlNode<'a> {
     Start(&'a str, &'a BytesStart<'a>),
     Text(&'a str),
     End(&'a str),
 }
 
-impl Node<'_> {
+impl XmlNode<'_> {
     pub(super) fn attribute(self, name: &str) -> Option<String> {
         let Self::Start(_, element) = self else { return None };
         let mut all = element.attributes();
@@ -49,7 +49,7 @@ impl Node<'_> {
 }
 
 impl<R: Read + Seek> Package<R> {
-    pub(super) fn open(file: R) -> Result<Self, Fault> {
+    pub(super) fn open(file: R) -> Result<Self, PackageFault> {
         let (archive, mut parts) = (ZipArchive::new(file)?, BTreeMap::new());
         for (at, name) in archive.file_names().enumerate() {
             parts.insert(resolve("", &name?), at);
@@ -64,7 +64,7 @@ impl<R: Read + Seek> Package<R> {
     }
 
     /// Unpacks all parts, because the sizes that a zip file states need not be true.
-    pub(super) fn check_unpacked_size(&mut self, limit: usize) -> Result<(), Fault> {
+    pub(super) fn check_unpacked_size(&mut self, limit: usize) -> Result<(), PackageFault> {
         let (mut left, mut part) = (limit, Vec::new());
         for at in 0..self.archive.len() {
             part.clear();
@@ -89,7 +89,7 @@ impl<R: Read + Seek> Package<R> {
         &mut self,
         part: &str,
         kind: &str,
-    ) -> Result<BTreeMap<String, String>, Fault> {
+    ) -> Result<BTreeMap<String, String>, PackageFault> {
         let (directory, name) = part.rsplit_once('/').unwrap_or(("", part));
         let mut links = BTreeMap::new();
         self.scan(&resolve(directory, &format!("_rels/{name}.rels")), &mut |node| {
@@ -105,8 +105,8 @@ impl<R: Read + Seek> Package<R> {
     pub(super) fn scan(
         &mut self,
         part: &str,
-        visit: &mut dyn FnMut(Node<'_>),
-    ) -> Result<(), Fault> {
+        visit: &mut dyn FnMut(XmlNode<'_>),
+    ) -> Result<(), PackageFault> {
         let Some(at) = self.parts.get(part) else { return Ok(()) };
         let mut xml = quick_xml::Reader::from_reader(BufReader::new(self.archive.by_index(*at)?));
         xml.config_mut().expand_empty_elements = true;
@@ -114,9 +114,9 @@ impl<R: Read + Seek> Package<R> {
         let mut buffer = Vec::new();
         loop {
             match xml.read_event_into(&mut buffer)? {
-                Event::Start(it) => visit(Node::Start(it.local_name().as_ref(), &it)),
-                Event::Text(it) => visit(Node::Text(it.as_ref())),
-                Event::End(it) => visit(Node::End(it.local_name().as_ref())),
+                Event::Start(it) => visit(XmlNode::Start(it.local_name().as_ref(), &it)),
+                Event::Text(it) => visit(XmlNode::Text(it.as_ref())),
+                Event::End(it) => visit(XmlNode::End(it.local_name().as_ref())),
                 Event::Eof => return Ok(()),
                 _ => {}
             }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Seek};
 
-use super::package::{Fault, Node, Package};
+use super::package::{Package, PackageFault, XmlNode};
 
 /// The size of a sheet in Excel, and of a number format.
 pub(super) const ROWS_MAX: u32 = 1 << 20;
@@ -12,7 +12,7 @@ pub(super) const COLUMNS_MAX: u32 = 1 << 14;
 const FORMAT_BYTES_MAX: usize = 255;
 
 /// Row and column, from 0.
-pub(super) type Position = (u32, u32);
+pub(super) type CellPosition = (u32, u32);
 
 #[derive(Debug, Default)]
 pub(super) struct Structure {
@@ -21,11 +21,11 @@ pub(super) struct Structure {
     pub hidden_rows: BTreeSet<u32>,
     pub hidden_columns: Vec<bool>,
     /// For each formula, whether it sums up its own column.
-    formulas: BTreeMap<Position, bool>,
+    formulas: BTreeMap<CellPosition, bool>,
     /// The last row of each merged range, by its first cell.
-    merged: BTreeMap<Position, u32>,
+    merged: BTreeMap<CellPosition, u32>,
     /// The last column of each table's totals row, by its first cell.
-    totals: BTreeMap<Position, u32>,
+    totals: BTreeMap<CellPosition, u32>,
     /// The id of the number format of each style, and the formats that are not built in.
     styles: Vec<u32>,
     formats: BTreeMap<u32, String>,
@@ -35,16 +35,16 @@ impl Structure {
     pub(super) fn read(
         package: &mut Package<impl Read + Seek>,
         sheet: &str,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, PackageFault> {
         let (mut this, mut id) = (Self::default(), None);
         let (_, workbook) =
             package.links("", "officeDocument")?.pop_first().ok_or("it has no sheets")?;
         package.scan(&workbook, &mut |node| match node {
-            Node::Start("calcPr", _) => {
+            XmlNode::Start("calcPr", _) => {
                 let is_stale = node.attribute("calcOnSave").is_some() && !node.is_set("calcOnSave");
                 this.needs_calculation = is_stale || node.is_set("fullCalcOnLoad");
             }
-            Node::Start("sheet", _) if node.attribute("name").as_deref() == Some(sheet) => {
+            XmlNode::Start("sheet", _) if node.attribute("name").as_deref() == Some(sheet) => {
                 id = node.attribute("id");
             }
             _ => {}
@@ -62,12 +62,12 @@ impl Structure {
         let (_, styles) = package.links(&workbook, "styles")?.pop_first().unwrap_or_default();
         let mut is_of_cells = false;
         package.scan(&styles, &mut |node| match node {
-            Node::Start("cellXfs" | "numFmts", _) => is_of_cells = true,
-            Node::End("cellXfs" | "numFmts") => is_of_cells = false,
-            Node::Start("xf", _) if is_of_cells => {
+            XmlNode::Start("cellXfs" | "numFmts", _) => is_of_cells = true,
+            XmlNode::End("cellXfs" | "numFmts") => is_of_cells = false,
+            XmlNode::Start("xf", _) if is_of_cells => {
                 this.styles.push(node.number("numFmtId").unwrap_or(0));
             }
-            Node::Start("numFmt", _) if is_of_cells => {
+            XmlNode::Start("numFmt", _) if is_of_cells => {
                 let code = node.attribute("formatCode").filter(|it| it.len() <= FORMAT_BYTES_MAX);
                 this.formats.extend(node.number("numFmtId").zip(code));
             }
@@ -80,18 +80,20 @@ impl Structure {
         &mut self,
         package: &mut Package<impl Read + Seek>,
         part: &str,
-    ) -> Result<(), Fault> {
-        let mut at: Position = (0, 0);
+    ) -> Result<(), PackageFault> {
+        let mut at: CellPosition = (0, 0);
         // Of the cells that share a formula, only the first has its text.
         let (mut formula, mut shared) = (None::<(Option<u32>, String)>, BTreeMap::new());
         package.scan(part, &mut |node| match node {
-            Node::Start("col", _) if node.is_set("hidden") || node.number("width") == Some(0) => {
+            XmlNode::Start("col", _)
+                if node.is_set("hidden") || node.number("width") == Some(0) =>
+            {
                 let [min, max] = ["min", "max"]
                     .map(|it| node.number(it).unwrap_or(1).clamp(1, COLUMNS_MAX) as usize);
                 self.hidden_columns.resize(COLUMNS_MAX as usize, false);
                 self.hidden_columns[min - 1..max.max(min)].fill(true);
             }
-            Node::Start("row", _) => {
+            XmlNode::Start("row", _) => {
                 at = (node.number("r").map_or(at.0, |row| row.saturating_sub(1)), 0);
                 if node.is_set("hidden")
                     || node.number("ht") == Some(0) && node.is_set("customHeight")
@@ -99,19 +101,21 @@ impl Structure {
                     self.hidden_rows.insert(at.0);
                 }
             }
-            Node::End("row") => at.0 = at.0.saturating_add(1),
-            Node::Start("c", _) => {
+            XmlNode::End("row") => at.0 = at.0.saturating_add(1),
+            XmlNode::Start("c", _) => {
                 at = node.attribute("r").and_then(|it| position(&it)).unwrap_or(at);
             }
-            Node::End("c") => at.1 += 1,
-            Node::Start("f", _) => formula = Some((node.number("si"), String::new())),
-            Node::Text(more) => formula.iter_mut().for_each(|(_, text)| text.extend([more, " "])),
-            Node::End("f") => {
+            XmlNode::End("c") => at.1 += 1,
+            XmlNode::Start("f", _) => formula = Some((node.number("si"), String::new())),
+            XmlNode::Text(more) => {
+                formula.iter_mut().for_each(|(_, text)| text.extend([more, " "]))
+            }
+            XmlNode::End("f") => {
                 let (id, text) = formula.take().unwrap_or_default();
                 let own = self.aggregates(&text, at);
                 self.formulas.insert(at, id.map_or(own, |id| *shared.entry(id).or_insert(own)));
             }
-            Node::Start("mergeCell", _) => {
+            XmlNode::Start("mergeCell", _) => {
                 self.merged.extend(range(node).map(|(first, last)| (first, last.0)));
             }
             _ => {}
@@ -120,7 +124,7 @@ impl Structure {
 
     /// Whether a formula refers to several cells, all in its own column, as `SUM(B2:B9)` does; or
     /// only to such formulas in its own row.
-    fn aggregates(&self, formula: &str, (row, column): Position) -> bool {
+    fn aggregates(&self, formula: &str, (row, column): CellPosition) -> bool {
         let words = formula.split(|c: char| !c.is_ascii_alphanumeric() && c != '$');
         let cells: BTreeSet<_> = words.filter_map(position).collect();
         let of_column = cells.len() > 1 && cells.iter().all(|it| it.1 == column);
@@ -140,27 +144,27 @@ impl Structure {
         self.formats.get(id).map_or(built_in, String::as_str)
     }
 
-    pub(super) fn has_formula(&self, at: Position) -> bool {
+    pub(super) fn has_formula(&self, at: CellPosition) -> bool {
         self.formulas.contains_key(&at)
     }
 
-    pub(super) fn is_aggregate(&self, at: Position) -> bool {
+    pub(super) fn is_aggregate(&self, at: CellPosition) -> bool {
         let totals = self.totals.range((at.0, 0)..=at).next_back();
         self.formulas.get(&at) == Some(&true) || totals.is_some_and(|(_, last)| at.1 <= *last)
     }
 
-    pub(super) fn last_merged_row(&self, at: Position) -> u32 {
+    pub(super) fn last_merged_row(&self, at: CellPosition) -> u32 {
         self.merged.get(&at).copied().unwrap_or(at.0)
     }
 }
 
-fn range(node: Node<'_>) -> Option<(Position, Position)> {
+fn range(node: XmlNode<'_>) -> Option<(CellPosition, CellPosition)> {
     let range = node.attribute("ref")?;
     range.split_once(':').and_then(|(first, last)| position(first).zip(position(last)))
 }
 
 /// The position of `B7` or `$B$7`.
-fn position(name: &str) -> Option<Position> {
+fn position(name: &str) -> Option<CellPosition> {
     let (letters, digits) = name.split_at(name.find(|c: char| c.is_ascii_digit())?);
     let column = letters.trim_matches('$').chars().try_fold(0, |column, letter| {
         Some(26 * column + letter.to_digit(36)? - 9).filter(|it| *it <= COLUMNS_MAX)

@@ -7,7 +7,7 @@ use raft_state_machine::{LogIndex, Timestamp};
 use crate::calendar::Window;
 use crate::encoding::digest::Digest;
 use crate::ranking::names::Names;
-use crate::ranking::standings::{Scope, Scores, Standings};
+use crate::ranking::standings::{RankingScope, Scores, Standings};
 use crate::rules::Rules;
 use crate::types::BoardId;
 
@@ -73,7 +73,7 @@ impl SeasonState {
         until: SeasonEnd,
     ) -> Self {
         let name: Arc<str> = Arc::from(name);
-        let scope = Scope { board: board.clone(), season: Some(Arc::clone(&name)) };
+        let scope = RankingScope { board: board.clone(), season: Some(Arc::clone(&name)) };
         Self { name, kind, from, until, standings: Standings::new(scope, rules), seal: None }
     }
 

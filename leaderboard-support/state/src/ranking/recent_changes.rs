@@ -17,7 +17,7 @@ const CHANGES_KEPT: usize = 1 << 16;
 
 /// A player has left the place `before`, whose `seq` is 0 if the player had none.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Change {
+pub(crate) struct PlaceChange {
     /// The entry that made the change.
     pub(crate) index: LogIndex,
     pub(crate) player: u32,
@@ -33,7 +33,7 @@ struct ChangeBuffer {
     /// The last entry of which a change was dropped.
     dropped: LogIndex,
     /// The changes, the oldest first, each with the number of its ranking.
-    kept: VecDeque<(u64, Change)>,
+    kept: VecDeque<(u64, PlaceChange)>,
     /// How many rankings have got a number.
     rankings: u64,
 }
@@ -51,7 +51,7 @@ impl RecentChanges {
         }
     }
 
-    fn push(&self, ranking: u64, change: Change) {
+    fn push(&self, ranking: u64, change: PlaceChange) {
         let mut changes = self.lock_changes();
         if changes.kept.len() >= sim::knob("changes kept for streams", CHANGES_KEPT, 2)
             && let Some((_, gone)) = changes.kept.pop_front()
@@ -103,7 +103,7 @@ impl History {
         }
     }
 
-    pub(crate) fn push(&mut self, change: Change) {
+    pub(crate) fn push(&mut self, change: PlaceChange) {
         self.changed = Some(change.index);
         if let Some(HistoryLink { recent, number, .. }) = &self.kept {
             recent.push(*number, change);
@@ -111,7 +111,7 @@ impl History {
     }
 
     /// All changes after this entry, the latest first; `None` if some of them are not known.
-    pub(crate) fn changes_since(&self, index: LogIndex) -> Option<Vec<Change>> {
+    pub(crate) fn changes_since(&self, index: LogIndex) -> Option<Vec<PlaceChange>> {
         if self.changed.is_some_and(|changed| changed <= index) {
             return Some(Vec::new());
         }

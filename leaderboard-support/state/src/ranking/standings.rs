@@ -16,7 +16,7 @@ use crate::ranking::names::NameStore;
 use crate::ranking::ordered_index::{Key, OrderedIndex};
 pub use crate::ranking::place::Place;
 use crate::ranking::place::{Slot, sort_key};
-use crate::ranking::recent_changes::{Change, History, RecentChanges};
+use crate::ranking::recent_changes::{History, PlaceChange, RecentChanges};
 use crate::rules::{Order, Ranking, Rules};
 use crate::types::{BoardId, Score};
 
@@ -38,7 +38,7 @@ const CACHED_PLAYERS_MAX: u64 = 1 << 18;
 
 /// The scope of a ranking: a board for all time, or one of its seasons.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Scope {
+pub(crate) struct RankingScope {
     pub(crate) board: BoardId,
     pub(crate) season: Option<Arc<str>>,
 }
@@ -52,7 +52,7 @@ pub(crate) struct Scope {
 /// `hidden_digest` that of the others, and `own_digest` that of `scope` and `seq`.
 #[derive(Clone, Debug)]
 pub(crate) struct Standings {
-    scope: Scope,
+    scope: RankingScope,
     order: Order,
     ranking: Ranking,
     /// The number of changes so far.
@@ -73,12 +73,12 @@ pub(crate) struct Standings {
 
 impl Standings {
     /// Creates a ranking without players.
-    pub(crate) fn new(scope: Scope, rules: &Rules) -> Self {
+    pub(crate) fn new(scope: RankingScope, rules: &Rules) -> Self {
         Self::empty_with_change_count(scope, rules, 0)
     }
 
     /// Creates a ranking without players that has had `seq` changes.
-    pub(crate) fn empty_with_change_count(scope: Scope, rules: &Rules, seq: u64) -> Self {
+    pub(crate) fn empty_with_change_count(scope: RankingScope, rules: &Rules, seq: u64) -> Self {
         Self {
             own_digest: scope.digest_with_change_count(seq),
             scope,
@@ -184,7 +184,7 @@ impl Standings {
         let before =
             if before.exists() { self.unlink(player, name, before) } else { Place::default() };
         let position = self.link(player, name, now);
-        self.record_change(Change { index: by, player, before });
+        self.record_change(PlaceChange { index: by, player, before });
         self.rank_at(position as u64, score)
     }
 
@@ -216,7 +216,7 @@ impl Standings {
     /// Removes a player. Returns false if there is none.
     pub(crate) fn remove(&mut self, player: u32, name: &str, by: LogIndex) -> bool {
         let Some(before) = self.take(player, name) else { return false };
-        self.record_change(Change { index: by, player, before });
+        self.record_change(PlaceChange { index: by, player, before });
         true
     }
 
@@ -250,7 +250,7 @@ impl Standings {
             (self.metadata_of(from.0).map(str::to_owned), self.hidden_by(from.0));
         self.remove(from.0, from.1, by);
         self.put(to, slot, metadata.as_deref(), hidden_by);
-        self.record_change(Change { index: by, player: to.0, before: Place::default() });
+        self.record_change(PlaceChange { index: by, player: to.0, before: Place::default() });
     }
 
     /// Puts a player without a place at one whose `seq` no other has. That is no change of its own.
@@ -293,7 +293,7 @@ impl Standings {
         drop_in_background(before);
     }
 
-    fn record_change(&mut self, change: Change) {
+    fn record_change(&mut self, change: PlaceChange) {
         self.add_to_change_count(1);
         self.history.push(change);
     }
@@ -465,7 +465,7 @@ impl Standings {
 /// [`Digest::add`] or [`Digest::remove`].
 type Hash = fn(&mut Digest, &[u8]);
 
-impl Scope {
+impl RankingScope {
     /// A player for a digest: `p`, board, player, score, seq, and the time if it is known. For a
     /// season: `q`, and the season after the board.
     fn with_player_bytes(&self, name: &str, slot: Slot, take: impl FnOnce(&[u8])) {

@@ -8,7 +8,7 @@ use super::{HashingWriter, VERSION_7, write_board};
 use crate::board::{BoardState, SeasonKind, SeasonState};
 use crate::encoding::codec::DecodeError;
 use crate::ranking::names::NameStore;
-use crate::ranking::standings::{Scope, Standings};
+use crate::ranking::standings::{RankingScope, Standings};
 use crate::rules::SeasonName;
 use crate::types::BoardId;
 
@@ -21,7 +21,7 @@ impl BoardState {
         // The effects belong to an entry that may be of another log.
         (outline.id, outline.effects) = (name.clone(), Default::default());
         for (ranking, _) in outline.rankings_mut() {
-            let scope = Scope { board: name.clone(), season: None };
+            let scope = RankingScope { board: name.clone(), season: None };
             *ranking =
                 Standings::empty_with_change_count(scope, &self.rules, ranking.change_count());
         }

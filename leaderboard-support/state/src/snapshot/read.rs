@@ -22,7 +22,7 @@ use crate::idempotency::{
 };
 use crate::leaderboard::Leaderboard;
 use crate::ranking::names::{DisplayName, Names};
-use crate::ranking::standings::{Row, Scope, Standings, StandingsBuilder};
+use crate::ranking::standings::{RankingScope, Row, Standings, StandingsBuilder};
 use crate::reply::Outcome;
 use crate::rules::{Rules, RulesChange, SeasonName};
 use crate::staging::{Staging, Stagings, Terms};
@@ -348,7 +348,7 @@ impl<'a> Decoder<'a> {
             BoardId::new(reader.read_short_string()?)
                 .map_err(|_| DecodeError::Damaged("a board has no valid name"))
         })?;
-        let scope = Scope { board: id.clone(), season: None };
+        let scope = RankingScope { board: id.clone(), season: None };
         if self.version == VERSION_1 {
             let rules = Rules::of_votes();
             let all_time = self.decode_all_time_ranking(scope, &rules)?;
@@ -412,14 +412,14 @@ impl<'a> Decoder<'a> {
             let (index, digest) = self.source.read_record(|it| Ok((it.u64()?, it.u128()?)))?;
             season.seal = Some(Seal { index: LogIndex(index), digest: Digest::of(digest) });
         }
-        let scope = Scope { board: board.clone(), season: Some(season.name.clone()) };
+        let scope = RankingScope { board: board.clone(), season: Some(season.name.clone()) };
         (season.standings, _) = self.decode_ranking(scope, rules, season.seal.is_some())?;
         Ok(season)
     }
 
     fn decode_all_time_ranking(
         &mut self,
-        scope: Scope,
+        scope: RankingScope,
         rules: &Rules,
     ) -> Result<Standings, DecodeError> {
         let (standings, lines) = self.decode_ranking(scope, rules, false)?;
@@ -430,7 +430,7 @@ impl<'a> Decoder<'a> {
     /// A ranking, and the number of its lines.
     fn decode_ranking(
         &mut self,
-        scope: Scope,
+        scope: RankingScope,
         rules: &Rules,
         is_sealed: bool,
     ) -> Result<(Standings, u64), DecodeError> {

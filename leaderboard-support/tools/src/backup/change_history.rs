@@ -11,7 +11,8 @@ use std::time::Duration;
 use clap::Args;
 use leaderboard_app_state::board::{Board, Submission};
 use leaderboard_app_state::describe::{
-    Summary, board_of, describe, describe_automatic_seal, format_score, is_routine, undo_record,
+    BoardSummary, board_of, describe, describe_automatic_seal, format_score, is_routine,
+    undo_record,
 };
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::batch::EntryId;
@@ -160,14 +161,14 @@ struct History<'a> {
     /// Whether the board of `--board` has existed, or was named.
     knows_board: bool,
     /// The board of the current command, before it.
-    before: Option<Summary>,
+    before: Option<BoardSummary>,
     /// The last entry that the source lacks, while the list is empty and no warning has named it.
     late_start: Option<EntryId>,
 }
 
 impl Observer for History<'_> {
     fn before(&mut self, state: &Leaderboard, _: EntryId, logged: &Logged<'_>) {
-        self.before = Summary::before(state, &logged.command.action);
+        self.before = BoardSummary::before(state, &logged.command.action);
     }
 
     fn applied(

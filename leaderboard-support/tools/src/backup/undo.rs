@@ -39,7 +39,7 @@ use crate::output::escape::sanitize;
 use crate::output::{console, print_line, print_progress};
 use crate::scores::input::{confirm, is_interactive};
 use cluster::Cluster;
-use plan::{Plan, Request, Runs, Site as _};
+use plan::{RestorePlan, RestoreRequest, Runs, Site as _};
 use rebuild::{Goal, failure};
 use selection::{Item, Selection, parse_item, read_items};
 use upload::{Consent, Ending, Restored};
@@ -103,7 +103,7 @@ fn parse_board(text: &str) -> Result<BoardId, String> {
 }
 
 impl RestoreBoardArgs {
-    fn request(&self) -> Result<Request, Failure> {
+    fn request(&self) -> Result<RestoreRequest, Failure> {
         let mut selection = Selection::from_iter(self.undo.iter().cloned());
         selection
             .add_file(self.undo_file.as_deref().map(read_items).transpose()?.unwrap_or_default());
@@ -113,7 +113,7 @@ impl RestoreBoardArgs {
             None => Goal::Undo(selection),
         };
         let name = self.name.as_ref().unwrap_or(&self.board).clone();
-        Ok(Request { board: self.board.clone(), name, goal })
+        Ok(RestoreRequest { board: self.board.clone(), name, goal })
     }
 }
 
@@ -136,7 +136,7 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
         }
         return Ok(());
     }
-    let review = |plan: &Plan<'_>| {
+    let review = |plan: &RestorePlan<'_>| {
         if !(plan.replaces() && !args.yes && is_interactive()) {
             tell(&plan.notes.join("\n"));
             return Ok(false);
@@ -179,7 +179,7 @@ fn needless(name: &BoardId) -> String {
     )
 }
 
-fn describe_plan(name: &BoardId, plan: &Plan<'_>) -> String {
+fn describe_plan(name: &BoardId, plan: &RestorePlan<'_>) -> String {
     let changes = match plan.changes_nothing() {
         true => needless(name) + "\n",
         false => format!("{name} would be restored {}\n{}", plan.summary, plan.preview()),
@@ -209,10 +209,10 @@ fn report(name: &BoardId, restored: &Restored, is_own: bool, forces: bool) {
 /// Checks that the existing board may go.
 fn check_replacement(
     args: &RestoreBoardArgs,
-    request: &Request,
+    request: &RestoreRequest,
     is_own: bool,
 ) -> Result<(), Failure> {
-    let Request { board, name, goal } = request;
+    let RestoreRequest { board, name, goal } = request;
     let (exit_code, message) = match goal {
         Goal::Last if is_own && name == board => (
             FAILED,

@@ -9,7 +9,7 @@ use super::Client;
 
 /// The place of the current endpoint in the list, which all requests of a command share.
 #[derive(Debug, Default)]
-pub(super) struct Turn {
+pub(super) struct EndpointRotation {
     current: AtomicUsize,
 }
 

@@ -45,7 +45,7 @@ pub(crate) enum Observation {
 /// Turns views into news. Views may be out of date or contradict each other; the newest term
 /// counts.
 #[derive(Debug, Default)]
-pub(crate) struct Observer {
+pub(crate) struct NewsReporter {
     views: BTreeMap<u16, ClusterView>,
     /// The last leader, and its term.
     elected: Option<(u16, u64)>,
@@ -56,7 +56,7 @@ pub(crate) struct Observer {
     left_out: BTreeMap<u16, (Instant, bool)>,
 }
 
-impl Observer {
+impl NewsReporter {
     /// Records the start of a node; `again` if it has run before.
     pub(crate) fn on_start(&mut self, node: u16, again: bool, now: Instant) {
         self.views.remove(&node);
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn election_is_reported_once_and_stale_leader_ignored() {
-        let (mut observer, now) = (Observer::default(), Instant::now());
+        let (mut observer, now) = (NewsReporter::default(), Instant::now());
         let elected = |node, term| vec![Observation::Elected { node, term, gap: None }];
         assert_eq!(observer.detect_status_changes(1, view("follower", None, 1, 0), now), []);
         assert_eq!(
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn failover_time_is_measured_from_leader_exit() {
-        let (mut observer, start) = (Observer::default(), Instant::now());
+        let (mut observer, start) = (NewsReporter::default(), Instant::now());
         observer.detect_status_changes(2, view("leader", Some(2), 1, 0), start);
         assert!(!observer.on_exit(1, start), "a follower");
         assert!(observer.on_exit(2, start), "the leader");
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn leader_reconnect_cancels_failover_timing() {
-        let (mut observer, start) = (Observer::default(), Instant::now());
+        let (mut observer, start) = (NewsReporter::default(), Instant::now());
         observer.detect_status_changes(2, view("leader", Some(2), 1, 0), start);
         assert!(observer.on_isolated(2, start));
         observer.on_reconnected(2);
@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn restarted_node_is_caught_up_at_commit_index() {
-        let (mut observer, start) = (Observer::default(), Instant::now());
+        let (mut observer, start) = (NewsReporter::default(), Instant::now());
         observer.detect_status_changes(1, view("leader", Some(1), 3, 100), start);
         observer.on_start(2, true, start);
         assert_eq!(observer.detect_status_changes(2, None, plus_millis(start, 50)), []);
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn node_that_finds_no_leader_is_reported_once() {
-        let (mut observer, start) = (Observer::default(), Instant::now());
+        let (mut observer, start) = (NewsReporter::default(), Instant::now());
         let mut news = Vec::new();
         for seconds in 0..60 {
             let now = plus_millis(start, seconds * 1000);
@@ -278,7 +278,7 @@ mod tests {
 
     #[test]
     fn first_start_is_not_reported_as_recovery() {
-        let (mut observer, start) = (Observer::default(), Instant::now());
+        let (mut observer, start) = (NewsReporter::default(), Instant::now());
         observer.on_start(2, false, start);
         assert_eq!(observer.detect_status_changes(2, view("follower", Some(1), 1, 0), start), []);
     }

@@ -13,11 +13,11 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::commands::{Command, spawn_stdin_reader};
+use super::commands::{LauncherCommand, spawn_stdin_reader};
 use super::control_socket::{self, PageRequest};
 use super::load::CheckedLoad;
-use super::observer::{Observation, Observer, fetch_view};
-use super::plan::{Member, Plan, display_path};
+use super::observer::{NewsReporter, Observation, fetch_view};
+use super::plan::{LaunchPlan, Member, display_path};
 use super::process::{Process, describe_exit, is_permanent_failure, last_matching_line};
 use super::relays::Relays;
 use super::screen::{NodeRow, Screen};
@@ -44,7 +44,7 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 const INTERRUPTED: u8 = 130;
 
 /// Starts the cluster and runs it until it is told to stop.
-pub(super) async fn run(plan: &Plan) -> Result<(), Failure> {
+pub(super) async fn run(plan: &LaunchPlan) -> Result<(), Failure> {
     let cannot_start = |error| failure(format!("cannot start: {error}"));
     let exe = std::env::current_exe().map_err(cannot_start)?;
     let mut stop_requests = StopSignals::listen().map_err(cannot_start)?;
@@ -95,7 +95,7 @@ impl StopSignals {
 }
 
 struct Launcher<'a> {
-    plan: &'a Plan,
+    plan: &'a LaunchPlan,
     screen: Screen,
     exe: PathBuf,
     running: BTreeMap<Member, Process>,
@@ -105,7 +105,7 @@ struct Launcher<'a> {
     /// Status requests that are under way, at most one for each node.
     view_requests: JoinSet<(u16, u32, Option<ClusterView>)>,
     asked: BTreeSet<u16>,
-    observer: Observer,
+    observer: NewsReporter,
     /// Nodes that ended on their own, not by a signal.
     failed: BTreeSet<u16>,
     /// Processes that were told to end and still run, and whether to start them again afterwards.
@@ -116,7 +116,7 @@ struct Launcher<'a> {
 }
 
 impl<'a> Launcher<'a> {
-    fn new(plan: &'a Plan, exe: PathBuf, relays: Option<Relays>) -> Self {
+    fn new(plan: &'a LaunchPlan, exe: PathBuf, relays: Option<Relays>) -> Self {
         let client = Client::for_launcher(plan.api_key().cloned());
         Self {
             plan,
@@ -127,7 +127,7 @@ impl<'a> Launcher<'a> {
             client: client.clone(),
             view_requests: JoinSet::new(),
             asked: BTreeSet::new(),
-            observer: Observer::default(),
+            observer: NewsReporter::default(),
             failed: BTreeSet::new(),
             dying: BTreeMap::new(),
             relays,
@@ -219,7 +219,7 @@ impl<'a> Launcher<'a> {
                     let _ = answer.send(self.handle_web_ui_request(&line));
                 }
                 Some(command) = commands.recv() => match command {
-                    Command::Quit => return Ok(()),
+                    LauncherCommand::Quit => return Ok(()),
                     other => if let Err(why) = self.execute(other) {
                         self.screen.print_hint(&why);
                     },

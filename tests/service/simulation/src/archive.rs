@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use leaderboard_app::cli::run_embedded;
 use leaderboard_app::leaderboard::Leaderboard;
-use leaderboard_app_state::backup::Head;
+use leaderboard_app_state::backup::BackupHead;
 use leaderboard_app_state::board_time::AHEAD_MAX;
 use raft_core::LogPosition;
 use raft_testkit::Machine;
@@ -127,7 +127,7 @@ impl<'a> Archive<'a> {
         let read = || {
             let bytes = &mut &*fs::read(&file).ok()?;
             fs::remove_file(&file).ok()?;
-            Some((Head::read(bytes).ok()?.position, Leaderboard::from_snapshot(bytes).ok()?))
+            Some((BackupHead::read(bytes).ok()?.position, Leaderboard::from_snapshot(bytes).ok()?))
         };
         read().ok_or(format!("archive: no state at {point}: {}", saved.output))
     }

@@ -12,7 +12,7 @@ use crate::member_metadata;
 
 /// The `--memory-max` of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Limit {
+pub(super) struct MemoryLimit {
     pub(super) bytes: u64,
     pub(super) node: NodeId,
 }
@@ -22,7 +22,7 @@ pub(super) fn state_bytes_max(limit: u64) -> u64 {
     limit - BASE_BYTES.min(limit / 4)
 }
 
-impl Limit {
+impl MemoryLimit {
     /// Whether the node holds the keys, and this many copies of the boards.
     pub(super) fn holds(self, state: Footprint, copies: u64) -> bool {
         copies * state.boards + state.keys <= state_bytes_max(self.bytes)
@@ -50,7 +50,7 @@ impl Limit {
 
 /// The smallest limit of the voters that hold the state with a snapshot, if they are a majority;
 /// otherwise of all.
-fn smallest(voters: &[Limit], majority: usize, state: Footprint) -> Option<Limit> {
+fn smallest(voters: &[MemoryLimit], majority: usize, state: Footprint) -> Option<MemoryLimit> {
     let able = voters.iter().filter(|voter| voter.holds(state, 2));
     if able.clone().count() >= majority { able.min() } else { voters.iter().min() }.copied()
 }
@@ -62,8 +62,8 @@ mod tests {
     /// It needs a limit of 40 alone, and of 80 with a snapshot.
     const STATE: Footprint = Footprint { boards: 30, keys: 0, large_keys: 0 };
 
-    fn limit(bytes: u64) -> Limit {
-        Limit { bytes, node: NodeId::new(1).unwrap() }
+    fn limit(bytes: u64) -> MemoryLimit {
+        MemoryLimit { bytes, node: NodeId::new(1).unwrap() }
     }
 
     #[test]

@@ -2,25 +2,25 @@
 
 use proptest::prelude::*;
 
+use super::AttemptEnd::*;
 use super::Cause::{Lasting, Shed, Transient, Unavailable};
-use super::Event::*;
 use super::Outcome::{NotApplied, Unknown};
 use super::RequestKind::{Operation, Read};
-use super::Step::*;
+use super::RetryStep::*;
 use super::*;
 
 const WRITE: RequestKind = RequestKind::Write { sets_since: true };
 const WRITE_WITH_OWN_INDEX: RequestKind = RequestKind::Write { sets_since: false };
 
-const FREE: Step = NextNode { is_charged: false };
-const CHARGED: Step = NextNode { is_charged: true };
+const FREE: RetryStep = NextNode { is_charged: false };
+const CHARGED: RetryStep = NextNode { is_charged: true };
 
-fn state_after(kind: RequestKind, events: &[Event]) -> RetryState {
+fn state_after(kind: RequestKind, events: &[AttemptEnd]) -> RetryState {
     events.iter().fold(RetryState::new(kind), |state, event| state.next_step(*event).0)
 }
 
 /// The step after the last event, and whether the request is in doubt then.
-fn after(kind: RequestKind, events: &[Event]) -> (Step, bool) {
+fn after(kind: RequestKind, events: &[AttemptEnd]) -> (RetryStep, bool) {
     let (last, earlier) = events.split_last().unwrap();
     let (state, step) = state_after(kind, earlier).next_step(*last);
     (step, state.is_in_doubt())
@@ -123,9 +123,9 @@ fn operation_in_doubt_is_not_sent_again() {
 
 #[test]
 fn rounds_go_on_with_longer_pauses_while_a_cause_may_pass() {
-    let pauses = |events: &[Event]| {
+    let pauses = |events: &[AttemptEnd]| {
         let mut state = RetryState::new(Read);
-        let pause_after = |event: &Event| {
+        let pause_after = |event: &AttemptEnd| {
             let (next, pause) = state.next_step(*event).0.next_round()?;
             state = next;
             Some(pause.as_millis())
@@ -138,7 +138,7 @@ fn rounds_go_on_with_longer_pauses_while_a_cause_may_pass() {
     assert_eq!(pauses(&[election, Refused(NotApplied, Transient), NoAnswer, election]), [25, 50]);
 }
 
-fn any_event() -> impl Strategy<Value = Event> {
+fn any_event() -> impl Strategy<Value = AttemptEnd> {
     let mut events =
         vec![NotDelivered, OutdatedCluster, WrongCluster, NoAnswer, NewLeader(1), NewLeader(2)];
     events.extend([KeyExpired, Answered { is_final: false }, Answered { is_final: true }]);

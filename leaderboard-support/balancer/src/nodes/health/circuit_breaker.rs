@@ -65,7 +65,7 @@ pub(crate) struct CircuitBreaker {
 
 /// The effect of an answered probe.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Transition {
+pub(super) enum BreakerTransition {
     Unchanged,
     /// The node is in again, after it was out for this time.
     HalfOpened(Duration),
@@ -145,18 +145,20 @@ impl CircuitBreaker {
 
     /// Records an answered probe. Only this brings a node back: an answer to a request may be the
     /// refusal of a node that is not ready. `last_error` stays, for status.
-    pub(super) fn on_probe_success(&mut self, now: Instant) -> Transition {
+    pub(super) fn on_probe_success(&mut self, now: Instant) -> BreakerTransition {
         let left = (self.last_failure + rest_after(self.relapses)).saturating_duration_since(now);
         match self.availability {
-            Availability::In => Transition::Unchanged,
-            Availability::Resting if self.is_outlier || !left.is_zero() => Transition::Unchanged,
+            Availability::In => BreakerTransition::Unchanged,
+            Availability::Resting if self.is_outlier || !left.is_zero() => {
+                BreakerTransition::Unchanged
+            }
             Availability::Down if !left.is_zero() => {
                 self.availability = Availability::Resting;
-                Transition::StaysOpen(left)
+                BreakerTransition::StaysOpen(left)
             }
             Availability::Resting | Availability::Down => {
                 self.availability = Availability::In;
-                Transition::HalfOpened(now - std::mem::replace(&mut self.since, now))
+                BreakerTransition::HalfOpened(now - std::mem::replace(&mut self.since, now))
             }
         }
     }
@@ -214,10 +216,13 @@ mod tests {
     fn breaker_opens_on_failure_and_half_opens_on_probe() {
         let start = Instant::now();
         let mut node = CircuitBreaker::new(start);
-        assert_eq!(node.on_probe_success(start), Transition::Unchanged);
+        assert_eq!(node.on_probe_success(start), BreakerTransition::Unchanged);
         assert!(node.on_request_failure(start + SECOND, "broke"));
         assert!(!node.on_request_failure(start + SECOND, "broke too"), "it is out already");
-        assert_eq!(node.on_probe_success(start + 3 * SECOND), Transition::HalfOpened(2 * SECOND));
+        assert_eq!(
+            node.on_probe_success(start + 3 * SECOND),
+            BreakerTransition::HalfOpened(2 * SECOND)
+        );
         assert_eq!((node.availability, node.ejections), (Availability::In, 1));
         assert!(
             node.is_readmitted_since(start + 2 * SECOND)
@@ -252,7 +257,7 @@ mod tests {
     fn recover(node: &mut CircuitBreaker, now: &mut Instant) -> u64 {
         let start = *now;
         node.clear_outlier();
-        while !matches!(node.on_probe_success(*now), Transition::HalfOpened(_)) {
+        while !matches!(node.on_probe_success(*now), BreakerTransition::HalfOpened(_)) {
             assert_eq!(node.availability, Availability::Resting);
             *now += SECOND;
         }
@@ -315,7 +320,7 @@ mod tests {
         let mut node = CircuitBreaker::new(now);
         node.on_read_probe_failure(now, "late");
         now += RELAPSE_WITHIN;
-        assert_eq!(node.on_probe_success(now), Transition::Unchanged);
+        assert_eq!(node.on_probe_success(now), BreakerTransition::Unchanged);
         assert_eq!(recover(&mut node, &mut now), 0);
     }
 

@@ -10,9 +10,9 @@ const READY: Observation = Ready { has_leader: true };
 const STEP: Duration = Duration::from_millis(10);
 
 /// The state after these observations, and the effects of the last.
-fn after(observations: &[Observation]) -> (Availability, Option<Connections>, Option<Alarm>) {
+fn after(observations: &[Observation]) -> (Availability, Option<Connections>, Option<HealthAlarm>) {
     let mut now = Instant::now();
-    let (mut health, mut verdict) = (Health::new(now), Verdict::default());
+    let (mut health, mut verdict) = (Health::new(now), HealthVerdict::default());
     for observation in observations {
         now += STEP;
         verdict = health.observe(now, observation.clone());
@@ -31,7 +31,7 @@ fn node_that_is_not_ready_is_down_and_keeps_its_requests() {
 
 #[test]
 fn silence_alarms_requests_once_until_an_answer() {
-    let alarmed = (Down, Some(All), Some(Alarm::Silent));
+    let alarmed = (Down, Some(All), Some(HealthAlarm::Silent));
     assert_eq!(after(&[silent()]), alarmed);
     assert_eq!(after(&[silent(), silent()]), (Down, Some(All), None));
     assert_eq!(after(&[silent(), READY, silent()]), alarmed);
@@ -53,7 +53,7 @@ fn relapsed_node_rests_unless_most_are_out() {
 #[test]
 fn outlier_rests_until_it_keeps_up() {
     assert_eq!(after(&[RefusedRead]), (Resting, None, None));
-    assert_eq!(after(&[Late]), (Resting, Some(Trunk), Some(Alarm::Overtaken)));
+    assert_eq!(after(&[Late]), (Resting, Some(Trunk), Some(HealthAlarm::Overtaken)));
     assert_eq!(after(&[Late, READY]).0, Resting);
     assert_eq!(after(&[Late, KeptUp, READY]).0, In);
 }

@@ -176,7 +176,7 @@ async fn connections_and_streams_of_address_are_limited_unless_it_is_trusted_pro
     for (peer, gets_second) in [(CLIENT, false), ([10, 0, 0, 1].into(), true)] {
         let _connection = guard.try_connection_permit(peer).unwrap();
         assert_eq!(guard.try_connection_permit(peer).is_some(), gets_second);
-        let _stream = guard.reserve(peer, None, Usage::Stream).unwrap();
-        assert_eq!(guard.reserve(peer, None, Usage::Stream).is_ok(), gets_second);
+        let _stream = guard.reserve(peer, None, QuotaKind::Stream).unwrap();
+        assert_eq!(guard.reserve(peer, None, QuotaKind::Stream).is_ok(), gets_second);
     }
 }

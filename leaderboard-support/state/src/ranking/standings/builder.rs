@@ -1,6 +1,6 @@
 //! Restores a ranking from its lines, or only checks them.
 
-use super::{Row, Scope, Standings};
+use super::{RankingScope, Row, Standings};
 use crate::encoding::codec::DecodeError;
 use crate::encoding::digest::Digest;
 use crate::ranking::ordered_index::{Builder, Key, OrderedIndex};
@@ -23,7 +23,11 @@ pub(crate) struct StandingsBuilder {
 
 impl StandingsBuilder {
     /// Begins a ranking that has had this many changes.
-    pub(crate) fn new(scope: Scope, rules: &Rules, changes: u64) -> Result<Self, DecodeError> {
+    pub(crate) fn new(
+        scope: RankingScope,
+        rules: &Rules,
+        changes: u64,
+    ) -> Result<Self, DecodeError> {
         if changes > CHANGES_MAX {
             return Err(DecodeError::Damaged("a board has had more changes than a log can hold"));
         }

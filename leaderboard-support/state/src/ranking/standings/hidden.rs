@@ -10,7 +10,7 @@ use crate::hiding::HiddenBy;
 use crate::ranking::arc_allocation_size;
 use crate::ranking::names::NameStore;
 use crate::ranking::ordered_index::Key;
-use crate::ranking::recent_changes::Change;
+use crate::ranking::recent_changes::PlaceChange;
 
 impl Standings {
     /// The number of rows, ranked and hidden.
@@ -45,7 +45,7 @@ impl Standings {
             let metadata = self.metadata_of(player).map(str::to_owned);
             let before = self.take(player, name).unwrap_or_default();
             self.put((player, name), slot, metadata.as_deref(), hidden_by);
-            self.history.push(Change { index: by, player, before });
+            self.history.push(PlaceChange { index: by, player, before });
         }
     }
 

@@ -73,8 +73,8 @@ fn ranking_snapshot_ignores_later_writes() {
     assert!(captured.into_lines().iter().eq([("a", score(5), None)]));
 }
 
-fn all_time_scope() -> Scope {
-    Scope { board: BoardId::default(), season: None }
+fn all_time_scope() -> RankingScope {
+    RankingScope { board: BoardId::default(), season: None }
 }
 
 fn score(score: i64) -> Score {

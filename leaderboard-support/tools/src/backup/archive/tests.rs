@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use leaderboard_app_http::health::BackupTrouble;
-use leaderboard_app_state::backup::{self, Head};
+use leaderboard_app_state::backup::{self, BackupHead};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::batch::{EntryId, LogBatch};
 use leaderboard_app_state::log::command::{Action, Command};
@@ -23,7 +23,7 @@ use super::point::Point;
 use super::replay::Replay;
 use super::scrub::verify;
 use super::source::Source;
-use super::writer::{Clocks, Options, Writer};
+use super::writer::{MachineClocks, Options, Writer};
 
 /// The log has an entry for each second, and the archive a base for every fourth.
 const LAST: u64 = 15;
@@ -69,7 +69,7 @@ fn run_scrub(writer: &mut Writer) -> io::Result<()> {
 
 /// For a writer that was opened at the time 0, and a wall clock that is right.
 pub(crate) fn store_at(writer: &mut Writer, batch: &LogBatch, now_ms: u64) -> io::Result<()> {
-    let clocks = Clocks { wall_ms: now_ms, uptime: Duration::from_millis(now_ms) };
+    let clocks = MachineClocks { wall_ms: now_ms, uptime: Duration::from_millis(now_ms) };
     writer.store(batch, Directories::default(), clocks)
 }
 
@@ -94,8 +94,11 @@ pub(crate) fn write_base(
     last: EntryId,
     state: &Leaderboard,
 ) -> io::Result<()> {
-    let head =
-        Head { cluster: "c".to_owned(), position: last.position(), taken: Timestamp(last.time_ms) };
+    let head = BackupHead {
+        cluster: "c".to_owned(),
+        position: last.position(),
+        taken: Timestamp(last.time_ms),
+    };
     let (mut base, mut bytes) = (writer.begin_base()?, Vec::new());
     backup::write(&head, &state.capture(), &mut bytes)?;
     base.write(&bytes)?;
@@ -328,7 +331,7 @@ fn base_or_expiry_that_is_overdue_is_trouble() {
         let complete_at_ms = Some(wall_ms);
         let batch =
             LogBatch { cluster: 7, previous: id(LAST), complete_at_ms, entries: Vec::new() };
-        let clocks = Clocks { wall_ms, uptime: Duration::from_secs(uptime) };
+        let clocks = MachineClocks { wall_ms, uptime: Duration::from_secs(uptime) };
         writer.store(&batch, Directories::default(), clocks).unwrap();
         writer.progress().trouble
     };
@@ -372,7 +375,7 @@ fn archive_without_recorded_retention_loses_nothing_to_shorter_keep() {
     manifest.bases.iter_mut().for_each(|it| (it.added_ms, it.until_ms) = (0, 0));
     super::manifest::write_line(&disk, &manifest.encode()).unwrap();
     let batch = LogBatch { cluster: 7, previous: id(LAST), ..LogBatch::default() };
-    let clocks = Clocks { wall_ms: 16_000, uptime: Duration::from_secs(1) };
+    let clocks = MachineClocks { wall_ms: 16_000, uptime: Duration::from_secs(1) };
     open(&disk, 1).unwrap().store(&batch, Directories::default(), clocks).unwrap();
     assert_eq!(restore(&disk, Some(Point::Index(1))), Ok(1));
     assert!(source(&disk).unwrap().manifest.describe_shortening().is_some());

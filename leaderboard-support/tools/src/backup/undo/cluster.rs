@@ -7,7 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use http::Method;
 use leaderboard_app_http::routes;
-use leaderboard_app_state::backup::Head;
+use leaderboard_app_state::backup::BackupHead;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::batch::{EntryId, LogBatch};
 use leaderboard_app_state::log::command::RestoreStep;
@@ -155,7 +155,7 @@ impl Site for Cluster<'_> {
         let bytes = &mut &*bytes.map_err(|it| it.into_failure(self.client.guessing))?;
         let unreadable =
             |why: String| failure(format!("cannot read the state of the cluster: {why}"));
-        let head = Head::read(bytes).map_err(|why| unreadable(why.to_string()))?;
+        let head = BackupHead::read(bytes).map_err(|why| unreadable(why.to_string()))?;
         let state = Leaderboard::from_snapshot(bytes).map_err(|why| unreadable(why.to_string()))?;
         Ok((state, EntryId::new(head.position, head.taken)))
     }

@@ -62,7 +62,7 @@ pub(super) enum StepError {
 }
 
 /// What the operator asks for.
-pub(super) struct Request {
+pub(super) struct RestoreRequest {
     pub(super) board: BoardId,
     /// The name of the restored board.
     pub(super) name: BoardId,
@@ -70,7 +70,7 @@ pub(super) struct Request {
 }
 
 /// What a restore would do now.
-pub(super) struct Plan<'a> {
+pub(super) struct RestorePlan<'a> {
     pub(super) restored: Settled<'a>,
     /// The board that it replaces.
     live: Option<Settled<'a>>,
@@ -85,7 +85,7 @@ pub(super) struct Plan<'a> {
     pub(super) has_import: bool,
 }
 
-impl Plan<'_> {
+impl RestorePlan<'_> {
     pub(super) const fn replaces(&self) -> bool {
         self.live.is_some()
     }
@@ -109,7 +109,7 @@ impl Plan<'_> {
 
 /// Both runs, and the state of the cluster if the first run cannot reach that.
 pub(super) struct Runs<'a> {
-    request: &'a Request,
+    request: &'a RestoreRequest,
     first: Replay,
     rebuild: Rebuild,
     downloaded: Option<(Leaderboard, EntryId)>,
@@ -120,7 +120,10 @@ pub(super) struct Runs<'a> {
 
 impl<'a> Runs<'a> {
     /// Runs up to the present of the cluster.
-    pub(super) async fn start(request: &'a Request, site: &mut impl Site) -> Result<Self, Failure> {
+    pub(super) async fn start(
+        request: &'a RestoreRequest,
+        site: &mut impl Site,
+    ) -> Result<Self, Failure> {
         let source = site.source(Duration::ZERO).await?;
         let (rebuild, first) =
             Rebuild::begin(&source, &request.board, &request.goal, Undos::new())?;
@@ -154,7 +157,7 @@ impl<'a> Runs<'a> {
                 }
             }
             if self.rebuild.is_outdated {
-                let Request { board, goal, .. } = self.request;
+                let RestoreRequest { board, goal, .. } = self.request;
                 let undos = std::mem::take(&mut self.rebuild.undos);
                 source = site.source(Duration::ZERO).await?;
                 (self.rebuild, self.first) = Rebuild::begin(&source, board, goal, undos)?;
@@ -265,9 +268,9 @@ impl<'a> Runs<'a> {
         }
     }
 
-    pub(super) fn plan(&self) -> Result<Plan<'_>, Failure> {
+    pub(super) fn plan(&self) -> Result<RestorePlan<'_>, Failure> {
         let Self { first, rebuild, .. } = self;
-        let Request { board, name, goal } = self.request;
+        let RestoreRequest { board, name, goal } = self.request;
         let at = EntryId { time_ms: self.now_ms.max(first.last.time_ms), ..first.last };
         let (cluster, now) = match &self.downloaded {
             Some((state, last)) => (state, *last),
@@ -330,7 +333,7 @@ impl<'a> Runs<'a> {
         let merges = is_live && !matches!(goal, Goal::At { .. });
         let players = pluralize(restored.board().all_time().len(), "player");
         let seasons = pluralize(restored.board().seasons().count() as u64, "season");
-        Ok(Plan {
+        Ok(RestorePlan {
             summary: format!("{}: {players}, {seasons}", rebuild.describe()),
             record: if merges { self.record()? } else { None },
             has_import: rebuild.mistake.has_import(),

@@ -141,7 +141,7 @@ impl Rebuild {
             Goal::Undo(selection) => selection.clone(),
             Goal::Last | Goal::At { .. } => Selection::default(),
         };
-        let Scope { inherited, start, extended_by } = Scope::of(&named, &undos);
+        let PassScope { inherited, start, extended_by } = PassScope::of(&named, &undos);
         let replay = match (goal, start) {
             // The mistake may be newer than the source. The cluster's log then has the rest.
             (_, Some(start)) => Replay::at(source, start.min(source.last_index()?))
@@ -210,7 +210,7 @@ impl Rebuild {
 }
 
 /// How far a pass goes back, and what else it leaves out, so that earlier undos stay in force.
-struct Scope {
+struct PassScope {
     inherited: Selection,
     /// The entry before the first one that is left out. `None` if the operator has named none.
     start: Option<u64>,
@@ -218,7 +218,7 @@ struct Scope {
     extended_by: Option<u64>,
 }
 
-impl Scope {
+impl PassScope {
     fn of(named: &Selection, undos: &Undos) -> Self {
         let mut inherited = Selection::default();
         let mut start = named.first().map(|first| first - 1);

@@ -19,7 +19,7 @@ use raft_env::sync::lock;
 use test_size::{has_default_seeds, run_seeds};
 
 use super::conflicts::{Conflicts, Kind};
-use super::plan::{Request, Runs};
+use super::plan::{RestoreRequest, Runs};
 use super::rebuild::Goal;
 use super::selection::Selection;
 use super::upload::{Consent, Ending, Restored, restore};
@@ -75,7 +75,7 @@ fn run_with_output(
     goal: Goal,
     forces: bool,
 ) -> (Result<Ending, Failure>, String) {
-    let request = Request { board: board(), name: board(), goal };
+    let request = RestoreRequest { board: board(), name: board(), goal };
     let consent = Consent { replaces: world.state.board(&board()).is_some(), forces };
     world.archive();
     let command = async {

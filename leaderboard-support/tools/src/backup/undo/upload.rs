@@ -6,7 +6,7 @@ use leaderboard_app_state::log::undo::UndoRecord;
 use raft_grpc::LogIndex;
 
 use super::conflicts::{Conflicts, Kind};
-use super::plan::{Plan, Runs, Site, StepError};
+use super::plan::{RestorePlan, Runs, Site, StepError};
 use super::rebuild::failure;
 use super::shortage;
 use crate::exit::Failure;
@@ -45,7 +45,7 @@ pub(super) struct Consent {
 
 impl Consent {
     /// How a restore with this plan ends before it changes anything, if it does.
-    pub(super) fn ending(self, plan: &Plan<'_>) -> Result<Option<Ending>, Failure> {
+    pub(super) fn ending(self, plan: &RestorePlan<'_>) -> Result<Option<Ending>, Failure> {
         if plan.replaces() && !self.replaces {
             return Err(failure(
                 "the board has been created meanwhile: run the command again".to_owned(),
@@ -65,7 +65,7 @@ pub(super) async fn restore(
     runs: &mut Runs<'_>,
     site: &mut impl Site,
     consent: Consent,
-    review: impl FnOnce(&Plan<'_>) -> Result<bool, Failure>,
+    review: impl FnOnce(&RestorePlan<'_>) -> Result<bool, Failure>,
 ) -> Result<Ending, Failure> {
     let mut review = Some(review);
     let mut attempts = 1;
@@ -178,7 +178,7 @@ async fn send_parts(
         }
         let parts = plan.restored.parts(runs.name());
         let (rows, has_replaced) = (plan.rows(), plan.replaces());
-        let Plan { summary, has_import, conflicts: accepted, record, .. } = plan;
+        let RestorePlan { summary, has_import, conflicts: accepted, record, .. } = plan;
         let late = Conflicts::default();
         (
             parts,

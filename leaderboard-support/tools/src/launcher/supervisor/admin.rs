@@ -6,7 +6,7 @@ use std::time::Instant;
 use rustix::process::Signal;
 use serde::Serialize;
 
-use super::super::commands::{Command, Switch, parse};
+use super::super::commands::{LauncherCommand, Switch, parse};
 use super::super::load::LoadStats;
 use super::super::plan::Member;
 use super::{Launcher, NodeRow};
@@ -35,7 +35,10 @@ impl Launcher<'_> {
     pub(super) fn handle_web_ui_request(&mut self, line: &str) -> String {
         let done = match parse(line) {
             _ if line.is_empty() => Ok(()),
-            Command::Status | Command::Help | Command::Quit | Command::Invalid(_) => {
+            LauncherCommand::Status
+            | LauncherCommand::Help
+            | LauncherCommand::Quit
+            | LauncherCommand::Invalid(_) => {
                 Err(format!("`{line}` is no order that the page can give"))
             }
             order => self.execute(order),
@@ -59,18 +62,18 @@ impl Launcher<'_> {
         serde_json::to_string(&state).expect("only plain fields")
     }
 
-    pub(super) fn execute(&mut self, command: Command) -> Result<(), String> {
+    pub(super) fn execute(&mut self, command: LauncherCommand) -> Result<(), String> {
         match command {
-            Command::Kill(member) => self.kill(member),
-            Command::Restart(member) => self.restart(member),
-            Command::Pause(member, turn) => self.set_paused(member, turn),
-            Command::Partition(id, turn) => self.set_partitioned(id, turn),
-            Command::Load(turn) => {
+            LauncherCommand::Kill(member) => self.kill(member),
+            LauncherCommand::Restart(member) => self.restart(member),
+            LauncherCommand::Pause(member, turn) => self.set_paused(member, turn),
+            LauncherCommand::Partition(id, turn) => self.set_partitioned(id, turn),
+            LauncherCommand::Load(turn) => {
                 self.load.set_enabled(turn.apply(self.load.is_on()));
                 self.screen.print_load_stats(&self.load.stats());
                 Ok(())
             }
-            Command::Status => {
+            LauncherCommand::Status => {
                 let rows: Vec<NodeRow> = self.plan.node_ids().map(|id| self.node_row(id)).collect();
                 self.screen.print_status(&rows);
                 if self.load.stats().acknowledged > 0 {
@@ -78,12 +81,12 @@ impl Launcher<'_> {
                 }
                 Ok(())
             }
-            Command::Help => {
+            LauncherCommand::Help => {
                 self.screen.print_help();
                 Ok(())
             }
-            Command::Quit => unreachable!("the loop ends on it"),
-            Command::Invalid(line) => Err(format!("`{line}` is no command; h shows them")),
+            LauncherCommand::Quit => unreachable!("the loop ends on it"),
+            LauncherCommand::Invalid(line) => Err(format!("`{line}` is no command; h shows them")),
         }
     }
 

@@ -18,7 +18,7 @@ use super::{entry, options, restore, run_scrub, source, state_at, write_base};
 use crate::backup::archive::files::base_name;
 use crate::backup::archive::manifest::Directories;
 use crate::backup::archive::point::Point;
-use crate::backup::archive::writer::{Clocks, Options, Writer};
+use crate::backup::archive::writer::{MachineClocks, Options, Writer};
 
 /// In seconds, like all times here.
 const KEEPS: [u64; 3] = [3, 20, 60];
@@ -180,7 +180,7 @@ impl World {
             entries,
             complete_at_ms: Some(wall_ms),
         };
-        let clocks = Clocks { wall_ms, uptime: Duration::from_secs(self.now - *started) };
+        let clocks = MachineClocks { wall_ms, uptime: Duration::from_secs(self.now - *started) };
         if writer.store(&batch, Directories::default(), clocks).is_err()
             || writer.progress().is_base_due
                 && write_base(writer, batch.last(), &state_at(last as u64)).is_err()

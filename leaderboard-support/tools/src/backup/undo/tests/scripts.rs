@@ -11,7 +11,7 @@ use leaderboard_app_state::types::Score;
 use leaderboard_app_state::version::Version;
 
 use super::world::{DAY, VERSION_7, World, board, zone};
-use super::{Ending, Goal, Point, Request, Runs, Selection, run, run_with_output};
+use super::{Ending, Goal, Point, RestoreRequest, Runs, Selection, run, run_with_output};
 
 fn submit(player: &str, score: i64) -> Action<'_> {
     let scores = vec![Submission { player, score: Score::new(score).unwrap(), metadata: None }];
@@ -311,7 +311,7 @@ fn plan_with_too_many_indexes_is_refused() {
     let entries = Vec::from_iter((0..200).map(|it| append(&mut world, submit("ann", it))));
     world.archive();
     for (entries, is_refused) in [(&entries[100..], false), (&entries[..], true)] {
-        let request = Request { board: board(), name: board(), goal: undo(entries) };
+        let request = RestoreRequest { board: board(), name: board(), goal: undo(entries) };
         let runs = Runs::start(&request, &mut world).now_or_never().unwrap().unwrap();
         let failure = runs.plan().err();
         assert_eq!(failure.is_some_and(|it| it.message.contains("too many indexes")), is_refused);
