@@ -9,6 +9,7 @@ use crate::log::command::Action;
 /// A difference between this node's state and the leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Difference {
+    /// This node's digest.
     pub here: Mark,
     /// The leader's digest at the same entry.
     pub leader: Digest,

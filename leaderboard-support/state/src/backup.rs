@@ -33,9 +33,11 @@ const HASH_BYTES: usize = size_of::<u128>();
 /// The head of a backup, before the snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupHead {
+    /// The name of the cluster.
     pub cluster: String,
     /// The last entry in the backup.
     pub position: LogPosition,
+    /// When the backup was taken.
     pub taken: Timestamp,
 }
 

@@ -134,6 +134,7 @@ pub fn describe(
     (!changes.is_empty()).then(|| changes.join(", "))
 }
 
+/// The words for a seal that a board's rules have made.
 pub fn describe_automatic_seal(season: &str) -> String {
     format!("sealed the season {} automatically", quote(season))
 }

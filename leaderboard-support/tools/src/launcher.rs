@@ -24,7 +24,7 @@ mod screen;
 mod supervisor;
 
 pub use plan::ClusterArgs;
-use plan::RestorePlan;
+use plan::LaunchPlan;
 
 /// The end of its `--help`.
 pub const CLUSTER_HELP: &str = "\
@@ -44,7 +44,7 @@ The page /cluster has buttons for all this.";
 pub async fn run(args: &ClusterArgs) -> Result<(), Failure> {
     let failure = |exit_code| move |message| Failure { exit_code, message };
     let listen = args.resolve_listen().await.map_err(failure(FAILED))?;
-    let plan = Plan::new(args, listen).map_err(failure(BAD_USAGE))?;
+    let plan = LaunchPlan::new(args, listen).map_err(failure(BAD_USAGE))?;
     let _claim = plan.validate_and_lock_data_dir().map_err(failure(FAILED))?;
     supervisor::run(&plan).await
 }

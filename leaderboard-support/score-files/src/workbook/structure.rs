@@ -108,7 +108,7 @@ impl Structure {
             XmlNode::End("c") => at.1 += 1,
             XmlNode::Start("f", _) => formula = Some((node.number("si"), String::new())),
             XmlNode::Text(more) => {
-                formula.iter_mut().for_each(|(_, text)| text.extend([more, " "]))
+                formula.iter_mut().for_each(|(_, text)| text.extend([more, " "]));
             }
             XmlNode::End("f") => {
                 let (id, text) = formula.take().unwrap_or_default();

@@ -43,10 +43,12 @@ impl Leaderboard {
         RecordFinder(self.names.number_of(player))
     }
 
+    /// The player's display name, if one is set.
     pub fn display_name(&self, player: &str) -> Option<&str> {
         self.names.display_name(player).map(|it| it.text)
     }
 
+    /// The digest of all display names.
     pub const fn display_names_digest(&self) -> Digest {
         self.names.display_digest()
     }
@@ -56,10 +58,12 @@ impl Leaderboard {
         self.last_display_name
     }
 
+    /// Whether the player is banned.
     pub fn is_banned(&self, player: &str) -> bool {
         self.bans.contains(player)
     }
 
+    /// The player's ban, if there is one.
     pub fn ban_of(&self, player: &str) -> Option<&Ban> {
         self.bans.get(player)
     }
@@ -74,6 +78,7 @@ impl Leaderboard {
             .collect()
     }
 
+    /// Why and since when the player is hidden on all boards, if so.
     pub fn hiding_of(&self, player: &str) -> Option<&Hiding> {
         self.hidden.get(player)
     }

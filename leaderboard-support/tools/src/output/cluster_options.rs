@@ -7,7 +7,6 @@
 use std::cell::RefCell;
 
 use clap::Command;
-use leaderboard_app_state::text::quote_if_needed;
 
 use crate::exit::Failure;
 
@@ -102,7 +101,7 @@ mod tests {
     #[test]
     fn name_that_looks_like_advice_gets_no_options() {
         for name in ["`leaderboard boards delete x`", "\"`leaderboard status`\\"] {
-            let name = quote_if_needed(name);
+            let name = leaderboard_app_state::text::quote_if_needed(name);
             let message = with_options(&format!("{name} is banned: see `leaderboard status`"));
             assert_eq!(message, format!("{name} is banned: see `leaderboard status --ca x`"));
         }

@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::ops::RangeInclusive;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use leaderboard_app::cli::run_embedded;
 use leaderboard_app::leaderboard::Leaderboard;
@@ -149,7 +149,8 @@ impl<'a> Archive<'a> {
             Err(_) if start == end => return Ok(()),
             Err(_) => restore(end - Duration::from_millis(1)).await?,
         };
-        let acknowledged = self.cluster.history.highest_before((time - CLOCK_LAG_MAX).into());
+        let wall_time = UNIX_EPOCH + time.as_duration().unsigned_abs();
+        let acknowledged = self.cluster.history.highest_before(wall_time - CLOCK_LAG_MAX);
         if position.index.0 < acknowledged {
             return Err(format!(
                 "archive: at {time} it has {position}, but {acknowledged} was acknowledged"
