@@ -56,7 +56,7 @@ function called(name, rows) {
 }
 
 /**
- * The answer, a passing `Problem`, or `null` if the key or an older node does not allow the search.
+ * The answer, a passing `Problem`, or `null` if the key does not allow the search.
  * @param {string} path
  * @param {Record<string, string>} params
  */

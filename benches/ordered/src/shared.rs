@@ -8,8 +8,8 @@ use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::command::{Action, Command, Presence};
 use leaderboard_app_state::rules::RulesChange;
-use leaderboard_app_state::version::Version;
 use leaderboard_app_state::types::Score;
+use leaderboard_app_state::version::Version;
 use raft_state_machine::{AppliedEntry, LogIndex, LogPosition, Term, Timestamp};
 
 use crate::work::{mix, processor_nanos, resident};

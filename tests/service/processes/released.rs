@@ -54,8 +54,14 @@ pub(crate) async fn directories_take_writes_with_a_voter_down(
 ) -> Result<()> {
     let files = unpack(release)?;
     replace_directories(cluster, files.path()).await?;
+    keep_stored_announcements(cluster)?;
     cluster.restart(1)?;
     cluster.restart(2)?;
+    cluster
+        .wait_for_view(1, "outdated voter", |it| {
+            it["outdated_members"].as_array().is_some_and(|ids| ids.contains(&json!(3)))
+        })
+        .await?;
     let client = Client::new();
     // Only version 7 of commands has such a ban.
     let ban = json!({
@@ -178,6 +184,22 @@ pub(crate) async fn interrupted_undo_finishes(cluster: &mut Cluster, release: &s
         cluster.kill(id).await?;
     }
     check_whole(cluster, &answers).await
+}
+
+/// Puts this cluster's Raft addresses into the unpacked directories. A node that finds all addresses
+/// changed forgets what its peers have announced.
+pub(crate) fn keep_stored_announcements(cluster: &Cluster) -> Result<()> {
+    for file in NODES.map(|id| cluster.directory_of(id).join("ADDRESSES")) {
+        let mut text = std::fs::read_to_string(&file)?;
+        for id in NODES {
+            let line = text.lines().find(|line| line.starts_with(&format!("{id} ")));
+            let address =
+                line.and_then(|line| line.split(' ').nth(3)).ok_or("a peer is missing")?;
+            text = text.replace(address, &cluster.raft_address_of(id).to_string());
+        }
+        std::fs::write(file, text)?;
+    }
+    Ok(())
 }
 
 fn unpack(release: &str) -> Result<TempDir> {

@@ -10,6 +10,7 @@ use service_tests::cluster::Cluster;
 use service_tests::votes::{Outcome, Vote};
 
 use super::chaos::{Ledger, wait_for_convergence};
+use super::released::keep_stored_announcements;
 
 /// Directories of a release are upgraded node by node while scores are added. Each archive has those
 /// of three nodes that were killed: format 2 as commit 381b53b wrote it, format 3 as 706cc769 did.
@@ -30,6 +31,7 @@ pub(crate) async fn check_upgrade_from(cluster: &mut Cluster, format: u32) -> Re
     if !unpacked.success() {
         return Err("tar cannot unpack the old directories".into());
     }
+    keep_stored_announcements(cluster)?;
     cluster.restart(1)?;
     cluster.restart(2)?;
     add_scores(cluster, &ledger, 20).await?;

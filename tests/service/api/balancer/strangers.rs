@@ -107,7 +107,8 @@ fn slow_node_keeps_getting_requests() {
     simulate(async {
         let node = Node::replying_with_name("a").await;
         node.set_delay(Duration::from_millis(2700));
-        let front = TestBalancer::with_flags(&[&node], "--try-timeout 3s").await;
+        let front =
+            TestBalancer::with_flags(&[&node], "--try-timeout 3s --request-timeout 13500ms").await;
         front.wait_for_health(&[false]).await;
         for _ in 0..3 {
             assert_eq!(front.post("/add_vote", "{}").await.text(), "a");

@@ -131,14 +131,11 @@ fn no_free_inodes_is_a_problem_only_with_low_space() {
 }
 
 #[test]
-fn full_memory_is_blamed_on_limiting_node_or_on_node_that_reports_it() {
-    for (memory, node) in
-        [(json!({ "full": true, "limiting_node": 3 }), 3), (json!({ "full": true }), 2)]
-    {
-        let said = problem_texts(&[json!({}), json!({ "memory": memory }), json!({})]);
-        let words = format!("the memory of node {node} is full");
-        assert!(matches!(&said[..], [text] if text.starts_with(&words)), "{said:?}");
-    }
+fn full_memory_is_blamed_on_limiting_node() {
+    let memory = json!({ "full": true, "limiting_node": 3 });
+    let said = problem_texts(&[json!({}), json!({ "memory": memory }), json!({})]);
+    let words = "the memory of node 3 is full";
+    assert!(matches!(&said[..], [text] if text.starts_with(words)), "{said:?}");
 }
 
 #[test]

@@ -70,7 +70,7 @@ pub(super) async fn review(
     Ok(())
 }
 
-/// Warns of the banned players that a seal would make winners. Older nodes do not tell.
+/// Warns of the banned players that a seal would make winners.
 pub(super) async fn warn_before_seal(
     client: &Client,
     board: &str,
