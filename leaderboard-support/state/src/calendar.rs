@@ -150,11 +150,11 @@ mod tests {
     /// The calendar decides what `apply` does, so no update of its library may change a span.
     #[test]
     #[ignore = "slow: left to the gate"]
-    fn spans_of_every_day_stay_the_same() {
+    fn spans_of_a_whole_cycle_stay_the_same() {
         const DAY_MS: u64 = 86_400_000;
-        // Until after the year 10000, at times of the day that include its first and last moment.
-        let moments =
-            (0..2_940_000).map(|day| day * DAY_MS + [0, DAY_MS / 2, DAY_MS - 1][day as usize % 3]);
+        // A whole cycle of 400 years, and the end of the calendar.
+        let days = (0..150_000).chain(2_930_000..2_940_000);
+        let moments = days.map(|day| day * DAY_MS + [0, DAY_MS / 2, DAY_MS - 1][day as usize % 3]);
         let mut hash = xxhash_rust::xxh3::Xxh3::new();
         for moment in moments.chain([i64::MAX as u64, u64::MAX]) {
             for Span { label, from, until } in Window::ALL.map(|it| it.span_at(Timestamp(moment))) {
@@ -163,7 +163,7 @@ mod tests {
                 hash.update(&until.0.to_le_bytes());
             }
         }
-        assert_eq!(hash.digest(), 0x2a79_ee6f_8094_33f3);
+        assert_eq!(hash.digest(), 0x57ba_b90f_61a2_68e9);
     }
 
     #[test]

@@ -60,7 +60,7 @@ pub const SMALL_MAX: usize = 20;
 pub(crate) use watermarks::Watermark;
 
 /// The maximum length of a key, in characters of one byte each.
-pub(crate) const KEY_CHARACTERS_MAX: usize = 128;
+pub const KEY_CHARACTERS_MAX: usize = 128;
 
 /// An idempotency key: a client's name for one request. It has 1 to [`KEY_CHARACTERS_MAX`]
 /// printable ASCII characters, so that a header can carry it. Cheap to clone.

@@ -1,7 +1,7 @@
 //! The restore of one board, as the nodes apply it. `leaderboard backup restore-board` makes the board
 //! from a backup, and uploads it in log entries. **It appears whole or not at all.**
 //!
-//! 1. `Begin` creates a [`Staging`], which no reader sees. The index of that entry is the restore's id.
+//! 1. `Begin` creates a `Staging`, which no reader sees. The index of that entry is the restore's id.
 //! 2. Each `Part` adds a piece of the board. Meanwhile the *live* board, which clients see, still takes
 //!    writes. Those that the staged board needs too are copied into its *backlog*.
 //! 3. `Finish` applies the backlog to the staged board, and looks for [conflicts](conflict). If there is
@@ -11,7 +11,7 @@
 //! refuse its next step with `RestoreEnded`, and the command begins again.
 //!
 //! `apply` runs these steps, so what they decide is frozen, like the rules for the backlog and the
-//! conflicts in [`v7`] and [`legacy`]. Only the command runs [`preview`].
+//! conflicts in [`v7`] and `legacy`. Only the command runs `preview`.
 
 pub mod conflict;
 mod legacy;

@@ -1,4 +1,4 @@
-//! The state machine's response to a command, and its bytes: those of a [reply](crate::reply). From version 5
+//! The state machine's response to a command, and its bytes: those of a [reply]. From version 5
 //! on, a byte comes first, which is 1 if the [`Effects`] follow it. [`Refusal::KeyExpired`] is the
 //! kind 14.
 

@@ -5,8 +5,8 @@
 //! That holds although the command's preview calls them too: mend a preview in `preview.rs`.
 //! `pinned_tests.rs` replays logs of that release, and fails if a decision differs.
 //!
-//! The *first run* is the log as the cluster has applied it. During the upload, [`defer`] copies what
-//! has counted there into the backlog. At the last step, [`Leaderboard::conclude`] executes the backlog
+//! The *first run* is the log as the cluster has applied it. During the upload, `defer` copies what
+//! has counted there into the backlog. At the last step, `Leaderboard::conclude` executes the backlog
 //! on the staged board in a *second run* ([`rerun`]), and compares the two results ([`settled`]).
 //!
 //! A restore that *merges*, such as an undo, keeps the later scores. Any other restores a *board of the
