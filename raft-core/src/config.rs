@@ -91,8 +91,7 @@ pub struct Config {
     /// Pipelining window for snapshots: how many bytes may be sent and not stored yet. With 0, the
     /// default, one chunk travels at a time; raft-grpc chooses eight chunks.
     ///
-    /// The smaller window of both ends counts, so the transport must carry the receiver's
-    /// [report](crate::Node::note_report). The storage may then get a [chunk](crate::Incoming::Chunk)
+    /// The smaller window of both ends counts. The storage may get a [chunk](crate::Incoming::Chunk)
     /// before it has answered the last one. It must answer each once and in order, and skip one that
     /// does not follow its bytes.
     ///

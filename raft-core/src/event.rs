@@ -55,7 +55,7 @@ pub enum Event {
         why: VoteRefusal,
     },
     /// This node has refused a vote that it would have given, or the role although it has the votes: the
-    /// log lacks an entry that a peer has [reported](crate::Node::note_committed) as committed. If a
+    /// log lacks an entry that a peer has [reported](crate::Origin::committed) as committed. If a
     /// majority lacks it, that majority runs on old copies of its disks.
     #[non_exhaustive]
     ElectionBlocked {

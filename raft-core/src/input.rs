@@ -2,19 +2,16 @@
 
 use bytes::Bytes;
 
-use crate::message::Envelope;
 use crate::snapshot::{ChunkOrder, Snapshot, SnapshotId};
 use crate::types::{LogIndex, NodeId};
 use crate::write::Receipt;
 
 /// An event for [`Node::step`](crate::Node::step); feed events in the order in which they happened.
+/// Messages go to [`Node::receive`](crate::Node::receive).
 #[derive(Debug)]
 pub enum Input {
     /// [`Node::deadline`](crate::Node::deadline) has passed. Early, late or needless calls are harmless.
     Timer,
-    /// A message arrived. It may be late, repeated, out of order or nonsense. Prefer
-    /// [`Node::receive`](crate::Node::receive), which also checks the sender's directory.
-    Message(Envelope),
     /// The process of a peer has probably ended: its machine refuses connections. If the peer
     /// leads, its followers need not wait for an election timeout. This is a hint that may be late,
     /// repeated or wrong: a node that hears from a leader goes on following it. It has no effect on

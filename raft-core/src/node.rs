@@ -51,7 +51,6 @@ use crate::latency::Stopwatch;
 use crate::log::Log;
 use crate::membership::Membership;
 use crate::message::{Message, QuestionId};
-use crate::origin::Origin;
 use crate::output::{
     ChangeOutcome, Consistency, Output, ProposalOutcome, Proposed, ReadId, ReadOutcome, drain_into,
 };
@@ -229,7 +228,6 @@ impl Node {
         self.advance_clock(now);
         match input {
             Input::Timer => self.on_timer(),
-            Input::Message(envelope) => self.on_message(Origin::default(), envelope),
             Input::PeerGone(peer) => self.on_peer_gone(peer),
             Input::Written(receipt) => self.on_written(&receipt),
             Input::Applied(index) => self.on_applied(index),

@@ -1,11 +1,14 @@
-//! The identity of a message's sender, beyond its number.
+//! What the sender of a message tells about itself: who it is, and how far it has come.
 
 use crate::membership::Membership;
-use crate::types::{DirectoryId, NodeId};
+use crate::types::{DirectoryId, LogIndex, LogPosition, NodeId, Timestamp};
 
-/// The directory and the cluster from which a message comes. A transport gets it from the sender
+/// All that a node needs to know of a message's sender. A transport gets it from the sender
 /// ([`Node::origin`](crate::Node::origin)), and passes it to the receiver beside the
 /// [`Envelope`](crate::Envelope) ([`Node::receive`](crate::Node::receive)).
+///
+/// Like its message, it may be late, repeated or out of order. A field that is `None` leaves the
+/// receiver with what it knew.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -15,13 +18,26 @@ pub struct Origin {
     pub directory: Option<DirectoryId>,
     /// The [id of the sender's cluster](crate::Node::cluster_id), if the sender knows it.
     pub cluster: Option<DirectoryId>,
+    /// The last entry that the sender has applied. This is a hint, by which a leader chooses a
+    /// successor that is ready.
+    pub applied: Option<LogIndex>,
+    /// The position and the timestamp of an entry that the sender knows to be committed. **It must
+    /// be true.**
+    ///
+    /// The receiver neither wins with a log that ends before that entry, nor votes for one, until it
+    /// restarts or commits under another leader. So old copies of disks cannot outvote the sender.
+    /// An only voter is exempt: no other node could lead, and its operator may have accepted the loss.
+    pub committed: Option<(LogPosition, Timestamp)>,
+    /// The sender's [`Config::snapshot_window_bytes`](crate::Config::snapshot_window_bytes). A wrong
+    /// value costs only speed.
+    pub snapshot_window_bytes: Option<u64>,
 }
 
 impl Origin {
-    /// The origin with this directory and this cluster id.
+    /// The origin of a sender that tells only its directory and the id of its cluster.
     #[must_use]
     pub const fn new(directory: Option<DirectoryId>, cluster: Option<DirectoryId>) -> Self {
-        Self { directory, cluster }
+        Self { directory, cluster, applied: None, committed: None, snapshot_window_bytes: None }
     }
 }
 

@@ -334,9 +334,7 @@ impl Driver {
         }
         self.advance_snapshots(now);
 
-        for (peer, origin, progress) in peer_progress.drain(..) {
-            self.note_peer_commit(peer, origin, &progress);
-            self.node.note_report(peer, progress.core);
+        for (peer, progress) in peer_progress.drain(..) {
             self.on_peer_progress(now, peer, progress);
         }
         self.receive_deferred(now);

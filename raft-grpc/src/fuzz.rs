@@ -233,7 +233,7 @@ impl FuzzNode {
     }
 
     fn receive(&mut self, envelope: Envelope) {
-        self.node.step(self.now, Input::Message(envelope));
+        self.node.receive(self.now, raft_core::Origin::default(), envelope);
         self.node.check_invariants();
         self.poll();
     }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Wake, Waker};
 
-use raft_core::{Envelope, LogPosition, NodeId, Origin, PeerReport, Term, Timestamp};
+use raft_core::{Envelope, LogPosition, NodeId, Origin, Term, Timestamp};
 use raft_env::sim;
 use raft_env::sync::lock;
 use raft_wal::Completion;
@@ -41,7 +41,7 @@ const PEER_PROGRESS_MAX: usize = 64;
 /// The progress that each node sends with its messages, so that a leader can choose a successor.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Progress {
-    /// The last entry that its state machine reflects. The term is 0 if it is not known.
+    /// The last entry that its state machine reflects. The term may be [unknown](Self::UNKNOWN_TERM).
     pub(crate) applied: LogPosition,
     /// The timestamp of that entry.
     pub(crate) timestamp: Timestamp,
@@ -49,8 +49,21 @@ pub(crate) struct Progress {
     pub(crate) unfit: Option<Unfit>,
     /// `None` from an earlier release.
     pub(crate) priority: Option<u8>,
-    /// What its core tells the receiver's.
-    pub(crate) core: PeerReport,
+    pub(crate) snapshot_window_bytes: u64,
+}
+
+impl Progress {
+    /// Stands for a term that is not known. No entry has it.
+    pub(crate) const UNKNOWN_TERM: Term = Term(0);
+
+    /// Adds this to the identity that the handshake has established.
+    pub(crate) fn add_to(self, mut origin: Origin) -> Origin {
+        let is_known = self.applied.term != Self::UNKNOWN_TERM;
+        origin.applied = Some(self.applied.index);
+        origin.committed = is_known.then_some((self.applied, self.timestamp));
+        origin.snapshot_window_bytes = Some(self.snapshot_window_bytes);
+        origin
+    }
 }
 
 /// Proposals that the driver has not taken yet. While this queue is full, new ones are refused as
@@ -133,7 +146,7 @@ pub(crate) struct InputBatch {
     pub(crate) completions: Vec<Completion>,
     pub(crate) frames: Vec<Frame>,
     pub(crate) notices: Vec<Notice>,
-    pub(crate) peer_progress: Vec<(NodeId, Origin, Progress)>,
+    pub(crate) peer_progress: Vec<(NodeId, Progress)>,
     pub(crate) proposals: VecDeque<Proposal>,
     pub(crate) reads: Vec<Read>,
     /// One new snapshot, one chunk for each peer, and the results of storing the requested chunks.
@@ -252,9 +265,9 @@ impl Inbox {
         let _ = self.push(notice, NOTICES_MAX, |it| it.is_closed, |it| &mut it.notices);
     }
 
-    pub(crate) fn report_progress(&self, peer: NodeId, origin: Origin, progress: Progress) {
+    pub(crate) fn report_progress(&self, peer: NodeId, progress: Progress) {
         let _ = self.push(
-            (peer, origin, progress),
+            (peer, progress),
             PEER_PROGRESS_MAX,
             |it| it.is_closed,
             |it| &mut it.peer_progress,

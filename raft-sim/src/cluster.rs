@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub(crate) use driver_calls::DriverCall;
-use raft_core::{
+use raft_core::{Envelope, 
     Clocks, Config, DirectoryId, Input, Instant, LogIndex, Membership, Node, NodeId, Origin, Output,
 };
 use raft_wal::{OpenError, Repair, WalError};
@@ -293,25 +293,21 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     pub fn step(&mut self, id: NodeId, input: Input) {
         let now = self.clock(id);
         let cause = Cause::of(&input);
-        match input {
-            Input::Message(envelope) => {
-                let origin = self.origin(envelope.from);
-                // The transport sends this beside each message.
-                if let Some(sender) = self.replicas.get(&envelope.from) {
-                    let (from, index) = (envelope.from, sender.reported_applied_index());
-                    self.node_mut(id).note_applied(from, index);
-                    let report = self.node(from).report();
-                    self.node_mut(id).note_report(from, report);
-                    if let Some((position, timestamp)) = self.node(from).position_at(index) {
-                        self.node_mut(id).note_committed(from, origin, position, timestamp);
-                    }
-                }
-                self.node_mut(id).receive(now, origin, envelope);
-            }
-            input => self.node_mut(id).step(now, input),
-        }
+        self.node_mut(id).step(now, input);
+        self.check_step(id, &cause);
+    }
+
+    /// Passes a message to a node, with the origin that its sender had at its last poll. Does not poll.
+    pub fn receive(&mut self, id: NodeId, envelope: Envelope) {
+        let (now, origin) = (self.clock(id), self.origin(envelope.from));
+        let cause = Cause::Receive(envelope.clone());
+        self.node_mut(id).receive(now, origin, envelope);
+        self.check_step(id, &cause);
+    }
+
+    fn check_step(&mut self, id: NodeId, cause: &Cause) {
         self.node(id).check_invariants();
-        self.checker.on_step(&self.members, id, &cause);
+        self.checker.on_step(&self.members, id, cause);
     }
 
     /// Applies the waiting entries up to `index` to the state machine of a node and reports this to

@@ -6,9 +6,8 @@
 //! campaigns, and if it is elected all the same, it hands over to the first node that is ready. If
 //! no other node leads, it does, because a slow leader is better than none.
 //!
-//! Safety does not depend on this. The transport reports beside a peer's messages how much the peer
-//! has applied ([`Node::note_applied`]); without a report the leader assumes that the peer is
-//! ready.
+//! Safety does not depend on this. A peer tells how much it has applied in
+//! [`Origin::applied`](crate::Origin::applied); without that the leader assumes that it is ready.
 
 use super::Node;
 use super::role::{Leader, Role};
@@ -31,11 +30,9 @@ pub(super) fn is_apply_lag_within_limit(
 }
 
 impl Node {
-    /// Records a peer's applied index, which the peer reports beside its messages; call this before
-    /// feeding in those messages. The report is a hint, which may be late or wrong, and only a
-    /// leader uses it.
-    #[doc(alias = "report_applied")]
-    pub fn note_applied(&mut self, peer: NodeId, index: LogIndex) {
+    /// The last report counts, not the highest: a peer that has restarted applies its log again. The
+    /// next message corrects a late one.
+    pub(super) fn track_peer_applied(&mut self, peer: NodeId, index: LogIndex) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(peer) = leader.peer_mut(peer)
         {

@@ -22,18 +22,25 @@ pub(super) struct PeerDisk {
 }
 
 impl Node {
-    /// Feeds in a message like [`step`](Self::step), and checks the identity of its sender. With
-    /// `step`, a node that has lost its disk or was replaced counts as the member with its number.
+    /// Feeds in a message, with the [`origin`](Self::origin) of its sender. The message may be late,
+    /// repeated, out of order or nonsense. Read `now` as for [`step`](Self::step).
     pub fn receive(&mut self, now: Instant, origin: Origin, envelope: Envelope) {
         self.advance_clock(now);
         self.on_message(origin, envelope);
         self.debug_check_invariants();
     }
 
-    /// The origin of this node's messages, for [`receive`](Self::receive) at the other nodes.
+    /// What to send beside each message of this node, for [`receive`](Self::receive) at the other
+    /// nodes. It changes as the node applies entries, so ask again after each poll.
     #[must_use]
-    pub const fn origin(&self) -> Origin {
-        Origin::new(self.config.directory, self.cluster)
+    pub fn origin(&self) -> Origin {
+        Origin {
+            directory: self.config.directory,
+            cluster: self.cluster,
+            applied: Some(self.applied),
+            committed: self.position_at(self.applied),
+            snapshot_window_bytes: Some(self.config.snapshot_window_bytes),
+        }
     }
 
     /// The id of the cluster: its committed [name](crate::Membership::cluster), or the directory of

@@ -15,11 +15,22 @@ impl Node {
     /// Checks a message, adopts a newer term (Figure 2, rules for all servers), and dispatches the
     /// message to its handler.
     pub(super) fn on_message(&mut self, origin: Origin, envelope: Envelope) {
-        if let Some(why) = self.precheck_message(origin, &envelope) {
+        let objection = self.precheck_message(origin, &envelope);
+        // An entry stays committed whatever becomes of the message, if that is for this node and sound.
+        if !matches!(objection, Some(Ignored::Misdirected | Ignored::AbsurdTerm)) {
+            self.track_peer_commit(envelope.from, origin);
+        }
+        if let Some(why) = objection {
             return self.report_ignored_input(Some(envelope.from), why);
         }
         let Envelope { group: _, from, to: _, term, incarnation, message } = envelope;
         self.track_peer_incarnation(from, origin, incarnation);
+        if let Some(index) = origin.applied {
+            self.track_peer_applied(from, index);
+        }
+        if let Some(bytes) = origin.snapshot_window_bytes {
+            self.track_peer_window(from, bytes);
+        }
         if term < self.hard_state.term {
             return self.on_stale_term(from, message);
         }
@@ -58,7 +69,7 @@ impl Node {
         }
     }
 
-    /// Returns why a message must not change anything, not even the term.
+    /// Returns why a message must be dropped, without even its term taking effect.
     fn precheck_message(&self, origin: Origin, envelope: &Envelope) -> Option<Ignored> {
         let Envelope { group, from, to, term, incarnation, message } = envelope;
         if *group != self.config.group || *to != self.config.id || *from == self.config.id {

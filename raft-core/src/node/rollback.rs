@@ -61,24 +61,9 @@ impl CompactedTerms {
 }
 
 impl Node {
-    /// Records that the entry with this position and timestamp is committed, as a peer reports beside
-    /// its messages; call this before feeding in those messages. `origin` is that of
-    /// [`receive`](Self::receive), and a report from another cluster is ignored.
-    ///
-    /// This node then neither wins with a log that ends before that entry, nor votes for one, until it
-    /// restarts or commits under another leader. So old copies of disks cannot outvote the peer.
-    /// An only voter is exempt: no other node could lead, and its operator may have accepted the loss.
-    ///
-    /// Unlike the hint of [`note_applied`](Self::note_applied), **the report must be true**. That
-    /// of [`position_at`](Self::position_at) for the peer's last applied entry is.
-    #[doc(alias("rollback", "reverted log"))]
-    pub fn note_committed(
-        &mut self,
-        peer: NodeId,
-        origin: Origin,
-        position: LogPosition,
-        timestamp: Timestamp,
-    ) {
+    /// Takes [`Origin::committed`]. The greatest position counts, so a late one changes nothing.
+    pub(super) fn track_peer_commit(&mut self, peer: NodeId, origin: Origin) {
+        let Some((position, timestamp)) = origin.committed else { return };
         if !self.shares_history_with(peer, origin) {
             return;
         }

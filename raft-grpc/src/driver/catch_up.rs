@@ -177,7 +177,7 @@ mod tests {
         let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());
         let envelope =
             Envelope { group: GroupId(0), from, to, term, incarnation: Incarnation(0), message };
-        node.step(Instant::default(), Input::Message(envelope));
+        node.receive(Instant::default(), raft_core::Origin::default(), envelope);
         node.poll(&mut Output::default());
         node.last().index.0 - prev.index.0
     }

@@ -4,28 +4,19 @@
 
 use std::sync::atomic::Ordering;
 
-use raft_core::{LogIndex, LogPosition, NodeId, Origin, Term, Timestamp};
+use raft_core::{LogIndex, LogPosition, Timestamp};
 use raft_env::sync::lock;
 
 use super::Driver;
 use crate::error::Fatal;
 use crate::inbox::Progress;
 
-/// Stands for a term that is not known. No entry has it.
-const UNKNOWN: Term = Term(0);
-
 impl Driver {
     /// Has the links report this entry to the peers.
     pub(super) fn report_applied(&self, index: LogIndex) {
         // A snapshot of the leader may have replaced that part of the log meanwhile.
-        let unknown = (LogPosition::new(UNKNOWN, index), Timestamp(0));
+        let unknown = (LogPosition::new(Progress::UNKNOWN_TERM, index), Timestamp(0));
         *lock(&self.state.reported) = self.node.position_at(index).unwrap_or(unknown);
-    }
-
-    pub(super) fn note_peer_commit(&mut self, peer: NodeId, origin: Origin, report: &Progress) {
-        if report.applied.term != UNKNOWN {
-            self.node.note_committed(peer, origin, report.applied, report.timestamp);
-        }
     }
 
     /// Call this between the messages of a turn and its poll, so that nothing follows from them.

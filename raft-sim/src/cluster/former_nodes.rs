@@ -57,7 +57,7 @@ mod tests {
                 return envelope;
             }
             let to = envelope.to;
-            cluster.step(to, Input::Message(envelope));
+            cluster.receive(to, envelope);
             network.extend(output(cluster, to));
         }
     }

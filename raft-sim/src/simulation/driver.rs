@@ -35,7 +35,7 @@ impl<W: Workload> Simulation<W> {
         }
         let now = self.cluster.clock(to);
         self.delays(to).on_message(now, &envelope.message);
-        self.cluster.step(to, Input::Message(envelope));
+        self.cluster.receive(to, envelope);
         let leader = self.cluster.node(to).contradicted_by();
         assert_eq!(leader, None, "{to} would stop, although no disk was rolled back");
         self.poll_soon(to);

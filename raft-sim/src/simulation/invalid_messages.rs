@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{
+use raft_core::{Origin, 
     AppendOutcome, Ballot, BallotKind, Entry, Envelope, Event, GroupId, Incarnation, Input,
     Instant, LogIndex, LogPosition, Message, Node, NodeId, Output, Payload, QuestionId, Round,
     Status, Term, Timestamp,
@@ -77,7 +77,7 @@ impl<W: Workload> Simulation<W> {
         self.trace(|| format!("{}: {envelope}", kind.name()));
         let to = envelope.to;
         self.check_no_effect(kind, &envelope);
-        self.cluster.step(to, Input::Message(envelope));
+        self.cluster.receive(to, envelope);
         self.poll_soon(to);
     }
 
@@ -90,9 +90,9 @@ impl<W: Workload> Simulation<W> {
     /// or come in a term whose leader is another node.
     fn check_no_effect(&self, kind: Kind, envelope: &Envelope) {
         let (node, now) = (self.cluster.node(envelope.to), self.cluster.clock(envelope.to));
-        let hears = StepResult::capture(node, now, Input::Message(envelope.clone()));
+        let hears = StepResult::capture(node, |it| it.receive(now, Origin::default(), envelope.clone()));
         // Only the clock advances, and nothing else happens.
-        let does_not = StepResult::capture(node, now, Input::Applied(node.status().applied));
+        let does_not = StepResult::capture(node, |it| it.step(now, Input::Applied(node.status().applied)));
         assert_eq!(hears, does_not, "{} had an effect: {envelope}", kind.name());
     }
 
@@ -243,7 +243,7 @@ impl<W: Workload> Simulation<W> {
         envelope.incarnation = Incarnation(before);
         self.count_fault(Kind::StaleIncarnation);
         self.check_no_effect(Kind::StaleIncarnation, &envelope);
-        self.cluster.step(to, Input::Message(envelope));
+        self.cluster.receive(to, envelope);
     }
 
     fn replay_from_removed_node(&mut self) {
@@ -333,9 +333,9 @@ struct StepResult {
 }
 
 impl StepResult {
-    fn capture(node: &Node, now: Instant, input: Input) -> Self {
+    fn capture(node: &Node, step: impl FnOnce(&mut Node)) -> Self {
         let (mut node, mut output) = (node.clone(), Output::default());
-        node.step(now, input);
+        step(&mut node);
         let (status, deadline) = (node.status(), node.deadline());
         node.poll(&mut output);
         output.events.retain(|event| !matches!(event, Event::Ignored { .. }));

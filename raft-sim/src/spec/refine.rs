@@ -49,7 +49,6 @@ impl Cause {
     #[must_use]
     pub fn of(input: &Input) -> Self {
         match input {
-            Input::Message(envelope) => Self::Receive(envelope.clone()),
             Input::Timer => Self::Timer,
             Input::SnapshotHeld { snapshot, bytes } => Self::SnapshotHeld(*snapshot, *bytes),
             // It may be wrong, so it explains nothing.

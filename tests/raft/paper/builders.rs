@@ -1,6 +1,6 @@
 //! Short constructors for entries, members and messages. `at(4, 2)` is `4@2`: index 4, term 2.
 
-use raft_core::{
+use raft_core::{Instant, Node, Input, Envelope, Origin, 
     AppendOutcome, Ballot, BallotKind, Entry, LogBase, LogIndex, LogPosition, Membership, Message,
     NodeId, Payload, QuestionId, Round, Snapshot, Term, Timestamp,
 };
@@ -95,4 +95,40 @@ pub(crate) fn ticket(number: u64) -> QuestionId {
 pub(crate) fn snapshot(position: LogPosition, length: u64, members: Membership) -> Snapshot {
     let base = LogBase { position, ..LogBase::initial(members) };
     Snapshot { base, length, digest: 1 }
+}
+
+/// The origin of a sender that has applied the log up to this index.
+pub(crate) fn applied_up_to(index: u64) -> Origin {
+    let mut origin = Origin::default();
+    origin.applied = Some(LogIndex(index));
+    origin
+}
+
+/// The origin of a sender that knows this entry to be committed.
+pub(crate) fn committed(position: LogPosition, timestamp: u64) -> Origin {
+    let mut origin = Origin::default();
+    origin.committed = Some((position, Timestamp(timestamp)));
+    origin
+}
+
+/// The origin of a sender with this window for snapshots.
+pub(crate) fn window_of(bytes: u64) -> Origin {
+    let mut origin = Origin::default();
+    origin.snapshot_window_bytes = Some(bytes);
+    origin
+}
+
+/// What a driver has queued for its node.
+pub(crate) enum Job {
+    Message(Origin, Envelope),
+    Input(Input),
+}
+
+impl Job {
+    pub(crate) fn feed(self, node: &mut Node, now: Instant) {
+        match self {
+            Self::Message(origin, envelope) => node.receive(now, origin, envelope),
+            Self::Input(input) => node.step(now, input),
+        }
+    }
 }

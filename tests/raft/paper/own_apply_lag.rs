@@ -2,7 +2,7 @@
 
 use raft_core::{Config, ENTRY_OVERHEAD_BYTES, Input, LogIndex, Message, Promotion, RoleKind};
 
-use crate::builders::{at, heartbeat, n, pre_vote_request, voters, with_learners};
+use crate::builders::{applied_up_to, at, heartbeat, n, pre_vote_request, voters, with_learners};
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 /// A state machine may lack two empty entries, and still count as loaded.
@@ -37,7 +37,7 @@ fn loading_leader() -> TestNode {
 }
 
 fn report_applied(stand: &mut TestNode, peer: u64, index: u64) {
-    stand.node.note_applied(n(peer), LogIndex(index));
+    stand.receive_origin(peer, applied_up_to(index));
     stand.poll_until_idle();
 }
 

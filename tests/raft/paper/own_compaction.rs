@@ -1,8 +1,8 @@
 //! When a snapshot is due, which ones a node keeps, and how a leader sends one.
 
-use raft_core::{ENTRY_OVERHEAD_BYTES, Input, Message, PeerReport, Snapshot};
+use raft_core::{ENTRY_OVERHEAD_BYTES, Input, Message, Snapshot};
 
-use crate::builders::{append_accepted, append_rejected, at, n, snapshot, voters, with_learners};
+use crate::builders::{window_of, append_accepted, append_rejected, at, n, snapshot, voters, with_learners};
 use crate::s7_install::install_message;
 use crate::s7_snapshots::config;
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
@@ -103,7 +103,7 @@ fn pipelining_leader() -> (TestNode, Snapshot) {
     config.snapshot_window_bytes = 16;
     let mut stand = TestNode::leader_with_config(config, with_learners(&[1], &[2, 3]));
     let snapshot = stand.take_snapshot(1, &[0; 32]);
-    stand.node.note_report(n(3), stand.node.report());
+    stand.receive_origin(3, window_of(16));
     (stand, snapshot)
 }
 
@@ -122,7 +122,7 @@ fn is_pipelined(stand: &mut TestNode, snapshot: &Snapshot) -> bool {
 fn peer_that_withdraws_its_window_gets_single_chunks() {
     let (mut stand, snapshot) = pipelining_leader();
     assert!(is_pipelined(&mut stand, &snapshot));
-    stand.node.note_report(n(3), PeerReport::default());
+    stand.receive_origin(3, window_of(0));
     assert!(!is_pipelined(&mut stand, &snapshot));
 }
 
@@ -131,7 +131,7 @@ fn window_of_non_member_is_neither_kept_nor_recorded() {
     let (mut stand, snapshot) = pipelining_leader();
     stand.change_members(&with_learners(&[1], &[2])).unwrap();
     for peer in [2, 3] {
-        stand.node.note_report(n(peer), stand.node.report());
+        stand.receive_origin(peer, window_of(16));
     }
     stand.change_members(&with_learners(&[1], &[2, 3])).unwrap();
     assert!(!is_pipelined(&mut stand, &snapshot));

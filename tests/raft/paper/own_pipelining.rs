@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_core::{
+use raft_core::{Origin, 
     Config, Envelope, GroupId, HardState, Incarnation, Incoming, Input, Instant, Message, Node,
     Output, Restored, Snapshot, Term,
 };
 
-use crate::builders::{at, n, snapshot, voters};
+use crate::builders::{Job, window_of, at, n, snapshot, voters};
 
 const CHUNK: u64 = 64 << 10;
 const WINDOW: u64 = 8 * CHUNK;
@@ -49,7 +49,7 @@ struct Transfer {
     snapshot: Snapshot,
     content: Bytes,
     now: u64,
-    inputs: BTreeMap<u64, Vec<(usize, Input)>>,
+    inputs: BTreeMap<u64, Vec<(usize, Job)>>,
     link_free_at: u64,
     storage_free_at: u64,
     stored: Vec<u8>,
@@ -67,8 +67,8 @@ impl Transfer {
             let next = this.inputs.keys().next().copied().unwrap_or(u64::MAX);
             let heartbeat = (this.now + 1).next_multiple_of(50);
             this.now = next.min(heartbeat);
-            for (node, input) in this.inputs.remove(&this.now).unwrap_or_default() {
-                this.step(node, input);
+            for (node, job) in this.inputs.remove(&this.now).unwrap_or_default() {
+                this.step(node, job);
             }
             if this.now == heartbeat {
                 this.offer();
@@ -84,14 +84,12 @@ impl Transfer {
         let empty = Restored { hard_state, ..Restored::empty(voters(&[1, 2])) };
         let base = snapshot.base.clone();
         let full = Restored { base, snapshot: Some(snapshot.clone()), ..empty.clone() };
-        let mut nodes = [(SENDER, full), (RECEIVER, empty)].map(|(node, restored)| {
+        let nodes = [(SENDER, full), (RECEIVER, empty)].map(|(node, restored)| {
             let mut config = Config::new(n(node as u64 + 1), seed);
             config.snapshot_chunk_bytes_max = CHUNK;
             config.snapshot_window_bytes = setup.windows[node];
             Node::new(config, restored, Instant::default()).expect("a sound start")
         });
-        let report = nodes[RECEIVER].report();
-        nodes[SENDER].note_report(n(2), report);
         // With a prime period, a chunk in the wrong place shows.
         let content = Bytes::from(Vec::from_iter(0..251).repeat(LENGTH as usize / 250));
         Self {
@@ -116,31 +114,31 @@ impl Transfer {
         let message = Message::InstallSnapshot { snapshot: self.snapshot.clone() };
         let (group, term, incarnation) = (GroupId(0), Term(1), Incarnation(0));
         let envelope = Envelope { group, from: n(1), to: n(2), term, incarnation, message };
-        self.step(RECEIVER, Input::Message(envelope));
+        self.step(RECEIVER, Job::Message(Origin::default(), envelope));
     }
 
-    fn schedule(&mut self, time: u64, node: usize, input: Input) {
-        self.inputs.entry(time).or_default().push((node, input));
+    fn schedule(&mut self, time: u64, node: usize, job: Job) {
+        self.inputs.entry(time).or_default().push((node, job));
     }
 
     fn has_fault(&mut self) -> bool {
         self.random.u8(..100) < self.setup.faults_percent
     }
 
-    fn step(&mut self, node: usize, input: Input) {
-        if let Input::Message(Envelope {
+    fn step(&mut self, node: usize, job: Job) {
+        if let Job::Message(_, Envelope {
             message: Message::SnapshotRequest { offset, .. }, ..
-        }) = input
+        }) = job
         {
             self.acknowledged = offset;
         }
         let mut output = Output::default();
-        self.nodes[node].step(Instant::from_nanos(self.now * 1_000_000), input);
+        job.feed(&mut self.nodes[node], Instant::from_nanos(self.now * 1_000_000));
         self.nodes[node].poll(&mut output);
         for order in output.chunks {
             let length = order.bytes_max.div_ceil(if self.has_fault() { 3 } else { 1 });
             let bytes = self.content.slice(order.offset as usize..(order.offset + length) as usize);
-            self.schedule(self.now + 1, node, Input::ChunkRead { order, bytes: Some(bytes) });
+            self.schedule(self.now + 1, node, Job::Input(Input::ChunkRead { order, bytes: Some(bytes) }));
         }
         for incoming in output.incoming {
             self.store(incoming);
@@ -165,7 +163,7 @@ impl Transfer {
         }
         self.storage_free_at = self.storage_free_at.max(self.now) + self.setup.store_time;
         let (snapshot, bytes) = (self.snapshot.id(), self.stored.len() as u64);
-        self.schedule(self.storage_free_at, RECEIVER, Input::SnapshotHeld { snapshot, bytes });
+        self.schedule(self.storage_free_at, RECEIVER, Job::Input(Input::SnapshotHeld { snapshot, bytes }));
     }
 
     fn send(&mut self, to: usize, envelope: &Envelope) {
@@ -183,7 +181,8 @@ impl Transfer {
         for _ in 0..1 + u8::from(self.has_fault()) - u8::from(self.has_fault()) {
             let lateness = if self.has_fault() { self.random.u64(..500) } else { 0 };
             let arrival = departure + delay + lateness;
-            self.schedule(arrival, to, Input::Message(envelope.clone()));
+            let origin = window_of(self.setup.windows[1 - to]);
+            self.schedule(arrival, to, Job::Message(origin, envelope.clone()));
         }
     }
 }

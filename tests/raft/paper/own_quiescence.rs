@@ -2,7 +2,7 @@
 
 use raft_core::{Config, Consistency, Instant, LogIndex, Promotion, Restored};
 
-use crate::builders::{append, at, config_entry, entries, n, snapshot, voters, with_learners};
+use crate::builders::{applied_up_to, append, at, config_entry, entries, n, snapshot, voters, with_learners};
 use crate::s7_install::install_message;
 use crate::s7_snapshots::follower;
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
@@ -94,7 +94,7 @@ fn leader_with_open_work_is_not_idle() {
         ("loading peer", |it| {
             it.take_snapshot(1, b"state");
             it.node.compact_log(0);
-            it.node.note_applied(n(2), LogIndex(0));
+            it.receive_origin(2, applied_up_to(0));
         }),
         ("unapplied entry", |it| {
             it.lazy = true;

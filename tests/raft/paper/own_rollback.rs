@@ -1,12 +1,12 @@
 //! Disks that were rolled back: which reports block an election, and what contradicts a commit. The
 //! golden scripts `old_cop…` have whole elections.
 
-use raft_core::{
+use raft_core::{GroupId, 
     Config, Consistency, DirectoryId, Entry, Envelope, Input, LogIndex, LogPosition, Membership,
     Message, Origin, QuestionId, Restored, RoleKind, Timestamp,
 };
 
-use crate::builders::{
+use crate::builders::{pre_vote_request, committed, 
     append, at, config_entry, entries, entry, heartbeat, n, snapshot, voters, with_learners,
 };
 use crate::s7_install::fetch_snapshot;
@@ -22,7 +22,7 @@ fn empty_node(members: Membership) -> TestNode {
 #[test]
 fn report_blocks_election_only_if_of_same_history() {
     let other = DirectoryId::new(77);
-    for (origin, is_blocked) in [
+    for (mut origin, is_blocked) in [
         (Origin::new(THIRD, CLUSTER), true),
         (Origin::new(other, CLUSTER), true), // It has replaced the member since.
         (Origin::new(THIRD, None), true),    // It has restarted, and knows of no commit yet.
@@ -30,19 +30,42 @@ fn report_blocks_election_only_if_of_same_history() {
         (Origin::new(THIRD, other), false), // Its cluster was restored from a backup.
     ] {
         let mut stand = empty_node(voters(&[1, 2, 3]).named(CLUSTER, THIRD.map(|it| (n(3), it))));
-        stand.node.note_committed(n(3), origin, at(9, 1), Timestamp(0));
+        origin.committed = Some((at(9, 1), Timestamp(0)));
+        stand.receive_origin(3, origin);
         stand.become_candidate();
         assert_eq!(stand.role_and_term().0 == RoleKind::PreCandidate, is_blocked, "{origin:?}");
     }
 }
 
 #[test]
+fn report_beside_dropped_message_blocks_election_unless_misdirected_or_absurd() {
+    for (group, term, is_blocked) in [(0, 1, true), (7, 1, false), (0, u64::MAX, false)] {
+        let mut stand = TestNode::with_log(&[1, 2, 3], 1, &[1]);
+        stand.receive(2, 1, heartbeat(at(1, 1), 0));
+        // A node that hears from a leader drops requests for votes.
+        let request = stand.envelope(3, term, pre_vote_request(at(9, 1)));
+        let request = Envelope { group: GroupId(group), ..request };
+        stand.node.receive(stand.now, committed(at(9, 1), 0), request);
+        stand.become_candidate();
+        assert_eq!(stand.role_and_term().0 == RoleKind::PreCandidate, is_blocked, "{group} {term}");
+    }
+}
+
+#[test]
+fn origin_names_last_applied_entry_and_window() {
+    let origin = follower().node.origin();
+    assert_eq!(origin.applied, Some(LogIndex(3)));
+    assert_eq!(origin.committed.map(|(position, _)| position), Some(at(3, 2)));
+    assert_eq!(origin.snapshot_window_bytes, Some(0));
+}
+
+#[test]
 fn report_between_pre_vote_and_vote_blocks_election() {
     let mut stand = TestNode::with_log(&[1, 2, 3], 1, &[1]);
     stand.become_candidate();
-    stand.node.note_committed(n(3), Origin::default(), at(2, 1), Timestamp(0));
+    stand.receive_origin(3, committed(at(2, 1), 0));
     // The peer has restarted, and applies its log again.
-    stand.node.note_committed(n(3), Origin::default(), LogPosition::ZERO, Timestamp(0));
+    stand.receive_origin(3, committed(LogPosition::ZERO, 0));
     stand.receive_vote(2, true);
     assert_eq!(stand.role_and_term().0, RoleKind::Candidate);
 }
@@ -52,7 +75,7 @@ fn report_between_pre_vote_and_vote_blocks_election() {
 fn report_blocks_no_log_that_reaches_it() {
     for (log, reported) in [([1, 1], at(2, 1)), ([1, 2], at(9, 1))] {
         let mut stand = TestNode::with_log(&[1, 2, 3], 2, &log);
-        stand.node.note_committed(n(3), Origin::default(), reported, Timestamp(0));
+        stand.receive_origin(3, committed(reported, 0));
         stand.win_election();
     }
 }
@@ -61,7 +84,7 @@ fn report_blocks_no_log_that_reaches_it() {
 fn report_ends_only_when_another_leader_has_committed_in_its_term() {
     for (reporter, commit, is_blocked) in [(3, 2, false), (3, 1, true), (2, 2, true)] {
         let mut stand = TestNode::new(&[1, 2, 3]);
-        stand.node.note_committed(n(reporter), Origin::default(), at(9, 2), Timestamp(0));
+        stand.receive_origin(reporter, committed(at(9, 2), 0));
         stand.receive(2, 2, append(at(0, 0), entries(1, &[1, 2]), commit));
         stand.become_candidate();
         let role = stand.role_and_term().0;
@@ -72,7 +95,7 @@ fn report_ends_only_when_another_leader_has_committed_in_its_term() {
 #[test]
 fn only_voter_leads_despite_report_of_learner() {
     let mut stand = empty_node(with_learners(&[1], &[2]));
-    stand.node.note_committed(n(2), Origin::default(), at(9, 1), Timestamp(0));
+    stand.receive_origin(2, committed(at(9, 1), 0));
     stand.fire_timer();
     assert!(stand.is_leader());
 }
@@ -102,7 +125,7 @@ fn leader_position_contradicts_commit_only_if_no_log_can_have_both() {
 #[test]
 fn report_of_diverged_peer_stops_no_follower() {
     let mut stand = follower();
-    stand.node.note_committed(n(3), Origin::default(), at(9, 1), Timestamp(0));
+    stand.receive_origin(3, committed(at(9, 1), 0));
     assert_eq!(stand.node.contradicted_by(), None);
 }
 
@@ -125,7 +148,7 @@ fn leader_with_compacted_log_confronts_only_diverged_peer() {
         stand.fire_timer();
         stand.receive_all_acks();
         stand.clear_output();
-        stand.node.note_committed(n(3), Origin::default(), reported, Timestamp(0));
+        stand.receive_origin(3, committed(reported, 0));
         stand.step(Input::Timer);
         let prev = |envelope: &Envelope| match envelope.message {
             Message::AppendEntries { prev, .. } => prev,
@@ -143,7 +166,7 @@ fn leader_sends_twin_of_reported_entry_once_in_a_round() {
     stand.receive_all_acks();
     for (timestamp, messages) in [(0, 0), (7, 1), (7, 0)] {
         stand.clear_output();
-        stand.node.note_committed(n(3), Origin::default(), at(2, 2), Timestamp(timestamp));
+        stand.receive_origin(3, committed(at(2, 2), timestamp));
         stand.step(Input::Timer);
         let sent = stand.take_sent_to(3);
         assert_eq!(sent.len(), messages, "{sent:?}");
@@ -168,7 +191,7 @@ fn read_index_below_commit_at_request_is_contradiction() {
 #[test]
 fn report_without_any_id_blocks_no_named_cluster() {
     let mut stand = empty_node(voters(&[1, 2, 3]).named(CLUSTER, []));
-    stand.node.note_committed(n(3), Origin::default(), at(9, 1), Timestamp(0));
+    stand.receive_origin(3, committed(at(9, 1), 0));
     stand.win_election();
 }
 
@@ -176,7 +199,7 @@ fn report_without_any_id_blocks_no_named_cluster() {
 fn deposed_leader_does_not_confront_peer_with_uncommitted_entry() {
     let mut stand = TestNode::newly_elected(&[1, 2, 3]);
     stand.clear_output();
-    stand.node.note_committed(n(3), Origin::default(), at(1, 2), Timestamp(7));
+    stand.receive_origin(3, committed(at(1, 2), 7));
     stand.poll_until_idle();
     assert_eq!(stand.messages, []);
 }

@@ -317,17 +317,7 @@ fn each_peer_gets_its_last_requested_chunk() {
     let mut stand = TestNode::leader_with_config(config, voters(&[1, 2, 3]));
     let snapshot = stand.take_snapshot(1, b"0123456789").id();
     for (from, offset) in [(2, 0), (3, 4), (2, 8)] {
-        stand.node.step(
-            Instant::default(),
-            Input::Message(Envelope {
-                group: GroupId(0),
-                from: n(from),
-                to: n(1),
-                term: Term(1),
-                incarnation: Incarnation(0),
-                message: Message::SnapshotRequest { snapshot, offset },
-            }),
-        );
+        stand.receive_without_poll(from, 1, Message::SnapshotRequest { snapshot, offset });
     }
     stand.step(Input::Timer);
     let orders = stand.chunks.iter().map(|order| (order.to.get(), order.offset, order.bytes_max));

@@ -6,6 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::*;
 
+use crate::builders::Job;
+
 const MILLISECOND: Duration = Duration::from_millis(1);
 
 fn n(id: u64) -> NodeId {
@@ -75,7 +77,7 @@ impl Cluster {
             self.now = self.now.after(MILLISECOND);
             let arrived = self.wire.partition_point(|(at, _)| *at <= self.now);
             for (_, envelope) in self.wire.drain(..arrived).collect::<Vec<_>>() {
-                self.step_node(envelope.to, Input::Message(envelope));
+                self.deliver(envelope);
             }
             let is_due = |(_, node): &(&NodeId, &Node)| node.deadline() <= self.now;
             let due: Vec<NodeId> = self.nodes.iter().filter(is_due).map(|(id, _)| *id).collect();
@@ -86,6 +88,11 @@ impl Cluster {
 
     fn step_node(&mut self, id: NodeId, input: Input) {
         self.nodes.get_mut(&id).expect("it is there").step(self.now, input);
+    }
+
+    fn deliver(&mut self, envelope: Envelope) {
+        let node = self.nodes.get_mut(&envelope.to).expect("it is there");
+        node.receive(self.now, Origin::default(), envelope);
     }
 
     /// Delivers messages until no node has any to send.
@@ -115,7 +122,7 @@ impl Cluster {
     fn transmit(&mut self, envelope: Envelope) {
         let to = envelope.to;
         let Message::AppendEntries { entries, round, .. } = &envelope.message else {
-            return self.step_node(to, Input::Message(envelope));
+            return self.deliver(envelope);
         };
         let is_command = |entry: &&Entry| matches!(entry.payload, Payload::Command(_));
         let bytes: u64 = entries.iter().filter(is_command).map(Entry::size_bytes).sum();
@@ -124,13 +131,13 @@ impl Cluster {
             return;
         }
         let Some((_, pace)) = self.slow.filter(|(slow, _)| *slow == to) else {
-            return self.step_node(to, Input::Message(envelope));
+            return self.deliver(envelope);
         };
         let round = (envelope.term, *round);
         let begins_round = round > self.round;
         self.round = self.round.max(round);
         if begins_round && entries.is_empty() {
-            return self.step_node(to, Input::Message(envelope));
+            return self.deliver(envelope);
         }
         let free_at = self.wire.back().map_or(self.now, |(at, _)| self.now.max(*at));
         let takes = MILLISECOND * u32::try_from(bytes / pace).expect("not for ever");
@@ -187,20 +194,20 @@ fn follower_with_full_disk_backs_off_snapshot_requests() {
     let incarnation = Incarnation(0);
     let say = |message| {
         let envelope = Envelope { group, from: leader, to: follower, term, incarnation, message };
-        Input::Message(envelope)
+        Job::Message(Origin::default(), envelope)
     };
     let mut pieces = 0;
     for _ in 0..60 * 20 {
         now = now.after(MILLISECOND * 50);
         let mut inputs = vec![say(Message::InstallSnapshot { snapshot: snapshot.clone() })];
-        while let Some(input) = inputs.pop() {
-            node.step(now, input);
+        while let Some(job) = inputs.pop() {
+            job.feed(&mut node, now);
             let mut output = Output::default();
             node.poll(&mut output);
-            inputs.extend(output.write.take().map(|write| Input::Written(write.into_receipt())));
+            inputs.extend(output.write.take().map(|write| Job::Input(Input::Written(write.into_receipt()))));
             for incoming in output.incoming {
                 if !matches!(incoming, Incoming::Abandon(_)) {
-                    inputs.push(Input::SnapshotHeld { snapshot: id, bytes: 0 });
+                    inputs.push(Job::Input(Input::SnapshotHeld { snapshot: id, bytes: 0 }));
                 }
             }
             for envelope in output.messages {

@@ -6,13 +6,13 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{
+use raft_core::{Origin, 
     Config, Input, Instant, LogIndex, Membership, Node, NodeId, Output, Restored, RoleKind, Term,
     Timestamp,
 };
 use test_size::run_seeds;
 
-use crate::builders::{append, at, entries, heartbeat, transfer_vote_request};
+use crate::builders::{Job, append, at, entries, heartbeat, transfer_vote_request};
 use crate::test_node::{ELECTION_TIMEOUT, TestNode};
 
 /// All times are in milliseconds.
@@ -39,7 +39,7 @@ struct TimedCluster {
     slowness: Slowness,
     nodes: BTreeMap<NodeId, Node>,
     /// Inputs by the time of their arrival.
-    agenda: BTreeMap<u64, Vec<(NodeId, Input)>>,
+    agenda: BTreeMap<u64, Vec<(NodeId, Job)>>,
     /// The last arrival on each link, which keeps its order.
     links: BTreeMap<(NodeId, NodeId), u64>,
     /// The beginning and the end of each node's last sync.
@@ -103,8 +103,8 @@ impl TimedCluster {
     fn deliver_due(&mut self) {
         let now = self.clock();
         while let Some(due) = self.agenda.first_entry().filter(|it| *it.key() <= self.now) {
-            for (id, input) in due.remove() {
-                self.feed(id, |node| node.step(now, input));
+            for (id, job) in due.remove() {
+                self.feed(id, |node| job.feed(node, now));
             }
         }
     }
@@ -121,12 +121,12 @@ impl TimedCluster {
                 *begin = self.now.max(*end);
                 *end = *begin + self.random.u64(self.slowness.0.clone());
             }
-            self.agenda.entry(*end).or_default().push((id, Input::Written(write.into_receipt())));
+            self.agenda.entry(*end).or_default().push((id, Job::Input(Input::Written(write.into_receipt()))));
         }
         for envelope in output.messages.into_iter().filter(|it| Some(it.to) != self.deaf) {
             let arrival = self.links.entry((id, envelope.to)).or_default();
             *arrival = (self.now + self.random.u64(self.slowness.1.clone())).max(*arrival);
-            self.agenda.entry(*arrival).or_default().push((envelope.to, Input::Message(envelope)));
+            self.agenda.entry(*arrival).or_default().push((envelope.to, Job::Message(Origin::default(), envelope)));
         }
         for entry in output.committed.drain_entries() {
             self.committed = self.committed.max(entry.index);

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use raft_core::{Event, Origin, RoleKind, Term, Timestamp};
+use raft_core::{Event, RoleKind, Term};
 
-use crate::builders::{at, n};
+use crate::builders::{committed, at, n};
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 fn leader_that_lost_quorum() -> TestNode {
@@ -40,7 +40,7 @@ fn late_quorum_lets_other_nodes_campaign_first() {
 fn late_quorum_does_not_raise_term_of_blocked_node() {
     let mut stand = leader_that_lost_quorum();
     stand.receive_ack(2, 1);
-    stand.node.note_committed(n(3), Origin::default(), at(9, 1), Timestamp(0));
+    stand.receive_origin(3, committed(at(9, 1), 0));
     stand.fire_timer();
     assert_eq!(stand.role_and_term(), (RoleKind::PreCandidate, 1));
 }

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use raft_core::{
+use raft_core::{Origin, 
     Ballot, BallotKind, ChangeOutcome, ChangeRefusal, ChunkOrder, Config, Entry, Envelope, Event,
     GroupId, HardState, Ignored, Incarnation, Incoming, Input, Instant, LogBase, LogIndex,
     LogPosition, Membership, Message, Node, NodeId, Output, ProposalOutcome, ProposeRefusal,
@@ -144,7 +144,12 @@ impl TestNode {
 
     /// The same for a driver that has more inputs queued.
     pub(crate) fn receive_without_poll(&mut self, from: u64, term: u64, message: Message) {
-        self.node.step(self.now, Input::Message(self.envelope(from, term, message)));
+        self.node.receive(self.now, Origin::default(), self.envelope(from, term, message));
+    }
+
+    /// Delivers an origin, beside a message that is too old to have any effect. Does not poll.
+    pub(crate) fn receive_origin(&mut self, from: u64, origin: Origin) {
+        self.node.receive(self.now, origin, self.envelope(from, 0, Message::TimeoutNow));
     }
 
     pub(crate) fn envelope(&self, from: u64, term: u64, message: Message) -> Envelope {
@@ -159,7 +164,8 @@ impl TestNode {
     }
 
     pub(crate) fn deliver(&mut self, envelope: Envelope) {
-        self.step(Input::Message(envelope));
+        self.node.receive(self.now, Origin::default(), envelope);
+        self.poll_until_idle();
     }
 
     /// Lets time pass, and fires the timer whenever it is due.

@@ -53,6 +53,34 @@ fn interrupted_download_continues_only_for_same_snapshot() {
     assert_eq!(disk.download(Incoming::Begin(other.clone())), Some((other.id(), 0)));
 }
 
+/// The golden script `old_copies_blocked_by_report`, with no call but `origin` and `receive`.
+#[test]
+fn old_copies_blocked_by_report() {
+    let mut cluster = Cluster::new(1, defaults);
+    let [_, survivor, _] = cluster.roles();
+    let mut copies: Vec<_> =
+        cluster.drivers.iter().map(|(id, it)| (*id, it.host.synced.clone())).collect();
+    copies.retain(|(id, _)| *id != survivor);
+    cluster.propose(cluster.leader().unwrap(), "kept");
+    cluster.settle();
+    cluster.jobs.clear();
+    for (id, disk) in copies {
+        cluster.start(id, disk).unwrap();
+    }
+
+    // Each old copy gets one message of the survivor, and then the two are alone.
+    let driver = cluster.drivers.get_mut(&survivor).unwrap();
+    driver.host.now = driver.node.deadline();
+    driver.turn(std::iter::empty()).unwrap();
+    let sent = driver.host.sent.drain(..).map(|(origin, it)| (it.to, Job::Message(origin, it)));
+    cluster.jobs.extend(sent);
+    assert_eq!(cluster.jobs.len(), 2);
+    cluster.cut_off = Some(survivor);
+    cluster.settle();
+    assert_eq!(cluster.leader(), None);
+    assert_eq!(cluster.final_text(), "kept");
+}
+
 #[test]
 fn timer_under_endless_load_fires() {
     let mut cluster = Cluster::new(1, defaults);

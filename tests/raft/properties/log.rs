@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use raft_core::{
+use raft_core::{Origin, 
     AppendOutcome, Config, Entry, Envelope, GroupId, HardState, Incarnation, Input, Instant,
     LogIndex, LogPosition, Membership, Message, Node, NodeId, Output, Payload, Restored, RoleKind,
     Round, Term, Timestamp,
@@ -130,7 +130,7 @@ impl Follower {
     /// Processes a message and returns the answers, until the node has nothing more to do.
     fn receive(&mut self, envelope: Envelope) -> Vec<AppendOutcome> {
         let now = Instant::default();
-        self.node.step(now, Input::Message(envelope));
+        self.node.receive(now, Origin::default(), envelope);
         let mut outcomes = Vec::new();
         loop {
             let mut output = Output::default();
@@ -262,7 +262,7 @@ fn deliver_between(
     for envelope in network {
         let to = envelope.to;
         if pair.contains(&envelope.from) && pair.contains(&to) {
-            cluster.step(to, Input::Message(envelope));
+            cluster.receive(to, envelope);
             answers.append(&mut poll_until_idle(cluster, to));
         }
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{
+use raft_core::{Origin, 
     Config, Entry, Envelope, GroupId, Incarnation, Input, Instant, LogBase, LogIndex, LogPosition,
     Membership, Message, Node, NodeId, Output, Payload, Restored, Round, Snapshot, Term, Timestamp,
 };
@@ -72,7 +72,7 @@ fn installed_snapshot_drops_entries_queued_for_apply() {
         let (from, to) = (node_id(1), node_id(2));
         let (group, incarnation) = (GroupId::default(), Incarnation::default());
         let envelope = Envelope { group, from, to, term: Term(1), incarnation, message };
-        node.step(now, Input::Message(envelope));
+        node.receive(now, Origin::default(), envelope);
     };
     let append = |prev, entries: Vec<Entry>, commit| Message::AppendEntries {
         prev,

@@ -102,7 +102,7 @@ impl Cluster {
                 if let Some(envelope) = Self::pop_random(numbers, &mut self.mail)
                     && numbers.below(50) > 0
                 {
-                    self.step_and_poll(envelope.to, Input::Message(envelope));
+                    self.feed_and_poll(envelope.to, |node, now| node.receive(now, Origin::default(), envelope));
                 }
             }
             9..=13 => {
@@ -202,8 +202,12 @@ impl Cluster {
     }
 
     fn step_and_poll(&mut self, id: NodeId, input: Input) {
+        self.feed_and_poll(id, |node, now| node.step(now, input));
+    }
+
+    fn feed_and_poll(&mut self, id: NodeId, feed: impl FnOnce(&mut Node, Instant)) {
         self.now = self.now.after(std::time::Duration::from_micros(self.numbers.below(1_000)));
-        self.nodes.get_mut(&id).expect("five nodes").step(self.now, input);
+        feed(self.nodes.get_mut(&id).expect("five nodes"), self.now);
         self.poll(id);
     }
 

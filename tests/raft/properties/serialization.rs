@@ -8,7 +8,7 @@ use std::marker::PhantomData;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use raft_core::{
-    Config, DirectoryId, Envelope, Instant, Membership, Message, Node, Origin, Payload, PeerReport,
+    Config, DirectoryId, Envelope, Instant, Membership, Message, Node, Origin, Payload,
     Receipt, Restored, Write,
 };
 use raft_sim::cluster::n;
@@ -28,10 +28,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(test_size::share(1024)))]
 
     #[test]
-    fn sent_values_read_back_equal(sent in (values::origin(), values::envelopes()), window: u64) {
-        let mut report = PeerReport::default();
-        report.snapshot_window_bytes = window;
-        assert_round_trip(&(report, sent));
+    fn sent_values_read_back_equal(sent in (values::origin(), values::envelopes())) {
+        assert_round_trip(&sent);
     }
 
     #[test]
@@ -63,13 +61,19 @@ fn pinned_forms_are_read_and_written_unchanged() {
     for record in include_str!("serialization/pinned.txt").split("\n\n").skip(1) {
         match record.lines().collect::<Vec<_>>()[..] {
             ["Origin", json, hex] => assert_pinned::<Origin>(json, hex),
-            ["PeerReport", json, hex] => assert_pinned::<PeerReport>(json, hex),
             ["Envelope", json, hex] => assert_pinned::<Envelope>(json, hex),
             ["Message", json, hex] => assert_pinned::<Message>(json, hex),
             ["Restored", json, hex] => assert_pinned::<Restored>(json, hex),
             _ => panic!("not a record: {record}"),
         }
     }
+}
+
+#[test]
+fn origin_in_json_of_release_0_1_7_tells_only_identity() {
+    let json = r#"{"directory":"0000000000000000000000000000000a","cluster":null}"#;
+    let origin: Origin = serde_json::from_str(json).unwrap();
+    assert_eq!(origin, Origin::new(DirectoryId::new(10), None));
 }
 
 #[test]

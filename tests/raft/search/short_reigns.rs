@@ -85,7 +85,7 @@ impl Run {
     /// The receiver proposes if it has just won, and may get a request besides.
     fn deliver(&mut self, envelope: Envelope) {
         let (id, has_led) = (envelope.to, self.leads(envelope.to));
-        self.cluster.step(id, Input::Message(envelope));
+        self.cluster.receive(id, envelope);
         if self.leads(id) && !has_led {
             let burst = [0, 1, 1, 12][self.rng.usize(..4)];
             _ = self.cluster.propose(id, vec![Bytes::from_static(b"x"); burst]);

@@ -2,7 +2,7 @@
 //! a `Vec`, and every committed command is applied.
 
 use bytes::Bytes;
-use raft_core::{
+use raft_core::{Origin, 
     Config, Entry, Envelope, Input, Instant, LogIndex, Membership, Node, NodeId, Output, Payload,
     Restored, RoleKind, Timestamp, Write,
 };
@@ -110,7 +110,7 @@ impl Member {
         }
         self.roused = false;
         for envelope in self.inbox.drain(..) {
-            self.node.step(now, Input::Message(envelope));
+            self.node.receive(now, Origin::default(), envelope);
         }
         loop {
             self.node.poll(&mut self.output);

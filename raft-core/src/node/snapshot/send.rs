@@ -8,22 +8,14 @@ use crate::event::Ignored;
 use crate::message::Message;
 use crate::node::Node;
 use crate::node::role::{Leader, Role};
-use crate::peer_report::PeerReport;
 use crate::progress::ReplicationState;
 use crate::snapshot::{ChunkOrder, SnapshotId};
 use crate::types::NodeId;
 
 impl Node {
-    /// What a transport may send beside this node's messages, for [`note_report`](Self::note_report).
-    #[must_use]
-    pub const fn report(&self) -> PeerReport {
-        PeerReport { snapshot_window_bytes: self.config.snapshot_window_bytes }
-    }
-
-    /// Records the [report](Self::report) that came beside a member's messages; call this before
-    /// feeding them in. Without one, the member gets one chunk of a snapshot at a time.
-    pub fn note_report(&mut self, peer: NodeId, report: PeerReport) {
-        let window = report.snapshot_window_bytes.min(self.config.snapshot_window_bytes);
+    /// A member that has told no window gets one chunk of a snapshot at a time.
+    pub(in crate::node) fn track_peer_window(&mut self, peer: NodeId, bytes: u64) {
+        let window = bytes.min(self.config.snapshot_window_bytes);
         let (pipelines, members) = (&mut self.snapshots.pipelines, self.configurations.current());
         if pipelines.iter().any(|it| (it.to, it.window_max) == (peer, window)) {
             return;

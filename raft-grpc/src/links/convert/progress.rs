@@ -1,6 +1,6 @@
 //! Conversion of what a node reports about itself beside its messages.
 
-use raft_core::{LogIndex, LogPosition, PeerReport, Term, Timestamp};
+use raft_core::{LogIndex, LogPosition, Term, Timestamp};
 
 use crate::inbox::Progress;
 use crate::links::wire;
@@ -15,15 +15,13 @@ pub(crate) fn progress_to_wire(group: u64, progress: Progress) -> wire::frame::A
         is_full: matches!(progress.unfit, Some(Unfit::DiskFull | Unfit::LogBudget)),
         unfit: progress.unfit.map_or(0, unfit_to_wire),
         priority: progress.priority.map(u32::from),
-        snapshot_window_bytes: progress.core.snapshot_window_bytes,
+        snapshot_window_bytes: progress.snapshot_window_bytes,
     }
 }
 
 pub(crate) fn progress_from_wire(report: wire::frame::Applied) -> Progress {
-    let mut core = PeerReport::default();
-    core.snapshot_window_bytes = report.snapshot_window_bytes;
     Progress {
-        core,
+        snapshot_window_bytes: report.snapshot_window_bytes,
         applied: LogPosition::new(Term(report.term), LogIndex(report.index)),
         timestamp: Timestamp(report.timestamp),
         unfit: unfit_from_wire(report.unfit).or(report.is_full.then_some(Unfit::DiskFull)),
@@ -70,13 +68,11 @@ mod tests {
         assert_eq!(unfit_from_wire(unfit_to_wire(Unfit::SlowDisk)), Some(Unfit::Lagging));
         for unfit in Unfit::OWN.map(|it| (it != Unfit::SlowDisk).then_some(it)) {
             let applied = LogPosition::new(Term(3), LogIndex(7));
-            let mut core = PeerReport::default();
-            core.snapshot_window_bytes = 5;
             let sent =
-                Progress { core, applied, timestamp: Timestamp(9), unfit, priority: Some(0) };
+                Progress { snapshot_window_bytes: 5, applied, timestamp: Timestamp(9), unfit, priority: Some(0) };
             let got = progress_from_wire(progress_to_wire(1, sent));
             assert_eq!((got.applied, got.unfit, got.priority), (sent.applied, unfit, Some(0)));
-            assert_eq!((got.timestamp, got.core), (sent.timestamp, core));
+            assert_eq!((got.timestamp, got.snapshot_window_bytes), (sent.timestamp, 5));
         }
         let earlier =
             progress_from_wire(wire::frame::Applied { is_full: true, ..Default::default() });

@@ -123,7 +123,17 @@ prop_compose! {
 
 pub(super) fn origin() -> impl Strategy<Value = Origin> {
     let id = || option::of(directory());
-    (id(), id()).prop_map(|(directory, cluster)| Origin::new(directory, cluster))
+    let progress = option::of((number(), number(), number(), number()));
+    (id(), id(), progress).prop_map(|(directory, cluster, progress)| {
+        let mut origin = Origin::new(directory, cluster);
+        if let Some((term, index, timestamp, window)) = progress {
+            let position = LogPosition::new(Term(term), LogIndex(index));
+            origin.applied = Some(position.index);
+            origin.committed = Some((position, Timestamp(timestamp)));
+            origin.snapshot_window_bytes = Some(window);
+        }
+        origin
+    })
 }
 
 prop_compose! {

@@ -7,7 +7,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raft_core::{
+use raft_core::{Origin, 
     Alarm, Config, Entry, Incoming, Input, Instant, LogIndex, LogPosition, Membership, Message,
     Node, NodeId, Output, Receipt, RoleKind, Snapshot, Status, Timestamp, Write,
 };
@@ -304,7 +304,7 @@ fn boot_node(config: &Config, disk: &Durable) -> Node {
         .expect("what a crash leaves can be started");
     let members: Vec<NodeId> = disk.base.membership.nodes().collect();
     for from in members.into_iter().filter(|&id| id != config.id) {
-        node.step(NOW, Input::Message(super::action::incarnation_announcement(from, config.id)));
+        node.receive(NOW, Origin::default(), super::action::incarnation_announcement(from, config.id));
     }
     node.poll(&mut Output::default()); // Discards the reaction to these answers.
     normalize_time(&mut node);

@@ -2,7 +2,7 @@
 //! else about it, a cause that was none, or a disk that has less.
 
 use bytes::Bytes;
-use raft_core::{
+use raft_core::{Origin, 
     Ballot, BallotKind, Config, Entry, Envelope, GroupId, Incarnation, Input, Instant, LogIndex,
     LogPosition, Membership, Message, Node, NodeId, Output, Payload, QuestionId, Restored,
     RoleKind, Round, Term, Timestamp,
@@ -43,6 +43,11 @@ impl CheckedNode {
             if matches!(input, Input::Timer) { self.node.deadline() } else { Instant::default() };
         self.node.step(now, input);
         cause
+    }
+
+    fn receive(&mut self, envelope: Envelope) -> Cause {
+        self.node.receive(Instant::default(), Origin::default(), envelope.clone());
+        Cause::Receive(envelope)
     }
 
     /// Polls; the disk writes at once, and the messages are checked.
@@ -132,7 +137,7 @@ fn spec_rejects_command_without_proposal() {
 #[should_panic(expected = "HandleRequestVoteRequest of n1 has no explanation: nobody asked")]
 fn spec_rejects_unrequested_vote() {
     let mut watched = CheckedNode::in_cluster_of(3);
-    let _asked = watched.step(Input::Message(vote_request_from(2, 1)));
+    let _asked = watched.receive(vote_request_from(2, 1));
     let other = vote_request_from(3, 1);
     watched.check_step_against_spec(&Cause::Receive(other));
 }
@@ -141,7 +146,7 @@ fn spec_rejects_unrequested_vote() {
 #[should_panic(expected = "Timeout of n1 has no explanation: nobody would vote for it")]
 fn spec_rejects_term_increase_without_message() {
     let mut watched = CheckedNode::in_cluster_of(3);
-    let _asked = watched.step(Input::Message(vote_request_from(2, 1)));
+    let _asked = watched.receive(vote_request_from(2, 1));
     watched.check_step_against_spec(&Cause::Timer);
 }
 
@@ -158,7 +163,7 @@ fn grant_vote(asked: &Output) -> Envelope {
 fn spec_rejects_counting_pre_vote_from_before_a_heartbeat() {
     let mut watched = CheckedNode::in_cluster_of(3);
     let answers = [1, 2].map(|_| {
-        let cause = watched.step(Input::Message(append_from(2, 1, 0)));
+        let cause = watched.receive(append_from(2, 1, 0));
         watched.check_step_against_spec(&cause);
         // The answers are dropped, because the specification does not know this leader.
         let mut output = Output::default();
@@ -173,7 +178,7 @@ fn spec_rejects_counting_pre_vote_from_before_a_heartbeat() {
         watched.check_step_against_spec(&cause);
         Envelope { term: Term(1), ..grant_vote(&watched.poll()) }
     });
-    let _counted = watched.step(Input::Message(answers[1].clone()));
+    let _counted = watched.receive(answers[1].clone());
     watched.check_step_against_spec(&Cause::Receive(answers[0].clone()));
 }
 
@@ -181,9 +186,9 @@ fn spec_rejects_counting_pre_vote_from_before_a_heartbeat() {
 #[should_panic(expected = "AppendEntries of n1 has no explanation: the log changes")]
 fn spec_rejects_entries_without_append_message() {
     let mut watched = CheckedNode::in_cluster_of(3);
-    let cause = watched.step(Input::Message(vote_request_from(2, 1)));
+    let cause = watched.receive(vote_request_from(2, 1));
     watched.check_step_against_spec(&cause);
-    let _sent = watched.step(Input::Message(append_from(2, 1, 0)));
+    let _sent = watched.receive(append_from(2, 1, 0));
     watched.check_step_against_spec(&Cause::Progress);
 }
 
@@ -191,7 +196,7 @@ fn spec_rejects_entries_without_append_message() {
 #[should_panic(expected = "LearnCommitIndex of n1 has no explanation: from whom")]
 fn spec_rejects_commit_from_unelected_leader() {
     let mut watched = CheckedNode::in_cluster_of(3);
-    let cause = watched.step(Input::Message(append_from(2, 1, 1)));
+    let cause = watched.receive(append_from(2, 1, 1));
     watched.check_step_against_spec(&cause);
 }
 
@@ -199,7 +204,7 @@ fn spec_rejects_commit_from_unelected_leader() {
 #[should_panic(expected = "a term or a vote that is not durable")]
 fn spec_rejects_vote_sent_before_durable() {
     let mut watched = CheckedNode::in_cluster_of(3);
-    let cause = watched.step(Input::Message(vote_request_from(2, 1)));
+    let cause = watched.receive(vote_request_from(2, 1));
     watched.check_step_against_spec(&cause);
     let write = watched.poll().write.expect("a vote");
     let cause = watched.step(Input::Written(write.into_receipt()));
@@ -213,7 +218,7 @@ fn spec_rejects_vote_sent_before_durable() {
 )]
 fn spec_rejects_restart_that_forgets_sent_vote() {
     let mut watched = CheckedNode::in_cluster_of(3);
-    let cause = watched.step(Input::Message(vote_request_from(2, 1)));
+    let cause = watched.receive(vote_request_from(2, 1));
     watched.check_step_against_spec(&cause);
     watched.run_until_idle();
     watched.disk.hard_state.voted_for = None;

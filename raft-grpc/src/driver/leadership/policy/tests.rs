@@ -43,7 +43,7 @@ impl Check {
             status.peers.push(peer);
         }
         let report = Progress {
-            core: raft_core::PeerReport::default(),
+            snapshot_window_bytes: 0,
             applied: status.last,
             timestamp: Timestamp(0),
             unfit: None,

@@ -59,7 +59,7 @@ impl Stage {
             self.print(format_args!("lost: {envelope}"));
             return Ok(());
         }
-        cluster.step(to, Input::Message(envelope));
+        cluster.receive(to, envelope);
         self.poll_until_idle(to)?;
         Ok(())
     }

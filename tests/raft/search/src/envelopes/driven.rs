@@ -1,7 +1,7 @@
 //! A node that gets arbitrary input, and the checks of everything that it puts out.
 
 use bytes::Bytes;
-use raft_core::{
+use raft_core::{Origin, 
     AppendOutcome, Ballot, BallotKind, ChunkOrder, Config, Consistency, Envelope, GroupId,
     HardState, Incarnation, Incoming, Input, Instant, LogIndex, Membership, Message, Node, NodeId,
     Output, QuestionId, Receipt, Restored, Snapshot, SnapshotId, Term, Timestamp, Write,
@@ -103,12 +103,14 @@ impl TestNode {
     }
 
     pub fn step(&mut self, step: Step) {
+        let mut origin = Origin::default();
+        origin.snapshot_window_bytes = Some(self.config.snapshot_window_bytes);
         let Self { node, now, writes, disk, orders, coming, output, .. } = self;
         match step {
-            Step::Message(envelope) => node.step(*now, Input::Message(envelope)),
+            Step::Message(envelope) => node.receive(*now, origin, envelope),
             Step::Timely(envelope) => {
                 let term = node.status().term;
-                node.step(*now, Input::Message(Envelope { term, ..envelope }));
+                node.receive(*now, origin, Envelope { term, ..envelope });
             }
             Step::Timer(nanos) => node.step(Instant::from_nanos(nanos), Input::Timer),
             Step::Deadline => {

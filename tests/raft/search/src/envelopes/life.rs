@@ -42,8 +42,6 @@ impl Scenario {
         config.promotion = if promotes { Promotion::WhenCaughtUp } else { Promotion::Manual };
         let leads = leads && restored.lost == LogPosition::ZERO;
         let mut driven = TestNode::new(config, &restored);
-        let report = driven.node.report();
-        driven.node.note_report(n(2), report);
         if leads {
             election_steps().into_iter().for_each(|step| driven.step(step));
             assert_eq!(driven.node.role().0, RoleKind::Leader);
