@@ -335,11 +335,6 @@ impl Node {
         self.campaigns_from = moment;
     }
 
-    /// As [`campaign_from`](Self::campaign_from), but keeps a later time that was set for another reason.
-    pub fn postpone_campaign(&mut self, until: Instant) {
-        self.campaigns_from = self.campaigns_from.max(until);
-    }
-
     /// Returns the [`LogBase`] to store with a snapshot of the state machine as of `index`, which
     /// must have been reported as applied. `None` if this node no longer has that entry, or does not
     /// [know its members](Self::knows_members_at). Also `None` if its own disk does not have the

@@ -153,6 +153,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     /// Sets the time from which a node may campaign, by its own clock.
     pub fn campaign_from(&mut self, id: NodeId, moment: Instant) {
         self.node_mut(id).campaign_from(moment);
+        self.members.entry(id).and_modify(|it| it.campaigns_from = moment);
     }
 
     /// The disk of the member that these members mean by a number, if it exists.
@@ -223,6 +224,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
             node.mark_joined();
         }
         member.node = Some(node);
+        member.campaigns_from = Instant::default();
         self.checker.on_restart(&self.members, id, &found);
         self.reference.catch_up(&self.checker.committed);
         let (index, last) = (replica.applied().index, LastStep::Restored);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use raft_core::{
+use raft_core::{Instant, 
     ChangeOutcome, ChunkOrder, Clocks, DirectoryId, Entry, Envelope, Event, Incoming, LogPosition,
     Membership, Node, NodeId, Output, ProposalOutcome, ReadOutcome, Snapshot,
 };
@@ -43,6 +43,8 @@ pub struct Member<D> {
     pub leap: Duration,
     /// The clock of its timers and leases.
     pub(crate) pace: DriftingClock,
+    /// The earliest time at which its running node may campaign.
+    pub(crate) campaigns_from: Instant,
     pub(crate) output: Output,
 }
 
@@ -61,6 +63,7 @@ impl<D> Member<D> {
             clocks: Clocks::default(),
             leap: Duration::ZERO,
             pace: DriftingClock::default(),
+            campaigns_from: Instant::default(),
             output: Output::default(),
         }
     }

@@ -32,7 +32,8 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         match call {
             DriverCall::StepDown => node.step_down(now),
             DriverCall::PostponeCampaign(time) => {
-                node.postpone_campaign(node.led_until().min(now).after(time));
+                let until = node.led_until().min(now).after(time);
+                self.campaign_from(id, until.max(self.members[&id].campaigns_from));
             }
             DriverCall::StretchTimeouts(slack) => {
                 node.stretch_timeouts(slack);

@@ -141,11 +141,10 @@ fn commit_latency_excludes_entries_that_arrive_committed() {
 }
 
 #[test]
-fn campaign_waits_for_latest_time_that_caller_has_set() {
+fn campaign_waits_for_last_time_that_caller_has_set() {
     let mut stand = TestNode::new(&[1, 2, 3]);
     let [early, late] = [10, 20].map(|seconds| stand.now.after(Duration::from_secs(seconds)));
-    stand.node.postpone_campaign(late);
-    stand.node.postpone_campaign(early);
+    stand.node.campaign_from(late);
     assert_eq!(stand.node.deadline(), late);
     stand.node.campaign_from(early);
     assert_eq!(stand.node.deadline(), early);
