@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use raft_core::{
+use raft_core::{Origin, Output, 
     Ballot, BallotKind, Envelope, Event, Incoming, Instant, LogIndex, LogPosition, Message, NodeId,
 };
 
@@ -17,6 +17,15 @@ pub(super) const EXCUSED_TIMEOUTS_MAX: u32 = 16;
 
 /// A commit that is so many times quicker than earlier ones shows that their slowness has ended.
 const FAR_QUICKER: u32 = 16;
+
+/// A node may wait so many times as long for a chunk as an earlier one has taken.
+const CHUNK_SLOWNESS: u32 = 4;
+
+/// After so many timeouts without a chunk, a node takes the snapshot that its leader offers instead.
+const CHUNK_TIMEOUTS_MAX: u32 = 4;
+
+/// Longer than any wait of a node.
+const A_CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 /// The delays in one life of a node.
 #[derive(Default)]
@@ -34,6 +43,8 @@ pub(super) struct Delays {
     pub(super) former_commit: Duration,
     election: Election,
     download: Download,
+    /// The longest election timeout that the node has had when a message came.
+    election_timeout_max: Duration,
 }
 
 /// The delays of the snapshot that the node is fetching, if any.
@@ -42,6 +53,13 @@ struct Download {
     /// When the wait for the next chunk began, if faults can delay that.
     since: Option<Instant>,
     longest: Duration,
+    /// When the storage last answered. Without a further chunk, the download stands still from then on.
+    stored_at: Option<Instant>,
+    /// The longest timeout for a chunk that the chunks so far justify.
+    chunk_timeout: Duration,
+    source: Option<NodeId>,
+    /// A new source is asked at once, and a repeated request doubles the timeout.
+    has_new_source: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -91,12 +109,38 @@ impl Delays {
         }
     }
 
-    pub(super) fn on_message(&mut self, now: Instant, message: &Message) {
-        if let Message::RequestVoteReply { ballot, .. } = message
-            && let Some((_, since)) = self.election.ballots.iter().find(|it| it.0 == *ballot)
-        {
-            self.election.answer = self.election.answer.max(now.since(*since));
+    pub(super) fn on_stored(&mut self, now: Instant) {
+        if self.download.source.is_some() {
+            self.download.stored_at = Some(now);
         }
+    }
+
+    fn on_message(&mut self, now: Instant, envelope: &Envelope, election_timeout: Duration) {
+        self.election_timeout_max = self.election_timeout_max.max(election_timeout);
+        let download = &mut self.download;
+        download.chunk_timeout = download.chunk_timeout.max(self.election_timeout_max);
+        match envelope.message {
+            Message::RequestVoteReply { ballot, .. } => {
+                if let Some((_, since)) = self.election.ballots.iter().find(|it| it.0 == ballot) {
+                    self.election.answer = self.election.answer.max(now.since(*since));
+                }
+            }
+            Message::InstallSnapshot { .. } => {
+                download.has_new_source |= download.source != Some(envelope.from);
+            }
+            Message::SnapshotChunk { .. } => {
+                let took = download.stored_at.map_or(Duration::ZERO, |it| now.since(it));
+                let growth = if download.has_new_source { 2 } else { 1 };
+                download.chunk_timeout =
+                    download.chunk_timeout.saturating_mul(growth).max(took * CHUNK_SLOWNESS);
+            }
+            _ => {}
+        }
+    }
+
+    fn is_download_overdue(&self, now: Instant) -> bool {
+        let justified = self.download.chunk_timeout.saturating_mul(CHUNK_TIMEOUTS_MAX);
+        self.download.stored_at.is_some_and(|it| now.since(it) > justified)
     }
 
     fn on_event(
@@ -107,9 +151,9 @@ impl Delays {
         is_chaos: bool,
     ) {
         match *event {
-            Event::SnapshotFetched { .. } => {
-                self.download =
-                    Download { since: is_chaos.then_some(now), longest: Duration::ZERO };
+            Event::SnapshotFetched { from, .. } => {
+                let since = is_chaos.then_some(now);
+                self.download = Download { since, source: Some(from), ..Download::default() };
             }
             Event::SnapshotInstalled { .. } => self.download = Download::default(),
             Event::Committed { index } => self.on_commit(now, index),
@@ -166,6 +210,30 @@ impl<W: Workload> Simulation<W> {
             *delays = Delays { life, ..Delays::default() };
         }
         delays
+    }
+
+    /// Call this before a message is delivered. Checks that a download which has stood still for longer
+    /// than its chunks justify keeps out no offer: more waiting must not change the node's answer.
+    pub(super) fn track_message(&mut self, origin: Origin, envelope: &Envelope) {
+        let id = envelope.to;
+        let (now, timeout) = (self.cluster.clock(id), self.stretched_election_timeout(id));
+        let delays = self.delays(id);
+        delays.on_message(now, envelope, timeout);
+        if !matches!(envelope.message, Message::InstallSnapshot { .. })
+            || !delays.is_download_overdue(now)
+        {
+            return;
+        }
+        let takes_offer_at = |time| {
+            let (mut node, mut output) = (self.cluster.node(id).clone(), Output::default());
+            node.receive(time, origin, envelope.clone());
+            node.poll(&mut output);
+            output.events.iter().any(|it| matches!(it, Event::SnapshotFetched { .. }))
+        };
+        assert!(
+            takes_offer_at(now) || !takes_offer_at(now.after(A_CENTURY)),
+            "{id} waits too long for a download that stands still, and ignores {envelope}"
+        );
     }
 
     /// Takes the output of a poll, and checks that the faults justify the node's commit latency.

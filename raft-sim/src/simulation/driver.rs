@@ -33,8 +33,7 @@ impl<W: Workload> Simulation<W> {
         if !matches!(envelope.message, Message::AppendEntries { .. }) {
             self.trouble.hearing = Some(envelope.clone());
         }
-        let now = self.cluster.clock(to);
-        self.delays(to).on_message(now, &envelope.message);
+        self.track_message(self.cluster.origin(from), &envelope);
         self.cluster.receive(to, envelope);
         let leader = self.cluster.node(to).contradicted_by();
         assert_eq!(leader, None, "{to} would stop, although no disk was rolled back");
@@ -50,10 +49,17 @@ impl<W: Workload> Simulation<W> {
         }
         self.trace_frequent_event(&(1_u8, &envelope), || format!("of the former node: {envelope}"));
         self.heard.insert((to, from), self.cluster.now);
-        let now = self.cluster.clock(to);
-        self.delays(to).on_message(now, &envelope.message);
+        self.track_message(origin, &envelope);
         self.cluster.receive_from_former(origin, envelope);
         self.poll_soon(to);
+    }
+
+    pub(super) fn store_incoming(&mut self, id: NodeId) {
+        let now = self.cluster.clock(id);
+        self.delays(id).on_stored(now);
+        self.cluster.store_incoming(id);
+        self.pieces_stored += u64::from(self.chaos || self.good.contains(&id));
+        self.poll_soon(id);
     }
 
     pub(super) fn fire_timer(&mut self, id: NodeId) {

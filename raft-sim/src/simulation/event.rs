@@ -100,11 +100,7 @@ impl<W: Workload> Simulation<W> {
                 self.flag_damaged_snapshot(id);
                 self.poll_soon(id);
             }
-            SimEvent::Store(id, life) if lives(id, life) => {
-                self.cluster.store_incoming(id);
-                self.pieces_stored += u64::from(self.chaos || self.good.contains(&id));
-                self.poll_soon(id);
-            }
+            SimEvent::Store(id, life) if lives(id, life) => self.store_incoming(id),
             SimEvent::Cut(id, life) if lives(id, life) => self.take_snapshot(id),
             SimEvent::Mark(id, life) if lives(id, life) => self.write_sync_marker(id),
             SimEvent::Scrub => self.scrub(),

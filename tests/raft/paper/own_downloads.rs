@@ -56,6 +56,19 @@ fn slow_storage_does_not_count_as_stalled_source() {
 }
 
 #[test]
+fn stalled_download_yields_to_offer_after_four_timeouts_or_two_of_former_leader() {
+    for (leader, term, timeouts) in [(2, 3, 4), (3, 4, 2)] {
+        let mut stand = downloading(0);
+        stand.pause(timeouts * ELECTION_TIMEOUT - 1);
+        stand.receive(leader, term, install_message(&offer(9)));
+        assert_eq!(stand.incoming, []);
+        stand.pause(1);
+        stand.receive(leader, term, install_message(&offer(9)));
+        assert_eq!(stand.incoming, [Incoming::Abandon(offer(2).id()), Incoming::Begin(offer(9))]);
+    }
+}
+
+#[test]
 fn download_ends_when_log_commits_its_last_entry() {
     let mut stand = downloading(0);
     stand.receive(2, 3, append(at(0, 0), entries(1, &[3, 3]), 2));
