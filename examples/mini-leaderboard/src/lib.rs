@@ -2,8 +2,8 @@
 
 pub mod api;
 pub mod balancer;
-pub mod convert;
 pub mod http;
+pub mod old_data;
 pub mod state;
 
 /// The name of the cluster. A node refuses directories and peers that have another name.

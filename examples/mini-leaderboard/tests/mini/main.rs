@@ -2,24 +2,18 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 mod processes;
-mod released;
 mod simulation;
+mod support;
 mod upgrade;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use mini_leaderboard::http::{self, Request};
-use serde_json::Value;
+use mini_leaderboard::http;
 
-fn vote(form: &str) -> Request {
-    hyper::Request::post("/add_vote").body(form.to_owned().into()).unwrap()
-}
+use support::{ask, vote};
 
-async fn ask(at: SocketAddr, request: Request) -> (u16, Value) {
-    let response = http::send(at, request).await.unwrap();
-    (response.status().as_u16(), serde_json::from_slice(response.body()).unwrap())
-}
+const PROGRAM: &str = env!("CARGO_BIN_EXE_mini-leaderboard");
 
 /// Gives a new player one point. Returns whether that was acknowledged.
 async fn vote_for(balancer: SocketAddr, player: &str) -> bool {

@@ -2,55 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::net::SocketAddr;
+use std::process::Stdio;
 use std::time::Duration;
 
 use mini_leaderboard::http;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::watch;
 
+use crate::support::{PORTS, Process, free_balancer_address, kill, program};
 use crate::{assert_counted_once, vote_for};
-
-/// Ends with the test. By SIGTERM, so that the cluster's process also ends its nodes.
-pub(crate) struct Process(pub(crate) Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        kill("TERM", &self.0.id().to_string());
-        let _ = self.0.wait();
-    }
-}
-
-fn kill(signal: &str, process: &str) -> bool {
-    let command = format!("kill -s {signal} {process}");
-    Command::new("sh").args(["-c", &command]).status().is_ok_and(|it| it.success())
-}
-
-/// The tests would choose the same ports, so they take turns.
-pub(crate) static PORTS: Mutex<()> = Mutex::const_new(());
-
-/// An address for the balancer at which the ports of all processes are free.
-pub(crate) fn free_balancer_address() -> SocketAddr {
-    // An address of the loopback network for this process alone. macOS has only 127.0.0.1.
-    let [_, a, b, c] = std::process::id().to_be_bytes();
-    let private = Ipv4Addr::new(127, 100 + a, b, c);
-    let ip = if TcpListener::bind((private, 0)).is_ok() { private } else { Ipv4Addr::LOCALHOST };
-    let is_free = |offset: &u16| {
-        (8000..=8003).chain(7101..=7103).all(|port| TcpListener::bind((ip, port + offset)).is_ok())
-    };
-    // Above the ports that people choose, and below those that the system gives to connections.
-    let offset = (10_000..20_000).step_by(10).find(is_free).unwrap();
-    (ip, 8000 + offset).into()
-}
-
-pub(crate) fn program(balancer: SocketAddr, data: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_mini-leaderboard"));
-    command.arg(format!("--address={}", balancer.ip()));
-    command.arg(format!("--port-offset={}", balancer.port() - 8000));
-    command.arg("--data").arg(data).stdout(Stdio::piped());
-    command
-}
 
 #[tokio::test]
 async fn first_start_with_early_vote_logs_no_warning() {

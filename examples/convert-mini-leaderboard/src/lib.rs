@@ -1,5 +1,4 @@
-//! Migration of the data of release 0.1.6, whose state machine stored JSON. A new project needs
-//! none of this.
+//! Migration of mini-leaderboard's data of release 0.1.6, whose state machine stored JSON.
 //!
 //! 1. Rescue the old directories, and choose the most complete state.
 //! 2. Restore the new directories in `converting/`, and move the old ones to `before-conversion/`.
@@ -14,43 +13,19 @@ mod old_state;
 mod rescue;
 
 use std::fs;
-use std::io::{ErrorKind, Write};
+use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use mini_leaderboard::old_data::{CONVERTED, CONVERTING, NODES, OLD_CLUSTER, cluster_of};
+use mini_leaderboard::{CLUSTER, http::BoxError, state::Leaderboard};
 use raft_grpc::typed::convert_backup;
-use raft_grpc::{Backup, Inspector, NodeConfig, NodeId, OpenError, RestoreError, restore_backup};
+use raft_grpc::{Backup, NodeConfig, NodeId, RestoreError, restore_backup};
 use serde_json::json;
 
-use crate::{CLUSTER, http::BoxError, state::Leaderboard};
 use old_state::OldLeaderboard;
 
-const NODES: [&str; 3] = ["1", "2", "3"];
-
-/// [`CLUSTER`] differs from this, so each program refuses the other's directories and nodes, also
-/// those without a vote. The old program would skip every typed command, and serve an empty board.
-const OLD_CLUSTER: &str = "mini";
-
-const CONVERTING: &str = "converting";
-const CONVERTED: &str = "converted";
 const KEPT: &str = "before-conversion";
-
-/// Fails if `data` needs [`run`]. Changes nothing.
-///
-/// It checks the directories of all nodes, so that no empty node begins beside old ones.
-pub fn refuse_old_data(data: &Path) -> Result<(), BoxError> {
-    // An unreadable directory is left to its node, which says what is wrong with it.
-    let is_old = |node| cluster_of(&data.join(node)).is_ok_and(|it| it == Some(OLD_CLUSTER.into()));
-    let problem = if NODES.into_iter().any(is_old) {
-        "has the votes of release 0.1.6 or earlier"
-    } else if data.join(CONVERTING).exists() || data.join(CONVERTED).exists() {
-        "is only partly converted"
-    } else {
-        return Ok(());
-    };
-    let command = format!("cargo run --bin convert-mini-leaderboard -- --data {data:?}");
-    Err(format!("{} {problem}. Stop all nodes, and run\n    {command}", data.display()).into())
-}
 
 /// Converts the directories in `data`, and writes a line to `out` after each step.
 pub fn run(data: &Path, accept_data_loss: bool, out: &mut dyn Write) -> Result<(), BoxError> {
@@ -114,14 +89,6 @@ fn reason_to_skip(data: &Path, directories: &[PathBuf]) -> Result<Option<&'stati
         (_, Some(_), _) => Ok(Some("is converted already")),
         (_, None, _) => Ok(Some("has no log")),
     }
-}
-
-/// `None` if there is no log.
-fn cluster_of(directory: &Path) -> Result<Option<String>, OpenError> {
-    if fs::symlink_metadata(directory).is_err_and(|why| why.kind() == ErrorKind::NotFound) {
-        return Ok(None);
-    }
-    Ok(Inspector::open(directory)?.identity()?.map(|it| it.identity.cluster))
 }
 
 /// Finds before the first change what would stop [`move_aside`].

@@ -7,7 +7,7 @@ use raft_grpc::{Backup, Inspector, rescue_backup};
 
 use super::old_state::OldLeaderboard;
 use super::{NODES, cluster_of};
-use crate::http::BoxError;
+use mini_leaderboard::http::BoxError;
 
 const MAJORITY: usize = 2;
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
 
-use crate::http::BoxError;
+use mini_leaderboard::http::BoxError;
 
 /// Holds an `flock` until it is dropped.
 pub(super) struct Lock(File);

@@ -4,6 +4,10 @@
 //! Each archive has the directories `1`, `2` and `3` of a cluster that ended by `kill -9`. Both got
 //! the same 30 votes: vote `n` gave `n` points, to alice, bob and zoë in turn, and the last two to
 //! dave. One more vote, after the tenth, was refused.
+#![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
+
+#[path = "../../../mini-leaderboard/tests/mini/support.rs"]
+mod support;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +19,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mini_leaderboard::http::{self, IDEMPOTENCY_KEY};
-use mini_leaderboard::{CLUSTER, convert, state::Leaderboard};
+use mini_leaderboard::{CLUSTER, old_data::refuse_old_data, state::Leaderboard};
 use raft_grpc::typed::Typed;
 use raft_grpc::{
     AppliedEntry, BackupReader, Capture, Inspector, LogIndex, NodeConfig, NodeId, NodeTask,
@@ -24,8 +28,9 @@ use raft_grpc::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::processes::{PORTS, Process, free_balancer_address, program};
-use crate::{ask, vote};
+use support::{PORTS, Process, ask, free_balancer_address, program, vote};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_mini-leaderboard-under-test");
 
 struct Released {
     archive: &'static str,
@@ -79,7 +84,7 @@ impl Released {
     /// A directory for `--data`. It takes 48 MiB, because each log is preallocated.
     fn unpack(&self) -> TempDir {
         let data = tempfile::tempdir().unwrap();
-        let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/mini").join(self.archive);
+        let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/convert").join(self.archive);
         let tar = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(data.path()).status();
         assert!(tar.unwrap().success());
         data
@@ -136,7 +141,7 @@ fn stored_rankings(data: &Path) -> [Value; 3] {
 
 fn assert_has_all_votes(data: &Path) {
     assert_eq!(stored_rankings(data), NODES.map(|_| final_rankings()));
-    convert::refuse_old_data(data).unwrap();
+    refuse_old_data(data).unwrap();
 }
 
 async fn assert_program_refuses(data: &Path) {
@@ -252,9 +257,9 @@ const LINES: usize = 16;
 fn assert_interruption_is_refused_and_mended(lines_left: usize) {
     let directory = LOG.unpack();
     let (data, old) = (directory.path(), files(directory.path()));
-    let why = convert::run(data, false, &mut FailingOutput { lines_left }).unwrap_err();
+    let why = convert_mini_leaderboard::run(data, false, &mut FailingOutput { lines_left }).unwrap_err();
     assert_eq!(why.to_string(), "interrupted");
-    assert_eq!(convert::refuse_old_data(data).is_ok(), lines_left == LINES - 1, "{lines_left}");
+    assert_eq!(refuse_old_data(data).is_ok(), lines_left == LINES - 1, "{lines_left}");
     assert_converts(data, &[], "");
     assert_has_all_votes(data);
     assert_eq!(files(&data.join("before-conversion")), old, "{lines_left}");
@@ -288,7 +293,7 @@ async fn old_program_started_amid_conversion_has_no_directory_replaced() {
     // After node 2 was moved aside, and after all were.
     for (lines_left, says) in [(9, "both exist"), (11, "is in the way")] {
         let data = LOG.unpack();
-        convert::run(data.path(), false, &mut FailingOutput { lines_left }).unwrap_err();
+        convert_mini_leaderboard::run(data.path(), false, &mut FailingOutput { lines_left }).unwrap_err();
         replace_second("mini", data.path(), &[]).await;
         assert_changes_nothing(data.path(), false, says);
         fs::remove_dir_all(data.path().join("2")).unwrap();

@@ -1,4 +1,4 @@
-//! The command line of [`mini_leaderboard::convert`].
+//! The command line of [`convert_mini_leaderboard`].
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -20,7 +20,7 @@ struct Options {
 
 fn main() -> ExitCode {
     let Options { data, accept_data_loss } = Options::parse();
-    let end = mini_leaderboard::convert::run(&data, accept_data_loss, &mut std::io::stdout());
+    let end = convert_mini_leaderboard::run(&data, accept_data_loss, &mut std::io::stdout());
     if let Err(why) = end {
         eprintln!("convert-mini-leaderboard: {why}");
         return ExitCode::FAILURE;
