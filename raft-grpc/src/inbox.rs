@@ -274,6 +274,7 @@ impl Inbox {
         );
     }
 
+    #[allow(clippy::result_large_err, reason = "a box would cost each frame an allocation")]
     pub(crate) fn try_push_frame(&self, frame: Frame) -> Result<(), SendError<Frame>> {
         self.push(frame, self.frames_max, |it| it.is_closed, |it| &mut it.frames)
     }

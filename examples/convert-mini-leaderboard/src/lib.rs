@@ -12,7 +12,6 @@ mod files;
 mod old_state;
 mod rescue;
 
-use std::fs;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -45,4 +45,3 @@ pub fn cluster_of(directory: &Path) -> Result<Option<String>, OpenError> {
     }
     Ok(Inspector::open(directory)?.identity()?.map(|it| it.identity.cluster))
 }
-

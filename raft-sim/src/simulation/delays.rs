@@ -4,8 +4,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use raft_core::{Origin, Output, 
+use raft_core::{
     Ballot, BallotKind, Envelope, Event, Incoming, Instant, LogIndex, LogPosition, Message, NodeId,
+    Origin, Output,
 };
 
 use super::Simulation;

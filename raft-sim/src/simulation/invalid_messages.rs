@@ -8,10 +8,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{Origin, 
+use raft_core::{
     AppendOutcome, Ballot, BallotKind, Entry, Envelope, Event, GroupId, Incarnation, Input,
-    Instant, LogIndex, LogPosition, Message, Node, NodeId, Output, Payload, QuestionId, Round,
-    Status, Term, Timestamp,
+    Instant, LogIndex, LogPosition, Message, Node, NodeId, Origin, Output, Payload, QuestionId,
+    Round, Status, Term, Timestamp,
 };
 
 use super::{SimEvent, Simulation};
@@ -90,9 +90,11 @@ impl<W: Workload> Simulation<W> {
     /// or come in a term whose leader is another node.
     fn check_no_effect(&self, kind: Kind, envelope: &Envelope) {
         let (node, now) = (self.cluster.node(envelope.to), self.cluster.clock(envelope.to));
-        let hears = StepResult::capture(node, |it| it.receive(now, Origin::default(), envelope.clone()));
+        let hears =
+            StepResult::capture(node, |it| it.receive(now, Origin::default(), envelope.clone()));
         // Only the clock advances, and nothing else happens.
-        let does_not = StepResult::capture(node, |it| it.step(now, Input::Applied(node.status().applied)));
+        let does_not =
+            StepResult::capture(node, |it| it.step(now, Input::Applied(node.status().applied)));
         assert_eq!(hears, does_not, "{} had an effect: {envelope}", kind.name());
     }
 

@@ -1,8 +1,9 @@
 //! Short constructors for entries, members and messages. `at(4, 2)` is `4@2`: index 4, term 2.
 
-use raft_core::{Instant, Node, Input, Envelope, Origin, 
-    AppendOutcome, Ballot, BallotKind, Entry, LogBase, LogIndex, LogPosition, Membership, Message,
-    NodeId, Payload, QuestionId, Round, Snapshot, Term, Timestamp,
+use raft_core::{
+    AppendOutcome, Ballot, BallotKind, Entry, Envelope, Input, Instant, LogBase, LogIndex,
+    LogPosition, Membership, Message, Node, NodeId, Origin, Payload, QuestionId, Round, Snapshot,
+    Term, Timestamp,
 };
 
 pub(crate) fn n(id: u64) -> NodeId {

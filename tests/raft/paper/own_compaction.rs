@@ -2,7 +2,9 @@
 
 use raft_core::{ENTRY_OVERHEAD_BYTES, Input, Message, Snapshot};
 
-use crate::builders::{window_of, append_accepted, append_rejected, at, n, snapshot, voters, with_learners};
+use crate::builders::{
+    append_accepted, append_rejected, at, snapshot, voters, window_of, with_learners,
+};
 use crate::s7_install::install_message;
 use crate::s7_snapshots::config;
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};

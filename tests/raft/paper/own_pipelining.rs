@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_core::{Origin, 
+use raft_core::{
     Config, Envelope, GroupId, HardState, Incarnation, Incoming, Input, Instant, Message, Node,
-    Output, Restored, Snapshot, Term,
+    Origin, Output, Restored, Snapshot, Term,
 };
 
-use crate::builders::{Job, window_of, at, n, snapshot, voters};
+use crate::builders::{Job, at, n, snapshot, voters, window_of};
 
 const CHUNK: u64 = 64 << 10;
 const WINDOW: u64 = 8 * CHUNK;
@@ -126,9 +126,8 @@ impl Transfer {
     }
 
     fn step(&mut self, node: usize, job: Job) {
-        if let Job::Message(_, Envelope {
-            message: Message::SnapshotRequest { offset, .. }, ..
-        }) = job
+        if let Job::Message(_, Envelope { message: Message::SnapshotRequest { offset, .. }, .. }) =
+            job
         {
             self.acknowledged = offset;
         }
@@ -138,7 +137,11 @@ impl Transfer {
         for order in output.chunks {
             let length = order.bytes_max.div_ceil(if self.has_fault() { 3 } else { 1 });
             let bytes = self.content.slice(order.offset as usize..(order.offset + length) as usize);
-            self.schedule(self.now + 1, node, Job::Input(Input::ChunkRead { order, bytes: Some(bytes) }));
+            self.schedule(
+                self.now + 1,
+                node,
+                Job::Input(Input::ChunkRead { order, bytes: Some(bytes) }),
+            );
         }
         for incoming in output.incoming {
             self.store(incoming);
@@ -163,7 +166,11 @@ impl Transfer {
         }
         self.storage_free_at = self.storage_free_at.max(self.now) + self.setup.store_time;
         let (snapshot, bytes) = (self.snapshot.id(), self.stored.len() as u64);
-        self.schedule(self.storage_free_at, RECEIVER, Job::Input(Input::SnapshotHeld { snapshot, bytes }));
+        self.schedule(
+            self.storage_free_at,
+            RECEIVER,
+            Job::Input(Input::SnapshotHeld { snapshot, bytes }),
+        );
     }
 
     fn send(&mut self, to: usize, envelope: &Envelope) {

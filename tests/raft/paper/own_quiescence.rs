@@ -2,7 +2,9 @@
 
 use raft_core::{Config, Consistency, Instant, LogIndex, Promotion, Restored};
 
-use crate::builders::{applied_up_to, append, at, config_entry, entries, n, snapshot, voters, with_learners};
+use crate::builders::{
+    append, applied_up_to, at, config_entry, entries, n, snapshot, voters, with_learners,
+};
 use crate::s7_install::install_message;
 use crate::s7_snapshots::follower;
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};

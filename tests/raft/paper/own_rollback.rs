@@ -1,13 +1,14 @@
 //! Disks that were rolled back: which reports block an election, and what contradicts a commit. The
 //! golden scripts `old_cop…` have whole elections.
 
-use raft_core::{GroupId, 
-    Config, Consistency, DirectoryId, Entry, Envelope, Input, LogIndex, LogPosition, Membership,
-    Message, Origin, QuestionId, Restored, RoleKind, Timestamp,
+use raft_core::{
+    Config, Consistency, DirectoryId, Entry, Envelope, GroupId, Input, LogIndex, LogPosition,
+    Membership, Message, Origin, QuestionId, Restored, RoleKind, Timestamp,
 };
 
-use crate::builders::{pre_vote_request, committed, 
-    append, at, config_entry, entries, entry, heartbeat, n, snapshot, voters, with_learners,
+use crate::builders::{
+    append, at, committed, config_entry, entries, entry, heartbeat, n, pre_vote_request, snapshot,
+    voters, with_learners,
 };
 use crate::s7_install::fetch_snapshot;
 use crate::test_node::TestNode;

@@ -204,7 +204,9 @@ fn follower_with_full_disk_backs_off_snapshot_requests() {
             job.feed(&mut node, now);
             let mut output = Output::default();
             node.poll(&mut output);
-            inputs.extend(output.write.take().map(|write| Job::Input(Input::Written(write.into_receipt()))));
+            inputs.extend(
+                output.write.take().map(|write| Job::Input(Input::Written(write.into_receipt()))),
+            );
             for incoming in output.incoming {
                 if !matches!(incoming, Incoming::Abandon(_)) {
                     inputs.push(Job::Input(Input::SnapshotHeld { snapshot: id, bytes: 0 }));

@@ -6,9 +6,9 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{Origin, 
-    Config, Input, Instant, LogIndex, Membership, Node, NodeId, Output, Restored, RoleKind, Term,
-    Timestamp,
+use raft_core::{
+    Config, Input, Instant, LogIndex, Membership, Node, NodeId, Origin, Output, Restored, RoleKind,
+    Term, Timestamp,
 };
 use test_size::run_seeds;
 
@@ -121,12 +121,18 @@ impl TimedCluster {
                 *begin = self.now.max(*end);
                 *end = *begin + self.random.u64(self.slowness.0.clone());
             }
-            self.agenda.entry(*end).or_default().push((id, Job::Input(Input::Written(write.into_receipt()))));
+            self.agenda
+                .entry(*end)
+                .or_default()
+                .push((id, Job::Input(Input::Written(write.into_receipt()))));
         }
         for envelope in output.messages.into_iter().filter(|it| Some(it.to) != self.deaf) {
             let arrival = self.links.entry((id, envelope.to)).or_default();
             *arrival = (self.now + self.random.u64(self.slowness.1.clone())).max(*arrival);
-            self.agenda.entry(*arrival).or_default().push((envelope.to, Job::Message(Origin::default(), envelope)));
+            self.agenda
+                .entry(*arrival)
+                .or_default()
+                .push((envelope.to, Job::Message(Origin::default(), envelope)));
         }
         for entry in output.committed.drain_entries() {
             self.committed = self.committed.max(entry.index);

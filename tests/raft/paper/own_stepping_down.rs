@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::{Event, RoleKind, Term};
 
-use crate::builders::{committed, at, n};
+use crate::builders::{at, committed};
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 fn leader_that_lost_quorum() -> TestNode {

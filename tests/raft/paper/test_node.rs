@@ -4,11 +4,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use raft_core::{Origin, 
+use raft_core::{
     Ballot, BallotKind, ChangeOutcome, ChangeRefusal, ChunkOrder, Config, Entry, Envelope, Event,
     GroupId, HardState, Ignored, Incarnation, Incoming, Input, Instant, LogBase, LogIndex,
-    LogPosition, Membership, Message, Node, NodeId, Output, ProposalOutcome, ProposeRefusal,
-    Proposed, ReadOutcome, Restored, RoleKind, Round, Snapshot, SnapshotId, Timestamp, Write,
+    LogPosition, Membership, Message, Node, NodeId, Origin, Output, ProposalOutcome,
+    ProposeRefusal, Proposed, ReadOutcome, Restored, RoleKind, Round, Snapshot, SnapshotId,
+    Timestamp, Write,
 };
 
 use crate::builders::{append_accepted, n, voters};

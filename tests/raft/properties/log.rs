@@ -7,10 +7,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use raft_core::{Origin, 
+use raft_core::{
     AppendOutcome, Config, Entry, Envelope, GroupId, HardState, Incarnation, Input, Instant,
-    LogIndex, LogPosition, Membership, Message, Node, NodeId, Output, Payload, Restored, RoleKind,
-    Round, Term, Timestamp,
+    LogIndex, LogPosition, Membership, Message, Node, NodeId, Origin, Output, Payload, Restored,
+    RoleKind, Round, Term, Timestamp,
 };
 use raft_sim::cluster::{Cluster, n};
 

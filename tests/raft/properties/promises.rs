@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{Origin, 
+use raft_core::{
     Config, Entry, Envelope, GroupId, Incarnation, Input, Instant, LogBase, LogIndex, LogPosition,
-    Membership, Message, Node, NodeId, Output, Payload, Restored, Round, Snapshot, Term, Timestamp,
+    Membership, Message, Node, NodeId, Origin, Output, Payload, Restored, Round, Snapshot, Term,
+    Timestamp,
 };
 
 fn node_id(number: u64) -> NodeId {

@@ -102,7 +102,9 @@ impl Cluster {
                 if let Some(envelope) = Self::pop_random(numbers, &mut self.mail)
                     && numbers.below(50) > 0
                 {
-                    self.feed_and_poll(envelope.to, |node, now| node.receive(now, Origin::default(), envelope));
+                    self.feed_and_poll(envelope.to, |node, now| {
+                        node.receive(now, Origin::default(), envelope)
+                    });
                 }
             }
             9..=13 => {

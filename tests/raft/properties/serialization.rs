@@ -8,8 +8,8 @@ use std::marker::PhantomData;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use raft_core::{
-    Config, DirectoryId, Envelope, Instant, Membership, Message, Node, Origin, Payload,
-    Receipt, Restored, Write,
+    Config, DirectoryId, Envelope, Instant, Membership, Message, Node, Origin, Payload, Receipt,
+    Restored, Write,
 };
 use raft_sim::cluster::n;
 use serde::Serialize;

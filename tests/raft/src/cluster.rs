@@ -2,9 +2,9 @@
 //! a `Vec`, and every committed command is applied.
 
 use bytes::Bytes;
-use raft_core::{Origin, 
-    Config, Entry, Envelope, Input, Instant, LogIndex, Membership, Node, NodeId, Output, Payload,
-    Restored, RoleKind, Timestamp, Write,
+use raft_core::{
+    Config, Entry, Envelope, Input, Instant, LogIndex, Membership, Node, NodeId, Origin, Output,
+    Payload, Restored, RoleKind, Timestamp, Write,
 };
 
 use crate::applied::Applied;

@@ -84,7 +84,8 @@ impl Released {
     /// A directory for `--data`. It takes 48 MiB, because each log is preallocated.
     fn unpack(&self) -> TempDir {
         let data = tempfile::tempdir().unwrap();
-        let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/convert").join(self.archive);
+        let archive =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/convert").join(self.archive);
         let tar = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(data.path()).status();
         assert!(tar.unwrap().success());
         data
@@ -257,7 +258,8 @@ const LINES: usize = 16;
 fn assert_interruption_is_refused_and_mended(lines_left: usize) {
     let directory = LOG.unpack();
     let (data, old) = (directory.path(), files(directory.path()));
-    let why = convert_mini_leaderboard::run(data, false, &mut FailingOutput { lines_left }).unwrap_err();
+    let why =
+        convert_mini_leaderboard::run(data, false, &mut FailingOutput { lines_left }).unwrap_err();
     assert_eq!(why.to_string(), "interrupted");
     assert_eq!(refuse_old_data(data).is_ok(), lines_left == LINES - 1, "{lines_left}");
     assert_converts(data, &[], "");
@@ -293,7 +295,8 @@ async fn old_program_started_amid_conversion_has_no_directory_replaced() {
     // After node 2 was moved aside, and after all were.
     for (lines_left, says) in [(9, "both exist"), (11, "is in the way")] {
         let data = LOG.unpack();
-        convert_mini_leaderboard::run(data.path(), false, &mut FailingOutput { lines_left }).unwrap_err();
+        convert_mini_leaderboard::run(data.path(), false, &mut FailingOutput { lines_left })
+            .unwrap_err();
         replace_second("mini", data.path(), &[]).await;
         assert_changes_nothing(data.path(), false, says);
         fs::remove_dir_all(data.path().join("2")).unwrap();

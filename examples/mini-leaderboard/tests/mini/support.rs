@@ -56,4 +56,3 @@ pub(crate) async fn ask(at: SocketAddr, request: Request) -> (u16, Value) {
     let response = http::send(at, request).await.unwrap();
     (response.status().as_u16(), serde_json::from_slice(response.body()).unwrap())
 }
-

@@ -68,8 +68,13 @@ mod tests {
         assert_eq!(unfit_from_wire(unfit_to_wire(Unfit::SlowDisk)), Some(Unfit::Lagging));
         for unfit in Unfit::OWN.map(|it| (it != Unfit::SlowDisk).then_some(it)) {
             let applied = LogPosition::new(Term(3), LogIndex(7));
-            let sent =
-                Progress { snapshot_window_bytes: 5, applied, timestamp: Timestamp(9), unfit, priority: Some(0) };
+            let sent = Progress {
+                snapshot_window_bytes: 5,
+                applied,
+                timestamp: Timestamp(9),
+                unfit,
+                priority: Some(0),
+            };
             let got = progress_from_wire(progress_to_wire(1, sent));
             assert_eq!((got.applied, got.unfit, got.priority), (sent.applied, unfit, Some(0)));
             assert_eq!((got.timestamp, got.snapshot_window_bytes), (sent.timestamp, 5));

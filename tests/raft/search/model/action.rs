@@ -9,6 +9,7 @@ use raft_core::{
 
 /// An event at one node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[allow(clippy::large_enum_variant, reason = "most actions are deliveries")]
 pub enum Action {
     Deliver(Origin, Envelope),
     Ring(Alarm),

@@ -7,9 +7,9 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raft_core::{Origin, 
+use raft_core::{
     Alarm, Config, Entry, Incoming, Input, Instant, LogIndex, LogPosition, Membership, Message,
-    Node, NodeId, Output, Receipt, RoleKind, Snapshot, Status, Timestamp, Write,
+    Node, NodeId, Origin, Output, Receipt, RoleKind, Snapshot, Status, Timestamp, Write,
 };
 use raft_sim::storage::durable::Durable;
 use xxhash_rust::xxh3::Xxh3;
@@ -304,7 +304,11 @@ fn boot_node(config: &Config, disk: &Durable) -> Node {
         .expect("what a crash leaves can be started");
     let members: Vec<NodeId> = disk.base.membership.nodes().collect();
     for from in members.into_iter().filter(|&id| id != config.id) {
-        node.receive(NOW, Origin::default(), super::action::incarnation_announcement(from, config.id));
+        node.receive(
+            NOW,
+            Origin::default(),
+            super::action::incarnation_announcement(from, config.id),
+        );
     }
     node.poll(&mut Output::default()); // Discards the reaction to these answers.
     normalize_time(&mut node);

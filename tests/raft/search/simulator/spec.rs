@@ -2,9 +2,9 @@
 //! else about it, a cause that was none, or a disk that has less.
 
 use bytes::Bytes;
-use raft_core::{Origin, 
+use raft_core::{
     Ballot, BallotKind, Config, Entry, Envelope, GroupId, Incarnation, Input, Instant, LogIndex,
-    LogPosition, Membership, Message, Node, NodeId, Output, Payload, QuestionId, Restored,
+    LogPosition, Membership, Message, Node, NodeId, Origin, Output, Payload, QuestionId, Restored,
     RoleKind, Round, Term, Timestamp,
 };
 use raft_sim::cluster::n;

@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use raft_core::{Envelope, Input, Message, NodeId};
+use raft_core::{Envelope, Message, NodeId};
 
 use super::{MessageFilter, Outcome, STEPS_MAX, Stage};
 

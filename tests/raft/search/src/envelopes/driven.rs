@@ -1,10 +1,10 @@
 //! A node that gets arbitrary input, and the checks of everything that it puts out.
 
 use bytes::Bytes;
-use raft_core::{Origin, 
+use raft_core::{
     AppendOutcome, Ballot, BallotKind, ChunkOrder, Config, Consistency, Envelope, GroupId,
     HardState, Incarnation, Incoming, Input, Instant, LogIndex, Membership, Message, Node, NodeId,
-    Output, QuestionId, Receipt, Restored, Snapshot, SnapshotId, Term, Timestamp, Write,
+    Origin, Output, QuestionId, Receipt, Restored, Snapshot, SnapshotId, Term, Timestamp, Write,
 };
 use raft_sim::storage::durable::Durable;
 
@@ -102,15 +102,20 @@ impl TestNode {
         *self = Self::start(self.config.clone(), self.disk.clone(), self.now);
     }
 
-    pub fn step(&mut self, step: Step) {
+    /// The peers have the same window for snapshots as this node.
+    fn receive(&mut self, envelope: Envelope) {
         let mut origin = Origin::default();
         origin.snapshot_window_bytes = Some(self.config.snapshot_window_bytes);
+        self.node.receive(self.now, origin, envelope);
+    }
+
+    pub fn step(&mut self, step: Step) {
         let Self { node, now, writes, disk, orders, coming, output, .. } = self;
         match step {
-            Step::Message(envelope) => node.receive(*now, origin, envelope),
+            Step::Message(envelope) => self.receive(envelope),
             Step::Timely(envelope) => {
                 let term = node.status().term;
-                node.receive(*now, origin, Envelope { term, ..envelope });
+                self.receive(Envelope { term, ..envelope });
             }
             Step::Timer(nanos) => node.step(Instant::from_nanos(nanos), Input::Timer),
             Step::Deadline => {
