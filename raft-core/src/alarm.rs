@@ -7,12 +7,10 @@ use crate::types::Instant;
 /// Timer of a node whose [time is abstracted](crate::Node::forget_time) for model checking. To fire
 /// one, [`step`](crate::Node::step) the node with [`Input::Timer`](crate::Input::Timer) at
 /// [`rings_at`](Self::rings_at), and call [`forget_time`](crate::Node::forget_time) again.
-#[doc(alias("timer", "timeout"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Alarm {
     /// Leader stickiness timeout: a follower has not heard from its leader for so long that it may
     /// vote for others (thesis §4.2.3). Nothing else happens then.
-    #[doc(alias = "stickiness")]
     Patience = 1,
     /// A leader's heartbeat is due, or a follower repeats a request for a read index or for a chunk
     /// of a snapshot.
@@ -27,7 +25,6 @@ pub enum Alarm {
     Quorum,
     /// Other timeouts: for notifying a removed member, for a learner's catch-up round, for the
     /// source of a snapshot, for a read.
-    #[doc(alias = "other timeouts")]
     Rest,
 }
 
@@ -38,7 +35,6 @@ impl Alarm {
 
     /// Deadline of this timer. Timers of the same role fire in the order of this list, so that each
     /// can fire before the ones that matter more.
-    #[doc(alias("deadline", "fires_at"))]
     #[must_use]
     pub const fn rings_at(self) -> Instant {
         Instant::from_nanos(Self::ORIGIN.as_nanos() + self as u64)

@@ -18,7 +18,6 @@ const KEPT: Duration = Duration::from_secs(10);
 
 /// Clock skew estimator: the wall clocks of the peers, as one node knows them. The transport
 /// reports the sender's clock with each message.
-#[doc(alias("clock skew", "clock offset"))]
 #[derive(Clone, Debug, Default)]
 pub struct Clocks {
     peers: BTreeMap<NodeId, ClockOffset>,
@@ -39,12 +38,10 @@ struct ClockOffset {
 impl Clocks {
     /// Maximum clock skew: if two clocks are further apart than this many milliseconds, one of them
     /// is wrong.
-    #[doc(alias = "MAX_CLOCK_SKEW_MS")]
     pub const APART_MS: u64 = 1000;
 
     /// Records a clock sample: a message that arrived at `now`, a monotonic time, and that was sent
     /// when the wall clock of `peer` showed `time`; 0 if the message does not carry it.
-    #[doc(alias("observe", "add_sample"))]
     pub fn hear(&mut self, now: Instant, peer: NodeId, time: Timestamp) {
         if time.0 == 0 {
             return;
@@ -56,7 +53,6 @@ impl Clocks {
 
     /// Resets the estimate for a peer, because it may have restarted with another clock: only its
     /// messages from now on count.
-    #[doc(alias = "reset")]
     pub fn look_again(&mut self, peer: NodeId) {
         if let Some(sight) = self.peers.get_mut(&peer) {
             sight.since = None;
@@ -65,7 +61,6 @@ impl Clocks {
 
     /// Recent activity: whether the peer has just sent a message, as a leader does with every
     /// heartbeat.
-    #[doc(alias = "is_recently_active")]
     #[must_use]
     pub fn hears(&self, now: Instant, peer: NodeId) -> bool {
         self.peers.get(&peer).is_some_and(|sight| now < sight.heard.after(WINDOW))
@@ -79,7 +74,6 @@ impl Clocks {
 
     /// Cluster time, the timestamp for the next entry: `own`, this node's wall clock, if that is
     /// close to the median of all clocks, else the median.
-    #[doc(alias("cluster_time", "median"))]
     #[must_use]
     pub fn agreed(&self, now: Instant, own: Timestamp) -> Timestamp {
         let heard = self.peers.values().filter(|sight| sight.is_fresh(now));
@@ -89,7 +83,6 @@ impl Clocks {
 
     /// Clock offsets: how many milliseconds each peer's clock is ahead of this node's; negative if
     /// it is behind.
-    #[doc(alias("offsets", "clock skew"))]
     pub fn ahead(&mut self, now: Instant, own: Timestamp) -> BTreeMap<NodeId, i64> {
         let own = saturating_diff(own.0, millis(now));
         self.peers.retain(|_, sight| sight.is_fresh(now));

@@ -38,7 +38,6 @@ pub struct Config {
     ///
     /// It is a lower bound: a node that measures slow answers or syncs gives an
     /// [election](crate::Node::election_latency), a quorum and a transfer more time.
-    #[doc(alias = "jitter")]
     pub election_timeout: Duration,
     /// How often an idle leader shows that it is alive; 50 ms unless set.
     pub heartbeat_interval: Duration,
@@ -49,7 +48,7 @@ pub struct Config {
     #[doc(alias = "pipelining")]
     pub inflight_messages_max: usize,
     /// Pipelining window: how many bytes of entries may be in flight to one peer; 8 MiB unless set.
-    #[doc(alias("pipelining", "flow control"))]
+    #[doc(alias = "pipelining")]
     pub inflight_bytes_max: u64,
     /// Backpressure on proposals: how many bytes of entries a leader accepts beyond the commit
     /// index before it refuses proposals; 64 MiB unless set.
@@ -81,7 +80,6 @@ pub struct Config {
     /// Whether each voter lowers the snapshot threshold by a different part, of less than a quarter.
     /// All logs grow alike, so otherwise all nodes are busy with a snapshot at the same time, and
     /// every majority is slow. Off by default; raft-grpc turns it on.
-    #[doc(alias = "jitter")]
     pub stagger_snapshots: bool,
     /// How many bytes of entries before a snapshot's end stay in the log, so that a follower that
     /// was away for a moment needs no snapshot; 16 MiB unless set.

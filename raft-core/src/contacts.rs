@@ -13,14 +13,12 @@ use alloc::vec::Vec;
 use crate::types::{DirectoryId, NodeId};
 
 /// Address book entry: the address and the metadata of a member.
-#[doc(alias = "PeerAddress")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contact {
     /// Its address.
     pub address: String,
     /// Member metadata: data that the member announces to the others, such as the address for its
     /// clients.
-    #[doc(alias = "metadata")]
     pub note: String,
     /// The version of this data; nodes keep the greatest.
     pub version: u64,
@@ -30,7 +28,6 @@ pub struct Contact {
 }
 
 /// Address book: the addresses that a node knows.
-#[doc(alias = "AddressBook")]
 #[derive(Clone, Debug)]
 pub struct Contacts {
     own: NodeId,
@@ -95,7 +92,6 @@ impl Contacts {
     /// Updates an address: the node answered at `there` instead of `before`, its last known
     /// address. Does nothing if that has changed since. Returns whether anything changed, as the
     /// methods below do.
-    #[doc(alias = "update_address")]
     pub fn found(&mut self, id: NodeId, before: &str, there: &str) -> bool {
         let entry = self.entries.get_mut(&id).filter(|entry| entry.address == before);
         entry.filter(|_| before != there).is_some_and(|entry| {
@@ -147,7 +143,6 @@ impl Contacts {
     }
 
     /// Records the address that an admitted node has announced for itself, whatever its version.
-    #[doc(alias = "record_address")]
     pub fn hear_address(&mut self, id: NodeId, address: &str) {
         if self.entries.get(&id).is_some_and(|known| known.address != address) {
             self.alternatives.insert(id, address.to_owned());
@@ -156,7 +151,6 @@ impl Contacts {
 
     /// Records the metadata of a node, from that node itself. The version does not matter: it stays
     /// the same when a node starts with other metadata and announces no address.
-    #[doc(alias = "record_metadata")]
     pub fn hear_note(&mut self, id: NodeId, note: &str) -> bool {
         let entry = self.entries.get_mut(&id);
         entry.filter(|entry| id != self.own && entry.note != note).is_some_and(|entry| {
@@ -166,7 +160,6 @@ impl Contacts {
     }
 
     /// Records the directory id of a node that was admitted.
-    #[doc(alias = "record_directory_id")]
     pub fn note_directory(&mut self, id: NodeId, directory: Option<DirectoryId>) -> bool {
         let entry = self.entries.get_mut(&id);
         entry.is_some_and(|entry| core::mem::replace(&mut entry.directory, directory) != directory)

@@ -26,14 +26,12 @@ pub enum Event {
     },
     /// Disk stall: a leader stepped down because its disk has
     /// [stayed behind](crate::Node::is_disk_overtaken) those of a majority.
-    #[doc(alias = "disk stall")]
     DiskHangs {
         /// The term that it led.
         term: Term,
     },
     /// Campaign deferred: this node did not campaign at its election timeout, because its state
     /// machine lags behind the log and another node may lead.
-    #[doc(alias = "CampaignDeferred")]
     GaveWay {
         /// The last applied index.
         applied: LogIndex,
@@ -101,7 +99,6 @@ pub enum Event {
     },
     /// Snapshot download started: this node began to fetch a snapshot, because its log ends before
     /// the leader's begins.
-    #[doc(alias = "SnapshotDownloadStarted")]
     SnapshotFetched {
         /// The snapshot.
         snapshot: SnapshotId,
@@ -115,7 +112,6 @@ pub enum Event {
     },
     /// Disk epoch changed: a peer came back with another disk, so what it acknowledged before no
     /// longer counts.
-    #[doc(alias = "DiskEpochChanged")]
     PeerReborn {
         /// The peer.
         peer: NodeId,
@@ -205,7 +201,6 @@ pub enum Ignored {
     /// An applied index below the last one reported, or above the last one handed out.
     BadAppliedIndex,
     /// Stale disk epoch: a message that the sender sent from a disk that it has since lost.
-    #[doc(alias = "StaleDiskEpoch")]
     StaleIncarnation,
     /// A message or report about a snapshot or chunk that this node does not have, did not request,
     /// or no longer needs.

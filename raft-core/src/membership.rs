@@ -145,7 +145,6 @@ impl Membership {
     }
 
     /// Cluster id, if there is one: the directory id of the leader that first recorded it.
-    #[doc(alias = "cluster_id")]
     #[must_use]
     pub fn cluster(&self) -> Option<DirectoryId> {
         self.lists.cluster
@@ -153,7 +152,6 @@ impl Membership {
 
     /// Records ids for the same members: the cluster id, and the directory ids that are not
     /// recorded already. Ignores directories of other nodes.
-    #[doc(alias = "with_directory_ids")]
     #[must_use]
     pub fn named(
         &self,
@@ -228,7 +226,7 @@ impl Membership {
     /// §4.1); else it is the joint one (§6). A member keeps the directory that is named here: a
     /// node with another directory is another member, and can only replace the first after that has
     /// left.
-    #[doc(alias("next_step", "joint consensus"))]
+    #[doc(alias = "joint consensus")]
     #[must_use]
     pub fn toward(&self, target: &Self) -> Self {
         let missing_in = |ids: &[NodeId], others: &[NodeId]| {

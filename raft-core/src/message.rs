@@ -115,12 +115,10 @@ pub enum Message {
 
 /// Request id, unique over all boots of the requesting node. So the node never takes the reply to
 /// an earlier request, or to one from before a restart, for the reply to this one.
-#[doc(alias = "RequestId")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct QuestionId {
     /// Boot id of the node: its seed, new at every start.
-    #[doc(alias = "boot_id")]
     pub life: u64,
     /// Sequence number of the request within that boot, from 1.
     pub number: u64,

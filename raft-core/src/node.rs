@@ -330,7 +330,6 @@ impl Node {
     /// Sets the earliest time at which this node may campaign; by default there is none. The node
     /// still votes, and follows any leader. This is for a caller that has a reason to wait: all
     /// members should take part in the bootstrap of a cluster.
-    #[doc(alias = "bootstrap")]
     pub fn campaign_from(&mut self, moment: Instant) {
         self.campaigns_from = moment;
     }

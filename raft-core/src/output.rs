@@ -144,7 +144,6 @@ pub struct ProposalOutcome {
     /// The last of them.
     pub last: LogPosition,
     /// Their outcome.
-    #[doc(alias = "outcome")]
     pub fate: Fate,
 }
 
@@ -167,7 +166,6 @@ pub struct ChangeOutcome {
     pub change: LogPosition,
     /// Outcome of the change. Committed: the target is in effect and committed, and any joint phase
     /// is over. Superseded: the change never has an effect. Unknown: this node cannot tell.
-    #[doc(alias = "outcome")]
     pub fate: Fate,
 }
 

@@ -197,7 +197,6 @@ pub enum TransferRefusal {
     NotAlive,
     /// Apply lag: the target is still loading its state, and as a leader would keep every client
     /// waiting. Without a target, all voters that answer are loading, and `to` has most of the log.
-    #[doc(alias = "apply lag")]
     Loading {
         /// The target, or the node with most of the log.
         to: NodeId,

@@ -11,14 +11,12 @@ use crate::types::{INDEX_MAX, Incarnation, LogIndex, LogPosition, TERM_MAX, Term
 use crate::write::HardState;
 
 /// Recovered state: what a node's storage has at boot, checked by [`Node::new`](crate::Node::new).
-#[doc(alias = "RecoveredState")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Restored {
     /// The last vote record; the default before the first one.
     pub hard_state: HardState,
     /// The disk epoch of the node.
-    #[doc(alias = "disk_epoch")]
     pub incarnation: Incarnation,
     /// The base of the log. For a new cluster it has the initial members, the same on every node.
     /// For a node that joins later it has the members that the operator named, without the node
@@ -32,13 +30,11 @@ pub struct Restored {
     /// Data loss bound: on a repaired disk, the last entry that may have been acknowledged and
     /// lost; else the default. Until its log is as new as this, the node is degraded: it does not
     /// campaign, and votes only for candidates whose log is.
-    #[doc(alias("degraded", "limping"))]
     pub lost: LogPosition,
 }
 
 impl Restored {
     /// Bootstrap state: a node that has never run, in a cluster that starts with these members.
-    #[doc(alias = "bootstrap")]
     #[must_use]
     pub fn empty(membership: Membership) -> Self {
         Self {

@@ -111,7 +111,6 @@ pub struct ChunkOrder {
 /// storage answers each with how much of the snapshot it then holds
 /// ([`Input::SnapshotHeld`](crate::Input::SnapshotHeld)), except [`Incoming::Abandon`], which has
 /// no answer.
-#[doc(alias("IncomingSnapshot", "snapshot download"))]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Incoming {
     /// Prepare for this snapshot, and report how much of it is already there.

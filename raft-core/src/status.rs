@@ -62,7 +62,6 @@ pub struct Status {
     /// No apply lag: whether the state machine has applied all committed entries, except as many as
     /// may always be in flight. While it restores a snapshot, or applies a long log, this node lets
     /// others lead if it can.
-    #[doc(alias = "apply lag")]
     pub loaded: bool,
     /// The last entry that is no longer in the log (§7).
     pub base: LogPosition,
@@ -93,10 +92,8 @@ pub struct PeerStatus {
     pub recently_active: bool,
     /// Apply lag: the applied index of the peer, if its state machine is known to lag behind the
     /// log.
-    #[doc(alias = "apply lag")]
     pub loading: Option<LogIndex>,
     /// Replication state: how the leader sends to it.
-    #[doc(alias = "replication_state")]
     pub pace: PeerPace,
 }
 
@@ -112,7 +109,6 @@ impl PeerStatus {
 }
 
 /// Replication state: how a leader sends to a peer (§5.3, §7).
-#[doc(alias("ReplicationState", "ProgressState"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "kebab-case"))]
 pub enum PeerPace {

@@ -74,7 +74,6 @@ impl fmt::Display for GroupId {
 /// Disk epoch: the number of the disk that a node runs on. A disk that lost entries which the node
 /// had acknowledged (a repaired log) begins a new incarnation, higher than all before: what the
 /// node acknowledged in an earlier one no longer counts.
-#[doc(alias("DiskEpoch", "epoch"))]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Incarnation(pub u64);
@@ -89,7 +88,7 @@ impl fmt::Display for Incarnation {
 /// the [`NodeId`] it identifies a member: a node that comes back with an empty directory has lost
 /// its votes and its log, and is a new member under an old number. Never zero. A cluster id has
 /// this type, too.
-#[doc(alias("ClusterId", "StorageId"))]
+#[doc(alias = "ClusterId")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DirectoryId(NonZeroU128);
 

@@ -152,7 +152,6 @@ impl Write {
 }
 
 /// Durability acknowledgement: proof that a [`Write`] is durable.
-#[doc(alias = "WriteAck")]
 #[derive(Debug, PartialEq, Eq)]
 pub struct Receipt {
     pub(crate) ticket: Ticket,

@@ -55,7 +55,6 @@ pub trait Disk: Send + Sync {
     /// after every sync.
     ///
     /// True if the disk cannot tell, which is the default.
-    #[doc(alias = "exists")]
     fn is_in_place(&self, name: &str) -> bool {
         let _ = name;
         true
@@ -82,7 +81,6 @@ pub trait DiskFile: Send {
     ///
     /// # Errors
     /// The errors of the operating system.
-    #[doc(alias("len", "size"))]
     fn bytes(&self) -> io::Result<u64>;
 
     /// Reads some bytes at this offset and returns how many; 0 at the end of the file.

@@ -118,7 +118,6 @@ impl Resolver {
 
     /// The last DNS error of a host: its last look-up has failed or was slow, so its addresses may
     /// be stale.
-    #[doc(alias = "last_error")]
     #[must_use]
     pub fn trouble(&self, host: &str) -> Option<String> {
         self.lock_cache().get(host)?.trouble.clone()

@@ -67,7 +67,6 @@ pub fn write<T>(lock: &RwLock<T>) -> RwLockWriteGuard<'_, T> {
 }
 
 /// The guard of a `try_lock`, poisoned or not; `None` if another thread has the lock.
-#[doc(alias = "try_lock")]
 pub fn unless_locked<G>(attempt: TryLockResult<G>) -> Option<G> {
     match attempt {
         Ok(guard) => Some(guard),

@@ -56,7 +56,7 @@ pub enum NotApplied {
     NotAMember,
     /// Backpressure: a queue is full, or so long that the proposal would time out in it. Try again
     /// later, with fewer requests at a time.
-    #[doc(alias("Overloaded", "backpressure"))]
+    #[doc(alias = "backpressure")]
     #[error("the cluster is overloaded; try again later")]
     Busy,
     /// The disk of the leader is full, and no other node could take over: that of its log, or of
@@ -134,7 +134,7 @@ pub enum ReadError {
     #[error("this node is no longer a member of the cluster; stop it, and use another node")]
     NotAMember,
     /// Backpressure: too many reads wait already. Try again later.
-    #[doc(alias("Overloaded", "backpressure"))]
+    #[doc(alias = "backpressure")]
     #[error("too many reads are waiting; try again later")]
     Busy,
     /// The request timed out before this node's state was recent enough.
@@ -206,7 +206,6 @@ pub enum StartError {
     Log(#[from] raft_wal::OpenError),
     /// Invalid log: it was read, but its content is not that of a Raft node: it is damaged in a way
     /// that its checksums do not detect.
-    #[doc(alias = "InvalidLog")]
     #[error("{0}; do not delete the data directory, find out what changed it")]
     Restored(raft_core::StartError),
     /// The snapshot in the data directory cannot be restored.
@@ -228,7 +227,6 @@ pub enum StartError {
     #[error("cannot make a data directory from the backup: {0}")]
     Backup(#[source] std::io::Error),
     /// Already running: this group runs on the [`Host`](crate::Host).
-    #[doc(alias = "AlreadyRunning")]
     #[error("the group {} runs here already", .0.0)]
     GroupRuns(GroupId),
     /// The group was [deleted](crate::Host::delete_group) on this host.
@@ -329,7 +327,6 @@ pub enum Fatal {
     /// I/O timeout: the log's disk or the state machine no longer responds, so the node could not
     /// close its log while it stopped. Acknowledged entries are safe. A program should exit with
     /// code 4, by [`std::process::exit`], because a thread may hang in a system call for ever.
-    #[doc(alias = "IoTimeout")]
     #[error(
         "the disk of the log does not answer, or the state machine hangs; the log could not be closed"
     )]
@@ -351,7 +348,6 @@ pub enum Fatal {
     /// have a cluster in which its node id belongs to another data directory. A program should exit
     /// with code 3. Later starts end the same way, unless `by` may be a stranger that has only answered
     /// at a member's address.
-    #[doc(alias = "DirectoryIdMismatch")]
     #[error(
         "{by} knows this node with another data directory, so this one is not part of the cluster. Put that directory \
          back; or keep a copy of this one, empty it, start the node again, and remove and add it. If {by} is \
@@ -364,7 +360,6 @@ pub enum Fatal {
     /// Bootstrap conflict: this node cannot form a cluster with its peers. They are configured with
     /// other initial members, or have begun with another backup or without one. A program should
     /// exit with code 3.
-    #[doc(alias = "BootstrapConflict")]
     #[error(
         "this node cannot found a cluster: {by} says that {why}. Start all first members with the same list of peers, and \
          either all empty or all restored from the same backup. To add this node to a cluster that exists, empty its data directory"

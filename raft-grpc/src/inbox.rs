@@ -128,7 +128,6 @@ pub struct QueueDepths {
     /// Frames of messages from other nodes, at most 8.
     pub frames: usize,
     /// Write completions from the thread of the write-ahead log, at most one for each write.
-    #[doc(alias = "completions")]
     pub receipts: usize,
 }
 

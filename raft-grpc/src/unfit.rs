@@ -6,7 +6,7 @@ use raft_core::NodeId;
 
 /// Why a node is not fit to lead. No leader hands over to it, unless that leader cannot stay and has
 /// no better choice. It votes as ever, and is still elected if no other node can be.
-#[doc(alias("health", "readiness", "fitness"))]
+#[doc(alias = "readiness")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
 #[non_exhaustive]

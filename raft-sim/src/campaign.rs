@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use crate::simulation::{Plan, Report, Watch};
 
 /// Seed sweep: runs of many seeds. It has nothing to do with the campaign of a Raft candidate.
-#[doc(alias = "seed sweep")]
 #[derive(Clone, Debug)]
 pub struct Campaign {
     /// The first seed; the others follow it.
@@ -63,13 +62,11 @@ pub struct Failure {
 }
 
 /// Violation: the panic that ended a run, such as that of a broken invariant.
-#[doc(alias = "Violation")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
     /// The message of the panic.
     pub message: String,
     /// Source location of the panic: its file and line.
-    #[doc(alias = "location")]
     pub place: String,
 }
 
@@ -162,7 +159,6 @@ thread_local! {
 ///
 /// # Errors
 /// The message and place of the panic.
-#[doc(alias = "catch_unwind")]
 pub fn quietly<T>(run: impl FnOnce() -> T) -> Result<T, Broken> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

@@ -118,7 +118,6 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
 
     /// Like [`Cluster::add_with_drift`], for a node that is configured with these members. If
     /// another node had its number before, it [joins](raft_core::Config::joined).
-    #[doc(alias = "add_with_members")]
     pub fn add_told(&mut self, id: NodeId, members: &Membership, drift_ppm: i64) {
         let past = self.past_lives.get(&id).copied();
         let others = members.without(id).ok().filter(|_| past.is_some());
@@ -144,7 +143,6 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
 
     /// Records directory ids in these members, for the nodes that came back under an old number. A
     /// leader learns them from its connections.
-    #[doc(alias = "with_directory_ids")]
     #[must_use]
     pub fn name(&self, members: &Membership) -> Membership {
         let joined = self.members.iter().filter(|(_, member)| member.joined);

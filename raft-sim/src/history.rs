@@ -58,7 +58,6 @@ pub enum Request {
 }
 
 /// Read consistency: the state that a read must reflect.
-#[doc(alias = "consistency")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Freshness {
     /// Every write that was acknowledged to any client before the read began.
@@ -72,7 +71,6 @@ pub enum Freshness {
 }
 
 /// Outcome of an operation, as its client saw it.
-#[doc(alias = "outcome")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
     /// The client got no answer: the operation may have happened, may still happen, or may never

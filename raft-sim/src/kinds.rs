@@ -41,7 +41,6 @@ macro_rules! kinds {
 kinds! {
 /// Fault kind. In the names of the kinds, a *founder* is an initial member at bootstrap, a
 /// *greeting* is a handshake, and an *incarnation* is a disk epoch.
-#[doc(alias = "FaultKind")]
 Kind {
     /// A node does nothing for 1 to 20 election timeouts; messages wait.
     Pause => "pauses of 1 to 20 election timeouts",
@@ -163,7 +162,7 @@ Kind {
 
 kinds! {
 /// Fault point: a moment in the protocol at which a fault is most likely to find a bug.
-#[doc(alias("FaultPoint", "failpoint"))]
+#[doc(alias = "failpoint")]
 Moment {
     /// A vote is durable, and its message not yet sent.
     VoteUnsent => "a vote is durable and unsent",

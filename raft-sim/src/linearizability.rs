@@ -78,7 +78,6 @@ pub enum Verdict {
     /// There is an order that explains every answer.
     Linearizable,
     /// Not linearizable: no order explains every answer.
-    #[doc(alias = "NotLinearizable")]
     Illegal(Explanation),
     /// The budget ran out before the result was certain. A test must count this as a failure.
     Unknown {

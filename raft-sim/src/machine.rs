@@ -124,7 +124,6 @@ pub enum Operation {
 }
 
 /// Message between a client and a state machine, for [`Workload::describe`].
-#[doc(alias = "message")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Words<'a> {
     /// The command of a client.

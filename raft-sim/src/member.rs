@@ -20,14 +20,12 @@ pub struct Member<D> {
     /// The disk, which survives a crash.
     pub disk: D,
     /// Chunk read requests: snapshot chunks to read for peers.
-    #[doc(alias = "chunk_read_requests")]
     pub orders: VecDeque<ChunkOrder>,
     /// Operations on a snapshot that this node receives.
     pub incoming: VecDeque<Incoming>,
     /// The repair that the disk has requested.
     pub repair: Repair,
     /// Boot count: how often it was started.
-    #[doc(alias = "boot_count")]
     pub lives: u64,
     /// The directory of its disk.
     pub directory: Option<DirectoryId>,
@@ -39,7 +37,6 @@ pub struct Member<D> {
     /// The wall clocks of the other members, as far as this one knows them.
     pub clocks: Clocks,
     /// Clock skew: how far its wall clock has jumped ahead.
-    #[doc(alias = "clock_skew")]
     pub leap: Duration,
     /// The clock of its timers and leases.
     pub(crate) pace: DriftingClock,

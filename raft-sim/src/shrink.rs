@@ -16,17 +16,14 @@ pub use unstable::{Parting, Unstable};
 #[derive(Clone, Debug)]
 pub enum Shrinking {
     /// The run passes, and the caller reported no failure.
-    #[doc(alias = "Passes")]
     Survives,
     /// The shrunk run.
     Small(Box<Shrunk>),
     /// Nondeterministic: the run ends differently each time, so it cannot be shrunk.
-    #[doc(alias = "Nondeterministic")]
     Unstable(Box<Unstable>),
 }
 
 /// Minimized failing run.
-#[doc(alias = "minimized")]
 #[derive(Clone, Debug)]
 pub struct Shrunk {
     /// The plan that repeats it.
@@ -41,7 +38,6 @@ pub struct Shrunk {
     /// How many runs the shrinking took.
     pub runs: usize,
     /// Trace of the run: a line for everything that happens.
-    #[doc(alias("trace", "story"))]
     pub lines: Vec<String>,
 }
 
@@ -215,7 +211,6 @@ where
 
 impl Shrunk {
     /// Summary, such as `2 of 31 interventions are left, found in 90 runs`.
-    #[doc(alias = "summary")]
     #[must_use]
     pub fn in_short(&self) -> String {
         let Self { after, before, runs, .. } = self;

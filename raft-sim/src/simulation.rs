@@ -132,7 +132,6 @@ pub struct Simulation<W: Workload> {
 }
 
 /// Injected faults, and other actions that a run can do without: their seeds, in order.
-#[doc(alias = "injected faults")]
 pub type Interventions = Arc<Mutex<Vec<u64>>>;
 
 /// The parameters of a run. The same plan repeats the same run.
@@ -157,11 +156,9 @@ impl Plan {
 }
 
 /// Observers of a run.
-#[doc(alias = "observer")]
 #[derive(Default)]
 pub struct Watch {
     /// Trace listener: receives a line for everything that happens.
-    #[doc(alias = "trace")]
     pub lines: Option<Listener>,
     /// Receives the seeds of all interventions.
     pub interventions: Option<Interventions>,

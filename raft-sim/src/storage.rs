@@ -7,7 +7,6 @@
 
 pub mod durable;
 pub mod memory;
-#[doc(alias("production", "WAL"))]
 pub mod shipping;
 
 use bytes::Bytes;
@@ -26,7 +25,6 @@ pub trait Storage {
     fn pending(&self) -> impl Iterator<Item = &Entry>;
 
     /// Boots the node: opens the storage, and recovers its data.
-    #[doc(alias("open", "recover"))]
     fn start(&mut self) -> Result<Restored, OpenError>;
 
     /// Stops the node, as a crash does. Data that was not durable is lost, or the next start may
@@ -44,7 +42,6 @@ pub trait Storage {
     fn rewrite(&mut self, entries: Vec<Entry>);
 
     /// Saves a snapshot of the state machine durably.
-    #[doc(alias = "save_snapshot")]
     fn keep(&mut self, base: LogBase, bytes: &Bytes) -> Result<Snapshot, WalError>;
 
     /// Reads a chunk of a snapshot for a peer.

@@ -10,7 +10,7 @@ use raft_core::LogIndex;
 ///
 /// `RaftHandle::new_command_id` makes one. Its text, which serde also uses, looks like
 /// `1041-5f3a9c0e7b21d864`.
-#[doc(alias("idempotency key", "request id"))]
+#[doc(alias = "idempotency key")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct CommandId {

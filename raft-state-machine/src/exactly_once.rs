@@ -33,7 +33,7 @@ const FORMAT_VERSION: u8 = 1;
 /// assert_eq!(once.apply(id, LogIndex(8), || "first".into()), Ok("first".into()));
 /// assert_eq!(once.apply(id, LogIndex(9), || "second".into()), Ok("first".into()));
 /// ```
-#[doc(alias("deduplication", "idempotency", "session", "retry cache"))]
+#[doc(alias = "deduplication")]
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExactlyOnce {

@@ -87,7 +87,6 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// the command continues there.
     ///
     /// By default all commands are known, which is right only if any bytes are a command.
-    #[doc(alias = "supports_command")]
     fn knows(command: &[u8]) -> bool {
         let _ = command;
         true
@@ -135,7 +134,6 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// # Errors
     /// If the state cannot be saved. The node then stops (`Fatal::State`), unless the error is
     /// [`NoRoom`]; no entry is lost.
-    #[doc(alias = "commit_batch")]
     fn end_batch(&mut self, applied: LogPosition) -> io::Result<()> {
         let _ = applied;
         Ok(())
@@ -152,7 +150,6 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     ///
     /// Once a node has deleted a part of the log in this way, it needs the files of the state
     /// machine to start, and no version without this function can use its directory.
-    #[doc(alias = "checkpoint")]
     fn sync(&self) -> Option<SyncState> {
         None
     }
@@ -168,7 +165,7 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// No batch ends after a [restore](StateMachine::restore) until the next entry comes. Until
     /// then this must be the position that the snapshot itself has stored, or zero, which makes the
     /// next start restore it again; never the position from before the restore.
-    #[doc(alias("last_applied", "applied_index"))]
+    #[doc(alias = "last_applied")]
     fn saved(&self) -> LogPosition {
         LogPosition::ZERO
     }
@@ -232,7 +229,7 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
 /// (`NotApplied::DiskFull`), offers its leadership to another node, and retries with backoff until
 /// there is free space. A plain [`io::ErrorKind::StorageFull`] stops the node, because it does not
 /// say that the state is still intact.
-#[doc(alias("DiskFull", "NoSpace", "ENOSPC"))]
+#[doc(alias = "ENOSPC")]
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct NoRoom;
@@ -256,7 +253,6 @@ impl From<NoRoom> for io::Error {
 pub type SyncState = Box<dyn FnOnce() -> io::Result<LogPosition> + Send>;
 
 /// A point-in-time view of the state for a snapshot, as the function that writes it.
-#[doc(alias = "SnapshotSource")]
 pub struct Capture(Box<WriteFn>);
 
 type WriteFn = dyn FnOnce(&mut dyn io::Write) -> io::Result<()> + Send;

@@ -87,7 +87,6 @@ impl<S: StateMachine> SimCluster<S> {
 
     /// Runs a task of your program in the process of each node, now and after each later start: a
     /// timer, a leader's duty, a server. The task ends with its node, and its panic fails the test.
-    #[doc(alias("on_boot", "background task"))]
     pub fn spawn_at_boot<F: Future<Output = ()> + 'static>(
         &self,
         task: impl Fn(RaftHandle<S>) -> F + 'static,

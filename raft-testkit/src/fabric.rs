@@ -25,11 +25,9 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::fro
 #[non_exhaustive]
 pub struct Link {
     /// Network partition: nothing gets through, and no error comes back.
-    #[doc(alias = "is_partitioned")]
     pub is_cut: bool,
     /// Latency with jitter: each packet takes from half of this time to all of it, beside the usual
     /// millisecond.
-    #[doc(alias("latency", "jitter"))]
     pub delay: Duration,
     /// The bandwidth, which all connections share.
     pub bytes_per_second: Option<u32>,
@@ -39,7 +37,6 @@ pub struct Link {
 
 impl Link {
     /// A partitioned link: it is [cut](Self::is_cut).
-    #[doc(alias = "PARTITIONED")]
     pub const CUT: Self = Self { is_cut: true, ..Self::delayed(Duration::ZERO) };
 
     /// A link with this [delay](Self::delay).

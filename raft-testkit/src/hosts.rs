@@ -117,7 +117,6 @@ impl<S: StateMachine> SimHosts<S> {
 
     /// Runs a task of your program for each group on each host, now and after each later start of a
     /// group. The task ends with its group, and its panic fails the test.
-    #[doc(alias("on_boot", "background task"))]
     pub fn spawn_at_boot<F: Future<Output = ()> + 'static>(
         &self,
         task: impl Fn(GroupId, RaftHandle<S>) -> F + 'static,

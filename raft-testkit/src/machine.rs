@@ -170,7 +170,7 @@ impl Machine {
     }
 
     /// Power loss: a random part of what is not synced is lost, and nothing answers at its address.
-    #[doc(alias("power_loss", "crash"))]
+    #[doc(alias = "power_loss")]
     pub fn power_off(&self) {
         self.disk().crash();
         self.kill();
@@ -218,7 +218,6 @@ impl Machine {
     }
 
     /// Clock skew: sets how far the wall clock is ahead of the true time, or behind.
-    #[doc(alias = "clock_skew")]
     pub fn set_clock_offset_ms(&self, offset: i64) {
         self.0.hardware.borrow().clock_offset_ms.set(offset);
     }
@@ -252,14 +251,13 @@ impl Machine {
 
     /// Fsync latency: lets each sync take a random time up to this one; `None` for a healthy disk.
     /// Syncs in flight end now.
-    #[doc(alias = "fsync_latency")]
     pub fn set_sync_time(&self, max: Option<Duration>) {
         self.slow_down(Work::Sync, Duration::ZERO..=max.unwrap_or(SYNC_TIME_MAX));
     }
 
     /// Lets this work take a random time within the range, also after a restart. It applies to any
     /// state machine on `raft-grpc`. If the range changes, such work in progress ends now.
-    #[doc(alias("fail_slow", "gray_failure"))]
+    #[doc(alias = "gray_failure")]
     pub fn slow_down(&self, work: Work, time: RangeInclusive<Duration>) {
         self.with_disk_control(|control| control.slowness.set(work, time));
     }

@@ -101,7 +101,6 @@ impl Journal {
 /// The instrumented wrapper of your state machine on a node of a [`SimCluster`](crate::SimCluster).
 /// The wrapper records its responses, and lets its captures and syncs begin late, as a busy machine
 /// does.
-#[doc(alias = "Instrumented")]
 #[derive(Debug)]
 pub struct Observed<S> {
     id: NodeId,

@@ -16,7 +16,7 @@ use std::time::Duration;
 ///    [10 s + 10 *d*](Self::settling_time) after it began.
 ///
 /// The syncs with which a log compacts, or begins or deletes a segment, come on top of the pauses.
-#[doc(alias("liveness", "availability"))]
+#[doc(alias = "liveness")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Promise {

@@ -26,7 +26,7 @@ const MILLIS_PER_COMMAND: u64 = 1000;
 ///
 /// [Record](Self::record) and [save](Self::save) one for each release, and keep all the files. It tests
 /// only what it has, so use every command, and fill every field and collection.
-#[doc(alias("golden file", "compatibility test", "replay test"))]
+#[doc(alias = "golden file")]
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recording {

@@ -37,7 +37,6 @@ const LINES_SHOWN: usize = 200;
 
 /// A deterministic simulation: machines and the network between them, on virtual time. Clones are
 /// the same world.
-#[doc(alias("Simulation", "Simulator"))]
 #[derive(Clone)]
 pub struct World(Rc<State>);
 

@@ -38,7 +38,6 @@ pub struct WalConfig {
     pub group: GroupId,
     /// Bootstrap membership: the initial members of a new cluster, the same on every node. Used
     /// only while the log has no vote and no entry; later the members in the log count.
-    #[doc(alias = "bootstrap")]
     pub membership: Membership,
     /// The length of a segment, a multiple of 4096 between [`SEGMENT_BYTES_MIN`] and
     /// [`SEGMENT_BYTES_MAX`]; 16 MiB by default. A single write that needs more gets a longer
@@ -69,7 +68,6 @@ pub struct WalConfig {
     /// Sync marker delay: how long the log must be idle before it writes a
     /// [marker](crate::Log::mark), an empty batch that proves everything before it durable and
     /// repeats the vote. 10 ms by default; a marker costs a sync.
-    #[doc(alias = "sync marker")]
     pub mark_after: Duration,
     /// The pause between scrubs, which check sealed segments and snapshots for corruption; a minute
     /// by default. Zero disables them.
@@ -81,7 +79,6 @@ pub struct WalConfig {
     /// default. If a node may return under its id with a new directory, this must be higher than in
     /// any earlier directory of the node, or the other nodes ignore it. The current time in seconds
     /// is high enough.
-    #[doc(alias = "disk epoch")]
     pub first_incarnation: Incarnation,
     /// The restore that has left [its mark](crate::restore::IN_PLACE) opens the log.
     #[doc(hidden)]

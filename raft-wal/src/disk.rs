@@ -12,7 +12,7 @@ use crate::format::SECTOR_BYTES;
 /// Poisons a disk on a failed [`Disk::sync_directory`], so that all later ones fail too. Use it for
 /// a disk that a log shares with other users: the failure may have lost file names of the log, and
 /// the system reports it to only one caller.
-#[doc(alias("poison", "fsyncgate"))]
+#[doc(alias = "fsyncgate")]
 #[must_use]
 pub fn with_sticky_errors(disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
     Arc::new(PoisonOnSyncError::new(disk))

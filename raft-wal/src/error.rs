@@ -72,7 +72,7 @@ pub enum WalError {
     /// Out of file descriptors, in the process or the system. It can occur wherever
     /// [`Disk`](Self::Disk) can. The disk is intact. A [`SharedLog`](crate::SharedLog) waits as
     /// for space; a single log does not retry.
-    #[doc(alias("EMFILE", "ENFILE"))]
+    #[doc(alias = "EMFILE")]
     #[error("cannot {doing} {file}: {source}; {RAISE_LIMIT}")]
     #[non_exhaustive]
     TooManyOpenFiles {
@@ -85,7 +85,7 @@ pub enum WalError {
     },
     /// Disk full: no space for the next segment, for a snapshot, or, on a copy-on-write file
     /// system, for a batch. Nothing is lost: the log continues when there is free space again.
-    #[doc(alias("ENOSPC", "disk full"))]
+    #[doc(alias = "ENOSPC")]
     #[error("the log's disk is full: make room, then it goes on by itself: cannot {doing} {file}")]
     NoSpace {
         /// The operation that failed.
@@ -104,7 +104,6 @@ pub enum WalError {
     },
     /// Invalid write: it does not continue the log. This is a bug in the caller, not a fault of the
     /// disk. The log wrote nothing of it.
-    #[doc(alias("rejected", "invalid write"))]
     #[error("a write was refused, this is a bug in its producer: {reason}")]
     Refused {
         /// The rule that it breaks.
@@ -149,7 +148,6 @@ pub enum OpenError {
         group: GroupId,
     },
     /// Owner mismatch: the directory belongs to another node, or to a node of another cluster.
-    #[doc(alias = "owner mismatch")]
     #[error(
         "the log directory {} belongs to {found_node} of the cluster {found_cluster:?}, not to \
          {node} of {cluster:?}: correct the configuration, or choose another directory",

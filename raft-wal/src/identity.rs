@@ -42,7 +42,6 @@ pub struct Identity {
     /// Directory id: a random number drawn when the directory was created. A node that returns with
     /// another one has lost its vote and its log, and must not be treated as the old one. This is
     /// not the disk epoch, [`raft_core::Incarnation`].
-    #[doc(alias = "directory id")]
     pub incarnation: u128,
 }
 

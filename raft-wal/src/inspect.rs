@@ -76,7 +76,7 @@ pub struct Recovered {
 }
 
 /// A read-only checker of one log directory.
-#[doc(alias("fsck", "dry run"))]
+#[doc(alias = "fsck")]
 pub struct Inspector {
     pub(crate) dir: PathBuf,
     pub(crate) disk: ReadOnlyDisk,
@@ -131,7 +131,6 @@ impl Inspector {
 
     /// Sets a progress callback: calls `watcher` after each read with the number of bytes, on the
     /// thread that reads.
-    #[doc(alias = "progress")]
     #[must_use]
     pub fn watched_by(mut self, watcher: impl Fn(u64) + Send + Sync + 'static) -> Self {
         self.disk.set_progress_callback(Arc::new(watcher));
@@ -236,7 +235,6 @@ impl Inspector {
     /// # Errors
     /// [`OpenError::Io`] if the directory cannot be listed. The result reports all other problems,
     /// even a file that cannot be read.
-    #[doc(alias("dry run", "verify"))]
     pub fn inspect(&self) -> Result<Inspection, OpenError> {
         let names = self.file_names()?;
         if let Some(shared) = &self.shared {

@@ -148,7 +148,6 @@ impl Log {
     ///
     /// # Errors
     /// If the disk fails, or failed earlier.
-    #[doc(alias = "sync marker")]
     pub fn mark(&mut self) -> Result<(), WalError> {
         self.with_poison_guard(|log| {
             log.sync_segment()?;
@@ -169,7 +168,6 @@ impl Log {
     }
 
     /// Whether the log ends with a [sync marker](Log::mark).
-    #[doc(alias = "has_sync_marker")]
     #[must_use]
     pub fn is_marked(&self) -> bool {
         self.segment.marked
@@ -193,7 +191,6 @@ impl Log {
     /// half full, recent batches are long, or the last attempt failed. There is no other request until
     /// [`Log::offer_spare`] or [`Log::spare_failed`] answers this one. Run the job on another thread.
     /// If the caller runs no jobs, the log preallocates segments itself, and each roll takes longer.
-    #[doc(alias = "preallocate")]
     pub fn spare_wanted(&mut self) -> Option<SpareJob> {
         let bytes = self.next_segment_bytes();
         // A large write has made the segments grow since this one was ordered.
@@ -222,7 +219,6 @@ impl Log {
     }
 
     /// Preallocation succeeded: takes the segment for the next roll.
-    #[doc(alias = "preallocate")]
     pub fn offer_spare(&mut self, spare: Spare) {
         self.spare = Some(spare);
         (self.spare_ordered, self.spare_missed) = (false, false);
@@ -235,7 +231,6 @@ impl Log {
 
     /// Preallocation failed: reports that a [`SpareJob`] returned an error. The log may request
     /// another one.
-    #[doc(alias = "preallocation_failed")]
     pub fn spare_failed(&mut self) {
         (self.spare_ordered, self.spare_missed) = (false, true);
     }

@@ -3,7 +3,6 @@
 use raft_core::Restored;
 
 /// Corruption in a file: where it is, and what is wrong.
-#[doc(alias = "Corruption")]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{file} at offset {offset}: {what}")]
 pub struct Damage {
@@ -39,7 +38,6 @@ pub struct RecoveryReport {
     /// Degraded: whether entries were lost that this node may have acknowledged. The node keeps its
     /// vote. Until its log is as new as [`Restored::lost`], it does not campaign, and votes only
     /// for candidates whose log is.
-    #[doc(alias = "degraded")]
     pub limping: bool,
     /// Whether the directory was new.
     pub created: bool,

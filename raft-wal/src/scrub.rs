@@ -32,7 +32,6 @@ pub(crate) enum ScrubTarget {
 }
 
 /// The result of a scrub. Pass it to [`Log::scrubbed`](crate::Log::scrubbed).
-#[doc(alias = "ScrubResult")]
 #[derive(Debug)]
 pub struct Scrubbed {
     pub(crate) target: ScrubTarget,

@@ -78,7 +78,7 @@ use writer::Writer;
 /// ```
 ///
 /// Clones are the same log. It closes when the last of them and of its groups is dropped.
-#[doc(alias("group commit", "multi-raft", "raft-engine"))]
+#[doc(alias("group commit", "multi-raft"))]
 #[derive(Clone)]
 pub struct SharedLog(Arc<Owner>);
 
@@ -244,7 +244,6 @@ impl SharedLog {
     }
 
     /// Lets the writes of many groups wake the writer only once.
-    #[doc(alias = "cork")]
     pub fn plug(&self) -> Plug<'_> {
         self.0.shared.queue().plugs += 1;
         Plug(&self.0.shared)

@@ -122,7 +122,6 @@ impl SimDisk {
 
     /// A handle for the current boot of the process under test. The next [`crash`](Self::crash) or
     /// [`restart`](Self::restart) invalidates it.
-    #[doc(alias = "for_this_boot")]
     #[must_use]
     pub fn for_this_life(&self) -> Self {
         let life = self.lock_state().life;
@@ -139,7 +138,6 @@ impl SimDisk {
     }
 
     /// Power loss: a random subset of the unsynced changes survives. Ends all faults.
-    #[doc(alias = "power loss")]
     pub fn crash(&self) {
         let mut state = self.lock_state();
         let survives = state.random_surviving_changes();
@@ -186,19 +184,16 @@ impl SimDisk {
     }
 
     /// Frees space: ends [`Fault::Full`]. A [capacity](Self::set_capacity) stays.
-    #[doc(alias = "free_space")]
     pub fn make_room(&self) {
         self.lock_state().full = false;
     }
 
     /// Short writes: makes every write write only a part of its bytes, as a real disk may.
-    #[doc(alias = "short write")]
     pub fn shorten_writes(&self) {
         self.lock_state().short_writes = true;
     }
 
     /// Short reads: makes every read return only a part of the bytes, as a real disk may.
-    #[doc(alias = "short read")]
     pub fn shorten_reads(&self) {
         self.lock_state().short_reads = true;
     }
@@ -240,7 +235,6 @@ impl SimDisk {
 
     /// Simulated I/O time: returns that of the operations since the last call, including failed
     /// ones.
-    #[doc(alias = "elapsed")]
     #[must_use]
     pub fn take_cost(&self) -> Duration {
         Duration::from_nanos(std::mem::take(&mut self.lock_state().cost_ns))

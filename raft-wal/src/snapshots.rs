@@ -142,7 +142,6 @@ impl SnapshotStore {
     }
 
     /// The stored snapshots, complete and durable, the newest last. Does not wait for the disk.
-    #[doc(alias = "stored")]
     #[must_use]
     pub fn held(&self) -> Vec<Snapshot> {
         self.lock_state().held.clone()

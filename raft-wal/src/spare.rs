@@ -22,7 +22,6 @@ const SYNC_BYTES: u64 = 1 << 20;
 const BULK_SYNC_BYTES: u64 = 4 << 20;
 
 /// Preallocation of a segment, as a job. [Run](SpareJob::run) it on any thread.
-#[doc(alias = "preallocate")]
 pub struct SpareJob {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) number: u64,
@@ -34,7 +33,6 @@ pub struct SpareJob {
 }
 
 /// A preallocated segment. Pass it to [`Log::offer_spare`](crate::Log::offer_spare).
-#[doc(alias = "preallocated segment")]
 pub struct Spare {
     pub(crate) file: NamedFile,
     pub(crate) bytes: u64,

@@ -42,26 +42,21 @@ pub enum Completion {
     /// Corruption of a segment or snapshot on disk. Nothing is lost while the process runs, because
     /// its memory has the data. For [`Repair::Entries`], pass the entries after that index to
     /// [`Wal::rewrite`]. For [`Repair::Snapshot`], take another snapshot.
-    #[doc(alias = "corruption")]
     Damaged(Repair),
 }
 
 /// Free space: whether the disk has enough for the log.
-#[doc(alias = "free space")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "kebab-case"))]
 pub enum Space {
     /// Enough free space: the last allocation for the log succeeded.
-    #[doc(alias = "enough")]
     Ample,
     /// Disk full: the next segment could not be preallocated. Submitted writes still fit, or wait
     /// until there is free space. Submit only votes until then.
-    #[doc(alias = "disk full")]
     Low,
 }
 
 /// A [`Wal`] that was just opened, and the state that it restored.
-#[doc(alias = "OpenedWal")]
 pub struct Opened {
     /// The open log.
     pub wal: Wal,
@@ -335,7 +330,6 @@ impl Wal {
 
     /// Set while a [`SharedLog`](crate::SharedLog) is over its budget, and wants this group to keep only
     /// so many bytes of entries. Take a snapshot, compact the node's log, and call [`Wal::trim`].
-    #[doc(alias = "budget")]
     #[must_use]
     pub fn trim_request(&self) -> Option<u64> {
         self.backend().trim_request()
@@ -369,7 +363,6 @@ impl Wal {
 
     /// Free space: whether the disk has enough. While it is [`Space::Low`], reject new commands.
     /// That is too late for writes in flight: use [`Wal::room_bytes`] for those.
-    #[doc(alias("free space", "disk full"))]
     #[must_use]
     pub fn space(&self) -> Space {
         if self.backend().room().is_disk_full() { Space::Low } else { Space::Ample }
@@ -378,7 +371,7 @@ impl Wal {
     /// Upper bound on the size of unsynced writes, in bytes on disk. Use it for backpressure: the
     /// queue has no limit, so the caller must stop taking input when this exceeds a limit of its
     /// own.
-    #[doc(alias("backpressure", "unsynced bytes"))]
+    #[doc(alias = "backpressure")]
     #[must_use]
     pub fn backlog_bytes(&self) -> u64 {
         self.backend().backlog_bytes()
@@ -391,7 +384,7 @@ impl Wal {
     /// to wait for them. Votes never wait if the caller submits at most this many bytes of other
     /// writes at a time. The number grows once the next segment is preallocated; if the disk is too
     /// full for that, [`Wal::space`] reports it.
-    #[doc(alias("free space", "backpressure"))]
+    #[doc(alias = "backpressure")]
     #[must_use]
     pub fn room_bytes(&self) -> u64 {
         if self.is_throttled() {
@@ -421,7 +414,6 @@ impl Wal {
     /// Upper bound on the encoded size of one write of these entries, with a vote and a truncation.
     /// A write larger than a segment, [`WalConfig::segment_bytes`], never fits into
     /// [`Wal::room_bytes`].
-    #[doc(alias = "encoded_len")]
     #[must_use]
     pub fn bytes_of(entries: &[Entry]) -> u64 {
         Log::batch_encoded_len(entries)

@@ -106,7 +106,6 @@ impl Node {
     /// Election backoff: how long a vote takes, with its round trip and its sync, as far as this node
     /// has measured since it last knew a leader. An election gets two to four times as long, if that
     /// is more than the [election timeout](crate::Config::election_timeout). It is at most 16 of those.
-    #[doc(alias("backoff", "adaptive timeout"))]
     #[must_use]
     pub fn election_latency(&self) -> Duration {
         let sync = self.backoff.sync.get();

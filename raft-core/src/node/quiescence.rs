@@ -37,7 +37,7 @@ impl Node {
     /// down. A new member must have answered a later round of heartbeats than that of its addition.
     /// Under [`Promotion::WhenCaughtUp`], each learner must be down.
     /// The caller must tell the followers when the node no longer leads.
-    #[doc(alias("quiescence", "hibernate"))]
+    #[doc(alias = "hibernate")]
     #[must_use]
     pub fn is_idle(&self, since: Instant, is_down: impl Fn(NodeId) -> bool) -> bool {
         let is_settled = self.commit_index == self.log.last().index

@@ -141,7 +141,6 @@ impl Node {
 
     /// Leader stickiness deadline: until then this node assumes that a leader is alive. It is an
     /// election timeout after it last heard from one, or the end of time while it leads.
-    #[doc(alias = "stickiness")]
     #[must_use]
     pub const fn led_until(&self) -> Instant {
         match &self.role {

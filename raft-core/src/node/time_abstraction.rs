@@ -23,7 +23,6 @@ impl Node {
     ///
     /// # Panics
     /// If leases are on: a lease is made of nothing but time.
-    #[doc(alias("normalize_time", "time abstraction"))]
     pub fn forget_time(&mut self, passed: Option<Alarm>) {
         assert!(self.config.lease_clock_drift_ppm.is_none(), "a lease is made of time");
         let passed = passed.map_or(Alarm::ORIGIN, Alarm::rings_at);

@@ -44,7 +44,6 @@ const LEFT_OUT: u64 = 1 << 32;
 ///
 /// # Errors
 /// If the configuration is invalid, `snapshot` fails, or the directory is not empty or cannot be written.
-#[doc(alias = "bootstrap")]
 pub fn restore_backup(
     config: &NodeConfig,
     position: LogPosition,

@@ -250,7 +250,6 @@ impl<S: StateMachine> RaftHandle<S> {
     /// Proposes a batch: replicates several commands at once, and returns the result of each, in
     /// the same order. They share messages and syncs, so this is much faster than one after the
     /// other. Each is decided on its own, and other commands may come in between.
-    #[doc(alias = "batch")]
     pub async fn propose_all(
         &self,
         commands: impl IntoIterator<Item = Bytes>,
@@ -303,7 +302,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// # Errors
     /// [`EntriesError::Compacted`] if the reader has fallen behind by more than
     /// [`NodeConfig::trailing_bytes_max`] when the node took a snapshot.
-    #[doc(alias("change feed", "CDC", "log shipping", "tail"))]
+    #[doc(alias("change feed", "CDC"))]
     pub async fn committed_entries(
         &self,
         after: LogIndex,
@@ -405,7 +404,6 @@ impl<S: StateMachine> RaftHandle<S> {
     ///
     /// # Errors
     /// The same as for [`add_member`](Self::add_member).
-    #[doc(alias = "add_member_with_metadata")]
     pub async fn add_member_with_note(
         &self,
         id: NodeId,
@@ -445,7 +443,6 @@ impl<S: StateMachine> RaftHandle<S> {
     /// # Errors
     /// [`ChangeRefusal::Stale`](crate::ChangeRefusal::Stale) if they have changed; see
     /// [`OrderError`].
-    #[doc(alias = "remove_member_if_unchanged")]
     pub async fn remove_member_as_of(
         &self,
         id: NodeId,
@@ -477,7 +474,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// See [`OrderError`]; [`LostDirectory`](OrderError::LostDirectory) if a member that is to stay
     /// has a new disk. Hosts that were added stay as learners, until they are
     /// [removed](Self::remove_member).
-    #[doc(alias("relocate", "rebalance"))]
+    #[doc(alias = "rebalance")]
     pub async fn move_to(&self, voters: &[NodeId], timeout: Duration) -> Result<(), OrderError> {
         let (deadline, leader) = (deadline_in(timeout), self.leader());
         let left = || deadline.saturating_duration_since(Instant::now());
@@ -549,14 +546,13 @@ impl<S: StateMachine> RaftHandle<S> {
     /// [`OrderError::NoSnapshot`] if there is only one, and [`OrderError::Timeout`] if the disk had
     /// no room in time to write the later entries again. After any error, the log may still have
     /// the entries.
-    #[doc(alias("purge_log", "compact"))]
+    #[doc(alias = "purge_log")]
     pub async fn forget(&self, timeout: Duration) -> Result<(), OrderError> {
         self.shared.orders.purge_log(deadline_in(timeout)).await
     }
 
     /// The address book: the address and the [metadata](NodeConfig::note) of every node that this
     /// one knows: all members, and perhaps some former ones.
-    #[doc(alias = "address_book")]
     #[must_use]
     pub fn addresses(&self) -> BTreeMap<NodeId, (String, String)> {
         let all = self.shared.identity.book.all_contacts().into_iter();

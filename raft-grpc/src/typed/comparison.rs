@@ -12,7 +12,7 @@ use super::digest::Digest;
 ///
 /// Comparisons follow writes, so all of this is empty from a start until 10 to 25 s after
 /// the node has applied or loaded something. The [guide](crate::guide::typed#alarms) says what to do.
-#[doc(alias("divergence", "consistency check"))]
+#[doc(alias = "divergence")]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Comparison {

@@ -22,7 +22,6 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
 
     /// Records a clock sample: passes the wall clock of `from` to `to`, as a transport does beside
     /// each message.
-    #[doc(alias = "observe_clock")]
     pub fn hear_clock(&mut self, from: NodeId, to: NodeId) {
         let (now, told) = (self.now, self.wall_clock(from));
         if let Some(member) = self.members.get_mut(&to) {
@@ -98,7 +97,6 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
 
     /// Takes a snapshot of the state that a node has applied and stores it, without polling.
     /// Returns `None` if there is nothing new.
-    #[doc(alias = "take_snapshot")]
     pub fn cut_snapshot(&mut self, id: NodeId) -> Option<SnapshotId> {
         let status = self.node(id).status();
         let base = self.node(id).snapshot_base(status.applied)?;
@@ -117,7 +115,6 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
 
     /// Rewrites a damaged snapshot of a node, if nothing was applied since. The bytes are the same,
     /// so the node need not be told.
-    #[doc(alias = "rewrite_snapshot")]
     pub fn cut_snapshot_again(&mut self, id: NodeId) -> bool {
         let status = self.node(id).status();
         let applied = self.replica(id).applied().index;

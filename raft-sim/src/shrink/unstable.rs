@@ -11,7 +11,6 @@ use crate::simulation::{Plan, Report, Watch};
 const COMMON_LINES: usize = 5;
 
 /// Nondeterminism: runs of one plan with different endings.
-#[doc(alias = "nondeterminism")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unstable {
     /// The seed of the runs.

@@ -29,10 +29,8 @@ pub struct ClientOptions {
     /// Whether there are ten times as many clients as the cluster can serve.
     pub flood: bool,
     /// Request timeout: how long a client waits for an answer.
-    #[doc(alias = "timeout")]
     pub patience: Duration,
     /// Attempts: how many nodes a client tries for one operation.
-    #[doc(alias = "attempts")]
     pub tries: u32,
     /// The longest delay between the commit of an entry and its application.
     pub apply_max: Duration,

@@ -22,7 +22,6 @@ pub struct Options {
     /// The probability that a message arrives twice, 0 to 1.
     pub duplication: f64,
     /// Network jitter: the longest delay of a message. Each message draws its own.
-    #[doc(alias("jitter", "latency"))]
     pub delay_max: Duration,
     /// The longest delay of a disk operation.
     pub sync_max: Duration,
@@ -42,7 +41,6 @@ pub struct Options {
     pub lazy_poll: f64,
     /// Attack on new leaders: the probability that one is partitioned or crashed within moments.
     /// This makes the histories of Figures 7 and 8 common.
-    #[doc(alias = "attack_new_leader")]
     pub curse: f64,
     /// The approximate interval between the operations of operators.
     pub operator_interval: Duration,
@@ -76,15 +74,12 @@ pub struct Options {
     /// The kinds of faults in this run, besides crashes.
     pub faults: Vec<Kind>,
     /// Fault points: the moments at which faults are likely.
-    #[doc(alias = "fault_points")]
     pub moments: Vec<Moment>,
     /// Fault injection probability at a fault point, 0 to 1.
-    #[doc(alias = "fault_probability")]
     pub strike: f64,
     /// The probability that a message is held back for seconds.
     pub late: f64,
     /// Invalid messages, such as those of non-members: the approximate interval between them.
-    #[doc(alias = "invalid_message_interval")]
     pub stranger_interval: Duration,
     /// The probability that an operator begins a plan of many steps.
     pub churn: f64,

@@ -52,7 +52,6 @@ macro_rules! counters {
 counters! {
 /// The statistics of a run, or of many. In the names of the counters, a *cut* is a snapshot that
 /// was taken, a *fate* is an outcome, and *reborn* is a changed disk epoch.
-#[doc(alias = "statistics")]
 Report {
     /// Things that happened: messages that arrived, timers, syncs, faults, clients' turns.
     events,

@@ -10,7 +10,6 @@ use raft_core::{Instant, NodeId};
 use crate::digest::Digest;
 
 /// Trace listener: receives the lines of a run.
-#[doc(alias = "trace")]
 pub type Listener = Box<dyn FnMut(String)>;
 
 /// The digest of all events, and their lines.

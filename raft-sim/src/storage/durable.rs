@@ -69,7 +69,6 @@ impl Durable {
 
     /// Prepares the installation of a snapshot: applies its vote, and removes the entries from
     /// `index` on.
-    #[doc(alias = "prepare_install")]
     pub fn make_way(&mut self, vote: Option<HardState>, index: LogIndex) {
         self.vote(vote);
         self.append(Some(index), &[]);
@@ -94,7 +93,6 @@ impl Durable {
     }
 
     /// Saves a durable snapshot; only the two newest are kept.
-    #[doc(alias = "save_snapshot")]
     pub fn keep(&mut self, snapshot: Snapshot) {
         self.snapshots.retain(|held| held.base.position != snapshot.base.position);
         self.snapshots.push(snapshot);

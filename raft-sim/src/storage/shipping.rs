@@ -74,14 +74,12 @@ pub struct Store {
     /// How many starts have found all the data.
     starts: u64,
     /// Recovery report of the last start.
-    #[doc(alias = "recovery_report")]
     pub found: RecoveryReport,
     /// The counts of what happened to this store.
     pub tally: Tally,
 }
 
 /// Statistics of a store, besides those of its disk.
-#[doc(alias = "statistics")]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
     /// Batches made durable.
@@ -185,7 +183,6 @@ impl Store {
 
     /// Undetected damage: whether something was damaged that may be needed, and no start has read
     /// it since.
-    #[doc(alias = "has_undetected_damage")]
     pub fn is_suspect(&self) -> bool {
         self.suspect
     }
@@ -196,13 +193,11 @@ impl Store {
     }
 
     /// Permanent failure: whether the error comes from unreadable data. Then no start will succeed.
-    #[doc(alias = "is_permanent")]
     pub fn fails_for_good(&self, error: &OpenError) -> bool {
         self.unreadable && matches!(error, OpenError::Io { doing: "read", .. })
     }
 
     /// Fault count: how many operations have failed because of an injected fault or a full disk.
-    #[doc(alias = "fault_count")]
     pub fn faults_met(&self) -> u64 {
         let stats = self.sim.stats();
         stats.read_errors
@@ -341,7 +336,6 @@ impl Store {
     }
 
     /// Writes a sync marker after the end of the log, which was idle for a while.
-    #[doc(alias = "sync marker")]
     pub fn mark(&mut self) -> Result<(), WalError> {
         self.tally.marks += 1;
         let marked = self.log().mark();
@@ -367,7 +361,6 @@ impl Store {
     }
 
     /// Power loss: whether the power has failed in this boot.
-    #[doc(alias = "power loss")]
     pub fn is_cut_off(&self) -> bool {
         self.sim.stats().operations_cut > self.cuts_seen
     }

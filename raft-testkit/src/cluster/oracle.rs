@@ -17,7 +17,6 @@ impl<S: StateMachine> SimCluster<S> {
     ///
     /// # Panics
     /// If the check fails, or a member answers no linearizable read within a minute.
-    #[doc(alias("assert_no_divergence", "oracle"))]
     pub async fn assert_agreement<T: PartialEq + Debug + 'static>(&self, view: fn(&S) -> T) {
         let samples = self.linearizable_samples(view).await;
         self.compare_with_reference(samples, view);

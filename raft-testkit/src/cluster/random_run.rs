@@ -107,7 +107,7 @@ impl<S: StateMachine> SimCluster<S> {
     /// If the check fails, a node stops with an error, or no command has succeeded. With default
     /// timeouts, also if a lasting fault stops the writes at a healthy node for longer than
     /// [promised](crate::Promise).
-    #[doc(alias("fault_injection", "nemesis", "chaos"))]
+    #[doc(alias("nemesis", "chaos"))]
     pub async fn run_with_faults<T: PartialEq + Debug + 'static>(
         &self,
         time: Duration,

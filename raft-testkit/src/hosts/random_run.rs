@@ -103,7 +103,7 @@ impl<S: StateMachine> SimHosts<S> {
     ///
     /// # Panics
     /// If a check fails, a group stops with an error, or there are fewer than three hosts.
-    #[doc(alias("fault_injection", "nemesis", "chaos"))]
+    #[doc(alias("nemesis", "chaos"))]
     pub async fn run_with_faults<T: PartialEq + Debug + 'static>(
         &self,
         time: Duration,

@@ -45,7 +45,6 @@ pub enum Record {
     /// Ends the segment. The segment with this number follows, and is durable.
     Seal(u64),
     /// Snapshot install: a snapshot replaced the whole log, which continues after this base.
-    #[doc(alias = "snapshot install")]
     Reset(LogBase),
     /// The log up to this base is not needed, as soon as there are enough snapshots.
     Compacted(LogBase),

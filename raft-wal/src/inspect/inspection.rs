@@ -21,7 +21,6 @@ pub struct Inspection {
     pub files: Vec<FileSummary>,
     /// All corruption, also in data that is no longer needed. A damaged copy of a header or of the
     /// identity is not listed, because the other copy replaces it.
-    #[doc(alias = "corruption")]
     pub damages: Vec<Damage>,
     /// The outcome that recovery would have.
     pub start: Start,
@@ -35,7 +34,6 @@ pub struct IdentitySummary {
     pub identity: Identity,
     /// Initialized: whether the log was ever opened completely. From then on, a log without
     /// segments has lost them.
-    #[doc(alias = "initialized")]
     pub established: bool,
     /// Whether both copies are intact.
     pub intact: bool,
@@ -44,7 +42,6 @@ pub struct IdentitySummary {
 }
 
 /// Snapshot metadata, as read from the header and footer of its file.
-#[doc(alias = "snapshot metadata")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DescribedSnapshot {
@@ -65,7 +62,6 @@ pub struct FileSummary {
     /// The kind of the file.
     pub kind: FileKind,
     /// Planned action: what recovery would do with the file.
-    #[doc(alias = "action")]
     pub fate: Fate,
 }
 
@@ -80,14 +76,12 @@ pub enum FileKind {
     /// A part of the log.
     Segment(SegmentSummary),
     /// A superseded segment: a newer one has a copy of it.
-    #[doc(alias = "superseded")]
     Replaced,
     /// A snapshot of the state machine: its metadata, or its damage.
     Snapshot(Result<Snapshot, String>),
     /// A temporary file of an interrupted run.
     Temporary,
     /// A quarantined file: an earlier recovery found it unusable, and renamed it.
-    #[doc(alias = "quarantined")]
     PutAside,
     /// A file that could not be read, or whose kind is unclear.
     Unreadable(String),
@@ -98,30 +92,24 @@ pub enum FileKind {
 }
 
 /// Planned action: what recovery would do with a file.
-#[doc(alias = "RecoveryAction")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fate {
     /// Kept: the file stays as it is.
-    #[doc(alias = "keep")]
     Stays,
     /// Rewritten: recovery copies its valid part into a segment that replaces it.
-    #[doc(alias = "rewrite")]
     WrittenAgain,
     /// The start removes the file, because it is obsolete.
     Removed,
     /// Quarantined: recovery renames the file to end with `.broken`.
-    #[doc(alias = "quarantine")]
     PutAside,
 }
 
 /// Predicted recovery outcome: what a start on this directory would do.
-#[doc(alias = "RecoveryOutcome")]
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Start {
     /// Create: there is no log, so the start creates one.
-    #[doc(alias = "create")]
     Begin,
     /// The start opens the log.
     Open(Box<Opening>),
@@ -131,7 +119,6 @@ pub enum Start {
 }
 
 /// Recovery plan: the state with which a start would open the log.
-#[doc(alias = "RecoveryPlan")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Opening {
@@ -141,7 +128,6 @@ pub struct Opening {
     /// The vote.
     pub hard_state: HardState,
     /// Disk epoch that the node would report.
-    #[doc(alias = "disk epoch")]
     pub incarnation: Incarnation,
     /// The last entry that may have been acknowledged and was lost, now or in an earlier repair;
     /// `0@0` if none was.
@@ -154,7 +140,6 @@ pub struct Opening {
     pub snapshot: Option<Snapshot>,
     /// Reset to the snapshot: whether the log would begin again after it, because it replaces all
     /// segments.
-    #[doc(alias = "reset to snapshot")]
     pub begins_behind_snapshot: bool,
 }
 
@@ -204,7 +189,6 @@ impl Inspection {
 
     /// Intact: whether nothing is missing or damaged. A torn tail counts as intact: it is the
     /// result of a power cut, and nothing in it was acknowledged.
-    #[doc(alias("is_intact", "is_valid"))]
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let copies_damaged = self.files.iter().any(|file| match &file.kind {

@@ -31,7 +31,6 @@ pub struct SegmentSummary {
     /// The vote at its start.
     pub hard_state: HardState,
     /// Disk epoch of the node.
-    #[doc(alias = "disk epoch")]
     pub incarnation: Incarnation,
     /// The last entry that an earlier repair lost; `0@0` if none did.
     pub lost: LogPosition,
@@ -39,7 +38,6 @@ pub struct SegmentSummary {
     pub previous: Option<u64>,
     /// Successor: the id of the next segment according to the seal. The segment that was written
     /// last has no seal.
-    #[doc(alias = "successor")]
     pub sealed_for: Option<u64>,
     /// Batches with records, up to the end or the damage, without seals and sync markers.
     pub batches: u64,
@@ -52,7 +50,6 @@ pub struct SegmentSummary {
     /// The offset where its data end, in bytes.
     pub data_end: u64,
     /// Empty: whether nothing was ever written after its header.
-    #[doc(alias = "empty")]
     pub untouched: bool,
     /// Bytes of a torn write at its end; 0 if the end is clean. None of it was acknowledged.
     pub torn_bytes: u64,
@@ -149,7 +146,6 @@ pub struct Segments<'a> {
 
 impl Segments<'_> {
     /// Superseded segments, which the iterator skips because a newer segment has a copy of them.
-    #[doc(alias = "superseded")]
     #[must_use]
     pub fn replaced(&self) -> &[String] {
         &self.replaced

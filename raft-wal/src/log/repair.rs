@@ -46,7 +46,6 @@ impl Log {
     ///
     /// # Errors
     /// If the disk fails during the removal.
-    #[doc(alias = "on_scrub_result")]
     pub fn scrubbed(&mut self, scrubbed: &Scrubbed) -> Result<Repair, WalError> {
         let Some(damage) = &scrubbed.damage else { return Ok(Repair::None) };
         let id = match &scrubbed.target {

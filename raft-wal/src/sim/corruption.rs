@@ -8,7 +8,7 @@ use super::state::State;
 use crate::format::{SECTOR_BYTES, splitmix64};
 
 /// Corruption to inject into the bytes of a file. It changes nothing after the end of the file.
-#[doc(alias("Corruption", "bit rot"))]
+#[doc(alias = "bit rot")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Damage {
@@ -49,7 +49,6 @@ pub enum Damage {
         sector: u64,
     },
     /// Misdirected write: the sector has the content of another one, of this file or of another.
-    #[doc(alias = "misdirected write")]
     Misplaced {
         /// The number of the sector, from 0.
         sector: u64,
@@ -59,7 +58,6 @@ pub enum Damage {
         from_sector: u64,
     },
     /// Latent sector error: reading the sector fails, until the whole sector is written.
-    #[doc(alias("bad sector", "latent sector error"))]
     Unreadable {
         /// The number of the sector, from 0.
         sector: u64,
@@ -131,7 +129,6 @@ impl SimDisk {
     }
 
     /// Removes a file. Returns whether it existed.
-    #[doc(alias = "delete")]
     pub fn take(&self, name: &str) -> bool {
         self.lock_state().unlink_durably(name).is_some()
     }
@@ -163,7 +160,6 @@ impl SimDisk {
 
     /// Corrupts a file. Returns whether reads now differ. If not, the damage changed nothing, and a
     /// test campaign should not count it.
-    #[doc(alias = "corrupt")]
     pub fn damage(&self, name: &str, damage: &Damage) -> bool {
         let mut state = self.lock_state();
         let changed = state.inject_corruption(name, damage).unwrap_or(false);
@@ -173,7 +169,6 @@ impl SimDisk {
 
     /// Drops the page cache: reads of clean sectors now come from the disk. This reveals lost and
     /// misplaced writes, and data that a failed sync dropped.
-    #[doc(alias = "drop_caches")]
     pub fn forget_cache(&self) {
         let mut state = self.lock_state();
         for file in state.files.values_mut().filter(|file| !file.is_fully_durable()) {

@@ -29,12 +29,10 @@ pub enum Operation {
 
 impl Operation {
     /// Mutating operations, which [`SimStats::operations`](super::SimStats::operations) counts.
-    #[doc(alias = "MUTATING")]
     pub const CHANGES: &[Self] =
         &[Self::Create, Self::Write, Self::Sync, Self::Rename, Self::Remove, Self::SyncDirectory];
 
     /// Read-only operations.
-    #[doc(alias = "READ_ONLY")]
     pub const LOOKS: &[Self] = &[Self::List, Self::Open, Self::Read];
 
     pub(super) fn is_mutation(self) -> bool {
@@ -48,7 +46,6 @@ impl Operation {
 pub enum Fault {
     /// Power loss at this operation. The operation may have happened in part, and every later one
     /// fails until [`SimDisk::crash`](super::SimDisk::crash).
-    #[doc(alias = "power loss")]
     PowerCut,
     /// This operation, of whatever kind, fails with an I/O error. A write or a name change may have
     /// happened in part. A failed sync writes some of the data, drops the rest and keeps it
@@ -60,7 +57,7 @@ pub enum Fault {
     /// Disk full from this operation on, until the boot ends or the test [frees
     /// space](super::SimDisk::make_room): every operation that needs space fails. For a disk of a
     /// fixed size use [`SimDisk::set_capacity`](super::SimDisk::set_capacity).
-    #[doc(alias("ENOSPC", "disk full"))]
+    #[doc(alias = "ENOSPC")]
     Full,
     /// This operation takes this much longer, and succeeds.
     /// [`SimDisk::take_cost`](super::SimDisk::take_cost) includes the time.
@@ -74,12 +71,10 @@ pub enum Fault {
     LostSector,
     /// Misdirected write: like [`LostSector`](Self::LostSector), but the sector overwrites another
     /// place of the same file at once. In a file of one sector it is only lost.
-    #[doc(alias = "misdirected write")]
     MisplacedInFile,
     /// Misdirected write into another file that has a name; otherwise like
     /// [`MisplacedInFile`](Self::MisplacedInFile). If no such file has durable data, the sector is
     /// only lost.
-    #[doc(alias = "misdirected write")]
     MisplacedInOther,
 }
 

@@ -30,7 +30,6 @@ pub struct Latency {
     /// The cost of syncing a file; per byte that had to be written, in whole sectors.
     pub sync: Cost,
     /// Metadata latency: the cost of listing, creating, opening, renaming and removing files.
-    #[doc(alias = "metadata")]
     pub names_ns: u64,
     /// The cost of syncing the directory.
     pub sync_directory_ns: u64,

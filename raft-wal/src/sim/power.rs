@@ -38,7 +38,6 @@ pub enum Unsynced {
 
 /// Crash states: the possible results of a power loss on one disk, which stays unchanged. See
 /// [`SimDisk::power_cuts`].
-#[doc(alias = "crash states")]
 pub struct PowerCuts {
     base: State,
     seed: u64,
@@ -48,7 +47,6 @@ pub struct PowerCuts {
 }
 
 /// A crash state: a disk after a power loss.
-#[doc(alias("crash state", "power loss"))]
 pub struct PowerCut {
     /// The disk at the start of the next boot.
     pub disk: SimDisk,
@@ -128,7 +126,6 @@ impl SimDisk {
     /// [unsynced](Self::unsynced) changes, if there are at most `count_max` subsets. Otherwise
     /// there are `count_max` copies: nothing survives, everything survives, and random subsets from
     /// this seed.
-    #[doc(alias = "crash states")]
     #[must_use]
     pub fn power_cuts(&self, count_max: usize, seed: u64) -> PowerCuts {
         let base = self.lock_state().fork(seed);

@@ -36,7 +36,6 @@ impl Backup {
     ///
     /// # Errors
     /// The errors of `to` and of the [capture](Self::state). No reader accepts what was written then.
-    #[doc(alias("save", "serialize", "checksum"))]
     pub fn write_to(self, to: &mut dyn Write) -> io::Result<()> {
         let Self { cluster, position, timestamp, state, lost } = self;
         let lost = lost.unwrap_or(LogPosition::ZERO);
@@ -62,7 +61,6 @@ impl Backup {
 /// It streams, and checks each chunk before it gives out a byte of it. If the file is cut, changed or
 /// extended, a read fails with [`ErrorKind::InvalidData`], and so does the restore. To verify a file, read
 /// it to its end.
-#[doc(alias("load", "verify", "checksum"))]
 #[non_exhaustive]
 pub struct BackupReader<R> {
     /// See [`Backup::cluster`]. Empty if the file has no checksums.

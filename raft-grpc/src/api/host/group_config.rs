@@ -41,7 +41,7 @@ impl GroupConfig {
     /// but only of hosts that have never joined or deleted a group: any other may have replaced a
     /// disk that had this group. A lone founder waits until its host has run for 2.5 s, so that hosts
     /// which have the group can call.
-    #[doc(alias("bootstrap", "initial_members"))]
+    #[doc(alias = "initial_members")]
     #[must_use]
     pub fn found(founders: impl IntoIterator<Item = NodeId>) -> Self {
         Self { founders: Some(founders.into_iter().collect()), settings: Vec::new() }

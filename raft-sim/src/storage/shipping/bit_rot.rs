@@ -16,7 +16,7 @@ impl Store {
     /// The tail of the log gets only one fault at a time. Damage that makes the last write look as
     /// if it had never happened is allowed only if a sync marker proves that write: otherwise no
     /// start could detect the loss.
-    #[doc(alias("bit rot", "corrupt"))]
+    #[doc(alias = "bit rot")]
     pub fn rot(&mut self) -> Option<(Kind, String)> {
         let name = self.pick_victim_file()?;
         let content = self.sim.read(&name)?;

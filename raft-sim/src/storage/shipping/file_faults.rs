@@ -24,7 +24,6 @@ impl Store {
     ///
     /// Some changes make the log look as if its last write had never happened. They are made only
     /// if a sync marker after that write proves it: otherwise no start could detect the loss.
-    #[doc(alias = "inject_file_fault")]
     pub fn meddle(&mut self) -> Option<(Kind, String)> {
         assert!(self.log.is_none(), "the files of a running node are in use");
         (0..TRIES).find_map(|_| self.try_inject_file_fault())
@@ -153,7 +152,6 @@ impl Store {
 
     /// Restores the whole disk from an image, unless a later start has found all the data: the node
     /// may rely on that.
-    #[doc(alias = "restore_image")]
     pub fn put_back(&mut self, image: &Image) -> bool {
         if image.starts != self.starts {
             return false;
