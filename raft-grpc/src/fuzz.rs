@@ -42,9 +42,9 @@ pub(crate) fn test_identity(cluster: &str, this: u64, voters: &[u64], index: u64
         AddressBook::open(AddressFile::new(nowhere, None), id(this), own, &[].into(), Some(1));
     let members = Membership::new(voters.iter().map(|&number| id(number)));
     let members = vec![(LogIndex(index), members.expect("some voters"))];
-    let incarnation = u128::from(this) << 90;
+    let directory_id = u128::from(this) << 90;
     let (cluster, security) = (cluster.into(), Security::Plaintext);
-    let identity = Identity::new(cluster, id(this), incarnation, book, security);
+    let identity = Identity::new(cluster, id(this), directory_id, book, security);
     identity.update_admission(|admission| admission.enter(GroupId(0), members, index == 0));
     identity
 }
@@ -89,7 +89,7 @@ fn fuzz_hello(bytes: &[u8]) {
     match local_identity().check_hello(&hello) {
         Ok(visit) => {
             let Process { id: caller, directory, .. } = visit.peer.process;
-            let incarnation = directory.map_or(0, raft_core::DirectoryId::get);
+            let directory_id = directory.map_or(0, raft_core::DirectoryId::get);
             let first = (hello.membership.clone(), hello.membership_index);
             let others = hello.groups.iter().map(|it| (it.membership.clone(), it.membership_index));
             let told = others.chain([first]).filter(|(_, index)| *index > 0);
@@ -98,7 +98,7 @@ fn fuzz_hello(bytes: &[u8]) {
             let says_so = newer.any(|newer| newer.contains(caller));
             assert!(caller != id(1) && (is_member || says_so), "{caller} was let in");
             assert_eq!((hello.from, hello.to, &*hello.cluster), (caller.get(), 1, "one"));
-            assert_eq!(directory_id_to_wire(incarnation), hello.incarnation, "as somebody else");
+            assert_eq!(directory_id_to_wire(directory_id), hello.incarnation, "as somebody else");
         }
         Err(why) => assert_single_log_line(&why),
     }
@@ -227,7 +227,7 @@ impl FuzzNode {
                 BallotKind::PreVote => Term(0),
                 BallotKind::Vote | BallotKind::Transfer => Term(1),
             },
-            incarnation: Incarnation(0),
+            directory_id: Incarnation(0),
             message: Message::RequestVoteReply { ballot, granted: true },
         });
     }
@@ -265,7 +265,7 @@ mod tests {
             from: id(from),
             to: id(1),
             term: Term(term),
-            incarnation: Incarnation(0),
+            directory_id: Incarnation(0),
             ..envelope
         })
     }
@@ -294,19 +294,19 @@ mod tests {
             version in 0..3u32,
             cluster in prop_oneof![3 => Just("one".to_owned()), 1 => any::<String>()],
             (from, to, node) in (0..5u64, 0..3u64, 0..4u64),
-            incarnation in prop::collection::vec(any::<u8>(), 15..18),
+            directory_id in prop::collection::vec(any::<u8>(), 15..18),
             (voters, membership_index) in (prop::collection::vec(0..6u64, 0..3), 0..2u64),
             (others, group) in (prop::collection::vec(0..6u64, 0..3), 0..2u64),
             (number, address, note, entry) in (0..5u64, "[a-z]{0,3}(:[0-9]{1,5})?", any::<String>(), any::<u64>()),
         ) {
             let members = vec![wire::Member { node: number, address, note, version: entry }];
-            let incarnation = Bytes::from(incarnation);
+            let directory_id = Bytes::from(directory_id);
             let membership = Some(wire::Membership { voters, ..Default::default() });
             let cluster_id = Bytes::from(vec![u8::try_from(entry % 3).unwrap(); 16]);
             let other = Some(wire::Membership {
                 voters: others,
                 cluster: cluster_id,
-                directories: vec![wire::MemberDirectory { node, directory: incarnation.clone() }],
+                directories: vec![wire::MemberDirectory { node, directory: directory_id.clone() }],
                 ..Default::default()
             });
             let (theirs, told) = (other.clone(), wire::GroupMembers {
@@ -316,7 +316,7 @@ mod tests {
             });
             let welcome = wire::Welcome {
                 node,
-                incarnation: incarnation.clone(),
+                incarnation: directory_id.clone(),
                 members: members.clone(),
                 protocol_version: version,
                 groups: vec![wire::GroupMembers { group, membership: theirs, ..told }],
@@ -330,7 +330,7 @@ mod tests {
                 cluster,
                 from,
                 to,
-                incarnation,
+                incarnation: directory_id,
                 members,
                 membership,
                 membership_index,

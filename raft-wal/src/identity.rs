@@ -22,7 +22,7 @@ const MAGIC: &[u8; 8] = b"RAFTWALI";
 
 const AT_VERSION: usize = 8;
 const AT_CRC: usize = 12;
-const AT_INCARNATION: usize = 16;
+const AT_DIRECTORY_ID: usize = 16;
 const AT_NODE: usize = 32;
 const AT_STAGE: usize = 40;
 const AT_CLUSTER_BYTES: usize = 41;
@@ -42,7 +42,7 @@ pub struct Identity {
     /// Directory id: a random number drawn when the directory was created. A node that returns with
     /// another one has lost its vote and its log, and must not be treated as the old one. This is
     /// not the disk epoch, [`raft_core::Incarnation`].
-    pub incarnation: u128,
+    pub directory_id: u128,
 }
 
 /// The identity as stored on disk.
@@ -61,8 +61,8 @@ pub(crate) struct StoredIdentity {
 impl StoredIdentity {
     /// Draws a new identity for a directory without one.
     pub(crate) fn generate(disk: &dyn Disk, config: &WalConfig) -> Result<Self, DiskError> {
-        let incarnation = random_u128(disk)?;
-        let identity = Identity { cluster: config.cluster.clone(), node: config.node, incarnation };
+        let directory_id = random_u128(disk)?;
+        let identity = Identity { cluster: config.cluster.clone(), node: config.node, directory_id };
         Ok(Self { identity, established: false, joined: false, version: FORMAT_VERSION })
     }
 
@@ -111,11 +111,11 @@ impl StoredIdentity {
     }
 
     fn encode(&self) -> [u8; BLOCK_BYTES] {
-        let Identity { cluster, node, incarnation } = &self.identity;
+        let Identity { cluster, node, directory_id } = &self.identity;
         let mut copy = [0; BLOCK_BYTES];
         copy[..8].copy_from_slice(MAGIC);
         put_u32(&mut copy, AT_VERSION, self.version);
-        copy[AT_INCARNATION..AT_NODE].copy_from_slice(&incarnation.to_le_bytes());
+        copy[AT_DIRECTORY_ID..AT_NODE].copy_from_slice(&directory_id.to_le_bytes());
         put_u64(&mut copy, AT_NODE, node.get());
         copy[AT_JOINED] = self.joined.into();
         copy[AT_STAGE] = if self.established { STAGE_ESTABLISHED } else { STAGE_FRESH };
@@ -144,12 +144,12 @@ impl StoredIdentity {
     fn parse_fields(copy: &[u8]) -> Option<Self> {
         let bytes = usize::from(copy[AT_CLUSTER_BYTES]);
         let cluster = copy[AT_CLUSTER..].get(..bytes).filter(|_| bytes <= CLUSTER_BYTES_MAX)?;
-        let mut incarnation = [0; 16];
-        incarnation.copy_from_slice(&copy[AT_INCARNATION..AT_NODE]);
+        let mut directory_id = [0; 16];
+        directory_id.copy_from_slice(&copy[AT_DIRECTORY_ID..AT_NODE]);
         let identity = Identity {
             cluster: String::from_utf8(cluster.to_vec()).ok()?,
             node: NodeId::new(u64_at(copy, AT_NODE))?,
-            incarnation: u128::from_le_bytes(incarnation),
+            directory_id: u128::from_le_bytes(directory_id),
         };
         let established = match copy[AT_STAGE] {
             STAGE_FRESH => false,
@@ -229,7 +229,7 @@ mod tests {
         let node = NodeId::new(1).unwrap();
         let config = WalConfig::new("d", "c", node, Membership::new([node]).unwrap());
         let (disk, same) = (SimDisk::new(5), SimDisk::new(5));
-        let drawn = StoredIdentity::generate(&disk, &config).unwrap().identity.incarnation;
+        let drawn = StoredIdentity::generate(&disk, &config).unwrap().identity.directory_id;
         let [high, low] = [(); 2].map(|()| same.random().unwrap());
         assert!(high != 0 && low != 0);
         assert_eq!(drawn.to_be_bytes(), [high.to_be_bytes(), low.to_be_bytes()].concat()[..]);

@@ -216,14 +216,14 @@ impl Inspector {
     /// The directory id that the files should have: from the identity, otherwise from a segment.
     fn directory_id(&self, names: &[String]) -> u128 {
         if let Some(shared) = &self.shared {
-            return shared.0.incarnation;
+            return shared.0.directory_id;
         }
         if self.refused.is_some() {
             let newest = SnapshotFiles::from_names(names).newest_whole(&self.disk);
             return newest.map_or(0, |(directory, _)| directory);
         }
         let stored = StoredIdentity::load(&self.disk).ok();
-        let told = stored.map(|(stored, _)| stored.identity.incarnation).or_else(|| {
+        let told = stored.map(|(stored, _)| stored.identity.directory_id).or_else(|| {
             let files = names.iter().filter_map(parse_segment_name);
             files.map(|file| file.name).find_map(|name| read_directory_id(&self.disk, &name))
         });
@@ -277,7 +277,7 @@ impl Inspector {
         if let Some(shared) = &self.shared {
             let (plan, identity) = (self.plan_shared(shared, &names)?, shared.0.clone());
             let snapshots =
-                SnapshotStore::new(Arc::new(self.disk), identity.incarnation, plan.snapshots.held);
+                SnapshotStore::new(Arc::new(self.disk), identity.directory_id, plan.snapshots.held);
             return Ok(Some(Recovered {
                 identity,
                 restored: plan.restored,
@@ -293,7 +293,7 @@ impl Inspector {
             &names,
         )?;
         let identity = stored.identity;
-        let snapshots = SnapshotStore::new(Arc::new(self.disk), identity.incarnation, plan.held);
+        let snapshots = SnapshotStore::new(Arc::new(self.disk), identity.directory_id, plan.held);
         Ok(Some(Recovered { identity, restored: plan.restored, snapshots, is_end_unknown: false }))
     }
 

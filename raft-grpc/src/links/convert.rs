@@ -423,8 +423,8 @@ fn decode_node_ids(ids: &[u64]) -> Result<Vec<NodeId>, Malformed> {
 }
 
 /// Encodes the random number of a data directory in 16 bytes.
-pub(crate) fn directory_id_to_wire(incarnation: u128) -> Bytes {
-    Bytes::copy_from_slice(&incarnation.to_be_bytes())
+pub(crate) fn directory_id_to_wire(directory_id: u128) -> Bytes {
+    Bytes::copy_from_slice(&directory_id.to_be_bytes())
 }
 
 /// Decodes the id of a member's data directory.

@@ -53,7 +53,7 @@ const GREETED_GROUPS_MAX: usize = 4096;
 pub(crate) struct Identity {
     pub(crate) cluster: String,
     pub(crate) id: NodeId,
-    pub(crate) incarnation: u128,
+    pub(crate) directory_id: u128,
     /// Distinguishes this process from another one that runs on a copy of the directory.
     life: u64,
     pub(crate) book: AddressBook,
@@ -116,14 +116,14 @@ impl Identity {
     pub(crate) fn new(
         cluster: String,
         id: NodeId,
-        incarnation: u128,
+        directory_id: u128,
         book: AddressBook,
         security: Security,
     ) -> Self {
         Self {
             cluster,
             id,
-            incarnation,
+            directory_id,
             life: random(),
             paces: Paces::default(),
             book,
@@ -134,7 +134,7 @@ impl Identity {
             sessions: Sessions::default(),
             admission: Mutex::new(members::Versioned::new(Admission::with_directory(
                 id,
-                DirectoryId::new(incarnation),
+                DirectoryId::new(directory_id),
             ))),
             changes: watch::Sender::new(()),
             added_by: Mutex::default(),
@@ -144,7 +144,7 @@ impl Identity {
 
     /// The id of this node's data directory, as recorded in memberships.
     pub(crate) fn directory_id(&self) -> Option<DirectoryId> {
-        DirectoryId::new(self.incarnation)
+        DirectoryId::new(self.directory_id)
     }
 
     /// The first request on a stream to `to`.
@@ -165,7 +165,7 @@ impl Identity {
             cluster: self.cluster.clone(),
             from: self.id.get(),
             to: to.get(),
-            incarnation: directory_id_to_wire(self.incarnation),
+            incarnation: directory_id_to_wire(self.directory_id),
             members: self.book.to_wire(),
             membership: first.membership,
             membership_index: first.membership_index,
@@ -189,7 +189,7 @@ impl Identity {
     fn welcome_with(&self, groups: Vec<wire::GroupMembers>) -> wire::Welcome {
         wire::Welcome {
             node: self.id.get(),
-            incarnation: directory_id_to_wire(self.incarnation),
+            incarnation: directory_id_to_wire(self.directory_id),
             members: self.book.to_wire(),
             protocol_version: PROTOCOL_VERSION,
             groups,

@@ -152,7 +152,7 @@ impl Inquiries {
         self.ask_back(caller, &request.groups);
         let met = self.identity.book.directory(caller);
         Ok(wire::InquiryReply {
-            directory: directory_id_to_wire(self.identity.incarnation),
+            directory: directory_id_to_wire(self.identity.directory_id),
             caller_directory: met.map(|it| directory_id_to_wire(it.get())).unwrap_or_default(),
             has_joined: self.has_joined(),
             groups,

@@ -19,7 +19,7 @@ impl Inspector {
     pub fn salvage(self) -> Result<Option<Recovered>, OpenError> {
         let Some(refused) = &self.refused else { return self.recover() };
         let files = SnapshotFiles::from_names(&self.file_names()?);
-        let (incarnation, snapshot) =
+        let (directory_id, snapshot) =
             files.newest_whole(&self.disk).ok_or_else(|| refused.error())?;
         let nobody = NodeId::new(u64::MAX).expect("it is not zero");
         let (cluster, node) = refused.owner.clone().unwrap_or((String::new(), nobody));
@@ -29,9 +29,9 @@ impl Inspector {
             ..Restored::empty(placeholder_membership())
         };
         Ok(Some(Recovered {
-            identity: Identity { cluster, node, incarnation },
+            identity: Identity { cluster, node, directory_id },
             restored,
-            snapshots: SnapshotStore::of_group(Arc::new(self.disk), incarnation, vec![snapshot]),
+            snapshots: SnapshotStore::of_group(Arc::new(self.disk), directory_id, vec![snapshot]),
             is_end_unknown: true,
         }))
     }

@@ -49,7 +49,7 @@ impl<'a> DirectoryScan<'a> {
         stored: &StoredIdentity,
         names: &[String],
     ) -> Result<Option<Self>, OpenError> {
-        let directory = stored.identity.incarnation;
+        let directory = stored.identity.directory_id;
         let mut files = segment_files(names)?;
         if files.is_empty() {
             return Ok(None);

@@ -81,7 +81,7 @@ pub(crate) fn plan_new_log(
     let header = SegmentHeader {
         version: FORMAT_VERSION,
         salt: 0,
-        directory: stored.identity.incarnation,
+        directory: stored.identity.directory_id,
         id: 1,
         file_bytes: 0,
         first_id: 1,

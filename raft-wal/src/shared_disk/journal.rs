@@ -23,7 +23,7 @@ pub(super) fn replay_journal(disk: &dyn Disk) -> Result<u128, OpenError> {
         return Err(corrupt_journal_error(0, &what));
     } else if has(IDENTITY_FILE) {
         // The directory of a single log keeps its number, which other nodes may know.
-        StoredIdentity::load(disk)?.0.identity.incarnation
+        StoredIdentity::load(disk)?.0.identity.directory_id
     } else {
         random_u128(disk)?
     };

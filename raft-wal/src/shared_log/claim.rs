@@ -122,7 +122,7 @@ impl GroupLog {
         let wal =
             Wal { backend: Some(Box::new(OpenLog { log: self.log.clone(), open })), snapshots };
         let identity =
-            Identity { cluster: config.cluster.clone(), node: config.node, incarnation: id };
+            Identity { cluster: config.cluster.clone(), node: config.node, directory_id: id };
         Ok(Opened { wal, restored, identity, report })
     }
 
@@ -184,11 +184,11 @@ impl GroupLog {
         let OpenedLog { log, restored, identity, report } =
             Log::open(Arc::clone(&self.disk), config)?;
         let ready = Ready {
-            id: identity.incarnation,
+            id: identity.directory_id,
             restored,
             snapshots: SnapshotStore::of_group(
                 Arc::clone(&self.disk),
-                identity.incarnation,
+                identity.directory_id,
                 log.snapshots().held(),
             ),
             report,

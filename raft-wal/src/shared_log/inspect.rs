@@ -139,7 +139,7 @@ impl Inspector {
                 let with_owner = |log: StoredLog| {
                     let cluster = header.cluster;
                     let node = header.node;
-                    Box::new((Identity { cluster, node, incarnation: log.head.id }, group, log))
+                    Box::new((Identity { cluster, node, directory_id: log.head.id }, group, log))
                 };
                 let shared = groups.by_id.get(&group).and_then(Group::stored_log).map(with_owner);
                 (GroupView::without_journal(directory, names), shared)

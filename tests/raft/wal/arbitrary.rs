@@ -179,7 +179,7 @@ fn unknown_version_or_conflicting_copies_are_rejected() {
         let error = open(&other, &wal_tests::config()).err().unwrap();
         assert!(matches!(error, OpenError::UnsupportedVersion { found: 7, .. }), "{error}");
         if one != two {
-            assert_rejected(&identity(16, &[7, 7]), "two incarnations");
+            assert_rejected(&identity(16, &[7, 7]), "two directory ids");
         }
         // An unknown stage counts as damage.
         let outcome = open(&identity(40, &[9]), &wal_tests::config());

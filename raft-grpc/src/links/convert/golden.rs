@@ -147,7 +147,7 @@ fn protocol_version_1_encoding_matches_golden_bytes() {
 /// The other messages on the streams: handshakes, and forwarded proposals with their answers.
 fn handshake_and_forward_samples() -> Vec<(&'static str, Vec<u8>)> {
     use wire::answer::{Applied, NotLeader, Outcome, SizeLimit};
-    let incarnation = Bytes::from_static(&[0xA5; 16]);
+    let directory_id = Bytes::from_static(&[0xA5; 16]);
     let members = vec![wire::Member {
         node: 1,
         address: "10.0.0.1:7081".into(),
@@ -159,7 +159,7 @@ fn handshake_and_forward_samples() -> Vec<(&'static str, Vec<u8>)> {
         cluster: "board".into(),
         from: 1,
         to: 2,
-        incarnation: incarnation.clone(),
+        incarnation: directory_id.clone(),
         members: members.clone(),
         membership: Some(wire::Membership { voters: vec![1, 2, 3], ..Default::default() }),
         membership_index: 12,
@@ -177,7 +177,7 @@ fn handshake_and_forward_samples() -> Vec<(&'static str, Vec<u8>)> {
     };
     let welcome = wire::Welcome {
         node: 2,
-        incarnation: incarnation.clone(),
+        incarnation: directory_id.clone(),
         members,
         protocol_version: 1,
         ..Default::default()
@@ -214,14 +214,14 @@ fn with_directory_ids(
     hello: &wire::Hello,
     welcome: &wire::Welcome,
 ) -> (wire::Hello, wire::Welcome) {
-    let incarnation = &hello.incarnation;
-    let directory = |node| wire::MemberDirectory { node, directory: incarnation.clone() };
+    let directory_id = &hello.incarnation;
+    let directory = |node| wire::MemberDirectory { node, directory: directory_id.clone() };
     let named = wire::GroupMembers {
         group: 0,
         membership: Some(wire::Membership {
             voters: vec![1, 2],
             directories: vec![directory(1), directory(2)],
-            cluster: incarnation.clone(),
+            cluster: directory_id.clone(),
             ..Default::default()
         }),
         membership_index: 2,

@@ -62,7 +62,7 @@ fn single_log_directory_migrates_to_group_0() {
     runtime.block_on(async {
         let (node, task) = raft_grpc::start(config.clone(), Counter::default()).await.unwrap();
         node.propose(number_command(5)).await.expect("it is written");
-        let incarnation = node.status().incarnation;
+        let directory_id = node.status().directory_id;
         node.shutdown().await;
         task.wait().await.expect("it stops in order");
 
@@ -70,7 +70,7 @@ fn single_log_directory_migrates_to_group_0() {
         let (node, _) = host.start_group(GroupId(0), Counter::default()).await.unwrap();
         let applied = node.propose(number_command(2)).await.expect("it is written");
         assert_eq!(decode_number(&applied.response), 7);
-        assert_eq!(node.status().incarnation, incarnation, "the others know it by that");
+        assert_eq!(node.status().directory_id, directory_id, "the others know it by that");
         host.shutdown().await;
 
         let refused = raft_grpc::start(config, Counter::default()).await.map(drop).unwrap_err();
@@ -219,7 +219,7 @@ async fn hosts_of_release_0_1_1_open_whole() {
     let status = node.status();
     assert_eq!(
         status.cluster_id.map(DirectoryId::get),
-        Some(status.incarnation),
+        Some(status.directory_id),
         "as in its state files"
     );
     for host in hosts {

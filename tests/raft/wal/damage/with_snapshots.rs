@@ -197,7 +197,7 @@ fn unusable_snapshot_falls_back_to_older_or_is_reported() {
     let other = Storage { disk: SimDisk::new(9), ..other };
     let _ = other.open().unwrap();
     let foreign = |disk: &SimDisk| {
-        // This directory differs only in its incarnation.
+        // This directory differs only in its id.
         let identity = other.disk.read("IDENTITY").unwrap();
         assert_ne!(disk.read("IDENTITY").unwrap(), identity);
         disk.put("IDENTITY", identity);

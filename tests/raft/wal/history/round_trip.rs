@@ -238,5 +238,5 @@ fn directory_id_is_stable_and_unique_per_directory() {
     let first = open(&disk).unwrap().identity;
     disk.crash();
     assert_eq!(open(&disk).unwrap().identity, first);
-    assert_ne!(open(&SimDisk::new(8)).unwrap().identity.incarnation, first.incarnation);
+    assert_ne!(open(&SimDisk::new(8)).unwrap().identity.directory_id, first.directory_id);
 }

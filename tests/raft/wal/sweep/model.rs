@@ -49,7 +49,7 @@ impl LogState {
         let is_whole = (found.last(), log.lost) == (self.last, self.lost);
         let reports_loss = self.lost == LogPosition::ZERO && log.lost == self.last;
         let snapshot = log.snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
-        let origin = (identity.incarnation, log.base.membership.clone());
+        let origin = (identity.directory_id, log.base.membership.clone());
         let must_have_joined = self.has_joined || !log.base.membership.contains(identity.node);
         log.hard_state == self.vote
             && (is_whole || may_lose_entries && reports_loss)

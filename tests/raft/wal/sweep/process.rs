@@ -188,7 +188,7 @@ impl Directory {
             Err(OpenError::GroupInUse { .. }) => None,
             tombstone => tombstone?,
         };
-        let id = opened.identity.incarnation;
+        let id = opened.identity.directory_id;
         let (marker, long_entry_bytes) = match self {
             Self::Shared(log) => (log.marker(group, id, MarkerKind::Contradicted), 30_000),
             _ => (opened.wal.marker(MarkerKind::Contradicted)?, 3_500),
