@@ -3,7 +3,7 @@
 use crate::membership::Membership;
 use crate::snapshot::SnapshotId;
 use crate::status::RoleKind;
-use crate::types::{Incarnation, LogIndex, LogPosition, NodeId, Term};
+use crate::types::{DiskEpoch, LogIndex, LogPosition, NodeId, Term};
 
 /// An event in a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -116,7 +116,7 @@ pub enum Event {
         /// The peer.
         peer: NodeId,
         /// The disk epoch that counts from now on.
-        incarnation: Incarnation,
+        disk_epoch: DiskEpoch,
     },
     /// A peer has lost entries that it had acknowledged, and does not know: its disk lost synced
     /// data, or an operator restored an old copy of its directory. The leader sends them again.
@@ -201,7 +201,7 @@ pub enum Ignored {
     /// An applied index below the last one reported, or above the last one handed out.
     BadAppliedIndex,
     /// Stale disk epoch: a message that the sender sent from a disk that it has since lost.
-    StaleIncarnation,
+    StaleDiskEpoch,
     /// A message or report about a snapshot or chunk that this node does not have, did not request,
     /// or no longer needs.
     StaleSnapshot,

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::entries::Entries;
 use crate::snapshot::{Snapshot, SnapshotId};
-use crate::types::{GroupId, Incarnation, LogIndex, LogPosition, NodeId, Term};
+use crate::types::{GroupId, DiskEpoch, LogIndex, LogPosition, NodeId, Term};
 
 /// A message with its addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -25,7 +25,8 @@ pub struct Envelope {
     /// The sender's term, durable at the sender.
     pub term: Term,
     /// The sender's disk epoch.
-    pub incarnation: Incarnation,
+    #[cfg_attr(feature = "serde", serde(rename = "incarnation"))]
+    pub disk_epoch: DiskEpoch,
     /// The message.
     pub message: Message,
 }
@@ -195,7 +196,7 @@ pub enum AppendOutcome {
 
 impl fmt::Display for Envelope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { group: _, from, to, term, incarnation: _, message } = self;
+        let Self { group: _, from, to, term, disk_epoch: _, message } = self;
         write!(f, "{from}@{term} → {to} {message}")
     }
 }

@@ -61,7 +61,7 @@ use crate::restored::{Restored, StartError};
 use crate::snapshot::{LogBase, Snapshot};
 use crate::status::{PeerPace, PeerStatus, RoleKind, Status};
 use crate::types::{
-    DirectoryId, Incarnation, Instant, LogIndex, LogPosition, NodeId, Term, Timestamp,
+    DirectoryId, DiskEpoch, Instant, LogIndex, LogPosition, NodeId, Term, Timestamp,
 };
 use crate::write::HardState;
 
@@ -109,8 +109,8 @@ pub struct Node {
     gave_way: bool,
     /// Until then this node refuses its vote, because it has heard from a leader (thesis §4.2.3).
     sticky_until: Instant,
-    /// This node's own incarnation, and the newest disk that it has heard of each other node.
-    incarnation: Incarnation,
+    /// This node's own disk epoch, and the newest disk that it has heard of each other node.
+    disk_epoch: DiskEpoch,
     disks: Vec<PeerDisk>,
     /// The directory of the candidate that has this node's vote, unless that is from an earlier
     /// boot.
@@ -167,7 +167,7 @@ impl Node {
     ) -> Result<Self, StartError> {
         config.validate().map_err(StartError::Config)?;
         restored.validate()?;
-        let Restored { hard_state, incarnation, base, entries, snapshot, lost } = restored;
+        let Restored { hard_state, disk_epoch, base, entries, snapshot, lost } = restored;
         let LogBase { position, timestamp, membership, membership_index } = base;
         let configurations = Configurations::new(membership_index, membership, &entries);
         let applied = snapshot.as_ref().map_or(position.index, Snapshot::index);
@@ -198,7 +198,7 @@ impl Node {
             campaigns_from: Instant::default(),
             gave_way: false,
             sticky_until,
-            incarnation,
+            disk_epoch,
             disks: Vec::new(),
             voted_directory: None,
             cluster: None,
@@ -501,7 +501,7 @@ impl Node {
 
     fn envelope_header(&self) -> Sender {
         let Config { id, group, .. } = self.config;
-        Sender { group, id, term: self.hard_state.term, incarnation: self.incarnation }
+        Sender { group, id, term: self.hard_state.term, disk_epoch: self.disk_epoch }
     }
 
     fn report_ignored_input(&mut self, from: Option<NodeId>, why: Ignored) {

@@ -175,7 +175,7 @@ mod tests {
     use crate::entry::{Entry, Payload};
     use crate::membership::Membership;
     use crate::message::Message;
-    use crate::types::{GroupId, Incarnation, NodeId, Term, Timestamp};
+    use crate::types::{GroupId, DiskEpoch, NodeId, Term, Timestamp};
     use alloc::vec;
 
     fn snapshot(node: NodeId) -> Snapshot {
@@ -194,7 +194,7 @@ mod tests {
             from: node,
             to: node,
             term: Term(1),
-            incarnation: Incarnation(0),
+            disk_epoch: DiskEpoch(0),
             message: Message::TimeoutNow,
         }
     }

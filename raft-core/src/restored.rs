@@ -7,7 +7,7 @@ use crate::config::ConfigError;
 use crate::entry::{Entry, Payload};
 use crate::membership::Membership;
 use crate::snapshot::{LogBase, Snapshot};
-use crate::types::{INDEX_MAX, Incarnation, LogIndex, LogPosition, TERM_MAX, Term};
+use crate::types::{INDEX_MAX, DiskEpoch, LogIndex, LogPosition, TERM_MAX, Term};
 use crate::write::HardState;
 
 /// Recovered state: what a node's storage has at boot, checked by [`Node::new`](crate::Node::new).
@@ -17,7 +17,8 @@ pub struct Restored {
     /// The last vote record; the default before the first one.
     pub hard_state: HardState,
     /// The disk epoch of the node.
-    pub incarnation: Incarnation,
+    #[cfg_attr(feature = "serde", serde(rename = "incarnation"))]
+    pub disk_epoch: DiskEpoch,
     /// The base of the log. For a new cluster it has the initial members, the same on every node.
     /// For a node that joins later it has the members that the operator named, without the node
     /// itself.
@@ -39,7 +40,7 @@ impl Restored {
     pub fn empty(membership: Membership) -> Self {
         Self {
             hard_state: HardState::default(),
-            incarnation: Incarnation::default(),
+            disk_epoch: DiskEpoch::default(),
             base: LogBase::initial(membership),
             entries: Vec::new(),
             snapshot: None,

@@ -72,13 +72,13 @@ impl fmt::Display for GroupId {
 }
 
 /// Disk epoch: the number of the disk that a node runs on. A disk that lost entries which the node
-/// had acknowledged (a repaired log) begins a new incarnation, higher than all before: what the
+/// had acknowledged (a repaired log) begins a new disk epoch, higher than all before: what the
 /// node acknowledged in an earlier one no longer counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct Incarnation(pub u64);
+pub struct DiskEpoch(pub u64);
 
-impl fmt::Display for Incarnation {
+impl fmt::Display for DiskEpoch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "i{}", self.0)
     }

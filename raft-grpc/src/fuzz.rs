@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use raft_core::{
-    Ballot, BallotKind, Config, Envelope, GroupId, Incarnation, Input, Instant, Membership,
+    Ballot, BallotKind, Config, Envelope, GroupId, DiskEpoch, Input, Instant, Membership,
     Message, Node, NodeId, Output, QuestionId, Restored, RoleKind, Term,
 };
 
@@ -227,7 +227,7 @@ impl FuzzNode {
                 BallotKind::PreVote => Term(0),
                 BallotKind::Vote | BallotKind::Transfer => Term(1),
             },
-            directory_id: Incarnation(0),
+            directory_id: DiskEpoch(0),
             message: Message::RequestVoteReply { ballot, granted: true },
         });
     }
@@ -265,7 +265,7 @@ mod tests {
             from: id(from),
             to: id(1),
             term: Term(term),
-            directory_id: Incarnation(0),
+            directory_id: DiskEpoch(0),
             ..envelope
         })
     }

@@ -155,7 +155,7 @@ pub use inbox::pending::Applied;
 pub use links::mount::{PeerCertificate, RaftService};
 pub use links::peer::PeerLink;
 pub use raft_core::{
-    ChangeRefusal, DirectoryId, Entry, Event, GroupId, Ignored, Incarnation, LogIndex, LogPosition,
+    ChangeRefusal, DirectoryId, Entry, Event, GroupId, Ignored, DiskEpoch, LogIndex, LogPosition,
     Membership, NodeId, NodeIdError, Payload, PeerPace, PeerStatus, RoleKind, SnapshotId, Status,
     Term, Timestamp, TransferRefusal, VoteRefusal,
 };

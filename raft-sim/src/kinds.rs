@@ -40,7 +40,7 @@ macro_rules! kinds {
 
 kinds! {
 /// Fault kind. In the names of the kinds, a *founder* is an initial member at bootstrap, a
-/// *greeting* is a handshake, and an *incarnation* is a disk epoch.
+/// *greeting* is a handshake, and an *disk epoch* is a disk epoch.
 Kind {
     /// A node does nothing for 1 to 20 election timeouts; messages wait.
     Pause => "pauses of 1 to 20 election timeouts",
@@ -140,7 +140,7 @@ Kind {
     UnknownSender => "messages of unknown senders",
     /// The sender is gone, or is in no configuration of the receiver.
     RemovedSender => "messages of removed nodes",
-    StaleIncarnation => "messages of a stale incarnation",
+    StaleDiskEpoch => "messages of a stale incarnation",
     AbsurdTerm => "messages of an absurd term",
     /// Entries that leave out an index, or fall in term.
     EntryGaps => "entries with gaps",

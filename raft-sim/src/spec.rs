@@ -129,7 +129,7 @@ impl Spec {
     fn restart(&mut self, id: NodeId, disk: &Durable) -> SpecResult {
         let refuse = |holds, why| require(holds, "Restart", why);
         let HardState { term, voted_for } = disk.hard_state;
-        let Durable { lost, incarnation, .. } = *disk;
+        let Durable { lost, disk_epoch, .. } = *disk;
         let base = disk.base.position;
         refuse(self.committed.contains(base), "it begins behind what is not committed")?;
         let mut log = Log::default();
@@ -152,7 +152,7 @@ impl Spec {
                 || term == before.current_term
                     && (voted_for == before.voted_for || voted_for.is_none());
             refuse(known, "a vote that it never gave")?;
-            refuse(incarnation >= before.incarnation, "an incarnation that has passed")?;
+            refuse(disk_epoch >= before.disk_epoch, "an incarnation that has passed")?;
             refuse(lost >= before.lost, "what was lost once is forgotten")?;
             let durable = before.log.position_at(before.durable).expect("durable up to there");
             refuse(log.contains(durable) || lost >= durable, "an entry that was durable is gone")?;
@@ -186,7 +186,7 @@ impl Spec {
             configurations,
             base,
             restored_snapshot: held.index,
-            incarnation,
+            disk_epoch,
             lost,
             announced: BTreeSet::new(),
             promised,

@@ -148,11 +148,15 @@ pub fn event(id: NodeId, event: &Event) -> String {
         Event::Compacted { base } => format!("{id} compacts its log up to {base}"),
         Event::SnapshotFetched { snapshot, from } => format!("{id} fetches {snapshot} from {from}"),
         Event::SnapshotInstalled { snapshot } => format!("{id} installs {snapshot}"),
-        Event::PeerReborn { peer, incarnation } => {
-            format!("{id} meets {peer} reborn, in incarnation {}", incarnation.0)
+        Event::PeerReborn { peer, disk_epoch } => {
+            format!("{id} meets {peer} reborn, in incarnation {}", disk_epoch.0)
         }
         Event::PeerLostEntries { peer, acknowledged } => {
             format!("{id} finds that {peer} lacks what it had acknowledged up to {acknowledged}")
+        }
+        // Golden transcripts have the spelling of the wire.
+        Event::Ignored { from: Some(from), why: raft_core::Ignored::StaleDiskEpoch } => {
+            format!("{id} ignores {from}: StaleIncarnation")
         }
         Event::Ignored { from: Some(from), why } => format!("{id} ignores {from}: {why:?}"),
         Event::Ignored { from: None, why } => format!("{id} ignores: {why:?}"),

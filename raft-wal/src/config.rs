@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use raft_core::{GroupId, Incarnation, Membership, NodeId};
+use raft_core::{GroupId, DiskEpoch, Membership, NodeId};
 use raft_env::sim;
 
 use crate::error::OpenError;
@@ -75,11 +75,11 @@ pub struct WalConfig {
     /// Lets a node that is the only voter start with a damaged log, with the entries before the
     /// damage. Otherwise it refuses to start, because no other node has the lost entries.
     pub accept_data_loss: bool,
-    /// Disk epoch of a *new* directory, for [`Restored::incarnation`](raft_core::Restored); 0 by
+    /// Disk epoch of a *new* directory, for [`Restored::disk_epoch`](raft_core::Restored); 0 by
     /// default. If a node may return under its id with a new directory, this must be higher than in
     /// any earlier directory of the node, or the other nodes ignore it. The current time in seconds
     /// is high enough.
-    pub first_incarnation: Incarnation,
+    pub first_disk_epoch: DiskEpoch,
     /// The restore that has left [its mark](crate::restore::IN_PLACE) opens the log.
     #[doc(hidden)]
     pub is_restoring: bool,
@@ -110,7 +110,7 @@ impl WalConfig {
             mark_after: Duration::from_millis(10),
             scrub_interval: Duration::from_secs(60),
             accept_data_loss: false,
-            first_incarnation: Incarnation::default(),
+            first_disk_epoch: DiskEpoch::default(),
             is_restoring: false,
         }
     }

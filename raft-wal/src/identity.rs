@@ -41,7 +41,7 @@ pub struct Identity {
     pub node: NodeId,
     /// Directory id: a random number drawn when the directory was created. A node that returns with
     /// another one has lost its vote and its log, and must not be treated as the old one. This is
-    /// not the disk epoch, [`raft_core::Incarnation`].
+    /// not the disk epoch, [`raft_core::DiskEpoch`].
     pub directory_id: u128,
 }
 

@@ -111,9 +111,9 @@ pub(crate) fn take_superseded_segments(
         let header = header.map(|(header, _)| header);
         let header = header.filter(|h| (h.id, h.directory) == (file.id, directory));
         if let Some(newer) = newer.as_ref().filter(|newer| file.id >= newer.first_id) {
-            let before = header.map(|header| header.repairs.incarnation);
+            let before = header.map(|header| header.repairs.disk_epoch);
             let is_given_up = newer.repairs.lost == LogPosition::ZERO
-                && before.is_none_or(|before| before < newer.repairs.incarnation);
+                && before.is_none_or(|before| before < newer.repairs.disk_epoch);
             let list = if is_given_up { &mut replaced.given_up } else { &mut replaced.copied };
             list.push(file.name);
             continue;

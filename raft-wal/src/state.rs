@@ -112,8 +112,8 @@ impl LogState {
 
     /// Enters the segment with this header. Returns whether it continues this state.
     pub(crate) fn apply_segment_header(&mut self, header: &SegmentHeader) -> bool {
-        // A repaired log continues in a segment with a higher incarnation.
-        let later = self.repairs.incarnation <= header.repairs.incarnation;
+        // A repaired log continues in a segment with a higher disk epoch.
+        let later = self.repairs.disk_epoch <= header.repairs.disk_epoch;
         self.repairs = header.repairs;
         later && self.next_segment_base() == header.base && self.hard_state == header.hard_state
     }
@@ -274,7 +274,7 @@ pub(crate) fn check_continues(last: LogPosition, entry: &Entry) -> Result<(), St
 
 #[cfg(test)]
 mod tests {
-    use raft_core::{Incarnation, NodeId};
+    use raft_core::{DiskEpoch, NodeId};
 
     use super::*;
 
@@ -317,11 +317,11 @@ mod tests {
         assert!(!append(1, 3), "an older term");
     }
 
-    /// A header continues the log only if it has the vote, the last entry and the incarnation with
+    /// A header continues the log only if it has the vote, the last entry and the disk epoch with
     /// which the log before it ended.
     #[test]
     fn segment_header_must_match_preceding_log_state() {
-        let repairs = |life| LossRecord { incarnation: Incarnation(life), ..LossRecord::default() };
+        let repairs = |life| LossRecord { disk_epoch: DiskEpoch(life), ..LossRecord::default() };
         let mut state = empty_state();
         state.set_data_loss_record(repairs(2));
         state.apply_write(&vote(2, 1)).unwrap();
@@ -343,8 +343,8 @@ mod tests {
             state.clone().apply_segment_header(&header)
         };
         assert!(continues(|_| {}));
-        assert!(continues(|it| it.repairs.incarnation.0 = 3), "repaired since");
-        assert!(!continues(|it| it.repairs.incarnation.0 = 1));
+        assert!(continues(|it| it.repairs.disk_epoch.0 = 3), "repaired since");
+        assert!(!continues(|it| it.repairs.disk_epoch.0 = 1));
         assert!(!continues(|it| it.hard_state.voted_for = None));
         assert!(!continues(|it| it.hard_state.term.0 = 3));
         assert!(!continues(|it| it.base.position.index.0 = 2));

@@ -33,7 +33,7 @@ impl Node {
             campaigns_from,
             gave_way,
             sticky_until,
-            incarnation,
+            disk_epoch,
             disks,
             voted_directory,
             cluster,
@@ -58,7 +58,7 @@ impl Node {
         log.fingerprint(hasher);
         (commit_index, handed_out, applied).hash(hasher);
         (election_deadline, campaigns_from, gave_way, sticky_until).hash(hasher);
-        (incarnation, disks, voted_directory, cluster, lost, losses, questions).hash(hasher);
+        (disk_epoch, disks, voted_directory, cluster, lost, losses, questions).hash(hasher);
         (backoff, commit_time, former_commit_time, commit_time_expiry, overtaken).hash(hasher);
         (peer_commit, compacted_terms).hash(hasher);
         (proposals, change, reads_taken, patient_reads, snapshots).hash(hasher);

@@ -11,14 +11,14 @@ use crate::event::{Event, Ignored};
 use crate::message::{Envelope, Message};
 use crate::origin::{Origin, ids_conflict};
 use crate::progress::Progress;
-use crate::types::{DirectoryId, Incarnation, Instant, LogPosition, NodeId};
+use crate::types::{DirectoryId, DiskEpoch, Instant, LogPosition, NodeId};
 
 /// The disk from which a peer's messages last came.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct PeerDisk {
     pub(super) id: NodeId,
     pub(super) directory: Option<DirectoryId>,
-    incarnation: Incarnation,
+    disk_epoch: DiskEpoch,
 }
 
 impl Node {
@@ -126,24 +126,24 @@ impl Node {
             || is_limping && candidate.cluster.is_some()
     }
 
-    /// The highest incarnation that this node has heard of the sender's directory.
-    pub(super) fn incarnation_of(&self, from: NodeId, origin: Origin) -> Incarnation {
+    /// The highest disk epoch that this node has heard of the sender's directory.
+    pub(super) fn disk_epoch_of(&self, from: NodeId, origin: Origin) -> DiskEpoch {
         let is_its =
             |it: &&PeerDisk| it.id == from && !ids_conflict(it.directory, origin.directory);
-        self.disks.iter().find(is_its).map_or(Incarnation::default(), |it| it.incarnation)
+        self.disks.iter().find(is_its).map_or(DiskEpoch::default(), |it| it.disk_epoch)
     }
 
     /// Notes the disk of a peer. If that is another one than before, what the peer has acknowledged
     /// no longer counts.
-    pub(super) fn track_peer_incarnation(
+    pub(super) fn track_peer_disk_epoch(
         &mut self,
         from: NodeId,
         origin: Origin,
-        incarnation: Incarnation,
+        disk_epoch: DiskEpoch,
     ) {
-        let disk = PeerDisk { id: from, directory: origin.directory, incarnation };
+        let disk = PeerDisk { id: from, directory: origin.directory, disk_epoch };
         let is_same = |it: &&mut PeerDisk| {
-            (it.id, it.incarnation) == (from, incarnation)
+            (it.id, it.disk_epoch) == (from, disk_epoch)
                 && !ids_conflict(it.directory, disk.directory)
         };
         if let Some(known) = self.disks.iter_mut().find(is_same) {
@@ -163,7 +163,7 @@ impl Node {
             None if counts => return self.disks.push(disk),
             None => return,
         }
-        self.events.push(Event::PeerReborn { peer: from, incarnation });
+        self.events.push(Event::PeerReborn { peer: from, disk_epoch });
         self.reset_progress(from);
     }
 

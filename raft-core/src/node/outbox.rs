@@ -17,7 +17,7 @@ use crate::alarm::{Alarm, TimeNormalizer};
 use crate::event::Ignored;
 use crate::message::{Envelope, Message};
 use crate::output::drain_into;
-use crate::types::{GroupId, Incarnation, Instant, LogIndex, NodeId, Term};
+use crate::types::{GroupId, DiskEpoch, Instant, LogIndex, NodeId, Term};
 use crate::write::{HardState, LogMark, Receipt, Ticket, Write};
 
 /// The most messages that wait for the disk; beyond that the oldest are lost, as any message may
@@ -60,13 +60,13 @@ pub(super) struct Sender {
     pub(super) group: GroupId,
     pub(super) id: NodeId,
     pub(super) term: Term,
-    pub(super) incarnation: Incarnation,
+    pub(super) disk_epoch: DiskEpoch,
 }
 
 impl Sender {
     pub(super) fn envelope_to(self, to: NodeId, message: Message) -> Envelope {
-        let Self { group, id: from, term, incarnation } = self;
-        Envelope { group, from, to, term, incarnation, message }
+        let Self { group, id: from, term, disk_epoch } = self;
+        Envelope { group, from, to, term, disk_epoch, message }
     }
 }
 

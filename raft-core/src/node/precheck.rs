@@ -23,8 +23,8 @@ impl Node {
         if let Some(why) = objection {
             return self.report_ignored_input(Some(envelope.from), why);
         }
-        let Envelope { group: _, from, to: _, term, incarnation, message } = envelope;
-        self.track_peer_incarnation(from, origin, incarnation);
+        let Envelope { group: _, from, to: _, term, disk_epoch, message } = envelope;
+        self.track_peer_disk_epoch(from, origin, disk_epoch);
         if let Some(index) = origin.applied {
             self.track_peer_applied(from, index);
         }
@@ -71,7 +71,7 @@ impl Node {
 
     /// Returns why a message must be dropped, without even its term taking effect.
     fn precheck_message(&self, origin: Origin, envelope: &Envelope) -> Option<Ignored> {
-        let Envelope { group, from, to, term, incarnation, message } = envelope;
+        let Envelope { group, from, to, term, disk_epoch, message } = envelope;
         if *group != self.config.group || *to != self.config.id || *from == self.config.id {
             return Some(Ignored::Misdirected);
         }
@@ -81,8 +81,8 @@ impl Node {
         if let Some(why) = self.check_sender_identity(origin, envelope) {
             return Some(why);
         }
-        if *incarnation < self.incarnation_of(*from, origin) {
-            return Some(Ignored::StaleIncarnation);
+        if *disk_epoch < self.disk_epoch_of(*from, origin) {
+            return Some(Ignored::StaleDiskEpoch);
         }
         match message {
             // A node that hears from a leader does not help to depose it (thesis §4.2.3, §9.6),

@@ -155,7 +155,7 @@ impl CatchUp {
 mod tests {
     use bytes::Bytes;
     use raft_core::{
-        Config, Envelope, GroupId, Incarnation, Input, Instant, LogBase, LogIndex, Membership,
+        Config, Envelope, GroupId, DiskEpoch, Input, Instant, LogBase, LogIndex, Membership,
         NodeId, Output, Restored, Round, Snapshot, Term, Timestamp,
     };
 
@@ -176,7 +176,7 @@ mod tests {
         assert!(limits.admit(node, 0, &mut message));
         let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());
         let envelope =
-            Envelope { group: GroupId(0), from, to, term, incarnation: Incarnation(0), message };
+            Envelope { group: GroupId(0), from, to, term, disk_epoch: DiskEpoch(0), message };
         node.receive(Instant::default(), raft_core::Origin::default(), envelope);
         node.poll(&mut Output::default());
         node.last().index.0 - prev.index.0

@@ -163,7 +163,7 @@ mod tests {
 
     use bytes::Bytes;
     use raft_core::{
-        Entries, Entry, GroupId, Incarnation, LogIndex, LogPosition, Membership, NodeId, Payload,
+        Entries, Entry, GroupId, DiskEpoch, LogIndex, LogPosition, Membership, NodeId, Payload,
         Round, Term, Timestamp,
     };
     use raft_wal::WalConfig;
@@ -191,7 +191,7 @@ mod tests {
             from: id(1),
             to: id(2),
             term: Term(1),
-            incarnation: Incarnation(0),
+            disk_epoch: DiskEpoch(0),
             message,
         }
     }

@@ -63,7 +63,7 @@ impl Deferred {
 
 #[cfg(test)]
 mod tests {
-    use raft_core::{Entries, GroupId, Incarnation, LogPosition, NodeId, Round, Term};
+    use raft_core::{Entries, GroupId, DiskEpoch, LogPosition, NodeId, Round, Term};
 
     use super::*;
 
@@ -73,7 +73,7 @@ mod tests {
         let prev = LogPosition::new(term, LogIndex(index));
         let message =
             Message::AppendEntries { prev, entries, commit: LogIndex(0), round: Round(0) };
-        Envelope { group: GroupId(0), from, to, term, incarnation: Incarnation(0), message }
+        Envelope { group: GroupId(0), from, to, term, disk_epoch: DiskEpoch(0), message }
     }
 
     #[test]

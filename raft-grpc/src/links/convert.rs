@@ -17,7 +17,7 @@ use bytes::Bytes;
 pub(crate) use progress::{progress_from_wire, progress_to_wire};
 use raft_core::{
     AppendOutcome, Ballot, BallotKind, DirectoryId, Entry, Envelope, GroupId, GroupMembers,
-    Incarnation, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Payload, QuestionId,
+    DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Payload, QuestionId,
     Round, Snapshot, SnapshotId, Term, Timestamp,
 };
 
@@ -55,13 +55,13 @@ pub(crate) fn decode_node_id(id: u64, what: &'static str) -> Result<NodeId, Malf
 
 impl From<Envelope> for wire::Envelope {
     fn from(envelope: Envelope) -> Self {
-        let Envelope { group, from, to, term, incarnation, message } = envelope;
+        let Envelope { group, from, to, term, disk_epoch, message } = envelope;
         Self {
             group: group.0,
             from: from.get(),
             to: to.get(),
             term: term.0,
-            incarnation: incarnation.0,
+            incarnation: disk_epoch.0,
             message: Some(message.into()),
         }
     }
@@ -71,13 +71,13 @@ impl TryFrom<wire::Envelope> for Envelope {
     type Error = Malformed;
 
     fn try_from(envelope: wire::Envelope) -> Result<Self, Malformed> {
-        let wire::Envelope { group, from, to, term, incarnation, message } = envelope;
+        let wire::Envelope { group, from, to, term, incarnation: disk_epoch, message } = envelope;
         Ok(Self {
             group: GroupId(group),
             from: decode_node_id(from, "Envelope.from")?,
             to: decode_node_id(to, "Envelope.to")?,
             term: Term(term),
-            incarnation: Incarnation(incarnation),
+            disk_epoch: DiskEpoch(disk_epoch),
             message: message.ok_or(Malformed::Missing("Envelope.message"))?.try_into()?,
         })
     }

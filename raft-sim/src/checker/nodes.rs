@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use raft_core::{
-    DirectoryId, Incarnation, LogIndex, LogPosition, Membership, Node, NodeId, RoleKind, Status,
+    DirectoryId, DiskEpoch, LogIndex, LogPosition, Membership, Node, NodeId, RoleKind, Status,
     Term,
 };
 
@@ -28,8 +28,8 @@ pub(super) struct ObservedState {
     log: Vec<LogPosition>,
     /// As a leader: how many of the entries committed in earlier terms were found in its log.
     complete: usize,
-    /// As a leader: the match index of each peer, and the incarnation in which it last fell.
-    matches: Vec<(NodeId, LogIndex, Incarnation)>,
+    /// As a leader: the match index of each peer, and the disk epoch in which it last fell.
+    matches: Vec<(NodeId, LogIndex, DiskEpoch)>,
     membership_index: LogIndex,
     membership: Membership,
     /// As a leader: whether a configuration without its vote is committed.
@@ -303,7 +303,7 @@ impl Checker {
             assert!(peer.match_index < peer.next_index, "match below next: {id} of {}", peer.id);
             assert!(peer.next_index <= status.last.index.next(), "next beyond the log: {id}");
             let disk = live_member_disk(members, &status.membership, peer.id);
-            let incarnation = disk.map_or(Incarnation(0), |it| it.incarnation);
+            let disk_epoch = disk.map_or(DiskEpoch(0), |it| it.disk_epoch);
             match matches.iter_mut().find(|(known, ..)| *known == peer.id) {
                 Some(known) => {
                     // A node with another directory has taken the number of this member.
@@ -311,15 +311,15 @@ impl Checker {
                     // The leader learns of another disk later than this checker: its match index
                     // may fall once for each.
                     if peer.match_index < known.1 && !is_replaced {
-                        let reborn = incarnation > known.2;
+                        let reborn = disk_epoch > known.2;
                         assert!(reborn, "the match index of {} fell at {id}", peer.id);
-                        known.2 = incarnation;
+                        known.2 = disk_epoch;
                     }
                     known.1 = peer.match_index;
                 }
                 // The peer's acknowledgement from an earlier disk may still be on its way.
                 None if status.membership.contains(peer.id) => {
-                    matches.push((peer.id, peer.match_index, Incarnation(0)));
+                    matches.push((peer.id, peer.match_index, DiskEpoch(0)));
                 }
                 None => {}
             }

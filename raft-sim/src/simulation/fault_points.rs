@@ -32,8 +32,8 @@ impl<W: Workload> Simulation<W> {
             moments.extend(self.fault_point_of(id, event));
             match event {
                 Event::SnapshotFetched { .. } => self.schedule_membership_change(),
-                Event::PeerReborn { peer, incarnation } => {
-                    self.send_ack_from_old_disk(id, *peer, *incarnation);
+                Event::PeerReborn { peer, disk_epoch } => {
+                    self.send_ack_from_old_disk(id, *peer, *disk_epoch);
                 }
                 _ => {}
             }

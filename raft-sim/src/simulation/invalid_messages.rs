@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{
-    AppendOutcome, Ballot, BallotKind, Entry, Envelope, Event, GroupId, Incarnation, Input,
+    AppendOutcome, Ballot, BallotKind, Entry, Envelope, Event, GroupId, DiskEpoch, Input,
     Instant, LogIndex, LogPosition, Message, Node, NodeId, Origin, Output, Payload, QuestionId,
     Round, Status, Term, Timestamp,
 };
@@ -231,7 +231,7 @@ impl<W: Workload> Simulation<W> {
 
     /// Sends acknowledgements from the old disk of a peer, after the receiver has learnt that the
     /// disk was replaced.
-    pub(super) fn send_ack_from_old_disk(&mut self, to: NodeId, peer: NodeId, now: Incarnation) {
+    pub(super) fn send_ack_from_old_disk(&mut self, to: NodeId, peer: NodeId, now: DiskEpoch) {
         let seed = self.random.u64(..);
         let Some(before) = now.0.checked_sub(1) else { return };
         if !self.chaos || !self.may_inject_fault_with_seed(seed) {
@@ -242,9 +242,9 @@ impl<W: Workload> Simulation<W> {
         let outcome = AppendOutcome::Accepted { durable: index, received: index };
         let message = Message::AppendEntriesReply { round, outcome };
         let mut envelope = forge_envelope(peer, to, status.term, message);
-        envelope.incarnation = Incarnation(before);
-        self.count_fault(Kind::StaleIncarnation);
-        self.check_no_effect(Kind::StaleIncarnation, &envelope);
+        envelope.disk_epoch = DiskEpoch(before);
+        self.count_fault(Kind::StaleDiskEpoch);
+        self.check_no_effect(Kind::StaleDiskEpoch, &envelope);
         self.cluster.receive(to, envelope);
     }
 
@@ -305,7 +305,7 @@ impl<W: Workload> Simulation<W> {
             let message = Message::SnapshotRequest { snapshot, offset };
             let mut envelope = forge_envelope(from, to, status.term, message);
             if let Some(member) = self.cluster.members.get(&from) {
-                envelope.incarnation = member.disk.durable().incarnation;
+                envelope.disk_epoch = member.disk.durable().disk_epoch;
                 envelope.term = member.disk.durable().hard_state.term;
             }
             let wait = self.random_delay(self.options.delay_max);
@@ -315,7 +315,7 @@ impl<W: Workload> Simulation<W> {
 }
 
 fn forge_envelope(from: NodeId, to: NodeId, term: Term, message: Message) -> Envelope {
-    Envelope { group: GroupId(0), from, to, term, incarnation: Incarnation(0), message }
+    Envelope { group: GroupId(0), from, to, term, disk_epoch: DiskEpoch(0), message }
 }
 
 fn forge_entry(term: Term, index: LogIndex) -> Entry {

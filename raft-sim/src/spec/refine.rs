@@ -186,7 +186,7 @@ impl Spec {
                 ..
             } => {
                 // Acknowledgements from an earlier disk do not count any more.
-                let said = (directory, envelope.incarnation, durable);
+                let said = (directory, envelope.disk_epoch, durable);
                 let known = server.match_index.entry(envelope.from).or_insert(said);
                 *known = if known.0 == directory { (*known).max(said) } else { said };
             }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
-    Ballot, DirectoryId, Entry, HardState, Incarnation, LogIndex, LogPosition, Membership, NodeId,
+    Ballot, DirectoryId, Entry, HardState, DiskEpoch, LogIndex, LogPosition, Membership, NodeId,
     Payload, RoleKind, Term,
 };
 
@@ -26,7 +26,7 @@ pub(super) struct Server {
     pub(super) votes_granted: BTreeSet<NodeId>,
     pub(super) pre_votes_granted: BTreeSet<NodeId>,
     /// As a leader: how much of its log each other server has acknowledged, and on which disk.
-    pub(super) match_index: BTreeMap<NodeId, (Option<DirectoryId>, Incarnation, LogIndex)>,
+    pub(super) match_index: BTreeMap<NodeId, (Option<DirectoryId>, DiskEpoch, LogIndex)>,
     /// Whether it campaigns with the consent of the leader.
     pub(super) consent: bool,
     /// Whether it has stepped down at a timeout, and has had no other role or term since.
@@ -40,7 +40,7 @@ pub(super) struct Server {
     pub(super) restored_snapshot: LogIndex,
     /// The last index that it knows to be on its disk.
     pub(super) durable: LogIndex,
-    pub(super) incarnation: Incarnation,
+    pub(super) disk_epoch: DiskEpoch,
     /// The last position that its disk has lost.
     pub(super) lost: LogPosition,
     /// The ends of its log that it may have announced in requests for votes, in its current term.

@@ -1,7 +1,7 @@
 //! A simple model of the durable data: what a storage would remember after a crash.
 
 use raft_core::{
-    Entry, HardState, Incarnation, LogBase, LogIndex, LogPosition, Membership, Restored, Snapshot,
+    Entry, HardState, DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Restored, Snapshot,
     Write,
 };
 
@@ -10,8 +10,8 @@ use raft_core::{
 pub struct Durable {
     /// The durable term and vote.
     pub hard_state: HardState,
-    /// The incarnation of the disk.
-    pub incarnation: Incarnation,
+    /// The disk epoch of the disk.
+    pub disk_epoch: DiskEpoch,
     /// The base of the log: the position and the members before its first entry.
     pub base: LogBase,
     /// The entries after the base.
@@ -30,10 +30,10 @@ impl Durable {
 
     /// The data of a node that was started with `restored`.
     pub fn of(restored: &Restored) -> Self {
-        let Restored { hard_state, incarnation, base, entries, snapshot, lost } = restored;
+        let Restored { hard_state, disk_epoch, base, entries, snapshot, lost } = restored;
         Self {
             hard_state: *hard_state,
-            incarnation: *incarnation,
+            disk_epoch: *disk_epoch,
             base: base.clone(),
             entries: entries.clone(),
             lost: *lost,
@@ -45,7 +45,7 @@ impl Durable {
     pub fn restored(&self) -> Restored {
         Restored {
             hard_state: self.hard_state,
-            incarnation: self.incarnation,
+            disk_epoch: self.disk_epoch,
             base: self.base.clone(),
             entries: self.entries.clone(),
             snapshot: self.snapshots.last().cloned(),

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use raft_core::{
-    ChunkOrder, Entry, HardState, Incarnation, Incoming, LogBase, LogIndex, Membership, Receipt,
+    ChunkOrder, Entry, HardState, DiskEpoch, Incoming, LogBase, LogIndex, Membership, Receipt,
     Restored, Snapshot, SnapshotId, Write,
 };
 use raft_wal::{OpenError, WalError};
@@ -84,7 +84,7 @@ impl Disk {
     pub fn damage(&mut self, kept: usize) {
         let disk = &mut self.durable;
         disk.lost = disk.lost.max(disk.last());
-        disk.incarnation = Incarnation(disk.incarnation.0 + 1);
+        disk.disk_epoch = DiskEpoch(disk.disk_epoch.0 + 1);
         // Entries that a snapshot covers are not at risk.
         let in_snapshot = disk.snapshots.last().map_or(LogIndex(0), Snapshot::index);
         let base = disk.base.position.index.0;

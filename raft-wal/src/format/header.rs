@@ -3,7 +3,7 @@
 //! There are two copies, because the vote depends on it: the salt in the header is needed to read
 //! the rest of the segment.
 
-use raft_core::{HardState, Incarnation, LogBase, LogIndex, LogPosition, NodeId, Term, Timestamp};
+use raft_core::{HardState, DiskEpoch, LogBase, LogIndex, LogPosition, NodeId, Term, Timestamp};
 
 use super::record::{decode_membership, encode_membership, membership_encoded_len};
 use super::{
@@ -30,7 +30,7 @@ const AT_BASE_TIMESTAMP: usize = 112;
 const AT_PREVIOUS_CHAIN: usize = 120;
 const AT_FILE_BLOCKS: usize = 124;
 const AT_MEMBERSHIP_INDEX: usize = 128;
-const AT_LIFE: usize = 136;
+const AT_DISK_EPOCH: usize = 136;
 const AT_LOST_INDEX: usize = 144;
 const AT_LOST_TERM: usize = 152;
 /// The header is plain up to this offset, and scrambled after it.
@@ -72,7 +72,7 @@ pub(crate) struct SegmentHeader {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LossRecord {
     /// The disk epoch: each repair that loses entries raises it.
-    pub(crate) incarnation: Incarnation,
+    pub(crate) disk_epoch: DiskEpoch,
     /// The last entry that a repair lost and that may have been acknowledged.
     pub(crate) lost: LogPosition,
 }
@@ -144,7 +144,7 @@ impl SegmentHeader {
         put_u64(&mut out, AT_BASE_TERM, position.term.0);
         put_u64(&mut out, AT_BASE_TIMESTAMP, timestamp.0);
         put_u64(&mut out, AT_MEMBERSHIP_INDEX, membership_index.0);
-        put_u64(&mut out, AT_LIFE, self.repairs.incarnation.0);
+        put_u64(&mut out, AT_DISK_EPOCH, self.repairs.disk_epoch.0);
         put_u64(&mut out, AT_LOST_INDEX, self.repairs.lost.index.0);
         put_u64(&mut out, AT_LOST_TERM, self.repairs.lost.term.0);
         out[FIXED_BYTES..FIXED_BYTES + members.len()].copy_from_slice(&members);
@@ -229,7 +229,7 @@ impl SegmentHeader {
                 membership_index: LogIndex(u64_at(area, AT_MEMBERSHIP_INDEX)),
             },
             repairs: LossRecord {
-                incarnation: Incarnation(u64_at(area, AT_LIFE)),
+                disk_epoch: DiskEpoch(u64_at(area, AT_DISK_EPOCH)),
                 lost: read_log_position(area, AT_LOST_TERM, AT_LOST_INDEX),
             },
         };
@@ -278,7 +278,7 @@ mod tests {
                 membership_index: LogIndex(44),
             },
             repairs: LossRecord {
-                incarnation: Incarnation(2),
+                disk_epoch: DiskEpoch(2),
                 lost: LogPosition::new(Term(2), LogIndex(60)),
             },
         }

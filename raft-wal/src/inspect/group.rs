@@ -51,7 +51,7 @@ impl Inspector {
         inspection.start = Start::Open(Box::new(Opening {
             report,
             hard_state: restored.hard_state,
-            incarnation: restored.incarnation,
+            disk_epoch: restored.disk_epoch,
             lost: restored.lost,
             base,
             last: restored.entries.last().map_or(base, Entry::position),

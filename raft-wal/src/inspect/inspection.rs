@@ -1,6 +1,6 @@
 //! The results of an inspection.
 
-use raft_core::{Entry, HardState, Incarnation, LogPosition, Membership, Snapshot};
+use raft_core::{Entry, HardState, DiskEpoch, LogPosition, Membership, Snapshot};
 
 use super::{SegmentSummary, placeholder_membership};
 use crate::error::OpenError;
@@ -128,7 +128,7 @@ pub struct Opening {
     /// The vote.
     pub hard_state: HardState,
     /// Disk epoch that the node would report.
-    pub incarnation: Incarnation,
+    pub disk_epoch: DiskEpoch,
     /// The last entry that may have been acknowledged and was lost, now or in an earlier repair;
     /// `0@0` if none was.
     pub lost: LogPosition,
@@ -209,7 +209,7 @@ impl Opening {
         Self {
             report,
             hard_state: restored.hard_state,
-            incarnation: restored.incarnation,
+            disk_epoch: restored.disk_epoch,
             lost: restored.lost,
             base,
             last: restored.entries.last().map_or(base, Entry::position),

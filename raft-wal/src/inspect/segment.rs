@@ -3,7 +3,7 @@
 use std::fmt;
 use std::vec;
 
-use raft_core::{GroupId, HardState, Incarnation, LogIndex, LogPosition};
+use raft_core::{GroupId, HardState, DiskEpoch, LogIndex, LogPosition};
 
 use super::{ReadOnlyDisk, Record};
 use crate::disk::NamedFile;
@@ -31,7 +31,7 @@ pub struct SegmentSummary {
     /// The vote at its start.
     pub hard_state: HardState,
     /// Disk epoch of the node.
-    pub incarnation: Incarnation,
+    pub disk_epoch: DiskEpoch,
     /// The last entry that an earlier repair lost; `0@0` if none did.
     pub lost: LogPosition,
     /// The segment before it; `None` for the first.
@@ -81,7 +81,7 @@ impl SegmentSummary {
             header_copies: copies,
             base: header.map(|header| header.base.position).unwrap_or_default(),
             hard_state,
-            incarnation: header.map(|header| header.repairs.incarnation).unwrap_or_default(),
+            disk_epoch: header.map(|header| header.repairs.disk_epoch).unwrap_or_default(),
             lost: header.map(|header| header.repairs.lost).unwrap_or_default(),
             previous: header.and_then(|header| header.previous).map(|link| link.id),
             sealed_for: scan.sealed_for,

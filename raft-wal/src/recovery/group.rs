@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use raft_core::{
-    Entry, HardState, Incarnation, LogBase, LogIndex, LogPosition, Restored, Snapshot,
+    Entry, HardState, DiskEpoch, LogBase, LogIndex, LogPosition, Restored, Snapshot,
 };
 
 use crate::config::WalConfig;
@@ -96,7 +96,7 @@ impl StoredLog {
             if is_sole_voter && !config.accept_data_loss {
                 return Err(OpenError::sole_voter_data_loss(file, *offset, what));
             }
-            repairs.incarnation = Incarnation(repairs.incarnation.0.saturating_add(1));
+            repairs.disk_epoch = DiskEpoch(repairs.disk_epoch.0.saturating_add(1));
             // An only voter has no promises to other nodes, not even of earlier losses.
             repairs.lost = if is_sole_voter { LogPosition::ZERO } else { repairs.lost.max(last) };
         }
@@ -109,8 +109,8 @@ impl StoredLog {
             joined,
             ..RecoveryReport::default()
         };
-        let LossRecord { incarnation, lost } = repairs;
-        let restored = Restored { hard_state, incarnation, base, entries, snapshot, lost };
+        let LossRecord { disk_epoch, lost } = repairs;
+        let restored = Restored { hard_state, disk_epoch, base, entries, snapshot, lost };
         Ok(GroupPlan { restored, snapshots, report })
     }
 
@@ -200,8 +200,8 @@ impl StoredLog {
         let LogHead { hard_state, repairs, last, .. } = self.head;
         let lost = if self.has_gap() { repairs.lost.max(last) } else { repairs.lost };
         self.entries.truncate(self.run_after(self.head.base.position).unwrap_or_default().end);
-        let (incarnation, base, entries) = (repairs.incarnation, self.head.base, self.entries);
-        Restored { hard_state, incarnation, base, entries, snapshot: None, lost }
+        let (disk_epoch, base, entries) = (repairs.disk_epoch, self.head.base, self.entries);
+        Restored { hard_state, disk_epoch, base, entries, snapshot: None, lost }
     }
 
     fn describe_damage(&self, config: &WalConfig) -> Damage {

@@ -9,7 +9,7 @@
 use std::ops::Range;
 
 use raft_core::{
-    GroupId, HardState, Incarnation, LogBase, LogIndex, LogPosition, Membership, Restored, Snapshot,
+    GroupId, HardState, DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Restored, Snapshot,
 };
 
 use crate::config::WalConfig;
@@ -88,11 +88,11 @@ pub(crate) fn plan_new_log(
         previous: None,
         hard_state: HardState::default(),
         base,
-        repairs: LossRecord { incarnation: config.first_incarnation, ..LossRecord::default() },
+        repairs: LossRecord { disk_epoch: config.first_disk_epoch, ..LossRecord::default() },
     };
     Ok(Plan {
         restored: Restored {
-            incarnation: config.first_incarnation,
+            disk_epoch: config.first_disk_epoch,
             ..Restored::empty(config.membership.clone())
         },
         log: RecoveredLog::from_header(header),
@@ -239,7 +239,7 @@ impl DirectoryScan<'_> {
         log.state.set_group(group);
         let restored = Restored {
             hard_state,
-            incarnation: repairs.incarnation,
+            disk_epoch: repairs.disk_epoch,
             lost: repairs.lost,
             base: snapshot.base.clone(),
             entries: Vec::new(),
@@ -332,7 +332,7 @@ impl DirectoryScan<'_> {
                     damage.what,
                 ));
             }
-            repairs.incarnation = Incarnation(before.incarnation.0.saturating_add(1));
+            repairs.disk_epoch = DiskEpoch(before.disk_epoch.0.saturating_add(1));
             // An only voter has no promises to other nodes, not even of earlier losses.
             repairs.lost = if sole { LogPosition::ZERO } else { before.lost.max(end.last) };
         }
@@ -464,7 +464,7 @@ impl DirectoryScan<'_> {
         Ok(Plan {
             restored: Restored {
                 hard_state,
-                incarnation: repairs.incarnation,
+                disk_epoch: repairs.disk_epoch,
                 lost: repairs.lost,
                 base,
                 entries,

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use raft_core::{
-    DirectoryId, GroupId, HardState, Incarnation, LogIndex, LogPosition, NodeId, Restored, Term,
+    DirectoryId, GroupId, HardState, DiskEpoch, LogIndex, LogPosition, NodeId, Restored, Term,
 };
 
 use super::group::{GroupNames, owner_of, without_prefix};
@@ -30,7 +30,7 @@ const HISTORIES_MAX: usize = 12;
 const FIELDS_BEFORE_HISTORIES: usize = 10;
 
 /// What a node must remember of a deleted log, to take part in its group again: a new log has to
-/// begin with this vote and a later incarnation, and with [`last_in`](Self::last_in) its
+/// begin with this vote and a later disk epoch, and with [`last_in`](Self::last_in) its
 /// history as [lost](Restored::lost).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -43,7 +43,7 @@ pub struct Tombstone {
     /// ignores terms, which mean nothing between a cluster and its restored backup.
     pub index_max: LogIndex,
     /// The disk epoch of the log.
-    pub incarnation: Incarnation,
+    pub disk_epoch: DiskEpoch,
     /// Whether the log or the tombstone was too damaged to tell. The other fields mean nothing
     /// then, and this directory must not take part in the group until the group has removed it.
     pub is_unknown: bool,
@@ -59,7 +59,7 @@ impl Tombstone {
         hard_state: HardState { term: Term(0), voted_for: None },
         last: LogPosition::ZERO,
         index_max: LogIndex(0),
-        incarnation: Incarnation(0),
+        disk_epoch: DiskEpoch(0),
         is_unknown: true,
         histories: [None; HISTORIES_MAX],
         last_in_any: LogPosition::ZERO,
@@ -93,9 +93,9 @@ impl Tombstone {
     }
 
     /// A tombstone from what the other members know.
-    pub(crate) fn from_bounds(term: Term, last: LogPosition, incarnation: Incarnation) -> Self {
+    pub(crate) fn from_bounds(term: Term, last: LogPosition, disk_epoch: DiskEpoch) -> Self {
         let (hard_state, index_max) = (HardState { term, voted_for: None }, last.index.next());
-        Self { hard_state, last, last_in_any: last, index_max, incarnation, ..Self::default() }
+        Self { hard_state, last, last_in_any: last, index_max, disk_epoch, ..Self::default() }
     }
 
     /// Adds the promises of the log in these files, if there is one.
@@ -138,18 +138,18 @@ impl Tombstone {
             hard_state: later_of(self.hard_state, log.hard_state),
             last: earlier.max(last).max(log.lost),
             index_max: self.index_max.max(index_max).max(log.lost.index),
-            incarnation: self.incarnation.max(log.incarnation),
+            disk_epoch: self.disk_epoch.max(log.disk_epoch),
             last_in_any: self.last_in_any.max(unnamed),
             ..self
         }
     }
 
     pub(crate) fn encode(&self) -> [u8; SECTOR_BYTES] {
-        let Self { hard_state, last, index_max, incarnation, is_unknown, histories, last_in_any } =
+        let Self { hard_state, last, index_max, disk_epoch, is_unknown, histories, last_in_any } =
             *self;
         let (term, vote) = (hard_state.term.0, hard_state.voted_for.map_or(0, NodeId::get));
         let fields =
-            [term, vote, last.term.0, last.index.0, incarnation.0, is_unknown.into(), index_max.0];
+            [term, vote, last.term.0, last.index.0, disk_epoch.0, is_unknown.into(), index_max.0];
         let histories = histories.into_iter().flatten().flat_map(|(cluster, last)| {
             [cluster.get() as u64, (cluster.get() >> 64) as u64, last.term.0, last.index.0]
         });
@@ -177,7 +177,7 @@ impl Tombstone {
         is_whole.then(|| Self {
             hard_state: HardState { term: Term(field(0)), voted_for: NodeId::new(field(1)) },
             last: position(2),
-            incarnation: Incarnation(field(4)),
+            disk_epoch: DiskEpoch(field(4)),
             is_unknown: field(5) != 0,
             index_max: LogIndex(field(6)),
             // Release 0.1.2 told no histories apart.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task;
 
-use raft_core::{Entry, GroupId, HardState, Incarnation, LogPosition, Restored, Term};
+use raft_core::{Entry, GroupId, HardState, DiskEpoch, LogPosition, Restored, Term};
 use raft_env::sync::{lock, read, write};
 
 use super::SharedLog;
@@ -80,7 +80,7 @@ impl GroupLog {
     }
 
     /// Opens the log of the group as [`Wal::open`] does, or creates it. Of `config`, only `membership`,
-    /// `accept_data_loss` and `first_incarnation` are the group's own.
+    /// `accept_data_loss` and `first_disk_epoch` are the group's own.
     ///
     /// # Errors
     /// See [`OpenError`]. The other groups go on.
@@ -146,7 +146,7 @@ impl GroupLog {
 
     fn create(&self, config: &WalConfig, id: u128) -> Result<Ready, OpenError> {
         let restored = Restored {
-            incarnation: config.first_incarnation,
+            disk_epoch: config.first_disk_epoch,
             ..Restored::empty(config.membership.clone())
         };
         let joined = !config.membership.contains(config.node);
@@ -238,7 +238,7 @@ impl GroupLog {
         config: &WalConfig,
         Ready { id, restored, report, .. }: &Ready,
     ) -> Result<(), OpenError> {
-        let Restored { hard_state, incarnation, lost, base, entries, .. } = restored.clone();
+        let Restored { hard_state, disk_epoch, lost, base, entries, .. } = restored.clone();
         let members = restored
             .configurations()
             .pop()
@@ -249,7 +249,7 @@ impl GroupLog {
             // A log that knows of lost entries may have lost the other voters with them.
             is_sole_voter: is_sole_voter(&members, config.node) && lost == LogPosition::ZERO,
             hard_state,
-            repairs: LossRecord { incarnation, lost },
+            repairs: LossRecord { disk_epoch, lost },
             last: entries.last().map_or(base.position, Entry::position),
             base,
         };
@@ -299,7 +299,7 @@ impl GroupLog {
     }
 
     /// Replaces the tombstone of a deleted log, if it [is unknown](Tombstone::is_unknown). `term` and `last`
-    /// must bound all that the node has promised in this group, and `incarnation` that of the deleted log.
+    /// must bound all that the node has promised in this group, and `disk_epoch` that of the deleted log.
     ///
     /// # Errors
     /// If the disk fails.
@@ -307,11 +307,11 @@ impl GroupLog {
     pub fn repair_tombstone(
         &self,
         (term, last): (Term, LogPosition),
-        incarnation: Incarnation,
+        disk_epoch: DiskEpoch,
     ) -> Result<(), OpenError> {
         if self.files() == GroupFiles::Deleted && self.tombstone()?.is_some_and(|it| it.is_unknown)
         {
-            self.replace(None, Some(Tombstone::from_bounds(term, last, incarnation)))?;
+            self.replace(None, Some(Tombstone::from_bounds(term, last, disk_epoch)))?;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::{
-    Entry, GroupId, Incarnation, LogBase, LogIndex, LogPosition, Membership, NodeId, Payload, Term,
+    Entry, GroupId, DiskEpoch, LogBase, LogIndex, LogPosition, Membership, NodeId, Payload, Term,
     Timestamp, Write,
 };
 
@@ -280,7 +280,7 @@ impl Group {
         if let Some(LogHead { id, joined, is_sole_voter, repairs, base, .. }) = &self.head {
             let flags = u64::from(*joined) | u64::from(*is_sole_voter) << 1;
             let lost = repairs.lost;
-            words.extend([*id as u64, (id >> 64) as u64, flags, repairs.incarnation.0]);
+            words.extend([*id as u64, (id >> 64) as u64, flags, repairs.disk_epoch.0]);
             words.extend([lost.index.0, lost.term.0, base.position.index.0, base.position.term.0]);
             words.extend([base.timestamp.0, base.membership_index.0, self.fences.len() as u64]);
             words.extend(
@@ -326,7 +326,7 @@ impl Group {
             low,
             high,
             flags,
-            incarnation,
+            disk_epoch,
             lost,
             lost_term,
             base,
@@ -349,7 +349,7 @@ impl Group {
             is_sole_voter: flags & 2 != 0,
             hard_state: raft_core::HardState::default(),
             repairs: LossRecord {
-                incarnation: Incarnation(incarnation),
+                disk_epoch: DiskEpoch(disk_epoch),
                 lost: position(lost, lost_term),
             },
             base: LogBase {

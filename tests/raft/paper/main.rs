@@ -25,7 +25,7 @@
 //! | not in the texts | state machines that lag behind the log | `own_apply_lag` |
 //! | not in the texts | idle groups without heartbeats | `own_quiescence` |
 //! | not in the texts | what counts as latency, and which waits it lengthens | `own_backoff` |
-//! | not in the texts | which disk of a peer is current | `own_incarnations` |
+//! | not in the texts | which disk of a peer is current | `own_disk_epochs` |
 //! | not in the texts | new clusters, their ids, and nodes that join | `own_bootstrap` |
 //! | not in the texts | backpressure, at the very limit | `own_limits` |
 //! | not in the texts | late and malformed messages and receipts | `own_stray_input` |
@@ -50,7 +50,7 @@ mod own_compaction;
 mod own_contacts;
 mod own_downloads;
 mod own_identity;
-mod own_incarnations;
+mod own_disk_epochs;
 mod own_limits;
 mod own_newcomers;
 mod own_outcomes;

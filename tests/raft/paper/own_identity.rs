@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_core::{
     AppendOutcome, Ballot, BallotKind, Config, Consistency, DirectoryId, Entries, Entry, Envelope,
-    GroupId, Incarnation, Input, Instant, LogIndex, LogPosition, Membership, Message, Node, NodeId,
+    GroupId, DiskEpoch, Input, Instant, LogIndex, LogPosition, Membership, Message, Node, NodeId,
     Origin, Output, Payload, QuestionId, Restored, RoleKind, Round, Term, Timestamp,
 };
 
@@ -58,11 +58,11 @@ impl TestNode {
 
     /// Delivers a message with the number 3 in this term.
     fn receive_in_term(&mut self, term: Term, origin: Origin, message: Message) -> Vec<Message> {
-        let (group, from, to, incarnation) = (GroupId(0), id(3), id(1), Incarnation(0));
+        let (group, from, to, disk_epoch) = (GroupId(0), id(3), id(1), DiskEpoch(0));
         self.node.receive(
             self.now,
             origin,
-            Envelope { group, from, to, term, incarnation, message },
+            Envelope { group, from, to, term, disk_epoch, message },
         );
         self.drain_messages()
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raft_core::{
-    Config, Envelope, GroupId, HardState, Incarnation, Incoming, Input, Instant, Message, Node,
+    Config, Envelope, GroupId, HardState, DiskEpoch, Incoming, Input, Instant, Message, Node,
     Origin, Output, Restored, Snapshot, Term,
 };
 
@@ -112,8 +112,8 @@ impl Transfer {
 
     fn offer(&mut self) {
         let message = Message::InstallSnapshot { snapshot: self.snapshot.clone() };
-        let (group, term, incarnation) = (GroupId(0), Term(1), Incarnation(0));
-        let envelope = Envelope { group, from: n(1), to: n(2), term, incarnation, message };
+        let (group, term, disk_epoch) = (GroupId(0), Term(1), DiskEpoch(0));
+        let envelope = Envelope { group, from: n(1), to: n(2), term, disk_epoch, message };
         self.step(RECEIVER, Job::Message(Origin::default(), envelope));
     }
 

@@ -2,7 +2,7 @@
 //! life, and repeated reports. The documentation of `raft_core` states each rule.
 
 use raft_core::{
-    BallotKind, Config, Consistency, Envelope, Event, Fate, GroupId, Ignored, Incarnation, Input,
+    BallotKind, Config, Consistency, Envelope, Event, Fate, GroupId, Ignored, DiskEpoch, Input,
     Instant, LogIndex, LogPosition, Message, QuestionId, ReadRefused, Restored, RoleKind, Term,
     Write,
 };
@@ -22,15 +22,15 @@ fn follower(log: &[u64]) -> TestNode {
     stand
 }
 
-/// Delivers an acknowledgement of node `from`, sent from its disk with this incarnation.
-fn ack_with_incarnation(stand: &mut TestNode, from: u64, incarnation: u64) {
+/// Delivers an acknowledgement of node `from`, sent from its disk with this disk epoch.
+fn ack_with_disk_epoch(stand: &mut TestNode, from: u64, disk_epoch: u64) {
     let (term, round) = (Term(stand.term()), stand.round);
     stand.deliver(Envelope {
         group: GroupId(0),
         from: n(from),
         to: n(1),
         term,
-        incarnation: Incarnation(incarnation),
+        disk_epoch: DiskEpoch(disk_epoch),
         message: append_accepted(0, 0, round),
     });
 }
@@ -57,13 +57,13 @@ fn leader_resends_acked_entries_lost_by_peer() {
 /// The leader remembers nothing about nodes that are not members, so invented numbers take no
 /// memory.
 #[test]
-fn non_member_incarnations_are_not_tracked() {
+fn non_member_disk_epochs_are_not_tracked() {
     let mut stand = TestNode::leader(&[1, 2, 3]);
-    for incarnation in [5, 4, 6] {
-        ack_with_incarnation(&mut stand, 9, incarnation);
+    for disk_epoch in [5, 4, 6] {
+        ack_with_disk_epoch(&mut stand, 9, disk_epoch);
         let events = std::mem::take(&mut stand.events);
         let told = |event: &Event| match event {
-            Event::Ignored { why, .. } => *why == Ignored::StaleIncarnation,
+            Event::Ignored { why, .. } => *why == Ignored::StaleDiskEpoch,
             event => matches!(event, Event::PeerReborn { .. }),
         };
         assert!(!events.iter().any(told), "{events:?}");
@@ -151,7 +151,7 @@ fn messages_and_writes_are_scoped_to_raft_group() {
     let granted = |stand: &TestNode| {
         let message = Message::RequestVoteReply { ballot: stand.ballot(), granted: true };
         let (from, to, term) = (n(2), n(1), Term(stand.term()));
-        Envelope { group, from, to, term, incarnation: Incarnation(0), message }
+        Envelope { group, from, to, term, disk_epoch: DiskEpoch(0), message }
     };
     stand.deliver(granted(&stand));
     assert_eq!(stand.writes.front().map(Write::group), Some(group));
@@ -232,11 +232,11 @@ fn peer_at_leader_log_base_needs_no_snapshot() {
         stand.receive_ack(2, 2);
         stand.take_snapshot(2, b"state");
         stand.propose(&["b"]).expect("it leads");
-        ack_with_incarnation(&mut stand, 3, 1);
+        ack_with_disk_epoch(&mut stand, 3, 1);
         stand.clear_output();
         let round = stand.round;
         stand.deliver(Envelope {
-            incarnation: Incarnation(1),
+            disk_epoch: DiskEpoch(1),
             group: GroupId(0),
             from: n(3),
             to: n(1),

@@ -191,9 +191,9 @@ fn follower_with_full_disk_backs_off_snapshot_requests() {
     let base = LogBase { position, membership_index: LogIndex(1), ..LogBase::initial(members) };
     let snapshot = Snapshot { base, length: 1 << 30, digest: 1 };
     let (id, group, term) = (snapshot.id(), GroupId(0), Term(1));
-    let incarnation = Incarnation(0);
+    let disk_epoch = DiskEpoch(0);
     let say = |message| {
-        let envelope = Envelope { group, from: leader, to: follower, term, incarnation, message };
+        let envelope = Envelope { group, from: leader, to: follower, term, disk_epoch, message };
         Job::Message(Origin::default(), envelope)
     };
     let mut pieces = 0;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_core::{
     Ballot, BallotKind, ChangeOutcome, ChangeRefusal, ChunkOrder, Config, Entry, Envelope, Event,
-    GroupId, HardState, Ignored, Incarnation, Incoming, Input, Instant, LogBase, LogIndex,
+    GroupId, HardState, Ignored, DiskEpoch, Incoming, Input, Instant, LogBase, LogIndex,
     LogPosition, Membership, Message, Node, NodeId, Origin, Output, ProposalOutcome,
     ProposeRefusal, Proposed, ReadOutcome, Restored, RoleKind, Round, Snapshot, SnapshotId,
     Timestamp, Write,
@@ -159,7 +159,7 @@ impl TestNode {
             from: n(from),
             to: self.config.id,
             term: raft_core::Term(term),
-            incarnation: Incarnation(0),
+            disk_epoch: DiskEpoch(0),
             message,
         }
     }

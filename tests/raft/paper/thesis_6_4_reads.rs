@@ -2,7 +2,7 @@
 
 use raft_core::Consistency::{AtLeast, Lease, Linearizable};
 use raft_core::{
-    Config, Consistency, Envelope, Event, GroupId, Ignored, Incarnation, Input, LogIndex, Message,
+    Config, Consistency, Envelope, Event, GroupId, Ignored, DiskEpoch, Input, LogIndex, Message,
     QuestionId, ReadId, ReadOutcome, ReadRefused, Restored, RoleKind, Round,
 };
 
@@ -501,7 +501,7 @@ fn misaddressed_acks_do_not_confirm_read_round() {
         from: n(2),
         to: n(1),
         term: raft_core::Term(1),
-        incarnation: Incarnation(0),
+        disk_epoch: DiskEpoch(0),
         message: append_accepted(1, 1, stand.round),
     };
     stand.deliver(Envelope { group: GroupId(7), ..right.clone() });

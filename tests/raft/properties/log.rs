@@ -8,7 +8,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use proptest::prelude::*;
 use raft_core::{
-    AppendOutcome, Config, Entry, Envelope, GroupId, HardState, Incarnation, Input, Instant,
+    AppendOutcome, Config, Entry, Envelope, GroupId, HardState, DiskEpoch, Input, Instant,
     LogIndex, LogPosition, Membership, Message, Node, NodeId, Origin, Output, Payload, Restored,
     RoleKind, Round, Term, Timestamp,
 };
@@ -185,7 +185,7 @@ proptest! {
             let (before, entries) = (&fork.leader[..range.start], &fork.leader[range]);
             let prev = before.last().map_or(LogPosition::default(), Entry::position);
             let outcomes = follower.receive(Envelope {
-                group: GroupId(0), from: n(2), to: n(1), term: fork.term, incarnation: Incarnation(0),
+                group: GroupId(0), from: n(2), to: n(1), term: fork.term, disk_epoch: DiskEpoch(0),
                 message: Message::AppendEntries {
                     prev,
                     entries: entries.to_vec().into(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{
-    Config, Entry, Envelope, GroupId, Incarnation, Input, Instant, LogBase, LogIndex, LogPosition,
+    Config, Entry, Envelope, GroupId, DiskEpoch, Input, Instant, LogBase, LogIndex, LogPosition,
     Membership, Message, Node, NodeId, Origin, Output, Payload, Restored, Round, Snapshot, Term,
     Timestamp,
 };
@@ -71,8 +71,8 @@ fn installed_snapshot_drops_entries_queued_for_apply() {
     let (now, mut output) = (Instant::default(), Output::default());
     let hear = |node: &mut Node, message| {
         let (from, to) = (node_id(1), node_id(2));
-        let (group, incarnation) = (GroupId::default(), Incarnation::default());
-        let envelope = Envelope { group, from, to, term: Term(1), incarnation, message };
+        let (group, disk_epoch) = (GroupId::default(), DiskEpoch::default());
+        let envelope = Envelope { group, from, to, term: Term(1), disk_epoch, message };
         node.receive(now, Origin::default(), envelope);
     };
     let append = |prev, entries: Vec<Entry>, commit| Message::AppendEntries {

@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 use std::io::Read as _;
 
 use raft_core::{
-    DirectoryId, Entry, Incarnation, LogBase, LogIndex, LogPosition, Membership, Payload, Restored,
+    DirectoryId, Entry, DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Payload, Restored,
     Snapshot, Term, Timestamp, Write,
 };
 use raft_wal::FORMAT_VERSION;
@@ -171,7 +171,7 @@ fn assert_version_readable(version: &str, membership: Membership) {
     let cut = Snapshot { base: base.clone(), length: 300, digest };
     let restored = |base, entries, snapshot| Restored {
         hard_state: vote(2),
-        incarnation: Incarnation(0),
+        disk_epoch: DiskEpoch(0),
         lost: LogPosition::ZERO,
         base,
         entries,

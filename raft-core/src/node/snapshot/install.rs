@@ -155,7 +155,7 @@ impl Node {
         self.outbox.truncate_from(agreed.next());
         let changed = *self.membership() != membership;
         // The snapshot does not show which members were replaced meanwhile. As after a start, the
-        // first incarnation heard of each counts.
+        // first disk epoch heard of each counts.
         self.disks.clear();
         self.configurations = Configurations::new(membership_index, membership, []);
         if changed {

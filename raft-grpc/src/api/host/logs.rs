@@ -13,7 +13,7 @@
 
 use std::io;
 
-use raft_core::{GroupId, HardState, Incarnation, LogBase, Restored, Write};
+use raft_core::{GroupId, HardState, DiskEpoch, LogBase, Restored, Write};
 use raft_wal::{GroupFiles, OpenError, Opened, RecoveryReport, Tombstone, WalConfig};
 
 use crate::api::backup::{has_log_error, write_initial_log};
@@ -59,8 +59,8 @@ impl GroupLog {
             return Err(interrupted());
         }
         let mut config = config.clone();
-        let later = Incarnation(tombstone.incarnation.0.saturating_add(1));
-        config.first_incarnation = config.first_incarnation.max(later);
+        let later = DiskEpoch(tombstone.disk_epoch.0.saturating_add(1));
+        config.first_disk_epoch = config.first_disk_epoch.max(later);
         let Opened { wal, restored, report, .. } = self.claim.open(&config, drop)?;
         if is_unfinished_restore(&report, &restored) {
             return Err(interrupted());

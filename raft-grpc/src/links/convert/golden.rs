@@ -127,9 +127,9 @@ fn compare_with_golden(name: &str, bytes: &[u8], wrong: &mut Vec<String>) {
 fn protocol_version_1_encoding_matches_golden_bytes() {
     let mut wrong = Vec::new();
     for (name, message) in sample_messages() {
-        let (group, term, incarnation) = (GroupId(0), Term(7), Incarnation(2));
+        let (group, term, disk_epoch) = (GroupId(0), Term(7), DiskEpoch(2));
         let envelope =
-            Envelope { group, from: node_id(1), to: node_id(2), term, incarnation, message };
+            Envelope { group, from: node_id(1), to: node_id(2), term, disk_epoch, message };
         let bytes = wire::Envelope::from(envelope.clone()).encode_to_vec();
         compare_with_golden(name, &bytes, &mut wrong);
         let known = golden_hex(name).map(from_hex).unwrap_or_default();

@@ -123,12 +123,12 @@ fn arb_message() -> impl Strategy<Value = Message> {
 
 pub(crate) fn arb_envelope() -> impl Strategy<Value = Envelope> {
     (any::<u64>(), arb_node_id(), arb_node_id(), any::<u64>(), any::<u64>(), arb_message())
-        .prop_map(|(group, from, to, term, incarnation, message)| Envelope {
+        .prop_map(|(group, from, to, term, disk_epoch, message)| Envelope {
             group: GroupId(group),
             from,
             to,
             term: Term(term),
-            incarnation: Incarnation(incarnation),
+            disk_epoch: DiskEpoch(disk_epoch),
             message,
         })
 }

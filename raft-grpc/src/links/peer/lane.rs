@@ -51,7 +51,7 @@ impl LaneSelector {
 #[cfg(test)]
 pub(super) mod tests {
     use raft_core::{
-        Entries, Entry, Incarnation, LogIndex, LogPosition, NodeId, Payload, Timestamp,
+        Entries, Entry, DiskEpoch, LogIndex, LogPosition, NodeId, Payload, Timestamp,
     };
 
     use super::*;
@@ -66,9 +66,9 @@ pub(super) mod tests {
         let entries: Entries = (1..=entries).map(entry).collect::<Vec<_>>().into();
         let (prev, commit, round) = (LogPosition::ZERO, LogIndex(0), Round(round));
         let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());
-        let (group, term, incarnation) = (GroupId(group), Term(1), Incarnation(0));
+        let (group, term, disk_epoch) = (GroupId(group), Term(1), DiskEpoch(0));
         let message = Message::AppendEntries { prev, entries, commit, round };
-        Envelope { group, from, to, term, incarnation, message }
+        Envelope { group, from, to, term, disk_epoch, message }
     }
 
     #[test]

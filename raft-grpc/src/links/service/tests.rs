@@ -74,8 +74,8 @@ fn read_index_request(from: u64, to: u64) -> wire::Envelope {
     let ticket = raft_core::QuestionId { life: 1, number: 1 };
     let message = raft_core::Message::ReadIndex { ticket, lease: false };
     let (group, term) = (raft_core::GroupId(0), Term(0));
-    let incarnation = raft_core::Incarnation(0);
-    Envelope { group, from: id(from), to: id(to), term, incarnation, message }.into()
+    let disk_epoch = raft_core::DiskEpoch(0);
+    Envelope { group, from: id(from), to: id(to), term, disk_epoch, message }.into()
 }
 
 fn frame_request(envelopes: Vec<wire::Envelope>) -> Peer {

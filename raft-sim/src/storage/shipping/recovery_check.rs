@@ -110,7 +110,7 @@ fn is_fully_recovered(state: &Durable, restored: &Restored) -> bool {
         || *base == state.base
         || behind_snapshot && state.contains(base.position);
     restored.hard_state == state.hard_state
-        && restored.incarnation == state.incarnation
+        && restored.disk_epoch == state.disk_epoch
         && restored.lost == state.lost
         && same_base
         && last_position(restored) == state.last()
@@ -124,7 +124,7 @@ fn is_loss_recorded(state: &Durable, restored: &Restored) -> bool {
     let all = last_position(restored) == state.last() && entries_match(state, restored);
     restored.hard_state == state.hard_state
         && lost >= state.lost
-        && (all || lost >= state.last() && restored.incarnation > state.incarnation)
+        && (all || lost >= state.last() && restored.disk_epoch > state.disk_epoch)
 }
 
 /// Whether all found entries equal those of the log at the same index.
@@ -141,10 +141,10 @@ fn last_position(restored: &Restored) -> LogPosition {
 }
 
 fn summarize(state: &Durable) -> String {
-    let Durable { hard_state, incarnation, base, entries: _, lost, snapshots } = state;
+    let Durable { hard_state, disk_epoch, base, entries: _, lost, snapshots } = state;
     let snapshots: Vec<String> = snapshots.iter().map(|it| it.id().to_string()).collect();
     format!(
-        "{hard_state:?}, {incarnation:?}, {} to {}, lost {lost}, snapshots {snapshots:?}",
+        "{hard_state:?}, {disk_epoch:?}, {} to {}, lost {lost}, snapshots {snapshots:?}",
         base.position,
         state.last()
     )

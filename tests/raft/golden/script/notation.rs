@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use raft_core::{
-    AppendOutcome, Ballot, BallotKind, Entry, Envelope, GroupId, Incarnation, LogBase, LogIndex,
+    AppendOutcome, Ballot, BallotKind, Entry, Envelope, GroupId, DiskEpoch, LogBase, LogIndex,
     LogPosition, Membership, Message, NodeId, Payload, QuestionId, Round, Snapshot, SnapshotId,
     Term, Timestamp,
 };
@@ -26,7 +26,7 @@ pub fn parse_envelope(text: &str) -> Result<Envelope, String> {
         from: parse_node(from)?,
         to: parse_node(to)?,
         term: Term(parse_number(term)?),
-        incarnation: Incarnation(parse_extra_field(&extra, "incarnation")?.unwrap_or(0)),
+        disk_epoch: DiskEpoch(parse_extra_field(&extra, "incarnation")?.unwrap_or(0)),
         message: parse_message(
             name,
             rest,

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use raft_core::{
     AppendOutcome, Ballot, BallotKind, DirectoryId, Entries, Entry, Envelope, GroupId, HardState,
-    Incarnation, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Origin, Payload,
+    DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Origin, Payload,
     QuestionId, Restored, Round, Snapshot, Term, Timestamp,
 };
 use raft_sim::cluster::n;
@@ -115,8 +115,8 @@ prop_compose! {
         to in node(),
         messages in messages(),
     ) -> Vec<Envelope> {
-        let (group, term, incarnation) = (GroupId(group), Term(term), Incarnation(epoch));
-        let envelope = |message| Envelope { group, from, to, term, incarnation, message };
+        let (group, term, disk_epoch) = (GroupId(group), Term(term), DiskEpoch(epoch));
+        let envelope = |message| Envelope { group, from, to, term, disk_epoch, message };
         messages.into_iter().map(envelope).collect()
     }
 }
@@ -146,6 +146,6 @@ prop_compose! {
         lost in position(),
     ) -> Restored {
         let hard_state = HardState { term: Term(term), voted_for };
-        Restored { hard_state, incarnation: Incarnation(epoch), base, entries, snapshot, lost }
+        Restored { hard_state, disk_epoch: DiskEpoch(epoch), base, entries, snapshot, lost }
     }
 }

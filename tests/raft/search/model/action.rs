@@ -3,7 +3,7 @@
 use std::fmt;
 
 use raft_core::{
-    Alarm, AppendOutcome, Envelope, GroupId, Incarnation, LogIndex, Membership, Message, NodeId,
+    Alarm, AppendOutcome, Envelope, GroupId, DiskEpoch, LogIndex, Membership, Message, NodeId,
     Origin, RoleKind, Round, Term,
 };
 
@@ -68,11 +68,11 @@ impl fmt::Display for Delivery {
 
 /// An answer of term 0 to no question. Its only effect is that the node then knows on which of its
 /// disks the sender runs.
-pub fn incarnation_announcement(from: NodeId, to: NodeId) -> Envelope {
+pub fn disk_epoch_announcement(from: NodeId, to: NodeId) -> Envelope {
     let outcome = AppendOutcome::Accepted { durable: LogIndex(0), received: LogIndex(0) };
     let message = Message::AppendEntriesReply { round: Round(0), outcome };
-    let (group, incarnation) = (GroupId(0), Incarnation(0));
-    Envelope { group, from, to, term: Term(0), incarnation, message }
+    let (group, disk_epoch) = (GroupId(0), DiskEpoch(0));
+    Envelope { group, from, to, term: Term(0), disk_epoch, message }
 }
 
 /// Whether an answer can never have an effect at a receiver in this role, whose disk is in `term`.

@@ -72,8 +72,8 @@ impl Site {
         let Self { node, disk, pending, config, asked, quick } = self;
         let mut hasher = Xxh3::new();
         node.fingerprint(&mut hasher);
-        let Durable { hard_state, incarnation, base, entries, lost, snapshots } = disk;
-        (hard_state, incarnation, base, entries, lost, snapshots).hash(&mut hasher);
+        let Durable { hard_state, disk_epoch, base, entries, lost, snapshots } = disk;
+        (hard_state, disk_epoch, base, entries, lost, snapshots).hash(&mut hasher);
         (config, asked, quick, pending.len()).hash(&mut hasher);
         for PendingWrite { write, again: _, arrived } in pending {
             (write.hard_state(), write.snapshot(), write.truncate_from()).hash(&mut hasher);
@@ -307,7 +307,7 @@ fn boot_node(config: &Config, disk: &Durable) -> Node {
         node.receive(
             NOW,
             Origin::default(),
-            super::action::incarnation_announcement(from, config.id),
+            super::action::disk_epoch_announcement(from, config.id),
         );
     }
     node.poll(&mut Output::default()); // Discards the reaction to these answers.

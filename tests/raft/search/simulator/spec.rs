@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use raft_core::{
-    Ballot, BallotKind, Config, Entry, Envelope, GroupId, Incarnation, Input, Instant, LogIndex,
+    Ballot, BallotKind, Config, Entry, Envelope, GroupId, DiskEpoch, Input, Instant, LogIndex,
     LogPosition, Membership, Message, Node, NodeId, Origin, Output, Payload, QuestionId, Restored,
     RoleKind, Round, Term, Timestamp,
 };
@@ -72,8 +72,8 @@ impl CheckedNode {
 }
 
 fn envelope_from(id: u64, term: u64, message: Message) -> Envelope {
-    let (group, incarnation) = (GroupId::default(), Incarnation(0));
-    Envelope { group, from: n(id), to: n(ID), term: Term(term), incarnation, message }
+    let (group, disk_epoch) = (GroupId::default(), DiskEpoch(0));
+    Envelope { group, from: n(id), to: n(ID), term: Term(term), disk_epoch, message }
 }
 
 fn vote_request_from(id: u64, term: u64) -> Envelope {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use raft_core::{Entry, HardState, Incarnation, LogPosition, Restored, Term, Write};
+use raft_core::{Entry, HardState, DiskEpoch, LogPosition, Restored, Term, Write};
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Log, OpenError};
 use wal_tests::{
@@ -86,7 +86,7 @@ fn open_once(disk: &SimDisk, history: &[LogModel], damage: &str) -> (Verdict, Op
         assert!(history.iter().any(was_there), "{damage}: silently another log");
         assert!(opened.report.limping && opened.report.damage.is_some(), "{damage}");
         assert_eq!(opened.restored.lost, last, "{damage}");
-        assert_eq!(opened.restored.incarnation, Incarnation(1), "{damage}");
+        assert_eq!(opened.restored.disk_epoch, DiskEpoch(1), "{damage}");
         Verdict::Limping
     };
     (verdict, Some(opened.restored))

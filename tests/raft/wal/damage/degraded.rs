@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use bytes::Bytes;
 use raft_core::{
-    Entry, HardState, Incarnation, Incoming, LogBase, LogIndex, LogPosition, Payload, Restored,
+    Entry, HardState, DiskEpoch, Incoming, LogBase, LogIndex, LogPosition, Payload, Restored,
     Snapshot, Write,
 };
 use raft_wal::sim::{Damage, Fault, SimDisk};
@@ -21,7 +21,7 @@ struct Node {
     base: LogBase,
     entries: Vec<Entry>,
     snapshot: Option<Snapshot>,
-    incarnation: Incarnation,
+    disk_epoch: DiskEpoch,
     /// How new the log has been, as far as other nodes may rely on it.
     floor: LogPosition,
     /// A write that was not acknowledged.
@@ -40,9 +40,9 @@ struct Counts {
 
 impl Node {
     fn from_restored(restored: &Restored) -> Self {
-        let Restored { hard_state, base, entries, snapshot, incarnation, .. } = restored.clone();
+        let Restored { hard_state, base, entries, snapshot, disk_epoch, .. } = restored.clone();
         let floor = LogPosition::ZERO;
-        Self { hard_state, base, entries, snapshot, incarnation, floor, unsure: None }
+        Self { hard_state, base, entries, snapshot, disk_epoch, floor, unsure: None }
     }
 
     fn last_position(&self) -> LogPosition {
@@ -79,7 +79,7 @@ impl Node {
         let vote = restored.hard_state;
         let votes = [Some(self.hard_state), unsure.as_ref().map(|(vote, _)| *vote)];
         assert!(votes.contains(&Some(vote)), "{context}: {vote:?} of {votes:?}");
-        assert!(restored.incarnation >= self.incarnation, "{context}: the incarnation");
+        assert!(restored.disk_epoch >= self.disk_epoch, "{context}: the incarnation");
         // It may have more of the compacted entries.
         let from = self.base.position.index.max(restored.base.position.index);
         let above = |entry: &&Entry| entry.index > from;
@@ -99,7 +99,7 @@ impl Node {
             "{context}: {last} and lost {} of {floor}",
             restored.lost
         );
-        if restored.incarnation == self.incarnation {
+        if restored.disk_epoch == self.disk_epoch {
             let instead = restored.entries.is_empty() && restored.snapshot != self.snapshot;
             assert!(
                 is_same || instead,

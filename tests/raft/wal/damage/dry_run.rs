@@ -99,7 +99,7 @@ fn assert_predicted_state(opening: &Opening, opened: &OpenedLog, context: &str) 
     let restored = &opened.restored;
     assert_eq!(opening.report, opened.report, "{context}");
     assert_eq!(opening.hard_state, restored.hard_state, "{context}");
-    assert_eq!(opening.incarnation, restored.incarnation, "{context}");
+    assert_eq!(opening.disk_epoch, restored.disk_epoch, "{context}");
     assert_eq!(opening.lost, restored.lost, "{context}");
     assert_eq!(opening.base, restored.base.position, "{context}");
     let last = restored.entries.last().map_or(restored.base.position, Entry::position);

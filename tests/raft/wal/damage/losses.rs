@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft_core::{Incarnation, LogIndex, LogPosition, Term};
+use raft_core::{DiskEpoch, LogIndex, LogPosition, Term};
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Log, OpenedLog, Repair};
 use wal_tests::history::{
@@ -22,7 +22,7 @@ fn log_after_data_loss(closed: bool) -> (SimDisk, Log, LogPosition) {
     assert!(disk.damage(&damaged, &Damage::FlipBit { at: HEADERS + 100, bit: 1 }));
     let OpenedLog { mut log, restored, report, .. } = reopen(&disk);
     let lost = LogPosition::new(Term(2), LogIndex(30));
-    assert_eq!((restored.lost, restored.incarnation), (lost, Incarnation(1)));
+    assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(1)));
     assert!(report.limping);
     let last = restored.entries.len() as u64;
     assert!((5..25).contains(&last), "{last}");
@@ -40,7 +40,7 @@ fn data_loss_record_survives_segment_rewrite() {
         for _ in 0..2 {
             let restored = reopen(&disk).restored;
             assert_eq!(restored.entries, entries_after(LogIndex(0), 29));
-            assert_eq!((restored.lost, restored.incarnation), (lost, Incarnation(1)), "{damaged}");
+            assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(1)), "{damaged}");
         }
     }
 }
@@ -56,7 +56,7 @@ fn segment_rewrite_keeps_voting_restricted_after_data_loss() {
     corrupt_file(&disk, &names[names.len() - 2]);
     let OpenedLog { mut log, restored, .. } = open(&disk).unwrap();
     let lost = LogPosition::new(Term(2), LogIndex(60));
-    assert_eq!((restored.lost, restored.incarnation), (lost, Incarnation(1)));
+    assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(1)));
     let kept = restored.entries;
     assert!(kept.len() > 20 && kept.len() < 59, "{}", kept.len());
 
@@ -67,10 +67,10 @@ fn segment_rewrite_keeps_voting_restricted_after_data_loss() {
     log.rewrite(&wanted).unwrap();
     let restored = restore_after_power_cut(&disk);
     assert_eq!(restored.entries, kept);
-    assert_eq!((restored.lost, restored.incarnation), (lost, Incarnation(1)));
+    assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(1)));
 }
 
-/// The incarnation grows again, and the log keeps the later of the two losses.
+/// The disk epoch grows again, and the log keeps the later of the two losses.
 #[test]
 fn second_data_loss_keeps_highest_lost_position() {
     let (disk, log, lost) = log_after_data_loss(true);
@@ -79,7 +79,7 @@ fn second_data_loss_keeps_highest_lost_position() {
     assert!(disk.damage(&damaged, &Damage::FlipBit { at: HEADERS + 100, bit: 1 }));
     for lives in [2, 2] {
         let OpenedLog { restored, report, .. } = reopen(&disk);
-        assert_eq!((restored.lost, restored.incarnation), (lost, Incarnation(lives)));
+        assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(lives)));
         assert!(restored.entries.len() < 29, "{report:?}");
     }
     let OpenedLog { mut log, restored, .. } = reopen(&disk);
@@ -92,7 +92,7 @@ fn second_data_loss_keeps_highest_lost_position() {
     assert!(disk.damage(&second, &Damage::Zeros { at: HEADERS, bytes: 2048 }));
     let restored = reopen(&disk).restored;
     let farther = LogPosition::new(Term(2), LogIndex(40));
-    assert_eq!((restored.lost, restored.incarnation), (farther, Incarnation(3)));
+    assert_eq!((restored.lost, restored.disk_epoch), (farther, DiskEpoch(3)));
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn data_loss_record_survives_compaction() {
     log.close().unwrap();
     for _ in 0..2 {
         let restored = reopen(&disk).restored;
-        assert_eq!((restored.lost, restored.incarnation), (lost, Incarnation(1)));
+        assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(1)));
         assert_eq!(restored.entries, entries_after(LogIndex(57), 60));
     }
     // The last segment alone, with a snapshot before it, has the record too.
@@ -117,7 +117,7 @@ fn data_loss_record_survives_compaction() {
         assert!(disk.take(name));
     }
     let restored = reopen(&disk).restored;
-    assert_eq!((restored.lost, restored.incarnation), (lost, Incarnation(1)));
+    assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(1)));
 }
 
 /// Directories that start limping: without a segment in the middle, without a part of the last one,
@@ -201,7 +201,7 @@ fn corruption_covered_by_snapshot_is_not_data_loss() {
     corrupt_file(&disk, &names[names.len() - 1]);
     let OpenedLog { restored, report, .. } = open().unwrap();
     assert_eq!((restored.base, restored.snapshot), (base, Some(snapshot)));
-    assert_eq!((restored.lost, restored.incarnation), (LogPosition::ZERO, Incarnation(0)));
+    assert_eq!((restored.lost, restored.disk_epoch), (LogPosition::ZERO, DiskEpoch(0)));
     assert_eq!(restored.hard_state, vote(2));
     assert!(!report.limping && report.damage.is_some(), "{report:?}");
 }
@@ -212,19 +212,19 @@ fn corruption_covered_by_snapshot_is_not_data_loss() {
 fn initial_disk_epoch_applies_only_to_new_directory() {
     let disk = SimDisk::new(3);
     let open = |first| {
-        let config = configure(config(), |it| it.first_incarnation = Incarnation(first));
+        let config = configure(config(), |it| it.first_disk_epoch = DiskEpoch(first));
         Log::open(Arc::new(disk.for_this_life()), &config).unwrap()
     };
     let OpenedLog { mut log, restored, .. } = open(1_000);
-    assert_eq!(restored.incarnation, Incarnation(1_000));
+    assert_eq!(restored.disk_epoch, DiskEpoch(1_000));
     persist_vote(&mut log, 2);
     append(&mut log, 2, 1..=30);
     log.close().unwrap();
     disk.restart();
     let OpenedLog { log, restored, .. } = open(2_000);
-    assert_eq!(restored.incarnation, Incarnation(1_000), "it is not new any more");
+    assert_eq!(restored.disk_epoch, DiskEpoch(1_000), "it is not new any more");
     drop(log);
     disk.restart();
     corrupt_file(&disk, &segment_names(&disk)[2]);
-    assert_eq!(open(2_000).restored.incarnation, Incarnation(1_001));
+    assert_eq!(open(2_000).restored.disk_epoch, DiskEpoch(1_001));
 }

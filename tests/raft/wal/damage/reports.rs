@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft_core::{Entry, Incarnation, LogIndex, LogPosition, Payload, Restored, Term, Write};
+use raft_core::{Entry, DiskEpoch, LogIndex, LogPosition, Payload, Restored, Term, Write};
 use raft_wal::inspect::Inspection;
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Damage as Found, Log, OpenError, OpenedLog, RecoveryReport, Repair};
@@ -128,7 +128,7 @@ fn snapshot_with_wrong_term_cannot_replace_missing_segment() {
     let OpenedLog { restored, report, .. } = open(&disk).unwrap();
     let expected = Restored {
         hard_state: vote(term),
-        incarnation: Incarnation(1),
+        disk_epoch: DiskEpoch(1),
         lost: log_position(2, 3),
         base: other,
         entries: Vec::new(),

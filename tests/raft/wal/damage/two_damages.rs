@@ -1,6 +1,6 @@
 //! Two damages at once, where the log could repair or detect each of them alone.
 
-use raft_core::{HardState, Incarnation, LogIndex, LogPosition, Term, Write};
+use raft_core::{HardState, DiskEpoch, LogIndex, LogPosition, Term, Write};
 use raft_wal::sim::{Damage, SimDisk};
 use raft_wal::{Log, OpenError, OpenedLog};
 use wal_tests::history::{HEADERS, segment_names};
@@ -73,7 +73,7 @@ fn data_loss_record_survives_second_corruption() {
             assert!(disk.damage(&repaired, &Damage::Zeros { at: HEADERS, bytes: SECTOR }));
         }
         let OpenedLog { log, restored, .. } = open(&disk).unwrap();
-        assert_eq!((restored.lost, restored.incarnation), (lost, Incarnation(1)), "{mark_is_gone}");
+        assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(1)), "{mark_is_gone}");
         assert_eq!(restored.hard_state.term, Term(3));
         drop(log);
         disk.restart();

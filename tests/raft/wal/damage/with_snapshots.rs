@@ -3,7 +3,7 @@
 use std::io::Read as _;
 use std::sync::Arc;
 
-use raft_core::{ChunkOrder, Entry, Incarnation, LogIndex, LogPosition, Term, Write};
+use raft_core::{ChunkOrder, Entry, DiskEpoch, LogIndex, LogPosition, Term, Write};
 use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenError, OpenedLog, WalConfig, WalError};
 use wal_tests::snapshots::{ALONE, CLUSTER, VOTE, log_base, snapshot, snapshot_content};
@@ -88,7 +88,7 @@ impl Storage {
             true => (LogPosition::new(Term(2), LogIndex(LAST)), 1),
             false => (LogPosition::ZERO, 0),
         };
-        assert_eq!((restored.lost, restored.incarnation), (lost, Incarnation(lives)), "{damage}");
+        assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(lives)), "{damage}");
         let aside = self
             .files_with_prefix("snapshot-")
             .iter()
@@ -232,7 +232,7 @@ fn compacted_log_without_snapshots_is_data_loss() {
     alone.config.accept_data_loss = true;
     let opened = alone.open().unwrap();
     assert_eq!(opened.restored.lost, LogPosition::ZERO, "it may lead: there is nobody else");
-    assert_eq!(opened.restored.incarnation, Incarnation(1));
+    assert_eq!(opened.restored.disk_epoch, DiskEpoch(1));
     assert_eq!(opened.restored.hard_state, VOTE);
     assert_eq!(alone.files_with_prefix("snapshot-").len(), 2, "kept aside");
     assert!(alone.files_with_prefix("snapshot-").iter().all(|name| name.ends_with(".broken")));

@@ -344,7 +344,7 @@ fn damage_in_one_place_costs_no_vote_and_only_named_groups_entries() {
                             "{context}"
                         );
                         assert!(
-                            twin.has(&restored.entries) && restored.incarnation.0 == 1,
+                            twin.has(&restored.entries) && restored.disk_epoch.0 == 1,
                             "{context}"
                         );
                         limping.add(true);

@@ -322,14 +322,14 @@ impl State {
     }
 
     fn matches_restored(&self, restored: &Restored) -> bool {
-        let Restored { hard_state, base, entries, incarnation, lost, .. } = restored;
+        let Restored { hard_state, base, entries, disk_epoch, lost, .. } = restored;
         let index = base.position.index;
         let known = index >= self.base.position.index && index <= self.last_position().index;
         known
             && *hard_state == self.twin.hard_state
             && *base == self.base_at(index)
             && self.twin.entries.iter().filter(|entry| entry.index > index).eq(entries)
-            && (incarnation.0, *lost) == (0, LogPosition::ZERO)
+            && (disk_epoch.0, *lost) == (0, LogPosition::ZERO)
     }
 }
 

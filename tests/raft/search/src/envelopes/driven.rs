@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raft_core::{
     AppendOutcome, Ballot, BallotKind, ChunkOrder, Config, Consistency, Envelope, GroupId,
-    HardState, Incarnation, Incoming, Input, Instant, LogIndex, Membership, Message, Node, NodeId,
+    HardState, DiskEpoch, Incoming, Input, Instant, LogIndex, Membership, Message, Node, NodeId,
     Origin, Output, QuestionId, Receipt, Restored, Snapshot, SnapshotId, Term, Timestamp, Write,
 };
 use raft_sim::storage::durable::Durable;
@@ -209,7 +209,7 @@ pub fn election_steps() -> Vec<Step> {
             from: n(2),
             to: n(1),
             term: Term(0),
-            incarnation: Incarnation(0),
+            disk_epoch: DiskEpoch(0),
             message: Message::RequestVoteReply { ballot, granted: true },
         })
     };

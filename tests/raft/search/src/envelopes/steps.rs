@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use raft_core::{
     AppendOutcome, Ballot, BallotKind, Consistency, Entry, Envelope, GroupId, HardState,
-    Incarnation, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Payload, QuestionId,
+    DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Payload, QuestionId,
     Restored, Round, Snapshot, Term, Timestamp,
 };
 
@@ -197,14 +197,14 @@ fn any_message() -> impl Strategy<Value = Message> {
 fn any_envelope() -> impl Strategy<Value = Envelope> {
     let group = prop_oneof![20 => Just(0), 1 => any_number()].prop_map(GroupId);
     let to = prop_oneof![20 => Just(n(1)), 1 => any_node_id()];
-    let incarnation = prop_oneof![20 => Just(0), 1 => any_number()].prop_map(Incarnation);
-    (group, any_node_id(), to, any_number(), incarnation, any_message()).prop_map(
-        |(group, from, to, term, incarnation, message)| Envelope {
+    let disk_epoch = prop_oneof![20 => Just(0), 1 => any_number()].prop_map(DiskEpoch);
+    (group, any_node_id(), to, any_number(), disk_epoch, any_message()).prop_map(
+        |(group, from, to, term, disk_epoch, message)| Envelope {
             group,
             from,
             to,
             term: Term(term),
-            incarnation,
+            disk_epoch,
             message,
         },
     )
@@ -260,7 +260,7 @@ fn any_restored_state() -> impl Strategy<Value = Restored> {
         }
         restored.hard_state = HardState { term: Term(last.term.0 + ahead), voted_for: None };
         if repaired {
-            restored.incarnation = Incarnation(1);
+            restored.disk_epoch = DiskEpoch(1);
             restored.lost = LogPosition::new(restored.hard_state.term, last.index);
         }
         restored

@@ -1,7 +1,7 @@
-//! A node ignores messages from a disk that a peer has lost. The number of a disk, its incarnation,
+//! A node ignores messages from a disk that a peer has lost. The number of a disk, its disk epoch,
 //! means nothing for another directory, or for another member with the same id.
 
-use raft_core::{Config, DirectoryId, Ignored, Incarnation, Message, Origin, Restored};
+use raft_core::{Config, DirectoryId, Ignored, DiskEpoch, Message, Origin, Restored};
 
 use crate::builders::{
     append, append_accepted, at, config_entry, n, snapshot, ticket, voters, with_learners,
@@ -15,17 +15,17 @@ const FIRST: Origin = Origin::new(DirectoryId::new(30), None);
 const SECOND: Origin = Origin::new(DirectoryId::new(33), None);
 
 /// Delivers a message without other effects, and returns whether its disk counts as current.
-fn accepts(stand: &mut TestNode, from: u64, origin: Origin, incarnation: u64) -> bool {
+fn accepts(stand: &mut TestNode, from: u64, origin: Origin, disk_epoch: u64) -> bool {
     let message = Message::ReadIndexReply { ticket: ticket(1), index: None };
     let mut envelope = stand.envelope(from, stand.term(), message);
-    envelope.incarnation = Incarnation(incarnation);
+    envelope.disk_epoch = DiskEpoch(disk_epoch);
     stand.node.receive(stand.now, origin, envelope);
     stand.poll_until_idle();
-    !stand.has_ignored_input(Ignored::StaleIncarnation)
+    !stand.has_ignored_input(Ignored::StaleDiskEpoch)
 }
 
 #[test]
-fn incarnation_binds_only_its_peer_and_directory() {
+fn disk_epoch_binds_only_its_peer_and_directory() {
     let mut stand = TestNode::new(&[1, 2, 3]);
     assert!(accepts(&mut stand, 3, UNNAMED, 5));
     assert!(accepts(&mut stand, 3, FIRST, 5));
@@ -35,7 +35,7 @@ fn incarnation_binds_only_its_peer_and_directory() {
 }
 
 #[test]
-fn other_directory_does_not_erase_incarnation_of_named_member() {
+fn other_directory_does_not_erase_disk_epoch_of_named_member() {
     let members = voters(&[1, 2, 3]).named(None, FIRST.directory.map(|it| (n(3), it)));
     let mut stand = TestNode::start(Config::new(n(1), 1), Restored::empty(members));
     assert!(accepts(&mut stand, 3, FIRST, 5));
@@ -44,7 +44,7 @@ fn other_directory_does_not_erase_incarnation_of_named_member() {
 }
 
 #[test]
-fn leader_tracks_incarnation_of_departing_peer_until_it_is_added_again() {
+fn leader_tracks_disk_epoch_of_departing_peer_until_it_is_added_again() {
     let mut stand = TestNode::newly_elected(&[1, 2, 3]);
     stand.receive_ack(2, 1);
     stand.change_members(&voters(&[1, 2])).unwrap();
@@ -62,22 +62,22 @@ fn answer_counts_as_since_addition_only_from_later_round() {
     assert_eq!([2, 3].map(|id| stand.node.has_answered_since_added(n(id))), [true, false]);
     stand.change_members(&with_learners(&[1, 2, 3], &[4])).unwrap();
     // The second disk resets the learner's progress.
-    for incarnation in [0, 1] {
-        assert!(accepts(&mut stand, 4, UNNAMED, incarnation));
+    for disk_epoch in [0, 1] {
+        assert!(accepts(&mut stand, 4, UNNAMED, disk_epoch));
         let mut late = stand.envelope(4, stand.term(), append_accepted(1, 1, stand.round));
-        late.incarnation = Incarnation(incarnation);
+        late.disk_epoch = DiskEpoch(disk_epoch);
         stand.node.receive(stand.now, UNNAMED, late);
         assert!(!stand.node.has_answered_since_added(n(4)));
     }
     stand.fire_timer();
     let mut answer = stand.envelope(4, stand.term(), append_accepted(1, 1, stand.round));
-    answer.incarnation = Incarnation(1);
+    answer.disk_epoch = DiskEpoch(1);
     stand.node.receive(stand.now, UNNAMED, answer);
     assert!(stand.node.has_answered_since_added(n(4)));
 }
 
 #[test]
-fn follower_forgets_incarnation_of_removed_member() {
+fn follower_forgets_disk_epoch_of_removed_member() {
     let mut stand = follower(&[]);
     assert!(accepts(&mut stand, 3, UNNAMED, 5));
     let removal = config_entry(1, 3, voters(&[1, 2]));
@@ -88,7 +88,7 @@ fn follower_forgets_incarnation_of_removed_member() {
 
 /// A snapshot does not show which members were replaced.
 #[test]
-fn follower_forgets_incarnations_at_install() {
+fn follower_forgets_disk_epochs_at_install() {
     let mut stand = follower(&[]);
     assert!(accepts(&mut stand, 3, UNNAMED, 5));
     fetch_snapshot(&mut stand, 2, 3, &snapshot(at(9, 2), 10, voters(&[1, 2, 3])));
