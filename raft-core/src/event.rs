@@ -112,7 +112,7 @@ pub enum Event {
     },
     /// Disk epoch changed: a peer came back with another disk, so what it acknowledged before no
     /// longer counts.
-    PeerReborn {
+    DiskEpochChanged {
         /// The peer.
         peer: NodeId,
         /// The disk epoch that counts from now on.

@@ -180,7 +180,7 @@ Moment {
     SnapshotInstalled => "a snapshot was installed",
     Promoting => "a learner is promoted",
     VoteRefused => "a vote is refused for a leader's sake",
-    PeerReborn => "a peer is back with another disk",
+    DiskEpochChanged => "a peer is back with another disk",
 }
 }
 
@@ -191,7 +191,7 @@ impl Moment {
             Self::Committed | Self::ReadRoundOpen => 0.1,
             Self::VoteUnsent => 0.2,
             Self::VoteRefused | Self::SnapshotFetched | Self::SnapshotCut | Self::Compacted => 1.0,
-            Self::PeerReborn => 12.0,
+            Self::DiskEpochChanged => 12.0,
             _ => 3.0,
         }
     }

@@ -148,7 +148,7 @@ pub fn event(id: NodeId, event: &Event) -> String {
         Event::Compacted { base } => format!("{id} compacts its log up to {base}"),
         Event::SnapshotFetched { snapshot, from } => format!("{id} fetches {snapshot} from {from}"),
         Event::SnapshotInstalled { snapshot } => format!("{id} installs {snapshot}"),
-        Event::PeerReborn { peer, disk_epoch } => {
+        Event::DiskEpochChanged { peer, disk_epoch } => {
             format!("{id} meets {peer} reborn, in incarnation {}", disk_epoch.0)
         }
         Event::PeerLostEntries { peer, acknowledged } => {

@@ -163,7 +163,7 @@ impl Node {
             None if counts => return self.disks.push(disk),
             None => return,
         }
-        self.events.push(Event::PeerReborn { peer: from, disk_epoch });
+        self.events.push(Event::DiskEpochChanged { peer: from, disk_epoch });
         self.reset_progress(from);
     }
 

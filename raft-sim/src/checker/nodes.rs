@@ -311,8 +311,8 @@ impl Checker {
                     // The leader learns of another disk later than this checker: its match index
                     // may fall once for each.
                     if peer.match_index < known.1 && !is_replaced {
-                        let reborn = disk_epoch > known.2;
-                        assert!(reborn, "the match index of {} fell at {id}", peer.id);
+                        let repaired = disk_epoch > known.2;
+                        assert!(repaired, "the match index of {} fell at {id}", peer.id);
                         known.2 = disk_epoch;
                     }
                     known.1 = peer.match_index;

@@ -32,7 +32,7 @@ impl<W: Workload> Simulation<W> {
             moments.extend(self.fault_point_of(id, event));
             match event {
                 Event::SnapshotFetched { .. } => self.schedule_membership_change(),
-                Event::PeerReborn { peer, disk_epoch } => {
+                Event::DiskEpochChanged { peer, disk_epoch } => {
                     self.send_ack_from_old_disk(id, *peer, *disk_epoch);
                 }
                 _ => {}
@@ -60,7 +60,7 @@ impl<W: Workload> Simulation<W> {
             Event::SnapshotFetched { .. } => Moment::SnapshotFetched,
             Event::SnapshotInstalled { .. } => Moment::SnapshotInstalled,
             Event::Promoting { .. } => Moment::Promoting,
-            Event::PeerReborn { .. } => Moment::PeerReborn,
+            Event::DiskEpochChanged { .. } => Moment::DiskEpochChanged,
             Event::Ignored { why: Ignored::LeaderIsAlive, .. } => Moment::VoteRefused,
             _ => return None,
         })

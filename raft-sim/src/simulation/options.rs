@@ -150,7 +150,7 @@ impl Options {
             moments: Moment::ALL
                 .iter()
                 .copied()
-                .filter(|&it| random.u8(..3) > 0 || it == Moment::PeerReborn)
+                .filter(|&it| random.u8(..3) > 0 || it == Moment::DiskEpochChanged)
                 .collect(),
             strike: if random.u8(..3) > 0 { 0.1 + 0.9 * random.f64() } else { 0.0 },
             late: sometimes(random, 0.05),

@@ -51,7 +51,7 @@ macro_rules! counters {
 
 counters! {
 /// The statistics of a run, or of many. In the names of the counters, a *cut* is a snapshot that
-/// was taken, a *fate* is an outcome, and *reborn* is a changed disk epoch.
+/// was taken, a *fate* is an outcome, and *repaired* is a changed disk epoch.
 Report {
     /// Things that happened: messages that arrived, timers, syncs, faults, clients' turns.
     events,
@@ -96,7 +96,7 @@ Report {
     /// Snapshots from other nodes that replaced a log.
     installs,
     /// Times that a node met a peer with another disk than before.
-    reborn,
+    repaired,
     /// Runs that lost too much, or their majority, to require progress at the end.
     hopeless,
     /// Always 0: a run in which a healthy majority cannot win an election fails.
@@ -233,7 +233,7 @@ impl Report {
             Event::Promoting { .. } => self.promotions += 1,
             Event::TransferFailed { .. } => self.transfers_failed += 1,
             Event::Compacted { .. } => self.compactions += 1,
-            Event::PeerReborn { .. } => self.reborn += 1,
+            Event::DiskEpochChanged { .. } => self.repaired += 1,
             _ => {}
         }
     }

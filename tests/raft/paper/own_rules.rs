@@ -64,7 +64,7 @@ fn non_member_disk_epochs_are_not_tracked() {
         let events = std::mem::take(&mut stand.events);
         let told = |event: &Event| match event {
             Event::Ignored { why, .. } => *why == Ignored::StaleDiskEpoch,
-            event => matches!(event, Event::PeerReborn { .. }),
+            event => matches!(event, Event::DiskEpochChanged { .. }),
         };
         assert!(!events.iter().any(told), "{events:?}");
     }
