@@ -74,14 +74,14 @@ pub enum Message {
     /// A follower asks at which index a linearizable read may be served (thesis §6.4).
     ReadIndex {
         /// The request id, chosen by the follower.
-        ticket: QuestionId,
+        ticket: RequestId,
         /// Whether the leader may answer from its lease (thesis §6.4.1).
         lease: bool,
     },
     /// The leader's answer to [`Message::ReadIndex`].
     ReadIndexReply {
         /// The request id.
-        ticket: QuestionId,
+        ticket: RequestId,
         /// The index that a read must wait for, confirmed after the request arrived; `None` if the
         /// leader refuses the request, or stopped leading before it could answer.
         index: Option<LogIndex>,
@@ -118,7 +118,7 @@ pub enum Message {
 /// an earlier request, or to one from before a restart, for the reply to this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-pub struct QuestionId {
+pub struct RequestId {
     /// Boot id of the node: its seed, new at every start.
     pub life: u64,
     /// Sequence number of the request within that boot, from 1.
@@ -132,7 +132,7 @@ pub struct Ballot {
     /// A binding vote or a pre-vote.
     pub kind: BallotKind,
     /// The candidate's campaign.
-    pub campaign: QuestionId,
+    pub campaign: RequestId,
 }
 
 /// The kinds of requests for a vote.
@@ -201,7 +201,7 @@ impl fmt::Display for Envelope {
     }
 }
 
-impl fmt::Display for QuestionId {
+impl fmt::Display for RequestId {
     /// Shows only the number: a transcript is about one life, or marks where another begins.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "#{}", self.number)

@@ -50,7 +50,7 @@ use crate::input::Input;
 use crate::latency::Stopwatch;
 use crate::log::Log;
 use crate::membership::Membership;
-use crate::message::{Message, QuestionId};
+use crate::message::{Message, RequestId};
 use crate::output::{
     ChangeOutcome, Consistency, Output, ProposalOutcome, Proposed, ReadId, ReadOutcome, drain_into,
 };
@@ -126,7 +126,7 @@ pub struct Node {
     /// Only for the caller: the node itself does not act on it.
     contradicted_by: Option<NodeId>,
     /// Counts the request ids of this boot: campaigns, and requests for a read index.
-    questions: u64,
+    request_count: u64,
     /// Runs of entries that were proposed here and whose fate is not known yet, oldest first.
     /// After a truncation, a run of a later term may have lower indexes.
     proposals: VecDeque<(LogPosition, LogPosition)>,
@@ -207,7 +207,7 @@ impl Node {
             peer_commit: None,
             compacted_terms: CompactedTerms::default(),
             contradicted_by: None,
-            questions: 0,
+            request_count: 0,
             proposals: VecDeque::new(),
             change: None,
             reads_taken: 0,
@@ -489,9 +489,9 @@ impl Node {
         self.now = self.now.max(now);
     }
 
-    fn next_request_id(&mut self) -> QuestionId {
-        self.questions += 1;
-        QuestionId { life: self.config.seed, number: self.questions }
+    fn next_request_id(&mut self) -> RequestId {
+        self.request_count += 1;
+        RequestId { life: self.config.seed, number: self.request_count }
     }
 
     fn send(&mut self, to: NodeId, message: Message) {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use raft_core::{
     Ballot, BallotKind, Config, Envelope, GroupId, DiskEpoch, Input, Instant, Membership,
-    Message, Node, NodeId, Output, QuestionId, Restored, RoleKind, Term,
+    Message, Node, NodeId, Output, RequestId, Restored, RoleKind, Term,
 };
 
 use crate::config::security::Security;
@@ -218,7 +218,7 @@ impl FuzzNode {
     }
 
     fn grant_vote(&mut self, kind: BallotKind, number: u64) {
-        let ballot = Ballot { kind, campaign: QuestionId { life: SEED, number } };
+        let ballot = Ballot { kind, campaign: RequestId { life: SEED, number } };
         self.receive(Envelope {
             group: GroupId(0),
             from: id(2),

@@ -42,7 +42,7 @@ impl Node {
             peer_commit,
             compacted_terms,
             contradicted_by: _,
-            questions,
+            request_count: questions,
             proposals,
             change,
             reads_taken,

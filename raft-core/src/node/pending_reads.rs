@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::alarm::{Alarm, TimeNormalizer};
-use crate::message::{QuestionId, Round};
+use crate::message::{RequestId, Round};
 use crate::output::ReadId;
 use crate::types::{Instant, LogIndex, NodeId};
 
@@ -14,13 +14,13 @@ use crate::types::{Instant, LogIndex, NodeId};
 pub(super) struct PendingRead {
     pub(super) asker: Requester,
     /// The round that must be confirmed, and the index to read at; `None` until that round starts.
-    pub(super) question: Option<(Round, LogIndex)>,
+    pub(super) request_id: Option<(Round, LogIndex)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Requester {
     Here(ReadId),
-    Follower { id: NodeId, ticket: QuestionId },
+    Follower { id: NodeId, ticket: RequestId },
 }
 
 /// The leader's lease: the time during which no other node can be elected, if clocks drift no more
@@ -110,7 +110,7 @@ pub(super) struct FollowerReads {
 /// next.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct ReadIndexRequest {
-    pub(super) ticket: QuestionId,
+    pub(super) ticket: RequestId,
     pub(super) lease: bool,
     /// The commit index before the request left. A leader with the same history answers no less.
     pub(super) commit: LogIndex,

@@ -12,7 +12,7 @@ use super::Node;
 use super::pending_reads::{FollowerReads, MinIndexRead, PendingRead, ReadIndexRequest, Requester};
 use super::role::{Follower, Leader, Role};
 use crate::event::Ignored;
-use crate::message::{Message, QuestionId, Round};
+use crate::message::{Message, RequestId, Round};
 use crate::output::{Consistency, ReadId, ReadOutcome};
 use crate::refusal::ReadRefused;
 use crate::types::{Instant, LogIndex, NodeId};
@@ -37,7 +37,7 @@ impl Node {
         }
         match &mut self.role {
             Role::Leader(leader) if leader.reads.len() < max => {
-                leader.reads.push_back(PendingRead { asker: Requester::Here(id), question: None });
+                leader.reads.push_back(PendingRead { asker: Requester::Here(id), request_id: None });
             }
             Role::Follower(Follower { leader: Some(_), reads, .. }) if reads.len() < max => {
                 reads.queued.push(id);
@@ -105,15 +105,15 @@ impl Node {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
-        let under_way = leader.reads.front().is_some_and(|read| read.question.is_some());
+        let under_way = leader.reads.front().is_some_and(|read| read.request_id.is_some());
         // A leader does not know the commit index until an entry of its own term is committed
         // (thesis §6.4).
         if leader.reads.is_empty() || under_way || self.commit_index < leader.opening {
             return;
         }
-        let question = Some((leader.round.next(), self.commit_index));
+        let request_id = Some((leader.round.next(), self.commit_index));
         for read in &mut leader.reads {
-            read.question = question;
+            read.request_id = request_id;
         }
         self.start_heartbeat_round();
         self.answer_confirmed_reads(); // A cluster of one node already has its majority.
@@ -131,7 +131,7 @@ impl Node {
         let confirmed = confirmed_round(self.configurations.current(), leader);
         leader.lease.on_round_confirmed(confirmed);
         let mut answers = Vec::new();
-        while let Some(PendingRead { asker, question: Some((round, index)) }) = leader.reads.front()
+        while let Some(PendingRead { asker, request_id: Some((round, index)) }) = leader.reads.front()
         {
             if *round > confirmed {
                 break;
@@ -180,8 +180,8 @@ impl Node {
         if reads.asked.is_some() || reads.queued.is_empty() {
             return;
         }
-        self.questions += 1;
-        let ticket = QuestionId { life: self.config.seed, number: self.questions };
+        self.request_count += 1;
+        let ticket = RequestId { life: self.config.seed, number: self.request_count };
         let queued = core::mem::take(&mut reads.queued);
         let lease = !core::mem::take(&mut reads.queued_strict);
         let commit = self.commit_index;
@@ -211,7 +211,7 @@ impl Node {
     }
 
     /// Handles a follower's request for an index to read at.
-    pub(super) fn on_read_index(&mut self, from: NodeId, ticket: QuestionId, lease: bool) {
+    pub(super) fn on_read_index(&mut self, from: NodeId, ticket: RequestId, lease: bool) {
         let asker = Requester::Follower { id: from, ticket };
         let max = self.config.waiting_reads_max;
         let is_confirmed = lease && self.lease_holds() || self.read_request_completes_quorum(from);
@@ -226,7 +226,7 @@ impl Node {
             }
             Role::Leader(leader) if leader.reads.len() < max => {
                 leader.drop_previous_read_request(from);
-                return leader.reads.push_back(PendingRead { asker, question: None });
+                return leader.reads.push_back(PendingRead { asker, request_id: None });
             }
             Role::Leader(_) => Ignored::Busy,
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => Ignored::NotLeader,
@@ -249,7 +249,7 @@ impl Node {
     pub(super) fn on_read_index_reply(
         &mut self,
         from: NodeId,
-        ticket: QuestionId,
+        ticket: RequestId,
         mut index: Option<LogIndex>,
     ) {
         let Role::Follower(Follower { leader: Some(leader), reads, .. }) = &mut self.role else {

@@ -17,7 +17,7 @@ use bytes::Bytes;
 pub(crate) use progress::{progress_from_wire, progress_to_wire};
 use raft_core::{
     AppendOutcome, Ballot, BallotKind, DirectoryId, Entry, Envelope, GroupId, GroupMembers,
-    DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Payload, QuestionId,
+    DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Payload, RequestId,
     Round, Snapshot, SnapshotId, Term, Timestamp,
 };
 
@@ -204,7 +204,7 @@ fn ballot_kind_to_wire(kind: BallotKind) -> i32 {
     }
 }
 
-fn decode_ballot(kind: i32, campaign: Option<wire::QuestionId>) -> Result<Ballot, Malformed> {
+fn decode_ballot(kind: i32, campaign: Option<wire::RequestId>) -> Result<Ballot, Malformed> {
     let kind = match wire::BallotKind::try_from(kind) {
         Ok(wire::BallotKind::PreVote) => BallotKind::PreVote,
         Ok(wire::BallotKind::Vote) => BallotKind::Vote,
@@ -217,15 +217,15 @@ fn decode_ballot(kind: i32, campaign: Option<wire::QuestionId>) -> Result<Ballot
     Ok(Ballot { kind, campaign })
 }
 
-impl From<QuestionId> for wire::QuestionId {
-    fn from(QuestionId { life, number }: QuestionId) -> Self {
+impl From<RequestId> for wire::RequestId {
+    fn from(RequestId { life, number }: RequestId) -> Self {
         Self { life, number }
     }
 }
 
-fn decode_request_id(id: Option<wire::QuestionId>) -> Result<QuestionId, Malformed> {
-    let wire::QuestionId { life, number } = id.ok_or(Malformed::Missing("a question's number"))?;
-    Ok(QuestionId { life, number })
+fn decode_request_id(id: Option<wire::RequestId>) -> Result<RequestId, Malformed> {
+    let wire::RequestId { life, number } = id.ok_or(Malformed::Missing("a question's number"))?;
+    Ok(RequestId { life, number })
 }
 
 impl From<SnapshotId> for wire::SnapshotId {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::{
     AppendOutcome, Ballot, BallotKind, Entry, Envelope, Event, GroupId, DiskEpoch, Input,
-    Instant, LogIndex, LogPosition, Message, Node, NodeId, Origin, Output, Payload, QuestionId,
+    Instant, LogIndex, LogPosition, Message, Node, NodeId, Origin, Output, Payload, RequestId,
     Round, Status, Term, Timestamp,
 };
 
@@ -221,8 +221,8 @@ impl<W: Workload> Simulation<W> {
         self.schedule(Duration::ZERO, SimEvent::Deliver(forge_envelope(from, to, term, message)));
     }
 
-    fn random_request_id(&mut self) -> QuestionId {
-        QuestionId { life: self.random.u64(..), number: self.random.u64(1..9) }
+    fn random_request_id(&mut self) -> RequestId {
+        RequestId { life: self.random.u64(..), number: self.random.u64(1..9) }
     }
 
     fn random_ballot(&mut self, kind: BallotKind) -> Ballot {

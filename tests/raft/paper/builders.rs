@@ -2,7 +2,7 @@
 
 use raft_core::{
     AppendOutcome, Ballot, BallotKind, Entry, Envelope, Input, Instant, LogBase, LogIndex,
-    LogPosition, Membership, Message, Node, NodeId, Origin, Payload, QuestionId, Round, Snapshot,
+    LogPosition, Membership, Message, Node, NodeId, Origin, Payload, RequestId, Round, Snapshot,
     Term, Timestamp,
 };
 
@@ -52,7 +52,7 @@ pub(crate) fn with_learners(ids: &[u64], learners: &[u64]) -> Membership {
 
 /// The ballot of a candidate that is not under test.
 fn ballot(kind: BallotKind) -> Ballot {
-    Ballot { kind, campaign: QuestionId { life: 77, number: 1 } }
+    Ballot { kind, campaign: RequestId { life: 77, number: 1 } }
 }
 
 pub(crate) fn vote_request(last: LogPosition) -> Message {
@@ -88,8 +88,8 @@ pub(crate) fn append_rejected(prev: u64, hint: LogPosition, round: Round) -> Mes
 }
 
 /// The id of a node's request with this number, if its seed is 1.
-pub(crate) fn ticket(number: u64) -> QuestionId {
-    QuestionId { life: 1, number }
+pub(crate) fn ticket(number: u64) -> RequestId {
+    RequestId { life: 1, number }
 }
 
 /// A snapshot of another node, with `length` bytes, that ends at `position`.

@@ -3,7 +3,7 @@
 
 use raft_core::{
     BallotKind, Config, Consistency, Envelope, Event, Fate, GroupId, Ignored, DiskEpoch, Input,
-    Instant, LogIndex, LogPosition, Message, QuestionId, ReadRefused, Restored, RoleKind, Term,
+    Instant, LogIndex, LogPosition, Message, RequestId, ReadRefused, Restored, RoleKind, Term,
     Write,
 };
 
@@ -124,7 +124,7 @@ fn follower_limits_pending_reads() {
 #[test]
 fn leader_limits_pending_reads() {
     let mut stand = TestNode::leader_with_config(config_with_read_limit(2), voters(&[1, 2, 3]));
-    let ask = |number| Message::ReadIndex { ticket: QuestionId { life: 7, number }, lease: false };
+    let ask = |number| Message::ReadIndex { ticket: RequestId { life: 7, number }, lease: false };
     assert!(stand.read(Consistency::Linearizable).is_ok());
     stand.receive(2, 1, ask(1));
     assert!(!stand.has_ignored_input(Ignored::Busy));

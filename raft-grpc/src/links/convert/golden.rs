@@ -29,7 +29,7 @@ fn entry(index: u64, payload: Payload) -> Entry {
 
 /// One message of each kind and variant.
 fn sample_messages() -> Vec<(&'static str, Message)> {
-    let question = QuestionId { life: 0x1122_3344_5566_7788, number: 9 };
+    let question = RequestId { life: 0x1122_3344_5566_7788, number: 9 };
     let ballot = |kind| Ballot { kind, campaign: question };
     let (prev, commit, round) = (position(6, 40), LogIndex(39), Round(3));
     let append = |entries: Vec<Entry>| Message::AppendEntries {

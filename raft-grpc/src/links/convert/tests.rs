@@ -22,8 +22,8 @@ fn arb_position() -> impl Strategy<Value = LogPosition> {
     (any::<u64>(), arb_index()).prop_map(|(term, index)| LogPosition::new(Term(term), index))
 }
 
-fn arb_request_id() -> impl Strategy<Value = QuestionId> {
-    (any::<u64>(), any::<u64>()).prop_map(|(life, number)| QuestionId { life, number })
+fn arb_request_id() -> impl Strategy<Value = RequestId> {
+    (any::<u64>(), any::<u64>()).prop_map(|(life, number)| RequestId { life, number })
 }
 
 fn arb_ballot() -> impl Strategy<Value = Ballot> {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use raft_core::{
     AppendOutcome, Ballot, BallotKind, Entry, Envelope, GroupId, DiskEpoch, LogBase, LogIndex,
-    LogPosition, Membership, Message, NodeId, Payload, QuestionId, Round, Snapshot, SnapshotId,
+    LogPosition, Membership, Message, NodeId, Payload, RequestId, Round, Snapshot, SnapshotId,
     Term, Timestamp,
 };
 
@@ -20,7 +20,7 @@ pub fn parse_envelope(text: &str) -> Result<Envelope, String> {
     };
     let (from, term) = from.split_once('@').ok_or("the sender is like n2@1")?;
     let life = parse_extra_field(&extra, "life")?.unwrap_or(1);
-    let campaign = QuestionId { life, number: parse_extra_field(&extra, "campaign")?.unwrap_or(1) };
+    let campaign = RequestId { life, number: parse_extra_field(&extra, "campaign")?.unwrap_or(1) };
     let envelope = Envelope {
         group: GroupId(parse_extra_field(&extra, "group")?.unwrap_or(0)),
         from: parse_node(from)?,
@@ -49,7 +49,7 @@ const EXTRA: [&str; 6] = ["group", "life", "campaign", "incarnation", "digest", 
 
 /// The fields that the notation omits.
 struct ExtraFields {
-    campaign: QuestionId,
+    campaign: RequestId,
     digest: u128,
     membership_index: LogIndex,
 }
@@ -163,10 +163,10 @@ fn parse_index(name: &str, rest: &[&str], key: &str) -> Result<LogIndex, String>
     find_field(name, rest, key).and_then(parse_number).map(LogIndex)
 }
 
-fn parse_request_id(name: &str, rest: &[&str], extra: &ExtraFields) -> Result<QuestionId, String> {
+fn parse_request_id(name: &str, rest: &[&str], extra: &ExtraFields) -> Result<RequestId, String> {
     let ticket = rest.first().and_then(|word| word.strip_prefix('#'));
     let number = parse_number(ticket.ok_or_else(|| format!("{name} needs #NUMBER"))?)?;
-    Ok(QuestionId { life: extra.campaign.life, number })
+    Ok(RequestId { life: extra.campaign.life, number })
 }
 
 /// Parses `{n1 n2 from n1 n3 learning n4}`.

@@ -8,7 +8,7 @@ use proptest::sample::select;
 use raft_core::{
     AppendOutcome, Ballot, BallotKind, DirectoryId, Entries, Entry, Envelope, GroupId, HardState,
     DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Origin, Payload,
-    QuestionId, Restored, Round, Snapshot, Term, Timestamp,
+    RequestId, Restored, Round, Snapshot, Term, Timestamp,
 };
 use raft_sim::cluster::n;
 
@@ -86,7 +86,7 @@ prop_compose! {
         snapshot in snapshot(),
         bytes in option::of(bytes()),
     ) -> Vec<Message> {
-        let (ticket, index, round) = (QuestionId { life, number }, LogIndex(offset), Round(number));
+        let (ticket, index, round) = (RequestId { life, number }, LogIndex(offset), Round(number));
         let ballot = Ballot { kind, campaign: ticket };
         // A leader sends parts of shared runs.
         let entries = Entries::from(entries.clone()).slice(1..entries.len());

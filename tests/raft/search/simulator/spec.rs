@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use raft_core::{
     Ballot, BallotKind, Config, Entry, Envelope, GroupId, DiskEpoch, Input, Instant, LogIndex,
-    LogPosition, Membership, Message, Node, NodeId, Origin, Output, Payload, QuestionId, Restored,
+    LogPosition, Membership, Message, Node, NodeId, Origin, Output, Payload, RequestId, Restored,
     RoleKind, Round, Term, Timestamp,
 };
 use raft_sim::cluster::n;
@@ -77,7 +77,7 @@ fn envelope_from(id: u64, term: u64, message: Message) -> Envelope {
 }
 
 fn vote_request_from(id: u64, term: u64) -> Envelope {
-    let campaign = QuestionId { life: 9, number: 1 };
+    let campaign = RequestId { life: 9, number: 1 };
     let ballot = Ballot { kind: BallotKind::Vote, campaign };
     envelope_from(id, term, Message::RequestVote { ballot, last: LogPosition::ZERO })
 }

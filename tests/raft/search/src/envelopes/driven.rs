@@ -4,7 +4,7 @@ use bytes::Bytes;
 use raft_core::{
     AppendOutcome, Ballot, BallotKind, ChunkOrder, Config, Consistency, Envelope, GroupId,
     HardState, DiskEpoch, Incoming, Input, Instant, LogIndex, Membership, Message, Node, NodeId,
-    Origin, Output, QuestionId, Receipt, Restored, Snapshot, SnapshotId, Term, Timestamp, Write,
+    Origin, Output, RequestId, Receipt, Restored, Snapshot, SnapshotId, Term, Timestamp, Write,
 };
 use raft_sim::storage::durable::Durable;
 
@@ -203,7 +203,7 @@ impl TestNode {
 /// The steps of an election that the node wins.
 pub fn election_steps() -> Vec<Step> {
     let granted = |kind, number| {
-        let ballot = Ballot { kind, campaign: QuestionId { life: SEED, number } };
+        let ballot = Ballot { kind, campaign: RequestId { life: SEED, number } };
         Step::Timely(Envelope {
             group: GroupId(0),
             from: n(2),

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use raft_core::{
     AppendOutcome, Ballot, BallotKind, Consistency, Entry, Envelope, GroupId, HardState,
-    DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Payload, QuestionId,
+    DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Payload, RequestId,
     Restored, Round, Snapshot, Term, Timestamp,
 };
 
@@ -147,7 +147,7 @@ fn any_consistency() -> impl Strategy<Value = Consistency> {
 fn any_message() -> impl Strategy<Value = Message> {
     let question = || {
         (prop_oneof![3 => Just(SEED), 1 => any_number()], 0..8u64)
-            .prop_map(|(life, number)| QuestionId { life, number })
+            .prop_map(|(life, number)| RequestId { life, number })
     };
     let ballot = move || {
         let kind = select(vec![BallotKind::PreVote, BallotKind::Vote, BallotKind::Transfer]);
