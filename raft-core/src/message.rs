@@ -120,7 +120,8 @@ pub enum Message {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RequestId {
     /// Boot id of the node: its seed, new at every start.
-    pub life: u64,
+    #[cfg_attr(feature = "serde", serde(rename = "life"))]
+    pub boot_id: u64,
     /// Sequence number of the request within that boot, from 1.
     pub number: u64,
 }
@@ -202,7 +203,7 @@ impl fmt::Display for Envelope {
 }
 
 impl fmt::Display for RequestId {
-    /// Shows only the number: a transcript is about one life, or marks where another begins.
+    /// Shows only the number: a transcript is about one boot, or marks where another begins.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "#{}", self.number)
     }

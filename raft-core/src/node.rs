@@ -491,7 +491,7 @@ impl Node {
 
     fn next_request_id(&mut self) -> RequestId {
         self.request_count += 1;
-        RequestId { life: self.config.seed, number: self.request_count }
+        RequestId { boot_id: self.config.seed, number: self.request_count }
     }
 
     fn send(&mut self, to: NodeId, message: Message) {

@@ -57,7 +57,7 @@ pub struct Write {
 pub(crate) struct Ticket {
     /// The boot id of the node that handed out the write: its seed, new at every start. `None` for
     /// a write that no node handed out.
-    pub(crate) life: Option<u64>,
+    pub(crate) boot_id: Option<u64>,
     pub(crate) number: u64,
     pub(crate) mark: LogMark,
 }
@@ -74,7 +74,7 @@ impl Write {
         let term = term.or(hard_state.map(|state| state.term)).unwrap_or_default();
         let index = entries.last().map(|entry| entry.index);
         let index = index.or(truncate_from.map(LogIndex::prev)).unwrap_or_default();
-        let ticket = Ticket { life: None, number: 0, mark: LogMark { term, index } };
+        let ticket = Ticket { boot_id: None, number: 0, mark: LogMark { term, index } };
         Self {
             ticket,
             group: GroupId::default(),

@@ -218,7 +218,7 @@ impl FuzzNode {
     }
 
     fn grant_vote(&mut self, kind: BallotKind, number: u64) {
-        let ballot = Ballot { kind, campaign: RequestId { life: SEED, number } };
+        let ballot = Ballot { kind, campaign: RequestId { boot_id: SEED, number } };
         self.receive(Envelope {
             group: GroupId(0),
             from: id(2),

@@ -48,10 +48,10 @@ fn to_instant(nanos: i128) -> Instant {
     Instant::from_nanos(u64::try_from(nanos).expect("a test is shorter than 584 years"))
 }
 
-/// The wall clock of a node in one of its lives. It is set anew every 3 seconds, to another value
+/// The wall clock of a node in one of its boots. It is set anew every 3 seconds, to another value
 /// on each node, so time can go back with a new leader or without one.
-pub(crate) fn wall_clock(now: Instant, id: NodeId, life: u64) -> Timestamp {
+pub(crate) fn wall_clock(now: Instant, id: NodeId, boot: u64) -> Timestamp {
     let millis = now.as_nanos() / 1_000_000;
-    let set = combine_seeds(combine_seeds(id.get(), life), millis / 3_000);
+    let set = combine_seeds(combine_seeds(id.get(), boot), millis / 3_000);
     Timestamp(millis + set % (1_000 * WALL_CLOCK_AHEAD_MAX.as_secs()))
 }

@@ -52,8 +52,8 @@ pub struct Cluster<D = Disk, M = DigestMachine> {
     pub membership: Membership,
     /// How many directories there have been.
     directories: u128,
-    /// How many lives each destroyed member had: its number may come back.
-    past_lives: BTreeMap<NodeId, u64>,
+    /// How many boots each destroyed member had: its number may come back.
+    past_boots: BTreeMap<NodeId, u64>,
     /// The origin of each node's messages, which outlive the node.
     origins: BTreeMap<NodeId, Origin>,
     /// Nodes that stopped because of a disk error, with that error. The caller empties the list.
@@ -89,7 +89,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
             membership,
             directories: 0,
             saved: BTreeMap::new(),
-            past_lives: BTreeMap::new(),
+            past_boots: BTreeMap::new(),
             origins: BTreeMap::new(),
             failed: Vec::new(),
             asleep: BTreeSet::new(),
@@ -119,14 +119,14 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     /// Like [`Cluster::add_with_drift`], for a node that is configured with these members. If
     /// another node had its number before, it [joins](raft_core::Config::joined).
     pub fn add_told(&mut self, id: NodeId, members: &Membership, drift_ppm: i64) {
-        let past = self.past_lives.get(&id).copied();
+        let past = self.past_boots.get(&id).copied();
         let others = members.without(id).ok().filter(|_| past.is_some());
         let disk = (self.empty_disk)(id, others.unwrap_or_else(|| members.clone()));
         let pace = DriftingClock { drift_ppm, ..DriftingClock::default() };
         self.directories += 1;
         let (directory, joined) = (DirectoryId::new(self.directories), past.is_some());
-        let lives = past.unwrap_or(0);
-        let member = Member { pace, directory, joined, lives, ..Member::new(disk) };
+        let boots = past.unwrap_or(0);
+        let member = Member { pace, directory, joined, boots, ..Member::new(disk) };
         assert!(self.members.insert(id, member).is_none(), "there is a {id} already");
         self.restart(id).expect("an empty disk that does not fail");
     }
@@ -135,7 +135,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     pub fn destroy(&mut self, id: NodeId) -> D {
         let member = self.members.remove(&id);
         let member = member.unwrap_or_else(|| panic!("there is no {id}"));
-        self.past_lives.insert(id, member.lives);
+        self.past_boots.insert(id, member.boots);
         self.saved.remove(&id);
         self.checker.on_death_of(id, member.directory, member.disk.durable().clone());
         member.disk
@@ -190,11 +190,11 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         assert!(member.node.is_none(), "{id} runs already");
         self.asleep.remove(&id);
         self.slack.remove(&id);
-        member.lives += 1;
+        member.boots += 1;
         member.clocks = Clocks::default();
-        let mut config = (self.config)(id, member.lives);
-        // Every other life, so that both ways to tell a node that it has joined are checked.
-        let joins_later = member.joined && member.lives.is_multiple_of(2);
+        let mut config = (self.config)(id, member.boots);
+        // Every other boot, so that both ways to tell a node that it has joined are checked.
+        let joins_later = member.joined && member.boots.is_multiple_of(2);
         config.directory = member.directory;
         config.joined = member.joined && !joins_later;
         let mut restored = member.disk.start()?;
@@ -211,8 +211,8 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         }
         let (now, found) = (member.pace.local_time(self.now), Durable::of(&restored));
         let mut losses = member.losses.clone();
-        // Every other life, so that both forms of a loss are checked.
-        if member.lives.is_multiple_of(2)
+        // Every other boot, so that both forms of a loss are checked.
+        if member.boots.is_multiple_of(2)
             && let Some(own) = self.origins.get(&id).and_then(|origin| origin.cluster)
         {
             losses.extend(losses::split_by_cluster(&mut restored, own));

@@ -26,7 +26,7 @@ pub struct Member<D> {
     /// The repair that the disk has requested.
     pub repair: Repair,
     /// Boot count: how often it was started.
-    pub lives: u64,
+    pub boots: u64,
     /// The directory of its disk.
     pub directory: Option<DirectoryId>,
     /// Whether it came back under an old number: see [`raft_core::Config::joined`]. The numbers of
@@ -53,7 +53,7 @@ impl<D> Member<D> {
             orders: VecDeque::new(),
             incoming: VecDeque::new(),
             repair: Repair::None,
-            lives: 0,
+            boots: 0,
             directory: None,
             joined: false,
             losses: Vec::new(),

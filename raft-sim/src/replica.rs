@@ -14,7 +14,7 @@ pub struct Replica<M> {
     machine: M,
     /// The last entry that it reflects.
     applied: LogPosition,
-    /// The last entry that the node gave it in this life.
+    /// The last entry that the node gave it in this boot.
     taken: LogIndex,
     queue: VecDeque<ApplyTask>,
 }
@@ -83,7 +83,7 @@ impl<M: StateMachine> Replica<M> {
         self.queue.push_back(ApplyTask::Restore(position, snapshot));
     }
 
-    /// Restores a snapshot at once, when a life begins.
+    /// Restores a snapshot at once, when a boot begins.
     pub(crate) fn restore(&mut self, id: NodeId, position: LogPosition, snapshot: &[u8]) {
         let restored = self.machine.restore(snapshot);
         restored

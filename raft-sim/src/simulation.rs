@@ -111,7 +111,7 @@ pub struct Simulation<W: Workload> {
     cut: BTreeSet<(NodeId, NodeId, u64)>,
     paused: BTreeSet<NodeId>,
     unpolled: BTreeSet<NodeId>,
-    /// The life of each node whose disk is busy, and when the disk will be free.
+    /// The boot of each node whose disk is busy, and when the disk will be free.
     busy: BTreeMap<NodeId, (u64, Instant)>,
     /// When the first node of each pair last heard the second.
     heard: BTreeMap<(NodeId, NodeId), Instant>,

@@ -148,7 +148,7 @@ impl Process {
             rng: RefCell::new(rng),
             started: (runtime.block_on(async { Instant::now() }), now),
             suspended: Cell::default(),
-            hardware: Hardware { disk: hardware.disk.for_this_life(), ..hardware },
+            hardware: Hardware { disk: hardware.disk.for_this_boot(), ..hardware },
         };
         Self { system: Rc::new(system), host, runtime, tasks: LocalSet::new(), time: now, due: now }
     }

@@ -127,7 +127,7 @@ mod tests {
         for seed in 0..64 {
             let disk = SimDisk::new(seed);
             let find =
-                || Marker::find(Arc::new(disk.for_this_life()), prefix.clone(), &disk.names());
+                || Marker::find(Arc::new(disk.for_this_boot()), prefix.clone(), &disk.names());
             // An earlier run was killed before its sync.
             drop(disk.create(&format!("{prefix}2")).unwrap());
             disk.restart();

@@ -7,8 +7,8 @@
 //!
 //! # Boots
 //!
-//! A boot (a *life*, in the names here) is one run of the process under test. That code gets
-//! [`SimDisk::for_this_life`]; the test keeps the disk itself. [`SimDisk::crash`] is a power cut:
+//! A boot (a *boot*, in the names here) is one run of the process under test. That code gets
+//! [`SimDisk::for_this_boot`]; the test keeps the disk itself. [`SimDisk::crash`] is a power cut:
 //! it keeps a random subset of the unsynced sectors and name changes. [`SimDisk::restart`] ends a
 //! process: nothing is lost, but a later power cut may still lose what was never synced. Both end
 //! all faults, and make all handles opened before return errors.
@@ -108,7 +108,7 @@ pub struct SimDisk {
     state: Arc<Mutex<State>>,
     /// The boot in which this handle is valid; `None` for the handle of the test, which is always
     /// valid.
-    life: Option<u64>,
+    boot: Option<u64>,
 }
 
 impl SimDisk {
@@ -117,19 +117,19 @@ impl SimDisk {
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let state = State { random: splitmix64(seed ^ 0xD15C), ..State::default() };
-        Self { state: Arc::new(Mutex::new(state)), life: None }
+        Self { state: Arc::new(Mutex::new(state)), boot: None }
     }
 
     /// A handle for the current boot of the process under test. The next [`crash`](Self::crash) or
     /// [`restart`](Self::restart) invalidates it.
     #[must_use]
-    pub fn for_this_life(&self) -> Self {
-        let life = self.lock_state().life;
-        self.handle_for_boot(life)
+    pub fn for_this_boot(&self) -> Self {
+        let boot = self.lock_state().boot;
+        self.handle_for_boot(boot)
     }
 
-    fn handle_for_boot(&self, life: u64) -> Self {
-        Self { state: Arc::clone(&self.state), life: Some(life) }
+    fn handle_for_boot(&self, boot: u64) -> Self {
+        Self { state: Arc::clone(&self.state), boot: Some(boot) }
     }
 
     fn lock_state(&self) -> MutexGuard<'_, State> {
@@ -154,7 +154,7 @@ impl SimDisk {
     #[must_use]
     pub fn fork(&self, seed: u64) -> Self {
         let fork = self.lock_state().fork(seed);
-        Self { state: Arc::new(Mutex::new(fork)), life: None }
+        Self { state: Arc::new(Mutex::new(fork)), boot: None }
     }
 
     /// Injects a fault after this many more successful operations that change something. It
@@ -254,7 +254,7 @@ impl SimDisk {
         act: impl FnOnce(&mut State, OpOutcome) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut state = self.lock_state();
-        state.check_powered_on(self.life)?;
+        state.check_powered_on(self.boot)?;
         state.stats.operations += u64::from(operation.is_mutation());
         state.add_operation_latency(operation);
         match state.next_fault(operation, target) {
@@ -292,7 +292,7 @@ impl SimDisk {
         act: impl FnOnce(&mut State) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut state = self.lock_state();
-        state.check_powered_on(self.life)?;
+        state.check_powered_on(self.boot)?;
         act(&mut state)
     }
 }
@@ -354,8 +354,8 @@ impl Disk for SimDisk {
 }
 
 impl SimDisk {
-    fn file_handle(&self, (file, life): (u64, u64)) -> Box<dyn DiskFile> {
-        Box::new(SimFile { disk: self.handle_for_boot(life), file })
+    fn file_handle(&self, (file, boot): (u64, u64)) -> Box<dyn DiskFile> {
+        Box::new(SimFile { disk: self.handle_for_boot(boot), file })
     }
 }
 
@@ -368,7 +368,7 @@ struct SimFile {
 impl Drop for SimFile {
     fn drop(&mut self) {
         let mut state = self.disk.lock_state();
-        if self.disk.life == Some(state.life) {
+        if self.disk.boot == Some(state.boot) {
             state.close_handle(self.file);
         }
     }

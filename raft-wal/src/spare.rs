@@ -120,7 +120,7 @@ mod tests {
         let syncs = |is_retry, run: fn(SpareJob) -> Spare| {
             let (disk, bytes) = (SimDisk::new(1), 4 * SYNC_BYTES);
             let job = SpareJob {
-                disk: Arc::new(disk.for_this_life()),
+                disk: Arc::new(disk.for_this_boot()),
                 number: 1,
                 bytes,
                 is_retry,

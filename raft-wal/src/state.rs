@@ -321,7 +321,7 @@ mod tests {
     /// which the log before it ended.
     #[test]
     fn segment_header_must_match_preceding_log_state() {
-        let repairs = |life| LossRecord { disk_epoch: DiskEpoch(life), ..LossRecord::default() };
+        let repairs = |boot| LossRecord { disk_epoch: DiskEpoch(boot), ..LossRecord::default() };
         let mut state = empty_state();
         state.set_data_loss_record(repairs(2));
         state.apply_write(&vote(2, 1)).unwrap();

@@ -28,7 +28,7 @@ const WAITING_MESSAGES_MAX: usize = 4096;
 #[derive(Clone, Debug)]
 pub(super) struct Outbox {
     /// The boot id of the node, for its tickets.
-    life: u64,
+    boot_id: u64,
     messages: Vec<Envelope>,
     writes: VecDeque<WriteInFlight>,
     last_number: u64,
@@ -71,9 +71,9 @@ impl Sender {
 }
 
 impl Outbox {
-    pub(super) fn new(life: u64, hard_state: HardState) -> Self {
+    pub(super) fn new(boot_id: u64, hard_state: HardState) -> Self {
         Self {
-            life,
+            boot_id,
             messages: Vec::new(),
             writes: VecDeque::new(),
             last_number: 0,
@@ -117,7 +117,7 @@ impl Outbox {
 
     /// Hashes everything except the numbers that distinguish receipts.
     pub(super) fn fingerprint(&self, hasher: &mut impl Hasher) {
-        let Self { life: _, messages, writes, last_number: _, written, durable } = self;
+        let Self { boot_id: _, messages, writes, last_number: _, written, durable } = self;
         (messages, written, durable, writes.len()).hash(hasher);
         for write in writes {
             let WriteInFlight { number: _, mark, hard_state, covers, since, arrived } = write;
@@ -134,7 +134,7 @@ impl Outbox {
     /// Notes a receipt. Returns how far the log is durable now, if the oldest writes are complete.
     fn on_write_receipt(&mut self, ticket: &Ticket) -> Result<Option<LogIndex>, Ignored> {
         let known = self.writes.iter_mut().find(|write| {
-            Some(self.life) == ticket.life
+            Some(self.boot_id) == ticket.boot_id
                 && write.number == ticket.number
                 && write.mark == ticket.mark
                 && !write.arrived
@@ -181,7 +181,7 @@ impl Node {
             since: self.now,
             arrived: false,
         });
-        let ticket = Ticket { life: Some(outbox.life), number: outbox.last_number, mark };
+        let ticket = Ticket { boot_id: Some(outbox.boot_id), number: outbox.last_number, mark };
         let group = self.config.group;
         Write { ticket, group, hard_state, snapshot, truncate_from, entries }
     }

@@ -181,7 +181,7 @@ impl Node {
             return;
         }
         self.request_count += 1;
-        let ticket = RequestId { life: self.config.seed, number: self.request_count };
+        let ticket = RequestId { boot_id: self.config.seed, number: self.request_count };
         let queued = core::mem::take(&mut reads.queued);
         let lease = !core::mem::take(&mut reads.queued_strict);
         let commit = self.commit_index;

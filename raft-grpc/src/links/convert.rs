@@ -218,14 +218,14 @@ fn decode_ballot(kind: i32, campaign: Option<wire::RequestId>) -> Result<Ballot,
 }
 
 impl From<RequestId> for wire::RequestId {
-    fn from(RequestId { life, number }: RequestId) -> Self {
-        Self { life, number }
+    fn from(RequestId { boot_id, number }: RequestId) -> Self {
+        Self { life: boot_id, number }
     }
 }
 
 fn decode_request_id(id: Option<wire::RequestId>) -> Result<RequestId, Malformed> {
-    let wire::RequestId { life, number } = id.ok_or(Malformed::Missing("a question's number"))?;
-    Ok(RequestId { life, number })
+    let wire::RequestId { life: boot_id, number } = id.ok_or(Malformed::Missing("a question's number"))?;
+    Ok(RequestId { boot_id, number })
 }
 
 impl From<SnapshotId> for wire::SnapshotId {

@@ -55,7 +55,7 @@ pub(crate) struct Identity {
     pub(crate) id: NodeId,
     pub(crate) directory_id: u128,
     /// Distinguishes this process from another one that runs on a copy of the directory.
-    life: u64,
+    boot_id: u64,
     pub(crate) book: AddressBook,
     pub(crate) resolver: Resolver,
     pub(crate) paces: Paces,
@@ -124,7 +124,7 @@ impl Identity {
             cluster,
             id,
             directory_id,
-            life: random(),
+            boot_id: random(),
             paces: Paces::default(),
             book,
             resolver: Resolver::new(LOOKUP_TIMEOUT),
@@ -171,7 +171,7 @@ impl Identity {
             membership_index: first.membership_index,
             oldest_protocol_version: PROTOCOL_VERSION,
             groups,
-            life: self.life,
+            life: self.boot_id,
             is_empty: first.is_empty,
         }
     }
@@ -193,7 +193,7 @@ impl Identity {
             members: self.book.to_wire(),
             protocol_version: PROTOCOL_VERSION,
             groups,
-            life: self.life,
+            life: self.boot_id,
             keepalive_ms: self.keepalive.map_or(0, |it| it.as_millis().max(1) as u64),
         }
     }
@@ -243,7 +243,7 @@ impl Identity {
         };
         let groups = std::iter::once(first).chain(hello.groups.iter().cloned());
         let peer = self.decode_peer(id, &hello.incarnation, hello.life, groups)?;
-        if (id, hello.life) == (self.id, self.life) {
+        if (id, hello.life) == (self.id, self.boot_id) {
             return Err(Reason::Itself.with("it has called itself"));
         }
         self.evidence.note_caller(id, &hello.members);
@@ -274,7 +274,7 @@ impl Identity {
         &self,
         id: NodeId,
         directory: &bytes::Bytes,
-        life: u64,
+        boot_id: u64,
         groups: impl Iterator<Item = wire::GroupMembers>,
     ) -> Result<Peer, Refusal> {
         let directory = DirectoryId::new(decode_raw_directory_id(directory)?);
@@ -284,7 +284,7 @@ impl Identity {
         self.note_evidence(id, &groups);
         let named = groups.iter().filter(|it| it.membership.directory(id) == directory);
         let member_since = named.map(|it| it.index).max().unwrap_or_default();
-        let process = Process { id, directory, life, member_since };
+        let process = Process { id, directory, boot_id, member_since };
         let greeting = Arc::new(Greeting { from: id, directory, groups });
         Ok(Peer {
             process,

@@ -15,7 +15,7 @@ use crate::spec::{Cause, STEPS_BETWEEN_AUDITS, is_quorum};
 use crate::storage::Storage;
 use crate::storage::durable::Durable;
 
-/// The state of a node after its last step in this life.
+/// The state of a node after its last step in this boot.
 pub(super) struct ObservedState {
     role: RoleKind,
     term: Term,
@@ -39,7 +39,7 @@ pub(super) struct ObservedState {
     /// The index ranges that a snapshot replaced before the node handed their entries out. The node
     /// cannot know the fate of its proposals there.
     pub(super) hidden: Vec<(LogIndex, LogIndex)>,
-    /// The proposals and membership changes that the node took in this life and whose fate it has
+    /// The proposals and membership changes that the node took in this boot and whose fate it has
     /// not reported.
     pub(super) open: BTreeSet<LogPosition>,
 }

@@ -33,7 +33,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     /// no rule could detect one.
     pub fn wall_clock(&self, id: NodeId) -> Timestamp {
         let Some(member) = self.members.get(&id) else { return Timestamp(0) };
-        let Timestamp(shown) = wall_clock(self.now, id, member.lives);
+        let Timestamp(shown) = wall_clock(self.now, id, member.boots);
         let is_alone = member.clocks.is_alone(self.now);
         let leap = if is_alone { 0 } else { member.leap.as_millis() };
         Timestamp(shown.saturating_add(u64::try_from(leap).unwrap_or(u64::MAX)))
@@ -90,8 +90,8 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         let taken = self.node_mut(id).read(now, consistency);
         self.checker.on_step(&self.members, id, &Cause::Progress);
         let read = taken?;
-        let life = self.members[&id].lives;
-        self.checker.on_read_started(id, life, read, consistency);
+        let boot = self.members[&id].boots;
+        self.checker.on_read_started(id, boot, read, consistency);
         Ok(read)
     }
 

@@ -27,7 +27,7 @@ pub(super) struct Endpoint {
     admission: Admission,
     contacts: Contacts,
     founding: Founding,
-    /// The connected nodes, each with its life and its directory.
+    /// The connected nodes, each with its boot and its directory.
     callers: BTreeMap<NodeId, (u64, Option<DirectoryId>)>,
     /// The nodes that have reported that they bootstrap the cluster, too.
     founders: BTreeSet<NodeId>,
@@ -70,11 +70,11 @@ impl<W: Workload> Simulation<W> {
 
     /// Gives a node that has started a new endpoint, and lets it connect to the others.
     pub(super) fn open_endpoint(&mut self, id: NodeId) {
-        let (restored, life) = {
+        let (restored, boot) = {
             let member = &self.cluster.members[&id];
-            (member.disk.durable().restored(), member.lives)
+            (member.disk.durable().restored(), member.boots)
         };
-        let new = || NodeSetup { address: format!("{id}:{life}"), ..NodeSetup::default() };
+        let new = || NodeSetup { address: format!("{id}:{boot}"), ..NodeSetup::default() };
         self.places.entry(id).or_insert_with(new);
         let member = &self.cluster.members[&id];
         let mut admission = Admission::with_directory(id, member.directory);
@@ -94,13 +94,13 @@ impl<W: Workload> Simulation<W> {
         let (callers, founders, failures) = Default::default();
         let door = Endpoint { admission, contacts, founding, callers, founders, failures };
         self.doors.insert(id, door);
-        self.dial_peers(id, life);
+        self.dial_peers(id, boot);
     }
 
     /// Lets a node call the other members again and again. A founder waits for them, and a leader
     /// adds their directories to the log.
-    pub(super) fn dial_peers(&mut self, id: NodeId, life: u64) {
-        if !self.cluster.is_up(id) || self.boot_count(id) != life {
+    pub(super) fn dial_peers(&mut self, id: NodeId, boot: u64) {
+        if !self.cluster.is_up(id) || self.boot_count(id) != boot {
             return;
         }
         let members = self.cluster.node(id).status().membership;
@@ -124,13 +124,13 @@ impl<W: Workload> Simulation<W> {
         let is_alone = others.iter().any(|&other| !self.is_connected(id, other));
         let wait = self.max_election_timeout() / if is_alone { 8 } else { 1 };
         let wait = wait / 2 + self.random_delay(wait / 2);
-        self.schedule(wait, SimEvent::Greet(id, life));
+        self.schedule(wait, SimEvent::Greet(id, boot));
     }
 
     /// Whether there is a connection for messages from the first node to the second.
     fn is_connected(&self, from: NodeId, to: NodeId) -> bool {
         let caller = self.doors.get(&to).and_then(|door| door.callers.get(&from));
-        caller.is_some_and(|&(life, _)| life == self.boot_count(from))
+        caller.is_some_and(|&(boot, _)| boot == self.boot_count(from))
     }
 
     /// Whether a node has a connection from the node with this number and this directory.
@@ -201,9 +201,9 @@ impl<W: Workload> Simulation<W> {
             self.endpoint(one).contacts.note_directory(other, directory);
         }
         self.endpoint(from).failures.remove(&to);
-        let life = self.boot_count(from);
+        let boot = self.boot_count(from);
         let door = self.endpoint(to);
-        door.callers.insert(from, (life, hello.directory));
+        door.callers.insert(from, (boot, hello.directory));
         if hello.groups.iter().any(|group| group.is_empty) {
             door.founders.insert(from);
         }

@@ -28,10 +28,10 @@ const CHUNK_TIMEOUTS_MAX: u32 = 4;
 /// Longer than any wait of a node.
 const A_CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-/// The delays in one life of a node.
+/// The delays in one boot of a node.
 #[derive(Default)]
 pub(super) struct Delays {
-    life: u64,
+    boot: u64,
     /// When the first input came that no poll has followed yet.
     unpolled_since: Option<Instant>,
     /// When each write without a receipt began.
@@ -205,10 +205,10 @@ impl Delays {
 
 impl<W: Workload> Simulation<W> {
     pub(super) fn delays(&mut self, id: NodeId) -> &mut Delays {
-        let life = self.boot_count(id);
+        let boot = self.boot_count(id);
         let delays = self.trouble.delays.entry(id).or_default();
-        if delays.life != life {
-            *delays = Delays { life, ..Delays::default() };
+        if delays.boot != boot {
+            *delays = Delays { boot, ..Delays::default() };
         }
         delays
     }

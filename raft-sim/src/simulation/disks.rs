@@ -22,8 +22,8 @@ impl<W: Workload> Simulation<W> {
 
     /// Lets the log work on its queue. The node gets the receipts when the disk is done.
     pub(super) fn sync_disk(&mut self, id: NodeId) {
-        let (life, now) = (self.cluster.members[&id].lives, self.cluster.now);
-        if self.busy.get(&id).is_some_and(|&(of, until)| of == life && until > now) {
+        let (boot, now) = (self.cluster.members[&id].boots, self.cluster.now);
+        if self.busy.get(&id).is_some_and(|&(of, until)| of == boot && until > now) {
             return; // This is called again when the disk is done.
         }
         if !self.deliver_receipts(id) {
@@ -59,15 +59,15 @@ impl<W: Workload> Simulation<W> {
                 self.report.disks.waits_for_room += 1;
                 self.trace(|| format!("{id} waits for room"));
                 let wait = self.random_delay(Duration::from_millis(100));
-                return self.schedule(wait, SimEvent::Sync(id, life));
+                return self.schedule(wait, SimEvent::Sync(id, boot));
             }
             let leads = self.cluster.node(id).role().0 == RoleKind::Leader;
             if self.chaos && leads && took > self.max_election_timeout() {
                 self.count_fault(Kind::SlowLeaderDisk);
             }
             if took > Duration::ZERO {
-                self.busy.insert(id, (life, now.after(took)));
-                return self.schedule(took, SimEvent::Sync(id, life));
+                self.busy.insert(id, (boot, now.after(took)));
+                return self.schedule(took, SimEvent::Sync(id, boot));
             }
             self.deliver_receipts(id);
         }
@@ -78,7 +78,7 @@ impl<W: Workload> Simulation<W> {
         if self.disk(id).waiting() > 0 {
             self.schedule_sync(id);
         } else if self.random.u8(..4) == 0 {
-            self.schedule(Duration::from_millis(10), SimEvent::Mark(id, life));
+            self.schedule(Duration::from_millis(10), SimEvent::Mark(id, boot));
         }
     }
 
@@ -240,8 +240,8 @@ impl<W: Workload> Simulation<W> {
             }
         }
         let wait = self.random_delay(self.max_election_timeout() * 8);
-        let life = self.cluster.members[&victim].lives;
-        self.schedule(wait, SimEvent::Crash(victim, life));
+        let boot = self.cluster.members[&victim].boots;
+        self.schedule(wait, SimEvent::Crash(victim, boot));
     }
 
     /// Changes the files of a node that does not run.
@@ -318,14 +318,14 @@ impl<W: Workload> Simulation<W> {
         let Err(error) = self.cluster.restart(id) else {
             let found = self.disk(id).found.clone();
             self.report.disks.count_start(&found);
-            let (life, at) = (self.boot_count(id), self.cluster.replica(id).applied());
+            let (boot, at) = (self.boot_count(id), self.cluster.replica(id).applied());
             self.trace(|| {
                 let snapshot = match at {
                     LogPosition::ZERO => String::new(),
                     at => format!(", restores a snapshot as of {at}"),
                 };
                 format!(
-                    "{id} starts, life {life}: {}{snapshot}",
+                    "{id} starts, life {boot}: {}{snapshot}",
                     transcript::format_recovery(&found)
                 )
             });
@@ -343,7 +343,7 @@ impl<W: Workload> Simulation<W> {
         let excused = injected && self.chaos;
         assert!(excused, "{id} does not start, and nothing is wrong with its disk: {error}");
         self.report.disks.starts_failed += 1;
-        // The node never ran in this life, so no other node heard from it: the old state of its
+        // The node never ran in this boot, so no other node heard from it: the old state of its
         // disk is as good.
         if before.is_some_and(|image| self.disk(id).put_back(&image)) {
             self.count_fault(Kind::ImageRestored);
@@ -389,9 +389,9 @@ impl<W: Workload> Simulation<W> {
             // A node whose power failed while its disk did nothing important has not noticed it
             // yet.
             let starts_again = disk.is_damaged() || disk.is_cut_off() || is_doomed;
-            if let Some((life, _)) = self.busy.remove(&id) {
+            if let Some((boot, _)) = self.busy.remove(&id) {
                 // From now on the disk has its normal speed, also for its current operation.
-                self.schedule(Duration::ZERO, SimEvent::Sync(id, life));
+                self.schedule(Duration::ZERO, SimEvent::Sync(id, boot));
             }
             if !starts_again {
                 continue;

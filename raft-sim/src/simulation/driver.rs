@@ -84,8 +84,8 @@ impl<W: Workload> Simulation<W> {
 
     pub(super) fn schedule_sync(&mut self, id: NodeId) {
         let wait = self.disk_latency();
-        let life = self.cluster.members[&id].lives;
-        self.schedule(wait, SimEvent::Sync(id, life));
+        let boot = self.cluster.members[&id].boots;
+        self.schedule(wait, SimEvent::Sync(id, boot));
     }
 
     /// Polls a node at once, or lets more input queue up first.
@@ -100,8 +100,8 @@ impl<W: Workload> Simulation<W> {
         self.delays(id).on_input(now);
         if self.unpolled.insert(id) {
             let wait = self.random_delay(Duration::from_millis(2));
-            let life = self.cluster.members[&id].lives;
-            self.schedule(wait, SimEvent::Poll(id, life));
+            let boot = self.cluster.members[&id].boots;
+            self.schedule(wait, SimEvent::Poll(id, boot));
         }
     }
 
@@ -127,18 +127,18 @@ impl<W: Workload> Simulation<W> {
         self.campaigned_loaded.remove(&id);
         let silent = self.inject_faults_on_output(id, &events, &messages);
         events.iter().for_each(|event| self.record_node_event(id, event));
-        let life = self.cluster.members[&id].lives;
+        let boot = self.cluster.members[&id].boots;
         for _ in 0..chunks {
             let wait = self.disk_latency();
-            self.schedule(wait, SimEvent::ReadChunk(id, life));
+            self.schedule(wait, SimEvent::ReadChunk(id, boot));
         }
         for _ in 0..incoming {
             let wait = self.disk_latency();
-            self.schedule(wait, SimEvent::Store(id, life));
+            self.schedule(wait, SimEvent::Store(id, boot));
         }
         if snapshot_due && self.random.u8(..8) > 0 {
             let wait = self.random_delay(self.options.sync_max * 4);
-            self.schedule(wait, SimEvent::Cut(id, life));
+            self.schedule(wait, SimEvent::Cut(id, boot));
         }
         for outcome in &proposals {
             self.report.superseded += u64::from(outcome.fate == Fate::Superseded);
@@ -158,7 +158,7 @@ impl<W: Workload> Simulation<W> {
             let calm = Duration::from_micros(30);
             let wait =
                 self.random_delay(if self.chaos { self.options.clients.apply_max } else { calm });
-            self.schedule(wait, SimEvent::Applied(id, life, applied));
+            self.schedule(wait, SimEvent::Applied(id, boot, applied));
         }
         if self.is_running(id) {
             self.resolve_requests(id, &proposals, &committed, reads);

@@ -26,17 +26,17 @@ pub(super) enum SimEvent {
     Deliver(Envelope),
     /// A message that has waited at a paused node, while a new node took the number of its sender.
     FromFormerNode(Envelope, Origin),
-    /// The disk of a node finishes its queued operations, if the node is still in this life.
+    /// The disk of a node finishes its queued operations, if the node is still in this boot.
     Sync(NodeId, u64),
-    /// A node is polled, if it is still in this life and waits for that.
+    /// A node is polled, if it is still in this boot and waits for that.
     Poll(NodeId, u64),
     Applied(NodeId, u64, LogIndex),
-    /// A node in this life reads a snapshot chunk for a peer, or stores an arrived one.
+    /// A node in this boot reads a snapshot chunk for a peer, or stores an arrived one.
     ReadChunk(NodeId, u64),
     Store(NodeId, u64),
-    /// A node in this life takes a snapshot.
+    /// A node in this boot takes a snapshot.
     Cut(NodeId, u64),
-    /// The log of a node in this life was idle for a while.
+    /// The log of a node in this boot was idle for a while.
     Mark(NodeId, u64),
     /// Some node scrubs its log: it reads again what it wrote long ago.
     Scrub,
@@ -59,7 +59,7 @@ pub(super) enum SimEvent {
     /// The next leader is to be left behind. The number is how many more times the simulation may
     /// look for one.
     LeaveBehind(u32),
-    /// A message that was held back, with the lives of its sender and its receiver at that time.
+    /// A message that was held back, with the boots of its sender and its receiver at that time.
     Late(Envelope, (u64, u64)),
     Pause(NodeId),
     Resume(NodeId),
@@ -68,7 +68,7 @@ pub(super) enum SimEvent {
     /// An operator changes the members while a snapshot is fetched.
     Change,
     Stranger,
-    /// A node in this life calls the other members.
+    /// A node in this boot calls the other members.
     Greet(NodeId, u64),
     /// The wall clock of this node is right again.
     ClockRight(NodeId),
@@ -83,26 +83,26 @@ pub(super) enum SimEvent {
 impl<W: Workload> Simulation<W> {
     /// Handles an event.
     pub(super) fn handle_event(&mut self, happening: SimEvent) {
-        let lives = |id: NodeId, life: u64| {
-            self.is_running(id) && self.cluster.members.get(&id).is_some_and(|it| it.lives == life)
+        let is_current = |id: NodeId, boot: u64| {
+            self.is_running(id) && self.cluster.members.get(&id).is_some_and(|it| it.boots == boot)
         };
         match happening {
             SimEvent::Deliver(envelope) => self.deliver(envelope),
             SimEvent::FromFormerNode(envelope, origin) => self.deliver_former(envelope, origin),
-            SimEvent::Sync(id, life) if lives(id, life) => self.sync_disk(id),
-            SimEvent::Poll(id, life) if lives(id, life) && self.unpolled.contains(&id) => {
+            SimEvent::Sync(id, boot) if is_current(id, boot) => self.sync_disk(id),
+            SimEvent::Poll(id, boot) if is_current(id, boot) && self.unpolled.contains(&id) => {
                 self.poll(id);
             }
-            SimEvent::Applied(id, life, index) if lives(id, life) => self.apply(id, index),
+            SimEvent::Applied(id, boot, index) if is_current(id, boot) => self.apply(id, index),
             // A paused node does all this when it resumes.
-            SimEvent::ReadChunk(id, life) if lives(id, life) => {
+            SimEvent::ReadChunk(id, boot) if is_current(id, boot) => {
                 self.cluster.read_chunk(id);
                 self.flag_damaged_snapshot(id);
                 self.poll_soon(id);
             }
-            SimEvent::Store(id, life) if lives(id, life) => self.store_incoming(id),
-            SimEvent::Cut(id, life) if lives(id, life) => self.take_snapshot(id),
-            SimEvent::Mark(id, life) if lives(id, life) => self.write_sync_marker(id),
+            SimEvent::Store(id, boot) if is_current(id, boot) => self.store_incoming(id),
+            SimEvent::Cut(id, boot) if is_current(id, boot) => self.take_snapshot(id),
+            SimEvent::Mark(id, boot) if is_current(id, boot) => self.write_sync_marker(id),
             SimEvent::Scrub => self.scrub(),
             SimEvent::DiskFault => self.inject_disk_fault(),
             SimEvent::Room(id) => self.free_disk_space(id),
@@ -133,23 +133,23 @@ impl<W: Workload> Simulation<W> {
             SimEvent::Heal(number) => self.heal_partition(number),
             SimEvent::Flap(flapping) => self.toggle_links(flapping),
             SimEvent::LeaveBehind(tries) => self.isolate_leader_until_compaction(tries),
-            SimEvent::Late(envelope, lives) => self.deliver_late(envelope, lives),
+            SimEvent::Late(envelope, boots) => self.deliver_late(envelope, boots),
             SimEvent::Storm(id) => self.crash_during_restart_storm(id),
             SimEvent::Change => self.reconfigure_during_snapshot(),
             SimEvent::Stranger => self.inject_invalid_message(),
-            SimEvent::Greet(id, life) => self.dial_peers(id, life),
+            SimEvent::Greet(id, boot) => self.dial_peers(id, boot),
             SimEvent::ClockRight(id) => self.set_clock_skew(id, Duration::ZERO),
             SimEvent::Stale => self.replay_stale_messages(),
             SimEvent::Pause(id) => self.pause(id),
             SimEvent::Resume(id) => self.resume(id),
-            SimEvent::Crash(id, life) => self.crash_during_chaos(id, life),
+            SimEvent::Crash(id, boot) => self.crash_during_chaos(id, boot),
             SimEvent::Traffic(traffic) => self.on_client_traffic(traffic),
             SimEvent::Fault => self.inject_fault(),
         }
     }
 
-    fn crash_during_chaos(&mut self, id: NodeId, life: u64) {
-        if self.chaos && self.cluster.members.get(&id).is_some_and(|it| it.lives == life) {
+    fn crash_during_chaos(&mut self, id: NodeId, boot: u64) {
+        if self.chaos && self.cluster.members.get(&id).is_some_and(|it| it.boots == boot) {
             self.crash(id);
         }
     }

@@ -77,26 +77,26 @@ impl<W: Workload> Simulation<W> {
         }
         *self.report.moments.entry(moment).or_default() += 1;
         self.trace(|| format!("{id}: {}", moment.name()));
-        let life = self.cluster.members[&id].lives;
+        let boot = self.cluster.members[&id].boots;
         // The following draws use their own random numbers, so that nothing else depends on them.
         let outer = std::mem::replace(&mut self.random, fastrand::Rng::with_seed(seed));
         let silent = match self.random.u8(..7) {
             0 | 1 => {
-                self.schedule(Duration::ZERO, SimEvent::Crash(id, life));
+                self.schedule(Duration::ZERO, SimEvent::Crash(id, boot));
                 true
             }
             2 => {
-                self.schedule(Duration::ZERO, SimEvent::Crash(id, life));
+                self.schedule(Duration::ZERO, SimEvent::Crash(id, boot));
                 false
             }
             3 => {
                 let wait =
                     self.random_delay(self.options.delay_max.saturating_add(self.options.sync_max));
-                self.schedule(wait, SimEvent::Crash(id, life));
+                self.schedule(wait, SimEvent::Crash(id, boot));
                 false
             }
             4 => {
-                self.crash_and_restart_fast(id, life);
+                self.crash_and_restart_fast(id, boot);
                 true
             }
             5 => {
@@ -116,9 +116,9 @@ impl<W: Workload> Simulation<W> {
 
     /// Crashes a node and restarts it before any other node has noticed. Then it receives its last
     /// message again.
-    fn crash_and_restart_fast(&mut self, id: NodeId, life: u64) {
+    fn crash_and_restart_fast(&mut self, id: NodeId, boot: u64) {
         self.count_fault(Kind::BackAtOnce);
-        self.schedule(Duration::ZERO, SimEvent::Crash(id, life));
+        self.schedule(Duration::ZERO, SimEvent::Crash(id, boot));
         let wait = self.random_delay(self.options.election_timeout / self.options.heartbeats / 2);
         self.schedule(wait, SimEvent::Restart(id));
         if let Some(envelope) = self.trouble.hearing.clone().filter(|it| it.to == id) {

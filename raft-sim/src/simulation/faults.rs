@@ -132,8 +132,8 @@ impl<W: Workload> Simulation<W> {
         }
         let wait =
             self.random_delay(self.options.delay_max.saturating_add(self.options.sync_max) * 2);
-        let life = self.cluster.members[&id].lives;
-        self.schedule(wait, SimEvent::Crash(id, life));
+        let boot = self.cluster.members[&id].boots;
+        self.schedule(wait, SimEvent::Crash(id, boot));
         self.random = outer;
     }
 

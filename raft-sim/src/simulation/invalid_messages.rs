@@ -222,7 +222,7 @@ impl<W: Workload> Simulation<W> {
     }
 
     fn random_request_id(&mut self) -> RequestId {
-        RequestId { life: self.random.u64(..), number: self.random.u64(1..9) }
+        RequestId { boot_id: self.random.u64(..), number: self.random.u64(1..9) }
     }
 
     fn random_ballot(&mut self, kind: BallotKind) -> Ballot {

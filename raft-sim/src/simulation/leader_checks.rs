@@ -14,7 +14,7 @@ pub(super) const TOLERATED_STALL: Duration = Duration::from_secs(2);
 /// Entries that a leader has committed, and that its own disk lacks.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingWrites {
-    /// The life of the node, and its term.
+    /// The boot of the node, and its term.
     of: (u64, Term),
     /// The durable index, and since when it has stood there. All times are by the clock of the node.
     durable: (LogIndex, Instant),

@@ -190,24 +190,24 @@ impl<W: Workload> Simulation<W> {
     /// Holds a message back for seconds, like an old connection that was never closed.
     pub(super) fn delay_message(&mut self, envelope: Envelope, wait: Duration) {
         self.count_fault(Kind::Late);
-        let lives = (self.boot_count(envelope.from), self.boot_count(envelope.to));
+        let boots = (self.boot_count(envelope.from), self.boot_count(envelope.to));
         self.trace_frequent_event(&(2_u8, &envelope), || format!("held back: {envelope}"));
-        self.schedule(wait, SimEvent::Late(envelope, lives));
+        self.schedule(wait, SimEvent::Late(envelope, boots));
     }
 
     /// Delivers a message that was held back.
-    pub(super) fn deliver_late(&mut self, envelope: Envelope, lives: (u64, u64)) {
+    pub(super) fn deliver_late(&mut self, envelope: Envelope, boots: (u64, u64)) {
         let (from, to) = (envelope.from, envelope.to);
-        let others = (self.boot_count(from), self.boot_count(to)) != lives;
+        let others = (self.boot_count(from), self.boot_count(to)) != boots;
         if others && self.is_running(to) && !self.is_partitioned(from, to) {
             self.count_fault(Kind::LateAcrossRestart);
         }
         self.deliver(envelope);
     }
 
-    /// How many lives this node has had; 0 if it is gone for good.
+    /// How many boots this node has had; 0 if it is gone for good.
     pub(super) fn boot_count(&self, id: NodeId) -> u64 {
-        self.cluster.members.get(&id).map_or(0, |member| member.lives)
+        self.cluster.members.get(&id).map_or(0, |member| member.boots)
     }
 }
 

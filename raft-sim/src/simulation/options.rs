@@ -230,8 +230,8 @@ impl Options {
 
     pub(super) fn config_factory(&self, seed: u64) -> impl Fn(NodeId, u64) -> Config + 'static {
         let options = self.clone();
-        move |id, life| {
-            let seed = combine_seeds(combine_seeds(seed, id.get()), life);
+        move |id, boot| {
+            let seed = combine_seeds(combine_seeds(seed, id.get()), boot);
             let append_bytes_max = options.append_bytes_max;
             let longer = options.uneven_timeouts && id.get() % 2 == 0;
             let election_timeout = options.election_timeout * if longer { 2 } else { 1 };

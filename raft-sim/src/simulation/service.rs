@@ -17,10 +17,10 @@ use super::{SimEvent, Simulation};
 use crate::history::{Freshness, Request};
 use crate::machine::{StateMachine, Workload};
 
-/// The waiting requests at a node. They end with the life of the node.
+/// The waiting requests at a node. They end with the boot of the node.
 #[derive(Debug, Default)]
 pub(super) struct Service {
-    life: u64,
+    boot: u64,
     /// Requests that the node has not processed yet.
     inbox: VecDeque<ClientRequest>,
     /// Commands in the log that are not known to be committed.
@@ -36,7 +36,7 @@ pub(super) struct Service {
 impl Service {
     /// Whether no request waits here.
     pub(super) fn is_idle(&self) -> bool {
-        let Self { life: _, inbox, proposals, committed, reads, waiting } = self;
+        let Self { boot: _, inbox, proposals, committed, reads, waiting } = self;
         inbox.is_empty()
             && proposals.is_empty()
             && committed.is_empty()
@@ -87,10 +87,10 @@ impl Service {
 
 impl<W: Workload> Simulation<W> {
     pub(super) fn service(&mut self, id: NodeId) -> &mut Service {
-        let life = self.cluster.members[&id].lives;
+        let boot = self.cluster.members[&id].boots;
         let service = self.services.entry(id).or_default();
-        if service.life != life {
-            *service = Service { life, ..Service::default() };
+        if service.boot != boot {
+            *service = Service { boot, ..Service::default() };
         }
         service
     }
@@ -114,18 +114,18 @@ impl<W: Workload> Simulation<W> {
                 }
                 self.enqueue_request(to, asked);
             }
-            Traffic::Serve(id, life) => {
-                if self.cluster.members.get(&id).is_some_and(|it| it.lives == life)
+            Traffic::Serve(id, boot) => {
+                if self.cluster.members.get(&id).is_some_and(|it| it.boots == boot)
                     && self.is_running(id)
                 {
                     self.serve_requests(id);
                 }
             }
-            Traffic::Relay(from, to, life, caller, answer) => {
-                let same_life = self.cluster.members.get(&to).is_some_and(|it| it.lives == life);
-                if self.is_partitioned(from, to) || !self.cluster.is_up(to) || !same_life {
+            Traffic::Relay(from, to, boot, caller, answer) => {
+                let same_boot = self.cluster.members.get(&to).is_some_and(|it| it.boots == boot);
+                if self.is_partitioned(from, to) || !self.cluster.is_up(to) || !same_boot {
                     return self.record_lost_client_message(&Traffic::Relay(
-                        from, to, life, caller, answer,
+                        from, to, boot, caller, answer,
                     ));
                 }
                 self.send_client_message(Traffic::Answer(caller, answer));
@@ -150,12 +150,12 @@ impl<W: Workload> Simulation<W> {
         if service.inbox.len() > 1 {
             return; // The node already has a turn scheduled.
         }
-        let life = service.life;
+        let boot = service.boot;
         if self.random.f64() >= self.options.lazy_poll {
             return self.serve_requests(to);
         }
         let wait = self.random_delay(Duration::from_millis(2));
-        self.schedule(wait, SimEvent::Traffic(Traffic::Serve(to, life)));
+        self.schedule(wait, SimEvent::Traffic(Traffic::Serve(to, boot)));
     }
 
     /// Lets a node process all its requests.
@@ -203,7 +203,7 @@ impl<W: Workload> Simulation<W> {
             match leader {
                 Some(leader) if caller.via.is_none() && leader != id => {
                     self.report.forwarded += 1;
-                    caller.via = Some((id, self.cluster.members[&id].lives));
+                    caller.via = Some((id, self.cluster.members[&id].boots));
                     let request = Request::Write { command, repeatable: true };
                     self.send_client_message(Traffic::Forward(
                         id,
@@ -270,8 +270,8 @@ impl<W: Workload> Simulation<W> {
     /// Sends an answer back on the path of the request.
     fn respond(&mut self, id: NodeId, caller: Caller, answer: Answer) {
         match caller.via {
-            Some((via, life)) => {
-                self.send_client_message(Traffic::Relay(id, via, life, caller, answer));
+            Some((via, boot)) => {
+                self.send_client_message(Traffic::Relay(id, via, boot, caller, answer));
             }
             None => self.send_client_message(Traffic::Answer(caller, answer)),
         }

@@ -20,7 +20,7 @@ pub(super) struct Caller {
     pub(super) began: Instant,
     /// When the client stops waiting.
     pub(super) until: Instant,
-    /// The node that forwarded the request, if one did, and its life.
+    /// The node that forwarded the request, if one did, and its boot.
     pub(super) via: Option<(NodeId, u64)>,
 }
 
@@ -67,10 +67,10 @@ pub(super) enum Traffic {
     Request(NodeId, ClientRequest),
     /// A request that a node forwards to the leader that it knows.
     Forward(NodeId, NodeId, ClientRequest),
-    /// A node in this life processes its requests.
+    /// A node in this boot processes its requests.
     Serve(NodeId, u64),
     /// An answer from the leader to the node that forwarded the request, if it is still in this
-    /// life.
+    /// boot.
     Relay(NodeId, NodeId, u64, Caller, Answer),
     /// An answer from a node to a client.
     Answer(Caller, Answer),

@@ -35,7 +35,7 @@ pub struct Store {
     queue: VecDeque<Job>,
     /// Receipts for durable writes that the node has not received yet.
     receipts: VecDeque<Receipt>,
-    /// The operation that was under way when the last life ended: the disk may have it or not.
+    /// The operation that was under way when the last boot ended: the disk may have it or not.
     unsure: Option<InDoubt>,
     /// All snapshots that were ever complete here, or nearly: an older copy of the file may come
     /// back.
@@ -54,20 +54,20 @@ pub struct Store {
     /// failed sync that may never be durable. Only a start after the next power failure shows which
     /// files are durable.
     may_resurface: bool,
-    /// Whether the power failed when the last life ended. If so, the next start sees exactly the
+    /// Whether the power failed when the last boot ended. If so, the next start sees exactly the
     /// durable data.
     settled: bool,
     /// Whether some of the data cannot be read.
     unreadable: bool,
     /// Whether the end of the log was damaged so that it may look as if it had never been written.
     tail_rotten: bool,
-    /// Whether a mark stood after the end of the log when the last life ended.
+    /// Whether a mark stood after the end of the log when the last boot ended.
     ended_marked: bool,
-    /// Copies of files from the ends of earlier lives.
+    /// Copies of files from the ends of earlier boots.
     copies: Vec<(String, Vec<u8>)>,
     spare: Option<SpareJob>,
     scrub: Option<ScrubJob>,
-    /// Power cuts in the middle of an operation, in earlier lives.
+    /// Power cuts in the middle of an operation, in earlier boots.
     cuts_seen: u64,
     /// The number of the newest segment at the last look.
     newest_segment: u64,

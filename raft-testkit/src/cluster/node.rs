@@ -21,23 +21,23 @@ pub(super) struct Node<S: StateMachine> {
     config: NodeConfig,
     tasks: Rc<BootTasks<S>>,
     /// Weak, so that the state machine ends with its process.
-    life: RefCell<Weak<HandleSlot<S>>>,
+    running: RefCell<Weak<HandleSlot<S>>>,
     failure: Rc<RefCell<Option<String>>>,
 }
 
 impl<S: StateMachine> Node<S> {
     pub(super) fn new(machine: Machine, config: NodeConfig, tasks: Rc<BootTasks<S>>) -> Self {
-        Self { machine, config, tasks, life: RefCell::default(), failure: Rc::default() }
+        Self { machine, config, tasks, running: RefCell::default(), failure: Rc::default() }
     }
 
     pub(super) fn boot(&self, factory: &Factory<S>, journal: &Journal, has_lost_power: bool) {
         self.machine.kill();
         self.failure.take();
-        let life = Rc::new(HandleSlot::new());
-        self.life.replace(Rc::downgrade(&life));
+        let running = Rc::new(HandleSlot::new());
+        self.running.replace(Rc::downgrade(&running));
         let (config, failure) = (self.config.clone(), Rc::clone(&self.failure));
         // Its syncs take no time, because a state machine may hold a lock of `std` meanwhile.
-        let disk = Arc::new(self.machine.disk().for_this_life());
+        let disk = Arc::new(self.machine.disk().for_this_boot());
         let boot = Boot { id: config.id, disk, has_lost_power };
         let (factory, journal) = (Rc::clone(factory), journal.clone());
         let tasks = Rc::clone(&self.tasks);
@@ -46,7 +46,7 @@ impl<S: StateMachine> Node<S> {
             let started = raft_grpc::start(config, state).await;
             let (handle, task) = started.map_err(|error| format!("does not start: {error}"))?;
             tasks.spawn(GroupId(0), &handle);
-            life.get_or_init(|| handle);
+            running.get_or_init(|| handle);
             task.wait().await.map_err(|error| format!("has stopped: {error}"))
         };
         self.machine.spawn(async move {
@@ -56,7 +56,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     pub(super) fn is_down(&self) -> bool {
-        self.life.borrow().strong_count() == 0
+        self.running.borrow().strong_count() == 0
     }
 
     pub(super) fn is_starting(&self) -> bool {
@@ -64,7 +64,7 @@ impl<S: StateMachine> Node<S> {
     }
 
     pub(super) fn handle(&self) -> Option<RaftHandle<Observed<S>>> {
-        self.life.borrow().upgrade()?.get().cloned()
+        self.running.borrow().upgrade()?.get().cloned()
     }
 
     pub(super) fn status(&self) -> Option<NodeStatus> {

@@ -88,7 +88,7 @@ struct Shared<S: StateMachine> {
     program: Rc<Program<S>>,
     assigned: RefCell<BTreeMap<GroupId, Assignment>>,
     /// Weak, so that the host ends with its process. The cell is empty while it starts.
-    life: RefCell<Weak<OnceCell<Rc<Host>>>>,
+    running: RefCell<Weak<OnceCell<Rc<Host>>>>,
 }
 
 struct Assignment {
@@ -98,10 +98,10 @@ struct Assignment {
 
 impl<S: StateMachine> SimHost<S> {
     pub(super) fn new(machine: Machine, config: NodeConfig, program: &Rc<Program<S>>) -> Self {
-        let (program, (troubles, known, assigned, life)) = (Rc::clone(program), Default::default());
+        let (program, (troubles, known, assigned, running)) = (Rc::clone(program), Default::default());
         Self {
             machine,
-            shared: Rc::new(Shared { config, troubles, known, program, assigned, life }),
+            shared: Rc::new(Shared { config, troubles, known, program, assigned, running }),
         }
     }
 
@@ -135,16 +135,16 @@ impl<S: StateMachine> SimHost<S> {
             assignment.has_lost_power.update(|before| before || has_lost_power);
         }
         self.machine.kill();
-        let (shared, life, disk) =
+        let (shared, running, disk) =
             (Rc::clone(&self.shared), Rc::new(OnceCell::new()), self.state_disk());
-        shared.life.replace(Rc::downgrade(&life));
+        shared.running.replace(Rc::downgrade(&running));
         let mut config = shared.config.clone();
         config.peers.retain(|id, _| *id == shared.config.id || !shared.troubles.knows_nobody.get());
         shared.known.replace(config.peers.keys().copied().collect());
         shared.troubles.has_failed.set(false);
         self.machine.spawn(async move {
             let host = match Host::start(config).await {
-                Ok(host) => life.get_or_init(|| Rc::new(host)),
+                Ok(host) => running.get_or_init(|| Rc::new(host)),
                 Err(error) => {
                     return shared.fail(Excuse::Starts, &format!("does not start: {error}"));
                 }
@@ -159,7 +159,7 @@ impl<S: StateMachine> SimHost<S> {
 
     /// Its syncs take no time, because a state machine may hold a lock of `std` meanwhile.
     fn state_disk(&self) -> Arc<dyn raft_grpc::Disk> {
-        Arc::new(self.machine.disk().for_this_life())
+        Arc::new(self.machine.disk().for_this_boot())
     }
 
     /// Starts a group now, if the host runs, and at each boot.
@@ -193,11 +193,11 @@ impl<S: StateMachine> SimHost<S> {
     }
 
     pub(super) fn is_down(&self) -> bool {
-        self.shared.life.borrow().strong_count() == 0
+        self.shared.running.borrow().strong_count() == 0
     }
 
     pub(super) fn running(&self) -> Option<Rc<Host>> {
-        self.shared.life.borrow().upgrade()?.get().cloned()
+        self.shared.running.borrow().upgrade()?.get().cloned()
     }
 
     pub(super) fn handle(&self, group: GroupId) -> Option<RaftHandle<Observed<S>>> {

@@ -9,11 +9,11 @@ use super::SimHosts;
 use super::faults::HostFault;
 
 /// Long enough for a lone founder to wait for callers, and to elect itself.
-const LIFE: Duration = Duration::from_millis(3500);
+const BOOT: Duration = Duration::from_millis(3500);
 
 impl<S: StateMachine> SimHosts<S> {
     /// Restarts the host until the operator comes. `founded` are the groups that it tries to found.
-    /// Unless it `can_ask` the others, it is cut off in some lives, so that no host tells it again.
+    /// Unless it `can_ask` the others, it is cut off in some boots, so that no host tells it again.
     pub(super) async fn supervise(&self, id: NodeId, founded: &[GroupId], can_ask: bool) {
         let troubles = self.host(id).troubles();
         for _ in 0..self.random_in(1..3) {
@@ -40,7 +40,7 @@ impl<S: StateMachine> SimHosts<S> {
                 self.status(id, **group).is_some_and(|it| it.raft.role == RoleKind::Leader)
             };
             let forked = || refused.iter().find(leads);
-            self.world.timeout(LIFE, self.world.until(|| forked().is_some())).await;
+            self.world.timeout(BOOT, self.world.until(|| forked().is_some())).await;
             if let Some(group) = forked() {
                 self.fail(&format!(
                     "{id} was told of an older {group}, and runs the younger again"

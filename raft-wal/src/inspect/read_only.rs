@@ -113,7 +113,7 @@ mod tests {
         let disk = SimDisk::new(1);
         disk.put("file", vec![7; 100]);
         let operations = disk.stats().operations;
-        let read_only = ReadOnlyDisk::new(FileSource::Disk(Arc::new(disk.for_this_life())));
+        let read_only = ReadOnlyDisk::new(FileSource::Disk(Arc::new(disk.for_this_boot())));
         let file = read_only.open("file").unwrap();
         let mut content = [0; 100];
         assert_eq!((file.bytes().unwrap(), file.read_at(&mut content, 0).unwrap()), (100, 100));

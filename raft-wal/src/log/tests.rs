@@ -20,7 +20,7 @@ fn open(disk: &SimDisk) -> Log {
         segment_bytes: crate::SEGMENT_BYTES_MIN,
         ..WalConfig::new("simulated", "tests", node, Membership::new([node]).unwrap())
     };
-    Log::open(Arc::new(disk.for_this_life()), &config).unwrap().log
+    Log::open(Arc::new(disk.for_this_boot()), &config).unwrap().log
 }
 
 fn vote(term: u64) -> HardState {
@@ -81,7 +81,7 @@ fn open_with(disk: &SimDisk, change: impl FnOnce(&mut WalConfig)) -> Log {
     let node = NodeId::new(1).unwrap();
     let mut config = WalConfig::new("simulated", "tests", node, Membership::new([node]).unwrap());
     change(&mut config);
-    Log::open(Arc::new(disk.for_this_life()), &config).unwrap().log
+    Log::open(Arc::new(disk.for_this_boot()), &config).unwrap().log
 }
 
 fn entry_write(index: u64, bytes: usize) -> Write {
@@ -199,7 +199,7 @@ fn power_cut_after_lazy_compaction_keeps_synced_entries() {
             segment_bytes: crate::SEGMENT_BYTES_MIN,
             ..WalConfig::new("simulated", "tests", NodeId::new(1).unwrap(), base.membership)
         };
-        let opened = Log::open(Arc::new(disk.for_this_life()), &config).unwrap();
+        let opened = Log::open(Arc::new(disk.for_this_boot()), &config).unwrap();
         assert!(opened.restored.entries.contains(&entry(2, 1, 9)), "seed {seed}");
         assert_eq!(opened.report.damage_count(), 0, "seed {seed}");
     });

@@ -86,7 +86,7 @@ impl Iterator for PowerCuts {
         let survives = self.choose_surviving_changes(number, &mut fork);
         fork.cut_power(&survives);
         let survived = (0..self.items).filter(|&item| survives[item]).collect();
-        let disk = SimDisk { state: Arc::new(Mutex::new(fork)), life: None };
+        let disk = SimDisk { state: Arc::new(Mutex::new(fork)), boot: None };
         Some(PowerCut { disk, survived })
     }
 
@@ -119,7 +119,7 @@ impl SimDisk {
         let mut fork = self.lock_state().fork(seed);
         let survives: Vec<bool> = (0..fork.unsynced_count()).map(survives).collect();
         fork.cut_power(&survives);
-        Self { state: Arc::new(Mutex::new(fork)), life: None }
+        Self { state: Arc::new(Mutex::new(fork)), boot: None }
     }
 
     /// Crash states: copies of this disk after a power loss. There is one for every subset of the

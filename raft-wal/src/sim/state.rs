@@ -15,7 +15,7 @@ use crate::format::{SECTOR_BYTES, splitmix64};
 #[derive(Default)]
 pub(super) struct State {
     pub(super) random: u64,
-    pub(super) life: u64,
+    pub(super) boot: u64,
     pub(super) stats: SimStats,
     pub(super) rules: Vec<FaultRule>,
     pub(super) powerless: bool,
@@ -59,8 +59,8 @@ pub(super) enum OpOutcome {
 }
 
 impl State {
-    pub(super) fn check_powered_on(&self, life: Option<u64>) -> io::Result<()> {
-        if self.powerless || life.is_some_and(|life| life != self.life) {
+    pub(super) fn check_powered_on(&self, boot: Option<u64>) -> io::Result<()> {
+        if self.powerless || boot.is_some_and(|boot| boot != self.boot) {
             return Err(io::Error::other("the simulated machine is off"));
         }
         Ok(())
@@ -86,7 +86,7 @@ impl State {
     pub(super) fn reboot(&mut self) {
         self.handles.clear();
         self.drop_unreachable_files();
-        self.life += 1;
+        self.boot += 1;
         self.rules.clear();
         self.powerless = false;
         self.full = false;
@@ -178,7 +178,7 @@ impl State {
         if fate == OpOutcome::Succeeds {
             *self.handles.entry(file).or_default() += 1;
         }
-        (file, self.life)
+        (file, self.boot)
     }
 
     /// Counts a closed handle.

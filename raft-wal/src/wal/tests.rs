@@ -46,7 +46,7 @@ fn open_on_full_disk_with_hook(
     behind: impl Fn() + Send + 'static,
 ) -> (Wal, Receiver<Completion>) {
     let (tell, completions) = channel();
-    let OpenedLog { log, .. } = Log::open(Arc::new(disk.for_this_life()), &config()).unwrap();
+    let OpenedLog { log, .. } = Log::open(Arc::new(disk.for_this_boot()), &config()).unwrap();
     let mut timers = Timers::new(&config(), false, Instant::now());
     timers.space_retry = 100 * TIMEOUT;
     disk.set_capacity(Some(disk.used_bytes()));
@@ -193,7 +193,7 @@ fn compactions_between_queued_writes_cost_no_sync() {
         drop(tell.send(completion));
         drop(lock(&pass));
     };
-    let wal = Wal::open_on(Arc::new(disk.for_this_life()), config, on_completion).unwrap().wal;
+    let wal = Wal::open_on(Arc::new(disk.for_this_boot()), config, on_completion).unwrap().wal;
     let hear = || assert!(matches!(completions.recv_timeout(TIMEOUT), Ok(Completion::Durable(_))));
     let standstill = lock(&gate);
     wal.submit(entry_write(1));

@@ -52,7 +52,7 @@ pub(crate) fn with_learners(ids: &[u64], learners: &[u64]) -> Membership {
 
 /// The ballot of a candidate that is not under test.
 fn ballot(kind: BallotKind) -> Ballot {
-    Ballot { kind, campaign: RequestId { life: 77, number: 1 } }
+    Ballot { kind, campaign: RequestId { boot_id: 77, number: 1 } }
 }
 
 pub(crate) fn vote_request(last: LogPosition) -> Message {
@@ -89,7 +89,7 @@ pub(crate) fn append_rejected(prev: u64, hint: LogPosition, round: Round) -> Mes
 
 /// The id of a node's request with this number, if its seed is 1.
 pub(crate) fn ticket(number: u64) -> RequestId {
-    RequestId { life: 1, number }
+    RequestId { boot_id: 1, number }
 }
 
 /// A snapshot of another node, with `length` bytes, that ends at `position`.

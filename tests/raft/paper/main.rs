@@ -14,7 +14,7 @@
 //! | thesis §4 | membership changes by one server and by any number | `thesis_4_membership` |
 //! | thesis §6.2, §6.4 | no majority, no leader; reads, leases | `thesis_6_4_reads` |
 //! | thesis §9.6 | pre-votes | `thesis_9_6_prevote` |
-//! | not in the texts | strangers, bounds, receipts of an earlier life | `own_rules` |
+//! | not in the texts | strangers, bounds, receipts of an earlier boot | `own_rules` |
 //! | not in the texts | which directory and which cluster count | `own_identity` |
 //! | not in the texts | disks that were rolled back | `own_rollback` |
 //! | not in the texts | how much a leader sends to a slow follower | `own_sending` |

@@ -90,7 +90,7 @@ impl TestNode {
 
     /// Whether a candidate in term 5, whose log ends at `last`, gets the vote.
     fn grants_vote(&mut self, candidate: Origin, last: LogPosition) -> bool {
-        let ballot = Ballot { kind: BallotKind::Vote, campaign: RequestId { life: 3, number: 1 } };
+        let ballot = Ballot { kind: BallotKind::Vote, campaign: RequestId { boot_id: 3, number: 1 } };
         let replies =
             self.receive_in_term(Term(5), candidate, Message::RequestVote { ballot, last });
         replies.contains(&Message::RequestVoteReply { ballot, granted: true })
@@ -129,7 +129,7 @@ fn read_is_not_confirmed_by_another_directory() {
     let mut leader = TestNode::new(&[1, 2, 3]);
     leader.campaign(MEMBER);
     leader.receive_ack(MEMBER, 1, 1);
-    let request = Message::ReadIndex { ticket: RequestId { life: 3, number: 1 }, lease: false };
+    let request = Message::ReadIndex { ticket: RequestId { boot_id: 3, number: 1 }, lease: false };
     assert_eq!(leader.receive(OTHER, request.clone()), []);
     assert!(matches!(
         leader.receive(MEMBER, request)[..],

@@ -182,7 +182,7 @@ fn read_index_below_commit_at_request_is_contradiction() {
         stand.read(Consistency::Linearizable).unwrap();
         // The answer is late, and a heartbeat has overtaken it.
         stand.receive(2, 5, heartbeat(at(4, 2), 4));
-        let ticket = RequestId { life: 1, number: 1 };
+        let ticket = RequestId { boot_id: 1, number: 1 };
         stand.receive(2, 5, Message::ReadIndexReply { ticket, index: Some(LogIndex(index)) });
         assert_eq!(stand.node.contradicted_by().is_some(), index == 2);
         assert_eq!(stand.reads[0].index.is_err(), index == 2);

@@ -1,5 +1,5 @@
 //! Rules that the texts leave to the implementation: strangers, bounds, receipts of an earlier
-//! life, and repeated reports. The documentation of `raft_core` states each rule.
+//! boot, and repeated reports. The documentation of `raft_core` states each rule.
 
 use raft_core::{
     BallotKind, Config, Consistency, Envelope, Event, Fate, GroupId, Ignored, DiskEpoch, Input,
@@ -70,8 +70,8 @@ fn non_member_disk_epochs_are_not_tracked() {
     }
 }
 
-/// A write of an earlier life may have reached the disk or not. Its receipt means nothing to this
-/// life, even if the writes look the same.
+/// A write of an earlier boot may have reached the disk or not. Its receipt means nothing to this
+/// boot, even if the writes look the same.
 #[test]
 fn write_receipt_from_earlier_boot_is_ignored() {
     let mut stand = TestNode::new(&[1, 2, 3]);
@@ -124,7 +124,7 @@ fn follower_limits_pending_reads() {
 #[test]
 fn leader_limits_pending_reads() {
     let mut stand = TestNode::leader_with_config(config_with_read_limit(2), voters(&[1, 2, 3]));
-    let ask = |number| Message::ReadIndex { ticket: RequestId { life: 7, number }, lease: false };
+    let ask = |number| Message::ReadIndex { ticket: RequestId { boot_id: 7, number }, lease: false };
     assert!(stand.read(Consistency::Linearizable).is_ok());
     stand.receive(2, 1, ask(1));
     assert!(!stand.has_ignored_input(Ignored::Busy));

@@ -173,7 +173,7 @@ fn follower_read_requests_read_index_from_leader() {
     stand.read(Linearizable).unwrap();
     assert_eq!(stand.take_sent(), [""; 0], "one question at a time");
     let answer = |number, index| Message::ReadIndexReply {
-        ticket: RequestId { life: 1, number },
+        ticket: RequestId { boot_id: 1, number },
         index: Some(LogIndex(index)),
     };
     stand.receive(2, 1, answer(1, 7));
@@ -191,7 +191,7 @@ fn follower_read_requests_read_index_from_leader() {
 fn read_index_request_requires_heartbeat_round() {
     let mut stand = TestNode::leader(&[1, 2, 3]);
     stand.clear_output();
-    let ticket = RequestId { life: 9, number: 4 };
+    let ticket = RequestId { boot_id: 9, number: 4 };
     stand.receive(3, 1, Message::ReadIndex { ticket, lease: false });
     let began = stand.take_sent_to(3);
     assert_eq!(began, ["AppendEntries prev=1@1 commit=1 round=2 []"]);
@@ -209,7 +209,7 @@ fn config_skipping_read_round() -> Config {
 
 /// Whether the leader gives an index without a round to this node, which asks in this term.
 fn replies_without_heartbeat_round(stand: &mut TestNode, from: u64, term: u64) -> bool {
-    let ticket = RequestId { life: 9, number: 4 };
+    let ticket = RequestId { boot_id: 9, number: 4 };
     stand.clear_output();
     stand.receive(from, term, Message::ReadIndex { ticket, lease: false });
     stand.take_sent_to(from).iter().any(|told| told.starts_with("ReadIndexReply #4 index="))
@@ -258,7 +258,7 @@ fn read_index_reply_commits_only_matched_entries() {
     stand.receive(2, 1, append(at(0, 0), entries(1, &[1, 1]), 0));
     stand.receive(3, 2, heartbeat(at(1, 1), 0));
     stand.read(Linearizable).unwrap();
-    let ticket = RequestId { life: 1, number: 1 };
+    let ticket = RequestId { boot_id: 1, number: 1 };
     stand.receive(3, 2, Message::ReadIndexReply { ticket, index: Some(LogIndex(2)) });
     assert_eq!((stand.commit_index(), &stand.reads[..]), (1, &[served_read(1, 2)][..]));
 }
@@ -272,7 +272,7 @@ fn read_index_request_is_retried_and_rejected_by_non_leader() {
     stand.clear_output();
     stand.advance(HEARTBEAT);
     assert_eq!(stand.take_sent(), ["n1@1 → n2 ReadIndex #1"]);
-    let ticket = RequestId { life: 77, number: 1 };
+    let ticket = RequestId { boot_id: 77, number: 1 };
     stand.receive(2, 1, Message::ReadIndexReply { ticket, index: Some(LogIndex(0)) });
     assert!(stand.has_ignored_input(Ignored::StaleReply));
     stand.receive(3, 1, Message::ReadIndex { ticket, lease: false });
@@ -317,7 +317,7 @@ fn leader_that_outlasts_stickiness_of_followers_has_no_lease() {
 fn follower_lease_read_requires_opt_in() {
     let mut stand = TestNode::leader_with_config(lease_config(0), voters(&[1, 2, 3]));
     for (number, lease) in [(1, false), (2, true)] {
-        let ticket = RequestId { life: 9, number };
+        let ticket = RequestId { boot_id: 9, number };
         stand.clear_output();
         stand.receive(3, 1, Message::ReadIndex { ticket, lease });
         let at_once = stand.take_sent_to(3).contains(&format!("ReadIndexReply #{number} index=1"));
@@ -331,7 +331,7 @@ fn follower_lease_read_requires_opt_in() {
             stand.read(how).unwrap();
         }
         stand.clear_output();
-        let (ticket, index) = (RequestId { life: 1, number: 1 }, Some(LogIndex(0)));
+        let (ticket, index) = (RequestId { boot_id: 1, number: 1 }, Some(LogIndex(0)));
         stand.receive(2, 1, Message::ReadIndexReply { ticket, index });
         assert_eq!(stand.take_sent(), [format!("n1@1 → n2 ReadIndex #2{question}")]);
     }

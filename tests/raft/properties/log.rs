@@ -217,7 +217,7 @@ proptest! {
     #[test]
     fn leader_finds_last_matching_index(fork in forked_logs()) {
         let (leader, other, follower) = (n(1), n(2), n(3));
-        let mut cluster = Cluster::in_memory(3, |id, life| Config::new(id, id.get() * 1000 + life));
+        let mut cluster = Cluster::in_memory(3, |id, boot_id| Config::new(id, id.get() * 1000 + boot_id));
         // The logs are made by hand, so the specification cannot explain them.
         cluster.checker.forgo_spec();
         for id in [leader, other, follower] {

@@ -101,12 +101,12 @@ fn same_seed_gives_same_bytes() {
     let run = |seed: u64| {
         let disk = SimDisk::new(seed);
         let mut trace = Vec::new();
-        for life in 0..20 {
+        for boot in 0..20 {
             disk.add_fault(FaultRule::new(Fault::Error).always().one_in(9));
             disk.add_fault(FaultRule::new(Fault::LostSector).always().one_in(9));
             disk.add_fault(FaultRule::new(Fault::MisplacedInOther).always().one_in(9));
             disk.set_capacity(Some(20_000));
-            run_random_operations(&disk, life);
+            run_random_operations(&disk, boot);
             disk.crash();
             trace.extend(disk.names().into_iter().map(|name| (disk.read(&name), name)));
         }
@@ -824,7 +824,7 @@ fn log_tolerates_interrupted_and_short_io() {
     for _ in 0..10 {
         let often = FaultRule::new(Fault::Interrupted).always().one_in(3);
         disk.add_fault(often.on(&[Operation::Read, Operation::Write]));
-        let opened = Log::open(Arc::new(disk.for_this_life()), &config()).unwrap();
+        let opened = Log::open(Arc::new(disk.for_this_boot()), &config()).unwrap();
         assert!(model_from_restored(&opened.restored) == twin);
         let mut log = opened.log;
         for _ in 0..20 {

@@ -72,7 +72,7 @@ impl Visit for Line {
 fn log_messages_with_config(disk: &SimDisk, config: &WalConfig) -> Vec<String> {
     let scribe = LogCapture::default();
     tracing::subscriber::with_default(scribe.clone(), || {
-        Log::open(Arc::new(disk.for_this_life()), config).unwrap()
+        Log::open(Arc::new(disk.for_this_boot()), config).unwrap()
     });
     disk.restart();
     std::mem::take(&mut scribe.0.lock().unwrap())
@@ -144,7 +144,7 @@ fn corruption_logs_error_with_voting_restriction() {
 
     // After a snapshot, damage loses nothing, whatever was lost before.
     let config = config();
-    let mut log = Log::open(Arc::new(disk.for_this_life()), &config).unwrap().log;
+    let mut log = Log::open(Arc::new(disk.for_this_boot()), &config).unwrap().log;
     append(&mut log, 2, 13..=16);
     take_snapshot(&log, 16);
     log.close().unwrap();
@@ -166,7 +166,7 @@ fn accepted_data_loss_logs_error() {
         it.membership = members(&[1]);
         it.accept_data_loss = true;
     });
-    let mut log = Log::open(Arc::new(disk.for_this_life()), &config).unwrap().log;
+    let mut log = Log::open(Arc::new(disk.for_this_boot()), &config).unwrap().log;
     persist_vote(&mut log, 2);
     append(&mut log, 2, 1..=2);
     log.close().unwrap();

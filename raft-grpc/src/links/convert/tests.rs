@@ -23,7 +23,7 @@ fn arb_position() -> impl Strategy<Value = LogPosition> {
 }
 
 fn arb_request_id() -> impl Strategy<Value = RequestId> {
-    (any::<u64>(), any::<u64>()).prop_map(|(life, number)| RequestId { life, number })
+    (any::<u64>(), any::<u64>()).prop_map(|(boot_id, number)| RequestId { boot_id, number })
 }
 
 fn arb_ballot() -> impl Strategy<Value = Ballot> {

@@ -26,7 +26,7 @@ pub(crate) struct Process {
     pub(crate) id: NodeId,
     pub(crate) directory: Option<DirectoryId>,
     /// The random number of the process.
-    pub(crate) life: u64,
+    pub(crate) boot_id: u64,
     /// The index since which its log names its directory.
     pub(crate) member_since: LogIndex,
 }
@@ -48,7 +48,7 @@ impl Session {
 
 impl Process {
     fn is_same(&self, other: &Self) -> bool {
-        (self.directory, self.life) == (other.directory, other.life)
+        (self.directory, self.boot_id) == (other.directory, other.boot_id)
     }
 
     /// Row 13 of the table in raft-core's `admission.rs`.

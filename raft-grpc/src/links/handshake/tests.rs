@@ -63,7 +63,7 @@ fn assert_second_process(refusal: Option<Refusal>) {
 fn handshake_between_members_succeeds() {
     let (one, two) = (identity("c", 1), identity("c", 2));
     let caller = two.check_hello(&one.hello_message(id(2))).unwrap().peer.process;
-    assert_eq!((caller.id, caller.directory, caller.life), (id(1), one.directory_id(), one.life));
+    assert_eq!((caller.id, caller.directory, caller.boot_id), (id(1), one.directory_id(), one.boot_id));
     one.check_welcome(Some(two.welcome_message(id(2))), id(2)).unwrap();
     assert_eq!(try_handshake(&one, &one), Err(Reason::Itself));
 }

@@ -71,7 +71,7 @@ async fn send_until_closed(
 }
 
 fn read_index_request(from: u64, to: u64) -> wire::Envelope {
-    let ticket = raft_core::RequestId { life: 1, number: 1 };
+    let ticket = raft_core::RequestId { boot_id: 1, number: 1 };
     let message = raft_core::Message::ReadIndex { ticket, lease: false };
     let (group, term) = (raft_core::GroupId(0), Term(0));
     let disk_epoch = raft_core::DiskEpoch(0);

@@ -30,7 +30,7 @@ impl Storage for Store {
     }
 
     fn start(&mut self) -> Result<Restored, OpenError> {
-        let disk = Arc::new(self.sim.for_this_life());
+        let disk = Arc::new(self.sim.for_this_boot());
         let read_errors = self.sim.stats().read_errors;
         let opened = Log::open(disk, &self.config);
         // This temporary read error may affect the intact copy of data whose other copy can never

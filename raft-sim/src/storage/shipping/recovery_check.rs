@@ -14,7 +14,7 @@ impl Store {
     }
 
     /// A start must find everything that was acknowledged, and nothing else, except that it may
-    /// find the operation that was under way when the last life ended. After harmful damage the
+    /// find the operation that was under way when the last boot ended. After harmful damage the
     /// node must know what it lost.
     pub(super) fn check_recovery(
         &mut self,

@@ -19,8 +19,8 @@ pub fn parse_envelope(text: &str) -> Result<Envelope, String> {
         return Err(format!("a message is like `n2@1 → n1 RequestVote last=0@0`, not `{text}`"));
     };
     let (from, term) = from.split_once('@').ok_or("the sender is like n2@1")?;
-    let life = parse_extra_field(&extra, "life")?.unwrap_or(1);
-    let campaign = RequestId { life, number: parse_extra_field(&extra, "campaign")?.unwrap_or(1) };
+    let boot_id = parse_extra_field(&extra, "life")?.unwrap_or(1);
+    let campaign = RequestId { boot_id, number: parse_extra_field(&extra, "campaign")?.unwrap_or(1) };
     let envelope = Envelope {
         group: GroupId(parse_extra_field(&extra, "group")?.unwrap_or(0)),
         from: parse_node(from)?,
@@ -166,7 +166,7 @@ fn parse_index(name: &str, rest: &[&str], key: &str) -> Result<LogIndex, String>
 fn parse_request_id(name: &str, rest: &[&str], extra: &ExtraFields) -> Result<RequestId, String> {
     let ticket = rest.first().and_then(|word| word.strip_prefix('#'));
     let number = parse_number(ticket.ok_or_else(|| format!("{name} needs #NUMBER"))?)?;
-    Ok(RequestId { life: extra.campaign.life, number })
+    Ok(RequestId { boot_id: extra.campaign.boot_id, number })
 }
 
 /// Parses `{n1 n2 from n1 n3 learning n4}`.

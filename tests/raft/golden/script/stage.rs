@@ -47,10 +47,10 @@ impl Stage {
         let settings = settings.to_vec();
         settings::apply_settings(&mut Config::new(n(1), 0), &settings)?;
         *self = Self::default();
-        self.cluster = Some(Cluster::in_memory(size, move |id, life| {
+        self.cluster = Some(Cluster::in_memory(size, move |id, boot_id| {
             // The seeds are fixed and far apart, so that a script gives the same result in every
             // run.
-            let mut config = Config::new(id, id.get() * 1000 + life);
+            let mut config = Config::new(id, id.get() * 1000 + boot_id);
             settings::apply_settings(&mut config, &settings).expect("checked above");
             config
         }));

@@ -69,17 +69,17 @@ fn markers(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn lone_founder_within_reach_takes_no_write_in_any_life() {
+fn lone_founder_within_reach_takes_no_write_in_any_boot() {
     simulate(|| {
         let (cluster, _hosts, _) = without_founder(7);
-        for life in 0..test_size::quick_or_full(4, 16) {
+        for boot in 0..test_size::quick_or_full(4, 16) {
             // The callers reach their longest pause.
             advance_time(3 * SECOND + Duration::from_millis(world().random() % 1000));
             let again = RunningHost::start(&cluster, 1).found(7, &[1]);
-            assert!(again.propose(100).is_err(), "life {life}");
+            assert!(again.propose(100).is_err(), "life {boot}");
             assert!(matches!(again.wait_for_exit(), Err(Fatal::GroupExists)));
             cluster.machine(1).kill();
-            if life % 2 == 1 {
+            if boot % 2 == 1 {
                 cluster.machine(1).wipe();
             }
         }
@@ -93,14 +93,14 @@ fn lone_founder_whose_address_was_silent_takes_no_write() {
         let (cluster, _hosts, _) = without_founder(7);
         // One caller, so that no other fills its pauses.
         cluster.machine(3).power_off();
-        for life in 0..32 {
+        for boot in 0..32 {
             cluster.isolate(1);
             advance_time(8 * SECOND + Duration::from_millis(world().random() % 2000));
             let again = RunningHost::start(&cluster, 1).found(7, &[1]);
             // A real kernel repeats a lost SYN only after a second, so the call under way times out.
             advance_time(SECOND);
             world().heal();
-            assert!(again.propose(100).is_err(), "life {life}");
+            assert!(again.propose(100).is_err(), "life {boot}");
             cluster.machine(1).wipe();
         }
     });
@@ -125,7 +125,7 @@ fn refused_founder_stays_refused_after_it_began_to_join() {
         simulate(move || {
             let (cluster, _hosts, member) = without_founder(group);
             let mut host = RunningHost::start(&cluster, 1);
-            for life in 0..3 {
+            for boot in 0..3 {
                 let again = host.found(group, &[1]);
                 if group == 0 {
                     wait_until("the verdict", || again.status().joining.is_some());
@@ -133,7 +133,7 @@ fn refused_founder_stays_refused_after_it_began_to_join() {
                     assert!(matches!(again.wait_for_exit(), Err(Fatal::GroupExists)));
                 }
                 assert_eq!(again.status().raft.last, LogPosition::ZERO);
-                if life == 1 {
+                if boot == 1 {
                     again.shutdown();
                     host.join(group);
                 }

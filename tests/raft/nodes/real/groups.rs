@@ -167,7 +167,7 @@ async fn deleted_group_is_restored_under_its_number_but_runs_only_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn groups_on_several_loops_share_log_and_survive_restart() {
     let dir = tempfile::tempdir().unwrap();
-    for life in 1..=2 {
+    for boot in 1..=2 {
         let [config] = configs(dir.path());
         let (host, mut writers) = (Host::start(config).await.unwrap(), tokio::task::JoinSet::new());
         for group in 0..8 {
@@ -179,7 +179,7 @@ async fn groups_on_several_loops_share_log_and_survive_restart() {
                 add(&node, 0).await
             });
         }
-        assert_eq!(writers.join_all().await, [20 * life; 8]);
+        assert_eq!(writers.join_all().await, [20 * boot; 8]);
         host.shutdown().await;
     }
 }
@@ -292,7 +292,7 @@ async fn hosts_of_release_0_1_3_open_whole() {
     let state_of = async |node: &RaftHandle<Counter>| {
         node.query(Consistency::Linearizable, |it| (it.sum, it.digest)).await.unwrap()
     };
-    for _life in 1..=2 {
+    for _boot in 1..=2 {
         let (hosts, mut nodes) = (start_hosts(&configs).await, Vec::new());
         for (host, groups) in hosts.iter().zip(stored) {
             assert_eq!(host.stored_groups(), Vec::from_iter(groups.iter().copied().map(GroupId)));
@@ -329,7 +329,7 @@ async fn hosts_of_release_0_1_3_keep_promises_of_each_history() {
     let restored = DirectoryId::new(0xf102_a00d_3d38_93cc_60e5_6261_636b_7570);
     let wal =
         WalConfig::new(&configs[0].data_dir, "test", id(1), Membership::new([id(1)]).unwrap());
-    for life in 1..=2 {
+    for boot in 1..=2 {
         let log = SharedLog::open(&wal, configs[0].log_bytes_max).unwrap();
         let tombstone = log.claim(GroupId(4)).unwrap().tombstone().unwrap().unwrap();
         assert_eq!([first, restored].map(|it| tombstone.last_in(it)), [first_last, restored_last]);
@@ -338,7 +338,7 @@ async fn hosts_of_release_0_1_3_keep_promises_of_each_history() {
         let hosts = start_hosts(&configs).await;
         let join = hosts[0].start_group_with(GroupId(4), GroupConfig::join(), Counter::default());
         let (rejoined, _) = join.await.unwrap();
-        if life == 1 {
+        if boot == 1 {
             // It does not know yet which history it joins.
             assert_eq!(rejoined.status().log.limping_until, Some(first_last));
         }
@@ -362,7 +362,7 @@ async fn hosts_of_release_0_1_3_keep_promises_of_each_history() {
 async fn host_of_release_0_1_4_keeps_its_verdicts() {
     let dir = unpack_hosts("0.1.4");
     let [config] = configs(dir.path());
-    for _life in 1..=2 {
+    for _boot in 1..=2 {
         let host = Host::start(config.clone()).await.unwrap();
         let end_of = async |group| {
             host.start_group(GroupId(group), Counter::default()).await.unwrap().1.wait().await
@@ -382,7 +382,7 @@ async fn contradicted_logs_of_release_0_1_5_stay_stopped() {
     let dir = unpack_hosts("0.1.5");
     let [of_host, ..] = configs::<3>(dir.path());
     let [of_node, ..] = configs::<3>(&dir.path().join("plain"));
-    for _life in 1..=2 {
+    for _boot in 1..=2 {
         let host = Host::start(of_host.clone()).await.unwrap();
         for started in [
             raft_grpc::start(of_node.clone(), Counter::default()).await,

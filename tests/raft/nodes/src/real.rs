@@ -58,7 +58,7 @@ pub fn configure_for_test(config: &mut NodeConfig) {
 pub struct RunningNode<S: StateMachine> {
     runtime: Option<Runtime>,
     pub handle: RaftHandle<S>,
-    life: watch::Receiver<Option<Arc<Result<(), Fatal>>>>,
+    boot: watch::Receiver<Option<Arc<Result<(), Fatal>>>>,
 }
 
 impl<S: StateMachine> RunningNode<S> {
@@ -70,16 +70,16 @@ impl<S: StateMachine> RunningNode<S> {
             .expect("a runtime");
         let started = runtime.block_on(raft_grpc::start(config, machine));
         let (handle, task): (_, NodeTask) = started?;
-        let (ended, life) = watch::channel(None);
+        let (ended, boot) = watch::channel(None);
         runtime.spawn(async move { ended.send(Some(Arc::new(task.wait().await))) });
         let runtime = Some(runtime);
-        Ok(Self { runtime, handle, life })
+        Ok(Self { runtime, handle, boot })
     }
 
     /// Waits until the node has ended, and returns the result.
     pub async fn wait_for_exit(&self) -> Arc<Result<(), Fatal>> {
-        let mut life = self.life.clone();
-        let ended = life.wait_for(Option::is_some).await.expect("the runtime lives");
+        let mut boot = self.boot.clone();
+        let ended = boot.wait_for(Option::is_some).await.expect("the runtime lives");
         ended.clone().expect("it was waited for")
     }
 

@@ -78,7 +78,7 @@ fn snapshot() -> BoxedStrategy<Snapshot> {
 prop_compose! {
     /// One message of each kind.
     fn messages()(
-        [life, number, offset] in [number(), number(), number()],
+        [boot_id, number, offset] in [number(), number(), number()],
         kind in select(&[BallotKind::PreVote, BallotKind::Vote, BallotKind::Transfer][..]),
         flag in any::<bool>(),
         position in position(),
@@ -86,7 +86,7 @@ prop_compose! {
         snapshot in snapshot(),
         bytes in option::of(bytes()),
     ) -> Vec<Message> {
-        let (ticket, index, round) = (RequestId { life, number }, LogIndex(offset), Round(number));
+        let (ticket, index, round) = (RequestId { boot_id, number }, LogIndex(offset), Round(number));
         let ballot = Ballot { kind, campaign: ticket };
         // A leader sends parts of shared runs.
         let entries = Entries::from(entries.clone()).slice(1..entries.len());

@@ -45,7 +45,7 @@ fn members(numbers: &[u64]) -> Membership {
     Membership::new(numbers.iter().map(|&number| id(number))).expect("not empty")
 }
 
-/// Nodes 1 to `count`, of which at most the first three are members. Seeds identify the lives of a
+/// Nodes 1 to `count`, of which at most the first three are members. Seeds identify the boots of a
 /// node, so they are far apart.
 fn cluster(count: u64, slow: &[u64], bounds: Bounds) -> Cluster {
     let nodes = (1..=count).map(|number| Config::new(id(number), number << 32)).collect();

@@ -28,7 +28,7 @@ pub struct Site {
     /// The unfinished writes, in order. Any prefix of them may survive a crash.
     pub pending: Vec<PendingWrite>,
     config: Config,
-    /// The node has asked other nodes a question in this life.
+    /// The node has asked other nodes a question in this boot.
     asked: bool,
     /// The disk finishes writes at once.
     quick: bool,
@@ -148,8 +148,8 @@ impl Site {
             apply_torn_write(&mut self.disk, &write, atoms.min(all));
             atoms -= atoms.min(all);
         }
-        // The seed distinguishes answers to questions of an earlier life. If there were no
-        // questions, the seed can stay, so that otherwise equal lives are the same state.
+        // The seed distinguishes answers to questions of an earlier boot. If there were no
+        // questions, the seed can stay, so that otherwise equal boots are the same state.
         self.config.seed += u64::from(self.asked);
         self.asked = false;
         self.node = boot_node(&self.config, &self.disk);
@@ -279,7 +279,7 @@ fn normalize_time(node: &mut Node) {
     node.forget_time(Some(Alarm::Patience));
 }
 
-/// Whether an answer to this message contains the current life of the sender.
+/// Whether an answer to this message contains the current boot of the sender.
 fn carries_request_id(message: &Message) -> bool {
     matches!(message, Message::RequestVote { .. } | Message::ReadIndex { .. })
 }
@@ -297,7 +297,7 @@ fn apply_torn_write(disk: &mut Durable, write: &Write, atoms: usize) {
     }
 }
 
-/// Starts a life. The node learns at once that every other node runs on its first disk, from an old
+/// Starts a boot. The node learns at once that every other node runs on its first disk, from an old
 /// answer that has no other effect.
 fn boot_node(config: &Config, disk: &Durable) -> Node {
     let mut node = Node::new(config.clone(), disk.restored(), NOW)

@@ -77,7 +77,7 @@ fn envelope_from(id: u64, term: u64, message: Message) -> Envelope {
 }
 
 fn vote_request_from(id: u64, term: u64) -> Envelope {
-    let campaign = RequestId { life: 9, number: 1 };
+    let campaign = RequestId { boot_id: 9, number: 1 };
     let ballot = Ballot { kind: BallotKind::Vote, campaign };
     envelope_from(id, term, Message::RequestVote { ballot, last: LogPosition::ZERO })
 }

@@ -9,7 +9,7 @@ use wal_tests::{config, configure, members, open};
 
 fn open_as_joining_node(disk: &SimDisk) -> Result<OpenedLog, OpenError> {
     let joining = configure(config(), |it| it.membership = members(&[2, 3]));
-    Log::open(Arc::new(disk.for_this_life()), &joining)
+    Log::open(Arc::new(disk.for_this_boot()), &joining)
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn join_keeps_membership_of_non_empty_log() {
 #[test]
 fn joined_flag_survives_power_cut() {
     let disk = SimDisk::new(1);
-    let wal = Wal::open_on(Arc::new(disk.for_this_life()), config(), drop).unwrap().wal;
+    let wal = Wal::open_on(Arc::new(disk.for_this_boot()), config(), drop).unwrap().wal;
     wal.mark_joined();
     wal.close().unwrap();
     disk.crash();

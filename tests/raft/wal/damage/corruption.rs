@@ -385,7 +385,7 @@ fn corruption_error_gives_location_cause_and_advice() {
         let config = configure(config(), |it| it.membership = wal_tests::members(members));
         let open = |accept_data_loss| {
             let config = configure(config.clone(), |it| it.accept_data_loss = accept_data_loss);
-            Log::open(Arc::new(disk.for_this_life()), &config)
+            Log::open(Arc::new(disk.for_this_boot()), &config)
         };
         let mut log = open(false).unwrap().log;
         let entries = vec![command_entry(1, 3, 600)];
@@ -443,7 +443,7 @@ fn accepting_data_loss_quarantines_later_segments() {
             it.membership = membership;
             it.accept_data_loss = accept_data_loss;
         });
-        Log::open(Arc::new(disk.for_this_life()), &config)
+        Log::open(Arc::new(disk.for_this_boot()), &config)
     };
     let open = |accept_data_loss| open_on(&disk, accept_data_loss);
     let mut log = open(false).unwrap().log;

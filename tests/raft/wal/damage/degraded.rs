@@ -244,9 +244,9 @@ fn run_restart_cycles(seed: u64, counts: &mut Counts) {
     let disk = SimDisk::new(seed);
     let mut random = Random(seed);
     let mut node: Option<Node> = None;
-    for life in 0..12 {
-        let context = format!("seed {seed}, life {life}");
-        let rotten = life > 0 && random.one_in(2);
+    for boot in 0..12 {
+        let context = format!("seed {seed}, life {boot}");
+        let rotten = boot > 0 && random.one_in(2);
         if rotten {
             inject_bit_rot(&disk, &mut random);
         }

@@ -59,7 +59,7 @@ fn check_dry_run_matches_recovery(disk: &SimDisk, config: &WalConfig, context: &
     }
     let inspection = inspector.inspect().unwrap();
     let fork = disk.fork(7);
-    let opened = Log::open(Arc::new(fork.for_this_life()), config);
+    let opened = Log::open(Arc::new(fork.for_this_boot()), config);
     assert_eq!(file_contents(disk), before, "{context}: looking changed something");
     match (&inspection.start, opened) {
         (Start::Refuse(foretold), Err(error)) => {
@@ -208,9 +208,9 @@ fn inspection_predicts_recovery() {
     let foretold: [Tally; Prediction::ALL] = Default::default();
     run_seeds(quick_or_full(2, 80), |seed| {
         let (closed, alone) = (seed % 3 != 0, seed % 5 == 0);
-        let life = Workload { seed, acts: 5 + seed as usize % 11, closed, alone };
-        let (disk, future) = life.build_disk_and_later_state();
-        foretold[check_dry_run_matches_recovery(&disk, &life.config(), &format!("seed {seed}"))
+        let boot = Workload { seed, acts: 5 + seed as usize % 11, closed, alone };
+        let (disk, future) = boot.build_disk_and_later_state();
+        foretold[check_dry_run_matches_recovery(&disk, &boot.config(), &format!("seed {seed}"))
             as usize]
             .add(true);
         let mut random = Random(seed);
@@ -220,7 +220,7 @@ fn inspection_predicts_recovery() {
                 .map(|_| damage_randomly(&harmed, &future, &mut random))
                 .collect();
             let accept_data_loss = random.one_in(4);
-            let config = configure(life.config(), |it| it.accept_data_loss = accept_data_loss);
+            let config = configure(boot.config(), |it| it.accept_data_loss = accept_data_loss);
             let context = format!("seed {seed}, case {case}: {harm:?}");
             foretold[check_dry_run_matches_recovery(&harmed, &config, &context) as usize].add(true);
         }

@@ -17,8 +17,8 @@ use wal_tests::{
 
 #[test]
 fn inspection_lists_identity_segments_and_snapshots() {
-    let life = Workload { seed: 3, acts: 30, closed: true, alone: false };
-    let disk = life.build_disk();
+    let boot = Workload { seed: 3, acts: 30, closed: true, alone: false };
+    let disk = boot.build_disk();
     let inspection = inspector(&disk).inspect().unwrap();
     assert!(inspection.is_sound() && inspection.damages.is_empty(), "{inspection:#?}");
     let identity = inspection.identity.unwrap();
@@ -62,8 +62,8 @@ fn inspection_lists_identity_segments_and_snapshots() {
 
 #[test]
 fn inspection_locates_corruption() {
-    let life = Workload { seed: 5, acts: 12, closed: true, alone: true };
-    let disk = life.build_disk();
+    let boot = Workload { seed: 5, acts: 12, closed: true, alone: true };
+    let disk = boot.build_disk();
     let names = disk.names();
     let first = names.iter().find(|name| name.starts_with("segment-")).unwrap();
     let content = disk.read(first).unwrap();

@@ -77,9 +77,9 @@ fn second_data_loss_keeps_highest_lost_position() {
     log.close().unwrap();
     let damaged = segment_names(&disk)[3].clone();
     assert!(disk.damage(&damaged, &Damage::FlipBit { at: HEADERS + 100, bit: 1 }));
-    for lives in [2, 2] {
+    for boots in [2, 2] {
         let OpenedLog { restored, report, .. } = reopen(&disk);
-        assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(lives)));
+        assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(boots)));
         assert!(restored.entries.len() < 29, "{report:?}");
     }
     let OpenedLog { mut log, restored, .. } = reopen(&disk);
@@ -186,7 +186,7 @@ fn corruption_covered_by_snapshot_is_not_data_loss() {
     let disk = SimDisk::new(9);
     let open = || {
         let config = configure(config(), |it| it.membership = members(ALONE));
-        Log::open(Arc::new(disk.for_this_life()), &config)
+        Log::open(Arc::new(disk.for_this_boot()), &config)
     };
     let mut log = open().unwrap().log;
     persist_vote(&mut log, 2);
@@ -213,7 +213,7 @@ fn initial_disk_epoch_applies_only_to_new_directory() {
     let disk = SimDisk::new(3);
     let open = |first| {
         let config = configure(config(), |it| it.first_disk_epoch = DiskEpoch(first));
-        Log::open(Arc::new(disk.for_this_life()), &config).unwrap()
+        Log::open(Arc::new(disk.for_this_boot()), &config).unwrap()
     };
     let OpenedLog { mut log, restored, .. } = open(1_000);
     assert_eq!(restored.disk_epoch, DiskEpoch(1_000));

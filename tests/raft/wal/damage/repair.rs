@@ -263,7 +263,7 @@ fn segments_left_over_by_repair_are_removed_at_startup() {
 fn segment_repair_skips_compacted_entries() {
     let disk = SimDisk::new(1);
     let config = configure(wal_tests::config(), |it| it.batch_bytes = 3000);
-    let open = || Log::open(Arc::new(disk.for_this_life()), &config).unwrap();
+    let open = || Log::open(Arc::new(disk.for_this_boot()), &config).unwrap();
     let mut log = open().log;
     persist_vote(&mut log, 2);
     append(&mut log, 2, 1..=30);

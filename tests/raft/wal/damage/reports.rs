@@ -158,7 +158,7 @@ fn sole_voter_check_uses_latest_membership() {
     {
         let disk = SimDisk::new(1);
         let config = configure(config(), |it| it.membership = members(before));
-        let open = || Log::open(Arc::new(disk.for_this_life()), &config);
+        let open = || Log::open(Arc::new(disk.for_this_boot()), &config);
         let mut log = open().unwrap().log;
         persist_vote(&mut log, 2);
         let change =

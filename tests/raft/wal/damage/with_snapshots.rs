@@ -22,7 +22,7 @@ impl Storage {
     fn with_voters(voters: &[u64]) -> Self {
         let config = configure(config(), |it| it.membership = members(voters));
         let disk = SimDisk::new(1);
-        let mut log = Log::open(Arc::new(disk.for_this_life()), &config).unwrap().log;
+        let mut log = Log::open(Arc::new(disk.for_this_boot()), &config).unwrap().log;
         log.append(&[Write::detached(Some(VOTE), None, Vec::new())]).unwrap();
         for index in 1..=LAST {
             log.append(&[Write::detached(None, None, vec![command_entry(index, 2, 900)])]).unwrap();
@@ -45,7 +45,7 @@ impl Storage {
     }
 
     fn open(&self) -> Result<OpenedLog, OpenError> {
-        Log::open(Arc::new(self.disk.for_this_life()), &self.config)
+        Log::open(Arc::new(self.disk.for_this_boot()), &self.config)
     }
 
     fn files_with_prefix(&self, prefix: &str) -> Vec<String> {
@@ -84,11 +84,11 @@ impl Storage {
         };
         let limping = verdict == Verdict::Limping;
         assert_eq!(opened.report.limping, limping, "{damage}");
-        let (lost, lives) = match limping {
+        let (lost, boots) = match limping {
             true => (LogPosition::new(Term(2), LogIndex(LAST)), 1),
             false => (LogPosition::ZERO, 0),
         };
-        assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(lives)), "{damage}");
+        assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(boots)), "{damage}");
         let aside = self
             .files_with_prefix("snapshot-")
             .iter()

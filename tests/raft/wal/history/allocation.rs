@@ -43,7 +43,7 @@ impl Writer {
         config.segment_bytes = SEGMENT_BYTES;
         let (tell, completions) = channel();
         let tell = move |completion| drop(tell.send(completion));
-        let disk = Arc::new(disk.for_this_life());
+        let disk = Arc::new(disk.for_this_boot());
         let opened = match kind {
             Kind::Single => Wal::open_on(disk, config, tell).unwrap(),
             Kind::Shared => {

@@ -26,7 +26,7 @@ struct Run {
     config: WalConfig,
     /// The log after each number of writes, from zero.
     twins: Vec<LogModel>,
-    /// The number of acknowledged writes, over all lives.
+    /// The number of acknowledged writes, over all boots.
     acknowledged: usize,
 }
 
@@ -37,7 +37,7 @@ impl Run {
         Self { config, twins: vec![LogModel::default()], acknowledged: 0 }
     }
 
-    /// One life: opens the log, checks what it remembers, and writes until it is done or fails.
+    /// One boot: opens the log, checks what it remembers, and writes until it is done or fails.
     /// Returns whether it got through.
     fn run_until_failure(
         &mut self,
@@ -46,7 +46,7 @@ impl Run {
         batches: usize,
         context: &str,
     ) -> bool {
-        let mut log = match Log::open(Arc::new(disk.for_this_life()), &self.config) {
+        let mut log = match Log::open(Arc::new(disk.for_this_boot()), &self.config) {
             Ok(opened) => {
                 self.check_recovered(&model_from_restored(&opened.restored), context);
                 opened.log
@@ -105,7 +105,7 @@ impl Run {
     }
 }
 
-/// Tests `fault` at every operation of a script of two lives, and checks the lives after it each
+/// Tests `fault` at every operation of a script of two boots, and checks the boots after it each
 /// time. Returns the number of operations.
 fn inject_at_every_operation(seed: u64, fault: Fault, allocated_files_torn: &Tally) -> u64 {
     let spares = SPARES[seed as usize % SPARES.len()];
@@ -139,7 +139,7 @@ fn inject_at_every_operation(seed: u64, fault: Fault, allocated_files_torn: &Tal
             // The process restarts; a later power cut loses data that only the cache has.
             _ => disk.restart(),
         }
-        // The recovering life is interrupted at a random operation, and the next one is not.
+        // The recovering boot is interrupted at a random operation, and the next one is not.
         disk.inject(Fault::PowerCut, random.below(40));
         run.run_until_failure(&disk, &mut random, 2, &context);
         disk.crash();

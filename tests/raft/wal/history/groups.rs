@@ -14,7 +14,7 @@ use wal_tests::{command_entry, config, configure, members, node};
 
 fn open(disk: &SimDisk) -> OpenedLog {
     let config = configure(config(), |it| it.membership = members(&[1]));
-    Log::open(Arc::new(disk.for_this_life()), &config).unwrap()
+    Log::open(Arc::new(disk.for_this_boot()), &config).unwrap()
 }
 
 /// Makes a node of this group the leader, as the only voter: writes its vote, and the first entry
@@ -77,7 +77,7 @@ fn write_for_other_raft_group_is_rejected() {
 fn repaired_log_uses_configured_raft_group() {
     let config = configure(config(), |it| it.group = GroupId(7));
     let disk = SimDisk::new(1);
-    let open = || Log::open(Arc::new(disk.for_this_life()), &config).unwrap();
+    let open = || Log::open(Arc::new(disk.for_this_boot()), &config).unwrap();
     let mut log = open().log;
     write_first_leader_entry(&mut log, 7);
     log.close().unwrap();

@@ -13,7 +13,7 @@ const SEGMENTS: usize = 7;
 
 fn open(disk: &SimDisk) -> Result<OpenedLog, OpenError> {
     let config = configure(config(), |it| it.segment_bytes = 1 << 20);
-    Log::open(Arc::new(disk.for_this_life()), &config)
+    Log::open(Arc::new(disk.for_this_boot()), &config)
 }
 
 fn segment_names(disk: &SimDisk) -> Vec<String> {

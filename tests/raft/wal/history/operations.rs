@@ -121,7 +121,7 @@ fn compaction_rewrites_snapshot_only_to_delete_segments() {
     assert_eq!(disk.take_operations(), [&record[..], &SNAPSHOT_WRITTEN_AGAIN, &removed].concat());
 }
 
-/// Snapshots that this life has taken are certainly on disk.
+/// Snapshots that this boot has taken are certainly on disk.
 #[test]
 fn compaction_does_not_rewrite_fresh_snapshot() {
     let sim = closed_log_with_snapshots(&[]);

@@ -62,7 +62,7 @@ impl FullDiskWal {
             drop(tell.send(completion));
         };
         let config = configure(config(), |it| it.mark_after = mark_after);
-        let opened = Wal::open_on(Arc::new(disk.for_this_life()), config, tell).unwrap();
+        let opened = Wal::open_on(Arc::new(disk.for_this_boot()), config, tell).unwrap();
         let Opened { wal, .. } = opened;
         let full = Self { disk, wal, completions, gate, last: 0 };
         full.submit_and_wait(vote_write(1));

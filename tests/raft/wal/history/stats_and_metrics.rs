@@ -201,7 +201,7 @@ fn open_with(
 
 fn open(disk: &SimDisk, config: WalConfig) -> (Collector, Wal, Receiver<Completion>) {
     let (done, completions) = channel();
-    let disk = Arc::new(disk.for_this_life());
+    let disk = Arc::new(disk.for_this_boot());
     let (collector, wal) = open_with(disk, config, move |it| drop(done.send(it)));
     (collector, wal, completions)
 }
@@ -309,7 +309,7 @@ fn damage_and_repair_are_counted() {
         drop(done.send(completion));
         gate.recv_timeout(TIMEOUT).ok();
     };
-    let (collector, wal) = open_with(Arc::new(disk.for_this_life()), often, tell);
+    let (collector, wal) = open_with(Arc::new(disk.for_this_boot()), often, tell);
     // This must be dropped before the log, which waits for it.
     let open_gate = open_gate;
     // If there is nothing to check yet, the log tries again later.

@@ -9,7 +9,7 @@ use test_size::{has_default_seeds, quick_or_full, run_seeds, share};
 use wal_tests::model::Model;
 use wal_tests::{Random, open};
 
-/// Runs one life: opens the log, checks its state, and runs this many actions until it is done or
+/// Runs one boot: opens the log, checks its state, and runs this many actions until it is done or
 /// fails. Returns whether it succeeded.
 fn run_until_failure(
     model: &mut Model,
@@ -70,7 +70,7 @@ fn run_scripts(full_count: u64, run: impl Fn(u64) -> ActionCounts + Sync) {
     }
 }
 
-/// Tests `fault` at every operation of a script of two lives, and checks the lives after it each
+/// Tests `fault` at every operation of a script of two boots, and checks the boots after it each
 /// time. Returns the number of operations, and the actions of the script.
 fn inject_at_every_operation(seed: u64, fault: Fault) -> (u64, ActionCounts) {
     for place in places() {
@@ -93,7 +93,7 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> (u64, ActionCounts) {
             // The process restarts; a later power cut loses data that only the cache has.
             _ => disk.restart(),
         }
-        // The recovering life is interrupted at a random operation, and the next one is not.
+        // The recovering boot is interrupted at a random operation, and the next one is not.
         disk.inject(Fault::PowerCut, random.below(60));
         run_until_failure(&mut model, &disk, &mut random, 5, &context);
         disk.crash();

@@ -23,7 +23,7 @@ fn open_in_directory(dir: &std::path::Path) -> Result<(Opened, Receiver<Completi
 fn open_on_sim_disk(disk: &SimDisk) -> (Opened, Receiver<Completion>) {
     let (done, completions) = channel();
     let tell = move |completion| drop(done.send(completion));
-    let opened = Wal::open_on(Arc::new(disk.for_this_life()), config(), tell).unwrap();
+    let opened = Wal::open_on(Arc::new(disk.for_this_boot()), config(), tell).unwrap();
     (opened, completions)
 }
 
@@ -184,7 +184,7 @@ fn background_scrub_finds_corruption_for_repair() {
     let (done, completions) = channel();
     let tell = move |completion| drop(done.send(completion));
     let often = configure(config(), |it| it.scrub_interval = Duration::from_millis(1));
-    let handle = Arc::new(disk.for_this_life());
+    let handle = Arc::new(disk.for_this_boot());
     let Opened { wal, .. } = Wal::open_on(handle, often, tell).unwrap();
     for index in 1..=100 {
         // Submit one at a time, so that the entries do not share one long segment.
@@ -223,7 +223,7 @@ fn queued_compaction_drops_snapshotted_entries() {
     let (done, completions) = channel();
     let tell = move |completion| drop(done.send(completion));
     let idle = configure(config(), |it| it.scrub_interval = Duration::ZERO);
-    let Opened { wal, .. } = Wal::open_on(Arc::new(disk.for_this_life()), idle, tell).unwrap();
+    let Opened { wal, .. } = Wal::open_on(Arc::new(disk.for_this_boot()), idle, tell).unwrap();
     let base = |index| LogBase {
         position: LogPosition::new(Term(1), LogIndex(index)),
         timestamp: Timestamp(1000 + index),

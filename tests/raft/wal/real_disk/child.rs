@@ -94,7 +94,7 @@ pub(crate) fn open_wal(
     }
 }
 
-/// The writes of one life, the same for parent and child.
+/// The writes of one boot, the same for parent and child.
 pub(crate) struct Script {
     random: Random,
     /// The expected content of the log after the writes so far.

@@ -17,8 +17,8 @@ use super::loop_device::FileSystem;
 use crate::scratch_dir;
 
 const FILE_SYSTEM_BYTES: u64 = 64 << 20;
-/// A log is replaced after this many lives or bytes, because it is never compacted here.
-const LIVES_MAX: u64 = 12;
+/// A log is replaced after this many boots or bytes, because it is never compacted here.
+const BOOTS_MAX: u64 = 12;
 const LOG_BYTES_MAX: u64 = 16 << 20;
 const SEGMENT_BYTES: [u64; 4] = [16 << 10, 64 << 10, 256 << 10, 1 << 20];
 
@@ -61,7 +61,7 @@ pub(crate) fn run() {
     fs::remove_dir_all(&dir).unwrap();
 }
 
-/// Tests a new log through several lives that all end with a power cut.
+/// Tests a new log through several boots that all end with a power cut.
 fn run_power_cuts_on_new_fs(dir: &Path, seed: u64, seen: &mut CutEffects) {
     let random = &mut Random(seed);
     let mut file_system = FileSystem::create(dir, FILE_SYSTEM_BYTES);
@@ -69,7 +69,7 @@ fn run_power_cuts_on_new_fs(dir: &Path, seed: u64, seen: &mut CutEffects) {
     let is_shared = seed % 3 == 2;
     let mut log = LogModel::default();
     let mut mounted = file_system.mount().to_owned();
-    for cut in 1..=quick_or_full(2, LIVES_MAX) {
+    for cut in 1..=quick_or_full(2, BOOTS_MAX) {
         let plan = Plan {
             dir: mounted.join("log"),
             is_shared,

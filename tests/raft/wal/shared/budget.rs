@@ -20,7 +20,7 @@ fn modest_group_beside_oversized_log_and_idle_groups_is_left_alone() {
         assert!(before.is_acknowledged());
     }
     drop(before);
-    let log = SharedLog::open_on(Arc::new(disk.for_this_life()), &config(), BUDGET as u64).unwrap();
+    let log = SharedLog::open_on(Arc::new(disk.for_this_boot()), &config(), BUDGET as u64).unwrap();
     let open = |group| Open::new(&log, group, &config()).unwrap().0;
     let (modest, _idle) = (open(2), Vec::from_iter((3..16).map(open)));
     modest.append(1, BUDGET / 3);

@@ -25,7 +25,7 @@ const GROUPS: [u64; 5] = [0, 1, 2, 7, 900];
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) fn open_host(disk: &SimDisk) -> Result<SharedLog, OpenError> {
-    SharedLog::open_on(Arc::new(disk.for_this_life()), &config(), u64::MAX)
+    SharedLog::open_on(Arc::new(disk.for_this_boot()), &config(), u64::MAX)
 }
 
 /// Leaves only so much room, even after a start has removed the spares.
@@ -155,7 +155,7 @@ impl History {
         Some(open)
     }
 
-    /// Runs one life until something fails.
+    /// Runs one boot until something fails.
     fn live(&mut self, disk: &SimDisk, steps: u64) -> Option<SharedLog> {
         let log = open_host(disk);
         disk.set_capacity(None);
@@ -552,7 +552,7 @@ fn group_is_created_as_soon_as_there_is_room() {
 fn last_vote_survives_zeroed_sector_without_marker() {
     let (disk, vote) = (SimDisk::new(1), HardState { term: Term(4), voted_for: None });
     let unmarked = configure(config(), |it| it.mark_after = Duration::from_secs(3600));
-    let log = SharedLog::open_on(Arc::new(disk.for_this_life()), &unmarked, u64::MAX).unwrap();
+    let log = SharedLog::open_on(Arc::new(disk.for_this_boot()), &unmarked, u64::MAX).unwrap();
     let open = Open::new(&log, 1, &config()).unwrap().0;
     open.wal.submit(Write::detached(Some(vote), None, Vec::new()));
     assert!(open.is_acknowledged());
@@ -593,7 +593,7 @@ fn purge_leaves_no_segment_with_earlier_entries() {
 fn scrub_replaces_damaged_segment_from_memory() {
     let (disk, quick) =
         (SimDisk::new(1), configure(config(), |it| it.scrub_interval = Duration::from_millis(1)));
-    let log = SharedLog::open_on(Arc::new(disk.for_this_life()), &quick, u64::MAX).unwrap();
+    let log = SharedLog::open_on(Arc::new(disk.for_this_boot()), &quick, u64::MAX).unwrap();
     let open = Open::new(&log, 1, &config()).unwrap().0;
     for index in 1..=40 {
         open.append(index, 3000);

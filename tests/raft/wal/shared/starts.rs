@@ -33,7 +33,7 @@ fn segments(disk: &SimDisk) -> Vec<String> {
 /// The disk of the only voter of group 1, after a power cut. No marker follows the last entry.
 fn host_with(entries: u64, bytes: usize) -> SimDisk {
     let disk = SimDisk::new(1);
-    let log = SharedLog::open_on(Arc::new(disk.for_this_life()), &alone(), u64::MAX).unwrap();
+    let log = SharedLog::open_on(Arc::new(disk.for_this_boot()), &alone(), u64::MAX).unwrap();
     let (open, _) = Open::new(&log, 1, &alone()).unwrap();
     for index in 1..=entries {
         open.append(index, bytes);
@@ -115,7 +115,7 @@ fn damaged_segment_outlasts_cleaning_and_later_damage() {
 #[test]
 fn damaged_segment_given_up_by_one_group_is_kept_for_other() {
     let disk = SimDisk::new(1);
-    let log = SharedLog::open_on(Arc::new(disk.for_this_life()), &alone(), u64::MAX).unwrap();
+    let log = SharedLog::open_on(Arc::new(disk.for_this_boot()), &alone(), u64::MAX).unwrap();
     for group in [1, 2] {
         let (open, _) = Open::new(&log, group, &alone()).unwrap();
         open.append(1, 15_000);

@@ -20,7 +20,7 @@ fn seed_count() -> u64 {
     quick_or_full(16, 40)
 }
 
-/// A life that ends just after it has renamed a snapshot.
+/// A boot that ends just after it has renamed a snapshot.
 fn snapshot_with_failed_dir_sync(disk: &SimDisk, index: u64) {
     let log = open(disk).unwrap().log;
     let mut writer = log.snapshots().create(log_base(CLUSTER, index)).unwrap();

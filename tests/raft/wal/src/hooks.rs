@@ -48,7 +48,7 @@ pub struct HookedDisk<M> {
 
 impl<M: DiskHooks> HookedDisk<M> {
     pub fn wrap(disk: &SimDisk, hooks: Arc<M>) -> Arc<dyn Disk> {
-        Arc::new(Self { disk: disk.for_this_life(), hooks })
+        Arc::new(Self { disk: disk.for_this_boot(), hooks })
     }
 
     fn wrap_file(&self, name: &str, file: Box<dyn DiskFile>) -> Box<dyn DiskFile> {

@@ -72,7 +72,7 @@ pub fn configure(mut config: WalConfig, change: impl FnOnce(&mut WalConfig)) -> 
 
 /// Opens the log in a process that the next crash or restart of the disk ends.
 pub fn open(disk: &SimDisk) -> Result<OpenedLog, OpenError> {
-    Log::open(Arc::new(disk.for_this_life()), &config())
+    Log::open(Arc::new(disk.for_this_boot()), &config())
 }
 
 /// A random number generator; the same seed gives the same numbers everywhere.

@@ -25,7 +25,7 @@ pub struct State {
     pub compacted: LogIndex,
 }
 
-/// The history of a node's storage, over all lives.
+/// The history of a node's storage, over all boots.
 #[derive(Clone)]
 pub struct Model {
     /// The state after each operation that changes it, from the last acknowledged one on.

@@ -23,7 +23,7 @@ struct Recording {
 
 impl RecordingDisk {
     pub fn wrap(disk: &SimDisk) -> Arc<Self> {
-        Arc::new(Self { disk: disk.for_this_life(), state: Arc::default() })
+        Arc::new(Self { disk: disk.for_this_boot(), state: Arc::default() })
     }
 
     /// The operations since the last call, with segments by number and snapshots by index.

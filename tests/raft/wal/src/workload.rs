@@ -29,7 +29,7 @@ impl Workload {
     }
 
     fn open(self, disk: &SimDisk) -> Result<OpenedLog, OpenError> {
-        Log::open(Arc::new(disk.for_this_life()), &self.config())
+        Log::open(Arc::new(disk.for_this_boot()), &self.config())
     }
 
     /// The resulting directory.
@@ -76,5 +76,5 @@ fn sole_voter_write(n: usize) -> Write {
 }
 
 pub fn inspector(disk: &SimDisk) -> Inspector {
-    Inspector::on(Arc::new(disk.for_this_life()), "simulated")
+    Inspector::on(Arc::new(disk.for_this_boot()), "simulated")
 }

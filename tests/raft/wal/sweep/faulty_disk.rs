@@ -54,7 +54,7 @@ impl FaultyDisk {
     pub(super) fn new(disk: &SimDisk, fault: Option<Fault>, random: Random) -> Self {
         let (calls, last_name_gone, is_killed) = Default::default();
         let state = State { fault, calls, last_name_gone, is_killed, random };
-        Self { disk: disk.for_this_life(), state: Arc::new(Mutex::new(state)) }
+        Self { disk: disk.for_this_boot(), state: Arc::new(Mutex::new(state)) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

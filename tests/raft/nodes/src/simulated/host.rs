@@ -13,7 +13,7 @@ pub struct RunningHost {
     machine: Machine,
     host: Weak<Host>,
     stop: Rc<Notify>,
-    life: Task<()>,
+    boot: Task<()>,
 }
 
 impl RunningHost {
@@ -22,13 +22,13 @@ impl RunningHost {
             (cluster.machine(number).clone(), cluster.configs[number - 1].clone());
         let (stop, (started, mut host)) = (Rc::new(Notify::new()), oneshot::channel());
         let stopped = Rc::clone(&stop);
-        let life = machine.spawn(async move {
+        let boot = machine.spawn(async move {
             let host = Rc::new(Host::start(config).await.expect("the host starts"));
             let _ = started.send(Rc::downgrade(&host));
             stopped.notified().await;
             Rc::into_inner(host).expect("no group is starting").shutdown().await;
         });
-        Self { machine, host: wait_for("a host to start", || host.try_recv().ok()), stop, life }
+        Self { machine, host: wait_for("a host to start", || host.try_recv().ok()), stop, boot }
     }
 
     pub fn try_start_group(&self, group: u64) -> Result<Node, StartError> {
@@ -82,7 +82,7 @@ impl RunningHost {
 
     pub fn stop(self) {
         self.stop.notify_one();
-        block_on(self.life);
+        block_on(self.boot);
         self.machine.kill();
     }
 

@@ -203,7 +203,7 @@ impl TestNode {
 /// The steps of an election that the node wins.
 pub fn election_steps() -> Vec<Step> {
     let granted = |kind, number| {
-        let ballot = Ballot { kind, campaign: RequestId { life: SEED, number } };
+        let ballot = Ballot { kind, campaign: RequestId { boot_id: SEED, number } };
         Step::Timely(Envelope {
             group: GroupId(0),
             from: n(2),

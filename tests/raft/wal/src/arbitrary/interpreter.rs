@@ -407,7 +407,7 @@ pub static BASES: LazyLock<Vec<SimDisk>> = LazyLock::new(|| {
         disk_with_entries(40, true),
         disk_with_entries(6, false),
     ];
-    // Whole storages, each at two moments of its life.
+    // Whole storages, each at two moments of its boot.
     for seed in 0..6 {
         bases.extend(random_history_disks(seed));
     }
@@ -473,7 +473,7 @@ fn repaired_disk() -> SimDisk {
 fn sole_voter_disk() -> SimDisk {
     let disk = SimDisk::new(4);
     let config = configure(config(), |it| it.membership = members(&[1]));
-    let mut log = Log::open(Arc::new(disk.for_this_life()), &config).unwrap().log;
+    let mut log = Log::open(Arc::new(disk.for_this_boot()), &config).unwrap().log;
     for index in 1..=20 {
         log.append(&[Write::detached(None, None, vec![command_entry(index, 0, 900)])]).unwrap();
     }

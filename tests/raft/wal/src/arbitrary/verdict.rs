@@ -27,7 +27,7 @@ pub enum Verdict {
 
 /// Opens a log in a process that the next crash or restart ends.
 pub fn open(disk: &SimDisk, config: &WalConfig) -> Result<OpenedLog, OpenError> {
-    Log::open(Arc::new(disk.for_this_life()), config)
+    Log::open(Arc::new(disk.for_this_boot()), config)
 }
 
 /// Checks an opening: either it refuses and changes nothing, or the log takes writes and has the
@@ -52,15 +52,15 @@ pub fn check_open_result(directory: &Directory, outcome: Result<OpenedLog, OpenE
         assert_eq!(found, (snapshot.length, snapshot.digest), "the content of {snapshot:?}");
     }
     let verdict = if opened.report.limping { Verdict::Limping } else { Verdict::Opened };
-    let mut life = OpenLogChecker { disk, config, log: opened.log, restored };
-    life.crash_and_reopen();
-    life.write_vote_and_entries();
-    life.crash_and_reopen();
-    life.scrub();
-    life.snapshot_and_compact();
-    life.crash_and_reopen();
-    life.fill_segments();
-    life.crash_and_reopen();
+    let mut boot = OpenLogChecker { disk, config, log: opened.log, restored };
+    boot.crash_and_reopen();
+    boot.write_vote_and_entries();
+    boot.crash_and_reopen();
+    boot.scrub();
+    boot.snapshot_and_compact();
+    boot.crash_and_reopen();
+    boot.fill_segments();
+    boot.crash_and_reopen();
     verdict
 }
 
