@@ -84,7 +84,7 @@ pub(crate) fn format_recovery(found: &RecoveryReport) -> String {
         header_copies_damaged,
         snapshots_damaged,
         damage,
-        limping,
+        degraded,
         created,
         ..
     } = found;
@@ -109,7 +109,7 @@ pub(crate) fn format_recovery(found: &RecoveryReport) -> String {
     let snapshots = counted(*snapshots_damaged, "damaged snapshot", "damaged snapshots");
     and(*snapshots_damaged > 0, snapshots);
     and(damage.is_some(), "damage in the log".to_owned());
-    and(*limping, "entries lost that it may have acknowledged: it limps".to_owned());
+    and(*degraded, "entries lost that it may have acknowledged: it limps".to_owned());
     text
 }
 

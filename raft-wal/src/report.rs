@@ -38,7 +38,7 @@ pub struct RecoveryReport {
     /// Degraded: whether entries were lost that this node may have acknowledged. The node keeps its
     /// vote. Until its log is as new as [`Restored::lost`], it does not campaign, and votes only
     /// for candidates whose log is.
-    pub limping: bool,
+    pub degraded: bool,
     /// Whether the directory was new.
     pub created: bool,
     /// Whether the node joined a cluster: the initial [members](crate::WalConfig::membership) did not

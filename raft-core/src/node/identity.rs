@@ -121,9 +121,9 @@ impl Node {
     pub(super) fn may_vote(&self, candidate: Origin) -> bool {
         // A damaged log may have lost the entry that names this node. A candidate that knows the
         // cluster's id has a log that names directories.
-        let is_limping = self.log.last() < self.lost_in(candidate.cluster);
+        let is_degraded = self.log.last() < self.lost_in(candidate.cluster);
         self.configurations.matches_node_identity(&self.config)
-            || is_limping && candidate.cluster.is_some()
+            || is_degraded && candidate.cluster.is_some()
     }
 
     /// The highest disk epoch that this node has heard of the sender's directory.

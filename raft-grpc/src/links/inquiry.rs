@@ -182,7 +182,7 @@ impl Inquiries {
 
     /// The term and the last entry, if these members are known to be committed, and no entries are lost.
     fn own_bound(&self, group: GroupId, members: &Membership) -> Option<Bound> {
-        let raft = self.groups.endpoint(group)?.status.as_ref()?.unless_limping()?;
+        let raft = self.groups.endpoint(group)?.status.as_ref()?.unless_degraded()?;
         let is_committed = raft.membership == *members && raft.commit >= raft.membership_index;
         is_committed.then_some((raft.term, raft.last))
     }

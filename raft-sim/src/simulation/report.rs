@@ -240,7 +240,7 @@ impl Report {
 }
 
 counters! {
-/// The counts of disk faults, and of their effects on logs. A *limping* node is degraded: its
+/// The counts of disk faults, and of their effects on logs. A *degraded* node is degraded: its
 /// voting is restricted until it is repaired. A *mark* is a sync marker, and *room* is free space.
 Disks {
     /// Disks on which something rotted.
@@ -252,7 +252,7 @@ Disks {
     /// Starts that dropped a torn write.
     torn_ends,
     /// Starts of a node that knows that it lost entries.
-    limping,
+    degraded,
     /// Starts that were refused, or would never succeed: another node replaced this one.
     refusals,
     /// Starts that found a damaged snapshot.
@@ -318,9 +318,9 @@ and {}
 impl Disks {
     pub fn count_start(&mut self, found: &RecoveryReport) {
         self.torn_ends += u64::from(found.torn_bytes > 0);
-        self.limping += u64::from(found.limping);
+        self.degraded += u64::from(found.degraded);
         self.snapshots_damaged += u64::from(found.snapshots_damaged > 0);
-        self.repaired_starts += u64::from(found.damage.is_some() && !found.limping);
+        self.repaired_starts += u64::from(found.damage.is_some() && !found.degraded);
         self.identities_repaired += u64::from(found.identity_repaired);
     }
 

@@ -64,7 +64,7 @@ impl<S: StateMachine> SimCluster<S> {
             let (machine, status) = (self.machine(id), self.status(id)?);
             let is_healthy = machine.is_running()
                 && !others().any(|it| self.world.is_partitioned(&machine, &self.machine(it)))
-                && status.log.limping_until.is_none()
+                && status.log.degraded_until.is_none()
                 && status.raft.membership.voters() == members
                 && status.raft.membership.is_quorum(|it| others().any(|other| other == it));
             is_healthy.then_some(status)

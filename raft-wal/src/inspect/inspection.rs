@@ -123,7 +123,7 @@ pub enum Start {
 #[non_exhaustive]
 pub struct Opening {
     /// The recovery report, which includes whether the node would be
-    /// [degraded](RecoveryReport::limping).
+    /// [degraded](RecoveryReport::degraded).
     pub report: RecoveryReport,
     /// The vote.
     pub hard_state: HardState,

@@ -105,7 +105,7 @@ impl StoredLog {
             entries: entries.len() as u64,
             snapshots_damaged: snapshots.broken.len() as u64,
             damage,
-            limping: !is_whole,
+            degraded: !is_whole,
             joined,
             ..RecoveryReport::default()
         };

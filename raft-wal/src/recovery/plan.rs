@@ -3,7 +3,7 @@
 //! The segments form *runs*, in which each continues the one before it without damage. If the last
 //! run reaches the end of the log, and also the beginning or a snapshot, the log is complete,
 //! whatever happened to earlier segments. Otherwise durable data is lost, and the node can only
-//! start *degraded* (`limping`): with the vote, with the undamaged entries, and with a record of
+//! start *degraded* (`degraded`): with the vote, with the undamaged entries, and with a record of
 //! how far its log may have gone.
 
 use std::ops::Range;
@@ -291,7 +291,7 @@ impl DirectoryScan<'_> {
     /// are intact ones with lost entries that no other node has. The `rewritten` segment loses
     /// nothing.
     fn mark_for_removal(&mut self, kept: &Range<usize>, rewritten: Option<usize>) {
-        let nobody_has_it = self.report.limping && self.is_sole_voter();
+        let nobody_has_it = self.report.degraded && self.is_sole_voter();
         for (n, scan) in self.scans.iter().enumerate() {
             if kept.contains(&n) {
                 continue;
@@ -336,7 +336,7 @@ impl DirectoryScan<'_> {
             // An only voter has no promises to other nodes, not even of earlier losses.
             repairs.lost = if sole { LogPosition::ZERO } else { before.lost.max(end.last) };
         }
-        self.report.limping = !nothing_lost;
+        self.report.degraded = !nothing_lost;
         self.report.damage = Some(damage);
         let group = self.config.group;
         Ok(match (prefix, snapshot) {

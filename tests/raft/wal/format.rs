@@ -185,7 +185,7 @@ fn assert_version_readable(version: &str, membership: Membership) {
         let disk = golden_disk(version, name);
         let opened = open(&disk).unwrap();
         assert_eq!(opened.restored, restored, "{name}");
-        assert_eq!((opened.report.damage, opened.report.limping), (None, false));
+        assert_eq!((opened.report.damage, opened.report.degraded), (None, false));
         assert_eq!(opened.report.segments, segments, "{name}");
         let snapshot = restored.snapshot.unwrap();
         let mut reader = opened.log.snapshots().open(snapshot.id()).unwrap().unwrap();

@@ -36,7 +36,7 @@ impl Store {
             );
         };
         if !self.suspect {
-            assert!(!report.limping && report.damage.is_none(), "nothing was damaged: {report:?}");
+            assert!(!report.degraded && report.damage.is_none(), "nothing was damaged: {report:?}");
             let known = self.may_resurface || self.harmless.snapshot;
             assert!(known || report.snapshots_damaged == 0, "no snapshot was damaged: {report:?}");
         }

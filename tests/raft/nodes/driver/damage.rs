@@ -24,7 +24,7 @@ fn corrupt_last_segment(machine: &Machine) -> String {
 }
 
 fn is_degraded(cluster: &Cluster, number: usize) -> bool {
-    cluster.node(number).status().log.limping_until.is_some()
+    cluster.node(number).status().log.degraded_until.is_some()
 }
 
 /// A cluster that was stopped after some commands.

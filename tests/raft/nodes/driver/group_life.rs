@@ -267,7 +267,7 @@ fn rejoined_host_keeps_promises_of_deleted_log() {
 
         let (rejoined, behind) = (hosts[0].join(GROUP), hosts[2].join(GROUP));
         assert!(rejoined.status().raft.term >= before.term);
-        assert!(rejoined.status().log.limping_until >= Some(before.last));
+        assert!(rejoined.status().log.degraded_until >= Some(before.last));
         assert_no_leader(&behind);
         let _complete = hosts[1].join(GROUP);
         assert_eq!(rejoined.read(Consistency::Linearizable), Ok(5));

@@ -352,7 +352,7 @@ fn host_with_unreadable_log_returns_only_after_its_removal() {
         assert!(matches!(join(), Err(StartError::GroupVotesLost(_))));
         nodes[0].remove_member(id(3)).unwrap();
         nodes[2] = join().unwrap();
-        assert!(nodes[2].status().log.limping_until.is_some());
+        assert!(nodes[2].status().log.degraded_until.is_some());
         nodes[0].move_to(&ALL).unwrap();
         assert_survives_leader(&cluster, &nodes, 3, 5);
     });

@@ -298,7 +298,7 @@ async fn hosts_of_release_0_1_3_open_whole() {
             assert_eq!(host.stored_groups(), Vec::from_iter(groups.iter().copied().map(GroupId)));
             for &group in groups {
                 let node = start_group(host, group).await;
-                assert_eq!(node.status().log.limping_until, None, "no peer has to repair it");
+                assert_eq!(node.status().log.degraded_until, None, "no peer has to repair it");
                 nodes.push((group, node));
             }
             let again = host.start_group(GroupId(2), Counter::default()).await.map(drop);
@@ -340,7 +340,7 @@ async fn hosts_of_release_0_1_3_keep_promises_of_each_history() {
         let (rejoined, _) = join.await.unwrap();
         if boot == 1 {
             // It does not know yet which history it joins.
-            assert_eq!(rejoined.status().log.limping_until, Some(first_last));
+            assert_eq!(rejoined.status().log.degraded_until, Some(first_last));
         }
         for host in &hosts[1..] {
             start_group(host, 4).await;
@@ -348,7 +348,7 @@ async fn hosts_of_release_0_1_3_keep_promises_of_each_history() {
         assert_eq!(rejoined.query(Consistency::Linearizable, |it| it.sum).await, Ok(500));
         let mut status = rejoined.watch_status();
         let whole =
-            status.wait_for(|it| it.cluster_id == restored && it.log.limping_until.is_none());
+            status.wait_for(|it| it.cluster_id == restored && it.log.degraded_until.is_none());
         tokio::time::timeout(TEST_TIMEOUT, whole).await.unwrap().unwrap();
         for host in hosts {
             host.shutdown().await;

@@ -370,7 +370,7 @@ fn node_that_lost_membership_entries_stays_degraded() {
     cluster.configs[0].accept_data_loss = true;
     let nodes = [start(&cluster, 0)];
     let status = nodes[0].handle.status();
-    assert!(status.log.limping_until.is_some(), "{status:?}");
+    assert!(status.log.degraded_until.is_some(), "{status:?}");
     assert_eq!(status.raft.membership.voters(), [status.raft.id]);
 }
 

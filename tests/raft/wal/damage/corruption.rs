@@ -58,12 +58,12 @@ enum Verdict {
     /// The log is the same.
     Same,
     /// The log reports the damage, keeps the vote, and knows how far it may have gone.
-    Limping,
+    Degraded,
     /// The log refuses to open.
     Refused,
 }
 
-/// Opens a damaged copy. It must have the same log, start limping with the beginning of that log,
+/// Opens a damaged copy. It must have the same log, start degraded with the beginning of that log,
 /// or refuse.
 fn open_once(disk: &SimDisk, history: &[LogModel], damage: &str) -> (Verdict, Option<Restored>) {
     let twin = history.last().unwrap();
@@ -78,16 +78,16 @@ fn open_once(disk: &SimDisk, history: &[LogModel], damage: &str) -> (Verdict, Op
     let last = twin.entries.last().map(Entry::position).unwrap_or_default();
     assert_eq!(remembered.hard_state, twin.hard_state, "{damage}: the vote");
     let verdict = if remembered == *twin {
-        assert!(!opened.report.limping, "{damage}");
+        assert!(!opened.report.degraded, "{damage}");
         Verdict::Same
     } else {
         // Entries before the damage may have been truncated after it.
         let was_there = |past: &LogModel| past.entries.starts_with(&remembered.entries);
         assert!(history.iter().any(was_there), "{damage}: silently another log");
-        assert!(opened.report.limping && opened.report.damage.is_some(), "{damage}");
+        assert!(opened.report.degraded && opened.report.damage.is_some(), "{damage}");
         assert_eq!(opened.restored.lost, last, "{damage}");
         assert_eq!(opened.restored.disk_epoch, DiskEpoch(1), "{damage}");
-        Verdict::Limping
+        Verdict::Degraded
     };
     (verdict, Some(opened.restored))
 }
@@ -104,7 +104,7 @@ fn open_and_classify(disk: &SimDisk, history: &[LogModel], damage: &str) -> Verd
         "{damage}: later"
     );
     assert_eq!(again.restored.lost, restored.lost, "{damage}: later");
-    assert!(!again.report.limping && again.report.damage.is_none(), "{damage}: repaired once");
+    assert!(!again.report.degraded && again.report.damage.is_none(), "{damage}: repaired once");
     verdict
 }
 
@@ -151,11 +151,11 @@ fn flip_every_byte(seed: u64, clean_shutdown: bool) {
             verdicts[verdict as usize] += 1;
         }
     }
-    let [same, limping, refused] = verdicts;
+    let [same, degraded, refused] = verdicts;
     // A single changed byte never loses the vote.
     assert!(
         same > test_size::share(1000 / thinning)
-            && limping > test_size::share(5000 / thinning)
+            && degraded > test_size::share(5000 / thinning)
             && refused == 0,
         "{verdicts:?}"
     );
@@ -193,7 +193,7 @@ fn missing_segment_is_detected_at_any_position() {
             let verdict = open_and_classify(&copy, &history, &format!("without {name}"));
             // Without the last segment the vote is lost.
             let expected =
-                if Some(name) == names.last() { Verdict::Refused } else { Verdict::Limping };
+                if Some(name) == names.last() { Verdict::Refused } else { Verdict::Degraded };
             assert_eq!(verdict, expected, "without {name}");
         }
         let copy = disk.fork(0);
@@ -227,7 +227,7 @@ fn renamed_duplicated_and_swapped_segments_are_detected() {
             let copy = disk.fork(0);
             copy.put(name, disk.read(other).unwrap());
             let damage = format!("{other} in place of {name}");
-            assert_eq!(open_and_classify(&copy.fork(0), &history, &damage), Verdict::Limping);
+            assert_eq!(open_and_classify(&copy.fork(0), &history, &damage), Verdict::Degraded);
             copy.put(other, bytes.clone());
             let damage = format!("{name} and {other} swapped");
             assert_ne!(open_and_classify(&copy, &history, &damage), Verdict::Same);
@@ -242,7 +242,7 @@ fn segment_from_other_directory_is_detected() {
     let first = &segment_names(&disk)[0];
     disk.put(first, other.read(&segment_names(&other)[0]).unwrap());
     let verdict = open_and_classify(&disk, &history, "the first segment of another directory");
-    assert_eq!(verdict, Verdict::Limping);
+    assert_eq!(verdict, Verdict::Degraded);
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn data_loss_during_segment_roll_is_detected() {
             before.put(&first, lost);
             let verdict =
                 open_and_classify(&before, &history, "a sector lost between successor and seal");
-            assert_eq!(verdict, Verdict::Limping);
+            assert_eq!(verdict, Verdict::Degraded);
         }
     }
 }
@@ -306,7 +306,7 @@ fn stale_copy_of_sealed_segment_is_detected() {
     let (name, bytes) = older.unwrap();
     assert_eq!(segment_names(&disk)[0], name);
     disk.put(&name, bytes);
-    assert_eq!(open_and_classify(&disk, &history, "an older copy"), Verdict::Limping);
+    assert_eq!(open_and_classify(&disk, &history, "an older copy"), Verdict::Degraded);
 }
 
 /// Two directories have the same history, and one of them continues. After its end, the other has a
@@ -537,7 +537,7 @@ proptest! {
 #[test]
 fn unreadable_sector_is_treated_as_corruption() {
     let (disk, history) = build_directory(12, 16, true);
-    let mut limping = 0;
+    let mut degraded = 0;
     let files = segment_names(&disk).into_iter().chain(["IDENTITY".to_owned()]);
     for name in files {
         let sectors = disk.read(&name).unwrap().len() / SECTOR;
@@ -550,10 +550,10 @@ fn unreadable_sector_is_treated_as_corruption() {
             let unreadable = verdict(&Damage::Unreadable { sector });
             let (at, bytes) = (sector * SECTOR as u64, SECTOR as u64);
             assert_eq!(unreadable, verdict(&Damage::Garbage { at, bytes, seed: sector }));
-            limping += u32::from(unreadable == Verdict::Limping);
+            degraded += u32::from(unreadable == Verdict::Degraded);
         }
     }
-    assert!(limping > test_size::quick_or_full(1, 5), "{limping}");
+    assert!(degraded > test_size::quick_or_full(1, 5), "{degraded}");
     let gone = disk.fork(1);
     for sector in 0..16 {
         gone.damage("IDENTITY", &Damage::Unreadable { sector });

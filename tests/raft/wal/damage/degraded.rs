@@ -31,7 +31,7 @@ struct Node {
 /// The counts of events, to prove that they happened.
 #[derive(Clone, Copy, Default, Debug)]
 struct Counts {
-    limping: u64,
+    degraded: u64,
     refused: u64,
     rewritten: u64,
     installed: u64,
@@ -259,7 +259,7 @@ fn run_restart_cycles(seed: u64, counts: &mut Counts) {
             }
         };
         counts.opened += 1;
-        counts.limping += u64::from(report.limping);
+        counts.degraded += u64::from(report.degraded);
         match &mut node {
             Some(node) => node.check_restored(&restored, &context),
             None => node = Some(Node::from_restored(&restored)),
@@ -293,7 +293,7 @@ fn votes_and_acked_entries_are_kept_or_reported_lost() {
     if has_default_seeds() {
         let all = all.into_inner().unwrap();
         let sum = |count: fn(&Counts) -> u64| all.iter().map(count).sum::<u64>();
-        assert!(sum(|it| it.limping) > nodes / 2 && sum(|it| it.rewritten) > nodes / 2, "{all:?}");
+        assert!(sum(|it| it.degraded) > nodes / 2 && sum(|it| it.rewritten) > nodes / 2, "{all:?}");
         assert!(sum(|it| it.installed) > nodes, "{all:?}");
         assert!(
             sum(|it| it.refused) <= sum(|it| it.opened) / 50,

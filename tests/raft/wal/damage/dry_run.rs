@@ -27,7 +27,7 @@ enum Prediction {
     Torn,
     Repaired,
     BehindSnapshot,
-    Limping,
+    Degraded,
     Refused,
     Unreadable,
 }
@@ -40,7 +40,7 @@ impl Prediction {
             Start::Begin => Self::Begin,
             Start::Refuse(error) if error.is_disk_failure() => Self::Unreadable,
             Start::Refuse(_) => Self::Refused,
-            Start::Open(opening) if opening.report.limping => Self::Limping,
+            Start::Open(opening) if opening.report.degraded => Self::Degraded,
             Start::Open(opening) if opening.begins_behind_snapshot => Self::BehindSnapshot,
             Start::Open(opening) if opening.report.damage.is_some() => Self::Repaired,
             Start::Open(opening) if opening.report.torn_bytes > 0 => Self::Torn,

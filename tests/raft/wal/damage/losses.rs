@@ -23,7 +23,7 @@ fn log_after_data_loss(closed: bool) -> (SimDisk, Log, LogPosition) {
     let OpenedLog { mut log, restored, report, .. } = reopen(&disk);
     let lost = LogPosition::new(Term(2), LogIndex(30));
     assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(1)));
-    assert!(report.limping);
+    assert!(report.degraded);
     let last = restored.entries.len() as u64;
     assert!((5..25).contains(&last), "{last}");
     append(&mut log, 2, last + 1..=29);
@@ -87,7 +87,7 @@ fn second_data_loss_keeps_highest_lost_position() {
     log.close().unwrap();
     let last = segment_names(&disk).pop().unwrap();
     assert!(disk.damage(&last, &Damage::FlipBit { at: 8, bit: 1 }), "one copy of two");
-    assert!(!reopen(&disk).report.limping);
+    assert!(!reopen(&disk).report.degraded);
     let second = segment_names(&disk)[1].clone();
     assert!(disk.damage(&second, &Damage::Zeros { at: HEADERS, bytes: 2048 }));
     let restored = reopen(&disk).restored;
@@ -120,7 +120,7 @@ fn data_loss_record_survives_compaction() {
     assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(1)));
 }
 
-/// Directories that start limping: without a segment in the middle, without a part of the last one,
+/// Directories that start degraded: without a segment in the middle, without a part of the last one,
 /// without any snapshot.
 fn damaged_disks() -> Vec<SimDisk> {
     let spoil = |disk: &SimDisk, name: &str| {
@@ -147,7 +147,7 @@ fn interrupted_repair_reaches_same_result() {
     for (n, disk) in test_size::sample(damaged_disks()).enumerate() {
         disk.restart();
         let OpenedLog { restored, report, .. } = open(&disk.fork(1)).unwrap();
-        assert!(report.limping && restored.lost.index.0 >= 30, "{n}: {report:?}");
+        assert!(report.degraded && restored.lost.index.0 >= 30, "{n}: {report:?}");
         let check = |disk: &SimDisk, context: &str| {
             for start in 0..2 {
                 let opened = open(disk).unwrap_or_else(|error| panic!("{context}: {error}"));
@@ -203,7 +203,7 @@ fn corruption_covered_by_snapshot_is_not_data_loss() {
     assert_eq!((restored.base, restored.snapshot), (base, Some(snapshot)));
     assert_eq!((restored.lost, restored.disk_epoch), (LogPosition::ZERO, DiskEpoch(0)));
     assert_eq!(restored.hard_state, vote(2));
-    assert!(!report.limping && report.damage.is_some(), "{report:?}");
+    assert!(!report.degraded && report.damage.is_some(), "{report:?}");
 }
 
 /// Other nodes accept a node that returns with a new directory, even if its old one had been

@@ -165,7 +165,7 @@ fn missing_files_covered_by_snapshot_are_tolerated() {
 
     let config = configure(config(), |it| it.dir.clone_from(&running.dir));
     let opened = Wal::open(config, drop).unwrap();
-    assert!(!opened.report.limping);
+    assert!(!opened.report.degraded);
     assert_eq!(opened.restored.snapshot, Some(newest));
     assert_eq!(opened.restored.entries.last().unwrap().index, LogIndex(running.last));
 }

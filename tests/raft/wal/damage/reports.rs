@@ -136,7 +136,7 @@ fn snapshot_with_wrong_term_cannot_replace_missing_segment() {
     };
     assert_eq!(restored, expected);
     let mut told = self::expected_report(&names[1..], 0);
-    told.limping = true;
+    told.degraded = true;
     told.damage = Some(Found {
         file: names[1].clone(),
         offset: 0,
@@ -170,7 +170,7 @@ fn sole_voter_check_uses_latest_membership() {
         flip_bit(&disk, &segment_names(&disk)[0], HEADERS + batch * 512 + 200);
         match open() {
             Ok(OpenedLog { restored, report, .. }) => {
-                assert!(!alone && report.limping);
+                assert!(!alone && report.degraded);
                 assert_eq!((restored.entries.len(), restored.lost), (left, log_position(2, 2)));
             }
             Err(OpenError::Corrupt { what, advice, .. }) => {

@@ -80,11 +80,11 @@ impl Storage {
         let verdict = match (last, held) {
             (LAST, 20) => Verdict::Same,
             (LAST, 10) => Verdict::OlderSnapshot,
-            _ => Verdict::Limping,
+            _ => Verdict::Degraded,
         };
-        let limping = verdict == Verdict::Limping;
-        assert_eq!(opened.report.limping, limping, "{damage}");
-        let (lost, boots) = match limping {
+        let degraded = verdict == Verdict::Degraded;
+        assert_eq!(opened.report.degraded, degraded, "{damage}");
+        let (lost, boots) = match degraded {
             true => (LogPosition::new(Term(2), LogIndex(LAST)), 1),
             false => (LogPosition::ZERO, 0),
         };
@@ -99,7 +99,7 @@ impl Storage {
         self.disk.crash();
         let again = self.open().unwrap_or_else(|error| panic!("{damage}: later {error}"));
         assert_eq!(again.restored, restored, "{damage}: later");
-        assert!(!again.report.limping && again.report.damage.is_none(), "{damage}: later");
+        assert!(!again.report.degraded && again.report.damage.is_none(), "{damage}: later");
         verdict
     }
 }
@@ -108,7 +108,7 @@ impl Storage {
 enum Verdict {
     Same,
     OlderSnapshot,
-    Limping,
+    Degraded,
     Refused,
 }
 
@@ -135,9 +135,9 @@ fn byte_flip_in_snapshotted_log_is_harmless_or_reported() {
                 verdicts[verdict as usize] += 1;
             }
         }
-        let [same, older, limping, refused] = verdicts;
+        let [same, older, degraded, refused] = verdicts;
         assert!(same > test_size::share(500) && older > test_size::share(1000), "{verdicts:?}");
-        let reported = if voters == ALONE { (refused, limping) } else { (limping, refused) };
+        let reported = if voters == ALONE { (refused, degraded) } else { (degraded, refused) };
         assert!(reported.0 > test_size::share(100) && reported.1 == 0, "{verdicts:?}");
     }
 }
@@ -185,7 +185,7 @@ fn unusable_snapshot_falls_back_to_older_or_is_reported() {
         disk.put(&older, two);
         disk.put(&newest, one);
     };
-    assert_eq!(damaged("swapped", &swap), Verdict::Limping);
+    assert_eq!(damaged("swapped", &swap), Verdict::Degraded);
     let beyond = "snapshot-00000000000000000002-00000000000000000031";
     let copied = |disk: &SimDisk| assert!(disk.duplicate(&newest, beyond));
     assert_eq!(damaged("a copy that claims more", &copied), Verdict::Same);
@@ -223,7 +223,7 @@ fn compacted_log_without_snapshots_is_data_loss() {
     );
     let damage = opened.report.damage.unwrap().to_string();
     assert!(damage.contains("no whole snapshot stands for them"), "{damage}");
-    assert_eq!(cluster.open_and_classify("both snapshots"), Verdict::Limping);
+    assert_eq!(cluster.open_and_classify("both snapshots"), Verdict::Degraded);
 
     let mut alone = Storage::with_voters(ALONE);
     spoil(&alone);

@@ -19,7 +19,7 @@ fn succeeded_unless_disk_full(outcome: &Result<(), WalError>) -> bool {
 fn recover_model(disk: &SimDisk) -> LogModel {
     disk.set_capacity(None);
     let opened = open(disk).unwrap();
-    assert_eq!((opened.report.damage, opened.report.limping), (None, false));
+    assert_eq!((opened.report.damage, opened.report.degraded), (None, false));
     model_from_restored(&opened.restored)
 }
 

@@ -224,8 +224,8 @@ fn recover_copy(
     let config = configure(plan.wal_config(), |it| it.dir = copy.to_owned());
     let opened = open_wal(&config, plan.is_shared, drop);
     let opened = opened.unwrap_or_else(|error| panic!("{}: {error}", context()));
-    let RecoveryReport { damage, limping, snapshots_damaged, .. } = &opened.report;
+    let RecoveryReport { damage, degraded, snapshots_damaged, .. } = &opened.report;
     // A power cut damages nothing that was durable.
-    assert!(damage.is_none() && !limping && *snapshots_damaged == 0, "{}", context());
+    assert!(damage.is_none() && !degraded && *snapshots_damaged == 0, "{}", context());
     (model_from_restored(&opened.restored), opened.report)
 }

@@ -299,7 +299,7 @@ fn power_cut_or_failure_loses_no_acknowledged_write() {
 
 #[test]
 fn damage_in_one_place_costs_no_vote_and_only_named_groups_entries() {
-    let limping = Tally::default();
+    let degraded = Tally::default();
     run_seeds(share(30), |seed| {
         let (written, mut history) = (SimDisk::new(seed), History::new(seed));
         (0..2).for_each(|_| history.live(&written, 70).unwrap().close().unwrap());
@@ -347,7 +347,7 @@ fn damage_in_one_place_costs_no_vote_and_only_named_groups_entries() {
                             twin.has(&restored.entries) && restored.disk_epoch.0 == 1,
                             "{context}"
                         );
-                        limping.add(true);
+                        degraded.add(true);
                     }
                 }
                 disk.crash();
@@ -355,7 +355,7 @@ fn damage_in_one_place_costs_no_vote_and_only_named_groups_entries() {
         }
     });
     if is_full() {
-        limping.assert_above(50);
+        degraded.assert_above(50);
     }
 }
 

@@ -149,7 +149,7 @@ fn sole_voter_check_uses_installed_snapshot_membership() {
         assert!(disk.damage(&last.unwrap(), &Damage::FlipBit { at: 2 * 4096 + 512 + 200, bit: 1 }));
         match open(&disk) {
             Ok(opened) => {
-                assert!(opened.report.limping && !is_alone);
+                assert!(opened.report.degraded && !is_alone);
                 assert_eq!(opened.restored.lost, LogPosition::new(Term(2), LogIndex(23)));
             }
             Err(error) => assert!(error.is_safety_refusal() && is_alone),

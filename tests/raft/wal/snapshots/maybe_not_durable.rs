@@ -34,7 +34,7 @@ fn snapshot_with_failed_dir_sync(disk: &SimDisk, index: u64) {
 fn assert_survives_power_cuts(disk: &SimDisk, entries: u64, context: &str) {
     for start in 0..3 {
         let OpenedLog { restored, report, .. } = open(disk).unwrap();
-        assert!(!report.limping, "{context}, start {start}: {report:?}");
+        assert!(!report.degraded, "{context}, start {start}: {report:?}");
         let held = entries_after(restored.base.position.index, entries);
         assert_eq!(restored.entries, held, "{context}, start {start}");
         disk.crash();
@@ -43,7 +43,7 @@ fn assert_survives_power_cuts(disk: &SimDisk, entries: u64, context: &str) {
 
 /// Whether a power cut loses entries.
 fn power_cut_loses_entries(disk: &SimDisk) -> bool {
-    open(&disk.after_power_cut(0, |_| true)).unwrap().report.limping
+    open(&disk.after_power_cut(0, |_| true)).unwrap().report.degraded
 }
 
 #[test]

@@ -464,7 +464,7 @@ fn repaired_disk() -> SimDisk {
     let names = disk.names();
     let first = names.iter().find(|name| name.starts_with("segment-")).unwrap();
     assert!(disk.damage(first, &Damage::FlipBit { at: 10_000, bit: 0 }));
-    assert!(open(&disk).unwrap().report.limping);
+    assert!(open(&disk).unwrap().report.degraded);
     disk.restart();
     disk
 }

@@ -22,7 +22,7 @@ pub enum Verdict {
     /// The log opened, and works.
     Opened,
     /// The log opened and reported a loss, and works.
-    Limping,
+    Degraded,
 }
 
 /// Opens a log in a process that the next crash or restart ends.
@@ -51,7 +51,7 @@ pub fn check_open_result(directory: &Directory, outcome: Result<OpenedLog, OpenE
         let found = (content.len() as u64, xxh3_128(&content));
         assert_eq!(found, (snapshot.length, snapshot.digest), "the content of {snapshot:?}");
     }
-    let verdict = if opened.report.limping { Verdict::Limping } else { Verdict::Opened };
+    let verdict = if opened.report.degraded { Verdict::Degraded } else { Verdict::Opened };
     let mut boot = OpenLogChecker { disk, config, log: opened.log, restored };
     boot.crash_and_reopen();
     boot.write_vote_and_entries();
@@ -100,7 +100,7 @@ impl OpenLogChecker<'_> {
         let mut config = self.config.clone();
         config.membership = self.restored.base.membership.clone();
         let opened = open(self.disk, &config).unwrap_or_else(|error| panic!("later: {error}"));
-        assert!(!opened.report.limping, "{:?}: repaired once", opened.report);
+        assert!(!opened.report.degraded, "{:?}: repaired once", opened.report);
         assert_eq!((opened.report.torn_bytes, opened.report.damage), (0, None));
         let Restored { base, entries, .. } = &opened.restored;
         let before = &mut self.restored;
