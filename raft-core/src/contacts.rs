@@ -19,7 +19,7 @@ pub struct Contact {
     pub address: String,
     /// Member metadata: data that the member announces to the others, such as the address for its
     /// clients.
-    pub note: String,
+    pub metadata: String,
     /// The version of this data; nodes keep the greatest.
     pub version: u64,
     /// Its directory when it was last admitted, for [`Admission::admit`](crate::Admission::admit).
@@ -100,23 +100,23 @@ impl Contacts {
         })
     }
 
-    /// Sets a node's address, and its metadata (`note`) unless that is empty, at the request of an
+    /// Sets a node's address, and its metadata (`metadata`) unless that is empty, at the request of an
     /// operator. This counts until the node itself announces something else.
-    pub fn set(&mut self, id: NodeId, address: &str, note: &str) -> bool {
+    pub fn set(&mut self, id: NodeId, address: &str, metadata: &str) -> bool {
         let known = self.entries.get(&id).cloned().unwrap_or_default();
-        let note = if note.is_empty() { known.note.clone() } else { note.to_owned() };
-        if id == self.own || (known.address == address && known.note == note) {
+        let metadata = if metadata.is_empty() { known.metadata.clone() } else { metadata.to_owned() };
+        if id == self.own || (known.address == address && known.metadata == metadata) {
             return false;
         }
         let version = known.version.saturating_add(1);
-        self.entries.insert(id, Contact { address: address.to_owned(), note, version, ..known });
+        self.entries.insert(id, Contact { address: address.to_owned(), metadata, version, ..known });
         true
     }
 
     /// Takes over contacts of which another node has a newer version.
     pub fn merge(&mut self, told: Vec<(NodeId, Contact)>) -> bool {
         let mut is_new = false;
-        for (id, Contact { address, note, version, directory: _ }) in told {
+        for (id, Contact { address, metadata, version, directory: _ }) in told {
             let known = self.entries.get(&id);
             // Version 0 is another node's configuration, which may be meant only for that node.
             let is_tie = |known: &Contact| known.version == version && known.address != address;
@@ -132,7 +132,7 @@ impl Contacts {
             is_new = true;
             if id != self.own {
                 let directory = known.and_then(|known| known.directory);
-                self.entries.insert(id, Contact { address, note, version, directory });
+                self.entries.insert(id, Contact { address, metadata, version, directory });
             } else if let Some(own) = self.entries.get_mut(&id) {
                 // This node's clock was ahead when it announced that version. Its present address
                 // must win.
@@ -151,10 +151,10 @@ impl Contacts {
 
     /// Records the metadata of a node, from that node itself. The version does not matter: it stays
     /// the same when a node starts with other metadata and announces no address.
-    pub fn hear_note(&mut self, id: NodeId, note: &str) -> bool {
+    pub fn record_metadata(&mut self, id: NodeId, metadata: &str) -> bool {
         let entry = self.entries.get_mut(&id);
-        entry.filter(|entry| id != self.own && entry.note != note).is_some_and(|entry| {
-            note.clone_into(&mut entry.note);
+        entry.filter(|entry| id != self.own && entry.metadata != metadata).is_some_and(|entry| {
+            metadata.clone_into(&mut entry.metadata);
             true
         })
     }

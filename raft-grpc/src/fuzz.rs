@@ -297,9 +297,9 @@ mod tests {
             directory_id in prop::collection::vec(any::<u8>(), 15..18),
             (voters, membership_index) in (prop::collection::vec(0..6u64, 0..3), 0..2u64),
             (others, group) in (prop::collection::vec(0..6u64, 0..3), 0..2u64),
-            (number, address, note, entry) in (0..5u64, "[a-z]{0,3}(:[0-9]{1,5})?", any::<String>(), any::<u64>()),
+            (number, address, metadata, entry) in (0..5u64, "[a-z]{0,3}(:[0-9]{1,5})?", any::<String>(), any::<u64>()),
         ) {
-            let members = vec![wire::Member { node: number, address, note, version: entry }];
+            let members = vec![wire::Member { node: number, address, note: metadata, version: entry }];
             let directory_id = Bytes::from(directory_id);
             let membership = Some(wire::Membership { voters, ..Default::default() });
             let cluster_id = Bytes::from(vec![u8::try_from(entry % 3).unwrap(); 16]);

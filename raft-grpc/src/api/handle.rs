@@ -396,23 +396,23 @@ impl<S: StateMachine> RaftHandle<S> {
         address: &str,
         timeout: Duration,
     ) -> Result<(), OrderError> {
-        self.add_member_with_note(id, address, "", timeout).await
+        self.add_member_with_metadata(id, address, "", timeout).await
     }
 
-    /// Adds a learner with member metadata: [`add_member`](Self::add_member) with a note, which the
-    /// other nodes use until the node sends its own ([`NodeConfig::note`]).
+    /// Adds a learner with member metadata: [`add_member`](Self::add_member) with metadata, which the
+    /// other nodes use until the node sends its own ([`NodeConfig::metadata`]).
     ///
     /// # Errors
     /// The same as for [`add_member`](Self::add_member).
-    pub async fn add_member_with_note(
+    pub async fn add_member_with_metadata(
         &self,
         id: NodeId,
         address: &str,
-        note: &str,
+        metadata: &str,
         timeout: Duration,
     ) -> Result<(), OrderError> {
-        let (address, note) = (address.to_owned(), note.to_owned());
-        self.change_members(MembershipEdit::AddLearner { id, address, note }, timeout).await
+        let (address, metadata) = (address.to_owned(), metadata.to_owned());
+        self.change_members(MembershipEdit::AddLearner { id, address, metadata }, timeout).await
     }
 
     /// Makes a learner a voter as soon as it has caught up. Works on any node and is safe to
@@ -551,12 +551,12 @@ impl<S: StateMachine> RaftHandle<S> {
         self.shared.orders.purge_log(deadline_in(timeout)).await
     }
 
-    /// The address book: the address and the [metadata](NodeConfig::note) of every node that this
+    /// The address book: the address and the [metadata](NodeConfig::metadata) of every node that this
     /// one knows: all members, and perhaps some former ones.
     #[must_use]
     pub fn addresses(&self) -> BTreeMap<NodeId, (String, String)> {
         let all = self.shared.identity.book.all_contacts().into_iter();
-        all.map(|(id, entry)| (id, (entry.address, entry.note))).collect()
+        all.map(|(id, entry)| (id, (entry.address, entry.metadata))).collect()
     }
 
     /// The state of the node's [TLS files](crate::TlsFiles), if it has any.

@@ -19,8 +19,8 @@ impl Driver {
                 Ok(change) => {
                     // Even if the node is a member already: the leader that first got the address
                     // may be gone.
-                    if let MembershipEdit::AddLearner { id, address, note } = &edit {
-                        self.identity.book.set_operator_address(*id, address, note);
+                    if let MembershipEdit::AddLearner { id, address, metadata } = &edit {
+                        self.identity.book.set_operator_address(*id, address, metadata);
                     }
                     match change {
                         Some(change) => self.state.changes.register(change, answer),

@@ -74,7 +74,7 @@ impl LeaderRequest {
     }
 }
 
-/// For log lines: omits the address and the note, which come from other nodes.
+/// For log lines: omits the address and the metadata, which come from other nodes.
 impl fmt::Display for LeaderRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -103,8 +103,8 @@ pub(crate) enum AdminOutcome {
 /// One change of the members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MembershipEdit {
-    /// Adds a node as a learner. Its address and note are used until the node sends its own.
-    AddLearner { id: NodeId, address: String, note: String },
+    /// Adds a node as a learner. Its address and metadata are used until the node sends its own.
+    AddLearner { id: NodeId, address: String, metadata: String },
     /// Makes a learner a voter.
     Promote(NodeId),
     /// Removes a member; with an index, only if the members have not changed after it.
@@ -341,8 +341,8 @@ impl AdminSender {
         deadline: Instant,
     ) -> Result<AdminOutcome, OrderError> {
         let _room = self.room.try_acquire().map_err(|_| OrderError::Busy)?;
-        if let LeaderRequest::Change(MembershipEdit::AddLearner { address, note, .. }) = wanted
-            && !is_valid_contact(address, note)
+        if let LeaderRequest::Change(MembershipEdit::AddLearner { address, metadata, .. }) = wanted
+            && !is_valid_contact(address, metadata)
         {
             return Err(OrderError::BadAddress(address.chars().take(100).collect()));
         }

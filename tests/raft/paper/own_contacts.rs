@@ -66,14 +66,14 @@ fn operator_sets_peer_with_new_version_for_each_change() {
     assert!(book.set(n(2), "old", "note"));
     assert!(book.set(n(2), "new", ""));
     assert!(!book.set(n(2), "new", "note"));
-    assert_eq!(book.all()[&n(2)], Contact { note: "note".into(), ..contact("new", 7) });
+    assert_eq!(book.all()[&n(2)], Contact { metadata: "note".into(), ..contact("new", 7) });
 }
 
 #[test]
 fn note_of_peer_changes_without_new_version() {
     let mut book = book();
-    assert_eq!([1, 2, 2].map(|id| book.hear_note(n(id), "note")), [false, true, false]);
-    assert_eq!(book.all()[&n(2)], Contact { note: "note".into(), ..contact("old", 5) });
+    assert_eq!([1, 2, 2].map(|id| book.record_metadata(n(id), "note")), [false, true, false]);
+    assert_eq!(book.all()[&n(2)], Contact { metadata: "note".into(), ..contact("old", 5) });
 }
 
 #[test]

@@ -20,7 +20,7 @@ fn membership_edits_are_applied_idempotently() {
     let add = |number| MembershipEdit::AddLearner {
         id: id(number),
         address: "there:1".into(),
-        note: String::new(),
+        metadata: String::new(),
     };
     assert_eq!(after(add(5)), Ok(Some(members(&[1, 2, 3], &[4, 5]))));
     assert_eq!(after(add(4)), Ok(None));
@@ -194,10 +194,10 @@ async fn invalid_address_is_rejected_before_queueing() {
     let inbox = Inbox::new();
     let orders = AdminSender::new(Arc::clone(&inbox));
     let deadline = Instant::now() + Duration::from_secs(60);
-    let note = String::new();
-    for (address, note) in [("no port", note), ("there:1", "two\nlines".to_owned())] {
+    let metadata = String::new();
+    for (address, metadata) in [("no port", metadata), ("there:1", "two\nlines".to_owned())] {
         let address = address.to_owned();
-        let add = MembershipEdit::AddLearner { id: id(4), address: address.clone(), note };
+        let add = MembershipEdit::AddLearner { id: id(4), address: address.clone(), metadata };
         let end = orders.execute(&LeaderRequest::Change(add), deadline).await;
         assert_eq!(end, Err(OrderError::BadAddress(address)));
     }

@@ -15,9 +15,9 @@ const TEXT_BYTES_MAX: usize = 300;
 /// Encodes a request for the leader.
 pub(crate) fn admin_request_to_wire(wanted: &LeaderRequest) -> Order {
     match wanted {
-        LeaderRequest::Change(MembershipEdit::AddLearner { id, address, note }) => {
-            let (address, note) = (address.clone(), note.clone());
-            let member = wire::Member { node: id.get(), address, note, version: 0 };
+        LeaderRequest::Change(MembershipEdit::AddLearner { id, address, metadata }) => {
+            let (address, metadata) = (address.clone(), metadata.clone());
+            let member = wire::Member { node: id.get(), address, note: metadata, version: 0 };
             Order::AddMember(AddMember { member: Some(member) })
         }
         LeaderRequest::Change(MembershipEdit::Promote(id)) => Order::Promote(id.get()),
@@ -36,9 +36,9 @@ pub(crate) fn admin_request_from_wire(order: Option<Order>) -> Result<LeaderRequ
     Ok(match order.ok_or(Malformed::Missing("OrderRequest.order"))? {
         Order::AddMember(AddMember { member }) => {
             let member = member.ok_or(Malformed::Missing("AddMember.member"))?;
-            let wire::Member { node: number, address, note, version: _ } = member;
+            let wire::Member { node: number, address, note: metadata, version: _ } = member;
             let id = decode_node_id(number, "AddMember.member")?;
-            LeaderRequest::Change(MembershipEdit::AddLearner { id, address, note })
+            LeaderRequest::Change(MembershipEdit::AddLearner { id, address, metadata })
         }
         Order::Promote(id) => LeaderRequest::Change(MembershipEdit::Promote(decode_node_id(
             id,
@@ -220,9 +220,9 @@ mod tests {
 
     #[test]
     fn admin_requests_round_trip_and_malformed_ones_fail() {
-        let (address, note) = ("there:1".to_owned(), "a note".to_owned());
+        let (address, metadata) = ("there:1".to_owned(), "a note".to_owned());
         for wanted in [
-            LeaderRequest::Change(MembershipEdit::AddLearner { id: id(4), address, note }),
+            LeaderRequest::Change(MembershipEdit::AddLearner { id: id(4), address, metadata }),
             LeaderRequest::Change(MembershipEdit::Promote(id(4))),
             LeaderRequest::Change(MembershipEdit::Remove(id(1), None)),
             LeaderRequest::Change(MembershipEdit::SetVoters(vec![id(2), id(4)])),
