@@ -35,7 +35,7 @@ type Lookup = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>> + Send>>;
 #[derive(Clone)]
 pub struct Resolver {
     look_up: Arc<dyn Fn(String) -> Lookup + Send + Sync>,
-    patience: Duration,
+    lookup_timeout: Duration,
     names: Arc<Mutex<BTreeMap<String, CacheEntry>>>,
 }
 
@@ -67,23 +67,23 @@ impl CacheEntry {
 }
 
 impl Resolver {
-    /// Uses the resolver of the system. `patience` is the timeout of a caller that waits for the
+    /// Uses the resolver of the system. `lookup_timeout` is the timeout of a caller that waits for the
     /// first address of a name.
     #[must_use]
-    pub fn new(patience: Duration) -> Self {
-        Self::with_lookup(patience, crate::net::lookup)
+    pub fn new(lookup_timeout: Duration) -> Self {
+        Self::with_lookup(lookup_timeout, crate::net::lookup)
     }
 
     /// Like [`Self::new`], with another function that finds the addresses of a name.
     pub fn with_lookup<F>(
-        patience: Duration,
+        lookup_timeout: Duration,
         look_up: impl Fn(String) -> F + Send + Sync + 'static,
     ) -> Self
     where
         F: Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'static,
     {
         let look_up = Arc::new(move |host| Box::pin(look_up(host)) as Lookup);
-        Self { look_up, patience, names: Arc::default() }
+        Self { look_up, lookup_timeout, names: Arc::default() }
     }
 
     /// The addresses of a host, which may be an IP address. Looks them up again unless they are
@@ -98,7 +98,7 @@ impl Resolver {
         if let Some((begun, ended)) = self.start_lookup_if_stale(host) {
             let _ = match self.is_cached(host) {
                 true => timeout_at(begun + GRACE, ended.cancelled()).await,
-                false => timeout(self.patience, ended.cancelled()).await,
+                false => timeout(self.lookup_timeout, ended.cancelled()).await,
             };
         }
         let known = self.lock_cache().get(host).map(|name| name.addresses.clone());

@@ -3,7 +3,7 @@ use std::collections::HashSet;
 use super::*;
 
 /// Only a failing test waits this long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn jobs_of_many_queues_keep_their_order_on_few_threads() {
@@ -38,13 +38,13 @@ fn elastic_pool_with_hung_workers_runs_the_others() {
     };
     let _hung: Vec<_> = (0..2).map(hang).collect();
     pool.spawn(move || done.send(()).unwrap());
-    results.recv_timeout(PATIENCE).unwrap();
+    results.recv_timeout(TIMEOUT).unwrap();
 }
 
 #[test]
 fn worker_with_timer_steps_again_unwoken() {
     let (pool, (done, results)) = (Pool::elastic("test", 2).unwrap(), mpsc::channel());
-    let distant = pool.worker(|| Step::Wait(Some(now() + 10 * PATIENCE)));
+    let distant = pool.worker(|| Step::Wait(Some(now() + 10 * TIMEOUT)));
     distant.waker().wake();
     let mut due = None;
     let worker = pool.worker(move || match due {
@@ -55,7 +55,7 @@ fn worker_with_timer_steps_again_unwoken() {
         }
     });
     worker.waker().wake();
-    assert_eq!(results.recv_timeout(PATIENCE), Ok(true));
+    assert_eq!(results.recv_timeout(TIMEOUT), Ok(true));
     distant.cancel();
 }
 
@@ -64,7 +64,7 @@ fn panic_of_a_worker_spares_the_others() {
     let (pool, (done, results)) = (Pool::fixed("test", 1).unwrap(), mpsc::channel());
     pool.spawn(|| std::panic::resume_unwind(Box::new(()))).join();
     pool.spawn(move || done.send(()).unwrap());
-    results.recv_timeout(PATIENCE).unwrap();
+    results.recv_timeout(TIMEOUT).unwrap();
 }
 
 #[test]

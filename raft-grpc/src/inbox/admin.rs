@@ -382,14 +382,14 @@ impl AdminSender {
     /// Transfers leadership, and waits until another node leads.
     async fn transfer(&self, to: Option<NodeId>, deadline: Instant) -> Result<NodeId, OrderError> {
         // A newly elected leader has not heard from all voters yet.
-        let patient_until = deadline.min(Instant::now() + TRANSFER_TIMEOUT);
+        let waits_until = deadline.min(Instant::now() + TRANSFER_TIMEOUT);
         loop {
             let end = self.submit(|answer| AdminRequest::Transfer(to, answer), deadline).await;
             let until = match end {
                 Err(OrderError::Transfer(TransferRefusal::AlreadyLeads)) => {
                     return to.map_or(end, Ok);
                 }
-                Err(OrderError::Transfer(TransferRefusal::NotAlive)) => patient_until,
+                Err(OrderError::Transfer(TransferRefusal::NotAlive)) => waits_until,
                 // This leader continues to lead meanwhile.
                 Err(OrderError::NotCaughtUp { .. }) => deadline,
                 _ => return end,

@@ -27,12 +27,12 @@ pub(crate) async fn probe_then_execute(
         return Err(refusal);
     }
     // Over slow links, a new leader needs longer to hear from all voters than one transfer waits.
-    let patience = SLOW_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
+    let timeout = SLOW_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
     let begun = Instant::now();
     loop {
         let end = orders.execute(order, deadline).await;
         let is_unheard = end == Err(OrderError::Transfer(TransferRefusal::NotAlive));
-        if !(is_unheard && identity.paces.is_any_slow() && begun.elapsed() < patience) {
+        if !(is_unheard && identity.paces.is_any_slow() && begun.elapsed() < timeout) {
             return end;
         }
         sleep(RETRY_PAUSE).await;

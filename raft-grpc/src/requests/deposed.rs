@@ -23,7 +23,7 @@ const GRACE_MAX: Duration = Duration::from_millis(2500);
 const RECEIPT_DELAY: Duration = Duration::from_millis(250);
 
 /// How long a deposed leader that runs may apply later than this node. Its state machine may hang.
-const PATIENCE: Duration = Duration::from_secs(6);
+const TIMEOUT: Duration = Duration::from_secs(6);
 
 impl Requests {
     /// Waits for the answer of `leader`, unless that was deposed and will not answer.
@@ -54,18 +54,18 @@ impl Requests {
                 biased;
                 answer = ticket.wait_until(deadline) => answer,
                 () = self.links.await_silence(leader, grace) => Err(Unknown::LeadershipLost.into()),
-                () = self.await_end_of_patience() => Err(Unknown::LeadershipLost.into()),
+                () = self.await_timeout() => Err(Unknown::LeadershipLost.into()),
             }
         })
         .await
     }
 
     /// The command may be slow everywhere, so the time counts from when this node has applied its log.
-    async fn await_end_of_patience(&self) {
+    async fn await_timeout(&self) {
         let last = self.status.borrow().raft.last.index;
         let mut applied = self.applied.clone();
         let _ = applied.wait_for(|applied| *applied >= last).await; // It fails if this node has ended.
-        sleep(PATIENCE).await;
+        sleep(TIMEOUT).await;
     }
 
     /// `None` if this node has ended.

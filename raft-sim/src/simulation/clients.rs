@@ -29,7 +29,7 @@ pub struct ClientOptions {
     /// Whether there are ten times as many clients as the cluster can serve.
     pub flood: bool,
     /// Request timeout: how long a client waits for an answer.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// Attempts: how many nodes a client tries for one operation.
     pub tries: u32,
     /// The longest delay between the commit of an entry and its application.
@@ -42,7 +42,7 @@ impl ClientOptions {
         Self {
             count: random.u64(1..=8),
             flood: random.u8(..8) == 0,
-            patience: millis([50, 150, 400, 1_000][random.usize(..4)]),
+            timeout: millis([50, 150, 400, 1_000][random.usize(..4)]),
             tries: random.u32(1..=6),
             apply_max: millis([1, 3, 3, 100][random.usize(..4)]),
         }
@@ -55,7 +55,7 @@ impl ClientOptions {
         Self {
             count: self.count.max(4),
             flood: false,
-            patience: Duration::from_secs(1),
+            timeout: Duration::from_secs(1),
             apply_max,
             ..self
         }
@@ -88,7 +88,7 @@ struct InFlight {
     refused: bool,
     /// Whether some attempt may have had an effect.
     doubtful: bool,
-    patient_until: Instant,
+    waits_until: Instant,
 }
 
 impl Client {
@@ -160,7 +160,7 @@ impl<W: Workload> Simulation<W> {
             return;
         };
         if !under_way.refused {
-            if now < under_way.patient_until {
+            if now < under_way.waits_until {
                 return;
             }
             under_way.doubtful = true;
@@ -199,7 +199,7 @@ impl<W: Workload> Simulation<W> {
             attempt: 0,
             refused: false,
             doubtful: false,
-            patient_until: began,
+            waits_until: began,
         });
         self.send_request(client);
     }
@@ -217,10 +217,10 @@ impl<W: Workload> Simulation<W> {
     /// Sends the current operation of a client to a node.
     fn send_request(&mut self, client: u64) {
         let mut ids = self.cluster.ids();
-        let mut patience = self.options.clients.patience;
+        let mut timeout = self.options.clients.timeout;
         if client == self.probe_client_id() {
             ids.retain(|id| self.good.contains(id));
-            patience = self.max_election_timeout().max(Duration::from_millis(100));
+            timeout = self.max_election_timeout().max(Duration::from_millis(100));
         }
         let anyone = self.random.usize(..ids.len().max(1));
         let Some(&anyone) = ids.get(anyone) else { return };
@@ -232,14 +232,14 @@ impl<W: Workload> Simulation<W> {
         let under_way = me.under_way.as_mut().expect("there is something to ask");
         under_way.attempt += 1;
         under_way.refused = false;
-        under_way.patient_until = now.after(patience);
+        under_way.waits_until = now.after(timeout);
         let caller = Caller {
             client,
             number: under_way.number,
             attempt: under_way.attempt,
             operation: under_way.operation,
             began: under_way.began,
-            until: under_way.patient_until,
+            until: under_way.waits_until,
             via: None,
         };
         let request = self.history.operation(caller.operation).request.clone();

@@ -89,8 +89,8 @@ impl<W: Workload> Simulation<W> {
         let now = self.cluster.now.as_nanos() / 1_000_000;
         let remembered = place.remembered.clone();
         let contacts = Contacts::new(id, contact, configured, remembered, Some(now));
-        let patience = if place.founds_beside { FOUNDING_BESIDE } else { FOUNDING };
-        let founding = Founding::new(self.max_election_timeout() * patience);
+        let timeout = if place.founds_beside { FOUNDING_BESIDE } else { FOUNDING };
+        let founding = Founding::new(self.max_election_timeout() * timeout);
         let (callers, founders, failures) = Default::default();
         let door = Endpoint { admission, contacts, founding, callers, founders, failures };
         self.doors.insert(id, door);

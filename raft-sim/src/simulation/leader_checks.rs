@@ -113,13 +113,13 @@ impl<W: Workload> Simulation<W> {
         }
         let is_overtaken = node.is_disk_overtaken(now);
         let timeout = self.disk_timeout(id);
-        let (stands_for, patience) = (now.since(known.durable.1), TOLERATED_STALL + timeout);
-        assert!(stands_for < patience, "{id} leads on with a disk that hangs");
+        let (stands_for, allowance) = (now.since(known.durable.1), TOLERATED_STALL + timeout);
+        assert!(stands_for < allowance, "{id} leads on with a disk that hangs");
         // The node's own goal can be an earlier one. If the disk reaches that in time, a new stall is
         // tolerated; if later, the next goal still gets its timeout.
-        let misses_goal = now.since(known.goal.1) >= known.timeout_max + patience;
+        let misses_goal = now.since(known.goal.1) >= known.timeout_max + allowance;
         assert!(!misses_goal || stands_for < timeout, "{id} leads on with a disk that creeps");
-        let is_steady = known.late_since.is_some_and(|since| now.since(since) >= patience);
+        let is_steady = known.late_since.is_some_and(|since| now.since(since) >= allowance);
         assert!(!is_steady || !is_overtaken, "{id} leads on with a disk that is always late");
     }
 }

@@ -163,8 +163,8 @@ impl<W: Workload> Simulation<W> {
         let asked = std::mem::take(&mut self.service(id).inbox);
         let mut together = Vec::new();
         for ClientRequest { caller, request } in asked {
-            let patience = if caller.via.is_some() { FORWARD_MAX } else { Duration::ZERO };
-            if self.cluster.now > caller.until.after(patience) {
+            let timeout = if caller.via.is_some() { FORWARD_MAX } else { Duration::ZERO };
+            if self.cluster.now > caller.until.after(timeout) {
                 continue; // The client or the forwarding node no longer waits for the answer.
             }
             match request {

@@ -336,8 +336,8 @@ fn candidate_self_vote_counts_only_when_durable() {
     // A single server needs no other vote. An earlier write still occupies the disk when the
     // election begins.
     let mut alone = TestNode::new(&[1]);
-    let patience = alone.millis_until_timer();
-    alone.advance(patience - 100);
+    let timeout = alone.millis_until_timer();
+    alone.advance(timeout - 100);
     alone.stall_disk();
     alone.receive(9, 5, append_accepted(0, 0, Round(1)));
     alone.become_candidate();
@@ -414,8 +414,8 @@ fn split_vote_triggers_election_in_new_term() {
     stand.receive_vote(3, false);
     stand.receive_vote(4, false);
     assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 1), "two of four");
-    let patience = stand.millis_until_timer();
-    stand.advance(patience);
+    let timeout = stand.millis_until_timer();
+    stand.advance(timeout);
     assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 1), "not before the timer runs out");
     stand.win_election();
     assert_eq!(stand.role_and_term(), (RoleKind::Leader, 2));
@@ -426,12 +426,12 @@ fn split_vote_triggers_election_in_new_term() {
 fn candidate_resets_timer_at_election_start() {
     let mut stand = TestNode::new(&[1, 2, 3]);
     stand.fire_timer();
-    let patience = stand.millis_until_timer();
-    stand.advance(patience - 10);
+    let timeout = stand.millis_until_timer();
+    stand.advance(timeout - 10);
     stand.receive_vote(2, true);
     assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 1));
     // The votes get twice the time that the pre-vote took, and the usual jitter.
-    let least = 2 * (patience - 10);
+    let least = 2 * (timeout - 10);
     assert!((least..least + ELECTION_TIMEOUT).contains(&stand.millis_until_timer()));
 }
 

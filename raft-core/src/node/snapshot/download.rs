@@ -57,7 +57,7 @@ pub(super) struct Download {
     wait: Duration,
     /// How long a chunk may take before the node requests it again: on a slow link it takes long,
     /// and a second copy would make that worse.
-    patience: Duration,
+    chunk_timeout: Duration,
     /// Whether the next chunk was requested once or more often, if at all.
     asked: Option<Attempts>,
     /// When the transfer last made progress.
@@ -97,7 +97,7 @@ impl Download {
             is_ack_due: false,
             ask_due: now,
             wait: Duration::ZERO,
-            patience: timeout,
+            chunk_timeout: timeout,
             asked: None,
             last_progress: now,
         }
@@ -125,7 +125,7 @@ impl Download {
     /// instead. While the storage is writing, the sender has not stopped.
     pub(super) fn is_stalled(&self, now: Instant, leader: NodeId) -> bool {
         let times = if self.source == leader { CHUNK_RETRIES } else { CHUNK_RETRIES_FORMER_LEADER };
-        self.needs_chunk() && now.since(self.last_progress) >= self.patience * times
+        self.needs_chunk() && now.since(self.last_progress) >= self.chunk_timeout * times
     }
 
     /// A leader, perhaps another one, offers the same content: the transfer continues with it.
@@ -135,7 +135,7 @@ impl Download {
             self.ask_due = now;
         }
         // The offer has arrived, so the backoff ends.
-        self.ask_due = self.ask_due.min(now.after(self.patience));
+        self.ask_due = self.ask_due.min(now.after(self.chunk_timeout));
     }
 
     /// The offset of the next request, if one is due.
@@ -146,7 +146,7 @@ impl Download {
         } else if self.storing > 0 {
             return None;
         } else if core::mem::take(&mut self.has_gap) {
-            // Fast retransmit. The chunk is lost and not slow, so this is no reason for more patience.
+            // Fast retransmit. The chunk is lost and not slow, so this is no reason for a longer timeout.
         } else if self.ask_due <= now && now < Instant::FAR_FUTURE {
             self.asked = Some(Attempts::Again);
             self.runs_expected = self.runs_expected.saturating_add(1);
@@ -155,7 +155,7 @@ impl Download {
         }
         // Exponential backoff: the source sends a chunk for each request, also to a node that hears nothing.
         let backoff = now.since(self.last_progress) / CHUNK_RETRIES;
-        self.ask_due = now.after(self.patience.max(backoff));
+        self.ask_due = now.after(self.chunk_timeout.max(backoff));
         Some(offset)
     }
 
@@ -187,7 +187,7 @@ impl Download {
         self.storing += 1;
         // Without pipelining, an acknowledgement that is still due would fetch this chunk again.
         self.is_ack_due &= config.snapshot_window_bytes > 0;
-        self.adapt_patience(now, config);
+        self.adapt_chunk_timeout(now, config);
         self.last_progress = now;
         Ok(Incoming::Chunk { snapshot: self.snapshot.id(), offset, bytes })
     }
@@ -223,13 +223,13 @@ impl Download {
             self.runs_expected = left;
         }
         self.run_end = offset + length as u64;
-        self.ask_due = now.after(self.patience);
+        self.ask_due = now.after(self.chunk_timeout);
     }
 
     /// Sets how long the next chunk may take. If this one was requested more than once, the node
     /// cannot tell which request was answered, only that the chunk took longer than expected.
-    fn adapt_patience(&mut self, now: Instant, config: &Config) {
-        let patience = match self.asked.take() {
+    fn adapt_chunk_timeout(&mut self, now: Instant, config: &Config) {
+        let chunk_timeout = match self.asked.take() {
             Some(Attempts::Once) => {
                 let took = now.since(self.last_progress);
                 self.wait = match config.snapshot_window_bytes {
@@ -238,11 +238,11 @@ impl Download {
                 };
                 self.wait * SLOWNESS
             }
-            Some(Attempts::Again) => self.patience * 2,
+            Some(Attempts::Again) => self.chunk_timeout * 2,
             None => return,
         };
         let timeout = config.election_timeout;
-        self.patience = patience.clamp(timeout, timeout * ANSWER_MAX);
+        self.chunk_timeout = chunk_timeout.clamp(timeout, timeout * ANSWER_MAX);
     }
 
     /// Notes that the storage has so many bytes.
@@ -270,7 +270,7 @@ impl Download {
         forgetting.normalize_deadline(&mut self.ask_due, Alarm::Heartbeat);
         let stall_timeout = timeout * CHUNK_RETRIES;
         forgetting.normalize_timer_start(&mut self.last_progress, stall_timeout, Alarm::Rest);
-        (self.wait, self.patience) = (Duration::ZERO, timeout);
+        (self.wait, self.chunk_timeout) = (Duration::ZERO, timeout);
         (self.runs_expected, self.run_end) = (0, 0);
     }
 }

@@ -9,7 +9,7 @@
 //! | 4 | it has deleted or stopped the group, cannot tell, or its first answer is pending | wait |
 //! | 5 | it founds the group with others, who have a majority without the cofounders | wait |
 //! | 6 | all founders are cofounders | found |
-//! | 7 | after the patience: a majority are cofounders that cannot have replaced a directory | found |
+//! | 7 | after the timeout: a majority are cofounders that cannot have replaced a directory | found |
 //!
 //! A log that has voted already is exempt from row 2, and follows.
 //!
@@ -46,7 +46,7 @@ pub(super) struct Founding<'a> {
 }
 
 impl Founding<'_> {
-    pub(super) fn verdict(&self, is_patience_over: bool) -> Verdict {
+    pub(super) fn verdict(&self, has_timed_out: bool) -> Verdict {
         let answers = || self.answers.iter().map(|(&host, answer)| (host, answer));
         if let Some(why) = answers().find_map(|(_, answer)| self.reason_to_join(answer)) {
             return Verdict::Join(why);
@@ -69,7 +69,7 @@ impl Founding<'_> {
         }
         let is_witness = |id| self.is_cofounder(id) && !self.may_be_replacement(id);
         match self.founders.nodes().find(|&id| !self.is_cofounder(id)) {
-            Some(_) if is_patience_over && self.founders.is_quorum(is_witness) => Verdict::Found,
+            Some(_) if has_timed_out && self.founders.is_quorum(is_witness) => Verdict::Found,
             Some(missing) => Verdict::Wait(FoundingWait::MissingFounder(missing)),
             None => Verdict::Found,
         }

@@ -72,9 +72,9 @@ fn two_corrupt_nodes_of_three_elect_intact_node() {
         }
         // These two are a majority, but lost entries that they had acknowledged: neither may become
         // leader.
-        let patience = 4 * cluster.configs[0].election_timeout;
+        let timeout = 4 * cluster.configs[0].election_timeout;
         let handle = cluster.node(1);
-        let answer = handle.with_timeout(patience).propose(1);
+        let answer = handle.with_timeout(timeout).propose(1);
         assert_eq!(answer, Err(NotApplied::NoLeader.into()));
         cluster.start(2);
         assert_eq!(cluster.leader(), 2, "nobody else has what was acknowledged");
@@ -91,8 +91,8 @@ fn follower_with_missing_log_does_not_count_for_quorum() {
         cluster.kill(cluster.follower());
         let (leader, follower) = (cluster.leader_node(), cluster.follower());
         cluster.machine(follower).delete_directory();
-        let patience = 4 * cluster.configs[0].election_timeout;
-        leader.with_timeout(patience).propose(1).unwrap_err();
+        let timeout = 4 * cluster.configs[0].election_timeout;
+        leader.with_timeout(timeout).propose(1).unwrap_err();
         wait_until("the node to miss its log", || {
             cluster.node(follower).handle.missing_log().is_some()
         });

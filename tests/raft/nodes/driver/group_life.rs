@@ -14,7 +14,7 @@ use raft_testkit::Link;
 
 const GROUP: u64 = 7;
 
-/// Much longer than the patience of founders.
+/// Much longer than the timeout of founders.
 const LONG: Duration = Duration::from_secs(10);
 
 fn start_hosts<const N: usize>(cluster: &Cluster) -> [RunningHost; N] {

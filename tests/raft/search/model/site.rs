@@ -273,7 +273,7 @@ impl Site {
     }
 }
 
-/// Moves each deadline to the time of its alarm, then ends the patience of followers with a leader.
+/// Moves each deadline to the time of its alarm, then ends the timeout of followers with a leader.
 fn normalize_time(node: &mut Node) {
     node.forget_time(None);
     node.forget_time(Some(Alarm::Patience));

@@ -48,12 +48,12 @@ impl Case {
         self
     }
 
-    /// Before and after the patience.
+    /// Before and after the timeout.
     fn verdicts(&self) -> [Verdict; 2] {
         let Self { has_joined, has_voted, ref answers } = *self;
         let (directory, founders) = (Some(directory(1)), &members(&[1, 2, 3]));
         let founding = Founding { id: id(1), directory, has_joined, has_voted, founders, answers };
-        [false, true].map(|is_patience_over| founding.verdict(is_patience_over))
+        [false, true].map(|has_timed_out| founding.verdict(has_timed_out))
     }
 }
 
@@ -62,7 +62,7 @@ fn waits(why: fn(NodeId) -> FoundingWait, host: u64) -> [Verdict; 2] {
 }
 
 #[test]
-fn founding_needs_all_founders_or_patience() {
+fn founding_needs_all_founders_or_timeout() {
     assert_eq!(Case::new([ours(), ours(), Unreachable]).verdicts(), [Verdict::Found; 2]);
     let missing = Verdict::Wait(FoundingWait::MissingFounder(id(3)));
     assert_eq!(Case::new([ours(), Unreachable, Never]).verdicts(), [missing, Verdict::Found]);

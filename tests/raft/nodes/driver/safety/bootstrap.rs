@@ -129,7 +129,7 @@ fn empty_nodes_wait_to_join_existing_cluster() {
     simulate(|| {
         let mut cluster = Cluster::new(5);
         for config in &mut cluster.configs {
-            config.founding_patience = Duration::ZERO;
+            config.bootstrap_timeout = Duration::ZERO;
             if config.id <= id(2) {
                 config.peers.retain(|&peer, _| peer <= id(2));
             }
