@@ -3,7 +3,7 @@
 //! know. A member's own announcement takes precedence over what others say.
 //!
 //! Addresses do not decide [who is a member](crate::Admission): a wrong address costs a refused
-//! greeting.
+//! hello.
 
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;

@@ -40,7 +40,7 @@ macro_rules! kinds {
 
 kinds! {
 /// Fault kind. In the names of the kinds, a *founder* is an initial member at bootstrap, a
-/// *greeting* is a handshake, and an *disk epoch* is a disk epoch.
+/// *hello* is a handshake, and an *disk epoch* is a disk epoch.
 Kind {
     /// A node does nothing for 1 to 20 election timeouts; messages wait.
     Pause => "pauses of 1 to 20 election timeouts",
@@ -128,7 +128,7 @@ Kind {
     Moved => "clusters moved",
     /// A leader records the members' directories in the log.
     Named => "members named",
-    /// A greeting is refused.
+    /// A hello is refused.
     NotAdmitted => "greetings refused",
     /// A membership change is accepted while a node fetches a snapshot.
     ChangeDuringSnapshot => "changes while a snapshot is fetched",

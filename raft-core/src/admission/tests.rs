@@ -52,12 +52,12 @@ impl Peer {
         self
     }
 
-    fn greeting(&self) -> Greeting {
-        self.admission.greeting(Some(self.directory))
+    fn hello(&self) -> Hello {
+        self.admission.hello(Some(self.directory))
     }
 
     fn admits(&self, other: &Self) -> Result<(), NotAdmitted> {
-        self.admission.admit(&other.greeting(), None)
+        self.admission.admit(&other.hello(), None)
     }
 }
 
@@ -70,10 +70,10 @@ fn member_with_wiped_directory_is_refused() {
     assert_eq!(one.admits(&wiped), Err(NotAdmitted::OtherDirectory));
     // A directory that was met before counts where the log names none.
     let log = [(2, members(&[1, 2, 3], &[]))];
-    let greeting = wiped.admission.greeting(Some(wiped.directory));
+    let hello = wiped.admission.hello(Some(wiped.directory));
     let unnamed = Peer::new(1, &log).admission;
-    assert_eq!(unnamed.admit(&greeting, None), Ok(()), "nobody knows better");
-    let refused = unnamed.admit(&greeting, Some(directory(20)));
+    assert_eq!(unnamed.admit(&hello, None), Ok(()), "nobody knows better");
+    let refused = unnamed.admit(&hello, Some(directory(20)));
     assert_eq!(refused, Err(NotAdmitted::OtherDirectory));
 }
 
@@ -153,8 +153,8 @@ fn member_is_admitted_until_its_removal_commits() {
         peer.admission.on_members(GROUP, LogIndex(3), &members);
     }
     other.admission.on_committed(GROUP, LogIndex(3));
-    let greeting = cut_off.admission.greeting(Some(cut_off.directory));
-    let let_in = other.admission.admit(&greeting, Some(cut_off.directory));
+    let hello = cut_off.admission.hello(Some(cut_off.directory));
+    let let_in = other.admission.admit(&hello, Some(cut_off.directory));
     assert_eq!((let_in, cut_off.admits(&other)), (Ok(()), Ok(())));
 }
 
@@ -204,8 +204,8 @@ fn bootstrap_requires_matching_initial_members() {
     let late = Peer::new(1, &[(2, with_directories(&[1, 2], &[], &[]).with_voter(id(3)))]);
     let three = founder(3, &[1, 2, 3]);
     assert_eq!(late.admits(&three), Err(NotAdmitted::NeverMet), "it may belong to others");
-    let greeting = three.admission.greeting(Some(three.directory));
-    let found = late.admission.admit(&greeting, Some(three.directory));
+    let hello = three.admission.hello(Some(three.directory));
+    let found = late.admission.admit(&hello, Some(three.directory));
     assert_eq!(found, Ok(()), "it is where this node looks for it");
     // A cluster of one node does not admit a founder that merely lists it as a member.
     let alone = Peer::new(1, &[(2, members(&[1], &[]))]);
@@ -268,9 +268,9 @@ fn uncommitted_cluster_id_mismatch_is_tolerated() {
 fn node_with_lost_log_recognizes_cluster_by_directory_id() {
     let mut damaged = Admission::with_directory(id(1), Some(directory(10)));
     damaged.enter(GROUP, vec![(LogIndex(0), members(&[1], &[]))], false);
-    let greeting = |members| Peer::new(2, &[(9, members)]).admission.greeting(Some(directory(20)));
-    assert_eq!(damaged.admit(&greeting(with_directories(&[1, 2, 3], &[], &[])), None), Ok(()));
-    let replaced = greeting(with_directories(&[1, 2, 3], &[], &[(1, 11)]));
+    let hello = |members| Peer::new(2, &[(9, members)]).admission.hello(Some(directory(20)));
+    assert_eq!(damaged.admit(&hello(with_directories(&[1, 2, 3], &[], &[])), None), Ok(()));
+    let replaced = hello(with_directories(&[1, 2, 3], &[], &[(1, 11)]));
     assert_eq!(damaged.admit(&replaced, None), Err(NotAdmitted::Displaced));
 }
 
@@ -322,8 +322,8 @@ fn clusters_restored_from_same_backup_stay_apart() {
     let unnamed = members(&[1, 2], &[]).named(one.admission.cluster(GROUP), []);
     fresh.enter(GROUP, vec![(LogIndex(77), unnamed)], false);
     let earlier = restored(2, 90, 100);
-    let greeting = earlier.admission.greeting(Some(earlier.directory));
-    assert_eq!(fresh.admit(&greeting, None), Err(NotAdmitted::Displaced));
+    let hello = earlier.admission.hello(Some(earlier.directory));
+    assert_eq!(fresh.admit(&hello, None), Err(NotAdmitted::Displaced));
 }
 
 /// A follower that catches up gets several configurations before it learns of any commit.
@@ -335,7 +335,7 @@ fn catching_up_follower_recognizes_former_member() {
     let known = [1, 2].map(|number| (id(number), directory(u128::from(number) * 10)));
     one.on_members(GROUP, LogIndex(5), &with_directories(&[1, 2], &[], &[]));
     one.on_members(GROUP, LogIndex(6), &members(&[1, 2], &[3]).named(Some(directory(10)), known));
-    assert!(one.is_former_member(&former.admission.greeting(Some(former.directory))));
+    assert!(one.is_former_member(&former.admission.hello(Some(former.directory))));
     assert_eq!(one.on_committed(GROUP, LogIndex(2)), [id(3)].into());
 }
 

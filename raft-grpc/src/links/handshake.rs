@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use raft_core::{
-    Admission, DirectoryId, Greeting, GroupId, GroupMembers, Membership, NodeId, NotAdmitted,
+    Admission, DirectoryId, Hello, GroupId, GroupMembers, Membership, NodeId, NotAdmitted,
 };
 use raft_env::net::Network;
 use raft_env::random;
@@ -46,7 +46,7 @@ const GOAWAY: Duration = Duration::from_secs(1);
 const LOOKUP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// The most groups in a handshake. The peer learns of the others with their first messages.
-const GREETED_GROUPS_MAX: usize = 4096;
+const HELLO_GROUPS_MAX: usize = 4096;
 
 /// The identity of this node, and what it knows about the other nodes.
 #[derive(Debug)]
@@ -80,7 +80,7 @@ pub(crate) struct Identity {
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     pub(crate) process: Process,
-    pub(crate) greeting: Arc<Greeting>,
+    pub(crate) hello: Arc<Hello>,
     /// From its `Welcome`, if it is a host that sends keepalives.
     pub(crate) keepalive: Option<Duration>,
     changes: watch::Receiver<()>,
@@ -199,15 +199,15 @@ impl Identity {
     }
 
     fn groups_to_wire(&self, to: NodeId) -> Vec<wire::GroupMembers> {
-        let mut groups = self.lock_admission().greeting(self.directory_id()).groups;
+        let mut groups = self.lock_admission().hello(self.directory_id()).groups;
         // Whatever does not fit comes with a later attempt.
-        if groups.len() > GREETED_GROUPS_MAX {
+        if groups.len() > HELLO_GROUPS_MAX {
             let first = random() as usize % groups.len();
             groups.rotate_left(first);
         }
-        // A learner's log may not have this node yet, so it admits this node only by the greeting.
+        // A learner's log may not have this node yet, so it admits this node only by the hello.
         groups.sort_by_key(|it| (!it.membership.contains(to), it.membership.is_voter(to)));
-        groups.into_iter().take(GREETED_GROUPS_MAX).map(Into::into).collect()
+        groups.into_iter().take(HELLO_GROUPS_MAX).map(Into::into).collect()
     }
 
     fn group_to_wire(&self, group: GroupId) -> Vec<wire::GroupMembers> {
@@ -285,10 +285,10 @@ impl Identity {
         let named = groups.iter().filter(|it| it.membership.directory(id) == directory);
         let member_since = named.map(|it| it.index).max().unwrap_or_default();
         let process = Process { id, directory, boot_id, member_since };
-        let greeting = Arc::new(Greeting { from: id, directory, groups });
+        let hello = Arc::new(Hello { from: id, directory, groups });
         Ok(Peer {
             process,
-            greeting,
+            hello,
             keepalive: None,
             was_called: false,
             changes: self.changes.subscribe(),
@@ -298,7 +298,7 @@ impl Identity {
     /// Checks a peer against the logs, and against the connected processes.
     fn check_admission(
         &self,
-        Peer { process, greeting, .. }: &Peer,
+        Peer { process, hello, .. }: &Peer,
         direction: Direction,
     ) -> Result<(), Refusal> {
         let admission = self.lock_admission();
@@ -308,9 +308,9 @@ impl Identity {
         let id = process.id;
         let met = self.book.directory(id);
         let verdict = match (self.is_host(), direction) {
-            (false, Direction::Inbound) => admission.admit(greeting, met),
-            (false, Direction::Outbound) => admission.admit_called(greeting, met),
-            (true, Direction::Inbound) => match admission.admit_to_any_group(greeting, met) {
+            (false, Direction::Inbound) => admission.admit(hello, met),
+            (false, Direction::Outbound) => admission.admit_called(hello, met),
+            (true, Direction::Inbound) => match admission.admit_to_any_group(hello, met) {
                 // Row 2 refuses a voter that has deleted another backup, and joins. Once this host has
                 // found it at its address, it needs the connection to be named.
                 Err(NotAdmitted::Stranger)
@@ -320,7 +320,7 @@ impl Identity {
                 }
                 verdict => verdict,
             },
-            (true, Direction::Outbound) => match admission.admit_to_any_group(greeting, met) {
+            (true, Direction::Outbound) => match admission.admit_to_any_group(hello, met) {
                 Err(NotAdmitted::NeverMet | NotAdmitted::Stranger) => Ok(()),
                 verdict => verdict,
             },
@@ -334,7 +334,7 @@ impl Identity {
             refusal
         })?;
         // Row 12.
-        if admission.is_former_member(greeting) && self.book.operator_address(id).is_none() {
+        if admission.is_former_member(hello) && self.book.operator_address(id).is_none() {
             return Err(Reason::Other.with(format!(
                 "{id} is being added, and this one has an older log: stop it if it was removed; if \
                  it is the new node, add it again"
@@ -371,16 +371,16 @@ impl Identity {
     /// learner of a group that was to bootstrap here, marks that group as joined.
     fn record_peer(
         &self,
-        Peer { greeting, .. }: &Peer,
+        Peer { hello, .. }: &Peer,
         members: Vec<wire::Member>,
         direction: Direction,
     ) {
-        self.book.merge_hello(greeting.from, members);
+        self.book.merge_hello(hello.from, members);
         let mut admission = self.lock_admission();
         // Row 11: that one group of a host admits a caller proves nothing to the others.
         let is_met = !self.is_host() || matches!(direction, Direction::Outbound);
-        if is_met && admission.is_member(greeting.from) {
-            self.book.record_directory(greeting.from, greeting.directory);
+        if is_met && admission.is_member(hello.from) {
+            self.book.record_directory(hello.from, hello.directory);
         }
         if self.is_host() {
             return; // Its groups find that out by inquiries.
@@ -388,10 +388,10 @@ impl Identity {
         let adds = |it: &&GroupMembers| {
             it.membership.contains(self.id) && !it.membership.is_voter(self.id)
         };
-        for GroupMembers { group, .. } in greeting.groups.iter().filter(adds) {
+        for GroupMembers { group, .. } in hello.groups.iter().filter(adds) {
             if admission.is_founder_of(*group) {
                 admission.mark_joined(*group);
-                self.lock_joining_groups().insert(*group, greeting.from);
+                self.lock_joining_groups().insert(*group, hello.from);
             }
         }
     }
@@ -406,7 +406,7 @@ impl Identity {
         welcome: Option<wire::Welcome>,
         meant: NodeId,
     ) -> Result<Peer, Refusal> {
-        let welcome = welcome.ok_or_else(Refusal::no_greeting)?;
+        let welcome = welcome.ok_or_else(Refusal::no_hello)?;
         check_versions(0, welcome.protocol_version.max(1))?;
         let this = decode_node_id(welcome.node, "Welcome.node")?;
         check_target(meant, this)?;

@@ -165,7 +165,7 @@ impl<W: Workload> Simulation<W> {
         let directory = |id: NodeId| self.cluster.members[&id].directory;
         let [(theirs, hello), (ours, welcome)] = [from, to].map(|id| {
             let door = &self.doors[&id];
-            (door, door.admission.greeting(directory(id)))
+            (door, door.admission.hello(directory(id)))
         });
         let met = |door: &Endpoint, id| door.contacts.all().get(&id).and_then(|it| it.directory);
         let failures = theirs.failures.get(&to).copied().unwrap_or(0);

@@ -19,7 +19,7 @@ fn founder_that_joins_or_gets_any_history_is_none() {
         let mut one = founder();
         assert!(one.is_founder());
         event(&mut one);
-        assert!(!one.is_founder() && !one.greeting(None).groups[0].is_empty, "event {number}");
+        assert!(!one.is_founder() && !one.hello(None).groups[0].is_empty, "event {number}");
     }
 }
 
@@ -63,7 +63,7 @@ fn former_member_has_number_of_newcomer_and_log_from_before_addition() {
     let before = with_directories(&[1, 2], &[], &[]);
     let added = before.with_learner(id(3)).unwrap();
     let one = Peer::new(1, &[(6, added.clone())]).admission;
-    let is_former = |number, log| one.is_former_member(&Peer::new(number, &[log]).greeting());
+    let is_former = |number, log| one.is_former_member(&Peer::new(number, &[log]).hello());
     assert!(is_former(3, (5, before.clone())));
     assert!(!is_former(2, (5, before)));
     assert!(!is_former(3, (0, members(&[1, 2], &[]))));

@@ -7,7 +7,7 @@ use super::*;
 fn single_group_refuses_other_cluster() {
     let of_cluster = |it| [(2, members(&[1, 2], &[]).named(Some(directory(it)), []))];
     let one = Peer::new(1, &of_cluster(10)).admission;
-    let admit = |it| one.admit_to_any_group(&Peer::new(2, &of_cluster(it)).greeting(), None);
+    let admit = |it| one.admit_to_any_group(&Peer::new(2, &of_cluster(it)).hello(), None);
     assert_eq!(admit(10), Ok(()));
     assert!(matches!(admit(77), Err(NotAdmitted::OtherCluster { .. })));
 }
@@ -78,7 +78,7 @@ fn empty_log_binds_peer_to_its_directory_from_first_election() {
     let (mut one, wiped) = (Peer::new(1, &log).admission, Peer::new(2, &log).with_directory_id(99));
     for (term, verdict) in [(0, Ok(())), (1, Err(NotAdmitted::OtherDirectory))] {
         one.on_term(GROUP, Term(term));
-        assert_eq!(one.admit(&wiped.greeting(), Some(directory(20))), verdict);
+        assert_eq!(one.admit(&wiped.hello(), Some(directory(20))), verdict);
     }
 }
 
@@ -87,5 +87,5 @@ fn empty_log_binds_peer_to_its_directory_from_first_election() {
 fn named_log_lets_unnamed_peer_return_with_another_directory() {
     let one = Peer::new(1, &[(2, with_directories(&[1, 2], &[], &[]).with_voter(id(3)))]).admission;
     let wiped = Peer::new(3, &[(0, members(&[1, 2, 3], &[]))]).with_directory_id(99);
-    assert_eq!(one.admit_called(&wiped.greeting(), Some(directory(30))), Ok(()));
+    assert_eq!(one.admit_called(&wiped.hello(), Some(directory(30))), Ok(()));
 }

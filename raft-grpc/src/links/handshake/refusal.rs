@@ -84,7 +84,7 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    pub(crate) fn no_greeting() -> Self {
+    pub(crate) fn no_hello() -> Self {
         Reason::Malformed.with("it did not say who it is")
     }
 

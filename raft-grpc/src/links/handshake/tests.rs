@@ -244,7 +244,7 @@ fn handshake_reply_from_wrong_node_is_refused() {
     let welcome = identity("c", 3).welcome_message(id(2));
     let wrong = one.check_welcome(Some(welcome), id(2)).unwrap_err();
     assert!(wrong.text.starts_with("it looks for n2, this node is n3"), "{wrong}");
-    assert_eq!(one.check_welcome(None, id(2)).map(drop), Err(Refusal::no_greeting()));
+    assert_eq!(one.check_welcome(None, id(2)).map(drop), Err(Refusal::no_hello()));
 }
 
 #[test]
