@@ -54,12 +54,12 @@ use crate::message::{Message, RequestId};
 use crate::output::{
     ChangeOutcome, Consistency, Output, ProposalOutcome, Proposed, ReadId, ReadOutcome, drain_into,
 };
-use crate::progress::ReplicationState;
+use crate::progress::ReplicationMode;
 use crate::random::Random;
 use crate::refusal::{ChangeRefusal, ProposeRefused, ReadRefused, TransferRefusal};
 use crate::restored::{Restored, StartError};
 use crate::snapshot::{LogBase, Snapshot};
-use crate::status::{PeerPace, PeerStatus, RoleKind, Status};
+use crate::status::{ReplicationState, PeerStatus, RoleKind, Status};
 use crate::types::{
     DirectoryId, DiskEpoch, Instant, LogIndex, LogPosition, NodeId, Term, Timestamp,
 };
@@ -518,11 +518,11 @@ impl Node {
             next_index: peer.next_index,
             recently_active: peer.is_active(self.now, self.contact_timeout(leader)),
             loading: self.lagging_peer_applied_index(peer),
-            pace: match peer.pace {
-                ReplicationState::Probe { .. } => PeerPace::Probe,
-                ReplicationState::Replicate(_) => PeerPace::Replicate,
-                ReplicationState::Snapshot { held, .. } => {
-                    PeerPace::Snapshot { held: held.unwrap_or(0) }
+            replication_state: match peer.mode {
+                ReplicationMode::Probe { .. } => ReplicationState::Probe,
+                ReplicationMode::Replicate(_) => ReplicationState::Replicate,
+                ReplicationMode::Snapshot { held, .. } => {
+                    ReplicationState::Snapshot { held: held.unwrap_or(0) }
                 }
             },
         };

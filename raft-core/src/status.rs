@@ -94,7 +94,8 @@ pub struct PeerStatus {
     /// log.
     pub loading: Option<LogIndex>,
     /// Replication state: how the leader sends to it.
-    pub pace: PeerPace,
+    #[cfg_attr(feature = "serde", serde(rename = "pace"))]
+    pub replication_state: ReplicationState,
 }
 
 impl PeerStatus {
@@ -103,15 +104,15 @@ impl PeerStatus {
     #[must_use]
     pub const fn new(id: NodeId) -> Self {
         let (match_index, next_index) = (LogIndex(0), LogIndex(1));
-        let (recently_active, loading, pace) = (false, None, PeerPace::Probe);
-        Self { id, match_index, next_index, recently_active, loading, pace }
+        let (recently_active, loading, pace) = (false, None, ReplicationState::Probe);
+        Self { id, match_index, next_index, recently_active, loading, replication_state: pace }
     }
 }
 
 /// Replication state: how a leader sends to a peer (§5.3, §7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "kebab-case"))]
-pub enum PeerPace {
+pub enum ReplicationState {
     /// The leader does not know yet where the logs agree, and sends one message at a time.
     Probe,
     /// Pipelining: the leader sends without waiting for answers, within a window.

@@ -156,7 +156,7 @@ pub use links::mount::{PeerCertificate, RaftService};
 pub use links::peer::PeerLink;
 pub use raft_core::{
     ChangeRefusal, DirectoryId, Entry, Event, GroupId, Ignored, DiskEpoch, LogIndex, LogPosition,
-    Membership, NodeId, NodeIdError, Payload, PeerPace, PeerStatus, RoleKind, SnapshotId, Status,
+    Membership, NodeId, NodeIdError, Payload, ReplicationState, PeerStatus, RoleKind, SnapshotId, Status,
     Term, Timestamp, TransferRefusal, VoteRefusal,
 };
 pub use raft_env::resolver::Resolver;

@@ -12,7 +12,7 @@ pub(crate) mod inquiry;
 pub(crate) mod listener;
 pub(crate) mod mount;
 pub(crate) mod network;
-pub(crate) mod pace;
+pub(crate) mod slow_links;
 pub(crate) mod peer;
 pub(crate) mod port;
 pub(crate) mod probe;

@@ -126,7 +126,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         self.directories += 1;
         let (directory, joined) = (DirectoryId::new(self.directories), past.is_some());
         let boots = past.unwrap_or(0);
-        let member = Member { pace, directory, joined, boots, ..Member::new(disk) };
+        let member = Member { clock: pace, directory, joined, boots, ..Member::new(disk) };
         assert!(self.members.insert(id, member).is_none(), "there is a {id} already");
         self.restart(id).expect("an empty disk that does not fail");
     }
@@ -209,7 +209,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         if let Some((position, bytes)) = newer {
             replica.restore(id, position, &bytes);
         }
-        let (now, found) = (member.pace.local_time(self.now), Durable::of(&restored));
+        let (now, found) = (member.clock.local_time(self.now), Durable::of(&restored));
         let mut losses = member.losses.clone();
         // Every other boot, so that both forms of a loss are checked.
         if member.boots.is_multiple_of(2)
@@ -266,19 +266,19 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
             return Instant::FAR_FUTURE;
         }
         let deadline = self.node(id).deadline();
-        self.members[&id].pace.true_time(deadline)
+        self.members[&id].clock.true_time(deadline)
     }
 
     /// The time on the clock of a node.
     pub fn clock(&self, id: NodeId) -> Instant {
-        self.members[&id].pace.local_time(self.now)
+        self.members[&id].clock.local_time(self.now)
     }
 
     /// Sets how fast the clock of a node is from now on, in millionths.
     pub fn set_drift(&mut self, id: NodeId, drift_ppm: i64) {
         let (shown, since) = (self.clock(id), self.now);
         if let Some(member) = self.members.get_mut(&id) {
-            member.pace = DriftingClock { since, shown, drift_ppm };
+            member.clock = DriftingClock { since, shown, drift_ppm };
         }
     }
 
@@ -286,7 +286,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     pub fn jump_clock(&mut self, id: NodeId, by: Duration) {
         let (shown, since) = (self.clock(id).after(by), self.now);
         if let Some(member) = self.members.get_mut(&id) {
-            member.pace = DriftingClock { since, shown, ..member.pace };
+            member.clock = DriftingClock { since, shown, ..member.clock };
         }
     }
 

@@ -83,7 +83,7 @@ Kind {
     /// A clock jumps ahead, several times in a row.
     ClockBurst => "bursts of clock jumps",
     /// A clock changes its speed.
-    ClockPace => "clocks that change their pace",
+    ClockRate => "clocks that change their pace",
     /// A clock runs at less than 0.8 or more than 1.25 times the correct speed.
     ClockWrong => "clocks that are wrong by a lot",
     /// One wall clock leaps ahead by 40 days, for a while.

@@ -39,7 +39,7 @@ pub struct Member<D> {
     /// Clock skew: how far its wall clock has jumped ahead.
     pub leap: Duration,
     /// The clock of its timers and leases.
-    pub(crate) pace: DriftingClock,
+    pub(crate) clock: DriftingClock,
     /// The earliest time at which its running node may campaign.
     pub(crate) campaigns_from: Instant,
     pub(crate) output: Output,
@@ -59,7 +59,7 @@ impl<D> Member<D> {
             losses: Vec::new(),
             clocks: Clocks::default(),
             leap: Duration::ZERO,
-            pace: DriftingClock::default(),
+            clock: DriftingClock::default(),
             campaigns_from: Instant::default(),
             output: Output::default(),
         }
@@ -67,7 +67,7 @@ impl<D> Member<D> {
 
     /// How fast its clock is, in millionths.
     pub fn drift_ppm(&self) -> i64 {
-        self.pace.drift_ppm
+        self.clock.drift_ppm
     }
 }
 

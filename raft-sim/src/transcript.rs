@@ -4,7 +4,7 @@
 use std::fmt::{Display, Write as _};
 
 use raft_core::{
-    ChangeOutcome, Entry, Event, Fate, LogIndex, LogPosition, Node, NodeId, PeerPace,
+    ChangeOutcome, Entry, Event, Fate, LogIndex, LogPosition, Node, NodeId, ReplicationState,
     ProposalOutcome, ReadOutcome, ReadRefused, Status, VoteRefusal,
 };
 
@@ -219,10 +219,10 @@ pub fn status(node: &Node) -> String {
     for peer in &status.peers {
         let (id, matches, next) = (peer.id, peer.match_index, peer.next_index);
         let _infallible = write!(text, "\n  {id} match={matches} next={next}");
-        match peer.pace {
-            PeerPace::Replicate => {}
-            PeerPace::Probe => text.push_str(" probe"),
-            PeerPace::Snapshot { held } => {
+        match peer.replication_state {
+            ReplicationState::Replicate => {}
+            ReplicationState::Probe => text.push_str(" probe"),
+            ReplicationState::Snapshot { held } => {
                 let _infallible = write!(text, " snapshot held={held}");
             }
         }

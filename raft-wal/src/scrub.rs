@@ -54,15 +54,15 @@ impl Scrubbed {
 }
 
 impl ScrubJob {
-    /// Reads the file, and passes the size of each piece to `pace`, which can sleep to throttle the
-    /// scrub. If `pace` returns false, the job stops and returns `None`.
+    /// Reads the file, and passes the size of each piece to `throttle`, which can sleep to throttle the
+    /// scrub. If `throttle` returns false, the job stops and returns `None`.
     #[must_use]
-    pub fn run(self, mut pace: impl FnMut(u64) -> bool) -> Option<Scrubbed> {
+    pub fn run(self, mut throttle: impl FnMut(u64) -> bool) -> Option<Scrubbed> {
         let Self { disk, directory, snapshots, target } = self;
         let (mut bytes, mut wanted) = (0, true);
         let mut count = |piece| {
             bytes += piece;
-            wanted = wanted && pace(piece);
+            wanted = wanted && throttle(piece);
             wanted
         };
         let damage = match &target {
@@ -83,7 +83,7 @@ fn scrub_segment(
     directory: u128,
     name: &str,
     link: SegmentLink,
-    pace: &mut dyn FnMut(u64) -> bool,
+    throttle: &mut dyn FnMut(u64) -> bool,
 ) -> Option<Damage> {
     let damage =
         |offset, what: &str| Some(Damage { file: name.to_owned(), offset, what: what.to_owned() });
@@ -95,7 +95,7 @@ fn scrub_segment(
         Some(Err(error)) => return damage(0, &error.to_string()),
         None => return damage(0, "no segment has such a name"),
     };
-    pace(scan.bytes);
+    throttle(scan.bytes);
     if scan.fault.is_some() {
         return scan.fault;
     }

@@ -393,19 +393,19 @@ impl SnapshotStore {
     }
 
     /// Reads a whole held snapshot and compares it with its digest. Passes the size of each piece
-    /// to `pace`, and stops when that returns false. Returns the damage, if the snapshot is still
+    /// to `throttle`, and stops when that returns false. Returns the damage, if the snapshot is still
     /// held.
     pub(crate) fn verify(
         &self,
         snapshot: &Snapshot,
-        pace: &mut dyn FnMut(u64) -> bool,
+        throttle: &mut dyn FnMut(u64) -> bool,
     ) -> Option<String> {
         if self.lock_state().damaged.contains(snapshot) {
             return Some("it was found damaged or missing before".to_owned());
         }
         let name = snapshot_name(snapshot.base.position);
         let found = NamedFile::open(self.disk(), &name)
-            .and_then(|file| verify_file(&file, self.shared.directory, pace));
+            .and_then(|file| verify_file(&file, self.shared.directory, throttle));
         let found = match found {
             Err(error) if error.is_out_of_descriptors() => return None,
             found => found.unwrap_or_else(|error| Err(error.to_string())),

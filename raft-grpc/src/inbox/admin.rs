@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::{
-    ChangeOutcome, Event, Fate, LogIndex, LogPosition, Membership, NodeId, PeerPace, PeerStatus,
+    ChangeOutcome, Event, Fate, LogIndex, LogPosition, Membership, NodeId, ReplicationState, PeerStatus,
     SnapshotId, Status, TransferRefusal,
 };
 use tokio::sync::{Semaphore, oneshot};
@@ -204,16 +204,16 @@ pub(crate) fn target_membership(
 /// Whether this learner has enough of the leader's log to become a voter.
 pub(crate) fn check_caught_up(leader: &Status, id: NodeId) -> Result<(), OrderError> {
     let lag = match leader.peers.iter().find(|peer| peer.id == id) {
-        Some(PeerStatus { recently_active: true, pace: PeerPace::Snapshot { held }, .. }) => {
+        Some(PeerStatus { recently_active: true, replication_state: ReplicationState::Snapshot { held }, .. }) => {
             Lag::Snapshot { held: *held }
         }
         Some(PeerStatus { recently_active: true, loading: Some(applied), .. }) => {
             Lag::Loading { applied: *applied, commit: leader.commit }
         }
-        Some(PeerStatus { recently_active: true, match_index, pace, .. }) => {
+        Some(PeerStatus { recently_active: true, match_index, replication_state: speed, .. }) => {
             let missing = leader.last.index.0.saturating_sub(match_index.0);
             let knows_members = *match_index >= leader.membership_index;
-            if missing <= LAG_MAX && *pace == PeerPace::Replicate && knows_members {
+            if missing <= LAG_MAX && *speed == ReplicationState::Replicate && knows_members {
                 return Ok(());
             }
             Lag::Entries(missing)

@@ -19,7 +19,7 @@ use tonic::metadata::MetadataMap;
 use crate::config::security::{CertificateNames, Security};
 use crate::links::address_book::AddressBook;
 use crate::links::convert::{decode_node_id, decode_raw_directory_id, directory_id_to_wire};
-use crate::links::pace::Paces;
+use crate::links::slow_links::SlowLinks;
 use crate::links::receipts::RECEIPTS;
 use crate::links::wire;
 
@@ -58,7 +58,7 @@ pub(crate) struct Identity {
     boot_id: u64,
     pub(crate) book: AddressBook,
     pub(crate) resolver: Resolver,
-    pub(crate) paces: Paces,
+    pub(crate) slow_links: SlowLinks,
     /// The replacement for TCP, if there is one.
     pub(crate) network: Option<Arc<dyn Network>>,
     /// How this node and the others authenticate each other.
@@ -125,7 +125,7 @@ impl Identity {
             id,
             directory_id,
             boot_id: random(),
-            paces: Paces::default(),
+            slow_links: SlowLinks::default(),
             book,
             resolver: Resolver::new(LOOKUP_TIMEOUT),
             network: None,

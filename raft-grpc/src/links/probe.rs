@@ -10,7 +10,7 @@ use crate::inbox::admin::{
 };
 use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, open_peer_stream};
 use crate::links::handshake::{Identity, Reason};
-use crate::links::pace::SLOW_TIMEOUT;
+use crate::links::slow_links::SLOW_TIMEOUT;
 use crate::links::receipts::ReceiptTimer;
 
 /// Executes an admin request on this node, unless the request mistakes another node for a member.
@@ -32,7 +32,7 @@ pub(crate) async fn probe_then_execute(
     loop {
         let end = orders.execute(order, deadline).await;
         let is_unheard = end == Err(OrderError::Transfer(TransferRefusal::NotAlive));
-        if !(is_unheard && identity.paces.is_any_slow() && begun.elapsed() < timeout) {
+        if !(is_unheard && identity.slow_links.is_any_slow() && begun.elapsed() < timeout) {
             return end;
         }
         sleep(RETRY_PAUSE).await;

@@ -30,7 +30,7 @@ pub(super) const FAULTS: &[Kind] = &[
     Kind::Lull,
     Kind::SlowLink,
     Kind::ClockJump,
-    Kind::ClockPace,
+    Kind::ClockRate,
     Kind::ClockLeap,
 ];
 
@@ -107,7 +107,7 @@ impl<W: Workload> Simulation<W> {
             Some(Kind::Lull) => self.pause_writes(),
             Some(Kind::SlowLink) => self.slow_down_links(&ids, victim),
             Some(Kind::ClockJump) => self.jump_clock(victim),
-            Some(Kind::ClockPace) => self.change_clock_drift(victim),
+            Some(Kind::ClockRate) => self.change_clock_drift(victim),
             Some(Kind::ClockLeap) => self.skew_wall_clock(victim),
             Some(shape) => self.partition(&ids, shape),
         }
@@ -295,7 +295,7 @@ impl<W: Workload> Simulation<W> {
         {
             return; // Both together would exceed the drift that leases allow.
         }
-        self.count_fault(Kind::ClockPace);
+        self.count_fault(Kind::ClockRate);
         self.trace(|| format!("the clock of {id} is fast by {drift} ppm from here on"));
         self.cluster.set_drift(id, drift);
     }

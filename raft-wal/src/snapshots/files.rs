@@ -39,7 +39,7 @@ fn read_metadata(
 pub(super) fn verify_file(
     file: &NamedFile,
     directory: u128,
-    pace: &mut dyn FnMut(u64) -> bool,
+    throttle: &mut dyn FnMut(u64) -> bool,
 ) -> Result<Result<Snapshot, String>, DiskError> {
     let (snapshot, salt) = match read_metadata(file, directory)? {
         Ok(described) => described,
@@ -55,7 +55,7 @@ pub(super) fn verify_file(
         };
         digest.update(bytes);
         content += length as u64;
-        if !pace(length as u64) {
+        if !throttle(length as u64) {
             return Ok(Err("it was not read to its end".to_owned()));
         }
     }

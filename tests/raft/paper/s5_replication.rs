@@ -1,6 +1,6 @@
 //! §5.3: log replication; AppendEntries of Figure 2, both sides.
 
-use raft_core::{Fate, Ignored, LogIndex, PeerPace, PeerStatus, ProposalOutcome, Round};
+use raft_core::{Fate, Ignored, LogIndex, ReplicationState, PeerStatus, ProposalOutcome, Round};
 
 use crate::builders::{append, append_accepted, append_rejected, at, entries, entry, heartbeat, n};
 use crate::test_cluster::TestCluster;
@@ -185,7 +185,7 @@ fn ack_advances_next_and_match_index() {
     stand.receive_ack(2, 11);
     let peer = peer_status(&stand, 2);
     assert_eq!((peer.match_index, peer.next_index), (LogIndex(11), LogIndex(12)));
-    assert_eq!(peer.pace, PeerPace::Replicate);
+    assert_eq!(peer.replication_state, ReplicationState::Replicate);
     stand.propose(&["a"]).unwrap();
     let told = stand.take_sent_to(2);
     assert_eq!(told[told.len() - 1], "AppendEntries prev=11@8 commit=11 round=1 [12@8=a]");

@@ -8,7 +8,7 @@ use crate::event::Ignored;
 use crate::message::Message;
 use crate::node::Node;
 use crate::node::role::{Leader, Role};
-use crate::progress::ReplicationState;
+use crate::progress::ReplicationMode;
 use crate::snapshot::{ChunkOrder, SnapshotId};
 use crate::types::NodeId;
 
@@ -38,8 +38,8 @@ impl Node {
         let known = match &mut self.role {
             Role::Leader(Leader { peers, .. }) => {
                 let peer = peers.iter_mut().find(|peer| peer.id == from);
-                if let Some(ReplicationState::Snapshot { held, .. }) =
-                    peer.map(|peer| &mut peer.pace)
+                if let Some(ReplicationMode::Snapshot { held, .. }) =
+                    peer.map(|peer| &mut peer.mode)
                 {
                     // The bytes that have arrived show how much the link carries. A chunk that is
                     // requested again may still be in flight.

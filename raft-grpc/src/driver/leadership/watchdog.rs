@@ -22,7 +22,7 @@
 
 use std::time::Duration;
 
-use raft_core::{Instant as Moment, LogIndex, NodeId, PeerPace};
+use raft_core::{Instant as Moment, LogIndex, NodeId, ReplicationState};
 
 use super::apply_lag::ApplyLag;
 use super::observation::Observation;
@@ -197,7 +197,7 @@ impl Watchdog {
         let awaits_own_disk = |id| {
             let mut peers = status.peers.iter();
             status.durable <= status.commit
-                && peers.any(|it| it.id == id && matches!(it.pace, PeerPace::Snapshot { .. }))
+                && peers.any(|it| it.id == id && matches!(it.replication_state, ReplicationState::Snapshot { .. }))
         };
         let is_due = self.is_long_stall(standstill, now) && !is_on_probation;
         match stall {

@@ -52,20 +52,20 @@ fn promotion_requires_active_learner_with_small_lag() {
     let node = raft_core::Node::new(config, restored, raft_core::Instant::default()).unwrap();
     let mut status = node.status();
     status.last.index = LogIndex(5000);
-    let peer = |match_index, recently_active, pace| {
+    let peer = |match_index, recently_active, speed| {
         let mut peer = PeerStatus::new(id(4));
         (peer.match_index, peer.next_index) = (LogIndex(match_index), LogIndex(5001));
-        (peer.recently_active, peer.pace) = (recently_active, pace);
+        (peer.recently_active, peer.replication_state) = (recently_active, speed);
         peer
     };
     let not_yet = |lag| Err(OrderError::NotCaughtUp { id: id(4), lag });
     assert_eq!(check_caught_up(&status, id(4)), not_yet(Lag::Silent), "not known yet");
     for (peer, end) in [
-        (peer(4000, true, PeerPace::Replicate), Ok(())),
-        (peer(3999, true, PeerPace::Replicate), not_yet(Lag::Entries(1001))),
-        (peer(5000, false, PeerPace::Replicate), not_yet(Lag::Silent)),
-        (peer(5000, true, PeerPace::Probe), not_yet(Lag::Entries(0))),
-        (peer(4999, true, PeerPace::Snapshot { held: 7 }), not_yet(Lag::Snapshot { held: 7 })),
+        (peer(4000, true, ReplicationState::Replicate), Ok(())),
+        (peer(3999, true, ReplicationState::Replicate), not_yet(Lag::Entries(1001))),
+        (peer(5000, false, ReplicationState::Replicate), not_yet(Lag::Silent)),
+        (peer(5000, true, ReplicationState::Probe), not_yet(Lag::Entries(0))),
+        (peer(4999, true, ReplicationState::Snapshot { held: 7 }), not_yet(Lag::Snapshot { held: 7 })),
     ] {
         status.peers = vec![peer];
         assert_eq!(check_caught_up(&status, id(4)), end, "{peer:?}");

@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 
 use super::HandshakeResult;
 use crate::links::handshake::Refusal;
-use crate::links::pace::Pace;
+use crate::links::slow_links::LinkSpeed;
 use crate::links::receipts::ReceiptTimer;
 use crate::links::wire::raft_client::RaftClient;
 use crate::telemetry::meters::dropped_messages_counter;
@@ -39,7 +39,7 @@ pub(super) struct LinkState {
     pub(super) is_forwarding: AtomicBool,
     /// The connection for entries, while it is open.
     pub(super) entry_connection: Mutex<Option<RaftClient<Channel>>>,
-    pace: Arc<Pace>,
+    speed: Arc<LinkSpeed>,
     /// Asks for a request that has no other purpose than its receipt.
     pub(super) is_ping_due: Notify,
     /// The timer of each lane.
@@ -76,7 +76,7 @@ pub(super) struct ProbeState {
 }
 
 impl LinkState {
-    pub(super) fn new(peer: NodeId, pace: Arc<Pace>) -> Self {
+    pub(super) fn new(peer: NodeId, speed: Arc<LinkSpeed>) -> Self {
         Self {
             connected: watch::Sender::new(false),
             dropped: AtomicU64::new(0),
@@ -89,7 +89,7 @@ impl LinkState {
             is_check_due: Notify::new(),
             is_forwarding: AtomicBool::new(false),
             entry_connection: Mutex::default(),
-            pace,
+            speed,
             is_ping_due: Notify::new(),
             urgent: ReceiptTimer::default(),
             entries: ReceiptTimer::default(),
@@ -121,12 +121,12 @@ impl LinkState {
     }
 
     pub(super) fn are_entries_stalled(&self) -> bool {
-        self.entries.is_stalled_relative_to(&self.urgent, self.pace.is_slow())
+        self.entries.is_stalled_relative_to(&self.urgent, self.speed.is_slow())
     }
 
     fn is_stalled(&self) -> bool {
         let is_stalled =
-            |timer: &ReceiptTimer| timer.is_stalled_relative_to(&self.urgent, self.pace.is_slow());
+            |timer: &ReceiptTimer| timer.is_stalled_relative_to(&self.urgent, self.speed.is_slow());
         self.is_connected() && (is_stalled(&self.entries) || is_stalled(&self.pieces))
     }
 

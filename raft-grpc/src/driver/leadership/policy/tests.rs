@@ -178,7 +178,7 @@ fn leader_that_commits_nothing_steps_down_only_for_a_majority() {
                 it.stop_commits();
                 it.seen.status.durable = LogIndex(1);
                 it.seen.status.peers[0].match_index = LogIndex(2);
-                it.seen.status.peers[1].pace = raft_core::PeerPace::Snapshot { held: 0 };
+                it.seen.status.peers[1].replication_state = raft_core::ReplicationState::Snapshot { held: 0 };
             },
             Some((6000, StepDown(Stall::Commit))),
         ),

@@ -22,34 +22,34 @@ const QUICK_CONNECT_MAX: Duration = Duration::from_millis(700);
 
 /// The pace of each peer, for as long as its link holds it.
 #[derive(Debug, Default)]
-pub(crate) struct Paces {
-    all: Mutex<BTreeMap<NodeId, Weak<Pace>>>,
+pub(crate) struct SlowLinks {
+    all: Mutex<BTreeMap<NodeId, Weak<LinkSpeed>>>,
     /// Ends the scouts.
     pub(crate) stop: CancellationToken,
 }
 
-impl Paces {
-    pub(crate) fn of(&self, peer: NodeId) -> Arc<Pace> {
+impl SlowLinks {
+    pub(crate) fn of(&self, peer: NodeId) -> Arc<LinkSpeed> {
         let mut all = lock(&self.all);
-        all.retain(|_, pace| pace.strong_count() > 0);
-        let pace = all.get(&peer).and_then(Weak::upgrade).unwrap_or_default();
-        all.insert(peer, Arc::downgrade(&pace));
-        pace
+        all.retain(|_, speed| speed.strong_count() > 0);
+        let speed = all.get(&peer).and_then(Weak::upgrade).unwrap_or_default();
+        all.insert(peer, Arc::downgrade(&speed));
+        speed
     }
 
     pub(crate) fn is_any_slow(&self) -> bool {
-        lock(&self.all).values().filter_map(Weak::upgrade).any(|pace| pace.is_slow())
+        lock(&self.all).values().filter_map(Weak::upgrade).any(|speed| speed.is_slow())
     }
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Pace {
+pub(crate) struct LinkSpeed {
     is_slow: AtomicBool,
     scouted_at: Mutex<Option<Instant>>,
     connected_at: Mutex<Option<Instant>>,
 }
 
-impl Pace {
+impl LinkSpeed {
     pub(crate) fn is_slow(&self) -> bool {
         self.is_slow.load(Ordering::Relaxed)
     }
