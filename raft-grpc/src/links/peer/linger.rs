@@ -52,7 +52,7 @@ mod tests {
 
     use super::*;
     use crate::links::groups::fair_queue::fair_queue;
-    use crate::links::peer::lane::tests::append_entries;
+    use crate::links::peer::channel::tests::append_entries;
 
     #[tokio::test(start_paused = true)]
     async fn commit_update_is_piggybacked_only_on_busy_link() {

@@ -42,7 +42,7 @@ pub(super) struct LinkState {
     speed: Arc<LinkSpeed>,
     /// Asks for a request that has no other purpose than its receipt.
     pub(super) is_ping_due: Notify,
-    /// The timer of each lane.
+    /// The timer of each channel.
     pub(super) urgent: ReceiptTimer,
     pub(super) entries: ReceiptTimer,
     pub(super) pieces: ReceiptTimer,

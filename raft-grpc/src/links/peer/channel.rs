@@ -8,7 +8,7 @@ use raft_core::{Envelope, GroupId, Message, Round, Term};
 
 /// A queue with its own connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lane {
+pub(super) enum PeerChannel {
     /// Heartbeats, votes, requests and replies: without them in time, a node starts an election.
     Urgent,
     /// Log entries, in order. Sending them may take seconds.
@@ -20,20 +20,20 @@ pub(super) enum Lane {
 /// Distinguishes heartbeats from other AppendEntries messages without entries, by the last round of
 /// each group.
 #[derive(Debug, Default)]
-pub(super) struct LaneSelector {
+pub(super) struct ChannelSelector {
     rounds: Mutex<BTreeMap<GroupId, (Term, Round)>>,
 }
 
-impl LaneSelector {
+impl ChannelSelector {
     /// Forgets a group that no longer runs here.
     pub(super) fn leave_group(&self, group: GroupId) {
         self.rounds.lock().unwrap_or_else(PoisonError::into_inner).remove(&group);
     }
 
-    /// Chooses the lane of a message. Call this for every message, in order.
-    pub(super) fn lane_of(&self, envelope: &Envelope) -> Lane {
+    /// Chooses the channel of a message. Call this for every message, in order.
+    pub(super) fn channel_of(&self, envelope: &Envelope) -> PeerChannel {
         match &envelope.message {
-            Message::SnapshotChunk { .. } => Lane::Chunks,
+            Message::SnapshotChunk { .. } => PeerChannel::Chunks,
             Message::AppendEntries { entries, round, .. } => {
                 let latest = (envelope.term, *round);
                 let mut rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
@@ -41,9 +41,9 @@ impl LaneSelector {
                 // A heartbeat begins a round and does not refer to entries that are still on their
                 // way. Later messages of the same round may ask whether earlier entries have
                 // arrived, so they must not overtake them.
-                if begins_round && entries.is_empty() { Lane::Urgent } else { Lane::Entries }
+                if begins_round && entries.is_empty() { PeerChannel::Urgent } else { PeerChannel::Entries }
             }
-            _ => Lane::Urgent,
+            _ => PeerChannel::Urgent,
         }
     }
 }
@@ -73,14 +73,14 @@ pub(super) mod tests {
 
     #[test]
     fn only_heartbeats_bypass_queued_entries() {
-        let heartbeats = LaneSelector::default();
-        let lane_of =
-            |group, round, entries| heartbeats.lane_of(&append_entries(group, round, entries));
-        assert_eq!(lane_of(0, 1, 3), Lane::Entries);
-        assert_eq!(lane_of(0, 1, 0), Lane::Entries, "it tells what is committed");
-        assert_eq!(lane_of(0, 2, 0), Lane::Urgent);
-        assert_eq!(lane_of(0, 2, 0), Lane::Entries, "it asks whether the entries have arrived");
-        assert_eq!(lane_of(7, 2, 0), Lane::Urgent, "another group has rounds of its own");
-        assert_eq!(lane_of(0, 3, 0), Lane::Urgent);
+        let heartbeats = ChannelSelector::default();
+        let channel_of =
+            |group, round, entries| heartbeats.channel_of(&append_entries(group, round, entries));
+        assert_eq!(channel_of(0, 1, 3), PeerChannel::Entries);
+        assert_eq!(channel_of(0, 1, 0), PeerChannel::Entries, "it tells what is committed");
+        assert_eq!(channel_of(0, 2, 0), PeerChannel::Urgent);
+        assert_eq!(channel_of(0, 2, 0), PeerChannel::Entries, "it asks whether the entries have arrived");
+        assert_eq!(channel_of(7, 2, 0), PeerChannel::Urgent, "another group has rounds of its own");
+        assert_eq!(channel_of(0, 3, 0), PeerChannel::Urgent);
     }
 }
