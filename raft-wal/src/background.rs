@@ -12,7 +12,7 @@ use raft_env::sync::recv_timeout;
 
 use crate::error::WalError;
 use crate::scrub::{ScrubJob, Scrubbed};
-use crate::spare::{Spare, SpareJob};
+use crate::preallocation::{PreallocatedSegment, PreallocationJob};
 
 /// A writer waits for its sync on a thread, so this many logs can sync at once.
 const SHARED_WRITERS: usize = 20;
@@ -22,7 +22,7 @@ const SHARED_PREALLOCATORS: usize = 2;
 #[derive(Clone, Debug)]
 pub struct WalThreads {
     pub(crate) writers: Pool,
-    spares: Pool,
+    preallocations: Pool,
     /// One thread, so that the rate of scrubbing is that of the whole disk.
     scrubs: Pool,
     pub(crate) are_shared: bool,
@@ -37,7 +37,7 @@ impl WalThreads {
     pub fn start() -> io::Result<Self> {
         Ok(Self {
             writers: Pool::elastic("wal-write", SHARED_WRITERS)?,
-            spares: Pool::fixed("wal-spare", SHARED_PREALLOCATORS)?,
+            preallocations: Pool::fixed("wal-spare", SHARED_PREALLOCATORS)?,
             scrubs: Pool::fixed("wal-scrub", 1)?,
             are_shared: true,
         })
@@ -46,7 +46,7 @@ impl WalThreads {
     pub(crate) fn for_one_log(node: NodeId) -> io::Result<Self> {
         Ok(Self {
             writers: Pool::fixed(format!("wal-{node}"), 1)?,
-            spares: Pool::fixed("wal-spare", 1)?,
+            preallocations: Pool::fixed("wal-spare", 1)?,
             scrubs: Pool::fixed("wal-scrub", 1)?,
             are_shared: false,
         })
@@ -56,14 +56,14 @@ impl WalThreads {
 /// A result of background work, for the writer.
 pub(crate) enum BackgroundResult {
     /// The preallocated segment, or the reason why there is none.
-    Spare(Result<Spare, WalError>),
+    PreallocatedSegment(Result<PreallocatedSegment, WalError>),
     /// A file that was checked.
     Scrubbed(Scrubbed),
 }
 
 /// The background work of one log. It has at most one job of each kind at a time.
 pub(crate) struct Background {
-    spares: JobQueue<SpareJob>,
+    preallocations: JobQueue<PreallocationJob>,
     scrubs: JobQueue<ScrubJob>,
     /// Dropping them hurries a running preallocation, and stops a running scrub.
     stop: Option<[SyncSender<()>; 2]>,
@@ -75,11 +75,11 @@ impl Background {
         threads: &WalThreads,
         found: impl Fn(BackgroundResult) + Clone + Send + 'static,
     ) -> Self {
-        let found_spare = found.clone();
+        let found_preallocated = found.clone();
         let (hurry, hurried) = sync_channel::<()>(0);
-        let spares = threads.spares.queue(move |job: SpareJob| {
+        let preallocations = threads.preallocations.queue(move |job: PreallocationJob| {
             let is_awaited = || hurried.try_recv() == Err(TryRecvError::Disconnected);
-            found_spare(BackgroundResult::Spare(job.run_in_steps(is_awaited)));
+            found_preallocated(BackgroundResult::PreallocatedSegment(job.run_in_steps(is_awaited)));
             ControlFlow::Continue(())
         });
         let (stop, stopped) = sync_channel::<()>(0);
@@ -89,11 +89,11 @@ impl Background {
             }
             ControlFlow::Continue(())
         });
-        Self { spares, scrubs, stop: Some([hurry, stop]) }
+        Self { preallocations, scrubs, stop: Some([hurry, stop]) }
     }
 
-    pub(crate) fn start_preallocation(&self, job: SpareJob) {
-        self.spares.push(job);
+    pub(crate) fn start_preallocation(&self, job: PreallocationJob) {
+        self.preallocations.push(job);
     }
 
     pub(crate) fn start_scrub(&self, job: ScrubJob) {
@@ -103,7 +103,7 @@ impl Background {
     /// Blocks until no job runs.
     pub(crate) fn stop(&mut self) {
         self.stop = None;
-        self.spares.cancel();
+        self.preallocations.cancel();
         self.scrubs.cancel();
     }
 }

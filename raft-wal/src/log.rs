@@ -17,7 +17,7 @@ use crate::format::record::{Record, entry_encoded_len, log_base_encoded_len, rec
 use crate::identity::IDENTITY_FILE;
 use crate::recent_batches::RecentBatches;
 use crate::snapshots::SnapshotStore;
-use crate::spare::{Spare, SpareJob};
+use crate::preallocation::{PreallocatedSegment, PreallocationJob};
 use crate::state::LogState;
 
 mod compaction;
@@ -55,15 +55,15 @@ pub struct Log {
     /// snapshot replaced the log.
     needed_from: u64,
     recent_batches: RecentBatches,
-    spare: Option<Spare>,
+    preallocated: Option<PreallocatedSegment>,
     /// A preallocation was requested, and has neither finished nor failed.
-    spare_ordered: bool,
+    preallocation_ordered: bool,
     /// The last preallocation failed. The log requests the next one at once, however empty the
     /// segment is, because that shows when there is free space again.
-    spare_missed: bool,
+    preallocation_missed: bool,
     /// The number of preallocated files so far; the first segment after a start is made from number
     /// 0.
-    spares: u64,
+    preallocations: u64,
     /// The position of the next scrub.
     scrub_turn: usize,
     poisoned: bool,
@@ -99,10 +99,10 @@ impl Log {
             segment,
             next: None,
             recent_batches: RecentBatches::new(config.long_batch_bytes),
-            spare: None,
-            spare_ordered: false,
-            spare_missed: false,
-            spares: 0,
+            preallocated: None,
+            preallocation_ordered: false,
+            preallocation_missed: false,
+            preallocations: 0,
             scrub_turn: 0,
             poisoned: false,
             buffer,
@@ -189,22 +189,22 @@ impl Log {
 
     /// Preallocation request: a job to preallocate the next segment, as soon as the current one is
     /// half full, recent batches are long, or the last attempt failed. There is no other request until
-    /// [`Log::offer_spare`] or [`Log::spare_failed`] answers this one. Run the job on another thread.
+    /// [`Log::offer_preallocated`] or [`Log::preallocation_failed`] answers this one. Run the job on another thread.
     /// If the caller runs no jobs, the log preallocates segments itself, and each roll takes longer.
-    pub fn spare_wanted(&mut self) -> Option<SpareJob> {
+    pub fn preallocation_wanted(&mut self) -> Option<PreallocationJob> {
         let bytes = self.next_segment_bytes();
         // A large write has made the segments grow since this one was ordered.
-        if let Some(outgrown) = self.spare.take_if(|spare| spare.bytes < bytes) {
+        if let Some(outgrown) = self.preallocated.take_if(|preallocated| preallocated.bytes < bytes) {
             remove_best_effort(self.disk.as_ref(), &outgrown.file.name);
         }
         // Half a segment lasts for only a few long batches.
         let is_due = self.segment.end >= self.segment.bytes / 2 || self.recent_batches.are_long();
-        let wanted = self.spare.is_none()
-            && !self.spare_ordered
+        let wanted = self.preallocated.is_none()
+            && !self.preallocation_ordered
             && !self.poisoned
-            && (self.spare_missed || is_due);
+            && (self.preallocation_missed || is_due);
         wanted.then(|| {
-            self.spare_ordered = true;
+            self.preallocation_ordered = true;
             self.preallocation_job(bytes)
         })
     }
@@ -219,20 +219,20 @@ impl Log {
     }
 
     /// Preallocation succeeded: takes the segment for the next roll.
-    pub fn offer_spare(&mut self, spare: Spare) {
-        self.spare = Some(spare);
-        (self.spare_ordered, self.spare_missed) = (false, false);
+    pub fn offer_preallocated(&mut self, preallocated: PreallocatedSegment) {
+        self.preallocated = Some(preallocated);
+        (self.preallocation_ordered, self.preallocation_missed) = (false, false);
     }
 
     /// Whether the last attempt to preallocate the next segment failed.
     pub(crate) fn preallocation_failed(&self) -> bool {
-        self.spare_missed
+        self.preallocation_missed
     }
 
-    /// Preallocation failed: reports that a [`SpareJob`] returned an error. The log may request
+    /// Preallocation failed: reports that a [`PreallocationJob`] returned an error. The log may request
     /// another one.
-    pub fn spare_failed(&mut self) {
-        (self.spare_ordered, self.spare_missed) = (false, true);
+    pub fn preallocation_failed(&mut self) {
+        (self.preallocation_ordered, self.preallocation_missed) = (false, true);
     }
 
     /// Checks that the next start would find the current segment.
@@ -289,7 +289,7 @@ impl Log {
     }
 
     /// The number of bytes of batches that certainly find room, even if the disk is full by now: in
-    /// the current segment, or all the remaining ones in the spare.
+    /// the current segment, or all the remaining ones in the preallocated segment.
     pub(crate) fn writable_bytes_on_full_disk(&self) -> u64 {
         let kept = |segment_bytes| vote_reserve_bytes(segment_bytes) + SMALL_BATCH_BYTES;
         // The log may write a mark first.
@@ -297,7 +297,7 @@ impl Log {
         let used = self.segment.end + kept(self.current_segment_bytes()) + mark;
         let here = self.segment.bytes.saturating_sub(used);
         let used = self.header.encoded_len() + kept(self.next_segment_bytes());
-        let next = self.spare.as_ref().map_or(0, |it| it.bytes.saturating_sub(used));
+        let next = self.preallocated.as_ref().map_or(0, |it| it.bytes.saturating_sub(used));
         here.max(next)
     }
 
@@ -441,10 +441,10 @@ impl Log {
         };
         let usual = self.next_segment_bytes();
         let needed = header.encoded_len() + bytes + vote_reserve_bytes(usual);
-        let spare = self.take_preallocated_segment(segment_file_bytes(usual, needed));
-        let spare = spare.map_err(WalError::from_allocation_error)?;
-        header.file_bytes = spare.bytes;
-        let next = activate_segment(self.disk.as_ref(), spare, &header)?;
+        let preallocated = self.take_preallocated_segment(segment_file_bytes(usual, needed));
+        let preallocated = preallocated.map_err(WalError::from_allocation_error)?;
+        header.file_bytes = preallocated.bytes;
+        let next = activate_segment(self.disk.as_ref(), preallocated, &header)?;
         // Nothing has changed until here: on a full disk the log stays as it is.
         sync_directory(self.disk.as_ref())?;
 
@@ -456,29 +456,29 @@ impl Log {
         self.sync_segment()
     }
 
-    fn take_preallocated_segment(&mut self, bytes: u64) -> Result<Spare, DiskError> {
-        match self.spare.take_if(|spare| spare.bytes >= bytes) {
-            Some(spare) => Ok(spare),
+    fn take_preallocated_segment(&mut self, bytes: u64) -> Result<PreallocatedSegment, DiskError> {
+        match self.preallocated.take_if(|preallocated| preallocated.bytes >= bytes) {
+            Some(preallocated) => Ok(preallocated),
             None => {
-                let spare = self.preallocation_job(bytes).preallocate();
-                self.spare_missed |= spare.is_err();
-                spare
+                let preallocated = self.preallocation_job(bytes).preallocate();
+                self.preallocation_missed |= preallocated.is_err();
+                preallocated
             }
         }
     }
 
-    fn preallocation_job(&mut self, bytes: u64) -> SpareJob {
+    fn preallocation_job(&mut self, bytes: u64) -> PreallocationJob {
         let number = self.next_temp_file_number();
-        SpareJob {
-            is_retry: self.spare_missed,
+        PreallocationJob {
+            is_retry: self.preallocation_missed,
             is_bulk: self.recent_batches.are_long(),
-            ..SpareJob::new(&self.disk, number, bytes)
+            ..PreallocationJob::new(&self.disk, number, bytes)
         }
     }
 
     fn next_temp_file_number(&mut self) -> u64 {
-        self.spares += 1;
-        self.spares
+        self.preallocations += 1;
+        self.preallocations
     }
 }
 

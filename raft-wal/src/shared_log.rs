@@ -8,7 +8,7 @@
 //! proportion to the entries, and the budget (`budget.rs`) bounds those.
 //!
 //! The log preallocates up to two empty segments, the *spares*. When the disk is full, it keeps the
-//! last spare from commands, because the cleaner must write before it frees anything, and a
+//! last preallocated segment from commands, because the cleaner must write before it frees anything, and a
 //! starting host begins a new segment. Each segment also reserves room for votes and tombstones, so
 //! a full host can still vote and delete groups.
 
@@ -137,7 +137,7 @@ impl SharedLog {
         });
 
         let no_thread = || DiskError::context("start", "the threads of the log");
-        // One more, so that a spare segment never waits for work on snapshots.
+        // One more, so that a preallocated segment never waits for work on snapshots.
         let size = snapshot_work::WORKERS_MAX + 1;
         let pool = Pool::elastic("wal-spare", size).map_err(no_thread())?;
         let files = Files::new(&shared, segments, config.segment_bytes, &pool);

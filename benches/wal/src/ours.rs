@@ -79,8 +79,8 @@ impl Synchronous {
 impl Side for Synchronous {
     fn run(&mut self, batches: usize, records: usize) -> Cost {
         // In a `Wal` a separate thread does this.
-        if let Some(job) = self.log.spare_wanted() {
-            self.log.offer_spare(job.run().expect("there is room"));
+        if let Some(job) = self.log.preallocated_wanted() {
+            self.log.offer_preallocated(job.run().expect("there is room"));
         }
         let batches: Vec<_> = (0..batches).map(|_| self.entries.one_write(records)).collect();
         measure(

@@ -18,7 +18,7 @@ use raft_core::{
     SnapshotId, Write,
 };
 use raft_wal::sim::SimDisk;
-use raft_wal::{Log, OpenError, RecoveryReport, Repair, ScrubJob, SpareJob, WalConfig, WalError};
+use raft_wal::{Log, OpenError, RecoveryReport, Repair, ScrubJob, PreallocationJob, WalConfig, WalError};
 
 use super::durable::Durable;
 
@@ -65,7 +65,7 @@ pub struct Store {
     ended_marked: bool,
     /// Copies of files from the ends of earlier boots.
     copies: Vec<(String, Vec<u8>)>,
-    spare: Option<SpareJob>,
+    preallocated: Option<PreallocationJob>,
     scrub: Option<ScrubJob>,
     /// Power cuts in the middle of an operation, in earlier boots.
     cuts_seen: u64,
@@ -157,7 +157,7 @@ impl Store {
             tail_rotten: false,
             ended_marked: false,
             copies: Vec::new(),
-            spare: None,
+            preallocated: None,
             scrub: None,
             cuts_seen: 0,
             newest_segment: 0,
@@ -328,10 +328,10 @@ impl Store {
     /// Preallocates the log's next segment, as a background thread would.
     fn preallocate_segment(&mut self) {
         let Some(log) = &mut self.log else { return };
-        match self.spare.take().map(SpareJob::run) {
-            Some(Ok(spare)) => log.offer_spare(spare),
-            Some(Err(_)) => log.spare_failed(),
-            None => self.spare = log.spare_wanted(),
+        match self.preallocated.take().map(PreallocationJob::run) {
+            Some(Ok(preallocated)) => log.offer_preallocated(preallocated),
+            Some(Err(_)) => log.preallocation_failed(),
+            None => self.preallocated = log.preallocation_wanted(),
         }
     }
 

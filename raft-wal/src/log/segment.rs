@@ -8,7 +8,7 @@ use crate::error::{DiskError, WalError};
 use crate::format::batch::{Encoder, EndState, Frame, batch_encoded_len};
 use crate::format::header::{SegmentHeader, segment_name};
 use crate::format::{BLOCK_BYTES, FORMAT_VERSION, SMALL_BATCH_BYTES, round_up};
-use crate::spare::{Spare, SpareJob};
+use crate::preallocation::{PreallocatedSegment, PreallocationJob};
 
 /// The segment that the log writes to.
 pub(super) struct Segment {
@@ -113,11 +113,11 @@ pub(super) fn rewrite_tail(
     let needed =
         header.encoded_len() + data + SMALL_BATCH_BYTES + vote_reserve_bytes(segment_bytes);
     let bytes = segment_file_bytes(segment_bytes, needed);
-    let spare = SpareJob::new(disk, number, bytes).preallocate()?;
+    let preallocated = PreallocationJob::new(disk, number, bytes).preallocate()?;
     header.version = FORMAT_VERSION;
     header.salt = random_u64(disk.as_ref())?;
     header.file_bytes = bytes;
-    let mut segment = init_segment(spare, &header)?;
+    let mut segment = init_segment(preallocated, &header)?;
     let at_start = EndState { hard_state: header.hard_state, last: header.base.position };
     let end = batches.last().map_or(at_start, |batch| batch.outcome);
     let batches = batches.iter().map(|batch| (batch.outcome, batch.records.as_slice()));
@@ -143,11 +143,11 @@ pub(super) fn rewrite_tail(
 /// durable, the name not yet. If the disk is full, this removes the file, and nothing has changed.
 pub(super) fn activate_segment(
     disk: &dyn Disk,
-    spare: Spare,
+    preallocated: PreallocatedSegment,
     header: &SegmentHeader,
 ) -> Result<Segment, WalError> {
-    let prepared = spare.file.name.clone();
-    let begun = init_segment(spare, header).and_then(|mut segment| {
+    let prepared = preallocated.file.name.clone();
+    let begun = init_segment(preallocated, header).and_then(|mut segment| {
         segment.sync_file()?;
         segment.file.rename(disk, segment_name(header.base.position.index, header.id))?;
         Ok(segment)
@@ -161,8 +161,8 @@ pub(super) fn activate_segment(
 }
 
 /// Writes the header into a preallocated segment, without a sync.
-fn init_segment(spare: Spare, header: &SegmentHeader) -> Result<Segment, DiskError> {
-    let Spare { file, bytes } = spare;
+fn init_segment(preallocated: PreallocatedSegment, header: &SegmentHeader) -> Result<Segment, DiskError> {
+    let PreallocatedSegment { file, bytes } = preallocated;
     file.write(&header.encode(), 0)?;
     let end = header.encoded_len();
     Ok(Segment {

@@ -127,11 +127,11 @@ fn preallocation_is_requested_after_failed_roll() {
     let disk = SimDisk::new(1);
     let mut log = open_with(&disk, |config| config.segment_bytes = 64 << 10);
     log.append(&[entry_write(1, 100)]).unwrap();
-    assert!(log.spare_wanted().is_none(), "it is not half full");
+    assert!(log.preallocation_wanted().is_none(), "it is not half full");
     disk.set_capacity(Some(0));
     let error = log.append(&[entry_write(2, 55_000)]).unwrap_err();
     assert!(error.is_no_space(), "{error}");
-    assert!(log.spare_wanted().is_some());
+    assert!(log.preallocation_wanted().is_some());
 }
 
 /// One more byte takes one more block.

@@ -18,7 +18,7 @@ const LIVE_SHARE_MIN: u64 = 3;
 /// On a full disk, it is cleaned if that frees this fraction of it.
 const GAIN_SHARE_MIN: u64 = 4;
 
-/// One batch moves about this fraction of a segment at most, so that it fits into a usual spare.
+/// One batch moves about this fraction of a segment at most, so that it fits into a usual preallocated segment.
 const STEP_SHARE_MAX: u64 = 8;
 
 /// And about this many bytes, however long batches may be: small writes share its sync.
@@ -201,7 +201,7 @@ impl Survey<'_> {
         chosen.into_iter().collect()
     }
 
-    /// Only one segment, because the last spare has no room for more.
+    /// Only one segment, because the last preallocated segment has no room for more.
     fn choose_on_full_disk(&self, doomed: &BTreeSet<u64>) -> Option<u64> {
         let gainful = self.candidates().filter(|&(id, bytes)| self.frees_enough(id, bytes));
         // The emptiest needs the least room before it frees any.
@@ -209,7 +209,7 @@ impl Survey<'_> {
             return Some(id);
         }
         // A doomed segment gains nothing, so its move must not get stuck: half is left for rows and padding.
-        let room = self.segments.spare_room() + self.segments.current.room(false);
+        let room = self.segments.preallocated_room() + self.segments.current.room(false);
         let bytes_max = room.saturating_sub(self.checkpoint_bytes) / 2;
         doomed.iter().copied().find(|&id| (1..=bytes_max).contains(&self.usage.of(id)))
     }

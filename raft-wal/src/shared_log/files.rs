@@ -1,6 +1,6 @@
 //! Gets the changes of all groups onto the disk, and knows how many more would fit.
 //!
-//! Commands never take the last spare. So on a full disk the cleaner has room to free a segment, and a
+//! Commands never take the last preallocated segment. So on a full disk the cleaner has room to free a segment, and a
 //! start has room for its new one.
 
 use std::ops::ControlFlow;
@@ -12,10 +12,10 @@ use raft_env::now;
 use raft_env::pool::{JobQueue, Pool};
 
 use super::queue::{Shared, Task};
-use super::segments::{SPARES, Segments, usual_segment_bytes};
+use super::segments::{PREALLOCATIONS, Segments, usual_segment_bytes};
 use crate::error::WalError;
 use crate::format::shared::Batch;
-use crate::spare::{Spare, SpareJob};
+use crate::preallocation::{PreallocatedSegment, PreallocationJob};
 
 /// The pause after an attempt that has found no space, or no descriptor.
 pub(super) const SHORTAGE_PAUSE: Duration = Duration::from_millis(500);
@@ -23,9 +23,9 @@ pub(super) const SHORTAGE_PAUSE: Duration = Duration::from_millis(500);
 /// Which room a change may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
-    /// Neither the reserve of a segment, nor the last spare.
+    /// Neither the reserve of a segment, nor the last preallocated segment.
     Command,
-    /// Also the last spare, because it frees a segment.
+    /// Also the last preallocated segment, because it frees a segment.
     Reclaim,
     /// Any.
     Vote,
@@ -35,8 +35,8 @@ pub(super) struct Files {
     shared: Arc<Shared>,
     pub(super) segments: Segments,
     configured_bytes: u64,
-    preallocations: JobQueue<SpareJob>,
-    is_spare_ordered: bool,
+    preallocations: JobQueue<PreallocationJob>,
+    is_preallocation_ordered: bool,
     /// Why the last preallocation has failed, and when the next one may begin.
     shortage: Option<(String, Instant)>,
     /// An upper bound on the bytes of the changes that are not written yet.
@@ -53,8 +53,8 @@ impl Files {
         pool: &Pool,
     ) -> Self {
         let to = Arc::clone(shared);
-        let preallocations = pool.queue(move |job: SpareJob| {
-            to.push(Task::Spare(job.run_in_steps(|| to.queue().is_closed)));
+        let preallocations = pool.queue(move |job: PreallocationJob| {
+            to.push(Task::PreallocatedSegment(job.run_in_steps(|| to.queue().is_closed)));
             ControlFlow::Continue(())
         });
         let shared = Arc::clone(shared);
@@ -63,7 +63,7 @@ impl Files {
             segments,
             configured_bytes,
             preallocations,
-            is_spare_ordered: false,
+            is_preallocation_ordered: false,
             shortage: None,
             pending_bytes: 0,
             must_roll: false,
@@ -87,26 +87,26 @@ impl Files {
         Ok(fits)
     }
 
-    /// The room in the current segment. Without a spare on a full disk, that is all that the cleaner has.
+    /// The room in the current segment. Without a preallocated segment on a full disk, that is all that the cleaner has.
     fn room(&self, priority: Priority) -> u64 {
         match priority {
-            Priority::Command if self.is_short() && self.segments.spares_of(0) == 0 => 0,
+            Priority::Command if self.is_short() && self.segments.preallocations_of(0) == 0 => 0,
             _ => self.segments.current.room(priority == Priority::Vote),
         }
     }
 
-    /// Lets the next batch begin a segment, if there is a spare with room for so many more bytes, or one
+    /// Lets the next batch begin a segment, if there is a preallocated segment with room for so many more bytes, or one
     /// can be made.
     pub(super) fn plan_roll(&mut self, bytes: u64, priority: Priority) -> Result<bool, WalError> {
         let (checkpoint, usual) = self.sizes();
         let (space, count) = (
             checkpoint + self.pending_bytes + bytes,
-            if priority == Priority::Command { SPARES } else { 1 },
+            if priority == Priority::Command { PREALLOCATIONS } else { 1 },
         );
         let mut can_roll =
-            self.segments.spare_room() >= space && self.segments.spares_of(0) >= count;
+            self.segments.preallocated_room() >= space && self.segments.preallocations_of(0) >= count;
         if !can_roll && !self.is_pausing() {
-            let outcome = self.segments.ensure_spares(count, space, usual);
+            let outcome = self.segments.ensure_preallocations(count, space, usual);
             can_roll = self.note_preallocation(outcome)?;
         }
         self.must_roll |= can_roll;
@@ -136,9 +136,9 @@ impl Files {
         Ok(self.shortage.is_none())
     }
 
-    pub(super) fn on_spare(&mut self, spare: Result<Spare, WalError>) -> Result<(), WalError> {
-        self.is_spare_ordered = false;
-        let outcome = spare.map(|spare| self.segments.offer_spare(spare));
+    pub(super) fn on_preallocated(&mut self, preallocated: Result<PreallocatedSegment, WalError>) -> Result<(), WalError> {
+        self.is_preallocation_ordered = false;
+        let outcome = preallocated.map(|preallocated| self.segments.offer_preallocated(preallocated));
         self.note_preallocation(outcome).map(drop)
     }
 
@@ -168,18 +168,18 @@ impl Files {
         self.segments.current.mark(&mut |error| wait_out_shortage(&self.shared, error))
     }
 
-    /// Orders a spare if one is lacking, and shows the groups how much room there is. `is_awaited` says
+    /// Orders a preallocated segment if one is lacking, and shows the groups how much room there is. `is_awaited` says
     /// that a job waits for some.
     pub(super) fn publish(&mut self, is_awaited: bool) {
         let (checkpoint, usual) = self.sizes();
-        if self.segments.spares_of(usual) == SPARES {
+        if self.segments.preallocations_of(usual) == PREALLOCATIONS {
             self.shortage.take_if(|(_, until)| !is_awaited && *until <= now());
-        } else if !self.is_spare_ordered && !self.is_pausing() {
-            self.is_spare_ordered = true;
-            self.preallocations.push(self.segments.spare_job(usual, self.shortage.is_some()));
+        } else if !self.is_preallocation_ordered && !self.is_pausing() {
+            self.is_preallocation_ordered = true;
+            self.preallocations.push(self.segments.preallocation_job(usual, self.shortage.is_some()));
         }
         let Self { shared, segments, .. } = &*self;
-        let next = if segments.spares_of(0) == SPARES { segments.spare_room() } else { 0 };
+        let next = if segments.preallocations_of(0) == PREALLOCATIONS { segments.preallocated_room() } else { 0 };
         let room = self.room(Priority::Command).max(next.saturating_sub(checkpoint));
         shared.segment.store(segments.current.header.id, Ordering::Relaxed);
         shared.room.set_segment_bytes(usual);

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use super::segments::{SPARES, capacity, segment_bytes_for, usual_segment_bytes};
+use super::segments::{PREALLOCATIONS, capacity, segment_bytes_for, usual_segment_bytes};
 use crate::config::WalConfig;
 use crate::disk::{Disk, NamedFile, remove};
 use crate::error::{DiskError, IMPORT};
@@ -13,7 +13,7 @@ use crate::format::{BLOCK_BYTES, SECTOR_BYTES, is_unwritten};
 use crate::identity::{JOURNAL_FILE, TEMPORARY_JOURNAL_FILE};
 use crate::recovery::is_quarantined;
 use crate::shared_disk::group::{owner_of, without_prefix};
-use crate::spare::zero_fill_in_steps;
+use crate::preallocation::zero_fill_in_steps;
 
 /// The segments of one separate log.
 #[derive(Default)]
@@ -70,8 +70,8 @@ fn needed_bytes(logs: &[LogSize], segment_bytes: u64) -> u64 {
         // Its files go only when that batch is durable.
         largest_overlap = largest_overlap.max(imported_bytes.min(log.file_bytes));
     }
-    // The current segment, the spares, and a sparse segment that waits for the cleaner.
-    (SPARES as u64 + 2) * segment_bytes + growth + largest_overlap
+    // The current segment, the preallocated segments, and a sparse segment that waits for the cleaner.
+    (PREALLOCATIONS as u64 + 2) * segment_bytes + growth + largest_overlap
 }
 
 fn log_sizes(directory: &dyn Disk, names: &[String]) -> Vec<LogSize> {

@@ -19,7 +19,7 @@ use crate::shared_disk::SharedDiskStats;
 use crate::shared_disk::directory::Directory;
 use crate::shared_disk::tombstone::Tombstone;
 use crate::snapshots::SnapshotStore;
-use crate::spare::Spare;
+use crate::preallocation::PreallocatedSegment;
 use crate::wal::{Completion, Job, OnCompletion, OnRewritten, WalStats};
 
 pub(super) type Reply = mpsc::Sender<Result<(), WalError>>;
@@ -34,7 +34,7 @@ pub(super) enum Task {
     Close(GroupId, Reply),
     /// Gives a group that is not open another log, or none, and this tombstone.
     Replace(GroupId, Box<(Option<StoredLog>, Option<Tombstone>)>, Reply),
-    Spare(Result<Spare, WalError>),
+    PreallocatedSegment(Result<PreallocatedSegment, WalError>),
     /// A sealed segment is damaged.
     Repair(u64, Damage),
 }

@@ -1,5 +1,5 @@
 //! The last resort of a start on a full disk: it goes on in the last segment. A vote or the cleaner may
-//! have taken the last spare, and then there is no room for a new segment until the cleaner has finished.
+//! have taken the last preallocated segment, and then there is no room for a new segment until the cleaner has finished.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,4 +1,4 @@
-//! The files of a shared log: the segment that takes batches, the sealed ones, and the spares.
+//! The files of a shared log: the segment that takes batches, the sealed ones, and the preallocated segments.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,13 +13,13 @@ use crate::error::WalError;
 use crate::format::shared::{Batch, Row, SegmentHeader, Tail};
 use crate::format::{BLOCK_BYTES, SECTOR_BYTES, round_up, splitmix64};
 use crate::recent_batches::RecentBatches;
-use crate::spare::{Spare, SpareJob};
+use crate::preallocation::{PreallocatedSegment, PreallocationJob};
 
 /// A smaller segment would be mostly its reserve.
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 
 /// One is the next segment, and one is kept for a full disk.
-pub(super) const SPARES: usize = 2;
+pub(super) const PREALLOCATIONS: usize = 2;
 
 /// For the sync marker and the seal that end a segment.
 const END_BYTES: u64 = 4 * SECTOR_BYTES as u64;
@@ -54,7 +54,7 @@ pub(super) fn tight_segment_bytes(space: u64) -> u64 {
 pub(super) fn usual_segment_bytes(configured: u64, checkpoint_bytes: u64) -> u64 {
     let least = configured.max(SEGMENT_BYTES_MIN);
     let factor = (3 * checkpoint_bytes).div_ceil(least).max(1);
-    // Each step costs new spares, and a long step wastes the disk: so four steps double the length.
+    // Each step costs new preallocated segments, and a long step wastes the disk: so four steps double the length.
     least * factor.next_multiple_of(factor.next_power_of_two().div_ceil(8))
 }
 
@@ -80,10 +80,10 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// Makes a spare the segment of this header. It gets its name when its first batch is durable.
+    /// Makes a preallocated segment the segment of this header. It gets its name when its first batch is durable.
     pub(super) fn begin(
         disk: &dyn Disk,
-        Spare { file, bytes }: Spare,
+        PreallocatedSegment { file, bytes }: PreallocatedSegment,
         header: SegmentHeader,
         checkpoint: &Batch,
         wait: Wait<'_>,
@@ -189,7 +189,7 @@ pub(super) struct Segments {
     pub(super) damaged: DamagedSegments,
     pub(super) recent_batches: RecentBatches,
     /// The longest last.
-    spares: Vec<Spare>,
+    preallocated: Vec<PreallocatedSegment>,
     /// The number of preallocations so far.
     preallocations: u64,
 }
@@ -208,48 +208,48 @@ impl Segments {
             sealed,
             damaged,
             recent_batches,
-            spares: Vec::new(),
+            preallocated: Vec::new(),
             preallocations: 0,
         }
     }
 
     /// The space for batches with commands in the next segment.
-    pub(super) fn spare_room(&self) -> u64 {
-        self.spares.last().map_or(0, |it| capacity(it.bytes))
+    pub(super) fn preallocated_room(&self) -> u64 {
+        self.preallocated.last().map_or(0, |it| capacity(it.bytes))
     }
 
-    /// The number of spares of at least this length.
-    pub(super) fn spares_of(&self, bytes: u64) -> usize {
-        self.spares.iter().filter(|it| it.bytes >= bytes).count()
+    /// The number of preallocated segments of at least this length.
+    pub(super) fn preallocations_of(&self, bytes: u64) -> usize {
+        self.preallocated.iter().filter(|it| it.bytes >= bytes).count()
     }
 
-    pub(super) fn spare_job(&mut self, bytes: u64, is_retry: bool) -> SpareJob {
+    pub(super) fn preallocation_job(&mut self, bytes: u64, is_retry: bool) -> PreallocationJob {
         self.preallocations += 1;
         let is_bulk = self.recent_batches.are_long();
-        SpareJob { is_retry, is_bulk, ..SpareJob::new(&self.disk, self.preallocations, bytes) }
+        PreallocationJob { is_retry, is_bulk, ..PreallocationJob::new(&self.disk, self.preallocations, bytes) }
     }
 
-    /// Keeps the longest spares.
-    pub(super) fn offer_spare(&mut self, spare: Spare) {
-        self.spares.push(spare);
-        self.spares.sort_by_key(|it| it.bytes);
-        if self.spares.len() > SPARES {
-            remove_best_effort(self.disk.as_ref(), &self.spares.remove(0).file.name);
+    /// Keeps the longest preallocated segments.
+    pub(super) fn offer_preallocated(&mut self, preallocated: PreallocatedSegment) {
+        self.preallocated.push(preallocated);
+        self.preallocated.sort_by_key(|it| it.bytes);
+        if self.preallocated.len() > PREALLOCATIONS {
+            remove_best_effort(self.disk.as_ref(), &self.preallocated.remove(0).file.name);
         }
     }
 
-    /// Preallocates now, until there are so many spares, of which one has this much space.
-    pub(super) fn ensure_spares(
+    /// Preallocates now, until there are so many preallocated segments, of which one has this much space.
+    pub(super) fn ensure_preallocations(
         &mut self,
         count: usize,
         space: u64,
         usual_bytes: u64,
     ) -> Result<(), WalError> {
-        while self.spare_room() < space || self.spares.len() < count {
-            let is_usual = self.spare_room().max(capacity(usual_bytes)) >= space;
+        while self.preallocated_room() < space || self.preallocated.len() < count {
+            let is_usual = self.preallocated_room().max(capacity(usual_bytes)) >= space;
             let bytes = if is_usual { usual_bytes } else { segment_bytes_for(space) };
-            let spare = self.spare_job(bytes, true).run()?;
-            self.offer_spare(spare);
+            let preallocated = self.preallocation_job(bytes, true).run()?;
+            self.offer_preallocated(preallocated);
         }
         Ok(())
     }
@@ -267,13 +267,13 @@ impl Segments {
     ) -> Result<(), WalError> {
         self.check_present()?;
         self.current.mark(wait)?;
-        retry(wait, || self.ensure_spares(1, checkpoint.space(), usual_bytes))?;
-        let spare = self.spares.pop().expect("it was just ensured");
+        retry(wait, || self.ensure_preallocations(1, checkpoint.space(), usual_bytes))?;
+        let preallocated = self.preallocated.pop().expect("it was just ensured");
         let before = &self.current.header;
         // Drawing a salt may take a descriptor. Clients do not know the first one.
         let header =
             SegmentHeader { salt: splitmix64(before.salt), id: before.id + 1, ..before.clone() };
-        let next = Segment::begin(self.disk.as_ref(), spare, header, checkpoint, wait)?;
+        let next = Segment::begin(self.disk.as_ref(), preallocated, header, checkpoint, wait)?;
         self.current.append(&Batch::seal(), wait)?;
         let sealed = std::mem::replace(&mut self.current, next).header;
         self.sealed.insert(sealed.id, sealed.bytes);

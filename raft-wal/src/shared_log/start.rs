@@ -29,7 +29,7 @@ use crate::shared_disk::journal::{
     journal_header, migrate_single_log_to_group, reserve_empty_journal, write_empty_journal,
 };
 use crate::shared_disk::tombstone::{deleted_group, is_of_log};
-use crate::spare::SpareJob;
+use crate::preallocation::PreallocationJob;
 
 pub(super) struct Started {
     pub(super) disk: SharedDisk,
@@ -233,19 +233,19 @@ fn begin_segment(
     let disk = &segment_disk(shared);
     let directory = shared.directory();
     let batch = groups.checkpoint();
-    let preallocate = |bytes| SpareJob::new(disk, 0, bytes).preallocate();
+    let preallocate = |bytes| PreallocationJob::new(disk, 0, bytes).preallocate();
     let least = segment_bytes_for(batch.space());
     let usual = usual_segment_bytes(config.segment_bytes, groups.checkpoint_bytes());
-    let spare = match preallocate(if batch.space() < usual / 2 { usual } else { least }) {
+    let preallocated = match preallocate(if batch.space() < usual / 2 { usual } else { least }) {
         // A short segment lets a full host vote, and delete groups.
         Err(error) if error.is_disk_full() => preallocate(tight_segment_bytes(batch.space()))?,
-        spare => spare?,
+        preallocated => preallocated?,
     };
     let salt = random_u64(disk.as_ref())?;
     let node = config.node;
     let cluster = config.cluster.clone();
-    let header = SegmentHeader { salt, directory, id, bytes: spare.bytes, node, cluster };
-    Ok(Segment::begin(disk.as_ref(), spare, header, &batch, &mut Err)?)
+    let header = SegmentHeader { salt, directory, id, bytes: preallocated.bytes, node, cluster };
+    Ok(Segment::begin(disk.as_ref(), preallocated, header, &batch, &mut Err)?)
 }
 
 /// The files that an interrupted start, import or deletion had already replaced. They may go before there

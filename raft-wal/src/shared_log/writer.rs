@@ -149,7 +149,7 @@ impl Writer {
             drop(queue);
             self.shared.directory.check_not_failed().map_err(|_| self.shared.failure())?;
             let stalled_before = std::mem::take(&mut self.stalled);
-            if new.iter().any(|it| !matches!(it, Task::Spare(_))) {
+            if new.iter().any(|it| !matches!(it, Task::PreallocatedSegment(_))) {
                 self.cleaner.on_change(&self.files);
             }
             for task in std::mem::take(&mut self.waiting).into_iter().chain(new) {
@@ -205,7 +205,7 @@ impl Writer {
                 true => self.answers.replies.push(reply),
                 false => drop(reply.send(Err(no_room()))),
             },
-            Task::Spare(spare) => self.files.on_spare(spare)?,
+            Task::PreallocatedSegment(preallocated) => self.files.on_preallocated(preallocated)?,
             Task::Repair(segment, damage) => self.repair(segment, &damage),
         }
         Ok(())

@@ -335,7 +335,7 @@ impl Writer {
             }
         }
         if self.timers.may_preallocate(now)
-            && let Some(job) = self.log.spare_wanted()
+            && let Some(job) = self.log.preallocation_wanted()
         {
             self.timers.space = None;
             self.helpers.start_preallocation(job);
@@ -348,17 +348,17 @@ impl Writer {
         let findings = std::mem::take(&mut self.shared.lock_queue().findings);
         for finding in findings {
             match finding {
-                BackgroundResult::Spare(Ok(spare)) => {
-                    self.log.offer_spare(spare);
+                BackgroundResult::PreallocatedSegment(Ok(preallocated)) => {
+                    self.log.offer_preallocated(preallocated);
                     self.clear_disk_full();
                 }
-                BackgroundResult::Spare(Err(error)) if error.is_no_space() => {
-                    self.log.spare_failed();
+                BackgroundResult::PreallocatedSegment(Err(error)) if error.is_no_space() => {
+                    self.log.preallocation_failed();
                     self.timers.schedule_disk_full_retry(now());
                     self.set_disk_full(&error);
                 }
                 // A caller that applies backpressure by free space would otherwise wait forever.
-                BackgroundResult::Spare(Err(error)) => return Err(error),
+                BackgroundResult::PreallocatedSegment(Err(error)) => return Err(error),
                 BackgroundResult::Scrubbed(scrubbed) => {
                     self.timers.schedule_scrub(now());
                     let mut stats = lock(&self.shared.stats);

@@ -59,7 +59,7 @@ impl Storage for Store {
         if let Some(log) = &self.log {
             self.ended_marked = log.is_marked();
         }
-        (self.log, self.spare, self.scrub) = (None, None, None);
+        (self.log, self.preallocated, self.scrub) = (None, None, None);
         self.queue.clear();
         self.receipts.clear();
         // After a power failure the machine must be switched off; otherwise the cache of the

@@ -245,9 +245,9 @@ fn inspection_predicts_empty_and_new_directories() {
         Prediction::Begin
     );
     let inspection = inspector(&disk).inspect().unwrap();
-    let [notes, spare] = &inspection.files[..] else { panic!("{inspection:?}") };
+    let [notes, preallocated] = &inspection.files[..] else { panic!("{inspection:?}") };
     assert!(matches!((&notes.kind, notes.fate), (FileKind::Foreign, Fate::Stays)));
-    assert!(matches!((&spare.kind, spare.fate), (FileKind::Temporary, Fate::Removed)));
+    assert!(matches!((&preallocated.kind, preallocated.fate), (FileKind::Temporary, Fate::Removed)));
 
     // The very first start was interrupted.
     let disk = SimDisk::new(1);

@@ -92,13 +92,13 @@ fn failed_log_rejects_further_writes() {
         {
             assert!(matches!(outcome, Err(WalError::Poisoned)), "{operation:?}: {outcome:?}");
         }
-        assert!(log.spare_wanted().is_none());
+        assert!(log.preallocation_wanted().is_none());
         assert!(matches!(log.close(), Err(WalError::Poisoned)));
         assert_eq!(disk.stats().syncs_after_failure, 0);
     }
 }
 
-/// A failed spare matters only when it is needed, and then the log tries once more.
+/// A failed preallocated segment matters only when it is needed, and then the log tries once more.
 #[test]
 fn failed_preallocation_is_retried_at_roll() {
     let disk = SimDisk::new(1);
@@ -106,10 +106,10 @@ fn failed_preallocation_is_retried_at_roll() {
     for index in 1..=40 {
         log.append(&[Write::detached(None, None, vec![command_entry(index, 1, 900)])]).unwrap();
         log.sync().unwrap();
-        if let Some(job) = log.spare_wanted() {
+        if let Some(job) = log.preallocation_wanted() {
             disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Write]).files("spare-"));
             assert!(matches!(job.run(), Err(WalError::Disk { .. })));
-            log.spare_failed();
+            log.preallocation_failed();
             disk.clear_faults();
         }
     }

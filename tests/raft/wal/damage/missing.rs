@@ -75,7 +75,7 @@ fn files_with_prefix(dir: &Path, prefix: &str) -> Vec<PathBuf> {
     paths
 }
 
-/// The log may create its spare segment meanwhile, which makes one attempt fail.
+/// The log may create its preallocated segment meanwhile, which makes one attempt fail.
 fn delete_directory(dir: &Path) {
     wait_until("the directory is deleted", || fs::remove_dir_all(dir).is_ok());
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use raft_core::Write;
 use raft_wal::sim::{Fault, SimDisk};
-use raft_wal::{Log, SpareJob, WalConfig};
+use raft_wal::{Log, PreallocationJob, WalConfig};
 use test_size::{has_default_seeds, is_full, quick_or_full, run_seeds};
 use wal_tests::{LogModel, Random, config, configure, model_from_restored, open};
 
@@ -13,13 +13,13 @@ use crate::tally::Tally;
 
 /// How a log makes its segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Spares {
+enum Preallocations {
     Zeros,
     Allocated,
     AllocationRefused,
 }
 
-const SPARES: [Spares; 3] = [Spares::Zeros, Spares::Allocated, Spares::AllocationRefused];
+const PREALLOCATIONS: [Preallocations; 3] = [Preallocations::Zeros, Preallocations::Allocated, Preallocations::AllocationRefused];
 
 /// The writes of a node, and how many were acknowledged.
 struct Run {
@@ -31,8 +31,8 @@ struct Run {
 }
 
 impl Run {
-    fn new(spares: Spares) -> Self {
-        let long_batch_bytes = if spares == Spares::Zeros { u64::MAX } else { 0 };
+    fn new(preallocations: Preallocations) -> Self {
+        let long_batch_bytes = if preallocations == Preallocations::Zeros { u64::MAX } else { 0 };
         let config = configure(config(), |it| it.long_batch_bytes = long_batch_bytes);
         Self { config, twins: vec![LogModel::default()], acknowledged: 0 }
     }
@@ -73,9 +73,9 @@ impl Run {
                 }
             }
             if random.one_in(3) {
-                match log.spare_wanted().map(SpareJob::run) {
-                    Some(Ok(spare)) => log.offer_spare(spare),
-                    Some(Err(_)) => log.spare_failed(),
+                match log.preallocation_wanted().map(PreallocationJob::run) {
+                    Some(Ok(preallocated)) => log.offer_preallocated(preallocated),
+                    Some(Err(_)) => log.preallocation_failed(),
                     None => {}
                 }
             }
@@ -108,13 +108,13 @@ impl Run {
 /// Tests `fault` at every operation of a script of two boots, and checks the boots after it each
 /// time. Returns the number of operations.
 fn inject_at_every_operation(seed: u64, fault: Fault, allocated_files_torn: &Tally) -> u64 {
-    let spares = SPARES[seed as usize % SPARES.len()];
+    let preallocations = PREALLOCATIONS[seed as usize % PREALLOCATIONS.len()];
     for place in (0..).step_by(quick_or_full(7, 1)) {
-        let context = format!("seed {seed}, {spares:?}, {fault:?} at operation {place}");
+        let context = format!("seed {seed}, {preallocations:?}, {fault:?} at operation {place}");
         let disk = SimDisk::new(seed ^ place << 32);
         let mut random = Random(seed);
-        let mut run = Run::new(spares);
-        if spares == Spares::AllocationRefused {
+        let mut run = Run::new(preallocations);
+        if preallocations == Preallocations::AllocationRefused {
             disk.refuse_allocation();
         }
         disk.inject(fault, place);
@@ -126,9 +126,9 @@ fn inject_at_every_operation(seed: u64, fault: Fault, allocated_files_torn: &Tal
         if done && disk.stats().operations <= place {
             // A script can end before it needs a second segment.
             let is_allocated = disk.stats().allocations > 0;
-            assert!(!is_allocated || spares == Spares::Allocated, "{context}");
+            assert!(!is_allocated || preallocations == Preallocations::Allocated, "{context}");
             assert!(
-                is_allocated || spares != Spares::Allocated || !has_default_seeds(),
+                is_allocated || preallocations != Preallocations::Allocated || !has_default_seeds(),
                 "{context}"
             );
             return place;
@@ -153,7 +153,7 @@ fn inject_at_every_operation(seed: u64, fault: Fault, allocated_files_torn: &Tal
 
 fn run_scripts(full_count: u64, fault: Fault) {
     let allocated_files_torn = Tally::default();
-    run_seeds(quick_or_full(SPARES.len() as u64, full_count), |seed| {
+    run_seeds(quick_or_full(PREALLOCATIONS.len() as u64, full_count), |seed| {
         let places = inject_at_every_operation(seed, fault, &allocated_files_torn);
         assert!(places > 30, "{places}");
     });

@@ -84,9 +84,9 @@ fn late_preallocated_segment_is_kept_for_next_roll() {
     assert_eq!(test.segment_count(), 2);
     let Fixture { disk, end, wal, .. } = test;
     drop(end);
-    let spares = || disk.names().iter().filter(|name| name.starts_with("spare-")).count();
+    let preallocations = || disk.names().iter().filter(|name| name.starts_with("spare-")).count();
     // Closing cancels a preallocation whose thread has not taken it up yet.
-    wait_until("the late segment", || spares() > 0);
+    wait_until("the late segment", || preallocations() > 0);
     wal.close().unwrap();
-    assert_eq!(spares(), 1, "{:?}", disk.names());
+    assert_eq!(preallocations(), 1, "{:?}", disk.names());
 }

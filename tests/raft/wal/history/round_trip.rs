@@ -14,7 +14,7 @@ use wal_tests::{
 enum Action {
     Append(u8),
     Sync,
-    PrepareSpare,
+    Preallocate,
     /// The process ends; the system goes on.
     Restart,
     /// The log is synced and the power fails.
@@ -26,7 +26,7 @@ fn action_strategy() -> impl Strategy<Value = Action> {
     prop_oneof![
         8 => (1..6_u8).prop_map(Action::Append),
         4 => Just(Action::Sync),
-        2 => Just(Action::PrepareSpare),
+        2 => Just(Action::Preallocate),
         1 => Just(Action::Restart),
         1 => Just(Action::SyncAndCrash),
         1 => Just(Action::Close),
@@ -63,9 +63,9 @@ proptest! {
                     log.sync().unwrap();
                     continue;
                 }
-                Action::PrepareSpare => {
-                    if let Some(job) = log.spare_wanted() {
-                        log.offer_spare(job.run().unwrap());
+                Action::Preallocate => {
+                    if let Some(job) = log.preallocation_wanted() {
+                        log.offer_preallocated(job.run().unwrap());
                     }
                     continue;
                 }
@@ -177,9 +177,9 @@ fn full_disk_accepts_votes_and_resumes_when_freed() {
         log.append(&[write]).and_then(|()| log.sync())
     };
     loop {
-        if let Some(job) = log.spare_wanted() {
+        if let Some(job) = log.preallocation_wanted() {
             assert!(job.run().is_err_and(|error| error.is_no_space()), "no room for a spare");
-            log.spare_failed();
+            log.preallocation_failed();
         }
         match append(&mut log, written + 1) {
             Ok(()) => written += 1,

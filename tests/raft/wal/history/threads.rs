@@ -107,7 +107,7 @@ fn failure_is_reported_once_as_last_completion() {
         let error = loop {
             index += 1;
             if index % 100 == 0 {
-                // The fault may have hit the preparation of a spare, which the log does not need.
+                // The fault may have hit the preparation of a preallocated segment, which the log does not need.
                 disk.inject(Fault::Error, 0);
             }
             assert!(index < 10_000, "seed {seed}: no fault ever reached the log");

@@ -28,7 +28,7 @@ pub(super) fn open_host(disk: &SimDisk) -> Result<SharedLog, OpenError> {
     SharedLog::open_on(Arc::new(disk.for_this_boot()), &config(), u64::MAX)
 }
 
-/// Leaves only so much room, even after a start has removed the spares.
+/// Leaves only so much room, even after a start has removed the preallocated segments.
 pub(super) fn leave_free(disk: &SimDisk, bytes: u64) {
     let temporary = disk.names().into_iter().filter(|it| it.ends_with(".tmp"));
     let freed: usize = temporary.map(|name| disk.read(&name).unwrap().len()).sum();

@@ -208,7 +208,7 @@ fn torn_batch_that_reads_again_never_replaces_its_damaged_successor() {
     assert!(entry_count(&disk).is_err_and(|it| it.is_safety_refusal()));
 }
 
-/// As when a vote or the cleaner has taken the last spare.
+/// As when a vote or the cleaner has taken the last preallocated segment.
 #[test]
 fn host_without_any_room_starts_after_interruption_at_any_step_of_roll() {
     let written = host_with(6, 8000);

@@ -28,7 +28,7 @@ fn assert_cost_of_deleting(groups: u64) {
         log.claim(GroupId(group)).unwrap().delete().unwrap();
         disk_peak_bytes = disk_peak_bytes.max(disk.used_bytes() / groups);
     }
-    // Another thread writes each longer spare before the shorter one is removed.
+    // Another thread writes each longer preallocated segment before the shorter one is removed.
     wal_tests::wait_until("replaced files are gone", || {
         disk.used_bytes() / groups <= DISK_BYTES_MAX
     });
@@ -42,7 +42,7 @@ fn assert_cost_of_deleting(groups: u64) {
     let heap =
         allocation_counter::measure(|| log = Some(SharedLog::open(&named, u64::MAX).unwrap()));
     let (open, _) = Open::new(&log.unwrap(), 0, &named).unwrap();
-    // The segment and both spares reach that length.
+    // The segment and both preallocated segments reach that length.
     let disk_bytes = 3 * open.wal.segment_bytes() / groups;
     let heap_bytes = heap.bytes_current.unsigned_abs() / groups;
     let heap_peak_bytes = heap.bytes_max / groups;

@@ -99,12 +99,12 @@ impl Model {
             }
             4 if random.one_in(3) => self.rewrite_log(log),
             5 => {
-                match log.spare_wanted().map(raft_wal::SpareJob::run) {
-                    Some(Ok(spare)) => {
-                        log.offer_spare(spare);
+                match log.preallocation_wanted().map(raft_wal::PreallocationJob::run) {
+                    Some(Ok(preallocated)) => {
+                        log.offer_preallocated(preallocated);
                         self.count_action("spare");
                     }
-                    Some(Err(_)) => log.spare_failed(),
+                    Some(Err(_)) => log.preallocation_failed(),
                     None => {}
                 }
                 Ok(())

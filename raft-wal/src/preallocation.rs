@@ -21,8 +21,8 @@ const SYNC_BYTES: u64 = 1 << 20;
 /// The same beside long batches, which would otherwise fill a segment sooner than the job does.
 const BULK_SYNC_BYTES: u64 = 4 << 20;
 
-/// Preallocation of a segment, as a job. [Run](SpareJob::run) it on any thread.
-pub struct SpareJob {
+/// Preallocation of a segment, as a job. [Run](PreallocationJob::run) it on any thread.
+pub struct PreallocationJob {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) number: u64,
     pub(crate) bytes: u64,
@@ -32,13 +32,13 @@ pub struct SpareJob {
     pub(crate) is_bulk: bool,
 }
 
-/// A preallocated segment. Pass it to [`Log::offer_spare`](crate::Log::offer_spare).
-pub struct Spare {
+/// A preallocated segment. Pass it to [`Log::offer_preallocated`](crate::Log::offer_preallocated).
+pub struct PreallocatedSegment {
     pub(crate) file: NamedFile,
     pub(crate) bytes: u64,
 }
 
-impl SpareJob {
+impl PreallocationJob {
     /// A first attempt, for short batches.
     pub(crate) fn new(disk: &Arc<dyn Disk>, number: u64, bytes: u64) -> Self {
         Self { disk: Arc::clone(disk), number, bytes, is_retry: false, is_bulk: false }
@@ -51,26 +51,26 @@ impl SpareJob {
     /// [`WalError::NoSpace`] if the disk is full, or [`WalError::Disk`]. The log does not depend on
     /// the result: it tries again when it needs a segment. [`Wal`](crate::Wal), whose callers wait
     /// for free space, treats [`WalError::Disk`] as a failure of the log.
-    pub fn run(self) -> Result<Spare, WalError> {
+    pub fn run(self) -> Result<PreallocatedSegment, WalError> {
         self.run_in_steps(|| false)
     }
 
     /// Syncs in steps, but not once a shutdown waits for the end. Nor does a retry: on a full disk,
     /// each would send all the free space to the device.
-    pub(crate) fn run_in_steps(self, is_awaited: impl Fn() -> bool) -> Result<Spare, WalError> {
+    pub(crate) fn run_in_steps(self, is_awaited: impl Fn() -> bool) -> Result<PreallocatedSegment, WalError> {
         let is_retry = self.is_retry;
         self.create(|| !is_retry && !is_awaited()).map_err(WalError::from_allocation_error)
     }
 
     /// Preallocates with a single sync, for a log that waits for the segment.
-    pub(crate) fn preallocate(self) -> Result<Spare, DiskError> {
+    pub(crate) fn preallocate(self) -> Result<PreallocatedSegment, DiskError> {
         self.create(|| false)
     }
 
-    fn create(self, syncs_step: impl Fn() -> bool) -> Result<Spare, DiskError> {
+    fn create(self, syncs_step: impl Fn() -> bool) -> Result<PreallocatedSegment, DiskError> {
         let file = NamedFile::create(self.disk.as_ref(), format!("spare-{}.tmp", self.number))?;
         match self.reserve_space(&file, syncs_step) {
-            Ok(()) => Ok(Spare { file, bytes: self.bytes }),
+            Ok(()) => Ok(PreallocatedSegment { file, bytes: self.bytes }),
             Err(error) => {
                 remove_best_effort(self.disk.as_ref(), &file.name);
                 Err(error)
@@ -117,9 +117,9 @@ mod tests {
 
     #[test]
     fn preallocation_syncs_in_steps_unless_awaited_or_retried() {
-        let syncs = |is_retry, run: fn(SpareJob) -> Spare| {
+        let syncs = |is_retry, run: fn(PreallocationJob) -> PreallocatedSegment| {
             let (disk, bytes) = (SimDisk::new(1), 4 * SYNC_BYTES);
-            let job = SpareJob {
+            let job = PreallocationJob {
                 disk: Arc::new(disk.for_this_boot()),
                 number: 1,
                 bytes,
