@@ -428,7 +428,7 @@ fn file_kind_from_name(name: &str) -> FileKind {
     match name {
         LOCK_FILE => FileKind::Lock,
         _ if is_temp_file_name(name) => FileKind::Temporary,
-        _ if is_quarantined(name) => FileKind::PutAside,
+        _ if is_quarantined(name) => FileKind::Quarantined,
         _ if is_marker(name) => FileKind::Marker,
         _ if segment_files(&[name.to_owned()]).is_err() => {
             FileKind::Unreadable("no segment has such a name".to_owned())
@@ -451,7 +451,7 @@ mod tests {
         assert!(matches!(file_kind_from_name("notes.txt"), FileKind::Foreign));
         assert!(matches!(file_kind_from_name("spare-3.tmp"), FileKind::Temporary));
         let segment = format!("segment-{:020}-{:020}", 1, 2);
-        assert!(matches!(file_kind_from_name(&format!("{segment}.broken")), FileKind::PutAside));
+        assert!(matches!(file_kind_from_name(&format!("{segment}.broken")), FileKind::Quarantined));
         assert!(matches!(file_kind_from_name("segment-of-nothing"), FileKind::Unreadable(_)));
         assert!(matches!(file_kind_from_name("notes.broken"), FileKind::Foreign));
     }

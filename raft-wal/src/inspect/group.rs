@@ -41,7 +41,7 @@ impl Inspector {
             if snapshots.obsolete.contains(&file.name) {
                 file.fate = Fate::Removed;
             } else if snapshots.broken.contains(&file.name) {
-                file.fate = Fate::PutAside;
+                file.fate = Fate::Quarantined;
             }
         }
         let members = restored.configurations().pop().map(|it| it.1);

@@ -82,7 +82,7 @@ pub enum FileKind {
     /// A temporary file of an interrupted run.
     Temporary,
     /// A quarantined file: an earlier recovery found it unusable, and renamed it.
-    PutAside,
+    Quarantined,
     /// A file that could not be read, or whose kind is unclear.
     Unreadable(String),
     /// A file of another program.
@@ -102,7 +102,7 @@ pub enum Fate {
     /// The start removes the file, because it is obsolete.
     Removed,
     /// Quarantined: recovery renames the file to end with `.broken`.
-    PutAside,
+    Quarantined,
 }
 
 /// Predicted recovery outcome: what a start on this directory would do.
@@ -225,8 +225,8 @@ fn planned_file_action(plan: &Plan, name: &String) -> Fate {
     } else if plan.obsolete.contains(name) {
         Fate::Removed
     } else if plan.broken.contains(name) {
-        Fate::PutAside
-    } else if !plan.broken.is_empty() && !plan.puts_aside_again && is_quarantined(name) {
+        Fate::Quarantined
+    } else if !plan.broken.is_empty() && !plan.quarantines_again && is_quarantined(name) {
         Fate::Removed
     } else {
         Fate::Stays

@@ -34,7 +34,7 @@ pub(crate) struct DirectoryScan<'a> {
     pub(super) obsolete: Vec<String>,
     pub(super) broken: Vec<String>,
     /// Whether an earlier start was interrupted while it quarantined files.
-    pub(super) puts_aside_again: bool,
+    pub(super) quarantines_again: bool,
     pub(super) report: RecoveryReport,
 }
 
@@ -72,7 +72,7 @@ impl<'a> DirectoryScan<'a> {
             snapshots: Vec::new(),
             newest_whole: true,
             obsolete: replaced.copied,
-            puts_aside_again: !replaced.given_up.is_empty(),
+            quarantines_again: !replaced.given_up.is_empty(),
             broken: replaced.given_up,
             report,
         };

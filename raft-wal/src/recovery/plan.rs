@@ -44,7 +44,7 @@ pub(crate) struct Plan {
     /// Damaged files, to be quarantined.
     pub(crate) broken: Vec<String>,
     /// Whether files that an earlier start quarantined stay beside them.
-    pub(crate) puts_aside_again: bool,
+    pub(crate) quarantines_again: bool,
     /// The segment with the tail; one of the two lists above also contains it.
     pub(crate) rewritten: Option<String>,
     pub(crate) report: RecoveryReport,
@@ -101,7 +101,7 @@ pub(crate) fn plan_new_log(
         may_stay: None,
         obsolete: Vec::new(),
         broken: Vec::new(),
-        puts_aside_again: false,
+        quarantines_again: false,
         rewritten: None,
         report: RecoveryReport { created: true, ..RecoveryReport::default() },
     })
@@ -254,7 +254,7 @@ impl DirectoryScan<'_> {
             held: self.snapshots.into_iter().rev().collect(),
             obsolete: self.obsolete,
             broken: self.broken,
-            puts_aside_again: self.puts_aside_again,
+            quarantines_again: self.quarantines_again,
             rewritten: None,
             report: self.report,
         }
@@ -476,7 +476,7 @@ impl DirectoryScan<'_> {
             may_stay: repaired.is_none().then_some(stand_behind),
             obsolete: self.obsolete,
             broken: self.broken,
-            puts_aside_again: self.puts_aside_again,
+            quarantines_again: self.quarantines_again,
             rewritten,
             report: self.report,
         })

@@ -115,7 +115,7 @@ fn assert_predicted_files(inspection: &Inspection, after: &[String], context: &s
         let fine = match file.fate {
             Fate::Stays => is_there(name),
             Fate::WrittenAgain => !is_there(name),
-            Fate::PutAside => !is_there(name) && is_there(&aside(name)),
+            Fate::Quarantined => !is_there(name) && is_there(&aside(name)),
             // Another file may get its name.
             Fate::Removed => {
                 !is_there(name) || inspection.files.iter().any(|other| aside(&other.name) == *name)
