@@ -66,9 +66,9 @@ pub struct WalConfig {
     /// larger write fails the log, so choose the limits of [`raft_core::Config`] below it.
     pub write_bytes_max: u64,
     /// Sync marker delay: how long the log must be idle before it writes a
-    /// [marker](crate::Log::mark), an empty batch that proves everything before it durable and
+    /// [marker](crate::Log::write_sync_marker), an empty batch that proves everything before it durable and
     /// repeats the vote. 10 ms by default; a marker costs a sync.
-    pub mark_after: Duration,
+    pub sync_marker_after: Duration,
     /// The pause between scrubs, which check sealed segments and snapshots for corruption; a minute
     /// by default. Zero disables them.
     pub scrub_interval: Duration,
@@ -107,7 +107,7 @@ impl WalConfig {
             long_batch_bytes: sim::knob("bytes of a long batch of the log", LONG_BATCH_BYTES, 128)
                 as u64,
             write_bytes_max: 256 << 20,
-            mark_after: Duration::from_millis(10),
+            sync_marker_after: Duration::from_millis(10),
             scrub_interval: Duration::from_secs(60),
             accept_data_loss: false,
             first_disk_epoch: DiskEpoch::default(),

@@ -148,10 +148,10 @@ impl Log {
     ///
     /// # Errors
     /// If the disk fails, or failed earlier.
-    pub fn mark(&mut self) -> Result<(), WalError> {
+    pub fn write_sync_marker(&mut self) -> Result<(), WalError> {
         self.with_poison_guard(|log| {
             log.sync_segment()?;
-            if log.segment.marked || !log.has_space(SMALL_BATCH_BYTES, ReserveUse::Urgent) {
+            if log.segment.has_sync_marker || !log.has_space(SMALL_BATCH_BYTES, ReserveUse::Urgent) {
                 return Ok(());
             }
             let encoder = Encoder::new(&mut log.buffer, log.segment.next_batch_position());
@@ -162,23 +162,23 @@ impl Log {
                     .write_batch(&log.buffer, chain)
                     .map_err(WalError::from_allocation_error),
             )?;
-            log.segment.marked = log.segment.end > log.segment.durable;
+            log.segment.has_sync_marker = log.segment.end > log.segment.durable;
             log.sync_segment()
         })
     }
 
-    /// Whether the log ends with a [sync marker](Log::mark).
+    /// Whether the log ends with a [sync marker](Log::write_sync_marker).
     #[must_use]
-    pub fn is_marked(&self) -> bool {
-        self.segment.marked
+    pub fn has_sync_marker(&self) -> bool {
+        self.segment.has_sync_marker
     }
 
-    /// Writes a [sync marker](Log::mark) and releases the disk.
+    /// Writes a [sync marker](Log::write_sync_marker) and releases the disk.
     ///
     /// # Errors
     /// If the disk fails, or failed earlier.
     pub fn close(mut self) -> Result<(), WalError> {
-        self.mark()
+        self.write_sync_marker()
     }
 
     /// The snapshots beside the log.
@@ -293,7 +293,7 @@ impl Log {
     pub(crate) fn writable_bytes_on_full_disk(&self) -> u64 {
         let kept = |segment_bytes| vote_reserve_bytes(segment_bytes) + SMALL_BATCH_BYTES;
         // The log may write a mark first.
-        let mark = if self.segment.marked { 0 } else { SMALL_BATCH_BYTES };
+        let mark = if self.segment.has_sync_marker { 0 } else { SMALL_BATCH_BYTES };
         let used = self.segment.end + kept(self.current_segment_bytes()) + mark;
         let here = self.segment.bytes.saturating_sub(used);
         let used = self.header.encoded_len() + kept(self.next_segment_bytes());
@@ -389,7 +389,7 @@ impl Log {
         let chain = encode(self)?;
         debug_assert_eq!(self.buffer.len() as u64, bytes, "the size was computed beforehand");
         self.segment.write_or_buffer(&self.buffer, chain)?;
-        self.segment.marked = false;
+        self.segment.has_sync_marker = false;
         self.recent_batches.record(bytes);
         // Free the memory that one huge write took.
         self.buffer.clear();

@@ -78,7 +78,7 @@ impl<W: Workload> Simulation<W> {
         if self.disk(id).waiting() > 0 {
             self.schedule_sync(id);
         } else if self.random.u8(..4) == 0 {
-            self.schedule(Duration::from_millis(10), SimEvent::Mark(id, boot));
+            self.schedule(Duration::from_millis(10), SimEvent::SyncMarker(id, boot));
         }
     }
 
@@ -97,7 +97,7 @@ impl<W: Workload> Simulation<W> {
     pub(super) fn write_sync_marker(&mut self, id: NodeId) {
         // The last room on a full disk is reserved for votes.
         if self.disk(id).waiting() == 0 {
-            let marked = self.disk(id).mark();
+            let marked = self.disk(id).write_sync_marker();
             self.cluster.unless_failed(id, marked);
         }
     }

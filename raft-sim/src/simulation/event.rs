@@ -37,7 +37,7 @@ pub(super) enum SimEvent {
     /// A node in this boot takes a snapshot.
     Cut(NodeId, u64),
     /// The log of a node in this boot was idle for a while.
-    Mark(NodeId, u64),
+    SyncMarker(NodeId, u64),
     /// Some node scrubs its log: it reads again what it wrote long ago.
     Scrub,
     /// A disk fault happens; or this disk has room again.
@@ -102,7 +102,7 @@ impl<W: Workload> Simulation<W> {
             }
             SimEvent::Store(id, boot) if is_current(id, boot) => self.store_incoming(id),
             SimEvent::Cut(id, boot) if is_current(id, boot) => self.take_snapshot(id),
-            SimEvent::Mark(id, boot) if is_current(id, boot) => self.write_sync_marker(id),
+            SimEvent::SyncMarker(id, boot) if is_current(id, boot) => self.write_sync_marker(id),
             SimEvent::Scrub => self.scrub(),
             SimEvent::DiskFault => self.inject_disk_fault(),
             SimEvent::Room(id) => self.free_disk_space(id),
@@ -115,7 +115,7 @@ impl<W: Workload> Simulation<W> {
             | SimEvent::ReadChunk(id, _)
             | SimEvent::Store(id, _)
             | SimEvent::Cut(id, _)
-            | SimEvent::Mark(id, _)
+            | SimEvent::SyncMarker(id, _)
                 if self.paused.contains(&id) =>
             {
                 self.trouble.held.entry(id).or_default().push(happening);
@@ -126,7 +126,7 @@ impl<W: Workload> Simulation<W> {
             | SimEvent::ReadChunk(..)
             | SimEvent::Store(..)
             | SimEvent::Cut(..)
-            | SimEvent::Mark(..) => {}
+            | SimEvent::SyncMarker(..) => {}
             SimEvent::Restart(id) => self.restart(id),
             SimEvent::PeerGone(id, ended) => self.notify_peer_gone(id, ended),
             SimEvent::Partition => self.random_partition(),
@@ -177,7 +177,7 @@ impl fmt::Display for SimEvent {
             Self::ReadChunk(id, _) => write!(f, "{id} reads a piece of a snapshot for a peer"),
             Self::Store(id, _) => write!(f, "{id} stores a piece of a snapshot"),
             Self::Cut(id, _) => write!(f, "{id} cuts a snapshot"),
-            Self::Mark(id, _) => write!(f, "{id} marks what is durable in its log"),
+            Self::SyncMarker(id, _) => write!(f, "{id} marks what is durable in its log"),
             Self::Scrub => f.write_str("a node reads again what it wrote long ago"),
             Self::DiskFault => f.write_str("something about a disk goes wrong"),
             Self::Room(id) => write!(f, "the disk of {id} has room again"),

@@ -276,7 +276,7 @@ Disks {
     /// Segments that were deleted because a snapshot replaces them.
     segments_dropped,
     /// Idle logs that noted what is durable in them.
-    marks,
+    sync_markers,
     /// Steps of checking old data for damage.
     scrubs,
     /// Damage that these checks found.
@@ -331,7 +331,7 @@ impl Disks {
         self.batches += tally.batches;
         self.rolls += tally.rolls;
         self.segments_dropped += tally.segments_dropped;
-        self.marks += tally.marks;
+        self.sync_markers += tally.sync_markers;
         self.harmless_damage += tally.harmless;
         self.scrubs += tally.scrubs;
         self.damage_scrubbed += tally.damage_scrubbed;

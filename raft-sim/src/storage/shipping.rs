@@ -62,7 +62,7 @@ pub struct Store {
     /// Whether the end of the log was damaged so that it may look as if it had never been written.
     tail_rotten: bool,
     /// Whether a mark stood after the end of the log when the last boot ended.
-    ended_marked: bool,
+    ended_with_sync_marker: bool,
     /// Copies of files from the ends of earlier boots.
     copies: Vec<(String, Vec<u8>)>,
     preallocated: Option<PreallocationJob>,
@@ -99,7 +99,7 @@ pub struct Tally {
     /// Requests to write a segment again that were refused because the log had changed meanwhile.
     pub rewrites_refused: u64,
     /// Sync markers written after the end of an idle log.
-    pub marks: u64,
+    pub sync_markers: u64,
 }
 
 /// A queued operation. Operations run in order.
@@ -155,7 +155,7 @@ impl Store {
             settled: true,
             unreadable: false,
             tail_rotten: false,
-            ended_marked: false,
+            ended_with_sync_marker: false,
             copies: Vec::new(),
             preallocated: None,
             scrub: None,
@@ -336,9 +336,9 @@ impl Store {
     }
 
     /// Writes a sync marker after the end of the log, which was idle for a while.
-    pub fn mark(&mut self) -> Result<(), WalError> {
-        self.tally.marks += 1;
-        let marked = self.log().mark();
+    pub fn write_sync_marker(&mut self) -> Result<(), WalError> {
+        self.tally.sync_markers += 1;
+        let marked = self.log().write_sync_marker();
         self.fail_if_power_lost(marked)
     }
 

@@ -231,7 +231,7 @@ pub(crate) struct Tail {
 
 impl Content {
     /// Whether the very last batch has no rows.
-    pub(crate) fn is_marked(&self) -> bool {
+    pub(crate) fn has_sync_marker(&self) -> bool {
         self.batches.get(&self.last).is_some_and(Vec::is_empty)
     }
 

@@ -24,7 +24,7 @@ pub(super) struct Segment {
     pub(super) sequence: u64,
     pub(super) chain: u32,
     /// Whether the last batch is a sync marker, which proves the one before it durable.
-    pub(super) marked: bool,
+    pub(super) has_sync_marker: bool,
     /// The last batches before `end`, buffered for the next sync because the disk was full.
     pub(super) kept: Vec<u8>,
 }
@@ -131,7 +131,7 @@ pub(super) fn rewrite_tail(
         segment.write_batch(buffer, chain)?;
     }
     segment.sync_file()?;
-    segment.marked = true;
+    segment.has_sync_marker = true;
     segment.file.rename(disk.as_ref(), segment_name(header.base.position.index, header.id))?;
     // The name may be durable now, and then the next start takes this segment for the last one. So
     // the log cannot go on without it, not even if the disk was only full.
@@ -174,7 +174,7 @@ fn init_segment(preallocated: PreallocatedSegment, header: &SegmentHeader) -> Re
         durable: end,
         sequence: 0,
         chain: header.initial_chain_checksum(),
-        marked: false,
+        has_sync_marker: false,
         kept: Vec::new(),
     })
 }

@@ -50,15 +50,15 @@ fn predicted_batch_size_matches_bytes_written() {
 /// This holds whether or not the log first writes a mark, and even if the disk is full by then.
 #[test]
 fn reported_free_space_is_writable_on_full_disk() {
-    for marked in [true, false] {
+    for has_sync_marker in [true, false] {
         let disk = SimDisk::new(2);
         let mut log = open(&disk);
         log.append(&[Write::detached(Some(vote(1)), None, vec![entry(1, 1, 1)])]).unwrap();
-        assert!(!log.is_marked());
-        if marked {
-            log.mark().unwrap();
+        assert!(!log.has_sync_marker());
+        if has_sync_marker {
+            log.write_sync_marker().unwrap();
         }
-        assert_eq!(log.is_marked(), marked);
+        assert_eq!(log.has_sync_marker(), has_sync_marker);
         disk.set_capacity(Some(disk.used_bytes()));
         let mut left = log.writable_bytes_on_full_disk();
         assert!(left > 1000, "{left} bytes are left of {}", log.segment.bytes);
@@ -71,7 +71,7 @@ fn reported_free_space_is_writable_on_full_disk() {
             left -= bytes;
             log.append(&[Write::detached(None, None, entries)]).unwrap();
         }
-        log.mark().unwrap();
+        log.write_sync_marker().unwrap();
         log.append(&[Write::detached(Some(vote(2)), None, Vec::new())]).unwrap();
         assert_eq!(log.segment_id(), 1, "there was no room for another segment");
     }
@@ -92,10 +92,10 @@ fn entry_write(index: u64, bytes: usize) -> Write {
 fn sync_marker_is_not_written_twice() {
     let mut log = open(&SimDisk::new(1));
     log.append(&[entry_write(1, 10)]).unwrap();
-    log.mark().unwrap();
+    log.write_sync_marker().unwrap();
     let end = log.segment.end;
-    log.mark().unwrap();
-    assert!(log.is_marked());
+    log.write_sync_marker().unwrap();
+    assert!(log.has_sync_marker());
     assert_eq!(log.segment.end, end);
 }
 

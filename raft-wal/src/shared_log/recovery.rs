@@ -46,7 +46,7 @@ impl Found {
         if let Some(offset) = content.damaged_at {
             self.damages.insert(id, damage(id, offset));
         }
-        if content.is_marked() {
+        if content.has_sync_marker() {
             self.marked.insert(id);
         }
         if content.is_sealed && content.damaged_at.is_none() {

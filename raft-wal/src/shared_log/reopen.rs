@@ -34,7 +34,7 @@ pub(super) fn reopen(
     for id in to_seal {
         let read = read_segment(directory, id)?;
         let Some((header, content)) =
-            read.filter(|(_, it)| it.damaged_at.is_none() && it.is_marked())
+            read.filter(|(_, it)| it.damaged_at.is_none() && it.has_sync_marker())
         else {
             return Err(DiskError::context("read again", &file_name(id))(
                 io::ErrorKind::InvalidData.into(),

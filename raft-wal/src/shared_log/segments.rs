@@ -76,7 +76,7 @@ pub(super) struct Segment {
     free: Range<u64>,
     batches: u64,
     /// Whether no batch follows the last sync marker.
-    is_marked: bool,
+    has_sync_marker: bool,
 }
 
 impl Segment {
@@ -91,7 +91,7 @@ impl Segment {
         let header = SegmentHeader { bytes, ..header };
         let (free, name) = (header.space(), segment_name(header.id));
         let copies = [0, free.end].map(|offset| (offset, header.encode().to_vec()));
-        let mut segment = Self { file, header, free, batches: 0, is_marked: false };
+        let mut segment = Self { file, header, free, batches: 0, has_sync_marker: false };
         segment.write(&copies, checkpoint, wait)?;
         retry(wait, || {
             segment.file.rename(disk, name.clone()).map_err(WalError::from_allocation_error)
@@ -123,10 +123,10 @@ impl Segment {
             header,
             free: tail.space.clone(),
             batches: tail.sequence,
-            is_marked: false,
+            has_sync_marker: false,
         };
         segment.append(&batch, &mut Err)?;
-        segment.is_marked = tail.sequence > 0 && tail.rows.is_empty();
+        segment.has_sync_marker = tail.sequence > 0 && tail.rows.is_empty();
         let zeros = vec![0; SEGMENT_BYTES_MIN as usize];
         for offset in segment.free.clone().step_by(zeros.len()) {
             let length = (segment.free.end - offset).min(SEGMENT_BYTES_MIN) as usize;
@@ -156,16 +156,16 @@ impl Segment {
             written.and_then(|()| self.file.sync()).map_err(WalError::from_allocation_error)
         })?;
         let [(front, bytes), (back, _)] = blocks;
-        (self.free, self.batches, self.is_marked) =
+        (self.free, self.batches, self.has_sync_marker) =
             (front + bytes.len() as u64..back, self.batches + 1, false);
         Ok(())
     }
 
     /// Proves that the last batch was durable, so that damage to it does not look like a torn write.
     pub(super) fn mark(&mut self, wait: Wait<'_>) -> Result<(), WalError> {
-        if !self.is_marked {
+        if !self.has_sync_marker {
             self.append(&Batch::default(), wait)?;
-            self.is_marked = true;
+            self.has_sync_marker = true;
         }
         Ok(())
     }

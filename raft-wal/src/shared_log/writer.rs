@@ -65,14 +65,14 @@ pub(super) struct Writer {
     node: NodeId,
     budget: Budget,
     batch_bytes: u64,
-    mark_after: Duration,
+    sync_marker_after: Duration,
     answers: Answers,
     /// The jobs that have found no room, and their groups.
     waiting: Vec<Task>,
     stalled: BTreeSet<GroupId>,
     /// Whether the cleaner can go on at once.
     is_cleaning: bool,
-    mark_due: Option<Instant>,
+    sync_marker_due: Option<Instant>,
     check_due: Instant,
     checks: u64,
 }
@@ -96,12 +96,12 @@ impl Writer {
             node: config.node,
             budget: Budget::new(budget, now()),
             batch_bytes: config.batch_bytes,
-            mark_after: config.mark_after,
+            sync_marker_after: config.sync_marker_after,
             answers: Answers::default(),
             waiting: Vec::new(),
             stalled: BTreeSet::new(),
             is_cleaning: true,
-            mark_due: None,
+            sync_marker_due: None,
             check_due: now() + SHORTAGE_PAUSE,
             checks: 0,
         }
@@ -136,7 +136,7 @@ impl Writer {
 
     fn write_until_closed(&mut self) -> Result<(), WalError> {
         loop {
-            let due = self.mark_due.map_or(self.check_due, |it| it.min(self.check_due));
+            let due = self.sync_marker_due.map_or(self.check_due, |it| it.min(self.check_due));
             let due = self.budget.release_due().map_or(due, |it| it.min(due));
             let timeout = if self.is_cleaning {
                 Duration::ZERO
@@ -433,7 +433,7 @@ impl Writer {
             self.files.write().inspect_err(|it| self.shared.directory.poison(it))?
         {
             let finished = now();
-            self.mark_due = Some(finished + self.mark_after);
+            self.sync_marker_due = Some(finished + self.sync_marker_after);
             self.count(&writes, bytes, finished - started);
         }
         if !purges.is_empty() {
@@ -480,7 +480,7 @@ impl Writer {
         let now = now();
         // A marker takes no room from votes, and delays no write: that proves as much.
         if self
-            .mark_due
+            .sync_marker_due
             .take_if(|due| *due <= now && self.shared.queue().tasks.is_empty())
             .is_some()
             && self.files.segments.current.room(false) > 0

@@ -15,7 +15,7 @@ fn config() -> WalConfig {
     let node = NodeId::new(1).unwrap();
     WalConfig {
         segment_bytes: crate::SEGMENT_BYTES_MIN,
-        mark_after: 100 * TIMEOUT,
+        sync_marker_after: 100 * TIMEOUT,
         scrub_interval: Duration::ZERO,
         ..WalConfig::new("simulated", "tests", node, Membership::new([node]).unwrap())
     }

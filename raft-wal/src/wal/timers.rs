@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 use crate::config::WalConfig;
 
 pub(super) struct Timers {
-    mark_after: Duration,
+    sync_marker_after: Duration,
     scrub_interval: Duration,
     files_interval: Duration,
     /// How long to wait before the next attempt to allocate on a full disk.
     pub(super) space_retry: Duration,
     /// When to write a sync marker.
-    pub(super) mark: Option<Instant>,
+    pub(super) sync_marker: Option<Instant>,
     /// When to check the next file for damage.
     pub(super) scrub: Option<Instant>,
     /// When to retry the preallocation.
@@ -22,16 +22,16 @@ pub(super) struct Timers {
 
 impl Timers {
     pub(super) fn new(config: &WalConfig, is_one_of_many: bool, now: Instant) -> Self {
-        let WalConfig { mark_after, scrub_interval, .. } = *config;
+        let WalConfig { sync_marker_after, scrub_interval, .. } = *config;
         let space_retry = SPACE_RETRY;
         let files_interval = if is_one_of_many { SHARED_FILES_INTERVAL } else { FILES_INTERVAL };
-        let (mark, scrub, space, files) = (None, None, None, None);
+        let (sync_marker, scrub, space, files) = (None, None, None, None);
         let mut timers = Self {
-            mark_after,
+            sync_marker_after,
             scrub_interval,
             files_interval,
             space_retry,
-            mark,
+            sync_marker,
             scrub,
             space,
             files,
@@ -44,11 +44,11 @@ impl Timers {
 
     /// The earliest timer.
     pub(super) fn next_deadline(&self) -> Option<Instant> {
-        [self.mark, self.scrub, self.space, self.files].into_iter().flatten().min()
+        [self.sync_marker, self.scrub, self.space, self.files].into_iter().flatten().min()
     }
 
     pub(super) fn schedule_sync_marker(&mut self, now: Instant) {
-        self.mark = Some(now + self.mark_after);
+        self.sync_marker = Some(now + self.sync_marker_after);
     }
 
     pub(super) fn schedule_scrub(&mut self, now: Instant) {
@@ -91,8 +91,8 @@ mod tests {
     fn new_timers(scrub_interval: Duration, now: Instant) -> Timers {
         let node = NodeId::new(1).unwrap();
         let config = WalConfig::new("d", "c", node, Membership::new([node]).unwrap());
-        let mark_after = 10 * MILLISECOND;
-        Timers::new(&WalConfig { mark_after, scrub_interval, ..config }, false, now)
+        let sync_marker_after = 10 * MILLISECOND;
+        Timers::new(&WalConfig { sync_marker_after, scrub_interval, ..config }, false, now)
     }
 
     #[test]
@@ -102,9 +102,9 @@ mod tests {
         assert_eq!(timers.next_deadline(), Some(now + 20 * MILLISECOND));
         timers.schedule_sync_marker(now);
         assert_eq!(timers.next_deadline(), Some(now + 10 * MILLISECOND));
-        assert!(!clear_if_expired(&mut timers.mark, now + 9 * MILLISECOND));
-        assert!(clear_if_expired(&mut timers.mark, now + 10 * MILLISECOND));
-        assert!(!clear_if_expired(&mut timers.mark, now + 10 * MILLISECOND));
+        assert!(!clear_if_expired(&mut timers.sync_marker, now + 9 * MILLISECOND));
+        assert!(clear_if_expired(&mut timers.sync_marker, now + 10 * MILLISECOND));
+        assert!(!clear_if_expired(&mut timers.sync_marker, now + 10 * MILLISECOND));
         assert!(clear_if_expired(&mut timers.scrub, now + 21 * MILLISECOND));
         assert_eq!(timers.next_deadline(), None);
         timers.schedule_scrub(now + 21 * MILLISECOND);

@@ -320,10 +320,10 @@ impl Writer {
         // A waiting write proves as much as a marker. On a full disk the remaining room is for votes.
         let is_idle = self.shared.lock_queue().jobs.is_empty();
         if is_idle
-            && clear_if_expired(&mut self.timers.mark, now)
+            && clear_if_expired(&mut self.timers.sync_marker, now)
             && !self.shared.room.is_disk_full()
         {
-            ignore_no_space(self.log.mark())?;
+            ignore_no_space(self.log.write_sync_marker())?;
         }
         if clear_if_expired(&mut self.timers.scrub, now) {
             // The scrub sets the timer again when it is done. If there is nothing to check, try

@@ -57,7 +57,7 @@ impl Storage for Store {
         self.note_rolls();
         self.save_random_file_copy();
         if let Some(log) = &self.log {
-            self.ended_marked = log.is_marked();
+            self.ended_with_sync_marker = log.has_sync_marker();
         }
         (self.log, self.preallocated, self.scrub) = (None, None, None);
         self.queue.clear();

@@ -36,7 +36,7 @@ impl Store {
         }
         let name = self.pick_victim_file()?;
         let tail = self.is_tail_segment(&name);
-        if tail && (self.tail_rotten || !self.ended_marked) {
+        if tail && (self.tail_rotten || !self.ended_with_sync_marker) {
             return None;
         }
         let (kind, changed, harmless, what) = match choice {

@@ -125,7 +125,7 @@ impl Node {
             1 => self.compact(log, random),
             2 if random.one_in(4) => self.install_snapshot(log, random, counts),
             3 | 4 => self.scrub(log, counts),
-            5 => log.mark(),
+            5 => log.write_sync_marker(),
             _ => self.append_random_write(log, random),
         }
     }

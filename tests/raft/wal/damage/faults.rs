@@ -88,7 +88,7 @@ fn failed_log_rejects_further_writes() {
         let again = Write::detached(None, None, vec![command_entry(2, 1, 10)]);
         let base = raft_core::LogBase::initial(wal_tests::members(&[1]));
         for outcome in
-            [log.append(&[again]), log.sync(), log.mark(), log.compact(&base), log.rewrite(&[])]
+            [log.append(&[again]), log.sync(), log.write_sync_marker(), log.compact(&base), log.rewrite(&[])]
         {
             assert!(matches!(outcome, Err(WalError::Poisoned)), "{operation:?}: {outcome:?}");
         }

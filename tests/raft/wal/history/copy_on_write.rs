@@ -46,7 +46,7 @@ fn write_on_full_disk_is_atomic() {
             }
             let synced = match random.below(4) {
                 0 => continue,
-                1 => succeeded_unless_disk_full(&log.mark()),
+                1 => succeeded_unless_disk_full(&log.write_sync_marker()),
                 _ => succeeded_unless_disk_full(&log.sync()),
             };
             if synced {

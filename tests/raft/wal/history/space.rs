@@ -53,7 +53,7 @@ impl FullDiskWal {
         full
     }
 
-    fn with_sync_markers(disk: SimDisk, mark_after: Duration) -> Self {
+    fn with_sync_markers(disk: SimDisk, sync_marker_after: Duration) -> Self {
         let (tell, completions) = channel();
         let gate = Arc::new(Mutex::new(()));
         let pass = Arc::clone(&gate);
@@ -61,7 +61,7 @@ impl FullDiskWal {
             drop(pass.lock());
             drop(tell.send(completion));
         };
-        let config = configure(config(), |it| it.mark_after = mark_after);
+        let config = configure(config(), |it| it.sync_marker_after = sync_marker_after);
         let opened = Wal::open_on(Arc::new(disk.for_this_boot()), config, tell).unwrap();
         let Opened { wal, .. } = opened;
         let full = Self { disk, wal, completions, gate, last: 0 };

@@ -87,7 +87,7 @@ fn io_error_is_not_handled_as_full_disk() {
     };
     let watched = RecordingDisk::wrap(&disk);
     // A mark that became due at the gate would be the write that fails.
-    let config = configure(config(), |it| it.mark_after = 100 * TIMEOUT);
+    let config = configure(config(), |it| it.sync_marker_after = 100 * TIMEOUT);
     let Opened { wal, .. } = Wal::open_on(watched.clone(), config, tell).unwrap();
     wal.submit(entry_write(1));
     expect_durable(&completions);
@@ -358,7 +358,7 @@ fn damage_and_repair_are_counted() {
 fn idle_log_writes_sync_marker() {
     let watched = RecordingDisk::wrap(&SimDisk::new(1));
     let (done, completions) = channel();
-    let config = configure(config(), |it| it.mark_after = Duration::from_millis(1));
+    let config = configure(config(), |it| it.sync_marker_after = Duration::from_millis(1));
     let tell = move |completion| drop(done.send(completion));
     let Opened { wal, .. } = Wal::open_on(watched.clone(), config, tell).unwrap();
     watched.take_operations();

@@ -22,7 +22,7 @@ const INTERRUPTIONS: [(Fault, bool); 3] =
 fn alone() -> WalConfig {
     configure(config(), |it| {
         it.membership = members(&[1]);
-        it.mark_after = Duration::from_secs(3600);
+        it.sync_marker_after = Duration::from_secs(3600);
     })
 }
 

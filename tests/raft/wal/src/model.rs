@@ -90,9 +90,9 @@ impl Model {
             1 => self.compact(log, random),
             2 if random.one_in(3) => self.install_snapshot(log, random),
             3 => {
-                let was_marked = log.is_marked();
-                log.mark()?;
-                if !was_marked {
+                let had_sync_marker = log.has_sync_marker();
+                log.write_sync_marker()?;
+                if !had_sync_marker {
                     self.count_action("mark");
                 }
                 Ok(())
