@@ -314,7 +314,7 @@ impl Driver {
             proposals,
             reads,
             results,
-            orders,
+            admin_requests,
         } = turn;
         let is_written = !completions.is_empty();
         for completion in completions.drain(..) {
@@ -348,7 +348,7 @@ impl Driver {
 
         self.propose_queued(now, proposals);
         self.start_reads(now, reads);
-        for order in orders.drain(..) {
+        for order in admin_requests.drain(..) {
             self.handle_admin(now, order);
         }
         Ok(())

@@ -14,7 +14,7 @@ use worker_result::WorkerResult;
 
 use crate::common::queue::{ByteSize, SendError};
 use crate::error::Fatal;
-use crate::inbox::admin::{AdminRequest, ORDERS_MAX};
+use crate::inbox::admin::{AdminRequest, ADMIN_REQUESTS_MAX};
 use crate::inbox::pending::{Proposal, ReadWaiter};
 use crate::unfit::Unfit;
 
@@ -150,7 +150,7 @@ pub(crate) struct InputBatch {
     pub(crate) reads: Vec<Read>,
     /// One new snapshot, one chunk for each peer, and the results of storing the requested chunks.
     pub(crate) results: Vec<WorkerResult>,
-    pub(crate) orders: Vec<AdminRequest>,
+    pub(crate) admin_requests: Vec<AdminRequest>,
 }
 
 impl InputBatch {
@@ -158,7 +158,7 @@ impl InputBatch {
     pub(crate) fn refuse_requests(&mut self) {
         self.proposals.drain(..).for_each(|proposal| proposal.waiter.reject_for_shutdown());
         self.reads.clear();
-        self.orders.clear();
+        self.admin_requests.clear();
     }
 }
 
@@ -191,11 +191,11 @@ struct State {
 impl State {
     /// Reports of progress need no turn, because a frame follows.
     fn needs_turn(&self) -> bool {
-        let InputBatch { completions, frames, notices, proposals, reads, results, orders, .. } =
+        let InputBatch { completions, frames, notices, proposals, reads, results, admin_requests, .. } =
             &self.queued;
         self.is_poked
             || !(completions.is_empty() && notices.is_empty() && results.is_empty())
-            || !(reads.is_empty() && orders.is_empty())
+            || !(reads.is_empty() && admin_requests.is_empty())
             || self.gate.frames && !frames.is_empty()
             || self.gate.proposals && !proposals.is_empty()
     }
@@ -290,8 +290,8 @@ impl Inbox {
         self.push(read, self.reads_max, |it| it.refuses_requests, |it| &mut it.reads)
     }
 
-    fn try_push_order(&self, order: AdminRequest) -> Result<(), SendError<AdminRequest>> {
-        self.push(order, ORDERS_MAX, |it| it.refuses_requests, |it| &mut it.orders)
+    fn try_push_admin_request(&self, order: AdminRequest) -> Result<(), SendError<AdminRequest>> {
+        self.push(order, ADMIN_REQUESTS_MAX, |it| it.refuses_requests, |it| &mut it.admin_requests)
     }
 
     /// A proposal of any size fits into an empty queue, because otherwise it could never be made.
@@ -345,7 +345,7 @@ impl Inbox {
         move_all(&mut queued.peer_progress, &mut turn.peer_progress);
         move_all(&mut queued.notices, &mut turn.notices);
         move_all(&mut queued.reads, &mut turn.reads);
-        move_all(&mut queued.orders, &mut turn.orders);
+        move_all(&mut queued.admin_requests, &mut turn.admin_requests);
         let left_min = proposal_bytes.checked_sub(TURN_PROPOSALS_BYTES);
         while gate.proposals
             && left_min.is_none_or(|min| *proposal_bytes > min)
@@ -392,8 +392,8 @@ impl Inbox {
         (state.refuses_requests, state.proposal_bytes) = (true, 0);
         let (queued, mut refused) = (&mut state.queued, InputBatch::default());
         refused.proposals = std::mem::take(&mut queued.proposals);
-        (refused.reads, refused.orders) =
-            (std::mem::take(&mut queued.reads), std::mem::take(&mut queued.orders));
+        (refused.reads, refused.admin_requests) =
+            (std::mem::take(&mut queued.reads), std::mem::take(&mut queued.admin_requests));
         drop(state);
         refused.refuse_requests();
     }

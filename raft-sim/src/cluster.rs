@@ -240,7 +240,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
             self.saved.insert(id, saved);
         }
         member.disk.stop();
-        member.orders.clear();
+        member.chunk_reads.clear();
         member.incoming.clear();
         member.repair = Repair::None;
     }
@@ -365,7 +365,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
             incoming: incoming.len(),
             compacted: base,
         };
-        member.orders.extend(chunks);
+        member.chunk_reads.extend(chunks);
         member.incoming.extend(incoming);
         if let Some(write) = write {
             member.disk.enqueue(write);

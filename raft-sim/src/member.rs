@@ -20,7 +20,7 @@ pub struct Member<D> {
     /// The disk, which survives a crash.
     pub disk: D,
     /// Chunk read requests: snapshot chunks to read for peers.
-    pub orders: VecDeque<ChunkOrder>,
+    pub chunk_reads: VecDeque<ChunkOrder>,
     /// Operations on a snapshot that this node receives.
     pub incoming: VecDeque<Incoming>,
     /// The repair that the disk has requested.
@@ -50,7 +50,7 @@ impl<D> Member<D> {
         Self {
             node: None,
             disk,
-            orders: VecDeque::new(),
+            chunk_reads: VecDeque::new(),
             incoming: VecDeque::new(),
             repair: Repair::None,
             boots: 0,

@@ -70,7 +70,7 @@ pub struct RaftHandle<S: StateMachine> {
 /// The state that all handles of a node share.
 pub(crate) struct Shared {
     pub(crate) requests: Arc<Requests>,
-    pub(crate) orders: AdminSender,
+    pub(crate) admin_requests: AdminSender,
     pub(crate) identity: Arc<Identity>,
     pub(crate) time: Arc<ClusterTime>,
     pub(crate) status: watch::Receiver<NodeStatus>,
@@ -309,7 +309,7 @@ impl<S: StateMachine> RaftHandle<S> {
         bytes_max: u64,
     ) -> Result<CommittedEntries, EntriesError> {
         self.shared
-            .orders
+            .admin_requests
             .read_log(after, bytes_max, deadline_in(self.shared.request_timeout))
             .await
     }
@@ -522,8 +522,8 @@ impl<S: StateMachine> RaftHandle<S> {
         wanted: &LeaderRequest,
         timeout: Duration,
     ) -> Result<AdminOutcome, OrderError> {
-        let Shared { requests, orders, identity, .. } = &*self.shared;
-        send_to_leader(requests, orders, identity, wanted, deadline_in(timeout)).await
+        let Shared { requests, admin_requests, identity, .. } = &*self.shared;
+        send_to_leader(requests, admin_requests, identity, wanted, deadline_in(timeout)).await
     }
 
     /// Takes a snapshot on this node now, whether it leads or not, and also during the backoff after
@@ -532,7 +532,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// # Errors
     /// See [`OrderError`].
     pub async fn snapshot(&self, timeout: Duration) -> Result<SnapshotId, OrderError> {
-        self.shared.orders.snapshot(deadline_in(timeout)).await
+        self.shared.admin_requests.snapshot(deadline_in(timeout)).await
     }
 
     /// Purges the log: deletes it up to the older of this node's two snapshots from its disk, and
@@ -548,7 +548,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// the entries.
     #[doc(alias = "purge_log")]
     pub async fn forget(&self, timeout: Duration) -> Result<(), OrderError> {
-        self.shared.orders.purge_log(deadline_in(timeout)).await
+        self.shared.admin_requests.purge_log(deadline_in(timeout)).await
     }
 
     /// The address book: the address and the [metadata](NodeConfig::metadata) of every node that this

@@ -29,7 +29,7 @@ pub use error::{Lag, OrderError};
 
 /// The maximum number of requests in the queue, including those that a node retries until they are
 /// possible. Operators do not need more at a time.
-pub(crate) const ORDERS_MAX: usize = 64;
+pub(crate) const ADMIN_REQUESTS_MAX: usize = 64;
 
 /// Further readers of the log wait outside the queue, which leaves room for operators.
 const LOG_READS_MAX: usize = 4;
@@ -314,7 +314,7 @@ pub(crate) struct AdminSender {
 impl AdminSender {
     /// Creates the sender for this inbox.
     pub(crate) fn new(inbox: Arc<Inbox>) -> Self {
-        let [room, log_reads] = [ORDERS_MAX, LOG_READS_MAX].map(Semaphore::new).map(Arc::new);
+        let [room, log_reads] = [ADMIN_REQUESTS_MAX, LOG_READS_MAX].map(Semaphore::new).map(Arc::new);
         Self { inbox, room, log_reads }
     }
 
@@ -422,7 +422,7 @@ impl AdminSender {
         deadline: Instant,
     ) -> Result<T, OrderError> {
         let (answer, answered) = oneshot::channel();
-        self.inbox.try_push_order(order(answer)).map_err(|error| match error {
+        self.inbox.try_push_admin_request(order(answer)).map_err(|error| match error {
             SendError::Full(_) => OrderError::Busy,
             SendError::Closed(_) => OrderError::ShuttingDown,
         })?;

@@ -20,12 +20,12 @@ impl Inbox {
         .await
     }
 
-    pub(crate) async fn next_order(&self) -> AdminRequest {
-        self.next(|it| (!it.orders.is_empty()).then(|| it.orders.remove(0))).await
+    pub(crate) async fn next_admin_request(&self) -> AdminRequest {
+        self.next(|it| (!it.admin_requests.is_empty()).then(|| it.admin_requests.remove(0))).await
     }
 
-    pub(crate) fn has_orders(&self) -> bool {
-        !lock(&self.state).queued.orders.is_empty()
+    pub(crate) fn has_admin_requests(&self) -> bool {
+        !lock(&self.state).queued.admin_requests.is_empty()
     }
 
     pub(crate) fn with_frames_max(frames_max: usize) -> Arc<Self> {

@@ -16,21 +16,21 @@ use crate::links::receipts::ReceiptTimer;
 /// Executes an admin request on this node, unless the request mistakes another node for a member.
 pub(crate) async fn probe_then_execute(
     identity: &Identity,
-    orders: &AdminSender,
+    admin_requests: &AdminSender,
     group: GroupId,
     order: &LeaderRequest,
     deadline: Instant,
 ) -> Result<AdminOutcome, OrderError> {
     if let Err(refusal) = probe_member(identity, group, order, deadline).await {
         // The refusal advises a removal, and a successor may have replaced that member already.
-        orders.confirm_leadership(deadline).await?;
+        admin_requests.confirm_leadership(deadline).await?;
         return Err(refusal);
     }
     // Over slow links, a new leader needs longer to hear from all voters than one transfer waits.
     let timeout = SLOW_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
     let begun = Instant::now();
     loop {
-        let end = orders.execute(order, deadline).await;
+        let end = admin_requests.execute(order, deadline).await;
         let is_unheard = end == Err(OrderError::Transfer(TransferRefusal::NotAlive));
         if !(is_unheard && identity.slow_links.is_any_slow() && begun.elapsed() < timeout) {
             return end;

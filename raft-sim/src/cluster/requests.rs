@@ -141,7 +141,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     /// no peer waits.
     pub fn read_chunk(&mut self, id: NodeId) -> bool {
         let member = self.members.get_mut(&id).unwrap_or_else(|| panic!("there is no {id}"));
-        let Some(order) = member.orders.pop_front() else { return false };
+        let Some(order) = member.chunk_reads.pop_front() else { return false };
         let read = member.disk.read_chunk(&order);
         if let Some(bytes) = self.unless_failed(id, read) {
             self.step(id, Input::ChunkRead { order, bytes });

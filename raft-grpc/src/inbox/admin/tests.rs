@@ -75,11 +75,11 @@ fn promotion_requires_active_learner_with_small_lag() {
 #[tokio::test]
 async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
     let inbox = Inbox::new();
-    let orders = AdminSender::new(Arc::clone(&inbox));
+    let admin_requests = AdminSender::new(Arc::clone(&inbox));
     let deadline = Instant::now() + Duration::from_secs(60);
     let carry_out = |wanted| {
-        let orders = orders.clone();
-        tokio::spawn(async move { orders.execute(&wanted, deadline).await })
+        let admin_requests = admin_requests.clone();
+        tokio::spawn(async move { admin_requests.execute(&wanted, deadline).await })
     };
     let position = LogPosition::new(raft_core::Term(1), LogIndex(9));
     let (mut changes, mut transfer) = (PendingChanges::default(), PendingTransfer::default());
@@ -88,7 +88,7 @@ async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
             .map(carry_out);
     // The transfer comes after its confirmation.
     for _ in 0..=begun.len() {
-        match inbox.next_order().await {
+        match inbox.next_admin_request().await {
             AdminRequest::ConfirmLeadership(answer) => answer.send(Ok(())).unwrap(),
             AdminRequest::Change(_, answer) => changes.register(position, answer),
             AdminRequest::Transfer(_, answer) => transfer.register(answer),
@@ -98,7 +98,7 @@ async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
         }
     }
     let waiting = carry_out(LeaderRequest::Change(MembershipEdit::Remove(id(3), None)));
-    while !inbox.has_orders() {
+    while !inbox.has_admin_requests() {
         tokio::task::yield_now().await;
     }
     inbox.close();
@@ -113,11 +113,11 @@ async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
 #[tokio::test(start_paused = true)]
 async fn expired_retries_return_last_refusal_not_timeout() {
     let inbox = Inbox::new();
-    let orders = AdminSender::new(Arc::clone(&inbox));
+    let admin_requests = AdminSender::new(Arc::clone(&inbox));
     let why = || OrderError::NotCaughtUp { id: id(4), lag: Lag::Silent };
     tokio::spawn(async move {
         loop {
-            let order = inbox.next_order().await;
+            let order = inbox.next_admin_request().await;
             if !matches!(order, AdminRequest::ConfirmLeadership(_)) {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
@@ -137,7 +137,7 @@ async fn expired_retries_return_last_refusal_not_timeout() {
         [LeaderRequest::Change(MembershipEdit::Promote(id(4))), LeaderRequest::Transfer(None)]
     {
         for timeout in (20..300).map(Duration::from_millis) {
-            let end = orders.execute(&wanted, Instant::now() + timeout).await;
+            let end = admin_requests.execute(&wanted, Instant::now() + timeout).await;
             assert_eq!(end, Err(why()), "{wanted} within {timeout:?}");
         }
     }
@@ -172,34 +172,34 @@ fn transfer_completes_when_any_leader_is_elected() {
 #[tokio::test(start_paused = true)]
 async fn log_purge_retries_until_disk_has_space() {
     let inbox = Inbox::new();
-    let orders = AdminSender::new(Arc::clone(&inbox));
+    let admin_requests = AdminSender::new(Arc::clone(&inbox));
     for (answers, pauses, end) in
         [(&[false, true][..], 2, Ok(())), (&[false][..], 1, Err(OrderError::Timeout))]
     {
         let driver = async {
             for done in answers {
-                let AdminRequest::PurgeLog(answer) = inbox.next_order().await else {
+                let AdminRequest::PurgeLog(answer) = inbox.next_admin_request().await else {
                     panic!("no order")
                 };
                 answer.send(Ok(*done)).unwrap();
             }
         };
         let deadline = Instant::now() + pauses * FORGET_PAUSE;
-        assert_eq!(tokio::join!(orders.purge_log(deadline), driver).0, end);
+        assert_eq!(tokio::join!(admin_requests.purge_log(deadline), driver).0, end);
     }
 }
 
 #[tokio::test]
 async fn invalid_address_is_rejected_before_queueing() {
     let inbox = Inbox::new();
-    let orders = AdminSender::new(Arc::clone(&inbox));
+    let admin_requests = AdminSender::new(Arc::clone(&inbox));
     let deadline = Instant::now() + Duration::from_secs(60);
     let metadata = String::new();
     for (address, metadata) in [("no port", metadata), ("there:1", "two\nlines".to_owned())] {
         let address = address.to_owned();
         let add = MembershipEdit::AddLearner { id: id(4), address: address.clone(), metadata };
-        let end = orders.execute(&LeaderRequest::Change(add), deadline).await;
+        let end = admin_requests.execute(&LeaderRequest::Change(add), deadline).await;
         assert_eq!(end, Err(OrderError::BadAddress(address)));
     }
-    assert!(!inbox.has_orders());
+    assert!(!inbox.has_admin_requests());
 }
