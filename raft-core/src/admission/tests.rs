@@ -56,7 +56,7 @@ impl Peer {
         self.admission.hello(Some(self.directory))
     }
 
-    fn admits(&self, other: &Self) -> Result<(), NotAdmitted> {
+    fn admits(&self, other: &Self) -> Result<(), AdmissionError> {
         self.admission.admit(&other.hello(), None)
     }
 }
@@ -67,14 +67,14 @@ fn member_with_wiped_directory_is_refused() {
     let (one, two) = (Peer::new(1, &log), Peer::new(2, &log));
     assert_eq!(one.admits(&two), Ok(()));
     let wiped = Peer::new(2, &[(0, members(&[1, 2, 3], &[]))]).with_directory_id(99);
-    assert_eq!(one.admits(&wiped), Err(NotAdmitted::OtherDirectory));
+    assert_eq!(one.admits(&wiped), Err(AdmissionError::OtherDirectory));
     // A directory that was met before counts where the log names none.
     let log = [(2, members(&[1, 2, 3], &[]))];
     let hello = wiped.admission.hello(Some(wiped.directory));
     let unnamed = Peer::new(1, &log).admission;
     assert_eq!(unnamed.admit(&hello, None), Ok(()), "nobody knows better");
     let refused = unnamed.admit(&hello, Some(directory(20)));
-    assert_eq!(refused, Err(NotAdmitted::OtherDirectory));
+    assert_eq!(refused, Err(AdmissionError::OtherDirectory));
 }
 
 #[test]
@@ -86,10 +86,10 @@ fn lagging_node_admits_members_added_meanwhile() {
     assert_eq!((away.admits(&newcomer), away.admits(&replaced)), (Ok(()), Ok(())));
     // A node that has just been added cannot prove it yet.
     let fresh = Peer::new(4, &[(0, members(&[1, 2, 3], &[]))]);
-    assert_eq!(away.admits(&fresh), Err(NotAdmitted::Stranger));
+    assert_eq!(away.admits(&fresh), Err(AdmissionError::Stranger));
     // The node that was replaced is refused by the members that know of it, and by its replacement.
     let before = Peer::new(3, &[(2, with_directories(&[1, 2, 3], &[], &[]))]);
-    assert_eq!(newcomer.admits(&before), Err(NotAdmitted::OtherDirectory));
+    assert_eq!(newcomer.admits(&before), Err(AdmissionError::OtherDirectory));
     assert_eq!(away.admits(&before), Ok(()));
 }
 
@@ -137,7 +137,7 @@ fn member_is_admitted_until_its_removal_commits() {
     assert_eq!(one.admits(&lags), Ok(()));
     assert!(one.admission.on_committed(GROUP, LogIndex(4)).is_empty());
     assert_eq!(one.admission.on_committed(GROUP, LogIndex(5)), [id(3)].into());
-    assert_eq!(one.admits(&three), Err(NotAdmitted::Stranger));
+    assert_eq!(one.admits(&three), Err(AdmissionError::Stranger));
     // A change at a high index that was truncated does not keep out members that the others have
     // added since.
     one.admission.on_members(GROUP, LogIndex(3000), &with_directories(&[1, 2], &[9], &[]));
@@ -167,7 +167,7 @@ fn old_member_rejects_peers_of_rebootstrapped_cluster() {
     let anew = members(&[1, 2, 3], &[]);
     let anew = anew.named(Some(directory(22)), [(id(2), directory(22)), (id(3), directory(33))]);
     let founder = Peer::new(2, &[(2, anew)]).with_directory_id(22);
-    assert_eq!(survivor.admits(&founder), Err(NotAdmitted::Unrelated));
+    assert_eq!(survivor.admits(&founder), Err(AdmissionError::Unrelated));
 }
 
 /// The removal is only in the leader's own log, and needs the others to be committed.
@@ -186,7 +186,7 @@ fn node_of_other_cluster_is_refused() {
     let (theirs, cluster) = (directory(77), directory(10));
     let other = members(&[1, 2, 3], &[]).named(Some(theirs), []);
     let other = Peer::new(3, &[(4, other)]);
-    assert_eq!(ours.admits(&other), Err(NotAdmitted::OtherCluster { theirs, ours: cluster }));
+    assert_eq!(ours.admits(&other), Err(AdmissionError::OtherCluster { theirs, ours: cluster }));
     // A node that waits to join admits only nodes of the cluster that it knows.
     let joined = Peer::new(5, &[(2, with_directories(&[1, 2], &[], &[]))]);
     assert!(joined.admits(&other).is_err() && joined.admits(&ours).is_ok());
@@ -199,19 +199,19 @@ fn bootstrap_requires_matching_initial_members() {
     assert_eq!((one.admits(&two), two.admits(&one)), (Ok(()), Ok(())));
     let refused = one.admits(&founder(3, &[1, 3]));
     let (theirs, ours) = (members(&[1, 3], &[]), members(&[1, 2, 3], &[]));
-    assert_eq!(refused, Err(NotAdmitted::OtherFounders { theirs, ours }));
+    assert_eq!(refused, Err(AdmissionError::OtherFounders { theirs, ours }));
     // A founder that comes late is admitted, whatever members it is configured with.
     let late = Peer::new(1, &[(2, with_directories(&[1, 2], &[], &[]).with_voter(id(3)))]);
     let three = founder(3, &[1, 2, 3]);
-    assert_eq!(late.admits(&three), Err(NotAdmitted::NeverMet), "it may belong to others");
+    assert_eq!(late.admits(&three), Err(AdmissionError::NeverMet), "it may belong to others");
     let hello = three.admission.hello(Some(three.directory));
     let found = late.admission.admit(&hello, Some(three.directory));
     assert_eq!(found, Ok(()), "it is where this node looks for it");
     // A cluster of one node does not admit a founder that merely lists it as a member.
     let alone = Peer::new(1, &[(2, members(&[1], &[]))]);
-    assert_eq!(alone.admits(&two), Err(NotAdmitted::Stranger));
+    assert_eq!(alone.admits(&two), Err(AdmissionError::Stranger));
     let founded_without_it = Peer::new(2, &[(9, with_directories(&[1, 2, 3], &[], &[(1, 11)]))]);
-    assert_eq!(alone.admits(&founded_without_it), Err(NotAdmitted::Stranger));
+    assert_eq!(alone.admits(&founded_without_it), Err(AdmissionError::Stranger));
     assert!(two.admission.is_founder() && !alone.admission.is_founder());
 }
 
@@ -219,7 +219,7 @@ fn bootstrap_requires_matching_initial_members() {
 fn learner_bootstrapping_as_voter_is_rejected() {
     let one = Peer::new(1, &[(9, members(&[1, 2], &[3]))]);
     let believes = |voters: &[u64]| Peer::new(3, &[(0, members(voters, &[]))]);
-    assert_eq!(one.admits(&believes(&[1, 2, 3])), Err(NotAdmitted::MustJoin));
+    assert_eq!(one.admits(&believes(&[1, 2, 3])), Err(AdmissionError::MustJoin));
     assert_eq!(one.admits(&believes(&[1, 2])), Ok(()));
 }
 
@@ -234,7 +234,7 @@ fn directory_mismatch_in_any_group_refuses_peer() {
     three.admission.enter(GroupId(5), vec![(LogIndex(8), again)], false);
     assert_eq!(
         one.admits(&three),
-        Err(NotAdmitted::OtherDirectory),
+        Err(AdmissionError::OtherDirectory),
         "the first group needs the old one"
     );
     one.admission.leave(GROUP);
@@ -250,7 +250,7 @@ fn replaced_node_is_refused_despite_longer_log() {
     let never_committed = before.with_learner(id(4)).unwrap();
     let cut_off = Peer::new(3, &[(2, before.clone()), (3000, never_committed)]);
     for former in [Peer::new(3, &[(2, before)]), cut_off] {
-        assert_eq!(restarted.admits(&former), Err(NotAdmitted::OtherDirectory));
+        assert_eq!(restarted.admits(&former), Err(AdmissionError::OtherDirectory));
     }
 }
 
@@ -271,7 +271,7 @@ fn node_with_lost_log_recognizes_cluster_by_directory_id() {
     let hello = |members| Peer::new(2, &[(9, members)]).admission.hello(Some(directory(20)));
     assert_eq!(damaged.admit(&hello(with_directories(&[1, 2, 3], &[], &[])), None), Ok(()));
     let replaced = hello(with_directories(&[1, 2, 3], &[], &[(1, 11)]));
-    assert_eq!(damaged.admit(&replaced, None), Err(NotAdmitted::Displaced));
+    assert_eq!(damaged.admit(&replaced, None), Err(AdmissionError::Displaced));
 }
 
 #[test]
@@ -282,11 +282,11 @@ fn restored_node_admits_only_voters_from_same_backup() {
     };
     let one = restored(1, 5);
     assert_eq!(one.admits(&restored(2, 5)), Ok(()));
-    assert!(matches!(one.admits(&restored(2, 6)), Err(NotAdmitted::OtherCluster { .. })));
+    assert!(matches!(one.admits(&restored(2, 6)), Err(AdmissionError::OtherCluster { .. })));
     let empty = Peer::new(2, &[(0, members(&[1, 2, 3], &[]))]);
-    assert_eq!(one.admits(&empty), Err(NotAdmitted::OtherDirectory));
+    assert_eq!(one.admits(&empty), Err(AdmissionError::OtherDirectory));
     let bootstrapping = Peer::new(2, &[(1, members(&[1, 2, 3], &[]))]);
-    assert_eq!(one.admits(&bootstrapping), Err(NotAdmitted::Stranger));
+    assert_eq!(one.admits(&bootstrapping), Err(AdmissionError::Stranger));
 }
 
 /// Node 4 was removed, and then the disks of all others were replaced.
@@ -304,7 +304,7 @@ fn same_cluster_id_admits_members_without_common_directory() {
 fn lagging_node_defers_learner_that_replaces_member() {
     let away = Peer::new(2, &[(2, with_directories(&[1, 2, 3], &[], &[]))]);
     let learner = Peer::new(3, &[(9, with_directories(&[1, 2], &[3], &[(3, 33)]))]);
-    assert_eq!(away.admits(&learner.with_directory_id(33)), Err(NotAdmitted::Lagging));
+    assert_eq!(away.admits(&learner.with_directory_id(33)), Err(AdmissionError::Lagging));
 }
 
 #[test]
@@ -317,13 +317,13 @@ fn clusters_restored_from_same_backup_stay_apart() {
     };
     let one = restored(1, 80, 100);
     assert_eq!(one.admits(&restored(2, 90, 100)), Ok(()));
-    assert_eq!(one.admits(&restored(2, 90, 200)), Err(NotAdmitted::Unrelated));
+    assert_eq!(one.admits(&restored(2, 90, 200)), Err(AdmissionError::Unrelated));
     let mut fresh = Admission::with_directory(id(1), Some(directory(301)));
     let unnamed = members(&[1, 2], &[]).named(one.admission.cluster(GROUP), []);
     fresh.enter(GROUP, vec![(LogIndex(77), unnamed)], false);
     let earlier = restored(2, 90, 100);
     let hello = earlier.admission.hello(Some(earlier.directory));
-    assert_eq!(fresh.admit(&hello, None), Err(NotAdmitted::Displaced));
+    assert_eq!(fresh.admit(&hello, None), Err(AdmissionError::Displaced));
 }
 
 /// A follower that catches up gets several configurations before it learns of any commit.

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use raft_core::{
-    Admission, DirectoryId, Hello, GroupId, GroupMembers, Membership, NodeId, NotAdmitted,
+    Admission, DirectoryId, Hello, GroupId, GroupMembers, Membership, NodeId, AdmissionError,
 };
 use raft_env::net::Network;
 use raft_env::random;
@@ -313,7 +313,7 @@ impl Identity {
             (true, Direction::Inbound) => match admission.admit_to_any_group(hello, met) {
                 // Row 2 refuses a voter that has deleted another backup, and joins. Once this host has
                 // found it at its address, it needs the connection to be named.
-                Err(NotAdmitted::Stranger)
+                Err(AdmissionError::Stranger)
                     if met.is_some() && met == process.directory && admission.is_member(id) =>
                 {
                     Ok(())
@@ -321,7 +321,7 @@ impl Identity {
                 verdict => verdict,
             },
             (true, Direction::Outbound) => match admission.admit_to_any_group(hello, met) {
-                Err(NotAdmitted::NeverMet | NotAdmitted::Stranger) => Ok(()),
+                Err(AdmissionError::NeverMet | AdmissionError::Stranger) => Ok(()),
                 verdict => verdict,
             },
         };
@@ -362,7 +362,7 @@ impl Identity {
                 && self.book.get(id).is_some_and(|it| it.directory.is_none())
                 && self.lock_admission().groups().any(|(_, members)| lacks(members))
             {
-                return Refusal::not_admitted(&NotAdmitted::NeverMet, id, false);
+                return Refusal::not_admitted(&AdmissionError::NeverMet, id, false);
             }
         }
     }

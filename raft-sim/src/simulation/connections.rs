@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
     Admission, Contact, Contacts, DirectoryId, Entry, Event, Founding, GroupId, Instant,
-    Membership, NodeId, NotAdmitted, Payload, RoleKind,
+    Membership, NodeId, AdmissionError, Payload, RoleKind,
 };
 
 use super::{SimEvent, Simulation};
@@ -107,7 +107,7 @@ impl<W: Workload> Simulation<W> {
         let others: Vec<NodeId> = members.nodes().filter(|&other| other != id).collect();
         if !self.paused.contains(&id) {
             for &other in others.iter().filter(|_| members.contains(id)) {
-                if let Some(why) = self.connect(id, other).filter(NotAdmitted::ends_founder)
+                if let Some(why) = self.connect(id, other).filter(AdmissionError::ends_founder)
                     && self.doors[&id].is_founder()
                     && !self.is_outdated_refusal(id, &why)
                 {
@@ -153,7 +153,7 @@ impl<W: Workload> Simulation<W> {
 
     /// Opens a connection, if the address of the other node is right and both admit each other.
     /// Returns the reason if the other node refuses.
-    fn connect(&mut self, from: NodeId, to: NodeId) -> Option<NotAdmitted> {
+    fn connect(&mut self, from: NodeId, to: NodeId) -> Option<AdmissionError> {
         let is_there = self.is_running(to) && self.doors.contains_key(&to);
         if self.is_partitioned(from, to) || !is_there {
             return None;
@@ -186,7 +186,7 @@ impl<W: Workload> Simulation<W> {
             for (who, by, why) in
                 told.into_iter().filter_map(|(a, b, why)| Some((a, b, why.as_ref()?)))
             {
-                let may_refuse = *why == NotAdmitted::NeverMet || !self.are_voters([who, by]);
+                let may_refuse = *why == AdmissionError::NeverMet || !self.are_voters([who, by]);
                 assert!(may_refuse, "{by} refuses {who}, and both are voters: {why}");
                 self.count_fault(Kind::NotAdmitted);
                 self.trace_frequent_event(&(11_u8, who, by), || {
@@ -361,10 +361,10 @@ impl<W: Workload> Simulation<W> {
 
     /// Whether this founder had lost its vote by a committed change, and is a voter again. A peer that
     /// has missed its return rightly refuses it. It then waits for a leader, as in `raft-grpc`.
-    fn is_outdated_refusal(&self, id: NodeId, why: &NotAdmitted) -> bool {
+    fn is_outdated_refusal(&self, id: NodeId, why: &AdmissionError) -> bool {
         let took_vote =
             |entry: &Entry| matches!(&entry.payload, Payload::Membership(it) if !it.is_voter(id));
-        matches!(why, NotAdmitted::Stranger | NotAdmitted::MustJoin)
+        matches!(why, AdmissionError::Stranger | AdmissionError::MustJoin)
             && self.cluster.checker.committed.iter().any(took_vote)
             && self.possible_configurations().iter().all(|open| open.is_voter(id))
     }

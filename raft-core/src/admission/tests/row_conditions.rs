@@ -9,7 +9,7 @@ fn single_group_refuses_other_cluster() {
     let one = Peer::new(1, &of_cluster(10)).admission;
     let admit = |it| one.admit_to_any_group(&Peer::new(2, &of_cluster(it)).hello(), None);
     assert_eq!(admit(10), Ok(()));
-    assert!(matches!(admit(77), Err(NotAdmitted::OtherCluster { .. })));
+    assert!(matches!(admit(77), Err(AdmissionError::OtherCluster { .. })));
 }
 
 /// Row 2.
@@ -43,8 +43,8 @@ fn only_voter_is_displaced_only_with_own_history_and_if_listed() {
     let alone = |index| Peer::new(1, &[(index, members(&[1], &[]))]);
     let cluster = with_directories(&[2, 3], &[], &[]);
     let adding = Peer::new(2, &[(9, cluster.with_learner(id(1)).unwrap())]);
-    assert_eq!(alone(2).admits(&adding), Err(NotAdmitted::Displaced));
-    assert_eq!(alone(2).admits(&Peer::new(2, &[(9, cluster)])), Err(NotAdmitted::Stranger));
+    assert_eq!(alone(2).admits(&adding), Err(AdmissionError::Displaced));
+    assert_eq!(alone(2).admits(&Peer::new(2, &[(9, cluster)])), Err(AdmissionError::Stranger));
     assert_eq!(alone(0).admits(&adding), Ok(()));
     let mut joined = alone(2);
     joined.admission.mark_joined(GROUP);
@@ -66,8 +66,8 @@ fn unknown_peer_of_unnamed_cluster_needs_log_that_lists_both_nodes() {
     for one in [Peer::new(1, &log), Peer::new(1, &log).knowing_own_directory()] {
         let admit = |members| one.admits(&Peer::new(4, &[(1, members)]));
         assert_eq!(admit(members(&[1, 2], &[4])), Ok(()));
-        assert_eq!(admit(members(&[2, 4], &[])), Err(NotAdmitted::Stranger));
-        assert_eq!(admit(members(&[1, 2], &[])), Err(NotAdmitted::Stranger));
+        assert_eq!(admit(members(&[2, 4], &[])), Err(AdmissionError::Stranger));
+        assert_eq!(admit(members(&[1, 2], &[])), Err(AdmissionError::Stranger));
     }
 }
 
@@ -76,7 +76,7 @@ fn unknown_peer_of_unnamed_cluster_needs_log_that_lists_both_nodes() {
 fn empty_log_binds_peer_to_its_directory_from_first_election() {
     let log = [(0, members(&[1, 2, 3], &[]))];
     let (mut one, wiped) = (Peer::new(1, &log).admission, Peer::new(2, &log).with_directory_id(99));
-    for (term, verdict) in [(0, Ok(())), (1, Err(NotAdmitted::OtherDirectory))] {
+    for (term, verdict) in [(0, Ok(())), (1, Err(AdmissionError::OtherDirectory))] {
         one.on_term(GROUP, Term(term));
         assert_eq!(one.admit(&wiped.hello(), Some(directory(20))), verdict);
     }

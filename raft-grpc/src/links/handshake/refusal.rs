@@ -1,6 +1,6 @@
 //! Refusals of a connection: a reason for programs, and a text for operators.
 
-use raft_core::{NodeId, NotAdmitted};
+use raft_core::{NodeId, AdmissionError};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
@@ -27,7 +27,7 @@ const ON_WIRE: [(Reason, &str); 9] = [
     (Reason::MustJoin, "must-join"),
 ];
 
-/// Why a caller or a callee is refused. [`NotAdmitted`] explains those that follow from the logs.
+/// Why a caller or a callee is refused. [`AdmissionError`] explains those that follow from the logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
     Malformed,
@@ -90,31 +90,31 @@ impl Refusal {
 
     /// Words why the logs do not admit the peer `id`. `was_member` is whether its own log names
     /// its directory.
-    pub(crate) fn not_admitted(why: &NotAdmitted, id: NodeId, was_member: bool) -> Self {
+    pub(crate) fn not_admitted(why: &AdmissionError, id: NodeId, was_member: bool) -> Self {
         match why {
-            NotAdmitted::OtherDirectory if was_member => Reason::Replaced.with(format!(
+            AdmissionError::OtherDirectory if was_member => Reason::Replaced.with(format!(
                 "the member {id} has another data directory: this one was replaced, or has founded \
                  a cluster of its own; stop its process, and leave the member as it is"
             )),
-            NotAdmitted::OtherDirectory => Reason::OtherDirectory.with(format!(
+            AdmissionError::OtherDirectory => Reason::OtherDirectory.with(format!(
                 "{id} is a member, and came back with another data directory: what it promised is \
                  lost; remove it from the cluster, start it to join, and add it again"
             )),
-            NotAdmitted::Unrelated => Reason::OtherDirectory.with(format!("{id}: {why}")),
-            NotAdmitted::Lagging => Reason::NotReady.with(format!("{id}: {why}")),
-            NotAdmitted::Displaced => Reason::Displaced.with(format!("{id}: {why}")),
-            NotAdmitted::OtherCluster { theirs, ours } => Reason::OtherCluster.with(format!(
+            AdmissionError::Unrelated => Reason::OtherDirectory.with(format!("{id}: {why}")),
+            AdmissionError::Lagging => Reason::NotReady.with(format!("{id}: {why}")),
+            AdmissionError::Displaced => Reason::Displaced.with(format!("{id}: {why}")),
+            AdmissionError::OtherCluster { theirs, ours } => Reason::OtherCluster.with(format!(
                 "it belongs to another cluster of the same name: to {theirs}, this node to {ours}; \
                  they were founded apart, or restored from different backups"
             )),
-            NotAdmitted::OtherFounders { theirs, ours } => Reason::OtherFounders.with(format!(
+            AdmissionError::OtherFounders { theirs, ours } => Reason::OtherFounders.with(format!(
                 "its list of peers names the members {theirs}, that of this node {ours}; a cluster \
                  is founded with the same list on all nodes"
             )),
-            NotAdmitted::MustJoin => Reason::MustJoin.with(format!(
+            AdmissionError::MustJoin => Reason::MustJoin.with(format!(
                 "{id} is being added to a cluster that exists, and was not started to join it"
             )),
-            NotAdmitted::NeverMet => Reason::NeverMet.with(format!(
+            AdmissionError::NeverMet => Reason::NeverMet.with(format!(
                 "this node has never met {id}, and lets it in when it has found it where its list \
                  of peers says"
             )),
