@@ -86,7 +86,7 @@ fn lagging_node_admits_members_added_meanwhile() {
     assert_eq!((away.admits(&newcomer), away.admits(&replaced)), (Ok(()), Ok(())));
     // A node that has just been added cannot prove it yet.
     let fresh = Peer::new(4, &[(0, members(&[1, 2, 3], &[]))]);
-    assert_eq!(away.admits(&fresh), Err(AdmissionError::Stranger));
+    assert_eq!(away.admits(&fresh), Err(AdmissionError::NonMember));
     // The node that was replaced is refused by the members that know of it, and by its replacement.
     let before = Peer::new(3, &[(2, with_directories(&[1, 2, 3], &[], &[]))]);
     assert_eq!(newcomer.admits(&before), Err(AdmissionError::OtherDirectory));
@@ -137,7 +137,7 @@ fn member_is_admitted_until_its_removal_commits() {
     assert_eq!(one.admits(&lags), Ok(()));
     assert!(one.admission.on_committed(GROUP, LogIndex(4)).is_empty());
     assert_eq!(one.admission.on_committed(GROUP, LogIndex(5)), [id(3)].into());
-    assert_eq!(one.admits(&three), Err(AdmissionError::Stranger));
+    assert_eq!(one.admits(&three), Err(AdmissionError::NonMember));
     // A change at a high index that was truncated does not keep out members that the others have
     // added since.
     one.admission.on_members(GROUP, LogIndex(3000), &with_directories(&[1, 2], &[9], &[]));
@@ -209,9 +209,9 @@ fn bootstrap_requires_matching_initial_members() {
     assert_eq!(found, Ok(()), "it is where this node looks for it");
     // A cluster of one node does not admit a founder that merely lists it as a member.
     let alone = Peer::new(1, &[(2, members(&[1], &[]))]);
-    assert_eq!(alone.admits(&two), Err(AdmissionError::Stranger));
+    assert_eq!(alone.admits(&two), Err(AdmissionError::NonMember));
     let founded_without_it = Peer::new(2, &[(9, with_directories(&[1, 2, 3], &[], &[(1, 11)]))]);
-    assert_eq!(alone.admits(&founded_without_it), Err(AdmissionError::Stranger));
+    assert_eq!(alone.admits(&founded_without_it), Err(AdmissionError::NonMember));
     assert!(two.admission.is_founder() && !alone.admission.is_founder());
 }
 
@@ -286,7 +286,7 @@ fn restored_node_admits_only_voters_from_same_backup() {
     let empty = Peer::new(2, &[(0, members(&[1, 2, 3], &[]))]);
     assert_eq!(one.admits(&empty), Err(AdmissionError::OtherDirectory));
     let bootstrapping = Peer::new(2, &[(1, members(&[1, 2, 3], &[]))]);
-    assert_eq!(one.admits(&bootstrapping), Err(AdmissionError::Stranger));
+    assert_eq!(one.admits(&bootstrapping), Err(AdmissionError::NonMember));
 }
 
 /// Node 4 was removed, and then the disks of all others were replaced.

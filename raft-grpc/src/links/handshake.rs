@@ -313,7 +313,7 @@ impl Identity {
             (true, Direction::Inbound) => match admission.admit_to_any_group(hello, met) {
                 // Row 2 refuses a voter that has deleted another backup, and joins. Once this host has
                 // found it at its address, it needs the connection to be named.
-                Err(AdmissionError::Stranger)
+                Err(AdmissionError::NonMember)
                     if met.is_some() && met == process.directory && admission.is_member(id) =>
                 {
                     Ok(())
@@ -321,7 +321,7 @@ impl Identity {
                 verdict => verdict,
             },
             (true, Direction::Outbound) => match admission.admit_to_any_group(hello, met) {
-                Err(AdmissionError::NeverMet | AdmissionError::Stranger) => Ok(()),
+                Err(AdmissionError::NeverMet | AdmissionError::NonMember) => Ok(()),
                 verdict => verdict,
             },
         };

@@ -364,7 +364,7 @@ impl<W: Workload> Simulation<W> {
     fn is_outdated_refusal(&self, id: NodeId, why: &AdmissionError) -> bool {
         let took_vote =
             |entry: &Entry| matches!(&entry.payload, Payload::Membership(it) if !it.is_voter(id));
-        matches!(why, AdmissionError::Stranger | AdmissionError::MustJoin)
+        matches!(why, AdmissionError::NonMember | AdmissionError::MustJoin)
             && self.cluster.checker.committed.iter().any(took_vote)
             && self.possible_configurations().iter().all(|open| open.is_voter(id))
     }

@@ -44,7 +44,7 @@ fn only_voter_is_displaced_only_with_own_history_and_if_listed() {
     let cluster = with_directories(&[2, 3], &[], &[]);
     let adding = Peer::new(2, &[(9, cluster.with_learner(id(1)).unwrap())]);
     assert_eq!(alone(2).admits(&adding), Err(AdmissionError::Displaced));
-    assert_eq!(alone(2).admits(&Peer::new(2, &[(9, cluster)])), Err(AdmissionError::Stranger));
+    assert_eq!(alone(2).admits(&Peer::new(2, &[(9, cluster)])), Err(AdmissionError::NonMember));
     assert_eq!(alone(0).admits(&adding), Ok(()));
     let mut joined = alone(2);
     joined.admission.mark_joined(GROUP);
@@ -66,8 +66,8 @@ fn unknown_peer_of_unnamed_cluster_needs_log_that_lists_both_nodes() {
     for one in [Peer::new(1, &log), Peer::new(1, &log).knowing_own_directory()] {
         let admit = |members| one.admits(&Peer::new(4, &[(1, members)]));
         assert_eq!(admit(members(&[1, 2], &[4])), Ok(()));
-        assert_eq!(admit(members(&[2, 4], &[])), Err(AdmissionError::Stranger));
-        assert_eq!(admit(members(&[1, 2], &[])), Err(AdmissionError::Stranger));
+        assert_eq!(admit(members(&[2, 4], &[])), Err(AdmissionError::NonMember));
+        assert_eq!(admit(members(&[1, 2], &[])), Err(AdmissionError::NonMember));
     }
 }
 
