@@ -203,7 +203,7 @@ fn bootstrap_requires_matching_initial_members() {
     // A founder that comes late is admitted, whatever members it is configured with.
     let late = Peer::new(1, &[(2, with_directories(&[1, 2], &[], &[]).with_voter(id(3)))]);
     let three = founder(3, &[1, 2, 3]);
-    assert_eq!(late.admits(&three), Err(AdmissionError::NeverMet), "it may belong to others");
+    assert_eq!(late.admits(&three), Err(AdmissionError::Unverified), "it may belong to others");
     let hello = three.admission.hello(Some(three.directory));
     let found = late.admission.admit(&hello, Some(three.directory));
     assert_eq!(found, Ok(()), "it is where this node looks for it");

@@ -321,7 +321,7 @@ impl Identity {
                 verdict => verdict,
             },
             (true, Direction::Outbound) => match admission.admit_to_any_group(hello, met) {
-                Err(AdmissionError::NeverMet | AdmissionError::NonMember) => Ok(()),
+                Err(AdmissionError::Unverified | AdmissionError::NonMember) => Ok(()),
                 verdict => verdict,
             },
         };
@@ -362,7 +362,7 @@ impl Identity {
                 && self.book.get(id).is_some_and(|it| it.directory.is_none())
                 && self.lock_admission().groups().any(|(_, members)| lacks(members))
             {
-                return Refusal::not_admitted(&AdmissionError::NeverMet, id, false);
+                return Refusal::not_admitted(&AdmissionError::Unverified, id, false);
             }
         }
     }

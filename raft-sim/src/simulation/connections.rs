@@ -186,7 +186,7 @@ impl<W: Workload> Simulation<W> {
             for (who, by, why) in
                 told.into_iter().filter_map(|(a, b, why)| Some((a, b, why.as_ref()?)))
             {
-                let may_refuse = *why == AdmissionError::NeverMet || !self.are_voters([who, by]);
+                let may_refuse = *why == AdmissionError::Unverified || !self.are_voters([who, by]);
                 assert!(may_refuse, "{by} refuses {who}, and both are voters: {why}");
                 self.count_fault(Kind::NotAdmitted);
                 self.trace_frequent_event(&(11_u8, who, by), || {

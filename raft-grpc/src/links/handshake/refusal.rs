@@ -114,7 +114,7 @@ impl Refusal {
             AdmissionError::MustJoin => Reason::MustJoin.with(format!(
                 "{id} is being added to a cluster that exists, and was not started to join it"
             )),
-            AdmissionError::NeverMet => Reason::NeverMet.with(format!(
+            AdmissionError::Unverified => Reason::NeverMet.with(format!(
                 "this node has never met {id}, and lets it in when it has found it where its list \
                  of peers says"
             )),
