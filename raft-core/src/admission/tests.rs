@@ -271,7 +271,7 @@ fn node_with_lost_log_recognizes_cluster_by_directory_id() {
     let hello = |members| Peer::new(2, &[(9, members)]).admission.hello(Some(directory(20)));
     assert_eq!(damaged.admit(&hello(with_directories(&[1, 2, 3], &[], &[])), None), Ok(()));
     let replaced = hello(with_directories(&[1, 2, 3], &[], &[(1, 11)]));
-    assert_eq!(damaged.admit(&replaced, None), Err(AdmissionError::Displaced));
+    assert_eq!(damaged.admit(&replaced, None), Err(AdmissionError::Replaced));
 }
 
 #[test]
@@ -323,7 +323,7 @@ fn clusters_restored_from_same_backup_stay_apart() {
     fresh.enter(GROUP, vec![(LogIndex(77), unnamed)], false);
     let earlier = restored(2, 90, 100);
     let hello = earlier.admission.hello(Some(earlier.directory));
-    assert_eq!(fresh.admit(&hello, None), Err(AdmissionError::Displaced));
+    assert_eq!(fresh.admit(&hello, None), Err(AdmissionError::Replaced));
 }
 
 /// A follower that catches up gets several configurations before it learns of any commit.

@@ -43,7 +43,7 @@ fn only_voter_is_displaced_only_with_own_history_and_if_listed() {
     let alone = |index| Peer::new(1, &[(index, members(&[1], &[]))]);
     let cluster = with_directories(&[2, 3], &[], &[]);
     let adding = Peer::new(2, &[(9, cluster.with_learner(id(1)).unwrap())]);
-    assert_eq!(alone(2).admits(&adding), Err(AdmissionError::Displaced));
+    assert_eq!(alone(2).admits(&adding), Err(AdmissionError::Replaced));
     assert_eq!(alone(2).admits(&Peer::new(2, &[(9, cluster)])), Err(AdmissionError::NonMember));
     assert_eq!(alone(0).admits(&adding), Ok(()));
     let mut joined = alone(2);

@@ -102,7 +102,7 @@ impl Refusal {
             )),
             AdmissionError::Unrelated => Reason::OtherDirectory.with(format!("{id}: {why}")),
             AdmissionError::Lagging => Reason::NotReady.with(format!("{id}: {why}")),
-            AdmissionError::Displaced => Reason::Displaced.with(format!("{id}: {why}")),
+            AdmissionError::Replaced => Reason::Displaced.with(format!("{id}: {why}")),
             AdmissionError::OtherCluster { theirs, ours } => Reason::OtherCluster.with(format!(
                 "it belongs to another cluster of the same name: to {theirs}, this node to {ours}; \
                  they were founded apart, or restored from different backups"
