@@ -45,7 +45,7 @@ pub(crate) fn test_identity(cluster: &str, this: u64, voters: &[u64], index: u64
     let directory_id = u128::from(this) << 90;
     let (cluster, security) = (cluster.into(), Security::Plaintext);
     let identity = Identity::new(cluster, id(this), directory_id, book, security);
-    identity.update_admission(|admission| admission.enter(GroupId(0), members, index == 0));
+    identity.update_admission(|admission| admission.register(GroupId(0), members, index == 0));
     identity
 }
 

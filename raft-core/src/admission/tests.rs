@@ -39,7 +39,7 @@ impl Peer {
     fn new(number: u64, log: &[(u64, Membership)]) -> Self {
         let mut admission = Admission::new(id(number));
         let stack = log.iter().map(|(index, members)| (LogIndex(*index), members.clone()));
-        admission.enter(GROUP, stack.collect(), log.len() == 1 && log[0].0 == 0);
+        admission.register(GROUP, stack.collect(), log.len() == 1 && log[0].0 == 0);
         Self { admission, directory: directory(u128::from(number) * 10) }
     }
 
@@ -228,10 +228,10 @@ fn directory_mismatch_in_any_group_refuses_peer() {
     let log = (2, with_directories(&[1, 2, 3], &[], &[]));
     let mut one = Peer::new(1, core::slice::from_ref(&log));
     let again = with_directories(&[1, 2, 3], &[], &[(3, 33)]);
-    one.admission.enter(GroupId(5), vec![(LogIndex(8), again.clone())], false);
+    one.admission.register(GroupId(5), vec![(LogIndex(8), again.clone())], false);
     let mut three = Peer::new(3, &[(8, again.clone())]).with_directory_id(33);
     three.admission.leave(GROUP);
-    three.admission.enter(GroupId(5), vec![(LogIndex(8), again)], false);
+    three.admission.register(GroupId(5), vec![(LogIndex(8), again)], false);
     assert_eq!(
         one.admits(&three),
         Err(AdmissionError::OtherDirectory),
@@ -267,7 +267,7 @@ fn uncommitted_cluster_id_mismatch_is_tolerated() {
 #[test]
 fn node_with_lost_log_recognizes_cluster_by_directory_id() {
     let mut damaged = Admission::with_directory(id(1), Some(directory(10)));
-    damaged.enter(GROUP, vec![(LogIndex(0), members(&[1], &[]))], false);
+    damaged.register(GROUP, vec![(LogIndex(0), members(&[1], &[]))], false);
     let hello = |members| Peer::new(2, &[(9, members)]).admission.hello(Some(directory(20)));
     assert_eq!(damaged.admit(&hello(with_directories(&[1, 2, 3], &[], &[])), None), Ok(()));
     let replaced = hello(with_directories(&[1, 2, 3], &[], &[(1, 11)]));
@@ -320,7 +320,7 @@ fn clusters_restored_from_same_backup_stay_apart() {
     assert_eq!(one.admits(&restored(2, 90, 200)), Err(AdmissionError::Unrelated));
     let mut fresh = Admission::with_directory(id(1), Some(directory(301)));
     let unnamed = members(&[1, 2], &[]).named(one.admission.cluster(GROUP), []);
-    fresh.enter(GROUP, vec![(LogIndex(77), unnamed)], false);
+    fresh.register(GROUP, vec![(LogIndex(77), unnamed)], false);
     let earlier = restored(2, 90, 100);
     let hello = earlier.admission.hello(Some(earlier.directory));
     assert_eq!(fresh.admit(&hello, None), Err(AdmissionError::Replaced));

@@ -78,7 +78,7 @@ impl<W: Workload> Simulation<W> {
         self.places.entry(id).or_insert_with(new);
         let member = &self.cluster.members[&id];
         let mut admission = Admission::with_directory(id, member.directory);
-        admission.enter(GroupId(0), restored.configurations(), restored.is_new());
+        admission.register(GroupId(0), restored.configurations(), restored.is_new());
         if member.joined {
             admission.mark_joined(GroupId(0));
         }

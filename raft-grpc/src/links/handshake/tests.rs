@@ -35,7 +35,7 @@ fn wiped_node_identity(number: u64) -> Identity {
     let Identity { cluster, id, book, security, .. } = identity("c", number);
     let other = Identity::new(cluster, id, 99, book, security);
     other.update_admission(|admission| {
-        admission.enter(GROUP, vec![(LogIndex(0), members(&[1, 2, 3]))], true);
+        admission.register(GROUP, vec![(LogIndex(0), members(&[1, 2, 3]))], true);
     });
     other
 }
@@ -169,7 +169,7 @@ fn wiped_member_rejoins_after_remove_and_add() {
 fn directory_mismatch_in_any_group_refuses_peer() {
     let [one, two, three] = [1, 2, 3].map(|number| identity("c", number));
     let log = vec![(LogIndex(2), membership_with_ids(&[&one, &two, &three]))];
-    two.update_admission(|admission| admission.enter(GroupId(1), log, false));
+    two.update_admission(|admission| admission.register(GroupId(1), log, false));
     assert_eq!(try_handshake(&two, &wiped_node_identity(1)), Err(Reason::OtherDirectory));
     two.update_admission(|admission| admission.leave(GroupId(1)));
     assert_eq!(try_handshake(&two, &wiped_node_identity(1)), Ok(()));
