@@ -230,14 +230,14 @@ fn directory_mismatch_in_any_group_refuses_peer() {
     let again = with_directories(&[1, 2, 3], &[], &[(3, 33)]);
     one.admission.register(GroupId(5), vec![(LogIndex(8), again.clone())], false);
     let mut three = Peer::new(3, &[(8, again.clone())]).with_directory_id(33);
-    three.admission.leave(GROUP);
+    three.admission.unregister(GROUP);
     three.admission.register(GroupId(5), vec![(LogIndex(8), again)], false);
     assert_eq!(
         one.admits(&three),
         Err(AdmissionError::OtherDirectory),
         "the first group needs the old one"
     );
-    one.admission.leave(GROUP);
+    one.admission.unregister(GROUP);
     assert_eq!(one.admits(&three), Ok(()));
 }
 

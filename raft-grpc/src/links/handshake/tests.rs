@@ -171,9 +171,9 @@ fn directory_mismatch_in_any_group_refuses_peer() {
     let log = vec![(LogIndex(2), membership_with_ids(&[&one, &two, &three]))];
     two.update_admission(|admission| admission.register(GroupId(1), log, false));
     assert_eq!(try_handshake(&two, &wiped_node_identity(1)), Err(Reason::OtherDirectory));
-    two.update_admission(|admission| admission.leave(GroupId(1)));
+    two.update_admission(|admission| admission.unregister(GroupId(1)));
     assert_eq!(try_handshake(&two, &wiped_node_identity(1)), Ok(()));
-    two.update_admission(|admission| admission.leave(GROUP));
+    two.update_admission(|admission| admission.unregister(GROUP));
     assert_eq!(try_handshake(&two, &one), Err(Reason::NotReady));
 }
 
