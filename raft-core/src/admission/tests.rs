@@ -319,7 +319,7 @@ fn clusters_restored_from_same_backup_stay_apart() {
     assert_eq!(one.admits(&restored(2, 90, 100)), Ok(()));
     assert_eq!(one.admits(&restored(2, 90, 200)), Err(AdmissionError::Unrelated));
     let mut fresh = Admission::with_directory(id(1), Some(directory(301)));
-    let unnamed = members(&[1, 2], &[]).named(one.admission.cluster(GROUP), []);
+    let unnamed = members(&[1, 2], &[]).named(one.admission.cluster_id(GROUP), []);
     fresh.register(GROUP, vec![(LogIndex(77), unnamed)], false);
     let earlier = restored(2, 90, 100);
     let hello = earlier.admission.hello(Some(earlier.directory));
@@ -345,5 +345,5 @@ fn snapshot_discards_uncommitted_cluster_id() {
     one.on_members(GROUP, LogIndex(2), &with_directories(&[1, 2, 3], &[], &[]));
     one.on_members(GROUP, LogIndex(9), &members(&[1, 2, 3], &[4]));
     one.on_snapshot(GROUP, LogIndex(9), &members(&[1, 2, 3], &[4]));
-    assert_eq!(one.cluster(GROUP), None);
+    assert_eq!(one.cluster_id(GROUP), None);
 }

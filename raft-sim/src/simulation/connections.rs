@@ -327,7 +327,7 @@ impl<W: Workload> Simulation<W> {
         let (door, own) = (&self.doors[&by], self.cluster.members[&by].directory);
         let callers = door.callers.iter().map(|(&id, &(_, directory))| (id, directory));
         let known = callers.chain([(by, own)]).filter_map(|(id, directory)| Some((id, directory?)));
-        members.named(door.admission.cluster(GroupId(0)).or(own), known)
+        members.named(door.admission.cluster_id(GroupId(0)).or(own), known)
     }
 
     /// Lets a leader write the directories of the members to the log.
