@@ -55,7 +55,7 @@ fn membership_besides_group_counts_only_other_groups() {
 fn only_learner_without_directory_is_newcomer() {
     let members = members(&[1, 2], &[3, 4]).named(None, [(id(3), directory(30))]);
     let one = Peer::new(1, &[(2, members)]).admission;
-    assert_eq!([2, 3, 4, 5].map(|it| one.is_newcomer(id(it))), [false, false, true, false]);
+    assert_eq!([2, 3, 4, 5].map(|it| one.is_joining(id(it))), [false, false, true, false]);
 }
 
 #[test]
