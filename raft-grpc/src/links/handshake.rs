@@ -328,7 +328,7 @@ impl Identity {
         verdict.map_err(|why| {
             let mut refusal = Refusal::not_admitted(&why, id, process.member_since.0 > 0);
             // This stops a node that has bootstrapped a cluster in place of a member.
-            if refusal.reason == Reason::OtherCluster && !admission.may_be(id, process.directory) {
+            if refusal.reason == Reason::OtherCluster && !admission.matches_identity(id, process.directory) {
                 refusal.reason = Reason::OtherDirectory;
             }
             refusal

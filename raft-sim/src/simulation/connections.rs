@@ -281,7 +281,7 @@ impl<W: Workload> Simulation<W> {
         match (event, status) {
             (Event::MembershipChanged { index, membership }, _) => {
                 admission.on_members(GroupId(0), *index, membership);
-                callers.retain(|&id, &mut (_, directory)| admission.may_be(id, directory));
+                callers.retain(|&id, &mut (_, directory)| admission.matches_identity(id, directory));
             }
             (Event::Committed { index }, _) => {
                 let left = admission.on_committed(GroupId(0), *index);
@@ -294,7 +294,7 @@ impl<W: Workload> Simulation<W> {
             (_, Some(status)) => {
                 let (index, members) = (status.membership_index, &status.membership);
                 admission.on_snapshot(GroupId(0), index, members);
-                callers.retain(|&id, &mut (_, directory)| admission.may_be(id, directory));
+                callers.retain(|&id, &mut (_, directory)| admission.matches_identity(id, directory));
                 contacts.forget_directories(|id| !admission.is_member(id));
             }
             _ => return,
