@@ -22,7 +22,7 @@ pub struct Contact {
     pub metadata: String,
     /// The version of this data; nodes keep the greatest.
     pub version: u64,
-    /// Its directory when it was last admitted, for [`Admission::admit`](crate::Admission::admit).
+    /// Its directory when it was last admitted, for [`Admission::admit_inbound`](crate::Admission::admit_inbound).
     /// Other nodes do not get it.
     pub directory: Option<DirectoryId>,
 }

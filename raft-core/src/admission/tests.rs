@@ -57,7 +57,7 @@ impl Peer {
     }
 
     fn admits(&self, other: &Self) -> Result<(), AdmissionError> {
-        self.admission.admit(&other.hello(), None)
+        self.admission.admit_inbound(&other.hello(), None)
     }
 }
 
@@ -72,8 +72,8 @@ fn member_with_wiped_directory_is_refused() {
     let log = [(2, members(&[1, 2, 3], &[]))];
     let hello = wiped.admission.hello(Some(wiped.directory));
     let unnamed = Peer::new(1, &log).admission;
-    assert_eq!(unnamed.admit(&hello, None), Ok(()), "nobody knows better");
-    let refused = unnamed.admit(&hello, Some(directory(20)));
+    assert_eq!(unnamed.admit_inbound(&hello, None), Ok(()), "nobody knows better");
+    let refused = unnamed.admit_inbound(&hello, Some(directory(20)));
     assert_eq!(refused, Err(AdmissionError::OtherDirectory));
 }
 
@@ -154,7 +154,7 @@ fn member_is_admitted_until_its_removal_commits() {
     }
     other.admission.on_committed(GROUP, LogIndex(3));
     let hello = cut_off.admission.hello(Some(cut_off.directory));
-    let let_in = other.admission.admit(&hello, Some(cut_off.directory));
+    let let_in = other.admission.admit_inbound(&hello, Some(cut_off.directory));
     assert_eq!((let_in, cut_off.admits(&other)), (Ok(()), Ok(())));
 }
 
@@ -205,7 +205,7 @@ fn bootstrap_requires_matching_initial_members() {
     let three = founder(3, &[1, 2, 3]);
     assert_eq!(late.admits(&three), Err(AdmissionError::Unverified), "it may belong to others");
     let hello = three.admission.hello(Some(three.directory));
-    let found = late.admission.admit(&hello, Some(three.directory));
+    let found = late.admission.admit_inbound(&hello, Some(three.directory));
     assert_eq!(found, Ok(()), "it is where this node looks for it");
     // A cluster of one node does not admit a founder that merely lists it as a member.
     let alone = Peer::new(1, &[(2, members(&[1], &[]))]);
@@ -269,9 +269,9 @@ fn node_with_lost_log_recognizes_cluster_by_directory_id() {
     let mut damaged = Admission::with_directory(id(1), Some(directory(10)));
     damaged.register(GROUP, vec![(LogIndex(0), members(&[1], &[]))], false);
     let hello = |members| Peer::new(2, &[(9, members)]).admission.hello(Some(directory(20)));
-    assert_eq!(damaged.admit(&hello(with_directories(&[1, 2, 3], &[], &[])), None), Ok(()));
+    assert_eq!(damaged.admit_inbound(&hello(with_directories(&[1, 2, 3], &[], &[])), None), Ok(()));
     let replaced = hello(with_directories(&[1, 2, 3], &[], &[(1, 11)]));
-    assert_eq!(damaged.admit(&replaced, None), Err(AdmissionError::Replaced));
+    assert_eq!(damaged.admit_inbound(&replaced, None), Err(AdmissionError::Replaced));
 }
 
 #[test]
@@ -323,7 +323,7 @@ fn clusters_restored_from_same_backup_stay_apart() {
     fresh.register(GROUP, vec![(LogIndex(77), unnamed)], false);
     let earlier = restored(2, 90, 100);
     let hello = earlier.admission.hello(Some(earlier.directory));
-    assert_eq!(fresh.admit(&hello, None), Err(AdmissionError::Replaced));
+    assert_eq!(fresh.admit_inbound(&hello, None), Err(AdmissionError::Replaced));
 }
 
 /// A follower that catches up gets several configurations before it learns of any commit.

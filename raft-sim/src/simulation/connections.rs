@@ -171,7 +171,7 @@ impl<W: Workload> Simulation<W> {
         let failures = theirs.failures.get(&to).copied().unwrap_or(0);
         let is_found = theirs.contacts.address(to, failures) == Some(&self.places[&to].address);
         let refused =
-            is_found.then(|| ours.admission.admit(&hello, met(ours, from)).err()).flatten();
+            is_found.then(|| ours.admission.admit_inbound(&hello, met(ours, from)).err()).flatten();
         let refuses = || theirs.admission.admit_called(&welcome, met(theirs, to)).err();
         let refuses = if is_found && refused.is_none() { refuses() } else { None };
         if !is_found {

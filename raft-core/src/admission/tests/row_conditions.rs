@@ -78,7 +78,7 @@ fn empty_log_binds_peer_to_its_directory_from_first_election() {
     let (mut one, wiped) = (Peer::new(1, &log).admission, Peer::new(2, &log).with_directory_id(99));
     for (term, verdict) in [(0, Ok(())), (1, Err(AdmissionError::OtherDirectory))] {
         one.on_term(GROUP, Term(term));
-        assert_eq!(one.admit(&wiped.hello(), Some(directory(20))), verdict);
+        assert_eq!(one.admit_inbound(&wiped.hello(), Some(directory(20))), verdict);
     }
 }
 
