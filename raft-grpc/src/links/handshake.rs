@@ -309,7 +309,7 @@ impl Identity {
         let met = self.book.directory(id);
         let verdict = match (self.is_host(), direction) {
             (false, Direction::Inbound) => admission.admit_inbound(hello, met),
-            (false, Direction::Outbound) => admission.admit_called(hello, met),
+            (false, Direction::Outbound) => admission.admit_outbound(hello, met),
             (true, Direction::Inbound) => match admission.admit_to_any_group(hello, met) {
                 // Row 2 refuses a voter that has deleted another backup, and joins. Once this host has
                 // found it at its address, it needs the connection to be named.

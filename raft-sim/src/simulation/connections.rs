@@ -172,7 +172,7 @@ impl<W: Workload> Simulation<W> {
         let is_found = theirs.contacts.address(to, failures) == Some(&self.places[&to].address);
         let refused =
             is_found.then(|| ours.admission.admit_inbound(&hello, met(ours, from)).err()).flatten();
-        let refuses = || theirs.admission.admit_called(&welcome, met(theirs, to)).err();
+        let refuses = || theirs.admission.admit_outbound(&welcome, met(theirs, to)).err();
         let refuses = if is_found && refused.is_none() { refuses() } else { None };
         if !is_found {
             let address = theirs.contacts.address(to, failures).unwrap_or("any address").to_owned();

@@ -87,5 +87,5 @@ fn empty_log_binds_peer_to_its_directory_from_first_election() {
 fn named_log_lets_unnamed_peer_return_with_another_directory() {
     let one = Peer::new(1, &[(2, with_directories(&[1, 2], &[], &[]).with_voter(id(3)))]).admission;
     let wiped = Peer::new(3, &[(0, members(&[1, 2, 3], &[]))]).with_directory_id(99);
-    assert_eq!(one.admit_called(&wiped.hello(), Some(directory(30))), Ok(()));
+    assert_eq!(one.admit_outbound(&wiped.hello(), Some(directory(30))), Ok(()));
 }
