@@ -11,7 +11,7 @@ use crate::types::Instant;
 pub enum Alarm {
     /// Leader stickiness timeout: a follower has not heard from its leader for so long that it may
     /// vote for others (thesis §4.2.3). Nothing else happens then.
-    Patience = 1,
+    Stickiness = 1,
     /// A leader's heartbeat is due, or a follower repeats a request for a read index or for a chunk
     /// of a snapshot.
     Heartbeat,

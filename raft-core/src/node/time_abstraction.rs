@@ -30,7 +30,7 @@ impl Node {
         let timeout = self.config.election_timeout;
         self.now = Alarm::ORIGIN;
         self.random = Random::new(0);
-        forgetting.normalize_deadline(&mut self.sticky_until, Alarm::Patience);
+        forgetting.normalize_deadline(&mut self.sticky_until, Alarm::Stickiness);
         forgetting.normalize_deadline(&mut self.election_deadline, Alarm::Election);
         forgetting.normalize_deadline(&mut self.campaigns_from, Alarm::Election);
         self.patient_reads.iter_mut().for_each(|read| read.normalize_time(forgetting));

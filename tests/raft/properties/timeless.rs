@@ -9,7 +9,7 @@ use bytes::Bytes;
 use raft_core::{Alarm, Input, Instant, Node, Output, RoleKind, Timestamp};
 
 const ALARMS: [Alarm; 7] = [
-    Alarm::Patience,
+    Alarm::Stickiness,
     Alarm::Heartbeat,
     Alarm::Election,
     Alarm::Transfer,
