@@ -25,7 +25,7 @@ pub enum Alarm {
     Quorum,
     /// Other timeouts: for notifying a removed member, for a learner's catch-up round, for the
     /// source of a snapshot, for a read.
-    Rest,
+    Other,
 }
 
 impl Alarm {
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn deadline_normalizes_to_expired_pending_or_never() {
-        let rest = Alarm::Rest.rings_at();
+        let rest = Alarm::Other.rings_at();
         let at = |nanos: u64| Instant::from_nanos(Alarm::ORIGIN.as_nanos() + nanos);
         let cases = [
             (Alarm::ORIGIN, Instant::default(), Alarm::ORIGIN),
@@ -90,13 +90,13 @@ mod tests {
         ];
         for (passed, moment, expected) in cases {
             let mut due = moment;
-            TimeNormalizer { passed }.normalize_deadline(&mut due, Alarm::Rest);
+            TimeNormalizer { passed }.normalize_deadline(&mut due, Alarm::Other);
             assert_eq!(due, expected, "{moment:?} when {passed:?} has passed");
             // The same for one that comes so much later.
             let timeout = Duration::from_nanos(3);
             let Some(since) = moment.as_nanos().checked_sub(3) else { continue };
             let mut since = Instant::from_nanos(since);
-            TimeNormalizer { passed }.normalize_timer_start(&mut since, timeout, Alarm::Rest);
+            TimeNormalizer { passed }.normalize_timer_start(&mut since, timeout, Alarm::Other);
             assert_eq!(since.after(timeout), expected, "since, {moment:?}, {passed:?}");
         }
     }

@@ -92,7 +92,7 @@ pub(super) struct MinIndexRead {
 
 impl MinIndexRead {
     pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer) {
-        forgetting.normalize_deadline(&mut self.until, Alarm::Rest);
+        forgetting.normalize_deadline(&mut self.until, Alarm::Other);
     }
 }
 

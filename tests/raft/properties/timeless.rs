@@ -15,7 +15,7 @@ const ALARMS: [Alarm; 7] = [
     Alarm::Transfer,
     Alarm::Disk,
     Alarm::Quorum,
-    Alarm::Rest,
+    Alarm::Other,
 ];
 
 fn fingerprint(node: &Node) -> u64 {

@@ -269,7 +269,7 @@ impl Download {
     pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer, timeout: Duration) {
         forgetting.normalize_deadline(&mut self.ask_due, Alarm::Heartbeat);
         let stall_timeout = timeout * CHUNK_RETRIES;
-        forgetting.normalize_timer_start(&mut self.last_progress, stall_timeout, Alarm::Rest);
+        forgetting.normalize_timer_start(&mut self.last_progress, stall_timeout, Alarm::Other);
         (self.wait, self.chunk_timeout) = (Duration::ZERO, timeout);
         (self.runs_expected, self.run_end) = (0, 0);
     }

@@ -88,7 +88,7 @@ impl Pipeline {
 
     pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer) {
         if let Some(transfer) = &mut self.transfer {
-            forgetting.normalize_deadline(&mut transfer.acknowledged_at, Alarm::Rest);
+            forgetting.normalize_deadline(&mut transfer.acknowledged_at, Alarm::Other);
         }
     }
 }
