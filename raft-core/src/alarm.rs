@@ -6,7 +6,7 @@ use crate::types::Instant;
 
 /// Timer of a node whose [time is abstracted](crate::Node::forget_time) for model checking. To fire
 /// one, [`step`](crate::Node::step) the node with [`Input::Timer`](crate::Input::Timer) at
-/// [`rings_at`](Self::rings_at), and call [`forget_time`](crate::Node::forget_time) again.
+/// [`fires_at`](Self::fires_at), and call [`forget_time`](crate::Node::forget_time) again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Alarm {
     /// Leader stickiness timeout: a follower has not heard from its leader for so long that it may
@@ -36,7 +36,7 @@ impl Alarm {
     /// Deadline of this timer. Timers of the same role fire in the order of this list, so that each
     /// can fire before the ones that matter more.
     #[must_use]
-    pub const fn rings_at(self) -> Instant {
+    pub const fn fires_at(self) -> Instant {
         Instant::from_nanos(Self::ORIGIN.as_nanos() + self as u64)
     }
 }
@@ -53,7 +53,7 @@ impl TimeNormalizer {
         if *moment <= self.passed {
             *moment = Alarm::ORIGIN;
         } else if *moment < Instant::FAR_FUTURE {
-            *moment = alarm.rings_at();
+            *moment = alarm.fires_at();
         }
     }
 
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn deadline_normalizes_to_expired_pending_or_never() {
-        let rest = Alarm::Other.rings_at();
+        let rest = Alarm::Other.fires_at();
         let at = |nanos: u64| Instant::from_nanos(Alarm::ORIGIN.as_nanos() + nanos);
         let cases = [
             (Alarm::ORIGIN, Instant::default(), Alarm::ORIGIN),

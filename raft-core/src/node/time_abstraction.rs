@@ -25,7 +25,7 @@ impl Node {
     /// If leases are on: a lease is made of nothing but time.
     pub fn forget_time(&mut self, passed: Option<Alarm>) {
         assert!(self.config.lease_clock_drift_ppm.is_none(), "a lease is made of time");
-        let passed = passed.map_or(Alarm::ORIGIN, Alarm::rings_at);
+        let passed = passed.map_or(Alarm::ORIGIN, Alarm::fires_at);
         let forgetting = TimeNormalizer { passed };
         let timeout = self.config.election_timeout;
         self.now = Alarm::ORIGIN;

@@ -35,7 +35,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 /// The moments lie all in the past of [`Alarm::ORIGIN`], or all in its future.
 #[test]
 fn time_shifted_nodes_are_equal_after_normalization() {
-    let rings = |at| ALARMS.iter().any(|alarm| alarm.rings_at() == at);
+    let rings = |at| ALARMS.iter().any(|alarm| alarm.fires_at() == at);
     test_size::run_seeds(test_size::share(4), |seed| {
         for (start, is_past) in [(Instant::default(), true), (Alarm::ORIGIN.after(DAY), false)] {
             let new = |start| Cluster::new(seed, start, None);
@@ -67,8 +67,8 @@ fn time_shifted_nodes_are_equal_after_normalization() {
 fn timer_deadlines_are_strictly_ascending() {
     let mut before = Alarm::ORIGIN;
     for alarm in ALARMS {
-        assert!(alarm.rings_at() > before, "{alarm:?}");
-        before = alarm.rings_at();
+        assert!(alarm.fires_at() > before, "{alarm:?}");
+        before = alarm.fires_at();
     }
     assert!(before.since(Alarm::ORIGIN) < Duration::from_micros(1));
     assert!(Alarm::ORIGIN.since(Instant::default()) > 36_500 * DAY);
@@ -87,13 +87,13 @@ fn fired_timer_expires_all_earlier_deadlines() {
         let node = with_normalized_time(&node, None);
         for alarm in ALARMS {
             let later = with_normalized_time(&node, Some(alarm));
-            assert!(later.deadline() == Alarm::ORIGIN || later.deadline() > alarm.rings_at());
+            assert!(later.deadline() == Alarm::ORIGIN || later.deadline() > alarm.fires_at());
             // A follower whose disk hangs no longer waits for its election.
             let status = node.status();
             let lacks_vote = node.snapshot_base(status.applied).is_none();
             let hangs = alarm >= Alarm::Disk && (status.durable < status.last.index || lacks_vote);
             if !hangs || node.role().0 == raft_core::RoleKind::Leader {
-                assert_eq!(later.deadline() == Alarm::ORIGIN, node.deadline() <= alarm.rings_at());
+                assert_eq!(later.deadline() == Alarm::ORIGIN, node.deadline() <= alarm.fires_at());
             }
         }
     }

@@ -105,7 +105,7 @@ impl Site {
     fn apply_action(&mut self, act: &Action, effects: &mut Effects) {
         match act {
             Action::Deliver(origin, envelope) => self.node.receive(NOW, *origin, envelope.clone()),
-            Action::Ring(alarm) => self.node.step(alarm.rings_at(), Input::Timer),
+            Action::Ring(alarm) => self.node.step(alarm.fires_at(), Input::Timer),
             Action::Written(place) => self.complete_write(*place),
             Action::Crash(atoms) => {
                 effects.torn = self.crash(*atoms);
