@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
-    Admission, Contact, Contacts, DirectoryId, Entry, Event, Founding, GroupId, Instant,
+    Admission, Contact, Contacts, DirectoryId, Entry, Event, BootstrapWait, GroupId, Instant,
     Membership, NodeId, AdmissionError, Payload, RoleKind,
 };
 
@@ -26,7 +26,7 @@ const FOUNDING_BESIDE: u32 = 10_000;
 pub(super) struct Endpoint {
     admission: Admission,
     contacts: Contacts,
-    founding: Founding,
+    founding: BootstrapWait,
     /// The connected nodes, each with its boot and its directory.
     callers: BTreeMap<NodeId, (u64, Option<DirectoryId>)>,
     /// The nodes that have reported that they bootstrap the cluster, too.
@@ -90,7 +90,7 @@ impl<W: Workload> Simulation<W> {
         let remembered = place.remembered.clone();
         let contacts = Contacts::new(id, contact, configured, remembered, Some(now));
         let timeout = if place.founds_beside { FOUNDING_BESIDE } else { FOUNDING };
-        let founding = Founding::new(self.max_election_timeout() * timeout);
+        let founding = BootstrapWait::new(self.max_election_timeout() * timeout);
         let (callers, founders, failures) = Default::default();
         let door = Endpoint { admission, contacts, founding, callers, founders, failures };
         self.doors.insert(id, door);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft_core::{
-    Config, DirectoryId, Founding, Instant, LogBase, LogIndex, Origin, Restored, RoleKind,
+    Config, DirectoryId, BootstrapWait, Instant, LogBase, LogIndex, Origin, Restored, RoleKind,
 };
 
 use crate::builders::{
@@ -22,7 +22,7 @@ fn start(disk: Restored, joined: bool) -> TestNode {
 #[test]
 fn founder_waits_until_it_has_met_each_other_founder() {
     let (now, timeout) = (Instant::default(), Duration::from_secs(5));
-    let mut barrier = Founding::new(timeout);
+    let mut barrier = BootstrapWait::new(timeout);
     let mut meet = |peer| barrier.look(now, n(1), &voters(&[1, 2, 3]), |id| id == n(peer));
     assert_eq!(meet(2), now.after(timeout));
     assert_eq!(meet(3), now);
