@@ -314,7 +314,7 @@ impl<W: Workload> Simulation<W> {
         let now = self.cluster.clock(id);
         let from = if self.doors[&id].is_founder() {
             let Endpoint { founding, founders, .. } = self.endpoint(id);
-            founding.look(now, id, members, |other| founders.contains(&other))
+            founding.poll(now, id, members, |other| founders.contains(&other))
         } else {
             Instant::default()
         };

@@ -23,7 +23,7 @@ fn start(disk: Restored, joined: bool) -> TestNode {
 fn founder_waits_until_it_has_met_each_other_founder() {
     let (now, timeout) = (Instant::default(), Duration::from_secs(5));
     let mut barrier = BootstrapWait::new(timeout);
-    let mut meet = |peer| barrier.look(now, n(1), &voters(&[1, 2, 3]), |id| id == n(peer));
+    let mut meet = |peer| barrier.poll(now, n(1), &voters(&[1, 2, 3]), |id| id == n(peer));
     assert_eq!(meet(2), now.after(timeout));
     assert_eq!(meet(3), now);
 }
