@@ -38,7 +38,7 @@ struct ClockOffset {
 impl Clocks {
     /// Maximum clock skew: if two clocks are further apart than this many milliseconds, one of them
     /// is wrong.
-    pub const APART_MS: u64 = 1000;
+    pub const SKEW_MS_MAX: u64 = 1000;
 
     /// Records a clock sample: a message that arrived at `now`, a monotonic time, and that was sent
     /// when the wall clock of `peer` showed `time`; 0 if the message does not carry it.
@@ -121,7 +121,7 @@ fn replace_outlier_with_median(own: u64, mut others: Vec<u64>) -> u64 {
     others.push(own);
     others.sort_unstable();
     let median = others[(others.len() - 1) / 2];
-    if own.abs_diff(median) <= Clocks::APART_MS { own } else { median }
+    if own.abs_diff(median) <= Clocks::SKEW_MS_MAX { own } else { median }
 }
 
 fn millis(moment: Instant) -> u64 {
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn own_clock_counts_up_to_maximum_skew() {
-        let own = NOW + Clocks::APART_MS;
+        let own = NOW + Clocks::SKEW_MS_MAX;
         assert_eq!(replace_outlier_with_median(own, vec![NOW]), own);
         assert_eq!(replace_outlier_with_median(own + 1, vec![NOW]), NOW);
     }
