@@ -42,7 +42,7 @@ impl Clocks {
 
     /// Records a clock sample: a message that arrived at `now`, a monotonic time, and that was sent
     /// when the wall clock of `peer` showed `time`; 0 if the message does not carry it.
-    pub fn hear(&mut self, now: Instant, peer: NodeId, time: Timestamp) {
+    pub fn observe(&mut self, now: Instant, peer: NodeId, time: Timestamp) {
         if time.0 == 0 {
             return;
         }
@@ -186,7 +186,7 @@ mod tests {
         let (mut clocks, now, own) =
             (Clocks::default(), Instant::from_nanos(5_000_000), Timestamp(NOW));
         for (peer, time) in [(2, u64::MAX), (3, 1), (4, 0)] {
-            clocks.hear(now, id(peer), Timestamp(time));
+            clocks.observe(now, id(peer), Timestamp(time));
         }
         let ahead = clocks.ahead(now, own);
         assert_eq!(ahead.len(), 2, "an older version says nothing");
@@ -205,8 +205,8 @@ mod tests {
     fn peer_clock_expires_after_its_last_message() {
         let (mut clocks, peer) = (Clocks::default(), NodeId::new(2).unwrap());
         let last = Instant::default().after(KEPT);
-        clocks.hear(Instant::default(), peer, Timestamp(NOW));
-        clocks.hear(last, peer, Timestamp(NOW));
+        clocks.observe(Instant::default(), peer, Timestamp(NOW));
+        clocks.observe(last, peer, Timestamp(NOW));
         assert!(clocks.hears(last, peer) && !clocks.hears(last.after(WINDOW), peer));
         assert_eq!(clocks.ahead(last.after(WINDOW), Timestamp(NOW)).len(), 1);
         assert!(clocks.ahead(last.after(KEPT), Timestamp(NOW)).is_empty());
@@ -216,9 +216,9 @@ mod tests {
     fn clock_of_restarted_peer_is_measured_anew() {
         for now in [Instant::default().after(KEPT), Instant::default()] {
             let (mut clocks, peer) = (Clocks::default(), NodeId::new(2).unwrap());
-            clocks.hear(now, peer, Timestamp(NOW + DAY));
+            clocks.observe(now, peer, Timestamp(NOW + DAY));
             clocks.look_again(peer);
-            clocks.hear(now, peer, Timestamp(NOW));
+            clocks.observe(now, peer, Timestamp(NOW));
             assert_eq!(clocks.ahead(now, Timestamp(NOW))[&peer], 0, "{now:?}");
         }
     }

@@ -25,7 +25,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     pub fn hear_clock(&mut self, from: NodeId, to: NodeId) {
         let (now, told) = (self.now, self.wall_clock(from));
         if let Some(member) = self.members.get_mut(&to) {
-            member.clocks.hear(now, from, told);
+            member.clocks.observe(now, from, told);
         }
     }
 
