@@ -53,7 +53,7 @@ impl Clocks {
 
     /// Resets the estimate for a peer, because it may have restarted with another clock: only its
     /// messages from now on count.
-    pub fn look_again(&mut self, peer: NodeId) {
+    pub fn reset(&mut self, peer: NodeId) {
         if let Some(sight) = self.peers.get_mut(&peer) {
             sight.since = None;
         }
@@ -217,7 +217,7 @@ mod tests {
         for now in [Instant::default().after(KEPT), Instant::default()] {
             let (mut clocks, peer) = (Clocks::default(), NodeId::new(2).unwrap());
             clocks.observe(now, peer, Timestamp(NOW + DAY));
-            clocks.look_again(peer);
+            clocks.reset(peer);
             clocks.observe(now, peer, Timestamp(NOW));
             assert_eq!(clocks.ahead(now, Timestamp(NOW))[&peer], 0, "{now:?}");
         }
