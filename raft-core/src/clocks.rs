@@ -62,7 +62,7 @@ impl Clocks {
     /// Recent activity: whether the peer has just sent a message, as a leader does with every
     /// heartbeat.
     #[must_use]
-    pub fn hears(&self, now: Instant, peer: NodeId) -> bool {
+    pub fn is_recently_active(&self, now: Instant, peer: NodeId) -> bool {
         self.peers.get(&peer).is_some_and(|sight| now < sight.heard.after(WINDOW))
     }
 
@@ -207,7 +207,7 @@ mod tests {
         let last = Instant::default().after(KEPT);
         clocks.observe(Instant::default(), peer, Timestamp(NOW));
         clocks.observe(last, peer, Timestamp(NOW));
-        assert!(clocks.hears(last, peer) && !clocks.hears(last.after(WINDOW), peer));
+        assert!(clocks.is_recently_active(last, peer) && !clocks.is_recently_active(last.after(WINDOW), peer));
         assert_eq!(clocks.ahead(last.after(WINDOW), Timestamp(NOW)).len(), 1);
         assert!(clocks.ahead(last.after(KEPT), Timestamp(NOW)).is_empty());
     }
