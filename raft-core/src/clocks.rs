@@ -75,7 +75,7 @@ impl Clocks {
     /// Cluster time, the timestamp for the next entry: `own`, this node's wall clock, if that is
     /// close to the median of all clocks, else the median.
     #[must_use]
-    pub fn agreed(&self, now: Instant, own: Timestamp) -> Timestamp {
+    pub fn cluster_time(&self, now: Instant, own: Timestamp) -> Timestamp {
         let heard = self.peers.values().filter(|sight| sight.is_fresh(now));
         let others = heard.map(|sight| millis(now).saturating_add_signed(sight.estimate()));
         Timestamp(replace_outlier_with_median(own.0, others.collect()))
@@ -191,7 +191,7 @@ mod tests {
         let ahead = clocks.ahead(now, own);
         assert_eq!(ahead.len(), 2, "an older version says nothing");
         assert!(ahead[&id(2)] > 0 && ahead[&id(3)] < 0);
-        assert_eq!(clocks.agreed(now, own), own);
+        assert_eq!(clocks.cluster_time(now, own), own);
     }
 
     #[test]

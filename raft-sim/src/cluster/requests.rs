@@ -16,7 +16,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     /// The time on both clocks of a node.
     fn read_clocks(&self, id: NodeId) -> (Instant, Timestamp) {
         let own = self.wall_clock(id);
-        let agreed = self.members.get(&id).map(|member| member.clocks.agreed(self.now, own));
+        let agreed = self.members.get(&id).map(|member| member.clocks.cluster_time(self.now, own));
         (self.clock(id), agreed.unwrap_or(own))
     }
 
