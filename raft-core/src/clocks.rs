@@ -83,7 +83,7 @@ impl Clocks {
 
     /// Clock offsets: how many milliseconds each peer's clock is ahead of this node's; negative if
     /// it is behind.
-    pub fn ahead(&mut self, now: Instant, own: Timestamp) -> BTreeMap<NodeId, i64> {
+    pub fn offsets(&mut self, now: Instant, own: Timestamp) -> BTreeMap<NodeId, i64> {
         let own = saturating_diff(own.0, millis(now));
         self.peers.retain(|_, sight| sight.is_fresh(now));
         self.peers.iter().map(|(&id, sight)| (id, sight.estimate().saturating_sub(own))).collect()
@@ -188,7 +188,7 @@ mod tests {
         for (peer, time) in [(2, u64::MAX), (3, 1), (4, 0)] {
             clocks.observe(now, id(peer), Timestamp(time));
         }
-        let ahead = clocks.ahead(now, own);
+        let ahead = clocks.offsets(now, own);
         assert_eq!(ahead.len(), 2, "an older version says nothing");
         assert!(ahead[&id(2)] > 0 && ahead[&id(3)] < 0);
         assert_eq!(clocks.cluster_time(now, own), own);
@@ -208,8 +208,8 @@ mod tests {
         clocks.observe(Instant::default(), peer, Timestamp(NOW));
         clocks.observe(last, peer, Timestamp(NOW));
         assert!(clocks.is_recently_active(last, peer) && !clocks.is_recently_active(last.after(WINDOW), peer));
-        assert_eq!(clocks.ahead(last.after(WINDOW), Timestamp(NOW)).len(), 1);
-        assert!(clocks.ahead(last.after(KEPT), Timestamp(NOW)).is_empty());
+        assert_eq!(clocks.offsets(last.after(WINDOW), Timestamp(NOW)).len(), 1);
+        assert!(clocks.offsets(last.after(KEPT), Timestamp(NOW)).is_empty());
     }
 
     #[test]
@@ -219,7 +219,7 @@ mod tests {
             clocks.observe(now, peer, Timestamp(NOW + DAY));
             clocks.reset(peer);
             clocks.observe(now, peer, Timestamp(NOW));
-            assert_eq!(clocks.ahead(now, Timestamp(NOW))[&peer], 0, "{now:?}");
+            assert_eq!(clocks.offsets(now, Timestamp(NOW))[&peer], 0, "{now:?}");
         }
     }
 
