@@ -92,7 +92,7 @@ impl Contacts {
     /// Updates an address: the node answered at `there` instead of `before`, its last known
     /// address. Does nothing if that has changed since. Returns whether anything changed, as the
     /// methods below do.
-    pub fn found(&mut self, id: NodeId, before: &str, there: &str) -> bool {
+    pub fn update_address(&mut self, id: NodeId, before: &str, there: &str) -> bool {
         let entry = self.entries.get_mut(&id).filter(|entry| entry.address == before);
         entry.filter(|_| before != there).is_some_and(|entry| {
             self.alternatives.insert(id, core::mem::replace(&mut entry.address, there.to_owned()));

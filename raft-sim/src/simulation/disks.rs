@@ -316,7 +316,7 @@ impl<W: Workload> Simulation<W> {
         let before = image.then(|| self.disk(id).image());
         let faults = self.disk(id).faults_met();
         let Err(error) = self.cluster.restart(id) else {
-            let found = self.disk(id).found.clone();
+            let found = self.disk(id).recovery_report.clone();
             self.report.disks.count_start(&found);
             let (boot, at) = (self.boot_count(id), self.cluster.replica(id).applied());
             self.trace(|| {

@@ -74,7 +74,7 @@ pub struct Store {
     /// How many starts have found all the data.
     starts: u64,
     /// Recovery report of the last start.
-    pub found: RecoveryReport,
+    pub recovery_report: RecoveryReport,
     /// The counts of what happened to this store.
     pub tally: Tally,
 }
@@ -162,7 +162,7 @@ impl Store {
             cuts_seen: 0,
             newest_segment: 0,
             starts: 0,
-            found: RecoveryReport::default(),
+            recovery_report: RecoveryReport::default(),
             tally: Tally::default(),
         }
     }

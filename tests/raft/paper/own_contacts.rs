@@ -55,7 +55,7 @@ fn announced_address_is_alternative_until_node_answers_there() {
     book.hear_address(n(2), "new");
     assert!(!book.merge(vec![(n(2), contact("old", 5))]));
     assert_eq!(addresses(&book, 2), ["old", "new"]);
-    assert!(book.found(n(2), "old", "new"));
+    assert!(book.update_address(n(2), "old", "new"));
     assert_eq!(addresses(&book, 2), ["new", "old"]);
 }
 

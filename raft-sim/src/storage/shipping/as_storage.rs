@@ -46,7 +46,7 @@ impl Storage for Store {
         };
         self.check_recovery(&restored, &log.snapshots().held(), &report);
         self.starts += 1;
-        self.found = report;
+        self.recovery_report = report;
         self.log = Some(log);
         self.newest_segment = self.segment_numbers().max().unwrap_or(0);
         Ok(restored)
