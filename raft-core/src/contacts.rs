@@ -143,7 +143,7 @@ impl Contacts {
     }
 
     /// Records the address that an admitted node has announced for itself, whatever its version.
-    pub fn hear_address(&mut self, id: NodeId, address: &str) {
+    pub fn record_address(&mut self, id: NodeId, address: &str) {
         if self.entries.get(&id).is_some_and(|known| known.address != address) {
             self.alternatives.insert(id, address.to_owned());
         }

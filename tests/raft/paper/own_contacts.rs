@@ -52,7 +52,7 @@ fn full_book_takes_updates_but_no_new_nodes() {
 #[test]
 fn announced_address_is_alternative_until_node_answers_there() {
     let mut book = book();
-    book.hear_address(n(2), "new");
+    book.record_address(n(2), "new");
     assert!(!book.merge(vec![(n(2), contact("old", 5))]));
     assert_eq!(addresses(&book, 2), ["old", "new"]);
     assert!(book.update_address(n(2), "old", "new"));
