@@ -160,7 +160,7 @@ impl Contacts {
     }
 
     /// Records the directory id of a node that was admitted.
-    pub fn note_directory(&mut self, id: NodeId, directory: Option<DirectoryId>) -> bool {
+    pub fn record_directory(&mut self, id: NodeId, directory: Option<DirectoryId>) -> bool {
         let entry = self.entries.get_mut(&id);
         entry.is_some_and(|entry| core::mem::replace(&mut entry.directory, directory) != directory)
     }

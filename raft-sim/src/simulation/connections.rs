@@ -198,7 +198,7 @@ impl<W: Workload> Simulation<W> {
         self.exchange_contacts(from, to);
         for (one, other, directory) in [(to, from, hello.directory), (from, to, welcome.directory)]
         {
-            self.endpoint(one).contacts.note_directory(other, directory);
+            self.endpoint(one).contacts.record_directory(other, directory);
         }
         self.endpoint(from).failures.remove(&to);
         let boot = self.boot_count(from);

@@ -79,7 +79,7 @@ fn note_of_peer_changes_without_new_version() {
 #[test]
 fn directory_is_forgotten_only_for_chosen_nodes() {
     let mut book = book();
-    book.note_directory(n(2), DirectoryId::new(20));
+    book.record_directory(n(2), DirectoryId::new(20));
     assert_eq!([3, 2, 2].map(|id| book.forget_directories(|it| it == n(id))), [false, true, false]);
 }
 
