@@ -26,7 +26,7 @@ pub enum Event {
     },
     /// Disk stall: a leader stepped down because its disk has
     /// [stayed behind](crate::Node::is_disk_overtaken) those of a majority.
-    DiskHangs {
+    DiskStalled {
         /// The term that it led.
         term: Term,
     },

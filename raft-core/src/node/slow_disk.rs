@@ -125,7 +125,7 @@ impl Node {
     /// Steps down, because a leader that cannot write sooner or later stops the whole cluster. It
     /// asks the best successor to campaign at once.
     pub(super) fn step_down_on_disk_stall(&mut self) {
-        self.events.push(Event::DiskHangs { term: self.hard_state.term });
+        self.events.push(Event::DiskStalled { term: self.hard_state.term });
         self.step_down_and_transfer();
     }
 }

@@ -11,7 +11,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Runs `close` on a worker, and abandons it after the timeout.
 ///
 /// # Errors
-/// [`Fatal::DiskHangs`] if `close` does not return in time, [`Fatal::Bug`] if it panics.
+/// [`Fatal::DiskStalled`] if `close` does not return in time, [`Fatal::Bug`] if it panics.
 pub(crate) async fn close_with_timeout<T: Send + 'static>(
     workers: &Workers,
     close: impl FnOnce() -> T + Send + 'static,

@@ -74,7 +74,7 @@ fn hung_disk_is_overtaken_after_election_timeout_and_named_as_reason() {
         |ms| stand.node.is_disk_overtaken(stand.now.after(Duration::from_millis(ms)));
     assert_eq!([ELECTION_TIMEOUT - 1, ELECTION_TIMEOUT].map(is_overtaken), [false, true]);
     stand.lead_for(10 * ELECTION_TIMEOUT, &[2, 3]);
-    assert!(stand.events.contains(&Event::DiskHangs { term: Term(1) }));
+    assert!(stand.events.contains(&Event::DiskStalled { term: Term(1) }));
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn hung_disk_deposes_leader_between_heartbeats() {
     stand.receive_all_acks();
     stand.lead_for(2000, &[2, 3]);
     stand.advance(ELECTION_TIMEOUT);
-    assert!(stand.events.contains(&Event::DiskHangs { term: Term(1) }));
+    assert!(stand.events.contains(&Event::DiskStalled { term: Term(1) }));
 }
 
 #[test]

@@ -221,7 +221,7 @@ fn record_coverage(
                 note(Coverage::VoteRefusedForLog, true);
             }
             Event::QuorumLost { .. } => note(Coverage::QuorumLost, true),
-            Event::DiskHangs { .. } => note(Coverage::DiskHangs, true),
+            Event::DiskStalled { .. } => note(Coverage::DiskHangs, true),
             Event::TransferFailed { .. } => note(Coverage::TransferGivenUp, true),
             Event::AppendRefused { .. } => note(Coverage::AppendRefused, true),
             _ => {}
