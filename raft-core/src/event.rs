@@ -32,7 +32,7 @@ pub enum Event {
     },
     /// Campaign deferred: this node did not campaign at its election timeout, because its state
     /// machine lags behind the log and another node may lead.
-    GaveWay {
+    CampaignDeferred {
         /// The last applied index.
         applied: LogIndex,
         /// The commit index.

@@ -135,7 +135,7 @@ pub fn event(id: NodeId, event: &Event) -> String {
                 format!("{id} refuses {candidate}: it has voted for {other}")
             }
         },
-        Event::GaveWay { applied, commit } => {
+        Event::CampaignDeferred { applied, commit } => {
             format!("{id} gives way: it has applied {applied} of {commit}")
         }
         Event::ElectionBlocked { peer, committed, .. } => {
