@@ -99,7 +99,7 @@ pub enum Event {
     },
     /// Snapshot download started: this node began to fetch a snapshot, because its log ends before
     /// the leader's begins.
-    SnapshotFetched {
+    SnapshotDownloadStarted {
         /// The snapshot.
         snapshot: SnapshotId,
         /// The node that sends it.

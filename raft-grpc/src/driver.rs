@@ -516,7 +516,7 @@ impl Driver {
                     self.leadership.on_role(now, leader, raft_env::random() as u8);
                     self.publisher.set_voters(self.leadership.voters());
                 }
-                Event::SnapshotFetched { snapshot, .. } => {
+                Event::SnapshotDownloadStarted { snapshot, .. } => {
                     self.catch_up.on_download_begun(snapshot);
                 }
                 Event::SnapshotInstalled { snapshot } => self.catch_up.on_installed(snapshot),

@@ -152,7 +152,7 @@ impl Delays {
         is_chaos: bool,
     ) {
         match *event {
-            Event::SnapshotFetched { from, .. } => {
+            Event::SnapshotDownloadStarted { from, .. } => {
                 let since = is_chaos.then_some(now);
                 self.download = Download { since, source: Some(from), ..Download::default() };
             }
@@ -229,7 +229,7 @@ impl<W: Workload> Simulation<W> {
             let (mut node, mut output) = (self.cluster.node(id).clone(), Output::default());
             node.receive(time, origin, envelope.clone());
             node.poll(&mut output);
-            output.events.iter().any(|it| matches!(it, Event::SnapshotFetched { .. }))
+            output.events.iter().any(|it| matches!(it, Event::SnapshotDownloadStarted { .. }))
         };
         assert!(
             takes_offer_at(now) || !takes_offer_at(now.after(A_CENTURY)),

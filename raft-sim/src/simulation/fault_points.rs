@@ -31,7 +31,7 @@ impl<W: Workload> Simulation<W> {
         for event in events {
             moments.extend(self.fault_point_of(id, event));
             match event {
-                Event::SnapshotFetched { .. } => self.schedule_membership_change(),
+                Event::SnapshotDownloadStarted { .. } => self.schedule_membership_change(),
                 Event::DiskEpochChanged { peer, disk_epoch } => {
                     self.send_ack_from_old_disk(id, *peer, *disk_epoch);
                 }
@@ -57,7 +57,7 @@ impl<W: Workload> Simulation<W> {
             }
             Event::Committed { .. } => Moment::Committed,
             Event::Compacted { .. } => Moment::Compacted,
-            Event::SnapshotFetched { .. } => Moment::SnapshotFetched,
+            Event::SnapshotDownloadStarted { .. } => Moment::SnapshotFetched,
             Event::SnapshotInstalled { .. } => Moment::SnapshotInstalled,
             Event::Promoting { .. } => Moment::Promoting,
             Event::DiskEpochChanged { .. } => Moment::DiskEpochChanged,

@@ -43,7 +43,7 @@ impl Node {
                 self.snapshots.abort_download();
                 self.snapshots.incoming.push(Incoming::Begin(snapshot.clone()));
                 self.snapshots.receiving = Some(Download::new(snapshot, from, now, timeout));
-                self.events.push(Event::SnapshotFetched { snapshot: id, from });
+                self.events.push(Event::SnapshotDownloadStarted { snapshot: id, from });
             }
         }
     }
