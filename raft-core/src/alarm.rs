@@ -4,9 +4,9 @@ use core::time::Duration;
 
 use crate::types::Instant;
 
-/// Timer of a node whose [time is abstracted](crate::Node::forget_time) for model checking. To fire
+/// Timer of a node whose [time is abstracted](crate::Node::normalize_time) for model checking. To fire
 /// one, [`step`](crate::Node::step) the node with [`Input::Timer`](crate::Input::Timer) at
-/// [`fires_at`](Self::fires_at), and call [`forget_time`](crate::Node::forget_time) again.
+/// [`fires_at`](Self::fires_at), and call [`normalize_time`](crate::Node::normalize_time) again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Alarm {
     /// Leader stickiness timeout: a follower has not heard from its leader for so long that it may
@@ -29,7 +29,7 @@ pub enum Alarm {
 }
 
 impl Alarm {
-    /// Time origin: the clock of a node after [`forget_time`](crate::Node::forget_time). Also start
+    /// Time origin: the clock of a node after [`normalize_time`](crate::Node::normalize_time). Also start
     /// a node at this time.
     pub const ORIGIN: Instant = Instant::from_nanos(1 << 62);
 

@@ -9,7 +9,7 @@ impl Node {
     /// hash give the same outputs for the same inputs. The numbers of receipts are left out: the
     /// receipts of one node are not valid for the other.
     ///
-    /// The hash includes moments; see [`Node::forget_time`].
+    /// The hash includes moments; see [`Node::normalize_time`].
     pub fn fingerprint(&self, hasher: &mut impl Hasher) {
         // Without `..`, so that a new field cannot be forgotten.
         let Self {

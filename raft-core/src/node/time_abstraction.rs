@@ -2,7 +2,7 @@
 //! events instead of measuring time.
 //!
 //! With time, a node would have infinitely many states, but the order of two moments matters only
-//! in a few places. [`Node::forget_time`] moves every moment that a node remembers: either it has
+//! in a few places. [`Node::normalize_time`] moves every moment that a node remembers: either it has
 //! passed, or its [`Alarm`] will ring, each alarm at its own moment. So the caller decides which
 //! alarm rings next, without moving any other, and can try every order in which alarms can ring.
 
@@ -23,7 +23,7 @@ impl Node {
     ///
     /// # Panics
     /// If leases are on: a lease is made of nothing but time.
-    pub fn forget_time(&mut self, passed: Option<Alarm>) {
+    pub fn normalize_time(&mut self, passed: Option<Alarm>) {
         assert!(self.config.lease_clock_drift_ppm.is_none(), "a lease is made of time");
         let passed = passed.map_or(Alarm::ORIGIN, Alarm::fires_at);
         let forgetting = TimeNormalizer { passed };

@@ -26,7 +26,7 @@ fn fingerprint(node: &Node) -> u64 {
 
 fn with_normalized_time(node: &Node, passed: Option<Alarm>) -> Node {
     let mut node = node.clone();
-    node.forget_time(passed);
+    node.normalize_time(passed);
     node
 }
 

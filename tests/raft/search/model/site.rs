@@ -275,8 +275,8 @@ impl Site {
 
 /// Moves each deadline to the time of its alarm, then ends the timeout of followers with a leader.
 fn normalize_time(node: &mut Node) {
-    node.forget_time(None);
-    node.forget_time(Some(Alarm::Stickiness));
+    node.normalize_time(None);
+    node.normalize_time(Some(Alarm::Stickiness));
 }
 
 /// Whether an answer to this message contains the current boot of the sender.
