@@ -54,7 +54,7 @@ pub(crate) mod snapshots;
 mod stored_verdict;
 
 pub(crate) use bootstrap::Bootstrap;
-pub(crate) use catch_up::CatchUp;
+pub(crate) use catch_up::CatchUpThrottle;
 pub(crate) use cluster_history::Inheritance;
 pub(crate) use event_log::EventLogger;
 pub(crate) use founding::Founder;
@@ -113,7 +113,7 @@ pub(crate) struct Driver {
     pub(crate) publisher: Publisher,
     pub(crate) requests: Arc<Requests>,
     pub(crate) shutdown_grace: Duration,
-    pub(crate) catch_up: CatchUp,
+    pub(crate) catch_up: CatchUpThrottle,
     pub(crate) deferred: Deferred,
     pub(crate) event_logger: EventLogger,
     pub(crate) bootstrap: Bootstrap,

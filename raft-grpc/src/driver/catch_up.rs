@@ -24,7 +24,7 @@ const DOWNLOADS_MAX: u32 = 2;
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
-pub(crate) struct CatchUp {
+pub(crate) struct CatchUpThrottle {
     id: NodeId,
     backlog_bytes_max: u64,
     restore_backlog_bytes_max: u64,
@@ -42,7 +42,7 @@ pub(crate) struct CatchUp {
     warnings: Throttle,
 }
 
-impl CatchUp {
+impl CatchUpThrottle {
     pub(crate) fn new(config: &NodeConfig) -> Self {
         let backlog =
             sim::knob("bytes that a follower has not applied", BACKLOG_BYTES_MAX, 16 << 10);
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     /// Offers committed entries to the node, and returns how many it takes.
-    fn offer(limits: &mut CatchUp, node: &mut Node, payloads: &[&Payload]) -> u64 {
+    fn offer(limits: &mut CatchUpThrottle, node: &mut Node, payloads: &[&Payload]) -> u64 {
         let (prev, term) = (node.last(), Term(1));
         let entry = |(index, &payload): (u64, &&Payload)| Entry {
             index: LogIndex(index),
@@ -182,22 +182,22 @@ mod tests {
         node.last().index.0 - prev.index.0
     }
 
-    fn follower() -> (CatchUp, Node) {
+    fn follower() -> (CatchUpThrottle, Node) {
         let ids = [1, 2].map(|id| NodeId::new(id).unwrap());
         let empty = Restored::empty(Membership::new(ids).unwrap());
         let node = Node::new(Config::new(ids[1], 1), empty, Instant::default()).unwrap();
         let config = NodeConfig::new("test", ids[1], "unused", ([0; 4], 0).into(), [].into());
-        (CatchUp::new(&config), node)
+        (CatchUpThrottle::new(&config), node)
     }
 
     #[test]
     fn restoring_follower_has_higher_limit_until_its_backlog_has_drained() {
         let (mut limits, mut node) = follower();
         let command = &Payload::Command(Bytes::from(vec![0; 1 << 20]));
-        let fill = |limits: &mut CatchUp, node: &mut Node| {
+        let fill = |limits: &mut CatchUpThrottle, node: &mut Node| {
             (0..600).map(|_| offer(limits, node, &[command])).sum::<u64>()
         };
-        let apply = |limits: &mut CatchUp, node: &mut Node, index| {
+        let apply = |limits: &mut CatchUpThrottle, node: &mut Node, index| {
             node.step(Instant::default(), Input::Applied(LogIndex(index)));
             node.poll(&mut Output::default());
             limits.on_applied(node, LogIndex(index));
