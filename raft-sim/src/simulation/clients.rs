@@ -71,14 +71,14 @@ impl ClientOptions {
 pub(super) struct Client {
     /// How often the client had a chance to begin an operation.
     ticks: u64,
-    under_way: Option<InFlight>,
+    under_way: Option<OpenOperation>,
     /// The highest index that the client has been told.
     seen: LogIndex,
 }
 
 /// An operation that has not ended.
 #[derive(Debug)]
-struct InFlight {
+struct OpenOperation {
     /// The place of the operation in the history.
     operation: usize,
     number: u64,
@@ -192,7 +192,7 @@ impl<W: Workload> Simulation<W> {
         let called = self.report.events;
         let operation = self.history.record_call((client, number), request, called);
         let began = self.cluster.now;
-        self.clients[client_index(client)].under_way = Some(InFlight {
+        self.clients[client_index(client)].under_way = Some(OpenOperation {
             operation,
             number,
             began,
@@ -264,7 +264,7 @@ impl<W: Workload> Simulation<W> {
 
     fn abandon_operation(&mut self, client: u64) {
         let under_way = self.clients[client_index(client)].under_way.take();
-        let InFlight { operation, number, doubtful, .. } = under_way.expect("there is something");
+        let OpenOperation { operation, number, doubtful, .. } = under_way.expect("there is something");
         let at = self.report.events;
         let end = if doubtful { End::Open } else { End::Refused { at } };
         self.report.given_up += 1;
@@ -286,9 +286,9 @@ impl<W: Workload> Simulation<W> {
         let (now, at_event, prober) =
             (self.cluster.now, self.report.events, self.probe_client_id());
         let me = &mut self.clients[client_index(client)];
-        let this_attempt = |it: &InFlight| it.attempt == attempt && !it.refused && now <= until;
+        let this_attempt = |it: &OpenOperation| it.attempt == attempt && !it.refused && now <= until;
         let late = client == prober && matches!(answer, Answer::Done { .. });
-        let heard = |it: &InFlight| it.number == number && (late || this_attempt(it));
+        let heard = |it: &OpenOperation| it.number == number && (late || this_attempt(it));
         if !me.under_way.as_ref().is_some_and(heard) {
             return;
         }
