@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use super::Node;
 use super::backoff::Wait;
-use super::role::{Campaign, Role};
+use super::role::{Candidacy, Role};
 use crate::event::{Event, Ignored, VoteRefusal};
 use crate::message::{Ballot, BallotKind, Message};
 use crate::origin::Origin;
@@ -180,7 +180,7 @@ impl Node {
     }
 }
 
-impl Campaign {
+impl Candidacy {
     fn record_vote(&mut self, voter: NodeId) {
         if !self.granted.contains(&voter) {
             self.granted.push(voter);

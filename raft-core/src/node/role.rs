@@ -23,8 +23,8 @@ use crate::write::HardState;
 pub(super) enum Role {
     Follower(Follower),
     /// Asks whether it would be elected (thesis §9.6).
-    PreCandidate(Campaign),
-    Candidate(Campaign),
+    PreCandidate(Candidacy),
+    Candidate(Candidacy),
     Leader(Leader),
 }
 
@@ -53,7 +53,7 @@ pub(super) struct KnownLeader {
 }
 
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Campaign {
+pub(super) struct Candidacy {
     pub(super) ballot: Ballot,
     /// The nodes that would vote, or have voted, for this node.
     pub(super) granted: Vec<NodeId>,
@@ -241,9 +241,9 @@ impl Node {
         self.events.push(Event::Role { role, term, leader });
     }
 
-    fn new_campaign(&mut self, kind: BallotKind) -> Campaign {
+    fn new_campaign(&mut self, kind: BallotKind) -> Candidacy {
         let campaign = self.next_request_id();
-        Campaign { ballot: Ballot { kind, campaign }, granted: Vec::new() }
+        Candidacy { ballot: Ballot { kind, campaign }, granted: Vec::new() }
     }
 
     /// Whether a write has waited for an election timeout: as a leader this node could promise
