@@ -77,14 +77,14 @@ pub(super) struct Leader {
     pub(super) reads: VecDeque<PendingRead>,
     pub(super) lease: Lease,
     /// The leadership transfer in progress.
-    pub(super) transfer: Option<Transfer>,
+    pub(super) transfer: Option<LeadershipTransfer>,
     /// Whether this leader has tried to hand over because it has not loaded its state.
     pub(super) gave_way: bool,
 }
 
 /// A transfer of leadership that is in progress.
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Transfer {
+pub(super) struct LeadershipTransfer {
     pub(super) to: NodeId,
     /// When the leader gives up the transfer.
     pub(super) deadline: Instant,

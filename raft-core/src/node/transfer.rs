@@ -6,7 +6,7 @@
 //! cannot take back its consent to an election, so it has no lease for the rest of the term.
 
 use super::Node;
-use super::role::{Leader, Role, Transfer};
+use super::role::{Leader, Role, LeadershipTransfer};
 use crate::event::{Event, Ignored};
 use crate::message::{BallotKind, Message};
 use crate::output::{Fate, ProposalOutcome};
@@ -35,7 +35,7 @@ impl Node {
         }
         let deadline = self.now.after(self.catch_up_timeout());
         if let Role::Leader(leader) = &mut self.role {
-            leader.transfer = Some(Transfer { to, deadline, due: true });
+            leader.transfer = Some(LeadershipTransfer { to, deadline, due: true });
         }
         self.events.push(Event::TransferStarted { to });
         Ok(to)
@@ -79,7 +79,7 @@ impl Node {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
-        let Some(Transfer { to, due, .. }) = &mut leader.transfer else {
+        let Some(LeadershipTransfer { to, due, .. }) = &mut leader.transfer else {
             return;
         };
         let to = *to;
@@ -105,7 +105,7 @@ impl Node {
     /// Ends a transfer whose target did not take over in time.
     pub(super) fn abort_transfer(&mut self) {
         if let Role::Leader(leader) = &mut self.role
-            && let Some(Transfer { to, .. }) = leader.transfer.take()
+            && let Some(LeadershipTransfer { to, .. }) = leader.transfer.take()
         {
             self.events.push(Event::TransferFailed { to });
         }

@@ -23,11 +23,11 @@ pub(super) struct Pipeline {
     pub(super) to: NodeId,
     /// The smaller of the windows that both ends have chosen.
     pub(super) window_max: u64,
-    transfer: Option<Transfer>,
+    transfer: Option<Upload>,
 }
 
 #[derive(Clone, Debug, Hash)]
-struct Transfer {
+struct Upload {
     snapshot: SnapshotId,
     acknowledged: u64,
     acknowledged_at: Instant,
@@ -61,12 +61,12 @@ impl Pipeline {
         });
         let window = window.min(self.window_max);
         self.transfer =
-            Some(Transfer { snapshot, acknowledged: offset, acknowledged_at: now, next, window });
+            Some(Upload { snapshot, acknowledged: offset, acknowledged_at: now, next, window });
     }
 
     /// The next chunk, if the window has room for it. A single one always fits.
     pub(super) fn next_order(&self, chunk_bytes_max: u64) -> Option<ChunkOrder> {
-        let &Transfer { snapshot, acknowledged, next, window, .. } = self.transfer.as_ref()?;
+        let &Upload { snapshot, acknowledged, next, window, .. } = self.transfer.as_ref()?;
         let bytes_max = (window / CHUNKS_MIN).max(FIRST_CHUNK_BYTES).min(chunk_bytes_max);
         let bytes_max = bytes_max.min(snapshot.length.saturating_sub(next));
         let in_flight = next - acknowledged;
@@ -78,7 +78,7 @@ impl Pipeline {
     /// `length` is `None` if the snapshot is gone.
     pub(super) fn on_sent(&mut self, order: &ChunkOrder, length: Option<u64>) {
         // A request may have moved the window while the storage was reading.
-        let is_next = |it: &&mut Transfer| (it.snapshot, it.next) == (order.snapshot, order.offset);
+        let is_next = |it: &&mut Upload| (it.snapshot, it.next) == (order.snapshot, order.offset);
         let Some(transfer) = self.transfer.as_mut().filter(is_next) else { return };
         match length {
             Some(length) => transfer.next += length,
