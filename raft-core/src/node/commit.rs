@@ -1,7 +1,7 @@
 //! The commit index (§5.3, §5.4.2, Figure 8), and the proposals and reads that wait for it.
 
 use super::Node;
-use super::role::{Follower, Role};
+use super::role::{FollowerState, Role};
 use crate::entries::Committed;
 use crate::entry::Entry;
 use crate::event::Event;
@@ -31,7 +31,7 @@ impl Node {
     /// Commits what the leader has committed, as far as this log is known to match the leader's
     /// (§5.3).
     pub(super) fn learn_commit_index(&mut self, leader_commit: LogIndex) {
-        let Role::Follower(Follower { leader: Some(leader), .. }) = &self.role else {
+        let Role::Follower(FollowerState { leader: Some(leader), .. }) = &self.role else {
             return;
         };
         let commit = leader_commit.min(leader.verified);

@@ -2,7 +2,7 @@
 //! tests check them after every step, and so do debug builds.
 
 use super::Node;
-use super::role::{Follower, Role};
+use super::role::{FollowerState, Role};
 use crate::entry::Payload;
 
 impl Node {
@@ -35,7 +35,7 @@ impl Node {
                 }
             }
             Role::Candidate(_) => assert_eq!(self.hard_state.voted_for, Some(self.config.id)),
-            Role::Follower(Follower { leader: Some(leader), .. }) => {
+            Role::Follower(FollowerState { leader: Some(leader), .. }) => {
                 assert!(leader.verified <= last.index, "verified beyond the log");
                 assert!(leader.acknowledged <= leader.verified, "acknowledged beyond verified");
                 assert_ne!(leader.id, self.config.id, "follows itself");

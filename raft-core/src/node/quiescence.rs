@@ -8,7 +8,7 @@
 use core::time::Duration;
 
 use super::Node;
-use super::role::{Follower, Leader, Role};
+use super::role::{FollowerState, Leader, Role};
 use crate::config::{Config, Promotion};
 use crate::progress::Progress;
 use crate::types::{Instant, NodeId};
@@ -47,7 +47,7 @@ impl Node {
         is_settled
             && match &self.role {
                 Role::Leader(leader) => self.is_idle_leader(leader, since, is_down),
-                Role::Follower(Follower { leader: Some(leader), reads, .. }) => {
+                Role::Follower(FollowerState { leader: Some(leader), reads, .. }) => {
                     reads.len() == 0 && !is_down(leader.id)
                 }
                 Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => false,
@@ -94,7 +94,7 @@ impl Node {
                 let alive = leader.peers.iter_mut().filter(|peer| !was_down(peer.id));
                 alive.for_each(|peer| peer.last_contact = self.now);
             }
-            Role::Follower(Follower { leader: Some(leader), .. }) if !was_down(leader.id) => {
+            Role::Follower(FollowerState { leader: Some(leader), .. }) if !was_down(leader.id) => {
                 let leader = leader.id;
                 self.on_leader_contact(leader);
             }

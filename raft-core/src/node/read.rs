@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use super::Node;
 use super::pending_reads::{FollowerReads, MinIndexRead, PendingRead, ReadIndexRequest, Requester};
-use super::role::{Follower, Leader, Role};
+use super::role::{FollowerState, Leader, Role};
 use crate::event::Ignored;
 use crate::message::{Message, RequestId, Round};
 use crate::output::{Consistency, ReadId, ReadOutcome};
@@ -39,11 +39,11 @@ impl Node {
             Role::Leader(leader) if leader.reads.len() < max => {
                 leader.reads.push_back(PendingRead { asker: Requester::Here(id), request_id: None });
             }
-            Role::Follower(Follower { leader: Some(_), reads, .. }) if reads.len() < max => {
+            Role::Follower(FollowerState { leader: Some(_), reads, .. }) if reads.len() < max => {
                 reads.queued.push(id);
                 reads.queued_strict |= !lease;
             }
-            Role::Leader(_) | Role::Follower(Follower { leader: Some(_), .. }) => {
+            Role::Leader(_) | Role::Follower(FollowerState { leader: Some(_), .. }) => {
                 return Err(ReadRefused::Busy);
             }
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {
@@ -174,7 +174,7 @@ impl Node {
     /// Asks the leader for an index, for all reads that wait at this follower.
     pub(super) fn request_read_index(&mut self) {
         let retry_due = self.now.after(self.config.heartbeat_interval);
-        let Role::Follower(Follower { leader: Some(leader), reads, .. }) = &mut self.role else {
+        let Role::Follower(FollowerState { leader: Some(leader), reads, .. }) = &mut self.role else {
             return;
         };
         if reads.asked.is_some() || reads.queued.is_empty() {
@@ -194,7 +194,7 @@ impl Node {
     /// leader determined any answer to it after all its reads had begun.
     pub(super) fn retry_read_index(&mut self) {
         let (now, later) = (self.now, self.now.after(self.config.heartbeat_interval));
-        let Role::Follower(Follower { leader: Some(leader), reads, .. }) = &mut self.role else {
+        let Role::Follower(FollowerState { leader: Some(leader), reads, .. }) = &mut self.role else {
             return;
         };
         if now >= self.election_deadline {
@@ -252,7 +252,7 @@ impl Node {
         ticket: RequestId,
         mut index: Option<LogIndex>,
     ) {
-        let Role::Follower(Follower { leader: Some(leader), reads, .. }) = &mut self.role else {
+        let Role::Follower(FollowerState { leader: Some(leader), reads, .. }) = &mut self.role else {
             return self.report_ignored_input(Some(from), Ignored::StaleReply);
         };
         let Some(asked) = reads.asked.take_if(|asked| leader.id == from && asked.ticket == ticket)

@@ -21,7 +21,7 @@ use crate::write::HardState;
 /// The role of a node, with the data that only this role needs.
 #[derive(Clone, Debug, Hash)]
 pub(super) enum Role {
-    Follower(Follower),
+    Follower(FollowerState),
     /// Asks whether it would be elected (thesis §9.6).
     PreCandidate(Candidacy),
     Candidate(Candidacy),
@@ -29,7 +29,7 @@ pub(super) enum Role {
 }
 
 #[derive(Clone, Debug, Default, Hash)]
-pub(super) struct Follower {
+pub(super) struct FollowerState {
     /// The leader of this term, once this node has heard from it.
     pub(super) leader: Option<KnownLeader>,
     pub(super) reads: FollowerReads,
@@ -94,7 +94,7 @@ pub(super) struct LeadershipTransfer {
 
 impl Role {
     pub(super) fn follower() -> Self {
-        Self::Follower(Follower::default())
+        Self::Follower(FollowerState::default())
     }
 
     pub(super) fn kind(&self) -> RoleKind {

@@ -8,7 +8,7 @@ use crate::configurations::Configurations;
 use crate::event::{Event, Ignored};
 use crate::message::Message;
 use crate::node::Node;
-use crate::node::role::{Follower, Role};
+use crate::node::role::{FollowerState, Role};
 use crate::node::rollback::CompactedTerms;
 use crate::snapshot::{Incoming, LogBase, Snapshot, SnapshotId};
 use crate::types::{LogPosition, NodeId};
@@ -137,7 +137,7 @@ impl Node {
             self.set_commit_index(position.index);
         }
         let commit = self.commit_index;
-        if let Role::Follower(Follower { leader: Some(leader), .. }) = &mut self.role {
+        if let Role::Follower(FollowerState { leader: Some(leader), .. }) = &mut self.role {
             // Every leader has all committed entries (§5.4), so the logs match up to there.
             leader.verified = leader.verified.max(commit);
             leader.reply_due = true;
@@ -168,7 +168,7 @@ impl Node {
         self.snapshots.restore = Some(snapshot);
         self.handed_out = position.index;
         self.set_commit_index(position.index);
-        if let Role::Follower(Follower { leader: Some(leader), .. }) = &mut self.role {
+        if let Role::Follower(FollowerState { leader: Some(leader), .. }) = &mut self.role {
             leader.verified = leader.verified.max(position.index);
         }
     }
