@@ -17,13 +17,13 @@ const HEALTHY: Promise = Promise { latency: Duration::from_millis(10) };
 
 /// The proposals at each node of one group, since a fault began.
 #[derive(Debug, Default)]
-pub(crate) struct Attempts {
+pub(crate) struct ProposalAttempts {
     /// The moments of the first attempt and of the last one.
     spans: BTreeMap<NodeId, (Duration, Duration)>,
     answered: BTreeSet<NodeId>,
 }
 
-impl Attempts {
+impl ProposalAttempts {
     pub(crate) fn record_attempt(&mut self, id: NodeId, now: Duration) {
         let (first, last) = self.spans.entry(id).or_insert((now, now));
         if now > *last + RETRY_INTERVAL_MAX {

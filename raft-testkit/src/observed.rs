@@ -13,7 +13,7 @@ use raft_grpc::{
     RaftHandle, RestoreError, StateMachine, SyncState,
 };
 
-use crate::lasting::Attempts;
+use crate::lasting::ProposalAttempts;
 
 /// The longest time before a capture or a sync begins.
 const DELAY_MS_MAX: u64 = 40;
@@ -32,7 +32,7 @@ pub(crate) struct Records {
     pub(crate) acknowledged: LogIndex,
     /// Whether the test has proposed a command, other than with a handle of its own.
     pub(crate) has_proposals: bool,
-    pub(crate) attempts: Attempts,
+    pub(crate) attempts: ProposalAttempts,
     /// The first contradiction. A panic on the node would only stop that node.
     pub(crate) violation: Option<String>,
     /// How many references have replayed the commands.

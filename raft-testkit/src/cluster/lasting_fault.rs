@@ -4,7 +4,7 @@ use raft_grpc::{NodeId, NodeStatus, StateMachine};
 
 use super::{SimCluster, TEST_TIMEOUT};
 use crate::Work;
-use crate::lasting::{Attempts, has_own_trouble};
+use crate::lasting::{ProposalAttempts, has_own_trouble};
 
 impl<S: StateMachine> SimCluster<S> {
     /// Holds a fault of one node, more often of the leader, until no caller waits at another node.
@@ -14,7 +14,7 @@ impl<S: StateMachine> SimCluster<S> {
         let victim = leader.unwrap_or_else(|| self.random_member());
         self.inject_lasting_fault(victim);
         self.sleep_ms(50..100).await; // Earlier proposals have their answers by then.
-        self.journal.lock_records().attempts = Attempts::default();
+        self.journal.lock_records().attempts = ProposalAttempts::default();
         self.sleep_ms(250..500).await;
         while self.has_waiting_caller(victim) {
             self.sleep_ms(50..100).await;

@@ -6,7 +6,7 @@ use raft_grpc::{Consistency, GroupId, NodeId, ReadError, StateMachine};
 
 use super::faults::HostFault;
 use super::{SimHosts, TEST_TIMEOUT};
-use crate::lasting::{Attempts, has_own_trouble};
+use crate::lasting::{ProposalAttempts, has_own_trouble};
 
 /// So many proposals without an answer show that a group is down, and not that its clients only read.
 const PROPOSALS_MIN: u64 = 20;
@@ -30,7 +30,7 @@ impl<S: StateMachine> SimHosts<S> {
         let mut waiting =
             Vec::from_iter(self.groups().into_iter().filter(has_majority).map(progress));
         for &(group, ..) in &waiting {
-            self.journal(group).lock_records().attempts = Attempts::default();
+            self.journal(group).lock_records().attempts = ProposalAttempts::default();
         }
         let deadline = self.world.now() + TEST_TIMEOUT / 2;
         while !waiting.is_empty()

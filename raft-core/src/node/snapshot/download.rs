@@ -59,13 +59,13 @@ pub(super) struct Download {
     /// and a second copy would make that worse.
     chunk_timeout: Duration,
     /// Whether the next chunk was requested once or more often, if at all.
-    asked: Option<Attempts>,
+    asked: Option<ChunkAttempts>,
     /// When the transfer last made progress.
     last_progress: Instant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Attempts {
+enum ChunkAttempts {
     Once,
     Again,
 }
@@ -142,13 +142,13 @@ impl Download {
     pub(super) fn poll_request(&mut self, now: Instant) -> Option<u64> {
         let offset = self.held?;
         if core::mem::take(&mut self.is_ack_due) {
-            self.asked = Some(Attempts::Once);
+            self.asked = Some(ChunkAttempts::Once);
         } else if self.storing > 0 {
             return None;
         } else if core::mem::take(&mut self.has_gap) {
             // Fast retransmit. The chunk is lost and not slow, so this is no reason for a longer timeout.
         } else if self.ask_due <= now && now < Instant::FAR_FUTURE {
-            self.asked = Some(Attempts::Again);
+            self.asked = Some(ChunkAttempts::Again);
             self.runs_expected = self.runs_expected.saturating_add(1);
         } else {
             return None;
@@ -230,7 +230,7 @@ impl Download {
     /// cannot tell which request was answered, only that the chunk took longer than expected.
     fn adapt_chunk_timeout(&mut self, now: Instant, config: &Config) {
         let chunk_timeout = match self.asked.take() {
-            Some(Attempts::Once) => {
+            Some(ChunkAttempts::Once) => {
                 let took = now.since(self.last_progress);
                 self.wait = match config.snapshot_window_bytes {
                     0 => took,
@@ -238,7 +238,7 @@ impl Download {
                 };
                 self.wait * SLOWNESS
             }
-            Some(Attempts::Again) => self.chunk_timeout * 2,
+            Some(ChunkAttempts::Again) => self.chunk_timeout * 2,
             None => return,
         };
         let timeout = config.election_timeout;
