@@ -30,7 +30,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use backoff::Backoff;
+use backoff::ElectionBackoff;
 use bytes::Bytes;
 use change::PendingChange;
 use identity::PeerDisk;
@@ -95,7 +95,7 @@ pub struct Node {
     applied: LogIndex,
     /// When this node campaigns, unless it leads or backs off.
     election_deadline: Instant,
-    backoff: Backoff,
+    backoff: ElectionBackoff,
     /// Times entries from this log to their commit.
     commit_time: Stopwatch,
     /// Its estimate before a quick commit reset it, halved for each commit since.
@@ -190,7 +190,7 @@ impl Node {
             handed_out: applied,
             applied,
             election_deadline,
-            backoff: Backoff::default(),
+            backoff: ElectionBackoff::default(),
             commit_time: Stopwatch::default(),
             former_commit_time: Duration::ZERO,
             commit_time_expiry: Instant::default(),

@@ -23,7 +23,7 @@ const BALLOTS_MAX: usize = 32;
 
 /// The latencies that a node has measured since it last knew a leader.
 #[derive(Clone, Debug, Default, Hash)]
-pub(super) struct Backoff {
+pub(super) struct ElectionBackoff {
     pub(super) wait: Wait,
     sent: VecDeque<SentBallot>,
     voters: BTreeMap<NodeId, VoterLatency>,
@@ -57,7 +57,7 @@ struct VoterLatency {
     vote: Estimate,
 }
 
-impl Backoff {
+impl ElectionBackoff {
     pub(super) fn on_ballot_sent(&mut self, ballot: Ballot, at: Instant) {
         if self.sent.len() == BALLOTS_MAX {
             self.sent.pop_front();

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::Node;
-use super::backoff::{Backoff, Wait};
+use super::backoff::{ElectionBackoff, Wait};
 use super::pending_reads::{FollowerReads, Lease, PendingRead};
 use crate::entry::{Entry, Payload};
 use crate::event::Event;
@@ -195,7 +195,7 @@ impl Node {
         // The first answers may take as long as the votes did.
         let mut round_trip = Stopwatch::default();
         round_trip.estimate = Estimate::new(self.election_latency(), self.config.election_timeout);
-        self.backoff = Backoff::default();
+        self.backoff = ElectionBackoff::default();
         self.change_role(Role::Leader(Leader {
             peers,
             opening: last.next(),

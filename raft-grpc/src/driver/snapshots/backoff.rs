@@ -19,12 +19,12 @@ pub(super) const AFTER_STATE_MACHINE: Pauses =
 pub(super) const AFTER_COPY_FOR_PEER: Pauses = Duration::from_secs(5)..=Duration::from_secs(300);
 
 #[derive(Default)]
-pub(super) struct Backoff {
+pub(super) struct SnapshotBackoff {
     pause: Duration,
     not_before: Option<Instant>,
 }
 
-impl Backoff {
+impl SnapshotBackoff {
     pub(super) fn on_failure(&mut self, pauses: &Pauses) {
         self.pause = (self.pause * 2).clamp(*pauses.start(), *pauses.end());
         self.not_before = Some(Instant::now() + self.pause);
