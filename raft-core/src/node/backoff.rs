@@ -24,7 +24,7 @@ const BALLOTS_MAX: usize = 32;
 /// The latencies that a node has measured since it last knew a leader.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct ElectionBackoff {
-    pub(super) wait: Wait,
+    pub(super) wait: ElectionWait,
     sent: VecDeque<SentBallot>,
     voters: BTreeMap<NodeId, VoterLatency>,
     /// The time to store this node's own term and vote.
@@ -33,7 +33,7 @@ pub(super) struct ElectionBackoff {
 
 /// The purpose of the election timer, with its length as a multiple of the latency.
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(super) enum Wait {
+pub(super) enum ElectionWait {
     #[default]
     Configured = 0,
     OwnElection = 2,
@@ -88,7 +88,7 @@ impl ElectionBackoff {
     /// Without time, each answer to an open pre-vote is in time, and each wait may end at any step.
     pub(super) fn normalize_time(&mut self) {
         let Self { wait, sent, voters, sync } = self;
-        *wait = Wait::Configured;
+        *wait = ElectionWait::Configured;
         *sync = Estimate::default();
         voters.clear();
         sent.retain(|it| it.is_open);
@@ -119,7 +119,7 @@ impl Node {
     /// How much longer than configured the election timer runs.
     pub(super) fn election_backoff(&self) -> Duration {
         match self.backoff.wait {
-            Wait::Configured => Duration::ZERO,
+            ElectionWait::Configured => Duration::ZERO,
             wait => {
                 let needed = self.election_latency().saturating_mul(wait as u32);
                 needed.saturating_sub(self.config.election_timeout)
@@ -128,7 +128,7 @@ impl Node {
     }
 
     /// Waits for the election of this node or another one.
-    pub(super) fn await_election(&mut self, wait: Wait, kind: BallotKind) {
+    pub(super) fn await_election(&mut self, wait: ElectionWait, kind: BallotKind) {
         self.backoff.wait = wait;
         if kind == BallotKind::Transfer {
             // No pre-vote has measured anything, but a commit takes a round trip and a sync too.
@@ -141,7 +141,7 @@ impl Node {
         if self.role.kind() == RoleKind::Candidate
             && (last, rival) > (self.log.last(), self.config.id)
         {
-            self.backoff.wait = Wait::OtherCandidate;
+            self.backoff.wait = ElectionWait::OtherCandidate;
         }
     }
 

@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 
 use super::Node;
-use super::backoff::Wait;
+use super::backoff::ElectionWait;
 use super::role::{Candidacy, Role};
 use crate::event::{Event, Ignored, VoteRefusal};
 use crate::message::{Ballot, BallotKind, Message};
@@ -82,7 +82,7 @@ impl Node {
                 self.hard_state.voted_for = Some(from);
                 self.voted_directory = origin.directory;
                 self.reset_election_timer();
-                self.await_election(Wait::OtherCandidate, ballot.kind);
+                self.await_election(ElectionWait::OtherCandidate, ballot.kind);
             }
         }
         if matches!(refusal, Some(VoteRefusal::LogBehind { .. })) {

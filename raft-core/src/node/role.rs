@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::Node;
-use super::backoff::{ElectionBackoff, Wait};
+use super::backoff::{ElectionBackoff, ElectionWait};
 use super::pending_reads::{FollowerReads, Lease, PendingRead};
 use crate::entry::{Entry, Payload};
 use crate::event::Event;
@@ -181,7 +181,7 @@ impl Node {
         self.change_role(Role::Candidate(campaign));
         self.events.push(Event::Voted { term, candidate: id });
         self.reset_election_timer();
-        self.await_election(Wait::OwnElection, kind);
+        self.await_election(ElectionWait::OwnElection, kind);
     }
 
     /// Becomes the leader, and opens the term with an entry of its own, so that the entries of
@@ -257,7 +257,7 @@ impl Node {
     pub(super) fn reset_election_timer(&mut self) {
         let timeout = self.random.jittered_timeout(self.config.election_timeout);
         self.election_deadline = self.now.after(timeout);
-        self.backoff.wait = Wait::Configured;
+        self.backoff.wait = ElectionWait::Configured;
         self.gave_way = false;
     }
 

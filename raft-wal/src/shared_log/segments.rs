@@ -59,9 +59,9 @@ pub(super) fn usual_segment_bytes(configured: u64, checkpoint_bytes: u64) -> u64
 }
 
 /// Waits after an error if it is only a shortage, and returns it otherwise.
-pub(super) type Wait<'a> = &'a mut dyn FnMut(WalError) -> Result<(), WalError>;
+pub(super) type ShortageWait<'a> = &'a mut dyn FnMut(WalError) -> Result<(), WalError>;
 
-fn retry<T>(wait: Wait<'_>, mut step: impl FnMut() -> Result<T, WalError>) -> Result<T, WalError> {
+fn retry<T>(wait: ShortageWait<'_>, mut step: impl FnMut() -> Result<T, WalError>) -> Result<T, WalError> {
     loop {
         match step() {
             Err(error) => wait(error)?,
@@ -86,7 +86,7 @@ impl Segment {
         PreallocatedSegment { file, bytes }: PreallocatedSegment,
         header: SegmentHeader,
         checkpoint: &Batch,
-        wait: Wait<'_>,
+        wait: ShortageWait<'_>,
     ) -> Result<Self, WalError> {
         let header = SegmentHeader { bytes, ..header };
         let (free, name) = (header.space(), segment_name(header.id));
@@ -137,7 +137,7 @@ impl Segment {
     }
 
     /// Makes a batch durable, for which there is room.
-    pub(super) fn append(&mut self, batch: &Batch, wait: Wait<'_>) -> Result<(), WalError> {
+    pub(super) fn append(&mut self, batch: &Batch, wait: ShortageWait<'_>) -> Result<(), WalError> {
         self.write(&[], batch, wait)
     }
 
@@ -147,7 +147,7 @@ impl Segment {
         &mut self,
         more: &[(u64, Vec<u8>)],
         batch: &Batch,
-        wait: Wait<'_>,
+        wait: ShortageWait<'_>,
     ) -> Result<(), WalError> {
         let blocks = batch.encode(self.header.salt, self.batches, &self.free);
         retry(wait, || {
@@ -162,7 +162,7 @@ impl Segment {
     }
 
     /// Proves that the last batch was durable, so that damage to it does not look like a torn write.
-    pub(super) fn mark(&mut self, wait: Wait<'_>) -> Result<(), WalError> {
+    pub(super) fn mark(&mut self, wait: ShortageWait<'_>) -> Result<(), WalError> {
         if !self.has_sync_marker {
             self.append(&Batch::default(), wait)?;
             self.has_sync_marker = true;
@@ -263,7 +263,7 @@ impl Segments {
         &mut self,
         checkpoint: &Batch,
         usual_bytes: u64,
-        wait: Wait<'_>,
+        wait: ShortageWait<'_>,
     ) -> Result<(), WalError> {
         self.check_present()?;
         self.current.mark(wait)?;
