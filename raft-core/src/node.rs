@@ -34,7 +34,7 @@ use backoff::ElectionBackoff;
 use bytes::Bytes;
 use change::PendingChange;
 use identity::PeerDisk;
-use outbox::{Outbox, Sender};
+use outbox::{Outbox, EnvelopeHeader};
 use pending_reads::MinIndexRead;
 use quiescence::Timeouts;
 use role::Role;
@@ -499,9 +499,9 @@ impl Node {
         self.outbox.push(envelope);
     }
 
-    fn envelope_header(&self) -> Sender {
+    fn envelope_header(&self) -> EnvelopeHeader {
         let Config { id, group, .. } = self.config;
-        Sender { group, id, term: self.hard_state.term, disk_epoch: self.disk_epoch }
+        EnvelopeHeader { group, id, term: self.hard_state.term, disk_epoch: self.disk_epoch }
     }
 
     fn report_ignored_input(&mut self, from: Option<NodeId>, why: Ignored) {

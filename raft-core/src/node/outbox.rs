@@ -56,14 +56,14 @@ struct WriteInFlight {
 
 /// The fields that all messages of a node share.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sender {
+pub(super) struct EnvelopeHeader {
     pub(super) group: GroupId,
     pub(super) id: NodeId,
     pub(super) term: Term,
     pub(super) disk_epoch: DiskEpoch,
 }
 
-impl Sender {
+impl EnvelopeHeader {
     pub(super) fn envelope_to(self, to: NodeId, message: Message) -> Envelope {
         let Self { group, id: from, term, disk_epoch } = self;
         Envelope { group, from, to, term, disk_epoch, message }

@@ -30,7 +30,7 @@ pub(crate) trait HasGroup: ByteSize {
 pub(crate) fn fair_queue<T: HasGroup>(
     items_max: usize,
     bytes_max: u64,
-) -> (Sender<T>, Receiver<T>) {
+) -> (FairSender<T>, Receiver<T>) {
     let state = State {
         shares: BTreeMap::new(),
         turns: VecDeque::new(),
@@ -38,7 +38,7 @@ pub(crate) fn fair_queue<T: HasGroup>(
         closed: false,
     };
     let shared = Arc::new(Shared { state: Mutex::new(state), changed: Notify::new() });
-    (Sender { shared: Arc::clone(&shared), items_max, bytes_max }, Receiver { shared })
+    (FairSender { shared: Arc::clone(&shared), items_max, bytes_max }, Receiver { shared })
 }
 
 #[derive(Debug)]
@@ -81,13 +81,13 @@ impl<T> Shared<T> {
 
 /// The sender. After it is dropped the receiver still gets the waiting items.
 #[derive(Debug)]
-pub(crate) struct Sender<T> {
+pub(crate) struct FairSender<T> {
     shared: Arc<Shared<T>>,
     items_max: usize,
     bytes_max: u64,
 }
 
-impl<T: HasGroup> Sender<T> {
+impl<T: HasGroup> FairSender<T> {
     /// Sends an item without waiting. Returns the item if its group's share has no space.
     pub(crate) fn try_send(&self, item: T) -> Result<(), SendError<T>> {
         let (group, bytes) = (item.group(), item.size_bytes());
@@ -113,7 +113,7 @@ impl<T: HasGroup> Sender<T> {
     }
 }
 
-impl<T> Drop for Sender<T> {
+impl<T> Drop for FairSender<T> {
     fn drop(&mut self) {
         self.shared.lock_state().closed = true;
         self.shared.changed.notify_one();
