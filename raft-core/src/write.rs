@@ -43,7 +43,7 @@ pub struct LogMark {
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "a write that is not made durable stops the node from promising anything"]
 pub struct Write {
-    pub(crate) ticket: Ticket,
+    pub(crate) ticket: WriteId,
     pub(crate) group: GroupId,
     pub(crate) hard_state: Option<HardState>,
     /// Boxed, because it is rare, and every write is moved several times.
@@ -54,7 +54,7 @@ pub struct Write {
 
 /// The identity that a receipt shares with its write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Ticket {
+pub(crate) struct WriteId {
     /// The boot id of the node that handed out the write: its seed, new at every start. `None` for
     /// a write that no node handed out.
     pub(crate) boot_id: Option<u64>,
@@ -74,7 +74,7 @@ impl Write {
         let term = term.or(hard_state.map(|state| state.term)).unwrap_or_default();
         let index = entries.last().map(|entry| entry.index);
         let index = index.or(truncate_from.map(LogIndex::prev)).unwrap_or_default();
-        let ticket = Ticket { boot_id: None, number: 0, mark: LogMark { term, index } };
+        let ticket = WriteId { boot_id: None, number: 0, mark: LogMark { term, index } };
         Self {
             ticket,
             group: GroupId::default(),
@@ -154,5 +154,5 @@ impl Write {
 /// Durability acknowledgement: proof that a [`Write`] is durable.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Receipt {
-    pub(crate) ticket: Ticket,
+    pub(crate) ticket: WriteId,
 }

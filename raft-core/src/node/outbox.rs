@@ -18,7 +18,7 @@ use crate::event::Ignored;
 use crate::message::{Envelope, Message};
 use crate::output::drain_into;
 use crate::types::{GroupId, DiskEpoch, Instant, LogIndex, NodeId, Term};
-use crate::write::{HardState, LogMark, Receipt, Ticket, Write};
+use crate::write::{HardState, LogMark, Receipt, WriteId, Write};
 
 /// The most messages that wait for the disk; beyond that the oldest are lost, as any message may
 /// be.
@@ -132,7 +132,7 @@ impl Outbox {
     }
 
     /// Notes a receipt. Returns how far the log is durable now, if the oldest writes are complete.
-    fn on_write_receipt(&mut self, ticket: &Ticket) -> Result<Option<LogIndex>, Ignored> {
+    fn on_write_receipt(&mut self, ticket: &WriteId) -> Result<Option<LogIndex>, Ignored> {
         let known = self.writes.iter_mut().find(|write| {
             Some(self.boot_id) == ticket.boot_id
                 && write.number == ticket.number
@@ -181,7 +181,7 @@ impl Node {
             since: self.now,
             arrived: false,
         });
-        let ticket = Ticket { boot_id: Some(outbox.boot_id), number: outbox.last_number, mark };
+        let ticket = WriteId { boot_id: Some(outbox.boot_id), number: outbox.last_number, mark };
         let group = self.config.group;
         Write { ticket, group, hard_state, snapshot, truncate_from, entries }
     }

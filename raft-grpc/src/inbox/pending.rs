@@ -59,10 +59,10 @@ pub(crate) struct Proposal {
 
 impl Proposal {
     /// Creates a proposal of a caller in this process, and the ticket on which the caller waits.
-    pub(crate) fn local(command: Bytes) -> (Self, Ticket) {
+    pub(crate) fn local(command: Bytes) -> (Self, ProposalReceiver) {
         let (sender, answer) = oneshot::channel();
         let claimed = Arc::new(AtomicBool::new(false));
-        let ticket = Ticket { answer, claimed: Arc::clone(&claimed) };
+        let ticket = ProposalReceiver { answer, claimed: Arc::clone(&claimed) };
         let waiter = Waiter::Local { answer: sender, claimed };
         (Self { command, waiter }, ticket)
     }
@@ -179,12 +179,12 @@ impl Drop for Forwarded {
 
 /// The receiver of a local proposal's answer.
 #[derive(Debug)]
-pub(crate) struct Ticket {
+pub(crate) struct ProposalReceiver {
     answer: oneshot::Receiver<Answer>,
     claimed: Arc<AtomicBool>,
 }
 
-impl Ticket {
+impl ProposalReceiver {
     /// Waits for the answer, or until `deadline`.
     pub(crate) async fn wait_until(mut self, deadline: Instant) -> Answer {
         self.answer_by(deadline).await.unwrap_or_else(|| self.time_out())

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Requests;
 use crate::error::Unknown;
-use crate::inbox::pending::{Answer, Failure, Ticket};
+use crate::inbox::pending::{Answer, Failure, ProposalReceiver};
 
 /// Nearly all answers come within this time. Their callers never subscribe to changes of the leader.
 const USUAL_WAIT: Duration = Duration::from_millis(100);
@@ -30,7 +30,7 @@ impl Requests {
     pub(super) async fn await_forwarded(
         &self,
         leader: NodeId,
-        mut ticket: Ticket,
+        mut ticket: ProposalReceiver,
         deadline: Instant,
     ) -> Answer {
         // After a redirect, this node may still believe in the predecessor.

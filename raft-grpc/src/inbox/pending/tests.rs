@@ -20,7 +20,7 @@ fn entry(index: u64, term: u64) -> Entry {
 }
 
 /// A waiter, and the ticket of its caller.
-fn claimed_waiter() -> (Waiter, Ticket) {
+fn claimed_waiter() -> (Waiter, ProposalReceiver) {
     let (proposal, ticket) = Proposal::local(Bytes::new());
     assert!(proposal.waiter.claim_if_waiting());
     (proposal.waiter, ticket)
@@ -31,7 +31,7 @@ fn register_proposals(
     first: u64,
     term: u64,
     count: u64,
-) -> Vec<Ticket> {
+) -> Vec<ProposalReceiver> {
     let (waiters, tickets): (Vec<_>, _) = (0..count).map(|_| claimed_waiter()).unzip();
     let waiters = waiters.into_iter().map(|waiter| (waiter, 50)).collect();
     let (first, last) = (position(first, term), position(first + count - 1, term));
@@ -39,7 +39,7 @@ fn register_proposals(
     tickets
 }
 
-fn try_answer(ticket: &mut Ticket) -> Option<Answer> {
+fn try_answer(ticket: &mut ProposalReceiver) -> Option<Answer> {
     ticket.answer.try_recv().ok()
 }
 
