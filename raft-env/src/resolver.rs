@@ -103,7 +103,7 @@ impl Resolver {
         }
         let known = self.lock_cache().get(host).map(|name| name.addresses.clone());
         known.filter(|addresses| !addresses.is_empty()).ok_or_else(|| {
-            io::Error::other(self.trouble(host).unwrap_or_else(|| slow_dns_message(host)))
+            io::Error::other(self.last_error(host).unwrap_or_else(|| slow_dns_message(host)))
         })
     }
 
@@ -119,7 +119,7 @@ impl Resolver {
     /// The last DNS error of a host: its last look-up has failed or was slow, so its addresses may
     /// be stale.
     #[must_use]
-    pub fn trouble(&self, host: &str) -> Option<String> {
+    pub fn last_error(&self, host: &str) -> Option<String> {
         self.lock_cache().get(host)?.trouble.clone()
     }
 
@@ -261,7 +261,7 @@ mod tests {
             sleep(pause * SECOND).await;
             let begun = Instant::now();
             assert_eq!(resolver.resolve("a").await.unwrap(), addresses(address));
-            assert_eq!(resolver.trouble("a").as_deref(), trouble);
+            assert_eq!(resolver.last_error("a").as_deref(), trouble);
             assert!(begun.elapsed() < 2 * GRACE);
         }
     }
