@@ -130,9 +130,9 @@ impl fmt::Debug for Listener {
 }
 
 /// One connection.
-pub struct Stream(Kind);
+pub struct Stream(StreamKind);
 
-enum Kind {
+enum StreamKind {
     Tcp(TcpStream),
     Other(Pin<Box<dyn Duplex>>),
 }
@@ -144,22 +144,22 @@ impl<T: AsyncRead + AsyncWrite + Send + Sync> Duplex for T {}
 impl Stream {
     /// A connection over any reliable, ordered stream of bytes.
     pub fn new(stream: impl AsyncRead + AsyncWrite + Send + Sync + 'static) -> Self {
-        Self(Kind::Other(Box::pin(stream)))
+        Self(StreamKind::Other(Box::pin(stream)))
     }
 
     /// The socket, to set its options, if this is a TCP connection.
     #[must_use]
     pub const fn as_tcp(&self) -> Option<&TcpStream> {
         match &self.0 {
-            Kind::Tcp(stream) => Some(stream),
-            Kind::Other(_) => None,
+            StreamKind::Tcp(stream) => Some(stream),
+            StreamKind::Other(_) => None,
         }
     }
 }
 
 impl From<TcpStream> for Stream {
     fn from(stream: TcpStream) -> Self {
-        Self(Kind::Tcp(stream))
+        Self(StreamKind::Tcp(stream))
     }
 }
 
@@ -173,8 +173,8 @@ impl fmt::Debug for Stream {
 macro_rules! delegate {
     ($this:ident.$method:ident($($argument:expr),*)) => {
         match &mut $this.get_mut().0 {
-            Kind::Tcp(stream) => Pin::new(stream).$method($($argument),*),
-            Kind::Other(stream) => stream.as_mut().$method($($argument),*),
+            StreamKind::Tcp(stream) => Pin::new(stream).$method($($argument),*),
+            StreamKind::Other(stream) => stream.as_mut().$method($($argument),*),
         }
     };
 }
@@ -208,8 +208,8 @@ impl AsyncWrite for Stream {
 
     fn is_write_vectored(&self) -> bool {
         match &self.0 {
-            Kind::Tcp(stream) => stream.is_write_vectored(),
-            Kind::Other(stream) => stream.is_write_vectored(),
+            StreamKind::Tcp(stream) => stream.is_write_vectored(),
+            StreamKind::Other(stream) => stream.is_write_vectored(),
         }
     }
 

@@ -17,20 +17,20 @@ pub fn spawn<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
     let Some(environment) = current() else {
-        return Ok(JoinHandle(Kind::Real(thread::Builder::new().name(name.into()).spawn(work)?)));
+        return Ok(JoinHandle(HandleKind::Real(thread::Builder::new().name(name.into()).spawn(work)?)));
     };
     let (done, outcome) = mpsc::channel();
     let work = move || drop(done.send(catch_unwind(AssertUnwindSafe(work))));
     environment.spawn(name.into(), Box::new(work))?;
-    Ok(JoinHandle(Kind::Simulated(outcome.into())))
+    Ok(JoinHandle(HandleKind::Simulated(outcome.into())))
 }
 
 /// A thread that can be waited for. Dropping it detaches the thread.
 #[derive(Debug)]
-pub struct JoinHandle<T>(Kind<T>);
+pub struct JoinHandle<T>(HandleKind<T>);
 
 #[derive(Debug)]
-enum Kind<T> {
+enum HandleKind<T> {
     Real(thread::JoinHandle<T>),
     /// In a mutex, so that the handle is `Sync` like that of `std`.
     Simulated(std::sync::Mutex<mpsc::Receiver<thread::Result<T>>>),
@@ -43,8 +43,8 @@ impl<T> JoinHandle<T> {
     /// The payload of its panic.
     pub fn join(self) -> thread::Result<T> {
         match self.0 {
-            Kind::Real(thread) => thread.join(),
-            Kind::Simulated(outcome) => crate::sync::recv(&crate::sync::lock(&outcome))
+            HandleKind::Real(thread) => thread.join(),
+            HandleKind::Simulated(outcome) => crate::sync::recv(&crate::sync::lock(&outcome))
                 .unwrap_or_else(|| Err(Box::new("the process was killed"))),
         }
     }
