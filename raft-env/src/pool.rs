@@ -31,10 +31,10 @@ pub enum Step {
 /// Threads that run the steps of many workers, in turn. Each worker has one step at a time. The
 /// threads end when all clones of the pool and all its workers are gone.
 #[derive(Clone, Debug)]
-pub struct Pool(Arc<Owner>);
+pub struct Pool(Arc<PoolOwner>);
 
 #[derive(Debug)]
-struct Owner(Arc<Shared>);
+struct PoolOwner(Arc<Shared>);
 
 /// A function that a [`Pool`] calls again and again. Dropping the handle does not end it.
 #[derive(Debug)]
@@ -124,7 +124,7 @@ impl Pool {
 
     fn start(name: String, size: usize, is_elastic: bool) -> io::Result<Self> {
         let shared = Shared { name, size: size.max(1), is_elastic, state: Mutex::default() };
-        let pool = Self(Arc::new(Owner(Arc::new(shared))));
+        let pool = Self(Arc::new(PoolOwner(Arc::new(shared))));
         pool.0.0.start_thread(lock(&pool.0.0.state))?;
         Ok(pool)
     }
@@ -168,7 +168,7 @@ impl Pool {
     }
 }
 
-impl Drop for Owner {
+impl Drop for PoolOwner {
     fn drop(&mut self) {
         let mut state = lock(&self.0.state);
         state.is_closed = true;

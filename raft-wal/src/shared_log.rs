@@ -80,9 +80,9 @@ use writer::Writer;
 /// Clones are the same log. It closes when the last of them and of its groups is dropped.
 #[doc(alias("group commit", "multi-raft"))]
 #[derive(Clone)]
-pub struct SharedLog(Arc<Owner>);
+pub struct SharedLog(Arc<SharedLogOwner>);
 
-struct Owner {
+struct SharedLogOwner {
     shared: Arc<Shared>,
     /// Has the snapshots, and the files of groups that an earlier release has written.
     disk: SharedDisk,
@@ -145,7 +145,7 @@ impl SharedLog {
         let writer = thread::spawn(format!("wal-{}", config.node), move || writer.run())
             .map_err(no_thread())?;
         let threads = Mutex::new(Some(Threads { writer, scrub: None }));
-        let log = Self(Arc::new(Owner {
+        let log = Self(Arc::new(SharedLogOwner {
             shared: Arc::clone(&shared),
             disk,
             imports: RwLock::default(),
@@ -258,7 +258,7 @@ impl SharedLog {
     }
 }
 
-impl Owner {
+impl SharedLogOwner {
     fn close(&self) -> Result<(), WalError> {
         let Some(Threads { writer, scrub }) = lock(&self.threads).take() else { return Ok(()) };
         let mut queue = self.shared.queue();
@@ -272,7 +272,7 @@ impl Owner {
     }
 }
 
-impl Drop for Owner {
+impl Drop for SharedLogOwner {
     fn drop(&mut self) {
         let _ = self.close(); // The writer has logged its failure.
     }
