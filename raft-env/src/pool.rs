@@ -69,7 +69,7 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    workers: BTreeMap<u64, Slot>,
+    workers: BTreeMap<u64, WorkerSlot>,
     ready: VecDeque<u64>,
     timers: BTreeSet<(Instant, u64)>,
     /// The workers in a step, with its start; the oldest first.
@@ -84,7 +84,7 @@ struct State {
 }
 
 #[derive(Default)]
-struct Slot {
+struct WorkerSlot {
     /// `None` during a step.
     work: Option<Work>,
     is_woken: bool,
@@ -135,7 +135,7 @@ impl Pool {
         let work = Some(Work { step: Box::new(step), _ends: ends });
         let mut state = lock(&shared.state);
         let id = state.next_id();
-        state.workers.insert(id, Slot { work, ..Slot::default() });
+        state.workers.insert(id, WorkerSlot { work, ..WorkerSlot::default() });
         drop(state);
         Worker { waker: Waker { shared, id }, ended: Mutex::new(ended) }
     }
@@ -257,7 +257,7 @@ impl State {
     }
 
     /// The caller drops the slot after it has released the lock.
-    fn remove(&mut self, id: u64) -> Option<Slot> {
+    fn remove(&mut self, id: u64) -> Option<WorkerSlot> {
         let slot = self.workers.remove(&id)?;
         if let Some(at) = slot.timer {
             self.timers.remove(&(at, id));
@@ -281,7 +281,7 @@ impl State {
     /// Returns the work if the worker has ended.
     fn end_step(&mut self, id: u64, work: Work, step: Step) -> Option<Work> {
         self.running.retain(|(other, _)| *other != id);
-        let goes_on = |slot: &&mut Slot| step != Step::Done && !slot.is_cancelled;
+        let goes_on = |slot: &&mut WorkerSlot| step != Step::Done && !slot.is_cancelled;
         let Some(slot) = self.workers.get_mut(&id).filter(goes_on) else {
             self.remove(id);
             return Some(work);

@@ -59,7 +59,7 @@ pub(crate) type OnEnd = Box<dyn FnOnce(Driver, Result<(), Fatal>) + Send>;
 
 /// An index into the loop's slab of groups. It is used again, so a late wake-up may give another
 /// group a needless turn, which is harmless.
-type Slot = usize;
+type SlabIndex = usize;
 
 struct Group {
     driver: Driver,
@@ -78,20 +78,20 @@ struct Group {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Timer {
     expires: Instant,
-    slot: Slot,
+    slot: SlabIndex,
 }
 
 /// The groups that need a turn. An inbox asks for only one at a time, which bounds this.
 #[derive(Default)]
 struct RunQueue {
-    slots: Mutex<VecDeque<Slot>>,
+    slots: Mutex<VecDeque<SlabIndex>>,
     filled: Notify,
 }
 
 /// Puts one group into the run queue.
 struct GroupWaker {
     queue: Arc<RunQueue>,
-    slot: Slot,
+    slot: SlabIndex,
 }
 
 impl Wake for GroupWaker {
@@ -148,12 +148,12 @@ impl EventLoop {
 struct Loop {
     network: Arc<Network>,
     groups: Vec<Option<Box<Group>>>,
-    free_slots: Vec<Slot>,
+    free_slots: Vec<SlabIndex>,
     queue: Arc<RunQueue>,
     /// The earliest first. A timer that is put off keeps its entry, so that most turns change nothing here.
     timers: BinaryHeap<Reverse<Timer>>,
     /// The groups that have had a turn since the loop has published their status.
-    unpublished: VecDeque<Slot>,
+    unpublished: VecDeque<SlabIndex>,
     publish_due: Instant,
     /// The buffers of a round. All groups use the same, so they stay in the processor's cache.
     input: InputBatch,
@@ -256,14 +256,14 @@ impl Loop {
         }
     }
 
-    fn take_ready(&self, ready: &mut Vec<Slot>) {
+    fn take_ready(&self, ready: &mut Vec<SlabIndex>) {
         let mut queued = lock(&self.queue.slots);
         let count = queued.len().min(TURNS_MAX);
         ready.clear();
         ready.extend(queued.drain(..count));
     }
 
-    fn run_round(&mut self, ready: &[Slot]) {
+    fn run_round(&mut self, ready: &[SlabIndex]) {
         let log = self.network.inquiries.log();
         // Only a host has a shared log. These turns do not wake its writer until the plug is dropped,
         // so they usually share one sync.
@@ -325,7 +325,7 @@ impl Group {
     }
 
     /// Adds a timer for its next turn, unless an earlier one runs.
-    fn arm(&mut self, slot: Slot, timers: &mut BinaryHeap<Reverse<Timer>>) {
+    fn arm(&mut self, slot: SlabIndex, timers: &mut BinaryHeap<Reverse<Timer>>) {
         if let Some(expires) = self.due
             && self.armed.is_none_or(|armed| expires < armed)
         {

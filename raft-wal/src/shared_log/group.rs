@@ -28,11 +28,11 @@ pub(super) struct Usage {
 }
 
 impl Usage {
-    fn add(&mut self, slot: &Slot) {
+    fn add(&mut self, slot: &EntrySlot) {
         *self.by_segment.entry(slot.segment).or_default() += entry_encoded_len(&slot.entry);
     }
 
-    fn remove(&mut self, slot: &Slot) {
+    fn remove(&mut self, slot: &EntrySlot) {
         self.by_segment.entry(slot.segment).and_modify(|it| *it -= entry_encoded_len(&slot.entry));
     }
 
@@ -42,7 +42,7 @@ impl Usage {
 }
 
 #[derive(Debug)]
-struct Slot {
+struct EntrySlot {
     entry: Entry,
     segment: u64,
 }
@@ -61,7 +61,7 @@ pub(super) struct Group {
     /// Encoded and without the zeros at its end, which takes a quarter of the memory. Empty for none.
     tombstone: Box<[u8]>,
     /// In order. Only a log that is not open can have gaps.
-    slots: VecDeque<Slot>,
+    slots: VecDeque<EntrySlot>,
     /// In order of both fields.
     fences: Vec<Fence>,
     /// Of all entries.
@@ -186,7 +186,7 @@ impl Group {
                 Some(self.unwritten_from.map_or(entry.index, |it| it.min(entry.index)));
         }
         self.bytes += entry_encoded_len(&entry);
-        let slot = Slot { entry, segment };
+        let slot = EntrySlot { entry, segment };
         usage.add(&slot);
         self.slots.push_back(slot);
     }
@@ -209,7 +209,7 @@ impl Group {
     pub(super) fn compact(&mut self, through: LogIndex, usage: &mut Usage) {
         let count = self.place_of(through.next());
         let Some(LogHead { base, .. }) = &mut self.head else { return };
-        for Slot { entry, .. } in self.slots.range(..count) {
+        for EntrySlot { entry, .. } in self.slots.range(..count) {
             base.position = entry.position();
             base.timestamp = entry.timestamp;
             if let Some(members) = members_in(entry) {
@@ -369,7 +369,7 @@ impl Group {
         let fence = self.fences[..self.fences.partition_point(|it| it.from <= entry.index)].last();
         let is_void = fence.is_some_and(|it| batch < it.since);
         if entry.index > base.position.index && entry.index <= last.index && !is_void {
-            self.slots.push_back(Slot { entry, segment: batch.0 });
+            self.slots.push_back(EntrySlot { entry, segment: batch.0 });
         }
     }
 
@@ -378,7 +378,7 @@ impl Group {
         let mut read = Vec::from(std::mem::take(&mut self.slots));
         read.sort_by_key(|it| (it.entry.index, std::cmp::Reverse(it.segment)));
         read.dedup_by_key(|it| it.entry.index);
-        for Slot { entry, segment } in read {
+        for EntrySlot { entry, segment } in read {
             self.push(entry, segment, usage);
         }
     }

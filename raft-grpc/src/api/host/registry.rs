@@ -18,14 +18,14 @@ pub(super) struct Registry(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    groups: BTreeMap<GroupId, Arc<Slot>>,
+    groups: BTreeMap<GroupId, Arc<GroupSlot>>,
     /// A recorder keeps its series for ever, so a group never gives its label back.
     labelled: BTreeSet<GroupId>,
     is_closed: bool,
 }
 
 #[derive(Default)]
-pub(super) struct Slot {
+pub(super) struct GroupSlot {
     pub(super) stop_tokens: StopTokens,
     pub(super) running: OnceLock<Running>,
 }
@@ -40,7 +40,7 @@ pub(super) struct Running {
 pub(super) struct Registration {
     state: Arc<Mutex<State>>,
     group: GroupId,
-    pub(super) slot: Arc<Slot>,
+    pub(super) slot: Arc<GroupSlot>,
 }
 
 impl Registry {
@@ -56,7 +56,7 @@ impl Registry {
         Ok(Registration { state: Arc::clone(&self.0), group, slot })
     }
 
-    pub(super) fn get(&self, group: GroupId) -> Option<Arc<Slot>> {
+    pub(super) fn get(&self, group: GroupId) -> Option<Arc<GroupSlot>> {
         lock(&self.0).groups.get(&group).cloned()
     }
 
