@@ -86,14 +86,14 @@ struct State {
 #[derive(Default)]
 struct WorkerSlot {
     /// `None` during a step.
-    work: Option<Work>,
+    work: Option<PoolWork>,
     is_woken: bool,
     is_cancelled: bool,
     timer: Option<Instant>,
 }
 
 /// The fields are dropped in this order.
-struct Work {
+struct PoolWork {
     step: Box<dyn FnMut() -> Step + Send>,
     _ends: Sender<()>,
 }
@@ -132,7 +132,7 @@ impl Pool {
     /// Adds a worker. Its first step comes when it is woken. A panic ends only this worker.
     pub fn worker(&self, step: impl FnMut() -> Step + Send + 'static) -> Worker {
         let (shared, (ends, ended)) = (Arc::clone(&self.0.0), mpsc::channel());
-        let work = Some(Work { step: Box::new(step), _ends: ends });
+        let work = Some(PoolWork { step: Box::new(step), _ends: ends });
         let mut state = lock(&shared.state);
         let id = state.next_id();
         state.workers.insert(id, WorkerSlot { work, ..WorkerSlot::default() });
@@ -265,7 +265,7 @@ impl State {
         Some(slot)
     }
 
-    fn begin_step(&mut self, now: Instant) -> Option<(u64, Work)> {
+    fn begin_step(&mut self, now: Instant) -> Option<(u64, PoolWork)> {
         while let Some(id) = self.ready.pop_front() {
             let Some(slot) = self.workers.get_mut(&id) else { continue }; // It was cancelled.
             if let Some(at) = slot.timer.take() {
@@ -279,7 +279,7 @@ impl State {
     }
 
     /// Returns the work if the worker has ended.
-    fn end_step(&mut self, id: u64, work: Work, step: Step) -> Option<Work> {
+    fn end_step(&mut self, id: u64, work: PoolWork, step: Step) -> Option<PoolWork> {
         self.running.retain(|(other, _)| *other != id);
         let goes_on = |slot: &&mut WorkerSlot| step != Step::Done && !slot.is_cancelled;
         let Some(slot) = self.workers.get_mut(&id).filter(goes_on) else {

@@ -37,7 +37,7 @@ pub(super) struct Writer {
 }
 
 /// The next work of the writer.
-enum Work {
+enum WriterWork {
     Writes(Vec<Write>),
     Compact(LogBase),
     Rewrite(Vec<Entry>, OnRewritten),
@@ -100,14 +100,14 @@ impl Writer {
 
     fn step(&mut self) -> Result<Step, Failed> {
         let done = match self.take_work() {
-            Work::Writes(mut batch) => self.write_retrying_on_full_disk(&mut batch),
-            Work::Compact(base) => self.compact(&base),
-            Work::Rewrite(entries, then) => self.rewrite_entries(&entries).map(then),
-            Work::MarkJoined => {
+            WriterWork::Writes(mut batch) => self.write_retrying_on_full_disk(&mut batch),
+            WriterWork::Compact(base) => self.compact(&base),
+            WriterWork::Rewrite(entries, then) => self.rewrite_entries(&entries).map(then),
+            WriterWork::MarkJoined => {
                 StoredIdentity::persist_joined_flag(self.log.disk()).map_err(WalError::from)
             }
-            Work::Maintenance => Ok(()),
-            Work::End => return Ok(Step::Done),
+            WriterWork::Maintenance => Ok(()),
+            WriterWork::End => return Ok(Step::Done),
         };
         if let Err(error) = done.and_then(|()| self.run_maintenance()) {
             self.report_fatal_error(error.diagnose_missing_file(|| self.log.check_files_present()));
@@ -129,7 +129,7 @@ impl Writer {
     }
 
     /// Group commit: takes queued writes together, so that they share the next sync.
-    fn take_work(&self) -> Work {
+    fn take_work(&self) -> WriterWork {
         let mut queue = self.shared.lock_queue();
         let (mut batch, mut bytes, mut records) = (Vec::new(), 0, 0);
         let mut overtaken = 0;
@@ -158,15 +158,15 @@ impl Writer {
             }
         }
         if !batch.is_empty() {
-            return Work::Writes(batch);
+            return WriterWork::Writes(batch);
         }
         match queue.jobs.pop_front() {
-            Some(Job::Write(write)) => Work::Writes(vec![write]),
-            Some(Job::Compact(base)) => Work::Compact(base),
-            Some(Job::Rewrite(entries, then)) => Work::Rewrite(entries, then),
-            Some(Job::MarkJoined) => Work::MarkJoined,
-            None if queue.closed => Work::End,
-            None => Work::Maintenance,
+            Some(Job::Write(write)) => WriterWork::Writes(vec![write]),
+            Some(Job::Compact(base)) => WriterWork::Compact(base),
+            Some(Job::Rewrite(entries, then)) => WriterWork::Rewrite(entries, then),
+            Some(Job::MarkJoined) => WriterWork::MarkJoined,
+            None if queue.closed => WriterWork::End,
+            None => WriterWork::Maintenance,
         }
     }
 
