@@ -344,7 +344,7 @@ impl Shared {
         state.searching += 1;
         let id = state.next_id();
         drop(state);
-        let thread = Thread { shared: Arc::clone(self), id, duty: Duty::Searching };
+        let thread = PoolThread { shared: Arc::clone(self), id, duty: Duty::Searching };
         thread::spawn(self.name.clone(), move || thread.run()).map(drop)
     }
 }
@@ -356,7 +356,7 @@ impl std::fmt::Debug for Shared {
 }
 
 /// A thread of a pool. Dropping it takes it out of the pool, also after a panic.
-struct Thread {
+struct PoolThread {
     shared: Arc<Shared>,
     id: u64,
     duty: Duty,
@@ -370,7 +370,7 @@ enum Duty {
     Retired,
 }
 
-impl Thread {
+impl PoolThread {
     fn run(mut self) {
         let (shared, (unpark, unparked)) = (Arc::clone(&self.shared), mpsc::channel());
         let (mut state, mut idle_since) = (lock(&shared.state), None);
@@ -420,7 +420,7 @@ impl Thread {
     }
 }
 
-impl Drop for Thread {
+impl Drop for PoolThread {
     fn drop(&mut self) {
         let mut state = lock(&self.shared.state);
         match self.duty {

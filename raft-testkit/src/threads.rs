@@ -29,13 +29,13 @@ const TIMEOUTS_AFTER_KILL_MAX: u32 = 1000;
 /// The payload with which the threads of a killed process unwind.
 struct Killed;
 
-struct Thread {
+struct SimThread {
     name: Rc<str>,
     coroutine: Generator<'static, (), ()>,
 }
 
 pub(crate) struct Threads {
-    all: RefCell<Vec<Thread>>,
+    all: RefCell<Vec<SimThread>>,
     /// The name of the thread that runs; `None` while tasks run.
     running: RefCell<Option<Rc<str>>>,
     rng: RefCell<Rng>,
@@ -77,7 +77,7 @@ impl Threads {
                 work();
             }));
         });
-        self.all.borrow_mut().push(Thread { name: name.into(), coroutine });
+        self.all.borrow_mut().push(SimThread { name: name.into(), coroutine });
         Ok(())
     }
 
@@ -103,7 +103,7 @@ impl Threads {
         self.wake_at.set(None);
         let mut threads = self.all.take();
         self.rng.borrow_mut().shuffle(&mut threads);
-        threads.retain_mut(|Thread { name, coroutine }| {
+        threads.retain_mut(|SimThread { name, coroutine }| {
             self.running.replace(Some(Rc::clone(name)));
             self.may_be_unwinding.set(false); // For a new thread. The others restore their own.
             coroutine.resume();
