@@ -34,7 +34,7 @@ pub enum Step {
 pub struct Pool(Arc<PoolOwner>);
 
 #[derive(Debug)]
-struct PoolOwner(Arc<Shared>);
+struct PoolOwner(Arc<PoolShared>);
 
 /// A function that a [`Pool`] calls again and again. Dropping the handle does not end it.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub struct Worker {
 /// Asks for another step of a [`Worker`].
 #[derive(Clone, Debug)]
 pub struct Waker {
-    shared: Arc<Shared>,
+    shared: Arc<PoolShared>,
     id: u64,
 }
 
@@ -60,7 +60,7 @@ pub struct JobQueue<T> {
     worker: Worker,
 }
 
-struct Shared {
+struct PoolShared {
     name: String,
     size: usize,
     is_elastic: bool,
@@ -123,7 +123,7 @@ impl Pool {
     }
 
     fn start(name: String, size: usize, is_elastic: bool) -> io::Result<Self> {
-        let shared = Shared { name, size: size.max(1), is_elastic, state: Mutex::default() };
+        let shared = PoolShared { name, size: size.max(1), is_elastic, state: Mutex::default() };
         let pool = Self(Arc::new(PoolOwner(Arc::new(shared))));
         pool.0.0.start_thread(lock(&pool.0.0.state))?;
         Ok(pool)
@@ -309,7 +309,7 @@ impl State {
     }
 }
 
-impl Shared {
+impl PoolShared {
     /// When the pool may begin another step; `None` if it may at any time.
     fn full_until(&self, state: &State) -> Option<Instant> {
         let oldest_that_counts = state.running.len().checked_sub(self.size)?;
@@ -349,7 +349,7 @@ impl Shared {
     }
 }
 
-impl std::fmt::Debug for Shared {
+impl std::fmt::Debug for PoolShared {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Pool").field("name", &self.name).finish_non_exhaustive()
     }
@@ -357,7 +357,7 @@ impl std::fmt::Debug for Shared {
 
 /// A thread of a pool. Dropping it takes it out of the pool, also after a panic.
 struct PoolThread {
-    shared: Arc<Shared>,
+    shared: Arc<PoolShared>,
     id: u64,
     duty: Duty,
 }

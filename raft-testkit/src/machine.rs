@@ -27,7 +27,7 @@ use crate::sockets::{Dns, NetworkRegistry, Sockets};
 use crate::trace::Trace;
 
 /// The state that the machines of a world share.
-pub(crate) struct Shared {
+pub(crate) struct WorldShared {
     pub(crate) now: Cell<Duration>,
     pub(crate) rng: RefCell<Rng>,
     pub(crate) fabric: RefCell<Fabric>,
@@ -49,7 +49,7 @@ enum Halt {
 pub struct Machine(Rc<State>);
 
 struct State {
-    shared: Rc<Shared>,
+    shared: Rc<WorldShared>,
     name: Arc<str>,
     ip: Cell<IpAddr>,
     hardware: RefCell<Hardware>,
@@ -59,7 +59,7 @@ struct State {
 }
 
 impl Machine {
-    pub(crate) fn new(shared: &Rc<Shared>, name: &str, ip: IpAddr) -> Self {
+    pub(crate) fn new(shared: &Rc<WorldShared>, name: &str, ip: IpAddr) -> Self {
         let hardware = Hardware {
             disk: SimDisk::new(shared.rng.borrow_mut().u64(..)),
             control: Arc::default(),

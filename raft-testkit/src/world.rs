@@ -19,7 +19,7 @@ use raft_env::sync::lock;
 
 use crate::fabric::{Fabric, Link};
 use crate::hooks::{Watcher, WorldHooks};
-use crate::machine::{Machine, Shared};
+use crate::machine::{Machine, WorldShared};
 use crate::process::TICK;
 use crate::trace::Trace;
 
@@ -41,7 +41,7 @@ const LINES_SHOWN: usize = 200;
 pub struct World(Rc<State>);
 
 struct State {
-    shared: Rc<Shared>,
+    shared: Rc<WorldShared>,
     seed: u64,
     machines: RefCell<Vec<Machine>>,
     /// When the test must be polled next.
@@ -66,7 +66,7 @@ impl World {
     pub fn run<T>(seed: u64, test: impl AsyncFnOnce(Self) -> T) -> T {
         let (mut rng, trace) = (Rng::with_seed(seed), Trace::new());
         let _subscribed = tracing::subscriber::set_default(trace.clone());
-        let shared = Shared {
+        let shared = WorldShared {
             now: Cell::default(),
             fabric: RefCell::new(Fabric::new(rng.fork())),
             rng: RefCell::new(rng),
@@ -121,7 +121,7 @@ impl World {
 
     /// Runs the tick that begins now, and goes on to the next one in which something happens.
     fn step(&self) {
-        let Shared { now, fabric, trace, hooks, .. } = &*self.0.shared;
+        let WorldShared { now, fabric, trace, hooks, .. } = &*self.0.shared;
         let machines = self.0.machines.borrow();
         let arrived = || fabric.borrow_mut().pop_arrived(now.get());
         while let Some(packet) = arrived() {

@@ -51,7 +51,7 @@ mod writer;
 pub use claim::GroupLog;
 use files::Files;
 pub use inspect::SharedLogSummary;
-use queue::Shared;
+use queue::SharedLogState;
 use writer::Writer;
 
 /// One write-ahead log for many Raft groups. Each gets a [`Wal`](crate::Wal), and the writes of all that
@@ -83,7 +83,7 @@ use writer::Writer;
 pub struct SharedLog(Arc<SharedLogOwner>);
 
 struct SharedLogOwner {
-    shared: Arc<Shared>,
+    shared: Arc<SharedLogState>,
     /// Has the snapshots, and the files of groups that an earlier release has written.
     disk: SharedDisk,
     /// Each import holds it, and one that lacks room holds it alone.
@@ -99,7 +99,7 @@ struct Threads {
 
 /// Holds back the writes to a [`SharedLog`] until it is dropped, so that they form one batch.
 #[must_use = "it ends when it is dropped"]
-pub struct Plug<'a>(&'a Shared);
+pub struct Plug<'a>(&'a SharedLogState);
 
 impl SharedLog {
     /// Opens and locks the directory, and starts up to four threads. The owner and the sizes in `config` are those
@@ -128,7 +128,7 @@ impl SharedLog {
         config.validate()?;
         let start::Started { disk, groups, segments, damages } = start::start(disk, config)?;
         let shared =
-            Arc::new(Shared::new(groups, Arc::clone(&disk.shared), Meters::new(None, damages)));
+            Arc::new(SharedLogState::new(groups, Arc::clone(&disk.shared), Meters::new(None, damages)));
         let weak = Arc::downgrade(&shared);
         disk.shared.on_failure(move || {
             if let Some(shared) = weak.upgrade() {

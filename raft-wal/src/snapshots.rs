@@ -50,11 +50,11 @@ pub(crate) fn is_snapshot(name: &str) -> bool {
 /// the log.
 #[derive(Clone)]
 pub struct SnapshotStore {
-    shared: Arc<Shared>,
+    shared: Arc<StoreShared>,
 }
 
 /// The locks are taken in the order of the fields.
-struct Shared {
+struct StoreShared {
     disk: Arc<dyn Disk>,
     directory: u128,
     /// Whether its log has the file `IDENTITY`.
@@ -116,7 +116,7 @@ impl SnapshotStore {
         let state = Mutex::new(State { held, ..State::default() });
         let (arriving, names, removal) = Default::default();
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(StoreShared {
                 disk,
                 directory,
                 has_identity,

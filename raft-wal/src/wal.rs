@@ -133,13 +133,13 @@ pub(crate) trait Backend: Send + Sync {
 
 /// A log with its own files and writer.
 struct SingleLog {
-    shared: Arc<Shared>,
+    shared: Arc<WalShared>,
     writer: Worker,
 }
 
 /// State shared by the [`Wal`] and its threads. It is consistent after every statement, so a
 /// poisoned lock does no harm.
-struct Shared {
+struct WalShared {
     queue: Mutex<Queue>,
     waker: OnceLock<Waker>,
     /// Wakes a writer that waits for free space, within its step.
@@ -256,7 +256,7 @@ impl Wal {
         damages: u64,
         on_completion: OnCompletion,
     ) -> Self {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(WalShared {
             queue: Mutex::default(),
             waker: OnceLock::new(),
             wake: Condvar::new(),
@@ -486,7 +486,7 @@ impl Drop for Wal {
     }
 }
 
-impl Shared {
+impl WalShared {
     fn lock_queue(&self) -> MutexGuard<'_, Queue> {
         lock(&self.queue)
     }

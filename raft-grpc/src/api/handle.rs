@@ -63,12 +63,12 @@ pub enum Consistency {
 /// A handle to a running node. Cheap to clone. The node continues to run when all handles are
 /// dropped.
 pub struct RaftHandle<S: StateMachine> {
-    shared: Arc<Shared>,
+    shared: Arc<HandleShared>,
     machine: Arc<dyn StateAccess<S>>,
 }
 
 /// The state that all handles of a node share.
-pub(crate) struct Shared {
+pub(crate) struct HandleShared {
     pub(crate) requests: Arc<Requests>,
     pub(crate) admin_requests: AdminSender,
     pub(crate) identity: Arc<Identity>,
@@ -90,7 +90,7 @@ pub(crate) struct Shared {
 /// The argument of `StateMachine::on_node_start`.
 #[cfg_attr(not(feature = "typed"), expect(dead_code, reason = "only that feature reads it"))]
 pub(crate) struct StartingNode {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<HandleShared>,
     pub(crate) label: GroupLabel,
     /// For long work in the background.
     pub(crate) pool: Pool,
@@ -104,13 +104,13 @@ impl<S: StateMachine> Clone for RaftHandle<S> {
 
 impl<S: StateMachine> std::fmt::Debug for RaftHandle<S> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Shared { requests, .. } = &*self.shared;
+        let HandleShared { requests, .. } = &*self.shared;
         f.debug_struct("RaftHandle").field("id", &requests.id).finish_non_exhaustive()
     }
 }
 
 impl<S: StateMachine> RaftHandle<S> {
-    pub(crate) fn new(shared: Shared, machine: Arc<dyn StateAccess<S>>) -> Self {
+    pub(crate) fn new(shared: HandleShared, machine: Arc<dyn StateAccess<S>>) -> Self {
         Self { shared: Arc::new(shared), machine }
     }
 
@@ -121,7 +121,7 @@ impl<S: StateMachine> RaftHandle<S> {
     }
 
     #[cfg(feature = "typed")]
-    pub(crate) fn shared(&self) -> &Shared {
+    pub(crate) fn shared(&self) -> &HandleShared {
         &self.shared
     }
 
@@ -522,7 +522,7 @@ impl<S: StateMachine> RaftHandle<S> {
         wanted: &LeaderRequest,
         timeout: Duration,
     ) -> Result<AdminOutcome, OrderError> {
-        let Shared { requests, admin_requests, identity, .. } = &*self.shared;
+        let HandleShared { requests, admin_requests, identity, .. } = &*self.shared;
         send_to_leader(requests, admin_requests, identity, wanted, deadline_in(timeout)).await
     }
 

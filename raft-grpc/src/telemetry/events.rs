@@ -48,18 +48,18 @@ impl Events {
 /// The driver's side of the events.
 #[derive(Debug)]
 pub(crate) struct EventBuffer {
-    shared: Arc<Mutex<Shared>>,
+    shared: Arc<Mutex<EventHistory>>,
     count: u64,
 }
 
 /// The side of the subscribers.
 #[derive(Debug)]
 pub(crate) struct EventReader {
-    shared: Arc<Mutex<Shared>>,
+    shared: Arc<Mutex<EventHistory>>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct EventHistory {
     last: VecDeque<NodeEvent>,
     /// Made for the first subscriber, because it allocates all its slots at once.
     sender: Option<broadcast::Sender<NodeEvent>>,
@@ -88,7 +88,7 @@ impl EventBuffer {
         self.count += 1;
         let event =
             NodeEvent { number: self.count, at: raft_env::wall_clock(), event: event.clone() };
-        let Shared { last, sender, .. } = &mut *lock(&self.shared);
+        let EventHistory { last, sender, .. } = &mut *lock(&self.shared);
         if last.len() == EVENTS_KEPT {
             last.pop_front();
         }

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use tokio::sync::watch;
 
 use super::comparison::Comparison;
-use crate::api::handle::Shared;
+use crate::api::handle::HandleShared;
 
 pub(super) struct NodeLocal {
     /// Whether this node has once applied all that was committed.
@@ -14,13 +14,13 @@ pub(super) struct NodeLocal {
 }
 
 impl NodeLocal {
-    pub(super) fn install(node: &Shared, comparison: watch::Receiver<Comparison>) {
+    pub(super) fn install(node: &HandleShared, comparison: watch::Receiver<Comparison>) {
         let local = Self { has_caught_up: AtomicBool::new(false), comparison };
         // Of several typed states inside one wrapper, none has a handle of its own.
         let _ = node.extension.set(Box::new(local));
     }
 
-    pub(super) fn of(node: &Shared) -> &Self {
+    pub(super) fn of(node: &HandleShared) -> &Self {
         let local = node.extension.get().and_then(|it| it.downcast_ref());
         local.expect("a typed state machine installs it before the node has a handle")
     }

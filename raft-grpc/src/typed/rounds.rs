@@ -24,7 +24,7 @@ use super::format::{MARK_COMMAND, Report, state_codec};
 use super::local::NodeLocal;
 use super::mailbox::{Mail, Mailbox, Marked};
 use super::replicated::Replicated;
-use crate::api::handle::{Shared, StartingNode, deadline_in};
+use crate::api::handle::{HandleShared, StartingNode, deadline_in};
 use crate::error::catch_panic;
 use crate::status::NodeStatus;
 
@@ -69,7 +69,7 @@ pub(super) fn spawn<A: Replicated>(node: &StartingNode, mailbox: Arc<Mailbox<A>>
 }
 
 struct Rounds<A> {
-    node: Arc<Shared>,
+    node: Arc<HandleShared>,
     pool: Pool,
     mailbox: Arc<Mailbox<A>>,
     alarms: Alarms,
@@ -109,7 +109,7 @@ impl<A: Replicated> Rounds<A> {
     async fn open_after_catching_up(&self) {
         // A group without a state has nothing to compare, and sends nothing.
         self.mailbox.wait().await;
-        let Shared { requests, request_timeout, .. } = &*self.node;
+        let HandleShared { requests, request_timeout, .. } = &*self.node;
         let read =
             || requests.read_linearizable(Consistency::Linearizable, deadline_in(*request_timeout));
         while read().await.is_err() {

@@ -52,7 +52,7 @@ impl<S: StateMachine> Program<S> {
 /// One host, through all its boots.
 pub(super) struct SimHost<S: StateMachine> {
     pub(super) machine: Machine,
-    shared: Rc<Shared<S>>,
+    shared: Rc<HostShared<S>>,
 }
 
 /// The errors that an injected fault explains.
@@ -80,7 +80,7 @@ pub(super) struct Troubles {
     pub(super) refused: RefCell<BTreeSet<GroupId>>,
 }
 
-struct Shared<S: StateMachine> {
+struct HostShared<S: StateMachine> {
     config: NodeConfig,
     troubles: Troubles,
     /// The hosts whose addresses this process was told.
@@ -101,7 +101,7 @@ impl<S: StateMachine> SimHost<S> {
         let (program, (troubles, known, assigned, running)) = (Rc::clone(program), Default::default());
         Self {
             machine,
-            shared: Rc::new(Shared { config, troubles, known, program, assigned, running }),
+            shared: Rc::new(HostShared { config, troubles, known, program, assigned, running }),
         }
     }
 
@@ -205,7 +205,7 @@ impl<S: StateMachine> SimHost<S> {
     }
 }
 
-impl<S: StateMachine> Shared<S> {
+impl<S: StateMachine> HostShared<S> {
     async fn run_group(&self, host: &Host, group: GroupId, disk: Arc<dyn raft_grpc::Disk>) {
         self.run_group_as(host, group, disk, None).await;
     }

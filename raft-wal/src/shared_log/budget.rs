@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use raft_core::LogIndex;
 use raft_env::sync::lock;
 
-use super::queue::{OpenGroup, Shared};
+use super::queue::{OpenGroup, SharedLogState};
 
 /// A trimmed log keeps this fraction of its entries, for peers that lag a little.
 const KEPT_SHARE: u64 = 8;
@@ -68,7 +68,7 @@ impl Budget {
         self.holds_back.then_some(self.due)
     }
 
-    pub(super) fn enforce(&mut self, shared: &Shared, now: Instant) {
+    pub(super) fn enforce(&mut self, shared: &SharedLogState, now: Instant) {
         if now < self.due {
             return;
         }
@@ -102,7 +102,7 @@ impl Budget {
 }
 
 /// The open groups, each with the bytes that count against the budget.
-fn largest_first(shared: &Shared) -> Vec<(u64, Arc<OpenGroup>)> {
+fn largest_first(shared: &SharedLogState) -> Vec<(u64, Arc<OpenGroup>)> {
     let open = shared.open_groups();
     let groups = shared.groups();
     let mut logs = Vec::with_capacity(open.len());

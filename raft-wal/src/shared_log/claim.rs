@@ -9,7 +9,7 @@ use raft_env::sync::{lock, read, write};
 
 use super::SharedLog;
 use super::group::{Group, is_sole_voter};
-use super::queue::{OpenGroup, Shared, Task};
+use super::queue::{OpenGroup, SharedLogState, Task};
 use super::start::is_replaced;
 use super::writer::write_bytes;
 use crate::config::{SEGMENT_BYTES_MIN, WalConfig};
@@ -51,7 +51,7 @@ impl GroupLog {
         Self { log, group, disk }
     }
 
-    fn shared(&self) -> &Shared {
+    fn shared(&self) -> &SharedLogState {
         &self.log.0.shared
     }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 use super::files::{Files, Priority};
 use super::group::Usage;
 use super::groups::EntryRef;
-use super::queue::Shared;
+use super::queue::SharedLogState;
 use super::segments::Segments;
 use crate::error::{EXTEND, WalError};
 use crate::format::shared::ROW_BYTES;
@@ -66,7 +66,7 @@ impl Cleaner {
     /// false if there is no room for them.
     pub(super) fn relocate(
         &mut self,
-        shared: &Shared,
+        shared: &SharedLogState,
         files: &mut Files,
         bytes_max: u64,
     ) -> Result<bool, WalError> {
@@ -105,7 +105,7 @@ impl Cleaner {
     }
 
     /// Chooses the next segments if need be, and returns whether there is something to write.
-    pub(super) fn plan(&mut self, shared: &Shared, files: &mut Files) -> Result<bool, WalError> {
+    pub(super) fn plan(&mut self, shared: &SharedLogState, files: &mut Files) -> Result<bool, WalError> {
         if !self.moving.is_empty() {
             return Ok(true);
         }
@@ -150,7 +150,7 @@ impl Cleaner {
     /// Removes the segments that nothing needs. All changes must be durable.
     pub(super) fn remove_unused(
         &mut self,
-        shared: &Shared,
+        shared: &SharedLogState,
         files: &mut Files,
     ) -> Result<(), WalError> {
         let groups = shared.groups();

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use raft_env::now;
 use raft_env::pool::{JobQueue, Pool};
 
-use super::queue::{Shared, Task};
+use super::queue::{SharedLogState, Task};
 use super::segments::{PREALLOCATIONS, Segments, usual_segment_bytes};
 use crate::error::WalError;
 use crate::format::shared::Batch;
@@ -32,7 +32,7 @@ pub(super) enum Priority {
 }
 
 pub(super) struct Files {
-    shared: Arc<Shared>,
+    shared: Arc<SharedLogState>,
     pub(super) segments: Segments,
     configured_bytes: u64,
     preallocations: JobQueue<PreallocationJob>,
@@ -47,7 +47,7 @@ pub(super) struct Files {
 
 impl Files {
     pub(super) fn new(
-        shared: &Arc<Shared>,
+        shared: &Arc<SharedLogState>,
         segments: Segments,
         configured_bytes: u64,
         pool: &Pool,
@@ -195,7 +195,7 @@ impl Files {
 }
 
 /// All groups wait here, which only a file system that copies on write should bring about.
-fn wait_out_shortage(shared: &Shared, error: WalError) -> Result<(), WalError> {
+fn wait_out_shortage(shared: &SharedLogState, error: WalError) -> Result<(), WalError> {
     if !error.is_shortage() {
         return Err(error);
     }

@@ -145,7 +145,7 @@ pub(super) struct Queue {
     pub(super) open: BTreeMap<GroupId, Arc<OpenGroup>>,
 }
 
-pub(super) struct Shared {
+pub(super) struct SharedLogState {
     queue: Mutex<Queue>,
     wake: Condvar,
     /// Only the writer changes them, and never waits for the disk with this lock.
@@ -160,7 +160,7 @@ pub(super) struct Shared {
     pub(super) on_space_change: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
-impl Shared {
+impl SharedLogState {
     pub(super) fn new(groups: Groups, directory: Arc<Directory>, meters: Meters) -> Self {
         let (queue, wake, stats, on_trim_request) = Default::default();
         let (segment, room) = Default::default();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raft_env::sync::{lock, recv_timeout};
 
-use super::queue::{OpenGroup, Shared, Task};
+use super::queue::{OpenGroup, SharedLogState, Task};
 use super::recovery::{damage, read_segment};
 use crate::background::throttle_scrub;
 use crate::error::{OpenError, is_out_of_descriptors};
@@ -15,7 +15,7 @@ use crate::log::Repair;
 use crate::wal::Completion;
 
 /// Runs until the sender of `stopped` is dropped.
-pub(super) fn run(shared: &Shared, interval: Duration, stopped: &Receiver<()>) {
+pub(super) fn run(shared: &SharedLogState, interval: Duration, stopped: &Receiver<()>) {
     let (mut segment, mut turn) = (0, 0);
     while recv_timeout(stopped, interval) == Err(RecvTimeoutError::Timeout) {
         let current = shared.segment.load(Ordering::Relaxed);
@@ -40,7 +40,7 @@ pub(super) fn run(shared: &Shared, interval: Duration, stopped: &Receiver<()>) {
     }
 }
 
-fn scrub_segment(shared: &Shared, id: u64) {
+fn scrub_segment(shared: &SharedLogState, id: u64) {
     let (bytes, damaged_at) = match read_segment(shared.directory.disk.as_ref(), id) {
         Ok(Some((header, it))) => (header.bytes, it.damaged_at.or((!it.is_sealed).then_some(0))),
         Err(OpenError::Io { source, .. }) if is_out_of_descriptors(&source) => return,
@@ -51,7 +51,7 @@ fn scrub_segment(shared: &Shared, id: u64) {
     damaged_at.into_iter().for_each(|offset| shared.push(Task::Repair(id, damage(id, offset))));
 }
 
-fn scrub_snapshot(shared: &Shared, group: &OpenGroup, turn: usize, stopped: &Receiver<()>) {
+fn scrub_snapshot(shared: &SharedLogState, group: &OpenGroup, turn: usize, stopped: &Receiver<()>) {
     let (store, held) = (&group.snapshots, group.snapshots.held());
     let next = || held.get(turn.checked_rem(held.len())?).cloned();
     let Some(snapshot) = store.next_unreported_damaged().or_else(next) else { return };

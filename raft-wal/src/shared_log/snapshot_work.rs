@@ -9,7 +9,7 @@ use raft_env::pool::{Pool, Step, Worker};
 use raft_env::sim;
 use raft_env::sync::lock;
 
-use super::queue::{Compaction, OpenGroup, Shared, Task};
+use super::queue::{Compaction, OpenGroup, SharedLogState, Task};
 
 /// The most groups that are worked on at once. Each takes a thread, and the room for a copy.
 pub(super) const WORKERS_MAX: usize = 8;
@@ -37,7 +37,7 @@ pub(super) struct SnapshotWork {
 }
 
 impl SnapshotWork {
-    pub(super) fn new(shared: &Arc<Shared>, pool: &Pool) -> Self {
+    pub(super) fn new(shared: &Arc<SharedLogState>, pool: &Pool) -> Self {
         let numbers = 0..sim::knob("workers for snapshots of a shared log", WORKERS_MAX, 1);
         let jobs = Jobs { idle: numbers.clone().collect(), ..Jobs::default() };
         let jobs = Arc::new(Mutex::new(jobs));
@@ -103,7 +103,7 @@ impl Jobs {
 }
 
 impl Job {
-    fn run(self, shared: &Shared) {
+    fn run(self, shared: &SharedLogState) {
         let _working = lock(&self.working);
         if let Some(open) = self.group.upgrade().filter(|open| !open.has_ended()) {
             work(&open, self.compaction.as_ref());

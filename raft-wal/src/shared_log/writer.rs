@@ -15,7 +15,7 @@ use raft_env::sync::lock;
 use super::budget::Budget;
 use super::cleaner::{Cleaner, no_room};
 use super::files::{Files, Priority, SHORTAGE_PAUSE};
-use super::queue::{Cause, Compaction, OpenGroup, Reply, Shared, Task};
+use super::queue::{Cause, Compaction, OpenGroup, Reply, SharedLogState, Task};
 use super::recovery;
 use super::segments::segment_name;
 use super::snapshot_work::SnapshotWork;
@@ -58,7 +58,7 @@ struct Answers {
 }
 
 pub(super) struct Writer {
-    shared: Arc<Shared>,
+    shared: Arc<SharedLogState>,
     files: Files,
     cleaner: Cleaner,
     snapshot_work: SnapshotWork,
@@ -79,7 +79,7 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new(
-        shared: &Arc<Shared>,
+        shared: &Arc<SharedLogState>,
         mut files: Files,
         config: &WalConfig,
         budget: u64,

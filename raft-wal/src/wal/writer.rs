@@ -10,7 +10,7 @@ use raft_env::now;
 use raft_env::pool::{Pool, Step, Worker};
 
 use super::timers::{Timers, clear_if_expired};
-use super::{Completion, Job, OnCompletion, OnRewritten, Queue, Shared, lock};
+use super::{Completion, Job, OnCompletion, OnRewritten, Queue, WalShared, lock};
 use crate::background::{Background, BackgroundResult};
 use crate::config::WalConfig;
 use crate::error::{WalError, ignore_no_space};
@@ -24,7 +24,7 @@ struct Failed;
 
 /// The writer, which owns the log.
 pub(super) struct Writer {
-    shared: Arc<Shared>,
+    shared: Arc<WalShared>,
     log: Log,
     helpers: Background,
     timers: Timers,
@@ -50,7 +50,7 @@ enum WriterWork {
 
 impl Writer {
     pub(super) fn new(
-        shared: &Arc<Shared>,
+        shared: &Arc<WalShared>,
         log: Log,
         helpers: Background,
         mut timers: Timers,

@@ -37,12 +37,12 @@ pub(crate) fn fair_queue<T: HasGroup>(
         buffers: Vec::new(),
         closed: false,
     };
-    let shared = Arc::new(Shared { state: Mutex::new(state), changed: Notify::new() });
+    let shared = Arc::new(FairQueueShared { state: Mutex::new(state), changed: Notify::new() });
     (FairSender { shared: Arc::clone(&shared), items_max, bytes_max }, Receiver { shared })
 }
 
 #[derive(Debug)]
-struct Shared<T> {
+struct FairQueueShared<T> {
     state: Mutex<State<T>>,
     changed: Notify,
 }
@@ -64,7 +64,7 @@ struct GroupQueue<T> {
     bytes: u64,
 }
 
-impl<T> Shared<T> {
+impl<T> FairQueueShared<T> {
     fn lock_state(&self) -> MutexGuard<'_, State<T>> {
         // Each statement leaves the state consistent, so a poisoned lock is harmless.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
@@ -82,7 +82,7 @@ impl<T> Shared<T> {
 /// The sender. After it is dropped the receiver still gets the waiting items.
 #[derive(Debug)]
 pub(crate) struct FairSender<T> {
-    shared: Arc<Shared<T>>,
+    shared: Arc<FairQueueShared<T>>,
     items_max: usize,
     bytes_max: u64,
 }
@@ -123,7 +123,7 @@ impl<T> Drop for FairSender<T> {
 /// The receiver.
 #[derive(Debug)]
 pub(crate) struct Receiver<T> {
-    shared: Arc<Shared<T>>,
+    shared: Arc<FairQueueShared<T>>,
 }
 
 impl<T: HasGroup> Receiver<T> {

@@ -15,7 +15,7 @@ use crate::snapshots::SnapshotStore;
 /// Open groups under a budget of 800 bytes, numbered from 0.
 struct Host {
     budget: Budget,
-    shared: Shared,
+    shared: SharedLogState,
     woken: mpsc::Receiver<u64>,
     start: Instant,
 }
@@ -24,7 +24,7 @@ impl Host {
     fn new(sizes: &[u64]) -> Self {
         let disk = Arc::new(SimDisk::new(1));
         let directory = Arc::clone(&SharedDisk::without_replay(disk.clone(), 1).unwrap().shared);
-        let shared = Shared::new(Groups::default(), directory, Meters::new(None, 0));
+        let shared = SharedLogState::new(Groups::default(), directory, Meters::new(None, 0));
         for id in (0..sizes.len() as u64).map(GroupId) {
             let snapshots = SnapshotStore::of_group(disk.clone(), 1, Vec::new());
             let group = OpenGroup::new(id, snapshots, 0, Box::new(drop));
