@@ -64,11 +64,11 @@ struct PoolShared {
     name: String,
     size: usize,
     is_elastic: bool,
-    state: Mutex<State>,
+    state: Mutex<PoolState>,
 }
 
 #[derive(Default)]
-struct State {
+struct PoolState {
     workers: BTreeMap<u64, WorkerSlot>,
     ready: VecDeque<u64>,
     timers: BTreeSet<(Instant, u64)>,
@@ -240,7 +240,7 @@ impl<T> Drop for JobQueue<T> {
     }
 }
 
-impl State {
+impl PoolState {
     fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
@@ -311,13 +311,13 @@ impl State {
 
 impl PoolShared {
     /// When the pool may begin another step; `None` if it may at any time.
-    fn full_until(&self, state: &State) -> Option<Instant> {
+    fn full_until(&self, state: &PoolState) -> Option<Instant> {
         let oldest_that_counts = state.running.len().checked_sub(self.size)?;
         Some(state.running[oldest_that_counts].1 + BLOCKED_AFTER)
     }
 
     /// When a thread must look for work next, if no parked one does so by then.
-    fn unattended_deadline(&self, state: &State, now: Instant) -> Option<Instant> {
+    fn unattended_deadline(&self, state: &PoolState, now: Instant) -> Option<Instant> {
         let due = if state.ready.is_empty() { state.timers.first()?.0 } else { now };
         let due = self.full_until(state).map_or(due, |until| until.max(due));
         let is_attended = |it: &Parked| it.until.is_some_and(|until| until <= due);
@@ -325,7 +325,7 @@ impl PoolShared {
     }
 
     /// Wakes or starts a thread if one is needed, and releases the lock.
-    fn dispatch(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
+    fn dispatch(self: &Arc<Self>, mut state: MutexGuard<'_, PoolState>) {
         let is_needed = || state.is_finished() || self.unattended_deadline(&state, now()).is_some();
         if state.searching > 0 || !is_needed() {
             return;
@@ -339,7 +339,7 @@ impl PoolShared {
         }
     }
 
-    fn start_thread(self: &Arc<Self>, mut state: MutexGuard<'_, State>) -> io::Result<()> {
+    fn start_thread(self: &Arc<Self>, mut state: MutexGuard<'_, PoolState>) -> io::Result<()> {
         state.threads += 1;
         state.searching += 1;
         let id = state.next_id();
@@ -412,7 +412,7 @@ impl PoolThread {
         }
     }
 
-    fn leave_parking(&self, state: &mut State) {
+    fn leave_parking(&self, state: &mut PoolState) {
         match state.parked.iter().position(|it| it.thread == self.id) {
             Some(place) => drop(state.parked.remove(place)),
             None => state.searching -= 1,

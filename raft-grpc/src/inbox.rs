@@ -164,7 +164,7 @@ impl InputBatch {
 
 /// The queues of one driver. Any task or thread may add to them, and none waits.
 pub(crate) struct Inbox {
-    state: Mutex<State>,
+    state: Mutex<InboxState>,
     /// Tells the streams from the peers that there is room for frames again.
     room: Notify,
     frames_max: usize,
@@ -173,7 +173,7 @@ pub(crate) struct Inbox {
 }
 
 #[derive(Default)]
-struct State {
+struct InboxState {
     queued: InputBatch,
     proposal_bytes: u64,
     gate: InputGate,
@@ -188,7 +188,7 @@ struct State {
     is_closed: bool,
 }
 
-impl State {
+impl InboxState {
     /// Reports of progress need no turn, because a frame follows.
     fn needs_turn(&self) -> bool {
         let InputBatch { completions, frames, notices, proposals, reads, results, admin_requests, .. } =
@@ -209,7 +209,7 @@ fn move_all<T>(from: &mut Vec<T>, to: &mut Vec<T>) {
 }
 
 /// Releases the lock, and asks for a turn if one is needed.
-fn schedule(mut state: MutexGuard<'_, State>) {
+fn schedule(mut state: MutexGuard<'_, InboxState>) {
     if !state.is_scheduled
         && state.needs_turn()
         && let Some(waker) = &state.waker
@@ -235,7 +235,7 @@ impl Inbox {
         &self,
         item: T,
         max: usize,
-        is_closed: impl FnOnce(&State) -> bool,
+        is_closed: impl FnOnce(&InboxState) -> bool,
         queue: impl FnOnce(&mut InputBatch) -> &mut Vec<T>,
     ) -> Result<(), SendError<T>> {
         let mut state = lock(&self.state);
@@ -328,7 +328,7 @@ impl Inbox {
 
     /// Whether callers wait for the next turn.
     pub(crate) fn has_requests(&self) -> bool {
-        let State { queued, gate, .. } = &*lock(&self.state);
+        let InboxState { queued, gate, .. } = &*lock(&self.state);
         gate.proposals && !queued.proposals.is_empty() || !queued.reads.is_empty()
     }
 
@@ -338,7 +338,7 @@ impl Inbox {
     pub(crate) fn take(&self, gate: impl FnOnce() -> InputGate, turn: &mut InputBatch) {
         let mut state = lock(&self.state);
         let gate = gate();
-        let State { queued, proposal_bytes, is_poked, .. } = &mut *state;
+        let InboxState { queued, proposal_bytes, is_poked, .. } = &mut *state;
         *is_poked = false;
         move_all(&mut queued.completions, &mut turn.completions);
         move_all(&mut queued.results, &mut turn.results);

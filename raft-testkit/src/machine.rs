@@ -46,9 +46,9 @@ enum Halt {
 /// A machine with an address, a disk and clocks, on which at most one process runs. Clones are the
 /// same machine. Only the test may control it, not a task on a machine.
 #[derive(Clone)]
-pub struct Machine(Rc<State>);
+pub struct Machine(Rc<MachineState>);
 
-struct State {
+struct MachineState {
     shared: Rc<WorldShared>,
     name: Arc<str>,
     ip: Cell<IpAddr>,
@@ -72,7 +72,7 @@ impl Machine {
             clock_offset_ms: Rc::default(),
             epoch: Rc::clone(&shared.epoch),
         };
-        Self(Rc::new(State {
+        Self(Rc::new(MachineState {
             shared: Rc::clone(shared),
             name: name.into(),
             ip: Cell::new(ip),
@@ -108,7 +108,7 @@ impl Machine {
     /// # Panics
     /// If another machine with the same address is turned on.
     pub fn spawn<T: 'static>(&self, task: impl Future<Output = T> + 'static) -> Task<T> {
-        let State { shared, hardware, process, .. } = &*self.0;
+        let MachineState { shared, hardware, process, .. } = &*self.0;
         if !self.0.is_on.replace(true) {
             let is_free = shared.fabric.borrow_mut().online.insert(self.ip());
             assert!(is_free, "another machine is on at the address of {}", self.name());

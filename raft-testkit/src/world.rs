@@ -38,9 +38,9 @@ const LINES_SHOWN: usize = 200;
 /// A deterministic simulation: machines and the network between them, on virtual time. Clones are
 /// the same world.
 #[derive(Clone)]
-pub struct World(Rc<State>);
+pub struct World(Rc<WorldState>);
 
-struct State {
+struct WorldState {
     shared: Rc<WorldShared>,
     seed: u64,
     machines: RefCell<Vec<Machine>>,
@@ -76,7 +76,7 @@ impl World {
             trace,
         };
         let (machines, test_due) = Default::default();
-        let world = Self(Rc::new(State {
+        let world = Self(Rc::new(WorldState {
             shared: shared.into(),
             seed,
             machines,

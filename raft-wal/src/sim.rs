@@ -97,7 +97,7 @@ use fault::Target;
 pub use fault::{Fault, FaultRule, Operation};
 pub use latency::{Cost, Latency};
 pub use power::{PowerCut, PowerCuts, Unsynced};
-use state::{NameChange, OpOutcome, State};
+use state::{NameChange, OpOutcome, DiskState};
 pub use stats::SimStats;
 
 /// A simulated disk. Clones are the same disk. This handle stays valid after a
@@ -105,7 +105,7 @@ pub use stats::SimStats;
 /// return errors.
 #[derive(Clone)]
 pub struct SimDisk {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<DiskState>>,
     /// The boot in which this handle is valid; `None` for the handle of the test, which is always
     /// valid.
     boot: Option<u64>,
@@ -116,7 +116,7 @@ impl SimDisk {
     /// everything random.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        let state = State { random: splitmix64(seed ^ 0xD15C), ..State::default() };
+        let state = DiskState { random: splitmix64(seed ^ 0xD15C), ..DiskState::default() };
         Self { state: Arc::new(Mutex::new(state)), boot: None }
     }
 
@@ -132,7 +132,7 @@ impl SimDisk {
         Self { state: Arc::clone(&self.state), boot: Some(boot) }
     }
 
-    fn lock_state(&self) -> MutexGuard<'_, State> {
+    fn lock_state(&self) -> MutexGuard<'_, DiskState> {
         // Ignore poisoning: a test that panicked elsewhere has its own message.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -251,7 +251,7 @@ impl SimDisk {
         &self,
         operation: Operation,
         target: Target<'_>,
-        act: impl FnOnce(&mut State, OpOutcome) -> io::Result<T>,
+        act: impl FnOnce(&mut DiskState, OpOutcome) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut state = self.lock_state();
         state.check_powered_on(self.boot)?;
@@ -289,7 +289,7 @@ impl SimDisk {
 
     fn run_without_faults<T>(
         &self,
-        act: impl FnOnce(&mut State) -> io::Result<T>,
+        act: impl FnOnce(&mut DiskState) -> io::Result<T>,
     ) -> io::Result<T> {
         let mut state = self.lock_state();
         state.check_powered_on(self.boot)?;

@@ -67,7 +67,7 @@ struct StoreShared {
     /// Held while obsolete files are removed.
     removal: Mutex<()>,
     /// Never held while the disk works, so that an event loop may take it.
-    state: Mutex<State>,
+    state: Mutex<StoreState>,
 }
 
 #[derive(Default)]
@@ -78,7 +78,7 @@ struct Names {
 }
 
 #[derive(Default)]
-struct State {
+struct StoreState {
     /// Complete and durable, the newest last.
     held: Vec<Snapshot>,
     /// The held snapshots that this run wrote, whose names are certainly durable. If an earlier run
@@ -113,7 +113,7 @@ impl SnapshotStore {
         held: Vec<Snapshot>,
         has_identity: bool,
     ) -> Self {
-        let state = Mutex::new(State { held, ..State::default() });
+        let state = Mutex::new(StoreState { held, ..StoreState::default() });
         let (arriving, names, removal) = Default::default();
         Self {
             shared: Arc::new(StoreShared {
@@ -136,7 +136,7 @@ impl SnapshotStore {
         lock(&self.shared.names)
     }
 
-    fn lock_state(&self) -> MutexGuard<'_, State> {
+    fn lock_state(&self) -> MutexGuard<'_, StoreState> {
         // The state is consistent after every statement, so a panic in another thread does no harm.
         lock(&self.shared.state)
     }

@@ -41,12 +41,12 @@ impl Presences {
 pub(crate) struct FailureDetector {
     interval: Duration,
     groups: Arc<Groups>,
-    state: Mutex<State>,
+    state: Mutex<DetectorState>,
     published: watch::Sender<Presences>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct DetectorState {
     /// The peers to which this host has a connection.
     peers: BTreeMap<NodeId, Monitored>,
     last_epoch: u64,
@@ -86,7 +86,7 @@ impl FailureDetector {
         peer: NodeId,
         keepalive: Option<Duration>,
     ) -> Connected {
-        let connection = self.update(|State { peers, last_epoch }| {
+        let connection = self.update(|DetectorState { peers, last_epoch }| {
             *last_epoch += 1;
             let (epoch, silence) = (*last_epoch, Duration::ZERO);
             peers.insert(peer, Monitored { connection: epoch, epoch, keepalive, silence });
@@ -98,7 +98,7 @@ impl FailureDetector {
     /// Records a frame on a peer's stream of urgent messages.
     pub(crate) fn on_frame(&self, peer: NodeId, is_first: bool) {
         let mut state = lock(&self.state);
-        let State { peers, last_epoch } = &mut *state;
+        let DetectorState { peers, last_epoch } = &mut *state;
         let Some(peer) = peers.get_mut(&peer) else { return };
         let before = self.presence(peer);
         peer.silence = Duration::ZERO;
@@ -127,7 +127,7 @@ impl FailureDetector {
     }
 
     /// Changes the state, and wakes all groups if any presence differs then.
-    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+    fn update<T>(&self, change: impl FnOnce(&mut DetectorState) -> T) -> T {
         let mut state = lock(&self.state);
         let outcome = change(&mut state);
         let now = state.peers.iter().map(|(&id, peer)| (id, self.presence(peer)));

@@ -47,13 +47,13 @@ pub(crate) struct Inquiries {
     /// The disk of a host, until it is closed.
     log: Mutex<Option<SharedLog>>,
     has_joined: AtomicBool,
-    state: Mutex<State>,
+    state: Mutex<InquiryState>,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
 
 #[derive(Default)]
-struct State {
+struct InquiryState {
     open: BTreeMap<GroupId, Open>,
     /// Makes the task that asks a host ask soon.
     pollers: BTreeMap<NodeId, Arc<Notify>>,
@@ -338,7 +338,7 @@ impl Inquiry {
         let Inquiries { identity, state, tasks, stop, .. } = &*self.inquiries;
         let hosts = identity.book.ids().into_iter().chain(identity.evidence.callers().into_keys());
         let hosts = hosts.filter(|&id| id != identity.id);
-        let State { open, pollers, .. } = &mut *lock(state);
+        let InquiryState { open, pollers, .. } = &mut *lock(state);
         let mut answers = open.get(&self.group).map(|it| it.answers.clone()).unwrap_or_default();
         for host in hosts {
             answers.entry(host).or_default();

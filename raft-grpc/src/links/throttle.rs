@@ -10,11 +10,11 @@ use tokio::time::Instant;
 #[derive(Debug)]
 pub(crate) struct Throttle {
     period: Duration,
-    state: Mutex<State>,
+    state: Mutex<ThrottleState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ThrottleState {
     last: Option<Instant>,
     suppressed: u64,
 }

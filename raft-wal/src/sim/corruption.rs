@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::SimDisk;
 use super::file::{FILE_BYTES_MAX, FileState, sector_as_bytes};
-use super::state::State;
+use super::state::DiskState;
 use crate::format::{SECTOR_BYTES, splitmix64};
 
 /// Corruption to inject into the bytes of a file. It changes nothing after the end of the file.
@@ -177,7 +177,7 @@ impl SimDisk {
     }
 }
 
-impl State {
+impl DiskState {
     /// Removes a name durably, and every other name that a power cut could give to its file.
     fn unlink_durably(&mut self, name: &str) -> Option<u64> {
         let file = self.names.remove(name);

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use super::SimDisk;
 use super::file::FileState;
-use super::state::{NameChange, State};
+use super::state::{NameChange, DiskState};
 use crate::format::splitmix64;
 
 /// An unsynced change, which a power cut may keep or lose.
@@ -39,7 +39,7 @@ pub enum Unsynced {
 /// Crash states: the possible results of a power loss on one disk, which stays unchanged. See
 /// [`SimDisk::power_cuts`].
 pub struct PowerCuts {
-    base: State,
+    base: DiskState,
     seed: u64,
     items: usize,
     next: usize,
@@ -61,7 +61,7 @@ impl PowerCuts {
         subset_count(self.items).is_some_and(|subsets| subsets == self.count)
     }
 
-    fn choose_surviving_changes(&self, number: usize, fork: &mut State) -> Vec<bool> {
+    fn choose_surviving_changes(&self, number: usize, fork: &mut DiskState) -> Vec<bool> {
         if self.is_exhaustive() {
             return (0..self.items).map(|item| number >> item & 1 == 1).collect();
         }
@@ -135,7 +135,7 @@ impl SimDisk {
     }
 }
 
-impl State {
+impl DiskState {
     fn unsynced_changes(&self) -> Vec<Unsynced> {
         let changes = self.name_changes.iter().cloned().map(|change| match change {
             NameChange::Create { name, .. } => Unsynced::Create { name },

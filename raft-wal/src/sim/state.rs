@@ -13,7 +13,7 @@ use super::stats::SimStats;
 use crate::format::{SECTOR_BYTES, splitmix64};
 
 #[derive(Default)]
-pub(super) struct State {
+pub(super) struct DiskState {
     pub(super) random: u64,
     pub(super) boot: u64,
     pub(super) stats: SimStats,
@@ -58,7 +58,7 @@ pub(super) enum OpOutcome {
     Lies(Fault),
 }
 
-impl State {
+impl DiskState {
     pub(super) fn check_powered_on(&self, boot: Option<u64>) -> io::Result<()> {
         if self.powerless || boot.is_some_and(|boot| boot != self.boot) {
             return Err(io::Error::other("the simulated machine is off"));
@@ -172,7 +172,7 @@ fn file_gone_error() -> io::Error {
 }
 
 /// Operations on names.
-impl State {
+impl DiskState {
     /// Counts a new handle of this file in this boot, unless the operation fails.
     pub(super) fn open_handle(&mut self, file: u64, fate: OpOutcome) -> (u64, u64) {
         if fate == OpOutcome::Succeeds {
@@ -265,7 +265,7 @@ impl NameChange {
 }
 
 /// Operations on data and space.
-impl State {
+impl DiskState {
     /// The length of all files that have a name or are open.
     pub(super) fn used_bytes(&self) -> u64 {
         let named: BTreeSet<u64> = self.names.values().copied().collect();

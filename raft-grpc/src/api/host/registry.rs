@@ -14,10 +14,10 @@ use crate::requests::Requests;
 use crate::telemetry::meters::GroupLabel;
 
 #[derive(Default)]
-pub(super) struct Registry(Arc<Mutex<State>>);
+pub(super) struct Registry(Arc<Mutex<RegistryState>>);
 
 #[derive(Default)]
-struct State {
+struct RegistryState {
     groups: BTreeMap<GroupId, Arc<GroupSlot>>,
     /// A recorder keeps its series for ever, so a group never gives its label back.
     labelled: BTreeSet<GroupId>,
@@ -38,7 +38,7 @@ pub(super) struct Running {
 
 /// The use of a group, until this is dropped.
 pub(super) struct Registration {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<RegistryState>>,
     group: GroupId,
     pub(super) slot: Arc<GroupSlot>,
 }

@@ -31,7 +31,7 @@ pub(crate) fn fair_queue<T: HasGroup>(
     items_max: usize,
     bytes_max: u64,
 ) -> (FairSender<T>, Receiver<T>) {
-    let state = State {
+    let state = FairQueueState {
         shares: BTreeMap::new(),
         turns: VecDeque::new(),
         buffers: Vec::new(),
@@ -43,12 +43,12 @@ pub(crate) fn fair_queue<T: HasGroup>(
 
 #[derive(Debug)]
 struct FairQueueShared<T> {
-    state: Mutex<State<T>>,
+    state: Mutex<FairQueueState<T>>,
     changed: Notify,
 }
 
 #[derive(Debug)]
-struct State<T> {
+struct FairQueueState<T> {
     shares: BTreeMap<GroupId, GroupQueue<T>>,
     /// The groups with waiting items, the next one first.
     turns: VecDeque<GroupId>,
@@ -65,7 +65,7 @@ struct GroupQueue<T> {
 }
 
 impl<T> FairQueueShared<T> {
-    fn lock_state(&self) -> MutexGuard<'_, State<T>> {
+    fn lock_state(&self) -> MutexGuard<'_, FairQueueState<T>> {
         // Each statement leaves the state consistent, so a poisoned lock is harmless.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -92,7 +92,7 @@ impl<T: HasGroup> FairSender<T> {
     pub(crate) fn try_send(&self, item: T) -> Result<(), SendError<T>> {
         let (group, bytes) = (item.group(), item.size_bytes());
         let mut state = self.shared.lock_state();
-        let State { shares, turns, buffers, closed } = &mut *state;
+        let FairQueueState { shares, turns, buffers, closed } = &mut *state;
         if *closed {
             return Err(SendError::Closed(item));
         }
@@ -156,7 +156,7 @@ impl<T: HasGroup> Receiver<T> {
     /// Returns the next item of a group that may send, if there is one now.
     pub(crate) fn try_recv_matching(&mut self, may_send: impl Fn(GroupId) -> bool) -> Option<T> {
         let mut state = self.shared.lock_state();
-        let State { shares, turns, buffers, .. } = &mut *state;
+        let FairQueueState { shares, turns, buffers, .. } = &mut *state;
         let turn = turns.iter().position(|group| may_send(*group))?;
         let group = turns.remove(turn)?;
         let has_many = shares.len() > SHARES_KEPT;
