@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use crate::{Disk, DiskFile};
 
 /// A file under a temporary name. Dropping it removes the file, unless that is on a [`Disk`].
-pub struct Draft<'a>(Place<'a>);
+pub struct Draft<'a>(FileLocation<'a>);
 
-enum Place<'a> {
+enum FileLocation<'a> {
     /// The file is closed before its name changes: some shares refuse that for an open file.
     Path {
         file: Option<File>,
@@ -44,7 +44,7 @@ impl<'a> Draft<'a> {
         let _ = fs::remove_file(temporary);
         let file = File::options().write(true).create_new(true).mode(mode).open(temporary)?;
         let (temporary, path) = (temporary.to_owned(), path.to_owned());
-        Ok(Self(Place::Path { file: Some(file), temporary, path, is_renamed: false }))
+        Ok(Self(FileLocation::Path { file: Some(file), temporary, path, is_renamed: false }))
     }
 
     /// Begins the next content of the file `name` on a disk.
@@ -54,7 +54,7 @@ impl<'a> Draft<'a> {
     pub fn create_on(disk: &'a dyn Disk, temporary: &'a str, name: &'a str) -> io::Result<Self> {
         let _ = disk.remove(temporary); // If it stays, the next line fails.
         let file = disk.create(temporary)?;
-        Ok(Self(Place::Disk { file, end: 0, disk, names: [temporary, name] }))
+        Ok(Self(FileLocation::Disk { file, end: 0, disk, names: [temporary, name] }))
     }
 
     /// Writes these bytes, and [publishes](publish) the file.
@@ -70,10 +70,10 @@ impl<'a> Draft<'a> {
 impl Write for Draft<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &mut self.0 {
-            Place::Path { file, .. } => {
+            FileLocation::Path { file, .. } => {
                 file.as_mut().expect("only `publish` closes it").write(bytes)
             }
-            Place::Disk { file, end, .. } => {
+            FileLocation::Disk { file, end, .. } => {
                 file.write_at(bytes, *end).inspect(|&count| *end += count as u64)
             }
         }
@@ -86,7 +86,7 @@ impl Write for Draft<'_> {
 
 impl Drop for Draft<'_> {
     fn drop(&mut self) {
-        if let Place::Path { file, temporary, is_renamed: false, .. } = &mut self.0 {
+        if let FileLocation::Path { file, temporary, is_renamed: false, .. } = &mut self.0 {
             *file = None;
             let _ = fs::remove_file(temporary);
         }
@@ -103,19 +103,19 @@ pub fn publish<'a>(drafts: impl IntoIterator<Item = Draft<'a>>) -> io::Result<()
     let mut drafts = Vec::from_iter(drafts);
     for draft in &mut drafts {
         match &mut draft.0 {
-            Place::Path { file, .. } => file.take().iter().try_for_each(sync_file)?,
-            Place::Disk { file, .. } => file.sync()?,
+            FileLocation::Path { file, .. } => file.take().iter().try_for_each(sync_file)?,
+            FileLocation::Disk { file, .. } => file.sync()?,
         }
     }
     let mut directories = BTreeSet::new();
     for draft in &mut drafts {
         match &mut draft.0 {
-            Place::Path { temporary, path, is_renamed, .. } => {
+            FileLocation::Path { temporary, path, is_renamed, .. } => {
                 fs::rename(temporary, &path)?;
                 *is_renamed = true;
                 directories.insert(parent_of(path).to_owned());
             }
-            Place::Disk { disk, names: [temporary, name], .. } => {
+            FileLocation::Disk { disk, names: [temporary, name], .. } => {
                 rename_on(*disk, temporary, name)?;
             }
         }
