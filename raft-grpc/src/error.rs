@@ -207,7 +207,7 @@ pub enum StartError {
     /// Invalid log: it was read, but its content is not that of a Raft node: it is damaged in a way
     /// that its checksums do not detect.
     #[error("{0}; do not delete the data directory, find out what changed it")]
-    Restored(raft_core::StartError),
+    InvalidLog(raft_core::StartError),
     /// The snapshot in the data directory cannot be restored.
     #[error("{0}; run the version of this program that wrote it, or a newer one")]
     Snapshot(Fatal),
@@ -255,7 +255,7 @@ impl From<raft_core::StartError> for StartError {
     fn from(error: raft_core::StartError) -> Self {
         match error {
             raft_core::StartError::Config(error) => Self::Config(error.into()),
-            error => Self::Restored(error),
+            error => Self::InvalidLog(error),
         }
     }
 }
@@ -277,7 +277,7 @@ impl StartError {
     pub fn is_safety_refusal(&self) -> bool {
         match self {
             Self::Log(error) => error.is_safety_refusal(),
-            Self::Restored(_)
+            Self::InvalidLog(_)
             | Self::State(_)
             | Self::GroupDeleted(_)
             | Self::GroupVotesLost(_) => true,
@@ -302,7 +302,7 @@ impl StartError {
             Self::Snapshot(_)
             | Self::Config(_)
             | Self::Tls(_)
-            | Self::Restored(_)
+            | Self::InvalidLog(_)
             | Self::State(_)
             | Self::GroupDeleted(_)
             | Self::GroupVotesLost(_)
