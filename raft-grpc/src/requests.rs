@@ -17,7 +17,7 @@ use crate::common::cluster_time::ClusterTime;
 use crate::common::missing_log::MissingLog;
 use crate::common::queue::{ByteSize as _, SendError};
 use crate::error::{NotApplied, ProposeError, ReadError, Unknown};
-use crate::inbox::pending::{Answer, Applied, CommandLimits, Failure, Proposal, ReadFailure};
+use crate::inbox::pending::{ProposalResult, Applied, CommandLimits, Failure, Proposal, ReadFailure};
 use crate::inbox::{Inbox, Notice, Read};
 use crate::links::forward::Forwarders;
 use crate::links::peer::Links;
@@ -193,7 +193,7 @@ impl Requests {
         command: Bytes,
         begin: Instant,
         deadline: Instant,
-    ) -> Answer {
+    ) -> ProposalResult {
         trail::log_sent_to(leader);
         let (proposal, ticket) = Proposal::local(command);
         let permit =

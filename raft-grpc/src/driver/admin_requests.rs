@@ -7,7 +7,7 @@ use raft_core::{
 
 use super::Driver;
 use crate::inbox::admin::{
-    AdminRequest, Answer, ChangeEnd, MembershipEdit, OrderError, check_caught_up, target_membership,
+    AdminRequest, AdminResponder, ChangeEnd, MembershipEdit, OrderError, check_caught_up, target_membership,
 };
 use crate::inbox::committed::CommittedEntries;
 
@@ -53,7 +53,7 @@ impl Driver {
 
     /// Purges the log: rewrites it from the older snapshot on, so that the files with earlier
     /// entries are deleted. Then answers whether it was possible.
-    fn purge_log(&mut self, now: Moment, answer: Answer<bool>) {
+    fn purge_log(&mut self, now: Moment, answer: AdminResponder<bool>) {
         let held = self.wal.snapshots().held();
         let [.., older, _] = &held[..] else {
             let why = OrderError::NoSnapshot("there is only one");

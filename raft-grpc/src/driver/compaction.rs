@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::Driver;
 use crate::common::saved_state;
 use crate::error::Fatal;
-use crate::inbox::admin::{Answer, OrderError};
+use crate::inbox::admin::{AdminResponder, OrderError};
 use crate::inbox::worker_result::WorkerResult;
 use crate::snapshot_failure::SnapshotFailure;
 use crate::unfit::Unfit;
@@ -35,8 +35,8 @@ pub(super) struct Compaction {
     /// The end of the backoff, if the last turn has left a due snapshot waiting for it.
     pub(super) retry_due: Option<Instant>,
     /// The callers that wait for the snapshot in progress, and those that wait for the next.
-    callers: Vec<Answer<SnapshotId>>,
-    next_callers: Vec<Answer<SnapshotId>>,
+    callers: Vec<AdminResponder<SnapshotId>>,
+    next_callers: Vec<AdminResponder<SnapshotId>>,
 }
 
 impl Compaction {
@@ -44,7 +44,7 @@ impl Compaction {
         self.is_due = true;
     }
 
-    pub(super) fn request_snapshot_for(&mut self, caller: Answer<SnapshotId>) {
+    pub(super) fn request_snapshot_for(&mut self, caller: AdminResponder<SnapshotId>) {
         self.is_due = true;
         // While a snapshot is in progress, requests whose callers have given up must not accumulate.
         self.next_callers.retain(|waiting| !waiting.is_closed());

@@ -139,20 +139,20 @@ pub(crate) enum ChangeEnd {
 /// A request in the driver's queue.
 #[derive(Debug)]
 pub(crate) enum AdminRequest {
-    Change(MembershipEdit, Answer<ChangeEnd>),
+    Change(MembershipEdit, AdminResponder<ChangeEnd>),
     /// Answered when a majority has confirmed that this node leads.
-    ConfirmLeadership(Answer<()>),
+    ConfirmLeadership(AdminResponder<()>),
     /// The new leader, or `None` for the best voter. Answered when another node leads.
-    Transfer(Option<NodeId>, Answer<NodeId>),
-    Snapshot(Answer<SnapshotId>),
+    Transfer(Option<NodeId>, AdminResponder<NodeId>),
+    Snapshot(AdminResponder<SnapshotId>),
     /// Answered with whether the log was written again: not if there is no room on the disk.
-    PurgeLog(Answer<bool>),
+    PurgeLog(AdminResponder<bool>),
     /// Reads the committed entries after this index, up to so many bytes.
-    ReadLog(LogIndex, u64, Answer<Result<CommittedEntries, EntriesError>>),
+    ReadLog(LogIndex, u64, AdminResponder<Result<CommittedEntries, EntriesError>>),
 }
 
 /// The sender of a request's answer.
-pub(crate) type Answer<T> = oneshot::Sender<Result<T, OrderError>>;
+pub(crate) type AdminResponder<T> = oneshot::Sender<Result<T, OrderError>>;
 
 /// The members after a change, or `None` if nothing would change.
 pub(crate) fn target_membership(
@@ -227,12 +227,12 @@ pub(crate) fn check_caught_up(leader: &Status, id: NodeId) -> Result<(), OrderEr
 /// outcome is unknown.
 #[derive(Debug, Default)]
 pub(crate) struct PendingChanges {
-    waiting: BTreeMap<LogPosition, Answer<ChangeEnd>>,
+    waiting: BTreeMap<LogPosition, AdminResponder<ChangeEnd>>,
 }
 
 impl PendingChanges {
     /// Registers a change that the node has started.
-    pub(crate) fn register(&mut self, change: LogPosition, answer: Answer<ChangeEnd>) {
+    pub(crate) fn register(&mut self, change: LogPosition, answer: AdminResponder<ChangeEnd>) {
         self.waiting.insert(change, answer);
     }
 
@@ -262,14 +262,14 @@ impl Drop for PendingChanges {
 /// outcome is unknown.
 #[derive(Debug, Default)]
 pub(crate) struct PendingTransfer {
-    waiting: Vec<Answer<NodeId>>,
+    waiting: Vec<AdminResponder<NodeId>>,
     /// The node that should take over.
     target: Option<NodeId>,
 }
 
 impl PendingTransfer {
     /// Registers a transfer that the node has started.
-    pub(crate) fn register(&mut self, answer: Answer<NodeId>) {
+    pub(crate) fn register(&mut self, answer: AdminResponder<NodeId>) {
         self.waiting.retain(|waiting| !waiting.is_closed());
         self.waiting.push(answer);
     }
@@ -418,7 +418,7 @@ impl AdminSender {
 
     async fn submit<T>(
         &self,
-        order: impl FnOnce(Answer<T>) -> AdminRequest,
+        order: impl FnOnce(AdminResponder<T>) -> AdminRequest,
         deadline: Instant,
     ) -> Result<T, OrderError> {
         let (answer, answered) = oneshot::channel();

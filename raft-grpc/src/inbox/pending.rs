@@ -27,7 +27,7 @@ pub struct Applied {
 }
 
 /// The result of a proposal.
-pub(crate) type Answer = Result<Applied, Failure>;
+pub(crate) type ProposalResult = Result<Applied, Failure>;
 
 /// Why a proposal failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -100,7 +100,7 @@ impl CommandLimits {
 pub(crate) enum Waiter {
     /// A caller in this process.
     Local {
-        answer: oneshot::Sender<Answer>,
+        answer: oneshot::Sender<ProposalResult>,
         /// Set by whichever is first: the task that passes the command to a log, or the caller
         /// after its timeout. So the caller knows whether the command may be in a log.
         claimed: Arc<AtomicBool>,
@@ -121,7 +121,7 @@ impl Waiter {
         }
     }
 
-    pub(crate) fn answer(self, answer: Answer) {
+    pub(crate) fn answer(self, answer: ProposalResult) {
         match self {
             // Sending fails if the caller has given up.
             Self::Local { answer: to, .. } => drop(to.send(answer)),
@@ -153,16 +153,16 @@ impl Waiter {
 #[derive(Debug)]
 pub(crate) struct Forwarded {
     id: u64,
-    permit: Option<mpsc::OwnedPermit<(u64, Answer)>>,
+    permit: Option<mpsc::OwnedPermit<(u64, ProposalResult)>>,
 }
 
 impl Forwarded {
-    pub(crate) fn new(id: u64, permit: mpsc::OwnedPermit<(u64, Answer)>) -> Self {
+    pub(crate) fn new(id: u64, permit: mpsc::OwnedPermit<(u64, ProposalResult)>) -> Self {
         let permit = Some(permit);
         Self { id, permit }
     }
 
-    fn answer(mut self, answer: Answer) {
+    fn answer(mut self, answer: ProposalResult) {
         if let Some(permit) = self.permit.take() {
             permit.send((self.id, answer));
         }
@@ -180,18 +180,18 @@ impl Drop for Forwarded {
 /// The receiver of a local proposal's answer.
 #[derive(Debug)]
 pub(crate) struct ProposalReceiver {
-    answer: oneshot::Receiver<Answer>,
+    answer: oneshot::Receiver<ProposalResult>,
     claimed: Arc<AtomicBool>,
 }
 
 impl ProposalReceiver {
     /// Waits for the answer, or until `deadline`.
-    pub(crate) async fn wait_until(mut self, deadline: Instant) -> Answer {
+    pub(crate) async fn wait_until(mut self, deadline: Instant) -> ProposalResult {
         self.answer_by(deadline).await.unwrap_or_else(|| self.time_out())
     }
 
     /// The answer, if it comes by then. Otherwise the wait may go on.
-    pub(crate) async fn answer_by(&mut self, moment: Instant) -> Option<Answer> {
+    pub(crate) async fn answer_by(&mut self, moment: Instant) -> Option<ProposalResult> {
         Some(match timeout_at(moment, &mut self.answer).await.ok()? {
             Ok(answer) => answer,
             Err(_dropped) if self.claimed.load(Ordering::Acquire) => {
@@ -207,7 +207,7 @@ impl ProposalReceiver {
     }
 
     /// Ends the wait at its deadline.
-    pub(crate) fn time_out(mut self) -> Answer {
+    pub(crate) fn time_out(mut self) -> ProposalResult {
         if self.withdraw() {
             sim::probe("a proposal times out in a queue");
             return Err(NotApplied::Timeout.into());

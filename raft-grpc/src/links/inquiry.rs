@@ -28,7 +28,7 @@ use crate::links::handshake::Identity;
 use crate::links::wire;
 use crate::links::wire::inquiry_reply::State as WireState;
 use crate::links::wire::raft_client::RaftClient;
-pub(crate) use answers::{Answer, GroupState, Witness};
+pub(crate) use answers::{HostAnswer, GroupState, Witness};
 use answers::{Bound, bound_after_removal};
 
 /// The answer of a host about one group.
@@ -64,7 +64,7 @@ struct Open {
     /// Tells the runs of a group apart: an answer counts only if it was asked for in this one.
     number: u64,
     founders: Membership,
-    answers: BTreeMap<NodeId, Answer>,
+    answers: BTreeMap<NodeId, HostAnswer>,
 }
 
 /// The inquiry about one group. It goes on until this is dropped.
@@ -207,7 +207,7 @@ impl Inquiries {
     /// A host that asks about a group is founding it, which may be news.
     fn ask_back(&self, caller: NodeId, groups: &[u64]) {
         let state = lock(&self.state);
-        let is_known = |it: &Answer| matches!(it.state, GroupState::Founding(_)) || it.is_replaced;
+        let is_known = |it: &HostAnswer| matches!(it.state, GroupState::Founding(_)) || it.is_replaced;
         let mut open = groups.iter().filter_map(|&group| state.open.get(&GroupId(group)));
         if open.any(|it| !it.answers.get(&caller).is_some_and(is_known)) {
             state.pollers.get(&caller).inspect(|poller| poller.notify_one());
@@ -287,7 +287,7 @@ impl Inquiries {
             let (told, bound) = states.remove(&group).unwrap_or_else(|| (unlisted.clone(), None));
             let before = open.answers.get(&host);
             let answer = before.cloned().unwrap_or_default().updated(told, witness, &open.founders);
-            let answer = Answer { bound, ..answer };
+            let answer = HostAnswer { bound, ..answer };
             if before != Some(&answer) {
                 open.answers.insert(host, answer);
                 drop(state);
@@ -334,7 +334,7 @@ impl std::fmt::Debug for Inquiries {
 
 impl Inquiry {
     /// The answer of each other known host. Hosts that have become known are asked from now on.
-    pub(crate) fn answers(&self) -> BTreeMap<NodeId, Answer> {
+    pub(crate) fn answers(&self) -> BTreeMap<NodeId, HostAnswer> {
         let Inquiries { identity, state, tasks, stop, .. } = &*self.inquiries;
         let hosts = identity.book.ids().into_iter().chain(identity.evidence.callers().into_keys());
         let hosts = hosts.filter(|&id| id != identity.id);

@@ -7,11 +7,11 @@ use tonic::codegen::BoxFuture;
 use tonic::codegen::http::header::DATE;
 use tonic::codegen::http::{HeaderValue, Response};
 
-type Answer = BoxFuture<Response<Body>, Infallible>;
+type DatedResponse = BoxFuture<Response<Body>, Infallible>;
 
 /// Gives a simulated answer a fixed date. hyper would read the real clock, and HTTP/2 compresses
 /// dates to different lengths, so a seed would not replay.
-pub(crate) fn with_simulated_date(answer: Answer) -> Answer {
+pub(crate) fn with_simulated_date(answer: DatedResponse) -> DatedResponse {
     if !raft_env::is_simulated() {
         return answer;
     }

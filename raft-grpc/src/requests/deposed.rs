@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Requests;
 use crate::error::Unknown;
-use crate::inbox::pending::{Answer, Failure, ProposalReceiver};
+use crate::inbox::pending::{ProposalResult, Failure, ProposalReceiver};
 
 /// Nearly all answers come within this time. Their callers never subscribe to changes of the leader.
 const USUAL_WAIT: Duration = Duration::from_millis(100);
@@ -32,7 +32,7 @@ impl Requests {
         leader: NodeId,
         mut ticket: ProposalReceiver,
         deadline: Instant,
-    ) -> Answer {
+    ) -> ProposalResult {
         // After a redirect, this node may still believe in the predecessor.
         let (begun, believed) = (Instant::now(), self.leadership.borrow().leader);
         if let Some(answer) = ticket.answer_by(deadline.min(begun + USUAL_WAIT)).await {

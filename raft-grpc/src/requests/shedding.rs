@@ -17,7 +17,7 @@ use raft_env::sync::lock;
 use tokio::time::Instant;
 
 use crate::error::{NotApplied, ProposeError, Unknown};
-use crate::inbox::pending::{Answer, Failure};
+use crate::inbox::pending::{ProposalResult, Failure};
 
 /// Overload can cause elections, so what it has shown outlasts the leader. But the leader may have
 /// been the cause, so a sample from an earlier one counts as at least this many bytes, unless
@@ -221,7 +221,7 @@ impl Permit<'_> {
     }
 
     /// Takes a sample from the proposal's answer.
-    pub(crate) fn finish(self, answer: &Answer) {
+    pub(crate) fn finish(self, answer: &ProposalResult) {
         let latency = self.begun.elapsed();
         let mut queue = lock(&self.shedder.0);
         let is_current = queue.epoch == self.epoch;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_core::{Instant, LogIndex};
 
-use super::traffic::{Answer, Caller, ClientRequest, Refusal, Traffic};
+use super::traffic::{ClientAnswer, Caller, ClientRequest, Refusal, Traffic};
 use super::{SimEvent, Simulation};
 use crate::history::{End, Freshness, Request};
 use crate::machine::{Operation, Workload};
@@ -276,7 +276,7 @@ impl<W: Workload> Simulation<W> {
 
     /// Gives an answer to a client. It ignores late answers, except that the prober accepts an
     /// answer to any of its attempts: it sends many, and a leader's disk may be slow for ever.
-    pub(super) fn on_client_response(&mut self, caller: Caller, answer: Answer) {
+    pub(super) fn on_client_response(&mut self, caller: Caller, answer: ClientAnswer) {
         let (workload, request) =
             (Rc::clone(&self.workload), self.history.operation(caller.operation).request.clone());
         self.trace_frequent_event(&(4_u8, caller, &answer), || {
@@ -287,14 +287,14 @@ impl<W: Workload> Simulation<W> {
             (self.cluster.now, self.report.events, self.probe_client_id());
         let me = &mut self.clients[client_index(client)];
         let this_attempt = |it: &OpenOperation| it.attempt == attempt && !it.refused && now <= until;
-        let late = client == prober && matches!(answer, Answer::Done { .. });
+        let late = client == prober && matches!(answer, ClientAnswer::Done { .. });
         let heard = |it: &OpenOperation| it.number == number && (late || this_attempt(it));
         if !me.under_way.as_ref().is_some_and(heard) {
             return;
         }
         let under_way = me.under_way.as_mut().expect("looked at just now");
         match answer {
-            Answer::Done { position, response } => {
+            ClientAnswer::Done { position, response } => {
                 me.under_way = None;
                 me.seen = me.seen.max(position.index);
                 let end = End::Answered { at: at_event, position, response };
@@ -302,12 +302,12 @@ impl<W: Workload> Simulation<W> {
                 self.count_answer(operation);
                 self.schedule_client_step(client);
             }
-            Answer::Refused(why) => {
+            ClientAnswer::Refused(why) => {
                 under_way.refused = true;
                 self.report.refused += 1;
                 self.report.refused_busy += u64::from(why == Refusal::Busy);
             }
-            Answer::Unknown => {
+            ClientAnswer::Unknown => {
                 (under_way.refused, under_way.doubtful) = (true, true);
                 self.report.told_unknown += 1;
             }

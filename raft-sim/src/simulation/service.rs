@@ -12,7 +12,7 @@ use raft_core::{
 
 use super::Moment;
 use super::clients::{FORWARD_MAX, RETRY_MAX};
-use super::traffic::{Answer, Caller, ClientRequest, Refusal, Traffic};
+use super::traffic::{ClientAnswer, Caller, ClientRequest, Refusal, Traffic};
 use super::{SimEvent, Simulation};
 use crate::history::{Freshness, Request};
 use crate::machine::{StateMachine, Workload};
@@ -46,7 +46,7 @@ impl Service {
 
     /// Removes the proposals that these entries decide, and returns the answers for those that
     /// other entries have replaced.
-    fn on_committed(&mut self, entries: &[Entry]) -> Vec<(Caller, Answer)> {
+    fn on_committed(&mut self, entries: &[Entry]) -> Vec<(Caller, ClientAnswer)> {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return Vec::new();
         };
@@ -62,8 +62,8 @@ impl Service {
                 Some(entry) if entry.term == position.term => {
                     self.committed.push_back((position, caller));
                 }
-                Some(_) => answers.push((caller, Answer::Refused(Refusal::Superseded))),
-                None => answers.push((caller, Answer::Unknown)),
+                Some(_) => answers.push((caller, ClientAnswer::Refused(Refusal::Superseded))),
+                None => answers.push((caller, ClientAnswer::Unknown)),
             }
         }
         answers
@@ -71,12 +71,12 @@ impl Service {
 
     /// Removes the proposals of an outcome, and returns their answers, unless the commit itself
     /// decides them.
-    fn resolve_proposals(&mut self, outcome: &ProposalOutcome) -> Vec<(Caller, Answer)> {
+    fn resolve_proposals(&mut self, outcome: &ProposalOutcome) -> Vec<(Caller, ClientAnswer)> {
         let ProposalOutcome { first, last, fate } = outcome;
         let answer = match fate {
             Fate::Committed => return Vec::new(), // Answered when the entries are applied.
-            Fate::Superseded => Answer::Refused(Refusal::Superseded),
-            Fate::Unknown => Answer::Unknown,
+            Fate::Superseded => ClientAnswer::Refused(Refusal::Superseded),
+            Fate::Unknown => ClientAnswer::Unknown,
         };
         let positions: Vec<LogPosition> =
             self.proposals.range(*first..=*last).map(|(&position, _)| position).collect();
@@ -142,7 +142,7 @@ impl<W: Workload> Simulation<W> {
     /// Passes a request to a node, which processes it at once or lets more queue up.
     fn enqueue_request(&mut self, to: NodeId, asked: ClientRequest) {
         if !self.cluster.is_up(to) {
-            return self.respond(to, asked.caller, Answer::Refused(Refusal::Unreachable));
+            return self.respond(to, asked.caller, ClientAnswer::Refused(Refusal::Unreachable));
         }
         self.trace_frequent_event(&(7_u8, to, &asked), || format!("{to} gets {}", asked.caller));
         let service = self.service(to);
@@ -213,7 +213,7 @@ impl<W: Workload> Simulation<W> {
                 }
                 _ => {
                     let why = if busy { Refusal::Busy } else { Refusal::NotLeader };
-                    self.respond(id, caller, Answer::Refused(why));
+                    self.respond(id, caller, ClientAnswer::Refused(why));
                 }
             }
         }
@@ -257,18 +257,18 @@ impl<W: Workload> Simulation<W> {
                     self.inject_at_fault_point(id, Moment::ReadRoundOpen);
                 }
             }
-            Err(why) => self.respond(id, caller, Answer::Refused(to_client_refusal(why))),
+            Err(why) => self.respond(id, caller, ClientAnswer::Refused(to_client_refusal(why))),
         }
     }
 
     fn answer_read(&mut self, id: NodeId, caller: Caller, query: &Bytes) {
         let replica = self.cluster.replica(id);
         let (position, response) = (replica.applied(), replica.machine().query(query));
-        self.respond(id, caller, Answer::Done { position, response });
+        self.respond(id, caller, ClientAnswer::Done { position, response });
     }
 
     /// Sends an answer back on the path of the request.
-    fn respond(&mut self, id: NodeId, caller: Caller, answer: Answer) {
+    fn respond(&mut self, id: NodeId, caller: Caller, answer: ClientAnswer) {
         match caller.via {
             Some((via, boot)) => {
                 self.send_client_message(Traffic::Relay(id, via, boot, caller, answer));
@@ -302,7 +302,7 @@ impl<W: Workload> Simulation<W> {
                 Ok(index) => {
                     self.service(id).waiting.entry(index).or_default().push((caller, query));
                 }
-                Err(why) => answers.push((caller, Answer::Refused(to_client_refusal(why)))),
+                Err(why) => answers.push((caller, ClientAnswer::Refused(to_client_refusal(why)))),
             }
         }
         for (caller, answer) in answers {
@@ -323,7 +323,7 @@ impl<W: Workload> Simulation<W> {
                 && let Some((position, caller)) = service.committed.pop_front()
             {
                 let response = one.response;
-                self.respond(id, caller, Answer::Done { position, response });
+                self.respond(id, caller, ClientAnswer::Done { position, response });
             }
         }
         let now_at = self.cluster.replica(id).applied().index;

@@ -33,7 +33,7 @@ pub(super) struct ClientRequest {
 
 /// The answer to a client.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Answer {
+pub(super) enum ClientAnswer {
     /// The operation is done.
     Done { position: LogPosition, response: Bytes },
     /// The request is in no log and never will be; the client may try another node.
@@ -71,9 +71,9 @@ pub(super) enum Traffic {
     Serve(NodeId, u64),
     /// An answer from the leader to the node that forwarded the request, if it is still in this
     /// boot.
-    Relay(NodeId, NodeId, u64, Caller, Answer),
+    Relay(NodeId, NodeId, u64, Caller, ClientAnswer),
     /// An answer from a node to a client.
-    Answer(Caller, Answer),
+    Answer(Caller, ClientAnswer),
 }
 
 impl Traffic {
@@ -99,7 +99,7 @@ impl ClientRequest {
     }
 }
 
-impl Answer {
+impl ClientAnswer {
     /// Describes the answer to this request.
     pub(super) fn describe(&self, request: &Request, workload: &impl Workload) -> String {
         match self {

@@ -162,7 +162,7 @@ fn push_command(
     queue: &ApplyQueue,
     index: u64,
     command: &'static str,
-) -> oneshot::Receiver<Answer> {
+) -> oneshot::Receiver<ProposalResult> {
     let (answer, answered) = oneshot::channel();
     let waiter = Waiter::Local { answer, claimed: Arc::new(AtomicBool::new(true)) };
     let entry = Entry { payload: Payload::Command(command.into()), ..entry(index) };
@@ -174,7 +174,7 @@ fn push_command(
 fn inline_apply_keeps_order_and_never_waits_for_readers() {
     let (queue, machine, _ends) = spawn_applier();
     let place =
-        |answer: oneshot::Receiver<Answer>| answer.blocking_recv().unwrap().unwrap().response;
+        |answer: oneshot::Receiver<ProposalResult>| answer.blocking_recv().unwrap().unwrap().response;
     assert_eq!(place(push_command(&queue, 1, "quick")), "driver");
     let reader = machine.blocking_read();
     let delayed = push_command(&queue, 2, "quick");

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 use raft_core::{DirectoryId, Membership, NodeId};
 
-use crate::links::inquiry::{Answer, GroupState};
+use crate::links::inquiry::{HostAnswer, GroupState};
 use crate::status::{FoundingWait, Joining};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub(super) struct Founding<'a> {
     /// Whether this very log has voted in the group. Its candidate may need it again.
     pub(super) has_voted: bool,
     pub(super) founders: &'a Membership,
-    pub(super) answers: &'a BTreeMap<NodeId, Answer>,
+    pub(super) answers: &'a BTreeMap<NodeId, HostAnswer>,
 }
 
 impl Founding<'_> {
@@ -82,7 +82,7 @@ impl Founding<'_> {
     }
 
     /// Rows 1 and 2.
-    fn reason_to_join(&self, answer: &Answer) -> Option<Joining> {
+    fn reason_to_join(&self, answer: &HostAnswer) -> Option<Joining> {
         let GroupState::Exists(members) = &answer.state else { return None };
         let named = members.directory(self.id);
         if named.is_some() && named != self.directory {
@@ -95,7 +95,7 @@ impl Founding<'_> {
     }
 
     /// Rows 4 and 5.
-    fn objection(&self, host: NodeId, answer: &Answer) -> Option<FoundingWait> {
+    fn objection(&self, host: NodeId, answer: &HostAnswer) -> Option<FoundingWait> {
         match &answer.state {
             GroupState::Deleted => Some(FoundingWait::Deleted(host)),
             GroupState::Stopped if !answer.is_cofounder => Some(FoundingWait::Stopped(host)),

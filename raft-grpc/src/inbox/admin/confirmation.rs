@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use raft_core::{ChangeRefusal, ReadId, ReadOutcome};
 use tokio::time::Instant;
 
-use super::{AdminRequest, AdminSender, Answer, ChangeEnd, OrderError};
+use super::{AdminRequest, AdminSender, AdminResponder, ChangeEnd, OrderError};
 
 /// Nothing was begun, so the request may go to the next leader.
 const UNCONFIRMED: OrderError = OrderError::NotLeader { leader: None };
@@ -45,12 +45,12 @@ pub(super) fn needs_confirmation(end: &Result<ChangeEnd, OrderError>) -> bool {
 /// The confirmations whose round is under way. The node limits its reads, and ends each of them.
 #[derive(Debug, Default)]
 pub(crate) struct PendingConfirmations {
-    waiting: BTreeMap<ReadId, Answer<()>>,
+    waiting: BTreeMap<ReadId, AdminResponder<()>>,
 }
 
 impl PendingConfirmations {
     /// Registers a linearizable read that the node has started as the leader.
-    pub(crate) fn register(&mut self, read: ReadId, answer: Answer<()>) {
+    pub(crate) fn register(&mut self, read: ReadId, answer: AdminResponder<()>) {
         self.waiting.insert(read, answer);
     }
 

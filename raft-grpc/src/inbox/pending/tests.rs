@@ -39,11 +39,11 @@ fn register_proposals(
     tickets
 }
 
-fn try_answer(ticket: &mut ProposalReceiver) -> Option<Answer> {
+fn try_answer(ticket: &mut ProposalReceiver) -> Option<ProposalResult> {
     ticket.answer.try_recv().ok()
 }
 
-fn superseded_answer() -> Option<Answer> {
+fn superseded_answer() -> Option<ProposalResult> {
     Some(Err(NotApplied::Superseded.into()))
 }
 

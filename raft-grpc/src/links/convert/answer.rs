@@ -4,12 +4,12 @@ use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
 use crate::error::{NotApplied, ProposeError, Unknown};
 use crate::inbox::pending::Applied;
-use crate::inbox::pending::{Answer, Failure};
+use crate::inbox::pending::{ProposalResult, Failure};
 use crate::links::wire;
 use crate::links::wire::answer::{self, Outcome, SizeLimit};
 
 /// Encodes an answer for the follower.
-pub(crate) fn answer_to_wire(id: u64, answer: Answer) -> wire::Answer {
+pub(crate) fn answer_to_wire(id: u64, answer: ProposalResult) -> wire::Answer {
     let outcome = match answer {
         Ok(Applied { position, response }) => Outcome::Applied(answer::Applied {
             term: position.term.0,
@@ -64,7 +64,7 @@ fn unknown_to_wire(why: &Unknown) -> Outcome {
 
 /// Decodes the leader's answer. If this version does not know the answer, the outcome of the
 /// proposal is unknown.
-pub(crate) fn answer_from_wire(outcome: Option<Outcome>) -> Answer {
+pub(crate) fn answer_from_wire(outcome: Option<Outcome>) -> ProposalResult {
     let lost: Failure = Unknown::ConnectionLost.into();
     match outcome {
         Some(Outcome::Applied(applied)) => Ok(Applied {
@@ -108,7 +108,7 @@ mod tests {
         let position = LogPosition::new(Term(3), LogIndex(9));
         let response = Bytes::from_static(b"done");
         let (bytes, max) = (5, 4);
-        let answers: [Answer; 12] = [
+        let answers: [ProposalResult; 12] = [
             Ok(Applied { position, response }),
             Err(Failure::NotLeader { hint: None }),
             Err(Failure::NotLeader { hint: NodeId::new(2) }),

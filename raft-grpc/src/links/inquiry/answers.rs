@@ -36,7 +36,7 @@ pub(crate) struct Witness {
 
 /// The sum of a host's answers since the group was started here.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Answer {
+pub(crate) struct HostAnswer {
     pub(crate) state: GroupState,
     pub(crate) witness: Option<Witness>,
     /// This very directory had an empty log with the same founders, and has not withdrawn. Whatever
@@ -48,7 +48,7 @@ pub(crate) struct Answer {
     pub(crate) bound: Option<Bound>,
 }
 
-impl Answer {
+impl HostAnswer {
     pub(crate) fn updated(
         self,
         told: GroupState,
@@ -89,7 +89,7 @@ impl Answer {
 /// members. A later change would have reached one of them. With two histories, nobody knows which is meant.
 pub(super) fn bound_after_removal(
     own: NodeId,
-    answers: &BTreeMap<NodeId, Answer>,
+    answers: &BTreeMap<NodeId, HostAnswer>,
 ) -> Option<Bound> {
     let clusters = answers.values().filter_map(|answer| match &answer.state {
         GroupState::Exists(members) => members.cluster(),

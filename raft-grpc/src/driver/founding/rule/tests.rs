@@ -25,7 +25,7 @@ fn ours() -> GroupState {
 struct Case {
     has_joined: bool,
     has_voted: bool,
-    answers: BTreeMap<NodeId, Answer>,
+    answers: BTreeMap<NodeId, HostAnswer>,
 }
 
 impl Case {
