@@ -15,7 +15,7 @@ use raft_core::{
 
 use crate::config::security::Security;
 use crate::error::Unknown;
-use crate::inbox::pending::Failure;
+use crate::inbox::pending::ProposalFailure;
 use crate::links::address_book::{AddressBook, AddressFile};
 use crate::links::convert::{
     admin_outcome_from_wire, admin_outcome_to_wire, admin_request_from_wire, admin_request_to_wire,
@@ -148,7 +148,7 @@ fn fuzz_answers(bytes: &[u8]) {
             assert_eq!(answer, Err(Unknown::ConnectionLost.into()), "an answer made up");
         }
         // A leader never sends "connection lost", so it is encoded as another unknown outcome.
-        let lost: Failure = Unknown::ConnectionLost.into();
+        let lost: ProposalFailure = Unknown::ConnectionLost.into();
         let expected = match &answer {
             Err(why) if *why == lost => Err(Unknown::LeadershipLost.into()),
             _ => answer.clone(),

@@ -17,7 +17,7 @@ use crate::common::cluster_time::ClusterTime;
 use crate::common::missing_log::MissingLog;
 use crate::common::queue::{ByteSize as _, SendError};
 use crate::error::{NotApplied, ProposeError, ReadError, Unknown};
-use crate::inbox::pending::{ProposalResult, Applied, CommandLimits, Failure, Proposal, ReadFailure};
+use crate::inbox::pending::{ProposalResult, Applied, CommandLimits, ProposalFailure, Proposal, ReadFailure};
 use crate::inbox::{Inbox, Notice, Read};
 use crate::links::forward::Forwarders;
 use crate::links::peer::Links;
@@ -174,9 +174,9 @@ impl Requests {
             };
             let hint = match self.propose_at(leader, command.clone(), begin, deadline).await {
                 Ok(applied) => return Ok(applied),
-                Err(Failure::Final(error)) => return Err(error),
+                Err(ProposalFailure::Final(error)) => return Err(error),
                 // The command is in no log, so another node may be asked.
-                Err(Failure::NotLeader { hint }) => hint.filter(|&hint| hint != leader),
+                Err(ProposalFailure::NotLeader { hint }) => hint.filter(|&hint| hint != leader),
             };
             sim::probe("a proposal meets a node that does not lead");
             // Follows one hint at once, but no second one: if two nodes name each other, both lag.
@@ -201,7 +201,7 @@ impl Requests {
         let permit = permit.after_waiting(begin.elapsed());
         let answer = if leader == self.id {
             self.inbox.try_push_proposal(proposal).map_err(|refused| match refused {
-                SendError::Full(_) => Failure::from(NotApplied::Busy),
+                SendError::Full(_) => ProposalFailure::from(NotApplied::Busy),
                 SendError::Closed(_) => NotApplied::ShuttingDown.into(),
             })?;
             ticket.wait_until(deadline).await
@@ -210,7 +210,7 @@ impl Requests {
             self.await_forwarded(leader, ticket, deadline).await
         };
         permit.finish(&answer);
-        if matches!(answer, Err(Failure::Final(ProposeError::Unknown(Unknown::Timeout)))) {
+        if matches!(answer, Err(ProposalFailure::Final(ProposeError::Unknown(Unknown::Timeout)))) {
             self.suspect_leader();
         }
         answer

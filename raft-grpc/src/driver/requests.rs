@@ -11,7 +11,7 @@ use crate::common::queue::ByteSize;
 use crate::error::NotApplied;
 use crate::inbox::Read;
 use crate::inbox::packing::pack_commands;
-use crate::inbox::pending::{Failure, Proposal, ReadFailure, Waiter, answer_reads};
+use crate::inbox::pending::{ProposalFailure, Proposal, ReadFailure, Waiter, answer_reads};
 use crate::telemetry::trail;
 
 /// How many bytes go into one call of [`Node::propose`](raft_core::Node::propose), which accepts
@@ -45,7 +45,7 @@ impl Driver {
     }
 
     fn propose_batch(&mut self, now: Moment, commands: Vec<Bytes>, waiters: Vec<(Waiter, u64)>) {
-        let why: Failure = match self.try_propose(now, commands) {
+        let why: ProposalFailure = match self.try_propose(now, commands) {
             Ok(proposed) => {
                 trail::log_proposed(self.publisher.id(), &proposed);
                 return self.state.proposals.register(proposed, waiters);
@@ -57,12 +57,12 @@ impl Driver {
         }
     }
 
-    fn try_propose(&mut self, now: Moment, mut commands: Vec<Bytes>) -> Result<Proposed, Failure> {
+    fn try_propose(&mut self, now: Moment, mut commands: Vec<Bytes>) -> Result<Proposed, ProposalFailure> {
         let leads = self.node.role().0 == RoleKind::Leader;
         if leads && !self.state.full_disk.try_reserve_commands(&commands) {
             sim::probe("the leader's disk has no room for a proposal");
             return Err(match self.node.status().transferring_to {
-                Some(to) => Failure::NotLeader { hint: Some(to) },
+                Some(to) => ProposalFailure::NotLeader { hint: Some(to) },
                 None if self.state.full_disk.is_full() => NotApplied::DiskFull.into(),
                 None => NotApplied::Busy.into(),
             });
@@ -76,12 +76,12 @@ impl Driver {
             Err(refused) => refused,
         };
         Err(match refused.reason {
-            ProposeRefusal::NotLeader { hint } => Failure::NotLeader { hint },
-            ProposeRefusal::Transferring { to } => Failure::NotLeader { hint: Some(to) },
+            ProposeRefusal::NotLeader { hint } => ProposalFailure::NotLeader { hint },
+            ProposeRefusal::Transferring { to } => ProposalFailure::NotLeader { hint: Some(to) },
             ProposeRefusal::Busy { .. } => NotApplied::Busy.into(),
             // A reason that a later core adds: the command is in no log, so the caller looks for
             // the leader.
-            _ => Failure::NotLeader { hint: None },
+            _ => ProposalFailure::NotLeader { hint: None },
         })
     }
 

@@ -27,24 +27,24 @@ pub struct Applied {
 }
 
 /// The result of a proposal.
-pub(crate) type ProposalResult = Result<Applied, Failure>;
+pub(crate) type ProposalResult = Result<Applied, ProposalFailure>;
 
 /// Why a proposal failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub(crate) enum ProposalFailure {
     /// The command is in no log: this node does not lead. `hint` is the node that may lead.
     NotLeader { hint: Option<NodeId> },
     /// This node cannot do more for the proposal.
     Final(ProposeError),
 }
 
-impl From<NotApplied> for Failure {
+impl From<NotApplied> for ProposalFailure {
     fn from(why: NotApplied) -> Self {
         Self::Final(why.into())
     }
 }
 
-impl From<Unknown> for Failure {
+impl From<Unknown> for ProposalFailure {
     fn from(why: Unknown) -> Self {
         Self::Final(why.into())
     }
@@ -134,7 +134,7 @@ impl Waiter {
     pub(crate) fn reject_for_shutdown(self) {
         let why = match self {
             Self::Local { .. } => NotApplied::ShuttingDown.into(),
-            Self::Forwarded(_) => Failure::NotLeader { hint: None },
+            Self::Forwarded(_) => ProposalFailure::NotLeader { hint: None },
         };
         self.answer(Err(why));
     }
@@ -266,7 +266,7 @@ impl PendingProposals {
     /// Answers proposals that ended without being committed.
     pub(crate) fn on_outcome(&mut self, outcome: ProposalOutcome) {
         let ProposalOutcome { first, last, fate } = outcome;
-        let why: Failure = match fate {
+        let why: ProposalFailure = match fate {
             Fate::Committed => return, // Answered when the entries are applied.
             Fate::Superseded => {
                 sim::probe("a proposal is superseded");

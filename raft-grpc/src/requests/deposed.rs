@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Requests;
 use crate::error::Unknown;
-use crate::inbox::pending::{ProposalResult, Failure, ProposalReceiver};
+use crate::inbox::pending::{ProposalResult, ProposalFailure, ProposalReceiver};
 
 /// Nearly all answers come within this time. Their callers never subscribe to changes of the leader.
 const USUAL_WAIT: Duration = Duration::from_millis(100);
@@ -46,7 +46,7 @@ impl Requests {
                 Some(successor) = self.successor_of(leader, believed) => successor,
             };
             if ticket.withdraw() {
-                return Err(Failure::NotLeader { hint: Some(successor) });
+                return Err(ProposalFailure::NotLeader { hint: Some(successor) });
             }
             // The wait so far is an estimate of a round trip, because it mostly includes an election.
             let grace = (begun.elapsed() + RECEIPT_DELAY).clamp(GRACE_MIN, GRACE_MAX);

@@ -17,7 +17,7 @@ use raft_env::sync::lock;
 use tokio::time::Instant;
 
 use crate::error::{NotApplied, ProposeError, Unknown};
-use crate::inbox::pending::{ProposalResult, Failure};
+use crate::inbox::pending::{ProposalResult, ProposalFailure};
 
 /// Overload can cause elections, so what it has shown outlasts the leader. But the leader may have
 /// been the cause, so a sample from an earlier one counts as at least this many bytes, unless
@@ -243,7 +243,7 @@ impl Permit<'_> {
             // All that have waited through an outage arrive at once, and with little time left.
             Err(_) if self.is_from_outage && !queue.is_congested() => return,
             // The queue is at least that slow. A timeout far below the last sample says nothing.
-            Err(Failure::Final(ProposeError::Unknown(Unknown::Timeout)))
+            Err(ProposalFailure::Final(ProposeError::Unknown(Unknown::Timeout)))
                 if queue.last.is_none_or(|last| last.latency / 2 < latency) =>
             {
                 if is_current {
@@ -293,7 +293,7 @@ mod tests {
 
     async fn time_out(permit: Permit<'_>) {
         advance(BUDGET).await;
-        permit.finish(&Err(Failure::Final(Unknown::Timeout.into())));
+        permit.finish(&Err(ProposalFailure::Final(Unknown::Timeout.into())));
     }
 
     async fn apply(permit: Permit<'_>) {
@@ -410,7 +410,7 @@ mod tests {
         let hurry = || shedder.admit(NodeId::new(1).unwrap(), 1000, Instant::now() + budget, STUCK);
         let (first, _second) = (hurry().unwrap(), hurry());
         advance(budget).await;
-        first.finish(&Err(Failure::Final(Unknown::Timeout.into())));
+        first.finish(&Err(ProposalFailure::Final(Unknown::Timeout.into())));
         let _third = hurry();
         assert!(hurry().is_err());
     }
@@ -437,7 +437,7 @@ mod tests {
         apply(admit(&shedder, 1).unwrap()).await;
         let hasty = admit(&shedder, 1).unwrap();
         advance(Duration::from_millis(50)).await;
-        hasty.finish(&Err(Failure::Final(Unknown::Timeout.into())));
+        hasty.finish(&Err(ProposalFailure::Final(Unknown::Timeout.into())));
         assert!(burst(&shedder, 1).len() > 20);
     }
 
@@ -468,7 +468,7 @@ mod tests {
         assert!(admit(&shedder, 1).is_none());
         apply(admit(&shedder, 2).unwrap()).await;
         let measured = burst(&shedder, 2).len();
-        hung.remove(0).finish(&Err(Failure::Final(Unknown::Timeout.into())));
+        hung.remove(0).finish(&Err(ProposalFailure::Final(Unknown::Timeout.into())));
         drop(hung);
         assert_eq!(burst(&shedder, 2).len(), measured);
     }

@@ -4,7 +4,7 @@ use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
 use crate::error::{NotApplied, ProposeError, Unknown};
 use crate::inbox::pending::Applied;
-use crate::inbox::pending::{ProposalResult, Failure};
+use crate::inbox::pending::{ProposalResult, ProposalFailure};
 use crate::links::wire;
 use crate::links::wire::answer::{self, Outcome, SizeLimit};
 
@@ -16,9 +16,9 @@ pub(crate) fn answer_to_wire(id: u64, answer: ProposalResult) -> wire::Answer {
             index: position.index.0,
             response,
         }),
-        Err(Failure::NotLeader { hint }) => not_leader_to_wire(hint),
-        Err(Failure::Final(ProposeError::NotApplied(why))) => not_applied_to_wire(&why),
-        Err(Failure::Final(ProposeError::Unknown(why))) => unknown_to_wire(&why),
+        Err(ProposalFailure::NotLeader { hint }) => not_leader_to_wire(hint),
+        Err(ProposalFailure::Final(ProposeError::NotApplied(why))) => not_applied_to_wire(&why),
+        Err(ProposalFailure::Final(ProposeError::Unknown(why))) => unknown_to_wire(&why),
     };
     let outcome = Some(outcome);
     wire::Answer { id, outcome }
@@ -65,14 +65,14 @@ fn unknown_to_wire(why: &Unknown) -> Outcome {
 /// Decodes the leader's answer. If this version does not know the answer, the outcome of the
 /// proposal is unknown.
 pub(crate) fn answer_from_wire(outcome: Option<Outcome>) -> ProposalResult {
-    let lost: Failure = Unknown::ConnectionLost.into();
+    let lost: ProposalFailure = Unknown::ConnectionLost.into();
     match outcome {
         Some(Outcome::Applied(applied)) => Ok(Applied {
             position: LogPosition::new(Term(applied.term), LogIndex(applied.index)),
             response: applied.response,
         }),
         Some(Outcome::NotLeader(answer::NotLeader { leader })) => {
-            Err(Failure::NotLeader { hint: leader.and_then(NodeId::new) })
+            Err(ProposalFailure::NotLeader { hint: leader.and_then(NodeId::new) })
         }
         Some(Outcome::NotApplied(why)) => Err(match answer::NotApplied::try_from(why) {
             Ok(answer::NotApplied::Busy) => NotApplied::Busy.into(),
@@ -110,8 +110,8 @@ mod tests {
         let (bytes, max) = (5, 4);
         let answers: [ProposalResult; 12] = [
             Ok(Applied { position, response }),
-            Err(Failure::NotLeader { hint: None }),
-            Err(Failure::NotLeader { hint: NodeId::new(2) }),
+            Err(ProposalFailure::NotLeader { hint: None }),
+            Err(ProposalFailure::NotLeader { hint: NodeId::new(2) }),
             Err(NotApplied::Busy.into()),
             Err(NotApplied::DiskFull.into()),
             Err(NotApplied::Superseded.into()),

@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 use super::*;
 use crate::api::node::testing::start_on_disk;
 use crate::fuzz::test_identity;
-use crate::inbox::pending::Failure;
+use crate::inbox::pending::ProposalFailure;
 use crate::links::connect::connect;
 use crate::links::convert::answer_from_wire;
 use crate::links::wire::forward_request::Content as Forward;
@@ -198,7 +198,7 @@ async fn non_leader_answers_each_forwarded_proposal() {
             answers.extend(frame.map(|answer| (answer.id, answer_from_wire(answer.outcome))));
         }
     }
-    let not_leader = Err(Failure::NotLeader { hint: None });
+    let not_leader = Err(ProposalFailure::NotLeader { hint: None });
     let (bytes, max) = (2 << 20, 1 << 20);
     let too_large = Err(NotApplied::TooLarge { bytes, max }.into());
     assert_eq!(answers, [(7, not_leader.clone()), (8, too_large), (9, not_leader)].into());
