@@ -221,12 +221,12 @@ impl ProposalReceiver {
 pub(crate) struct PendingProposals {
     /// Entries of two terms may have the same index: the earlier one is superseded, but that is not
     /// certain yet.
-    waiting: BTreeMap<(LogIndex, Term), Pending>,
+    waiting: BTreeMap<(LogIndex, Term), PendingProposal>,
     bytes: u64,
 }
 
 #[derive(Debug)]
-struct Pending {
+struct PendingProposal {
     waiter: Waiter,
     /// The size of the entry.
     bytes: u64,
@@ -258,7 +258,7 @@ impl PendingProposals {
         let Proposed { first, last: _ } = proposed;
         for (index, (waiter, bytes)) in (first.index.0..).zip(waiters) {
             self.bytes += bytes;
-            let pending = Pending { waiter, bytes };
+            let pending = PendingProposal { waiter, bytes };
             self.waiting.insert((LogIndex(index), first.term), pending);
         }
     }
@@ -300,7 +300,7 @@ impl PendingProposals {
             if index > last.index {
                 break;
             }
-            let Pending { waiter, bytes } = pending.remove();
+            let PendingProposal { waiter, bytes } = pending.remove();
             self.bytes -= bytes;
             let offset = index.0.checked_sub(first.index.0);
             let chosen = offset.and_then(|offset| entries.get(usize::try_from(offset).ok()?));

@@ -166,7 +166,7 @@ struct Answered {
 }
 
 #[derive(Clone, Copy)]
-struct Pending {
+struct PendingOperation {
     operation: usize,
     /// An earlier pending operation with the same input. Of such twins the search tries only the
     /// first that is left, because it could stand wherever the other one does.
@@ -181,7 +181,7 @@ struct Search<'a, M: Model> {
     /// By their returns.
     answered: Vec<Answered>,
     /// By their calls. Those that change nothing explain nothing, and are left out.
-    pending: Vec<Pending>,
+    pending: Vec<PendingOperation>,
     frontier: Frontier<M::State>,
     steps: u64,
     budget: u64,
@@ -195,7 +195,7 @@ impl<'a, M: Model> Search<'a, M> {
                 assert!(it.call <= returned, "returned before it was called: {it:?}");
                 answered.push(Answered { operation, returned, earliest_call: it.call });
             } else if !model.changes_nothing(&it.input, None) {
-                pending.push(Pending { operation, twin: None });
+                pending.push(PendingOperation { operation, twin: None });
             }
         }
         answered.sort_by_key(|it| it.returned);
@@ -257,7 +257,7 @@ impl<'a, M: Model> Search<'a, M> {
         }
         let is_used = |operation| used.binary_search(&operation).is_ok();
         for at in 0..self.pending.partition_point(|it| history[it.operation].call <= limit) {
-            let Pending { operation, twin } = self.pending[at];
+            let PendingOperation { operation, twin } = self.pending[at];
             if !is_used(operation)
                 && twin.is_none_or(is_used)
                 && let Some(state) = self.step(&point.state, operation)?
