@@ -86,7 +86,7 @@ pub(crate) struct Read {
 
 /// Messages of one peer to one group.
 #[derive(Debug)]
-pub(crate) struct Frame {
+pub(crate) struct MessageBatch {
     pub(crate) origin: Origin,
     pub(crate) envelopes: Vec<Envelope>,
 }
@@ -143,7 +143,7 @@ pub(crate) struct InputGate {
 pub(crate) struct InputBatch {
     /// At most one for each write, which the backlog of the log bounds.
     pub(crate) completions: Vec<Completion>,
-    pub(crate) frames: Vec<Frame>,
+    pub(crate) frames: Vec<MessageBatch>,
     pub(crate) notices: Vec<Notice>,
     pub(crate) peer_progress: Vec<(NodeId, Progress)>,
     pub(crate) proposals: VecDeque<Proposal>,
@@ -274,7 +274,7 @@ impl Inbox {
     }
 
     #[allow(clippy::result_large_err, reason = "a box would cost each frame an allocation")]
-    pub(crate) fn try_push_frame(&self, frame: Frame) -> Result<(), SendError<Frame>> {
+    pub(crate) fn try_push_frame(&self, frame: MessageBatch) -> Result<(), SendError<MessageBatch>> {
         self.push(frame, self.frames_max, |it| it.is_closed, |it| &mut it.frames)
     }
 

@@ -4,10 +4,10 @@ use raft_core::{Entry, Envelope, Instant as Moment, Origin};
 use raft_env::sim;
 
 use super::Driver;
-use crate::inbox::Frame;
+use crate::inbox::MessageBatch;
 
 impl Driver {
-    pub(super) fn receive_frame(&mut self, now: Moment, Frame { origin, envelopes }: Frame) {
+    pub(super) fn receive_frame(&mut self, now: Moment, MessageBatch { origin, envelopes }: MessageBatch) {
         for envelope in envelopes {
             if self.deferred.precedes(&envelope, self.node.last().index)
                 || self.state.full_disk.awaits_segment_for(&envelope)

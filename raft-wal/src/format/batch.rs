@@ -67,7 +67,7 @@ impl EndState {
 
 /// The place of a batch in its segment, and its link to the batch before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Frame {
+pub(crate) struct BatchPlacement {
     /// The random number of the segment.
     pub(crate) salt: u64,
     /// The segment.
@@ -83,7 +83,7 @@ pub(crate) struct Frame {
     pub(crate) durable_offset: u64,
 }
 
-impl Frame {
+impl BatchPlacement {
     fn record_seed(&self) -> ChecksumSeed {
         ChecksumSeed { salt: self.salt, chain: self.previous_chain }
     }
@@ -96,13 +96,13 @@ impl Frame {
 /// Builds one batch in a reused buffer.
 pub(crate) struct Encoder<'b> {
     out: &'b mut Vec<u8>,
-    frame: Frame,
+    frame: BatchPlacement,
     records: u32,
 }
 
 impl<'b> Encoder<'b> {
     /// Begins an empty batch, and clears `out`.
-    pub(crate) fn new(out: &'b mut Vec<u8>, frame: Frame) -> Self {
+    pub(crate) fn new(out: &'b mut Vec<u8>, frame: BatchPlacement) -> Self {
         out.clear();
         out.resize(BATCH_HEADER_BYTES, 0);
         Self { out, frame, records: 0 }
@@ -221,7 +221,7 @@ pub(crate) fn read_trailer(
 /// A batch header with a valid checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchHeader {
-    pub(crate) frame: Frame,
+    pub(crate) frame: BatchPlacement,
     /// The length of the whole batch, header and trailer included.
     pub(crate) length: u64,
     pub(crate) records: u32,
@@ -238,7 +238,7 @@ impl BatchHeader {
             && u64_at(header, AT_OFFSET) == offset
             && u64_at(header, AT_SEGMENT) == segment;
         is_header.then(|| Self {
-            frame: Frame {
+            frame: BatchPlacement {
                 salt,
                 segment,
                 offset,
@@ -300,7 +300,7 @@ impl BatchHeader {
 mod tests {
     use super::*;
 
-    const FRAME: Frame = Frame {
+    const FRAME: BatchPlacement = BatchPlacement {
         salt: 7,
         segment: 1,
         offset: 4096,

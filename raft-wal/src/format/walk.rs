@@ -233,7 +233,7 @@ fn corruption_result(what: &str) -> Step {
 mod tests {
     use raft_core::{HardState, LogIndex, LogPosition, Term};
 
-    use super::super::batch::{Encoder, Frame};
+    use super::super::batch::{Encoder, BatchPlacement};
     use super::*;
 
     const SALT: u64 = 0x5EED;
@@ -246,7 +246,7 @@ mod tests {
         let (mut at, mut chain) = (START, 9);
         for (sequence, records) in [3, 15, 3].into_iter().enumerate() {
             let mut out = Vec::new();
-            let frame = Frame {
+            let frame = BatchPlacement {
                 salt: SALT,
                 segment: 1,
                 offset: at as u64,

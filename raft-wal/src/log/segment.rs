@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::recovered::{Tail, TailBatch};
 use crate::disk::{Disk, NamedFile, random_u64, remove_best_effort, sync_directory};
 use crate::error::{DiskError, WalError};
-use crate::format::batch::{Encoder, EndState, Frame, batch_encoded_len};
+use crate::format::batch::{Encoder, EndState, BatchPlacement, batch_encoded_len};
 use crate::format::header::{SegmentHeader, segment_name};
 use crate::format::{BLOCK_BYTES, FORMAT_VERSION, SMALL_BATCH_BYTES, round_up};
 use crate::preallocation::{PreallocatedSegment, PreallocationJob};
@@ -30,8 +30,8 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    pub(super) fn next_batch_position(&self) -> Frame {
-        Frame {
+    pub(super) fn next_batch_position(&self) -> BatchPlacement {
+        BatchPlacement {
             salt: self.salt,
             segment: self.id,
             offset: self.end,

@@ -3,7 +3,7 @@
 use raft_core::{HardState, LogBase, Membership, NodeId, Term};
 
 use super::*;
-use crate::format::batch::{Encoder, Frame};
+use crate::format::batch::{Encoder, BatchPlacement};
 use crate::format::header::LossRecord;
 use crate::sim::SimDisk;
 
@@ -40,7 +40,7 @@ fn build_segment(header: &SegmentHeader, batches: &[&[Record]]) -> Vec<u8> {
     let mut outcome = EndState { hard_state: header.hard_state, last: header.base.position };
     for (sequence, records) in batches.iter().enumerate() {
         let offset = content.len() as u64;
-        let frame = Frame {
+        let frame = BatchPlacement {
             salt: header.salt,
             segment: header.id,
             offset,
