@@ -40,7 +40,7 @@ const PEER_PROGRESS_MAX: usize = 64;
 
 /// The progress that each node sends with its messages, so that a leader can choose a successor.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Progress {
+pub(crate) struct PeerProgress {
     /// The last entry that its state machine reflects. The term may be [unknown](Self::UNKNOWN_TERM).
     pub(crate) applied: LogPosition,
     /// The timestamp of that entry.
@@ -52,7 +52,7 @@ pub(crate) struct Progress {
     pub(crate) snapshot_window_bytes: u64,
 }
 
-impl Progress {
+impl PeerProgress {
     /// Stands for a term that is not known. No entry has it.
     pub(crate) const UNKNOWN_TERM: Term = Term(0);
 
@@ -145,7 +145,7 @@ pub(crate) struct InputBatch {
     pub(crate) completions: Vec<Completion>,
     pub(crate) frames: Vec<MessageBatch>,
     pub(crate) notices: Vec<Notice>,
-    pub(crate) peer_progress: Vec<(NodeId, Progress)>,
+    pub(crate) peer_progress: Vec<(NodeId, PeerProgress)>,
     pub(crate) proposals: VecDeque<Proposal>,
     pub(crate) reads: Vec<Read>,
     /// One new snapshot, one chunk for each peer, and the results of storing the requested chunks.
@@ -264,7 +264,7 @@ impl Inbox {
         let _ = self.push(notice, NOTICES_MAX, |it| it.is_closed, |it| &mut it.notices);
     }
 
-    pub(crate) fn report_progress(&self, peer: NodeId, progress: Progress) {
+    pub(crate) fn report_progress(&self, peer: NodeId, progress: PeerProgress) {
         let _ = self.push(
             (peer, progress),
             PEER_PROGRESS_MAX,

@@ -9,13 +9,13 @@ use raft_env::sync::lock;
 
 use super::Driver;
 use crate::error::Fatal;
-use crate::inbox::Progress;
+use crate::inbox::PeerProgress;
 
 impl Driver {
     /// Has the links report this entry to the peers.
     pub(super) fn report_applied(&self, index: LogIndex) {
         // A snapshot of the leader may have replaced that part of the log meanwhile.
-        let unknown = (LogPosition::new(Progress::UNKNOWN_TERM, index), Timestamp(0));
+        let unknown = (LogPosition::new(PeerProgress::UNKNOWN_TERM, index), Timestamp(0));
         *lock(&self.state.reported) = self.node.position_at(index).unwrap_or(unknown);
     }
 

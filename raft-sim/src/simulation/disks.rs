@@ -12,7 +12,7 @@ use super::{SimEvent, Simulation};
 use crate::kinds::{Kind, Moment};
 use crate::machine::Workload;
 use crate::storage::Storage;
-use crate::storage::shipping::{Progress, Store};
+use crate::storage::shipping::{StoreProgress, Store};
 use crate::transcript;
 
 impl<W: Workload> Simulation<W> {
@@ -55,7 +55,7 @@ impl<W: Workload> Simulation<W> {
                 return self.crash(id);
             }
             let took = self.disk(id).sim.take_cost();
-            if let Progress::NoSpace = progress {
+            if let StoreProgress::NoSpace = progress {
                 self.report.disks.waits_for_room += 1;
                 self.trace(|| format!("{id} waits for room"));
                 let wait = self.random_delay(Duration::from_millis(100));

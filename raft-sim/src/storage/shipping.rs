@@ -121,7 +121,7 @@ enum InDoubt {
 }
 
 /// The result of an operation of the log.
-pub enum Progress {
+pub enum StoreProgress {
     /// Some of the data is durable.
     Done,
     /// All of it must wait for free space on the disk.
@@ -221,9 +221,9 @@ impl Store {
 
     /// Runs the next operation: up to `writes_max` writes as one batch with one sync, or one other
     /// operation.
-    pub fn work(&mut self, writes_max: usize) -> Result<Progress, WalError> {
+    pub fn work(&mut self, writes_max: usize) -> Result<StoreProgress, WalError> {
         let progress = match self.queue.pop_front() {
-            None => Ok(Progress::Done),
+            None => Ok(StoreProgress::Done),
             Some(Job::Write(first)) => {
                 let batch = self.take_batch(first, writes_max);
                 self.write_or_requeue(batch)
@@ -253,7 +253,7 @@ impl Store {
 
     /// Writes a batch. On a full disk the writes wait, except those before the first that needs
     /// room.
-    fn write_or_requeue(&mut self, mut batch: Vec<Write>) -> Result<Progress, WalError> {
+    fn write_or_requeue(&mut self, mut batch: Vec<Write>) -> Result<StoreProgress, WalError> {
         let appended = self.log().append(&batch);
         if !appended.as_ref().is_err_and(WalError::is_no_space) {
             self.made.extend(batch[0].snapshot().cloned());
@@ -268,18 +268,18 @@ impl Store {
         for write in batch.drain(modest..).rev() {
             self.queue.push_front(Job::Write(write));
         }
-        if batch.is_empty() { Ok(Progress::NoSpace) } else { self.write_or_requeue(batch) }
+        if batch.is_empty() { Ok(StoreProgress::NoSpace) } else { self.write_or_requeue(batch) }
     }
 
     /// Makes the appended batch durable.
-    fn sync_batch(&mut self) -> Result<Progress, WalError> {
+    fn sync_batch(&mut self) -> Result<StoreProgress, WalError> {
         let replaces_log =
             matches!(&self.unsure, Some(InDoubt::Writes(batch)) if batch[0].snapshot().is_some());
         let segments = if replaces_log { self.segment_count() } else { 0 };
         match self.log().sync() {
             Err(error) if error.is_no_space() => {
                 self.queue.push_front(Job::Sync);
-                return Ok(Progress::NoSpace);
+                return Ok(StoreProgress::NoSpace);
             }
             synced => synced?,
         }
@@ -295,16 +295,16 @@ impl Store {
             self.newest_unsure = false;
             self.count_dropped_segments(segments);
         }
-        Ok(Progress::Done)
+        Ok(StoreProgress::Done)
     }
 
-    fn compact_log(&mut self, base: LogBase) -> Result<Progress, WalError> {
+    fn compact_log(&mut self, base: LogBase) -> Result<StoreProgress, WalError> {
         let segments = self.segment_count();
         match self.log().compact(&base) {
             Ok(()) => {
                 self.durable.compact(base);
                 self.count_dropped_segments(segments);
-                Ok(Progress::Done)
+                Ok(StoreProgress::Done)
             }
             Err(error) => {
                 self.unsure = Some(InDoubt::Compaction(base));
@@ -315,14 +315,14 @@ impl Store {
 
     /// Writes damaged entries again. If there is no room or the log has changed meanwhile, the next
     /// scrub finds the damage again.
-    fn rewrite_entries(&mut self, entries: &[Entry]) -> Result<Progress, WalError> {
+    fn rewrite_entries(&mut self, entries: &[Entry]) -> Result<StoreProgress, WalError> {
         match self.log().rewrite(entries) {
             Ok(()) => self.tally.rewritten += 1,
             Err(WalError::Refused { .. }) => self.tally.rewrites_refused += 1,
             Err(error) if error.is_no_space() => {}
             Err(error) => return Err(error),
         }
-        Ok(Progress::Done)
+        Ok(StoreProgress::Done)
     }
 
     /// Preallocates the log's next segment, as a background thread would.

@@ -11,7 +11,7 @@ use raft_core::{Instant as Moment, LogIndex, LogPosition, NodeId, PeerStatus};
 use raft_env::sync::lock;
 
 use super::observation::{LinkSymptoms, Observation};
-use crate::inbox::Progress;
+use crate::inbox::PeerProgress;
 use crate::unfit::{Unfit, VoterFitness};
 
 pub(super) type Voters = BTreeMap<NodeId, Voter>;
@@ -183,8 +183,8 @@ impl Fitness {
     }
 
     /// Records a voter's report to this leader, and returns whether the verdict may have changed.
-    pub(super) fn on_report(&mut self, peer: NodeId, progress: Progress) -> bool {
-        let Progress { applied: LogPosition { index: applied, .. }, priority, unfit, .. } =
+    pub(super) fn on_report(&mut self, peer: NodeId, progress: PeerProgress) -> bool {
+        let PeerProgress { applied: LogPosition { index: applied, .. }, priority, unfit, .. } =
             progress;
         let report = Report { priority, unfit, is_apply_behind: applied < self.goal.applied };
         let voter = self.voters.entry(peer).or_insert_with(Voter::new);

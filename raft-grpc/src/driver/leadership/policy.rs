@@ -16,7 +16,7 @@ use super::head_start::{HeadStart, Timing};
 use super::observation::Observation;
 use super::watchdog::Watchdog;
 use crate::config::NodeConfig;
-use crate::inbox::Progress;
+use crate::inbox::PeerProgress;
 use crate::status::Stall;
 use crate::unfit::{Unfit, VoterFitness};
 
@@ -176,7 +176,7 @@ impl Policy {
     }
 
     /// Takes the report that a peer sends beside its messages.
-    pub(super) fn on_report(&mut self, peer: NodeId, progress: Progress, is_voter: bool) {
+    pub(super) fn on_report(&mut self, peer: NodeId, progress: PeerProgress, is_voter: bool) {
         // A quick learner could not take over.
         if is_voter {
             self.watchdog.on_voter_applied(progress.applied.index);
@@ -187,7 +187,7 @@ impl Policy {
     }
 
     /// Takes the same report once more, if this node leads and the peer is a voter.
-    pub(super) fn on_report_to_leader(&mut self, now: Moment, voter: NodeId, progress: Progress) {
+    pub(super) fn on_report_to_leader(&mut self, now: Moment, voter: NodeId, progress: PeerProgress) {
         if self.fitness.on_report(voter, progress) {
             self.check_now(now);
         }

@@ -2,11 +2,11 @@
 
 use raft_core::{LogIndex, LogPosition, Term, Timestamp};
 
-use crate::inbox::Progress;
+use crate::inbox::PeerProgress;
 use crate::links::wire;
 use crate::unfit::Unfit;
 
-pub(crate) fn progress_to_wire(group: u64, progress: Progress) -> wire::frame::Applied {
+pub(crate) fn progress_to_wire(group: u64, progress: PeerProgress) -> wire::frame::Applied {
     wire::frame::Applied {
         group,
         index: progress.applied.index.0,
@@ -19,8 +19,8 @@ pub(crate) fn progress_to_wire(group: u64, progress: Progress) -> wire::frame::A
     }
 }
 
-pub(crate) fn progress_from_wire(report: wire::frame::Applied) -> Progress {
-    Progress {
+pub(crate) fn progress_from_wire(report: wire::frame::Applied) -> PeerProgress {
+    PeerProgress {
         snapshot_window_bytes: report.snapshot_window_bytes,
         applied: LogPosition::new(Term(report.term), LogIndex(report.index)),
         timestamp: Timestamp(report.timestamp),
@@ -68,7 +68,7 @@ mod tests {
         assert_eq!(unfit_from_wire(unfit_to_wire(Unfit::SlowDisk)), Some(Unfit::Lagging));
         for unfit in Unfit::OWN.map(|it| (it != Unfit::SlowDisk).then_some(it)) {
             let applied = LogPosition::new(Term(3), LogIndex(7));
-            let sent = Progress {
+            let sent = PeerProgress {
                 snapshot_window_bytes: 5,
                 applied,
                 timestamp: Timestamp(9),

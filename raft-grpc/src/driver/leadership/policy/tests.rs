@@ -25,7 +25,7 @@ struct Check {
     ms: u64,
     seen: Observation,
     /// Those of nodes 2 and 3.
-    reports: [Progress; 2],
+    reports: [PeerProgress; 2],
 }
 
 impl Check {
@@ -42,7 +42,7 @@ impl Check {
             peer.recently_active = true;
             status.peers.push(peer);
         }
-        let report = Progress {
+        let report = PeerProgress {
             snapshot_window_bytes: 0,
             applied: status.last,
             timestamp: Timestamp(0),

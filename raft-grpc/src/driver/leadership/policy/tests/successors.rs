@@ -46,7 +46,7 @@ fn preferred_voter_waits_longer_only_after_short_tenure_that_failed() {
         let end = 6000 + tenure;
         policy.on_report(
             n(3),
-            Progress { unfit: last_report, ..Check::healthy(end).reports[1] },
+            PeerProgress { unfit: last_report, ..Check::healthy(end).reports[1] },
             true,
         );
         policy.on_role(at(end), Some(n(1)), 0);
