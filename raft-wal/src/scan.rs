@@ -12,7 +12,7 @@ use crate::format::header::{
     HeaderError, SEGMENT_PREFIX, SegmentHeader, SegmentLink, segment_name,
 };
 use crate::format::record::Record;
-use crate::format::walk::{Batch, End, Step, Walker};
+use crate::format::walk::{WrittenBatch, End, Step, Walker};
 use crate::report::Damage;
 
 /// The valid segment numbers. Segments are numbered one by one from 1. No log reaches the end of
@@ -253,7 +253,7 @@ impl Scan {
     }
 
     /// Takes a batch; returns whether it counts as data, which a seal does not.
-    fn add_batch(&mut self, batch: Batch) -> Result<bool, (u64, &'static str)> {
+    fn add_batch(&mut self, batch: WrittenBatch) -> Result<bool, (u64, &'static str)> {
         let offset = batch.header.frame.offset;
         if self.sealed_for.is_some() {
             return Err((offset, "a batch stands behind the seal"));

@@ -116,13 +116,13 @@ pub(crate) type ReadRow = Row<Vec<u8>, Vec<Entry>>;
 
 /// A batch before it has a place.
 #[derive(Debug, Default)]
-pub(crate) struct Batch {
+pub(crate) struct SharedBatch {
     table: Vec<u8>,
     records: Vec<u8>,
     is_seal: bool,
 }
 
-impl Batch {
+impl SharedBatch {
     /// The last batch of a segment, which says that there is a later one.
     pub(crate) fn seal() -> Self {
         Self { is_seal: true, ..Self::default() }

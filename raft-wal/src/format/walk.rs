@@ -13,7 +13,7 @@ use super::{SECTOR_BYTES, is_unwritten};
 
 /// A batch as it was written.
 #[derive(Debug)]
-pub(crate) struct Batch {
+pub(crate) struct WrittenBatch {
     pub(crate) header: BatchHeader,
     pub(crate) records: Vec<(GroupId, Record)>,
 }
@@ -21,7 +21,7 @@ pub(crate) struct Batch {
 /// The next item in a segment.
 #[derive(Debug)]
 pub(crate) enum Step {
-    Batch(Batch),
+    Batch(WrittenBatch),
     End(End),
 }
 
@@ -103,7 +103,7 @@ impl<'a> Walker<'a> {
                 self.at += bytes.len();
                 self.sequence += 1;
                 self.chain = chain;
-                Step::Batch(Batch { header, records })
+                Step::Batch(WrittenBatch { header, records })
             }
             Err(what) => corruption_result(&format!("the batch's checksum is valid, but {what}")),
         }

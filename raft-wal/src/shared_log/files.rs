@@ -14,7 +14,7 @@ use raft_env::pool::{JobQueue, Pool};
 use super::queue::{SharedLogState, Task};
 use super::segments::{PREALLOCATIONS, Segments, usual_segment_bytes};
 use crate::error::WalError;
-use crate::format::shared::Batch;
+use crate::format::shared::SharedBatch;
 use crate::preallocation::{PreallocatedSegment, PreallocationJob};
 
 /// The pause after an attempt that has found no space, or no descriptor.
@@ -79,7 +79,7 @@ impl Files {
     /// Reserves room in the next batch for a change of so many bytes, if there is any.
     pub(super) fn admit(&mut self, bytes: u64, priority: Priority) -> Result<bool, WalError> {
         let pending = self.pending_bytes + bytes;
-        let fits = !self.must_roll && Batch::space_for(pending) <= self.room(priority)
+        let fits = !self.must_roll && SharedBatch::space_for(pending) <= self.room(priority)
             || self.plan_roll(bytes, priority)?;
         if fits {
             self.pending_bytes = pending;

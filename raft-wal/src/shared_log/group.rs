@@ -10,7 +10,7 @@ use raft_core::{
 use crate::format::SECTOR_BYTES;
 use crate::format::header::LossRecord;
 use crate::format::record::{decode_membership, encode_membership, entry_encoded_len};
-use crate::format::shared::{Batch, ReadRow, Row, fields};
+use crate::format::shared::{SharedBatch, ReadRow, Row, fields};
 use crate::recovery::group::{LogHead, StoredLog};
 use crate::shared_disk::tombstone::Tombstone;
 use crate::state::{check_continues, check_vote};
@@ -245,7 +245,7 @@ impl Group {
     }
 
     /// Adds its row. The first one in a segment has the details.
-    pub(super) fn add_row(&self, group: GroupId, is_first: bool, batch: &mut Batch) {
+    pub(super) fn add_row(&self, group: GroupId, is_first: bool, batch: &mut SharedBatch) {
         let unwritten =
             self.slots.range(self.first_unwritten()..).filter(|it| it.segment == UNWRITTEN);
         let (hard_state, last) =

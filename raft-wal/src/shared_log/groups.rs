@@ -6,7 +6,7 @@ use raft_core::{GroupId, LogIndex};
 
 use super::group::{BatchId, Group, Usage};
 use crate::format::record::entry_encoded_len;
-use crate::format::shared::{Batch, ROW_BYTES};
+use crate::format::shared::{SharedBatch, ROW_BYTES};
 
 /// An entry of a group, and its length in a segment.
 pub(super) struct EntryRef {
@@ -57,7 +57,7 @@ impl Groups {
 
     /// The space of the first batch of a segment, without entries.
     pub(super) fn checkpoint_bytes(&self) -> u64 {
-        Batch::space_for(2 * self.table_bytes)
+        SharedBatch::space_for(2 * self.table_bytes)
     }
 
     /// The entries in these segments, one segment after the other.
@@ -79,8 +79,8 @@ impl Groups {
     }
 
     /// The changes.
-    pub(super) fn batch(&self) -> Batch {
-        let mut batch = Batch::default();
+    pub(super) fn batch(&self) -> SharedBatch {
+        let mut batch = SharedBatch::default();
         for id in &self.changed {
             self.by_id[id].add_row(*id, false, &mut batch);
         }
@@ -89,8 +89,8 @@ impl Groups {
 
     /// The changes as the first batch of a segment, with all that is known of each group except its
     /// earlier entries. So a start needs earlier segments only for those.
-    pub(super) fn checkpoint(&self) -> Batch {
-        let mut batch = Batch::default();
+    pub(super) fn checkpoint(&self) -> SharedBatch {
+        let mut batch = SharedBatch::default();
         for (id, group) in &self.by_id {
             group.add_row(*id, true, &mut batch);
         }

@@ -8,7 +8,7 @@ use super::recovery::{Found, file_name, read_segment};
 use super::segments::Segment;
 use crate::disk::Disk;
 use crate::error::{DiskError, OpenError};
-use crate::format::shared::Batch;
+use crate::format::shared::SharedBatch;
 
 /// The earlier segments that still have needed entries, and lack only their seal. `None` if the start
 /// needs a new segment, because it cannot rely on these or on the last one.
@@ -43,7 +43,7 @@ pub(super) fn reopen(
         };
         found.unsound.remove(&id);
         found.sound.insert(id, header.bytes);
-        Segment::reopen(disk, header, &content.tail())?.append(&Batch::seal(), &mut Err)?;
+        Segment::reopen(disk, header, &content.tail())?.append(&SharedBatch::seal(), &mut Err)?;
     }
     Ok(current)
 }

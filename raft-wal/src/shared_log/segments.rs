@@ -10,7 +10,7 @@ use crate::disk::{
     Disk, NamedFile, check_file_present, remove, remove_best_effort, sync_directory,
 };
 use crate::error::WalError;
-use crate::format::shared::{Batch, Row, SegmentHeader, Tail};
+use crate::format::shared::{SharedBatch, Row, SegmentHeader, Tail};
 use crate::format::{BLOCK_BYTES, SECTOR_BYTES, round_up, splitmix64};
 use crate::recent_batches::RecentBatches;
 use crate::preallocation::{PreallocatedSegment, PreallocationJob};
@@ -85,7 +85,7 @@ impl Segment {
         disk: &dyn Disk,
         PreallocatedSegment { file, bytes }: PreallocatedSegment,
         header: SegmentHeader,
-        checkpoint: &Batch,
+        checkpoint: &SharedBatch,
         wait: ShortageWait<'_>,
     ) -> Result<Self, WalError> {
         let header = SegmentHeader { bytes, ..header };
@@ -107,7 +107,7 @@ impl Segment {
         header: SegmentHeader,
         tail: &Tail,
     ) -> Result<Self, WalError> {
-        let mut batch = Batch::default();
+        let mut batch = SharedBatch::default();
         for &Row { group, hard_state, last, ref details, ref entries } in &tail.rows {
             batch.push(Row {
                 group,
@@ -137,7 +137,7 @@ impl Segment {
     }
 
     /// Makes a batch durable, for which there is room.
-    pub(super) fn append(&mut self, batch: &Batch, wait: ShortageWait<'_>) -> Result<(), WalError> {
+    pub(super) fn append(&mut self, batch: &SharedBatch, wait: ShortageWait<'_>) -> Result<(), WalError> {
         self.write(&[], batch, wait)
     }
 
@@ -146,7 +146,7 @@ impl Segment {
     fn write(
         &mut self,
         more: &[(u64, Vec<u8>)],
-        batch: &Batch,
+        batch: &SharedBatch,
         wait: ShortageWait<'_>,
     ) -> Result<(), WalError> {
         let blocks = batch.encode(self.header.salt, self.batches, &self.free);
@@ -164,7 +164,7 @@ impl Segment {
     /// Proves that the last batch was durable, so that damage to it does not look like a torn write.
     pub(super) fn mark(&mut self, wait: ShortageWait<'_>) -> Result<(), WalError> {
         if !self.has_sync_marker {
-            self.append(&Batch::default(), wait)?;
+            self.append(&SharedBatch::default(), wait)?;
             self.has_sync_marker = true;
         }
         Ok(())
@@ -261,7 +261,7 @@ impl Segments {
     /// seal is durable, so that a start notices if the new one is missing.
     pub(super) fn roll(
         &mut self,
-        checkpoint: &Batch,
+        checkpoint: &SharedBatch,
         usual_bytes: u64,
         wait: ShortageWait<'_>,
     ) -> Result<(), WalError> {
@@ -274,7 +274,7 @@ impl Segments {
         let header =
             SegmentHeader { salt: splitmix64(before.salt), id: before.id + 1, ..before.clone() };
         let next = Segment::begin(self.disk.as_ref(), preallocated, header, checkpoint, wait)?;
-        self.current.append(&Batch::seal(), wait)?;
+        self.current.append(&SharedBatch::seal(), wait)?;
         let sealed = std::mem::replace(&mut self.current, next).header;
         self.sealed.insert(sealed.id, sealed.bytes);
         Ok(())
