@@ -111,7 +111,7 @@ pub struct Wal {
 
 /// The backend of a [`Wal`]: a writer of its own, or that of a shared log.
 pub(crate) trait Backend: Send + Sync {
-    fn enqueue(&self, job: Job);
+    fn enqueue(&self, job: WriterJob);
     fn room(&self) -> &Room;
     fn wake_on_room(&self, waker: task::Waker);
     fn backlog_bytes(&self) -> u64;
@@ -155,7 +155,7 @@ struct WalShared {
 /// The jobs that wait for the writer. Callers must apply backpressure, see [`Wal::backlog_bytes`].
 #[derive(Default)]
 struct Queue {
-    jobs: VecDeque<Job>,
+    jobs: VecDeque<WriterJob>,
     /// Results of the background threads, at most one of each.
     findings: VecDeque<BackgroundResult>,
     /// The writer waits on the condition variable. Waking it takes a system call.
@@ -174,9 +174,9 @@ impl Queue {
         if waiting.iter().any(|write| write.snapshot().is_some()) {
             return None;
         }
-        let ordinary = |job: &&Job| matches!(job, Job::Write(write) if write.snapshot().is_none());
+        let ordinary = |job: &&WriterJob| matches!(job, WriterJob::Write(write) if write.snapshot().is_none());
         let place = self.jobs.iter().take_while(ordinary).count();
-        let Some(Job::Compact(base)) = self.jobs.get(place) else { return None };
+        let Some(WriterJob::Compact(base)) = self.jobs.get(place) else { return None };
         let base = base.clone();
         self.jobs.remove(place);
         Some(base)
@@ -184,7 +184,7 @@ impl Queue {
 }
 
 /// A job for the writer. Jobs run in the order of their submission, except for compactions.
-pub(crate) enum Job {
+pub(crate) enum WriterJob {
     Write(Write),
     Compact(LogBase),
     Rewrite(Vec<Entry>, OnRewritten),
@@ -282,7 +282,7 @@ impl Wal {
     /// Queues a write without waiting. Writes keep the order of the calls. After a failure, which
     /// was reported, this does nothing.
     pub fn submit(&self, write: Write) {
-        self.backend().enqueue(Job::Write(write));
+        self.backend().enqueue(WriterJob::Write(write));
     }
 
     /// Reports that the log up to `base`, which is durable, is no longer needed
@@ -290,7 +290,7 @@ impl Wal {
     ///
     /// [`Output::compacted`]: raft_core::Output
     pub fn compact(&self, base: LogBase) {
-        self.backend().enqueue(Job::Compact(base));
+        self.backend().enqueue(WriterJob::Compact(base));
     }
 
     /// Rewrites the log with these entries, which reach to the last one submitted. To replace a
@@ -308,13 +308,13 @@ impl Wal {
         entries: Vec<Entry>,
         on_rewritten: impl FnOnce(Result<(), WalError>) + Send + 'static,
     ) {
-        self.backend().enqueue(Job::Rewrite(entries, Box::new(on_rewritten)));
+        self.backend().enqueue(WriterJob::Rewrite(entries, Box::new(on_rewritten)));
     }
 
     /// Records that the node joins a cluster although it was among the initial members
     /// ([`RecoveryReport::joined`]). That is durable before any later write.
     pub fn mark_joined(&self) {
-        self.backend().enqueue(Job::MarkJoined);
+        self.backend().enqueue(WriterJob::MarkJoined);
     }
 
     /// The marker of a log that has its directory to itself. Waits for the disk.
@@ -440,12 +440,12 @@ impl Wal {
 }
 
 impl Backend for SingleLog {
-    fn enqueue(&self, job: Job) {
+    fn enqueue(&self, job: WriterJob) {
         let mut queue = self.shared.lock_queue();
         if queue.failed {
             return;
         }
-        if let Job::Write(write) = &job {
+        if let WriterJob::Write(write) = &job {
             let bytes = batch_encoded_len(Log::write_encoded_len(write));
             self.shared.backlog.fetch_add(bytes, Ordering::AcqRel);
         }

@@ -32,7 +32,7 @@ pub struct Store {
     log: Option<Log>,
     durable: Durable,
     /// Operations that were queued and not begun.
-    queue: VecDeque<Job>,
+    queue: VecDeque<QueuedOperation>,
     /// Receipts for durable writes that the node has not received yet.
     receipts: VecDeque<Receipt>,
     /// The operation that was under way when the last boot ended: the disk may have it or not.
@@ -103,7 +103,7 @@ pub struct Tally {
 }
 
 /// A queued operation. Operations run in order.
-enum Job {
+enum QueuedOperation {
     Write(Write),
     /// The writes in doubt are appended, but their sync has found no room.
     Sync,
@@ -178,7 +178,7 @@ impl Store {
 
     /// Whether the next operation is a snapshot that replaces the log.
     pub fn installs_next(&self) -> bool {
-        matches!(self.queue.front(), Some(Job::Write(write)) if write.snapshot().is_some())
+        matches!(self.queue.front(), Some(QueuedOperation::Write(write)) if write.snapshot().is_some())
     }
 
     /// Undetected damage: whether something was damaged that may be needed, and no start has read
@@ -224,13 +224,13 @@ impl Store {
     pub fn work(&mut self, writes_max: usize) -> Result<StoreProgress, WalError> {
         let progress = match self.queue.pop_front() {
             None => Ok(StoreProgress::Done),
-            Some(Job::Write(first)) => {
+            Some(QueuedOperation::Write(first)) => {
                 let batch = self.take_batch(first, writes_max);
                 self.write_or_requeue(batch)
             }
-            Some(Job::Sync) => self.sync_batch(),
-            Some(Job::Compact(base)) => self.compact_log(base),
-            Some(Job::Rewrite(entries)) => self.rewrite_entries(&entries),
+            Some(QueuedOperation::Sync) => self.sync_batch(),
+            Some(QueuedOperation::Compact(base)) => self.compact_log(base),
+            Some(QueuedOperation::Rewrite(entries)) => self.rewrite_entries(&entries),
         };
         self.preallocate_segment();
         self.fail_if_power_lost(progress)
@@ -241,7 +241,7 @@ impl Store {
         let mut batch = vec![first];
         while batch.len() < writes_max {
             match self.queue.pop_front() {
-                Some(Job::Write(write)) if write.snapshot().is_none() => batch.push(write),
+                Some(QueuedOperation::Write(write)) if write.snapshot().is_none() => batch.push(write),
                 other => {
                     other.into_iter().for_each(|job| self.queue.push_front(job));
                     break;
@@ -266,7 +266,7 @@ impl Store {
         }
         let modest = batch.iter().position(has_commands_or_snapshot).unwrap_or_default();
         for write in batch.drain(modest..).rev() {
-            self.queue.push_front(Job::Write(write));
+            self.queue.push_front(QueuedOperation::Write(write));
         }
         if batch.is_empty() { Ok(StoreProgress::NoSpace) } else { self.write_or_requeue(batch) }
     }
@@ -278,7 +278,7 @@ impl Store {
         let segments = if replaces_log { self.segment_count() } else { 0 };
         match self.log().sync() {
             Err(error) if error.is_no_space() => {
-                self.queue.push_front(Job::Sync);
+                self.queue.push_front(QueuedOperation::Sync);
                 return Ok(StoreProgress::NoSpace);
             }
             synced => synced?,

@@ -27,7 +27,7 @@ use crate::shared_disk::GroupFiles;
 use crate::shared_disk::group::{GroupDisk, GroupNames};
 use crate::shared_disk::tombstone::{Tombstone, deleted_file_name, is_of_log};
 use crate::snapshots::SnapshotStore;
-use crate::wal::{Backend, Completion, Job, Opened, Wal, WalStats};
+use crate::wal::{Backend, Completion, WriterJob, Opened, Wal, WalStats};
 
 /// The claim on one group of a [`SharedLog`]. Its methods wait for the disk, except
 /// [`files`](Self::files).
@@ -329,8 +329,8 @@ struct OpenLog {
 }
 
 impl Backend for OpenLog {
-    fn enqueue(&self, job: Job) {
-        if let Job::Write(write) = &job {
+    fn enqueue(&self, job: WriterJob) {
+        if let WriterJob::Write(write) = &job {
             self.open.backlog.fetch_add(write_bytes(write), Ordering::AcqRel);
         }
         self.log.0.shared.push(Task::Job(Arc::clone(&self.open), job));

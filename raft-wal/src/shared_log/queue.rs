@@ -20,13 +20,13 @@ use crate::shared_disk::directory::Directory;
 use crate::shared_disk::tombstone::Tombstone;
 use crate::snapshots::SnapshotStore;
 use crate::preallocation::PreallocatedSegment;
-use crate::wal::{Completion, Job, OnCompletion, OnRewritten, WalStats};
+use crate::wal::{Completion, WriterJob, OnCompletion, OnRewritten, WalStats};
 
 pub(super) type Reply = mpsc::Sender<Result<(), WalError>>;
 
 /// Work for the writer. The tasks of a group keep their order, but others may overtake them.
 pub(super) enum Task {
-    Job(Arc<OpenGroup>, Job),
+    Job(Arc<OpenGroup>, WriterJob),
     Trim(Arc<OpenGroup>, LogPosition),
     /// A compaction that has waited for work on its snapshots.
     Prepared(GroupId, Weak<OpenGroup>, Compaction),

@@ -14,7 +14,7 @@ use super::queue::{Compaction, OpenGroup, SharedLogState, Task};
 /// The most groups that are worked on at once. Each takes a thread, and the room for a copy.
 pub(super) const WORKERS_MAX: usize = 8;
 
-struct Job {
+struct SnapshotTask {
     id: GroupId,
     /// Weak, because a closed group cannot be opened again while anything holds it.
     group: Weak<OpenGroup>,
@@ -24,7 +24,7 @@ struct Job {
 
 #[derive(Default)]
 struct Jobs {
-    waiting: VecDeque<Job>,
+    waiting: VecDeque<SnapshotTask>,
     /// The groups that have a job in progress.
     busy: BTreeSet<GroupId>,
     /// The numbers of the workers that must be woken for another job.
@@ -62,7 +62,7 @@ impl SnapshotWork {
     pub(super) fn push(&self, group: &Arc<OpenGroup>, compaction: Option<Compaction>) {
         let (id, working) = (group.id, Arc::clone(&group.snapshot_work));
         let mut jobs = lock(&self.jobs);
-        jobs.waiting.push_back(Job { id, group: Arc::downgrade(group), working, compaction });
+        jobs.waiting.push_back(SnapshotTask { id, group: Arc::downgrade(group), working, compaction });
         let idle = jobs.idle.pop();
         drop(jobs);
         if let Some(number) = idle {
@@ -91,7 +91,7 @@ impl Drop for SnapshotWork {
 
 impl Jobs {
     /// The oldest job of a group that has none in progress. Without one, the worker becomes idle.
-    fn take(&mut self, worker: usize) -> Option<Job> {
+    fn take(&mut self, worker: usize) -> Option<SnapshotTask> {
         let Some(place) = self.waiting.iter().position(|job| !self.busy.contains(&job.id)) else {
             self.idle.push(worker);
             return None;
@@ -102,7 +102,7 @@ impl Jobs {
     }
 }
 
-impl Job {
+impl SnapshotTask {
     fn run(self, shared: &SharedLogState) {
         let _working = lock(&self.working);
         if let Some(open) = self.group.upgrade().filter(|open| !open.has_ended()) {

@@ -27,7 +27,7 @@ use crate::log::Log;
 use crate::recovery::group::StoredLog;
 use crate::report::Damage;
 use crate::shared_disk::tombstone::Tombstone;
-use crate::wal::{Completion, Job, OnRewritten};
+use crate::wal::{Completion, WriterJob, OnRewritten};
 
 /// The room that a row is given for its details. If they are longer, they take some of the reserve.
 const DETAILS_BYTES: u64 = 2 * 512;
@@ -212,26 +212,26 @@ impl Writer {
     }
 
     /// Returns the job if it must wait. Compactions make room, so they never do.
-    fn try_job(&mut self, group: &Arc<OpenGroup>, job: Job) -> Result<Option<Job>, WalError> {
+    fn try_job(&mut self, group: &Arc<OpenGroup>, job: WriterJob) -> Result<Option<WriterJob>, WalError> {
         match job {
             _ if group.has_ended() => {}
-            Job::Compact(base) => {
+            WriterJob::Compact(base) => {
                 // The older snapshot takes the place of a damaged newer one only with the entries since.
                 let through = base.position.index.min(group.snapshots.previous_snapshot_index());
                 let compaction =
                     Compaction { known: base.position, through, cause: Cause::Routine };
                 self.begin_compaction(group, compaction)?;
             }
-            Job::Rewrite(_, then) if self.stalled.contains(&group.id) => then(Err(no_room())),
-            Job::Rewrite(entries, then) => {
+            WriterJob::Rewrite(_, then) if self.stalled.contains(&group.id) => then(Err(no_room())),
+            WriterJob::Rewrite(entries, then) => {
                 self.purge(group, entries.first().map(|it| it.index), then)?;
             }
             job if self.stalled.contains(&group.id) => return Ok(Some(job)),
-            Job::Write(write) => return Ok(self.try_write(group, write)?.map(Job::Write)),
-            Job::MarkJoined if !self.files.admit(DETAILS_BYTES, Priority::Vote)? => {
-                return Ok(Some(Job::MarkJoined));
+            WriterJob::Write(write) => return Ok(self.try_write(group, write)?.map(WriterJob::Write)),
+            WriterJob::MarkJoined if !self.files.admit(DETAILS_BYTES, Priority::Vote)? => {
+                return Ok(Some(WriterJob::MarkJoined));
             }
-            Job::MarkJoined => self.shared.groups().change(group.id, |group, _| {
+            WriterJob::MarkJoined => self.shared.groups().change(group.id, |group, _| {
                 if let Some(head) = &mut group.head {
                     head.joined = true;
                 }

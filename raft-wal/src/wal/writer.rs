@@ -10,7 +10,7 @@ use raft_env::now;
 use raft_env::pool::{Pool, Step, Worker};
 
 use super::timers::{Timers, clear_if_expired};
-use super::{Completion, Job, OnCompletion, OnRewritten, Queue, WalShared, lock};
+use super::{Completion, WriterJob, OnCompletion, OnRewritten, Queue, WalShared, lock};
 use crate::background::{Background, BackgroundResult};
 use crate::config::WalConfig;
 use crate::error::{WalError, ignore_no_space};
@@ -135,13 +135,13 @@ impl Writer {
         let mut overtaken = 0;
         while let Some(job) = queue.jobs.get(overtaken) {
             let write = match job {
-                Job::Write(write) => write,
+                WriterJob::Write(write) => write,
                 // It drops only committed entries, so it can wait for the end of this batch.
-                Job::Compact(_) if !batch.is_empty() => {
+                WriterJob::Compact(_) if !batch.is_empty() => {
                     overtaken += 1;
                     continue;
                 }
-                Job::Compact(_) | Job::Rewrite(..) | Job::MarkJoined => break,
+                WriterJob::Compact(_) | WriterJob::Rewrite(..) | WriterJob::MarkJoined => break,
             };
             bytes += Log::write_encoded_len(write);
             // Besides the entries, a write may have a vote, a truncation and a snapshot.
@@ -153,7 +153,7 @@ impl Writer {
             if full && !batch.is_empty() {
                 break;
             }
-            if let Some(Job::Write(write)) = queue.jobs.remove(overtaken) {
+            if let Some(WriterJob::Write(write)) = queue.jobs.remove(overtaken) {
                 batch.push(write);
             }
         }
@@ -161,10 +161,10 @@ impl Writer {
             return WriterWork::Writes(batch);
         }
         match queue.jobs.pop_front() {
-            Some(Job::Write(write)) => WriterWork::Writes(vec![write]),
-            Some(Job::Compact(base)) => WriterWork::Compact(base),
-            Some(Job::Rewrite(entries, then)) => WriterWork::Rewrite(entries, then),
-            Some(Job::MarkJoined) => WriterWork::MarkJoined,
+            Some(WriterJob::Write(write)) => WriterWork::Writes(vec![write]),
+            Some(WriterJob::Compact(base)) => WriterWork::Compact(base),
+            Some(WriterJob::Rewrite(entries, then)) => WriterWork::Rewrite(entries, then),
+            Some(WriterJob::MarkJoined) => WriterWork::MarkJoined,
             None if queue.closed => WriterWork::End,
             None => WriterWork::Maintenance,
         }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use raft_core::{ChunkOrder, Entry, Incoming, LogBase, Restored, Snapshot, SnapshotId, Write};
 use raft_wal::{Log, OpenError, OpenedLog, WalError};
 
-use super::{InDoubt, Job, Store};
+use super::{InDoubt, QueuedOperation, Store};
 use crate::storage::Storage;
 use crate::storage::durable::Durable;
 
@@ -19,8 +19,8 @@ impl Storage for Store {
 
     fn pending(&self) -> impl Iterator<Item = &Entry> {
         let queued = self.queue.iter().filter_map(|job| match job {
-            Job::Write(write) => Some(write),
-            Job::Sync | Job::Compact(_) | Job::Rewrite(_) => None,
+            QueuedOperation::Write(write) => Some(write),
+            QueuedOperation::Sync | QueuedOperation::Compact(_) | QueuedOperation::Rewrite(_) => None,
         });
         let unsure = match &self.unsure {
             Some(InDoubt::Writes(writes)) => writes.as_slice(),
@@ -75,15 +75,15 @@ impl Storage for Store {
     }
 
     fn enqueue(&mut self, write: Write) {
-        self.queue.push_back(Job::Write(write));
+        self.queue.push_back(QueuedOperation::Write(write));
     }
 
     fn compact(&mut self, base: LogBase) {
-        self.queue.push_back(Job::Compact(base));
+        self.queue.push_back(QueuedOperation::Compact(base));
     }
 
     fn rewrite(&mut self, entries: Vec<Entry>) {
-        self.queue.push_back(Job::Rewrite(entries));
+        self.queue.push_back(QueuedOperation::Rewrite(entries));
     }
 
     fn keep(&mut self, base: LogBase, bytes: &Bytes) -> Result<Snapshot, WalError> {
