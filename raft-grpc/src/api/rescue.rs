@@ -9,7 +9,7 @@ use raft_wal::inspect::{Inspector, Recovered};
 
 use crate::common::clock::wall_clock;
 use crate::common::saved_state::{check_cluster_id, saved_cluster_id};
-use crate::driver::apply::Machine;
+use crate::driver::apply::AppliedState;
 use crate::error::{Fatal, catch_panic};
 
 /// A state, with what [`restore_backup`](crate::restore_backup) needs to know about it.
@@ -85,8 +85,8 @@ pub fn rescue_backup<S: StateMachine>(
     let Restored { base, entries, snapshot, lost, .. } = restored;
     let (last, latest) =
         entries.last().map_or((base.position, base.timestamp), |it| (it.position(), it.timestamp));
-    let machine = Machine::start(machine, &snapshots, snapshot.as_ref())?;
-    let Machine { state, applied: position, .. } = machine.replay(entries)?;
+    let machine = AppliedState::start(machine, &snapshots, snapshot.as_ref())?;
+    let AppliedState { state, applied: position, .. } = machine.replay(entries)?;
     // The files of the state machine may be ahead of the log, and have no timestamps.
     let timestamp = if position > last { latest.max(wall_clock()) } else { latest };
     let capture = catch_panic("snapshot", || state.snapshot())?;

@@ -9,7 +9,7 @@ use raft_core::{LogPosition, Timestamp};
 use raft_state_machine::StateMachine;
 
 use crate::common::state_lock::{StateLock, StateReadGuard};
-use crate::driver::apply::Machine;
+use crate::driver::apply::AppliedState;
 
 /// Read access to the state machine. The state does not change while the guard exists, so drop it
 /// soon, and do not hold it over an `.await` (it is not [`Send`], so the compiler reports this in
@@ -23,12 +23,12 @@ pub struct ReadGuard<'a, S: StateMachine> {
 }
 
 enum Held<'a, S> {
-    Direct(StateReadGuard<'a, Machine<S>>),
+    Direct(StateReadGuard<'a, AppliedState<S>>),
     Wrapped(AssertUnwindSafe<Box<dyn WrapperGuard<S> + 'a>>),
 }
 
 impl<'a, S: StateMachine> ReadGuard<'a, S> {
-    fn direct(lock: &StateLock<Machine<S>>, machine: StateReadGuard<'a, Machine<S>>) -> Self {
+    fn direct(lock: &StateLock<AppliedState<S>>, machine: StateReadGuard<'a, AppliedState<S>>) -> Self {
         Self { is_intact: lock.is_intact(&machine), held: Held::Direct(machine) }
     }
 
@@ -49,10 +49,10 @@ impl<S: StateMachine> ReadGuard<'_, S> {
         self.machine().latest
     }
 
-    fn machine(&self) -> Machine<&S> {
+    fn machine(&self) -> AppliedState<&S> {
         match &self.held {
             Held::Direct(it) => {
-                Machine { state: &it.state, applied: it.applied, latest: it.latest }
+                AppliedState { state: &it.state, applied: it.applied, latest: it.latest }
             }
             Held::Wrapped(wrapper) => wrapper.inner_machine(),
         }
@@ -69,13 +69,13 @@ impl<S: StateMachine> Deref for ReadGuard<'_, S> {
 
 /// The guard of any wrapper around `S`.
 trait WrapperGuard<S>: Sync {
-    fn inner_machine(&self) -> Machine<&S>;
+    fn inner_machine(&self) -> AppliedState<&S>;
 }
 
 impl<S, W: StateMachine + Deref<Target = S>> WrapperGuard<S> for ReadGuard<'_, W> {
-    fn inner_machine(&self) -> Machine<&S> {
-        let Machine { state, applied, latest } = self.machine();
-        Machine { state, applied, latest }
+    fn inner_machine(&self) -> AppliedState<&S> {
+        let AppliedState { state, applied, latest } = self.machine();
+        AppliedState { state, applied, latest }
     }
 }
 
@@ -89,7 +89,7 @@ pub(crate) trait StateAccess<S: StateMachine>: Send + Sync {
     fn take_state(&self) -> Option<S>;
 }
 
-impl<S: StateMachine> StateAccess<S> for StateLock<Machine<S>> {
+impl<S: StateMachine> StateAccess<S> for StateLock<AppliedState<S>> {
     fn try_guard(&self) -> Option<ReadGuard<'_, S>> {
         Some(ReadGuard::direct(self, self.try_read()?))
     }

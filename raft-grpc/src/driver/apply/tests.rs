@@ -43,7 +43,7 @@ impl Wake for Watcher {
 fn applied_index_is_published_before_proposer_is_answered() {
     let (applied, of_applied) = watch::channel(LogIndex(0));
     let watcher = Arc::new(Watcher { applied: of_applied, seen: Mutex::default() });
-    let machine = StateLock::new(Machine {
+    let machine = StateLock::new(AppliedState {
         state: NoopMachine,
         applied: LogPosition::default(),
         latest: Timestamp(0),
@@ -136,11 +136,11 @@ fn entry(index: u64) -> Entry {
     Entry { index: LogIndex(index), term: Term(1), timestamp: Timestamp(0), payload }
 }
 
-type SharedMachine = Arc<StateLock<Machine<LastIndex>>>;
+type SharedMachine = Arc<StateLock<AppliedState<LastIndex>>>;
 type Receivers = (watch::Receiver<LogIndex>, Arc<Inbox>);
 
 fn spawn_applier() -> (ApplyQueue, SharedMachine, Receivers) {
-    let machine = Arc::new(StateLock::new(Machine {
+    let machine = Arc::new(StateLock::new(AppliedState {
         state: LastIndex(0),
         applied: LogPosition::ZERO,
         latest: Timestamp(0),
