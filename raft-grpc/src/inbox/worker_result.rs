@@ -3,14 +3,14 @@
 use bytes::Bytes;
 use raft_core::{ChunkOrder, LogIndex, Snapshot, SnapshotId};
 
-use crate::common::saved_state::Captured;
+use crate::common::saved_state::SnapshotSource;
 use crate::error::Fatal;
 use crate::snapshot_failure::SnapshotFailure;
 
 /// A result of a worker thread.
 pub(crate) enum WorkerResult {
     /// The captured state machine, as of this index.
-    Captured(LogIndex, Captured),
+    Captured(LogIndex, SnapshotSource),
     /// The state machine's sync has not reached the index of the snapshot.
     SyncFellShort,
     /// A new snapshot is durable. After a failure, the log grows on.
