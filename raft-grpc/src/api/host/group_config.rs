@@ -8,7 +8,7 @@ use raft_core::{Membership, NodeId};
 use crate::config::NodeConfig;
 use crate::error::ConfigError;
 
-type Change = dyn Fn(&mut NodeConfig) + Send + Sync;
+type ConfigOverride = dyn Fn(&mut NodeConfig) + Send + Sync;
 
 /// How [`Host::start_group_with`](crate::Host::start_group_with) begins a group that has no log on
 /// this host, and the settings of the group. A group with a log continues from it, so a program can
@@ -25,7 +25,7 @@ type Change = dyn Fn(&mut NodeConfig) + Send + Sync;
 pub struct GroupConfig {
     /// `None` to join.
     pub(super) founders: Option<Vec<NodeId>>,
-    settings: Vec<Arc<Change>>,
+    settings: Vec<Arc<ConfigOverride>>,
 }
 
 impl GroupConfig {
