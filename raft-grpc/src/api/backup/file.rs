@@ -49,7 +49,7 @@ impl Backup {
         file.write_bytes(MAGIC)?;
         file.write_bytes(&VERSION.to_le_bytes())?;
         file.write_frame(&head)?;
-        let mut chunks = ChunkWriter { file, chunk: Vec::new(), length: 0 };
+        let mut chunks = BackupChunkWriter { file, chunk: Vec::new(), length: 0 };
         state.write(&mut chunks)?;
         chunks.finish()
     }
@@ -199,13 +199,13 @@ fn parse_legacy_line(line: &[u8]) -> Option<(LogPosition, Timestamp)> {
 }
 
 /// Cuts the state into chunks.
-struct ChunkWriter<'a> {
+struct BackupChunkWriter<'a> {
     file: Hashed<&'a mut dyn Write>,
     chunk: Vec<u8>,
     length: u64,
 }
 
-impl ChunkWriter<'_> {
+impl BackupChunkWriter<'_> {
     fn finish(mut self) -> io::Result<()> {
         self.file.write_frame(&self.chunk)?;
         self.file.write_frame(&self.length.to_le_bytes())?;
@@ -213,7 +213,7 @@ impl ChunkWriter<'_> {
     }
 }
 
-impl Write for ChunkWriter<'_> {
+impl Write for BackupChunkWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = bytes.len().min(CHUNK_BYTES - self.chunk.len());
         self.chunk.extend_from_slice(&bytes[..count]);
