@@ -15,7 +15,7 @@ use raft_wal::{Completion, Repair, Wal};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::common::clock::Clock;
+use crate::common::clock::ProtocolClock;
 use crate::common::workers::Workers;
 use crate::driver::apply::ApplyQueue;
 use crate::driver::compaction::Compaction;
@@ -103,7 +103,7 @@ pub(crate) struct Driver {
     pub(crate) inbox: Intake,
     pub(crate) group: GroupId,
     pub(crate) node: Node,
-    pub(crate) clock: Clock,
+    pub(crate) clock: ProtocolClock,
     pub(crate) wal: Wal,
     pub(crate) apply: ApplyQueue,
     pub(crate) applied: watch::Receiver<LogIndex>,

@@ -8,12 +8,12 @@ use tokio::time::Instant;
 /// The monotonic clock of the protocol. It continues while the machine is suspended, unlike the
 /// clock of the timers: otherwise a leader would believe after a resume that its lease still holds.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock {
+pub(crate) struct ProtocolClock {
     origin: Instant,
     suspended_before: Duration,
 }
 
-impl Clock {
+impl ProtocolClock {
     pub(crate) fn start() -> Self {
         Self { suspended_before: suspended_time(), origin: Instant::now() }
     }
