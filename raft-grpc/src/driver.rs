@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use crate::common::clock::ProtocolClock;
 use crate::common::workers::Workers;
 use crate::driver::apply::ApplyQueue;
-use crate::driver::compaction::Compaction;
+use crate::driver::compaction::CompactionTriggers;
 use crate::driver::full_disk::DiskSpace;
 use crate::driver::snapshots::Snapshots;
 use crate::error::Fatal;
@@ -148,7 +148,7 @@ pub(crate) struct DriverState {
     handing_over: bool,
     /// The data that the log needs again to repair damage.
     repair: Repair,
-    compaction: Compaction,
+    compaction: CompactionTriggers,
     changes: PendingChanges,
     confirmations: PendingConfirmations,
     transfer: PendingTransfer,

@@ -20,7 +20,7 @@ const TRIM_DELAY_MAX: Duration = Duration::from_millis(300);
 
 /// The reasons for the next snapshot, and for the one in progress.
 #[derive(Debug, Default)]
-pub(super) struct Compaction {
+pub(super) struct CompactionTriggers {
     /// Whether to take a snapshot as soon as no other is in progress, and no backoff delays it.
     is_due: bool,
     /// Whether the snapshot in progress is for the budget of the host.
@@ -39,7 +39,7 @@ pub(super) struct Compaction {
     next_callers: Vec<AdminResponder<SnapshotId>>,
 }
 
-impl Compaction {
+impl CompactionTriggers {
     pub(super) const fn request_snapshot(&mut self) {
         self.is_due = true;
     }
@@ -73,7 +73,7 @@ impl Compaction {
 
 impl Driver {
     pub(super) fn begin_snapshot_if_due(&mut self) {
-        let Compaction { is_due, retry_due, next_callers, .. } = &mut self.state.compaction;
+        let CompactionTriggers { is_due, retry_due, next_callers, .. } = &mut self.state.compaction;
         // A caller does not wait for the backoff: it may have mended the cause.
         *retry_due = self.snapshots.paused_until().filter(|_| *is_due && next_callers.is_empty());
         if *is_due && retry_due.is_none() && self.snapshots.begin_snapshot(&self.apply) {
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn trim_is_urgent_only_after_unbroken_throttling() {
-        let mut compaction = Compaction::default();
+        let mut compaction = CompactionTriggers::default();
         for (ms, is_throttled, is_urgent) in [
             (0, true, false),
             (200, true, false),

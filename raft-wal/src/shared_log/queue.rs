@@ -29,7 +29,7 @@ pub(super) enum Task {
     Job(Arc<OpenGroup>, WriterJob),
     Trim(Arc<OpenGroup>, LogPosition),
     /// A compaction that has waited for work on its snapshots.
-    Prepared(GroupId, Weak<OpenGroup>, Compaction),
+    Prepared(GroupId, Weak<OpenGroup>, CompactionTask),
     /// Replies when all earlier jobs of the group are durable.
     Close(GroupId, Reply),
     /// Gives a group that is not open another log, or none, and this tombstone.
@@ -40,7 +40,7 @@ pub(super) enum Task {
 }
 
 /// Drops the entries up to `through` from a log that has the entry `known`.
-pub(super) struct Compaction {
+pub(super) struct CompactionTask {
     pub(super) known: LogPosition,
     pub(super) through: LogIndex,
     pub(super) cause: Cause,

@@ -9,7 +9,7 @@ use raft_env::pool::{Pool, Step, Worker};
 use raft_env::sim;
 use raft_env::sync::lock;
 
-use super::queue::{Compaction, OpenGroup, SharedLogState, Task};
+use super::queue::{CompactionTask, OpenGroup, SharedLogState, Task};
 
 /// The most groups that are worked on at once. Each takes a thread, and the room for a copy.
 pub(super) const WORKERS_MAX: usize = 8;
@@ -19,7 +19,7 @@ struct SnapshotTask {
     /// Weak, because a closed group cannot be opened again while anything holds it.
     group: Weak<OpenGroup>,
     working: Arc<Mutex<()>>,
-    compaction: Option<Compaction>,
+    compaction: Option<CompactionTask>,
 }
 
 #[derive(Default)]
@@ -59,7 +59,7 @@ impl SnapshotWork {
 
     /// Removes the obsolete snapshots of a group. A compaction gets a durable snapshot, and goes back to
     /// the writer.
-    pub(super) fn push(&self, group: &Arc<OpenGroup>, compaction: Option<Compaction>) {
+    pub(super) fn push(&self, group: &Arc<OpenGroup>, compaction: Option<CompactionTask>) {
         let (id, working) = (group.id, Arc::clone(&group.snapshot_work));
         let mut jobs = lock(&self.jobs);
         jobs.waiting.push_back(SnapshotTask { id, group: Arc::downgrade(group), working, compaction });
@@ -115,7 +115,7 @@ impl SnapshotTask {
     }
 }
 
-fn work(group: &OpenGroup, compaction: Option<&Compaction>) {
+fn work(group: &OpenGroup, compaction: Option<&CompactionTask>) {
     group.snapshots.remove_obsolete();
     if let Some(compaction) = compaction
         && let Err(error) = group.snapshots.ensure_snapshot_durable(compaction.through)

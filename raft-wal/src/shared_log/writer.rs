@@ -15,7 +15,7 @@ use raft_env::sync::lock;
 use super::budget::Budget;
 use super::cleaner::{Cleaner, no_room};
 use super::files::{Files, Priority, SHORTAGE_PAUSE};
-use super::queue::{Cause, Compaction, OpenGroup, Reply, SharedLogState, Task};
+use super::queue::{Cause, CompactionTask, OpenGroup, Reply, SharedLogState, Task};
 use super::recovery;
 use super::segments::segment_name;
 use super::snapshot_work::SnapshotWork;
@@ -186,7 +186,7 @@ impl Writer {
                 self.budget.on_trimmed(&group, now());
             }
             Task::Trim(group, base) => {
-                let trim = Compaction { known: base, through: base.index, cause: Cause::Trim };
+                let trim = CompactionTask { known: base, through: base.index, cause: Cause::Trim };
                 self.begin_compaction(&group, trim)?;
             }
             Task::Prepared(id, group, compaction) => {
@@ -219,7 +219,7 @@ impl Writer {
                 // The older snapshot takes the place of a damaged newer one only with the entries since.
                 let through = base.position.index.min(group.snapshots.previous_snapshot_index());
                 let compaction =
-                    Compaction { known: base.position, through, cause: Cause::Routine };
+                    CompactionTask { known: base.position, through, cause: Cause::Routine };
                 self.begin_compaction(group, compaction)?;
             }
             WriterJob::Rewrite(_, then) if self.stalled.contains(&group.id) => then(Err(no_room())),
@@ -306,7 +306,7 @@ impl Writer {
     fn begin_compaction(
         &mut self,
         open: &Arc<OpenGroup>,
-        compaction: Compaction,
+        compaction: CompactionTask,
     ) -> Result<(), WalError> {
         let needs_copy = self.shared.has_entries_up_to(open.id, compaction.through)
             && open.snapshots.needs_rewrite(compaction.through);
@@ -323,7 +323,7 @@ impl Writer {
     fn finish_compaction(
         &mut self,
         open: &OpenGroup,
-        compaction: Compaction,
+        compaction: CompactionTask,
     ) -> Result<(), WalError> {
         let are_gone = self.compact(open, &compaction)?;
         match compaction.cause {
@@ -336,8 +336,8 @@ impl Writer {
     }
 
     /// Returns whether the entries are gone.
-    fn compact(&mut self, open: &OpenGroup, compaction: &Compaction) -> Result<bool, WalError> {
-        let Compaction { known, through, .. } = *compaction;
+    fn compact(&mut self, open: &OpenGroup, compaction: &CompactionTask) -> Result<bool, WalError> {
+        let CompactionTask { known, through, .. } = *compaction;
         let groups = self.shared.groups();
         let Some(group) = groups.by_id.get(&open.id) else { return Ok(false) };
         if group.head.as_ref().is_some_and(|it| it.base.position.index >= through) {
@@ -377,7 +377,7 @@ impl Writer {
         };
         self.begin_compaction(
             open,
-            Compaction { known: base, through: base.index, cause: Cause::Purge(then) },
+            CompactionTask { known: base, through: base.index, cause: Cause::Purge(then) },
         )
     }
 
