@@ -104,7 +104,7 @@ pub(crate) fn is_tls_first_byte(first: u8) -> bool {
 
 /// Opens connections to one node.
 #[derive(Clone)]
-pub(crate) struct Connector {
+pub(crate) struct PeerConnector {
     http: HttpConnector<Resolver>,
     /// The replacement for TCP, if there is one.
     network: Option<Arc<dyn Network>>,
@@ -120,7 +120,7 @@ struct TlsTarget {
     credentials: Arc<Credentials>,
 }
 
-impl Connector {
+impl PeerConnector {
     /// Creates a connector to `peer`. With TLS it connects to no other node.
     pub(crate) fn new(
         security: &Security,
@@ -170,7 +170,7 @@ impl TlsTarget {
     }
 }
 
-impl Service<Uri> for Connector {
+impl Service<Uri> for PeerConnector {
     type Response = TokioIo<OutgoingConnection>;
     type Error = tonic::codegen::StdError;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
