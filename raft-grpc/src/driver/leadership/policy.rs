@@ -1,6 +1,6 @@
 //! The leadership policy: whether a leader keeps its role, and when another node campaigns.
 //!
-//! It has no I/O, clock or randomness. An [`Observation`] goes in, and a [`Decision`] comes out:
+//! It has no I/O, clock or randomness. An [`Observation`] goes in, and a [`LeadershipDecision`] comes out:
 //! the [watchdog](super::watchdog) finds stalls, [fitness](super::fitness) judges this node and the
 //! other voters, the [handover](super::handover) chooses a successor, and the
 //! [head start](super::head_start) delays this node's campaign.
@@ -30,7 +30,7 @@ const STALL_ELECTION_TIMEOUTS: u32 = 4;
 
 /// The action that the policy wants of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Decision {
+pub(super) enum LeadershipDecision {
     Stay,
     /// Without naming a successor.
     StepDown(Stall),
@@ -74,7 +74,7 @@ impl Policy {
         now >= self.check_due || is_disk_full != (self.unfit() == Some(Unfit::DiskFull))
     }
 
-    pub(super) fn decide(&mut self, seen: &Observation) -> Decision {
+    pub(super) fn decide(&mut self, seen: &Observation) -> LeadershipDecision {
         self.check_due = seen.now.after(CHECK_INTERVAL);
         self.has_new_role = false;
         self.watchdog.observe(seen);
@@ -83,29 +83,29 @@ impl Policy {
         let is_on_probation = self.head_start.is_on_probation(seen.now);
         let reason_to_step_down = self.watchdog.reason_to_step_down(seen, is_on_probation);
         self.head_start.observe(seen, self.watchdog.stall(), reason_to_step_down.is_some());
-        reason_to_step_down.map_or_else(|| self.decide_handover(seen), Decision::StepDown)
+        reason_to_step_down.map_or_else(|| self.decide_handover(seen), LeadershipDecision::StepDown)
     }
 
-    fn decide_handover(&mut self, seen: &Observation) -> Decision {
+    fn decide_handover(&mut self, seen: &Observation) -> LeadershipDecision {
         let (status, voters) = (&seen.status, self.fitness.voters());
         let preferred = self.handover.poll_preferred(seen, voters);
         if !seen.leads() || self.handover.is_paused(seen.now) {
-            return Decision::Stay;
+            return LeadershipDecision::Stay;
         }
         match self.reason_to_give_way() {
             // The entry may be slow everywhere.
-            Some(Unfit::StateMachine) if !self.watchdog.is_overtaken() => Decision::Stay,
+            Some(Unfit::StateMachine) if !self.watchdog.is_overtaken() => LeadershipDecision::Stay,
             // It steps down instead, because the voters that it reaches may share its trouble.
-            Some(Unfit::LargePackets) => Decision::Stay,
+            Some(Unfit::LargePackets) => LeadershipDecision::Stay,
             Some(reason) => match self.handover.best_successor(status, voters) {
-                Some((to, None)) => Decision::HandOverAsUnfit(to, reason),
-                _ => Decision::Stay,
+                Some((to, None)) => LeadershipDecision::HandOverAsUnfit(to, reason),
+                _ => LeadershipDecision::Stay,
             },
             // A change of members would lose its answer.
             None if status.commit < status.membership_index || status.membership.is_joint() => {
-                Decision::Stay
+                LeadershipDecision::Stay
             }
-            None => preferred.map_or(Decision::Stay, Decision::HandOverByPriority),
+            None => preferred.map_or(LeadershipDecision::Stay, LeadershipDecision::HandOverByPriority),
         }
     }
 

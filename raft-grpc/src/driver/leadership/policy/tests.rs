@@ -5,7 +5,7 @@ use raft_core::{
     Term, Timestamp,
 };
 
-use super::Decision::{HandOverAsUnfit, HandOverByPriority, StepDown};
+use super::LeadershipDecision::{HandOverAsUnfit, HandOverByPriority, StepDown};
 use super::*;
 
 mod successors;
@@ -101,7 +101,7 @@ impl Check {
 type Trouble = fn(&mut Check);
 
 /// The name, the trouble, and the first decision with its time in milliseconds.
-type Row = (&'static str, Trouble, Option<(u64, Decision)>);
+type Row = (&'static str, Trouble, Option<(u64, LeadershipDecision)>);
 
 fn config() -> NodeConfig {
     NodeConfig::new("test", n(1), "data", ([0; 4], 0).into(), Default::default())
@@ -111,7 +111,7 @@ fn policy() -> Policy {
     Policy::new(&config(), GroupId(0), 0)
 }
 
-fn check(policy: &mut Policy, ms: u64, trouble: impl Fn(&mut Check)) -> Decision {
+fn check(policy: &mut Policy, ms: u64, trouble: impl Fn(&mut Check)) -> LeadershipDecision {
     let mut check = Check::healthy(ms);
     trouble(&mut check);
     for (peer, report) in [2, 3].into_iter().zip(check.reports) {
@@ -134,11 +134,11 @@ fn policy_after(end_ms: u64, trouble: impl Fn(&mut Check)) -> Policy {
 }
 
 /// The decisions of 40 seconds. No handover succeeds.
-fn decisions(policy: &mut Policy, trouble: Trouble) -> Vec<(u64, Decision)> {
+fn decisions(policy: &mut Policy, trouble: Trouble) -> Vec<(u64, LeadershipDecision)> {
     let mut decisions = Vec::new();
     for ms in (0..=40_000).step_by(100) {
         let decision = check(policy, ms, trouble);
-        if decision != Decision::Stay {
+        if decision != LeadershipDecision::Stay {
             decisions.push((ms, decision));
         }
     }
@@ -205,12 +205,12 @@ fn step_down_that_may_be_in_vain_waits_for_end_of_probation() {
 
 #[test]
 fn unreached_leader_steps_down_only_if_its_own_links_are_bad() {
-    for (bad_links, expected) in [(1, Decision::Stay), (2, StepDown(Stall::Replication))] {
+    for (bad_links, expected) in [(1, LeadershipDecision::Stay), (2, StepDown(Stall::Replication))] {
         let (mut policy, mut seen) = (policy(), Check::healthy(0).seen);
         for link in seen.links.values_mut().take(bad_links) {
             link.loses_large_packets = true;
         }
-        assert_eq!(policy.decide(&seen), Decision::Stay);
+        assert_eq!(policy.decide(&seen), LeadershipDecision::Stay);
         policy.on_unreached(at(0));
         assert_eq!(policy.decide(&seen), expected);
     }
@@ -426,7 +426,7 @@ fn follower_with_obstacle_lets_others_campaign_first() {
         policy.handover.priority = priority;
         check.seen.status.role = RoleKind::Follower;
         trouble(&mut check);
-        assert_eq!(policy.decide(&check.seen), Decision::Stay);
+        assert_eq!(policy.decide(&check.seen), LeadershipDecision::Stay);
         let earliest = head_start_end(&mut policy, &check.seen);
         assert_eq!(earliest, expected.map(at));
     }
