@@ -4,23 +4,23 @@ use std::hash::Hasher;
 
 /// Two lanes of multiply and rotate. It protects against accidents, not against an adversary.
 #[derive(Clone, Debug)]
-pub(crate) struct Digest {
+pub(crate) struct RunDigest {
     lanes: [u64; 2],
 }
 
-impl Default for Digest {
+impl Default for RunDigest {
     fn default() -> Self {
         Self { lanes: [0x6C62_272E_07BB_0142, 0x62B8_2175_6295_C58D] }
     }
 }
 
-impl Digest {
+impl RunDigest {
     pub(crate) fn value(&self) -> u128 {
         u128::from(mix(self.lanes[0])) << 64 | u128::from(mix(self.lanes[1] ^ self.lanes[0]))
     }
 }
 
-impl Hasher for Digest {
+impl Hasher for RunDigest {
     fn write(&mut self, bytes: &[u8]) {
         for chunk in bytes.chunks(8) {
             let mut word = [0; 8];
@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn different_inputs_have_different_digests() {
         let of = |parts: &[&str]| {
-            let mut digest = Digest::default();
+            let mut digest = RunDigest::default();
             parts.iter().for_each(|part| part.hash(&mut digest));
             digest.value()
         };
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn digest_matches_pinned_value() {
-        let mut digest = Digest::default();
+        let mut digest = RunDigest::default();
         (1_u8, "two", 3_u128).hash(&mut digest);
         assert_eq!(digest.value(), 301_307_402_537_217_354_228_793_516_304_611_125_645);
     }

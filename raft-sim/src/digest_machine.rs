@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, Timestamp};
 
-use crate::digest::Digest;
+use crate::digest::RunDigest;
 use crate::machine::{RestoreError, StateMachine};
 
 /// The state is a digest of all commands, and the index of the last one.
@@ -17,7 +17,7 @@ pub struct DigestMachine {
 
 impl StateMachine for DigestMachine {
     fn apply(&mut self, position: LogPosition, timestamp: Timestamp, command: &Bytes) -> Bytes {
-        let mut digest = Digest::default();
+        let mut digest = RunDigest::default();
         (self.state, position, timestamp, command).hash(&mut digest);
         (self.last, self.state) = (position.index, digest.finish());
         self.query(command)

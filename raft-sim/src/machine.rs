@@ -16,7 +16,7 @@ pub use bytes::Bytes;
 pub use node_machine::NodeMachine;
 pub use raft_core::{LogPosition, Timestamp};
 
-use crate::digest::Digest;
+use crate::digest::RunDigest;
 use crate::history::History;
 
 /// Why a snapshot cannot be restored.
@@ -101,7 +101,7 @@ impl StateMachine for Box<dyn StateMachine> {
 /// because its order is not stable: use a `BTreeMap`.
 #[must_use]
 pub fn digest_of(what: &impl Hash) -> u128 {
-    let mut digest = Digest::default();
+    let mut digest = RunDigest::default();
     what.hash(&mut digest);
     digest.value()
 }

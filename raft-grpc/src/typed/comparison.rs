@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use raft_core::{LogIndex, NodeId};
 
 use super::codec::FormatError;
-use super::digest::Digest;
+use super::digest::CborDigest;
 
 /// Divergence check: how this node's state compares with those of the other members, and whether it
 /// reads back. A member is in one of the three sets, as of the last index at which both took a digest.
@@ -36,7 +36,7 @@ impl Comparison {
         !self.different.is_empty() || self.unencodable.is_some()
     }
 
-    pub(super) fn record(&mut self, member: NodeId, own: Digest, other: Digest) {
+    pub(super) fn record(&mut self, member: NodeId, own: CborDigest, other: CborDigest) {
         self.retain_members(|id| id != member);
         let set = match (own.unordered == other.unordered, own.ordered == other.ordered) {
             (true, true) => &mut self.equal,

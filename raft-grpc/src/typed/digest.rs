@@ -6,13 +6,13 @@ use super::cbor::{Token, has_member, next_token};
 
 /// Two hashes of an item of CBOR. Both ignore the order of maps, which a `HashMap` does not keep.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Digest {
+pub(super) struct CborDigest {
     /// Also ignores the order of lists, because serde writes a `HashSet` as a list.
     pub(super) unordered: u64,
     pub(super) ordered: u64,
 }
 
-impl Digest {
+impl CborDigest {
     /// `item` must have passed [`Nesting`](super::cbor::Nesting), which bounds the recursion.
     pub(super) fn of(mut item: &[u8]) -> Self {
         Self::take(&mut item)

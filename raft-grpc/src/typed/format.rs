@@ -8,7 +8,7 @@ use raft_core::{LogIndex, NodeId};
 use raft_state_machine::{CommandId, IdRefusal, RESPONSE_BYTES_MAX};
 
 use super::codec::{Codec, FormatError};
-use super::digest::Digest;
+use super::digest::CborDigest;
 use super::parts::Edits;
 use super::replicated::Replicated;
 use super::responses::Responses;
@@ -58,7 +58,7 @@ pub(super) enum Logged<C> {
 pub(super) struct Report {
     pub(super) mark: LogIndex,
     pub(super) node: NodeId,
-    pub(super) digest: Digest,
+    pub(super) digest: CborDigest,
     /// The time that the node asks for until the next mark.
     pub(super) pause: Duration,
 }
@@ -86,7 +86,7 @@ impl Report {
         Some(Self {
             mark: LogIndex(mark),
             node: NodeId::new(node)?,
-            digest: Digest { unordered, ordered },
+            digest: CborDigest { unordered, ordered },
             pause: Duration::from_millis(pause_ms),
         })
     }

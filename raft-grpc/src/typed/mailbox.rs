@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::budget::processor_time;
-use super::digest::Digest;
+use super::digest::CborDigest;
 use super::format::Report;
 
 /// Far more than a group has members.
@@ -28,7 +28,7 @@ pub(super) struct Marked<A> {
 pub(super) struct Mail<A> {
     pub(super) marked: Option<Marked<A>>,
     /// The digests of the last mark at which this node took a copy.
-    pub(super) digests: BTreeMap<NodeId, Digest>,
+    pub(super) digests: BTreeMap<NodeId, CborDigest>,
     /// The longest pause that a node has asked for.
     pub(super) pause: Duration,
     /// Whether a round is needed: the state may have changed since that copy, or a mark was left out.
@@ -44,7 +44,7 @@ pub(super) struct Mailbox<A> {
 #[derive(Default)]
 struct Slots<A> {
     marked: Option<Marked<A>>,
-    digests: BTreeMap<NodeId, Digest>,
+    digests: BTreeMap<NodeId, CborDigest>,
     pause: Duration,
     is_changed: bool,
     last_mark: Option<LogIndex>,

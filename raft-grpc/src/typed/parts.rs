@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::cbor::{Token, has_member, next_token};
-use super::digest::{Digest, hash_token, mix};
+use super::digest::{CborDigest, hash_token, mix};
 
 /// How much of a path an error shows.
 const NAMES_SHOWN_MAX: usize = 12;
@@ -50,7 +50,7 @@ impl Synonyms {
 /// must have passed [`Nesting`](super::cbor::Nesting), which bounds the recursion.
 pub(super) fn find_missing(stored: &[u8], kept: &[u8], edits: Edits) -> Option<String> {
     // The common cases need no memory.
-    if stored == kept || Digest::of(stored).unordered == Digest::of(kept).unordered {
+    if stored == kept || CborDigest::of(stored).unordered == CborDigest::of(kept).unordered {
         return None;
     }
     let (synonyms, mut counts) = (&Synonyms::new(edits.renamed), HashMap::<u64, u64>::new());
@@ -90,7 +90,7 @@ impl<F: FnMut(u64) -> bool> Walk<'_, F> {
             // Only the old form is excused. A struct that is still a struct must keep its fields.
             let is_old_form = self.is_at_any(self.edits.converted);
             self.input = whole;
-            Digest::take(&mut self.input);
+            CborDigest::take(&mut self.input);
             self.last = (!is_old_form).then_some(token);
             return is_old_form;
         }
@@ -118,7 +118,7 @@ impl<F: FnMut(u64) -> bool> Walk<'_, F> {
         self.names.push(name);
         let path = mix(path, self.hash_renamed(key));
         let goes_on = if self.is_at_any(self.edits.removed) {
-            Digest::take(&mut self.input);
+            CborDigest::take(&mut self.input);
             true
         } else if self.is_at_any(self.edits.converted) {
             // The field itself must still be there.

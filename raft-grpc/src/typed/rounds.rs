@@ -19,7 +19,7 @@ use super::alarms::Alarms;
 use super::budget;
 use super::codec::FormatError;
 use super::comparison::Comparison;
-use super::digest::Digest;
+use super::digest::CborDigest;
 use super::format::{MARK_COMMAND, Report, state_codec};
 use super::local::NodeLocal;
 use super::mailbox::{Mail, Mailbox, Marked};
@@ -75,7 +75,7 @@ struct Rounds<A> {
     alarms: Alarms,
     comparison: Comparison,
     /// This node's digest at its last mark.
-    digest: Option<Digest>,
+    digest: Option<CborDigest>,
     /// Since when a change waits for a mark.
     changed_at: Option<Instant>,
     jitter: Duration,
@@ -141,7 +141,7 @@ impl<A: Replicated> Rounds<A> {
         }
     }
 
-    fn compare(&mut self, digests: impl IntoIterator<Item = (NodeId, Digest)>) {
+    fn compare(&mut self, digests: impl IntoIterator<Item = (NodeId, CborDigest)>) {
         if let Some(own) = self.digest {
             for (member, other) in digests {
                 self.comparison.record(member, own, other);
@@ -188,7 +188,7 @@ impl<A: Replicated> Rounds<A> {
 
 struct Checked {
     /// `None` if the state cannot even be encoded.
-    digest: Option<Digest>,
+    digest: Option<CborDigest>,
     unencodable: Option<FormatError>,
 }
 
@@ -198,7 +198,7 @@ fn check<A: Replicated>(state: A) -> Checked {
     let outcome = catch_panic("a comparison", || {
         let (codec, state) = (state_codec::<A>(), state);
         let encoded = codec.encode(Vec::new(), &state)?;
-        digest = Some(Digest::of(&encoded));
+        digest = Some(CborDigest::of(&encoded));
         codec.check_reads_back(&state, &encoded)
     });
     let outcome = outcome.unwrap_or_else(|panic| Err(FormatError::unencodable::<A>(panic)));

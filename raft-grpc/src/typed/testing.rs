@@ -2,7 +2,7 @@
 //! difference, or returns `None`.
 
 use super::codec::{Codec, Data, FormatError, is_equal};
-use super::digest::Digest;
+use super::digest::CborDigest;
 use super::format::{self, Outcome, command_codec, state_codec};
 use super::parts::{Edits, find_missing};
 use super::replicated::Replicated;
@@ -17,7 +17,7 @@ pub fn state_difference<A: Replicated>(first: &A, second: &A) -> Option<String> 
         (Err(why), _) | (_, Err(why)) => return Some(why.to_string()),
     };
     // Beside a NaN, `is_equal` does not see which key has which value.
-    if is_equal(first, second, &left) && Digest::of(&left).unordered == Digest::of(&right).unordered
+    if is_equal(first, second, &left) && CborDigest::of(&left).unordered == CborDigest::of(&right).unordered
     {
         return None;
     }

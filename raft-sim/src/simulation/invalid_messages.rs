@@ -16,7 +16,7 @@ use raft_core::{
 
 use super::{SimEvent, Simulation};
 use crate::cluster::n;
-use crate::digest::Digest;
+use crate::digest::RunDigest;
 use crate::kinds::Kind;
 use crate::machine::Workload;
 use crate::storage::Storage;
@@ -341,7 +341,7 @@ impl StepResult {
         let (status, deadline) = (node.status(), node.deadline());
         node.poll(&mut output);
         output.events.retain(|event| !matches!(event, Event::Ignored { .. }));
-        let mut digest = Digest::default();
+        let mut digest = RunDigest::default();
         node.fingerprint(&mut digest);
         Self { status, deadline, output: format!("{output:?}"), fingerprint: digest.value() }
     }

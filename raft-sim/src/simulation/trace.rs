@@ -7,14 +7,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use raft_core::{Instant, NodeId};
 
-use crate::digest::Digest;
+use crate::digest::RunDigest;
 
 /// Trace listener: receives the lines of a run.
 pub type Listener = Box<dyn FnMut(String)>;
 
 /// The digest of all events, and their lines.
 pub(super) struct Trace {
-    digest: Digest,
+    digest: RunDigest,
     listener: Option<Listener>,
     /// The current event, if there is a listener.
     present: Option<(Instant, String)>,
@@ -24,7 +24,7 @@ pub(super) struct Trace {
 
 impl Trace {
     pub(super) fn new(listener: Option<Listener>) -> Self {
-        Self { digest: Digest::default(), listener, present: None, timers: None }
+        Self { digest: RunDigest::default(), listener, present: None, timers: None }
     }
 
     /// Sets the current event. It gets a line of its own only if the run fails in it.

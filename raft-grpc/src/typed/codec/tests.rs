@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::*;
 use crate::typed::Cache;
-use crate::typed::digest::Digest;
+use crate::typed::digest::CborDigest;
 use crate::typed::fuzz::{Tagged, Untagged, Value};
 
 const NO_EDITS: Edits = Edits { renamed: &[], removed: &[], converted: &[] };
@@ -85,7 +85,7 @@ proptest! {
     #[test]
     fn random_values_have_equal_digests_only_if_their_bytes_are(a in any_value(), b in any_value()) {
         let [a, b] = [a, b].map(|value| CODEC.encode(Vec::new(), &value).unwrap());
-        prop_assert!(has_nan(&a) || (Digest::of(&a) == Digest::of(&b)) == (a == b));
+        prop_assert!(has_nan(&a) || (CborDigest::of(&a) == CborDigest::of(&b)) == (a == b));
     }
 }
 
@@ -275,7 +275,7 @@ fn error_about_long_text_with_line_breaks_is_one_short_line() {
 
 #[test]
 fn digest_tells_order_of_lists_from_content() {
-    let digest = |value: serde_json::Value| Digest::of(&write(&value).unwrap());
+    let digest = |value: serde_json::Value| CborDigest::of(&write(&value).unwrap());
     let (first, swapped) = (digest(json!({ "a": [1, 2] })), digest(json!({ "a": [2, 1] })));
     assert!(first.unordered == swapped.unordered && first.ordered != swapped.ordered);
     let others = [
@@ -295,5 +295,5 @@ fn digest_tells_order_of_lists_from_content() {
 fn digest_ignores_order_of_maps_and_sign_of_nan() {
     let map = |nan| HashMap::<u8, f64>::from_iter((0..50).map(|key| (key, nan)));
     let [first, second] = [f64::NAN, -f64::NAN].map(|nan| write(&map(nan)).unwrap());
-    assert_eq!(Digest::of(&first), Digest::of(&second));
+    assert_eq!(CborDigest::of(&first), CborDigest::of(&second));
 }
