@@ -19,7 +19,7 @@ use crate::common::clock::ProtocolClock;
 use crate::common::workers::Workers;
 use crate::driver::apply::ApplyQueue;
 use crate::driver::compaction::CompactionTriggers;
-use crate::driver::full_disk::DiskSpace;
+use crate::driver::full_disk::LogSpace;
 use crate::driver::snapshots::Snapshots;
 use crate::error::Fatal;
 use crate::inbox::admin::{PendingChanges, PendingConfirmations, PendingTransfer};
@@ -152,7 +152,7 @@ pub(crate) struct DriverState {
     changes: PendingChanges,
     confirmations: PendingConfirmations,
     transfer: PendingTransfer,
-    full_disk: DiskSpace,
+    full_disk: LogSpace,
     /// When a leader next checks whether its log names the directories of all members.
     naming_due: Moment,
     /// Whether the connections know that the latest members are committed.
@@ -220,7 +220,7 @@ impl Driver {
     fn take_input(&mut self, input: &mut InputBatch) -> bool {
         // One reading serves the gate and the turn. Other groups fill a shared log at any time, so a
         // second one could refuse the proposals that the first has admitted.
-        let mut space = DiskSpace::default();
+        let mut space = LogSpace::default();
         let gate = || {
             space.refresh(&self.wal, self.apply.is_disk_full());
             self.backpressure(&space)
@@ -266,7 +266,7 @@ impl Driver {
     /// whichever comes first. Those that arrive meanwhile form one batch, which costs every node
     /// one turn, one sync and one message, whatever its size. Neither a slow local disk nor a slow
     /// network can delay them alone.
-    fn backpressure(&self, space: &DiskSpace) -> InputGate {
+    fn backpressure(&self, space: &LogSpace) -> InputGate {
         let backlog = self.wal.backlog_bytes();
         let previous_is_done = backlog == 0 || self.state.proposals.is_empty();
         InputGate {

@@ -22,7 +22,7 @@ const ENTRY_BYTES: u64 = 56;
 
 /// The free space of the log.
 #[derive(Debug, Default)]
-pub(crate) struct DiskSpace {
+pub(crate) struct LogSpace {
     is_full: bool,
     /// Whether the budget of a host holds the log back.
     is_throttled: bool,
@@ -32,7 +32,7 @@ pub(crate) struct DiskSpace {
     segment_bytes: u64,
 }
 
-impl DiskSpace {
+impl LogSpace {
     /// Reads the log's free space at the beginning of a turn. A state machine without room counts
     /// as a full log: entries that it cannot apply would pile up in memory.
     pub(crate) fn refresh(&mut self, wal: &Wal, state_lacks_room: bool) {
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn full_disk_rejects_commands_but_admits_heartbeats() {
-        let mut disk = DiskSpace { segment_bytes: 64 << 10, ..DiskSpace::default() };
+        let mut disk = LogSpace { segment_bytes: 64 << 10, ..LogSpace::default() };
         let command = [Bytes::from_static(b"x")];
         disk.set_free_space(Space::Ample, 32 << 10);
         assert!(disk.try_admit_message(&append_entries(1)) && disk.try_reserve_commands(&command));
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn throttled_log_needs_entries_only_to_commit_join_or_truncate() {
-        let disk = DiskSpace { is_throttled: true, ..DiskSpace::default() };
+        let disk = LogSpace { is_throttled: true, ..LogSpace::default() };
         let of_same_term = Envelope { term: Term(0), ..append_entries(1) };
         assert!(disk.needs_to_shrink(&append_entries(1), || true, |_| false));
         assert!(!disk.needs_to_shrink(&of_same_term, || true, |_| false));
@@ -225,8 +225,8 @@ mod tests {
 
     #[test]
     fn proposals_without_room_wait_until_node_is_unfit_for_that_reason() {
-        let released = DiskSpace { segment_bytes: 64 << 10, ..DiskSpace::default() };
-        let throttled = DiskSpace { is_throttled: true, ..released };
+        let released = LogSpace { segment_bytes: 64 << 10, ..LogSpace::default() };
+        let throttled = LogSpace { is_throttled: true, ..released };
         assert!(released.delays_proposals(Some(Unfit::LogBudget), false));
         assert!(!released.delays_proposals(Some(Unfit::SlowDisk), true));
         assert!(throttled.delays_proposals(None, false));
@@ -242,7 +242,7 @@ mod tests {
             config.segment_bytes = segment_bytes;
             let disk = Arc::new(SimDisk::new(1).for_this_boot_id());
             let wal = Wal::open_on(disk, config, |_| {}).unwrap().wal;
-            let mut full_disk = DiskSpace::default();
+            let mut full_disk = LogSpace::default();
             for bytes in (0..segment_bytes as usize).step_by(100) {
                 full_disk.refresh(&wal, false);
                 let command = [Bytes::from(vec![0; bytes])];
@@ -253,7 +253,7 @@ mod tests {
 
     #[test]
     fn input_batch_is_limited_by_free_disk_space() {
-        let mut disk = DiskSpace { segment_bytes: 64 << 10, ..DiskSpace::default() };
+        let mut disk = LogSpace { segment_bytes: 64 << 10, ..LogSpace::default() };
         disk.set_free_space(Space::Ample, 10 << 10);
         assert!(disk.is_low_on_space());
         let taken = (0..).take_while(|_| disk.try_admit_message(&append_entries(10))).count();
