@@ -29,7 +29,7 @@ mod refusal;
 mod sessions;
 mod updates;
 
-use evidence::Evidence;
+use evidence::Sightings;
 pub(crate) use refusal::{Reason, Refusal};
 pub(crate) use sessions::{Process, Session, Sessions};
 pub(crate) use updates::{ReceivedUpdates, SentUpdates};
@@ -73,7 +73,7 @@ pub(crate) struct Identity {
     changes: watch::Sender<()>,
     /// The groups that were to bootstrap, each with the node that adds it to a cluster instead.
     added_by: Mutex<BTreeMap<GroupId, NodeId>>,
-    pub(crate) evidence: Evidence,
+    pub(crate) evidence: Sightings,
 }
 
 /// The node at the other end of an accepted stream.
@@ -138,7 +138,7 @@ impl Identity {
             ))),
             changes: watch::Sender::new(()),
             added_by: Mutex::default(),
-            evidence: Evidence::default(),
+            evidence: Sightings::default(),
         }
     }
 

@@ -18,7 +18,7 @@ const SIGHTINGS_MAX: usize = 1 << 18;
 const CALLERS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
-pub(crate) struct Evidence {
+pub(crate) struct Sightings {
     sightings: Mutex<BTreeMap<(GroupId, NodeId), Sighting>>,
     /// The addresses of the nodes that have called. The address book has only those that were admitted.
     callers: Mutex<BTreeMap<NodeId, String>>,
@@ -35,7 +35,7 @@ pub(crate) struct Sighting {
     pub(crate) has_predecessor: bool,
 }
 
-impl Evidence {
+impl Sightings {
     /// From now on, new evidence wakes its group.
     pub(crate) fn wake_by(&self, groups: &Arc<Groups>) {
         self.groups.get_or_init(|| Arc::downgrade(groups));
