@@ -9,7 +9,7 @@ use crate::machine::Workload;
 
 /// The goal of the operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Goal {
+pub(super) enum MembershipGoal {
     Grow,
     Shrink,
 }
@@ -36,19 +36,19 @@ impl<W: Workload> Simulation<W> {
             }
             (_, 2) => self.transfer_leadership(),
             (_, 3) => self.wipe_or_damage_disk(),
-            (Some(Goal::Grow), _) if settled && now.voters().len() >= GROWN => {
+            (Some(MembershipGoal::Grow), _) if settled && now.voters().len() >= GROWN => {
                 self.count_fault(Kind::Grown);
-                self.trouble.goal = Some(Goal::Shrink);
+                self.trouble.goal = Some(MembershipGoal::Shrink);
             }
-            (Some(Goal::Shrink), _) if settled && only && now.learners().is_empty() => {
+            (Some(MembershipGoal::Shrink), _) if settled && only && now.learners().is_empty() => {
                 self.count_fault(Kind::Shrunk);
-                self.trouble.goal = Some(Goal::Grow);
+                self.trouble.goal = Some(MembershipGoal::Grow);
             }
-            (Some(Goal::Grow), _) => self.grow_cluster(leader, &now),
-            (Some(Goal::Shrink), _) => self.shrink_cluster(leader, &now),
+            (Some(MembershipGoal::Grow), _) => self.grow_cluster(leader, &now),
+            (Some(MembershipGoal::Shrink), _) => self.shrink_cluster(leader, &now),
             (None, _) => {
                 let grow = now.voters().len() < 4;
-                self.trouble.goal = Some(if grow { Goal::Grow } else { Goal::Shrink });
+                self.trouble.goal = Some(if grow { MembershipGoal::Grow } else { MembershipGoal::Shrink });
             }
         }
     }

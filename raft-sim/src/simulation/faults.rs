@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_core::{Consistency, Envelope, Instant, NodeId};
 
-use super::churn::Goal;
+use super::churn::MembershipGoal;
 use super::delays::Delays;
 use super::{SimEvent, Simulation};
 use crate::kinds::Kind;
@@ -67,7 +67,7 @@ pub(super) struct ActiveFaults {
     /// What the faults have cost each node.
     pub delays: BTreeMap<NodeId, Delays>,
     /// The goal of the operators.
-    pub goal: Option<Goal>,
+    pub goal: Option<MembershipGoal>,
 }
 
 impl<W: Workload> Simulation<W> {

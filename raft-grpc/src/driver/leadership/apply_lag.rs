@@ -12,7 +12,7 @@ const STALL_TIMEOUTS_MAX: u32 = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct ApplyLag {
-    goal: Option<Goal>,
+    goal: Option<ApplyTarget>,
     /// The greatest applied index that another voter has reported since the last check.
     others_applied: LogIndex,
     is_overtaken: bool,
@@ -20,7 +20,7 @@ pub(super) struct ApplyLag {
 
 /// A commit index that the state machine has not reached. Progress short of it does not count.
 #[derive(Clone, Copy, Debug)]
-struct Goal {
+struct ApplyTarget {
     index: LogIndex,
     since: Moment,
     /// When another voter was first seen to have reached it.
@@ -51,7 +51,7 @@ impl ApplyLag {
         }
         let Some(goal) = &mut self.goal else {
             let next =
-                Goal { index: status.commit, since: now, overtaken_at: None, is_missed: false };
+                ApplyTarget { index: status.commit, since: now, overtaken_at: None, is_missed: false };
             self.goal = has_backlog.then_some(next);
             return;
         };

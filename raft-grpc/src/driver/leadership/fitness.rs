@@ -29,8 +29,8 @@ pub(super) struct Fitness {
     /// A slow disk catches up for a moment with each sync.
     disk_overtaken: Episode,
     /// How far a peer must be: as far as this node was an election timeout ago, or some slow commits ago.
-    goal: Goal,
-    next_goal: Goal,
+    goal: CommitTarget,
+    next_goal: CommitTarget,
     next_goal_since: Option<Moment>,
     /// The other voters, while this node leads.
     voters: Voters,
@@ -57,7 +57,7 @@ impl Episode {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Goal {
+struct CommitTarget {
     committed: LogIndex,
     applied: LogIndex,
 }
@@ -242,7 +242,7 @@ impl Fitness {
         let lag_max = seen.allow_for_latency(election_timeout);
         if self.next_goal_since.is_none_or(|since| now.since(since) >= lag_max) {
             self.goal = self.next_goal;
-            self.next_goal = Goal { committed: status.commit, applied: status.applied };
+            self.next_goal = CommitTarget { committed: status.commit, applied: status.applied };
             self.next_goal_since = Some(now);
         }
         // In a joint phase, a voter that is being removed would have to step down at once.
