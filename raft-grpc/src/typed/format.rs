@@ -50,12 +50,12 @@ pub(super) enum Logged<C> {
     Call(CommandId, C),
     /// Begins a comparison: each node takes the digest of its state at this entry.
     Mark,
-    Report(Report),
+    Report(DigestReport),
 }
 
 /// The digest that one node has taken at a mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Report {
+pub(super) struct DigestReport {
     pub(super) mark: LogIndex,
     pub(super) node: NodeId,
     pub(super) digest: CborDigest,
@@ -65,7 +65,7 @@ pub(super) struct Report {
 
 pub(super) const MARK_COMMAND: Bytes = Bytes::from_static(&[VERSION_1, MARK]);
 
-impl Report {
+impl DigestReport {
     const BYTES: usize = 40;
 
     pub(super) fn encode(&self) -> Bytes {
@@ -137,7 +137,7 @@ pub(super) fn decode_logged<A: Replicated>(
     }
     let own = match bytes {
         [VERSION_1, MARK] => Some(Logged::Mark),
-        [VERSION_1, REPORT, report @ ..] => Report::decode(report).map(Logged::Report),
+        [VERSION_1, REPORT, report @ ..] => DigestReport::decode(report).map(Logged::Report),
         _ => None,
     };
     own.ok_or_else(|| foreign_bytes::<A::Command>(bytes))

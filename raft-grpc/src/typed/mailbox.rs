@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::budget::processor_time;
 use super::digest::CborDigest;
-use super::format::Report;
+use super::format::DigestReport;
 
 /// Far more than a group has members.
 const REPORTS_MAX: usize = 1024;
@@ -81,7 +81,7 @@ impl<A: Clone> Mailbox<A> {
         self.arrived.notify_one();
     }
 
-    pub(super) fn on_report(&self, report: Report) {
+    pub(super) fn on_report(&self, report: DigestReport) {
         let mut slots = lock(&self.slots);
         if !slots.is_open {
             return;

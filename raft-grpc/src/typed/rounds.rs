@@ -20,7 +20,7 @@ use super::budget;
 use super::codec::FormatError;
 use super::comparison::Comparison;
 use super::digest::CborDigest;
-use super::format::{MARK_COMMAND, Report, state_codec};
+use super::format::{MARK_COMMAND, DigestReport, state_codec};
 use super::local::NodeLocal;
 use super::mailbox::{Mail, Mailbox, Marked};
 use super::replicated::Replicated;
@@ -134,7 +134,7 @@ impl<A: Replicated> Rounds<A> {
         self.alarms.publish(&self.comparison);
 
         let Some(digest) = digest else { return };
-        let report = Report { mark, node: self.node.requests.id, digest, pause };
+        let report = DigestReport { mark, node: self.node.requests.id, digest, pause };
         if !self.propose(report.encode()).await {
             // The others may not have heard of this state, so it needs another round.
             self.mailbox.on_change();

@@ -65,14 +65,14 @@ struct CommitTarget {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Voter {
     applied: LogIndex,
-    report: Option<Report>,
+    report: Option<FitnessReport>,
     lags_until: Moment,
     /// Since when it is fit, or why it is not.
     pub(super) verdict: Result<Moment, Unfit>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Report {
+struct FitnessReport {
     priority: Option<u8>,
     unfit: Option<Unfit>,
     /// Decided when the report arrives, because an idle peer sends no newer one.
@@ -186,7 +186,7 @@ impl Fitness {
     pub(super) fn on_report(&mut self, peer: NodeId, progress: PeerProgress) -> bool {
         let PeerProgress { applied: LogPosition { index: applied, .. }, priority, unfit, .. } =
             progress;
-        let report = Report { priority, unfit, is_apply_behind: applied < self.goal.applied };
+        let report = FitnessReport { priority, unfit, is_apply_behind: applied < self.goal.applied };
         let voter = self.voters.entry(peer).or_insert_with(Voter::new);
         voter.applied = applied;
         voter.report.replace(report) != Some(report) || voter.verdict == Err(Unfit::Unreachable)
