@@ -51,7 +51,7 @@ const PUBLISH_INTERVALS_MAX: usize = 100;
 /// A running event loop. It ends when this is dropped and all its groups have ended.
 #[derive(Debug)]
 pub(crate) struct EventLoop {
-    new_groups: mpsc::UnboundedSender<Box<Group>>,
+    new_groups: mpsc::UnboundedSender<Box<DrivenGroup>>,
 }
 
 /// Takes a driver that has ended, and the reason. It must not block.
@@ -61,7 +61,7 @@ pub(crate) type OnEnd = Box<dyn FnOnce(Driver, Result<(), Fatal>) + Send>;
 /// group a needless turn, which is harmless.
 type SlabIndex = usize;
 
-struct Group {
+struct DrivenGroup {
     driver: Driver,
     span: Span,
     on_end: OnEnd,
@@ -131,7 +131,7 @@ impl EventLoop {
 
     /// Runs a driver in this span until it ends.
     pub(crate) fn add(&self, driver: Driver, span: Span, on_end: OnEnd) {
-        let group = Group {
+        let group = DrivenGroup {
             driver,
             span,
             on_end,
@@ -147,7 +147,7 @@ impl EventLoop {
 
 struct Loop {
     network: Arc<Network>,
-    groups: Vec<Option<Box<Group>>>,
+    groups: Vec<Option<Box<DrivenGroup>>>,
     free_slots: Vec<SlabIndex>,
     queue: Arc<RunQueue>,
     /// The earliest first. A timer that is put off keeps its entry, so that most turns change nothing here.
@@ -161,7 +161,7 @@ struct Loop {
 }
 
 impl Loop {
-    async fn run(mut self, mut new_groups: mpsc::UnboundedReceiver<Box<Group>>) {
+    async fn run(mut self, mut new_groups: mpsc::UnboundedReceiver<Box<DrivenGroup>>) {
         let mut sleep = pin!(sleep_until(Instant::now()));
         let mut takes_groups = true;
         let mut ready = Vec::new();
@@ -222,7 +222,7 @@ impl Loop {
         }
     }
 
-    fn insert(&mut self, group: Box<Group>) {
+    fn insert(&mut self, group: Box<DrivenGroup>) {
         let slot = self.free_slots.pop().unwrap_or(self.groups.len());
         if slot == self.groups.len() {
             self.groups.push(None);
@@ -297,13 +297,13 @@ impl Loop {
         }
         // Only now, so that their last messages leave before their links close.
         for (group, end) in ended {
-            let Group { driver, span, on_end, .. } = *group;
+            let DrivenGroup { driver, span, on_end, .. } = *group;
             span.in_scope(|| on_end(driver, end));
         }
     }
 }
 
-impl Group {
+impl DrivenGroup {
     fn turn(&mut self, round: &mut Round<'_>) -> ControlFlow<Result<(), Fatal>, Option<Instant>> {
         if self.has_panicked {
             return ControlFlow::Break(Err(Fatal::Bug));

@@ -202,14 +202,14 @@ impl SharedLog {
 
     /// `None` if the group is new or not imported yet.
     fn own_tombstone(&self, group: GroupId) -> Option<Option<Tombstone>> {
-        self.0.shared.groups().by_id.get(&group).map(group::Group::tombstone)
+        self.0.shared.groups().by_id.get(&group).map(group::GroupLogState::tombstone)
     }
 
     /// Whether any log here has [joined](crate::RecoveryReport::joined) its group, or may have: it is deleted
     /// or damaged. Reads a file of each log that is not imported yet.
     #[must_use]
     pub fn has_joined(&self) -> bool {
-        let has_joined = |it: &group::Group| {
+        let has_joined = |it: &group::GroupLogState| {
             it.tombstone().is_some() || it.head.as_ref().is_some_and(|it| it.joined)
         };
         self.0.disk.has_joined() || self.0.shared.groups().by_id.values().any(has_joined)

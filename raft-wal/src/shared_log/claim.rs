@@ -8,7 +8,7 @@ use raft_core::{Entry, GroupId, HardState, DiskEpoch, LogPosition, Restored, Ter
 use raft_env::sync::{lock, read, write};
 
 use super::SharedLog;
-use super::group::{Group, is_sole_voter};
+use super::group::{GroupLogState, is_sole_voter};
 use super::queue::{OpenGroup, SharedLogState, Task};
 use super::start::is_replaced;
 use super::writer::write_bytes;
@@ -136,7 +136,7 @@ impl GroupLog {
         if shared.queue().open.contains_key(&self.group) {
             return Err(OpenError::GroupInUse { group: self.group });
         }
-        let stored = shared.groups().by_id.get(&self.group).map(Group::stored_log);
+        let stored = shared.groups().by_id.get(&self.group).map(GroupLogState::stored_log);
         Ok((stored, self.names()?))
     }
 

@@ -56,7 +56,7 @@ struct Fence {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Group {
+pub(super) struct GroupLogState {
     pub(super) head: Option<LogHead>,
     /// Encoded and without the zeros at its end, which takes a quarter of the memory. Empty for none.
     tombstone: Box<[u8]>,
@@ -75,7 +75,7 @@ pub(super) struct Group {
     pub(super) is_changed: bool,
 }
 
-impl Group {
+impl GroupLogState {
     pub(super) fn stored_log(&self) -> Option<StoredLog> {
         let entries = self.slots.iter().map(|it| it.entry.clone()).collect();
         Some(StoredLog { head: self.head.clone()?, entries })

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raft_core::{GroupId, LogIndex};
 
-use super::group::{BatchId, Group, Usage};
+use super::group::{BatchId, GroupLogState, Usage};
 use crate::format::record::entry_encoded_len;
 use crate::format::shared::{SharedBatch, ROW_BYTES};
 
@@ -17,7 +17,7 @@ pub(super) struct EntryRef {
 
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    pub(super) by_id: BTreeMap<GroupId, Group>,
+    pub(super) by_id: BTreeMap<GroupId, GroupLogState>,
     pub(super) usage: Usage,
     /// Those that the next batch has a row for.
     changed: Vec<GroupId>,
@@ -26,7 +26,7 @@ pub(super) struct Groups {
 }
 
 impl Groups {
-    pub(super) fn recovered(mut by_id: BTreeMap<GroupId, Group>) -> Self {
+    pub(super) fn recovered(mut by_id: BTreeMap<GroupId, GroupLogState>) -> Self {
         let mut usage = Usage::default();
         for group in by_id.values_mut() {
             group.sort_entries(&mut usage);
@@ -39,7 +39,7 @@ impl Groups {
     pub(super) fn change<T>(
         &mut self,
         id: GroupId,
-        act: impl FnOnce(&mut Group, &mut Usage) -> T,
+        act: impl FnOnce(&mut GroupLogState, &mut Usage) -> T,
     ) -> T {
         let group = self.by_id.entry(id).or_default();
         if !std::mem::replace(&mut group.is_changed, true) {
@@ -104,6 +104,6 @@ impl Groups {
     }
 }
 
-fn row_bytes(group: &Group) -> u64 {
+fn row_bytes(group: &GroupLogState) -> u64 {
     if group.details.is_empty() { 0 } else { ROW_BYTES + group.details.len() as u64 }
 }

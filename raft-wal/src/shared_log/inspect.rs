@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use raft_core::GroupId;
 
-use super::group::Group;
+use super::group::GroupLogState;
 use super::recovery::{self, Found};
 use crate::disk::{Disk, is_media_error};
 use crate::error::OpenError;
@@ -141,7 +141,7 @@ impl Inspector {
                     let node = header.node;
                     Box::new((Identity { cluster, node, directory_id: log.head.id }, group, log))
                 };
-                let shared = groups.by_id.get(&group).and_then(Group::stored_log).map(with_owner);
+                let shared = groups.by_id.get(&group).and_then(GroupLogState::stored_log).map(with_owner);
                 (GroupView::without_journal(directory, names), shared)
             }
         };

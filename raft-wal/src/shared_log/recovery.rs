@@ -6,7 +6,7 @@ use std::io;
 
 use raft_core::GroupId;
 
-use super::group::Group;
+use super::group::GroupLogState;
 use super::groups::Groups;
 use super::segments::segment_name;
 use crate::disk::{Disk, NamedFile};
@@ -143,7 +143,7 @@ pub(super) fn read(
     Ok(Some(found))
 }
 
-fn supply_entries(segment: u64, content: Content, groups: &mut BTreeMap<GroupId, Group>) {
+fn supply_entries(segment: u64, content: Content, groups: &mut BTreeMap<GroupId, GroupLogState>) {
     for (sequence, rows) in content.batches {
         for row in rows {
             let Some(group) = groups.get_mut(&row.group) else { continue };
@@ -156,7 +156,7 @@ fn supply_entries(segment: u64, content: Content, groups: &mut BTreeMap<GroupId,
 
 /// A start that has replaced this segment may have dropped its last batch as torn, and then other entries
 /// have those indexes. But if it only failed to read them, their group still ends where its row says.
-fn drop_rows_if_torn(content: &mut Content, groups: &BTreeMap<GroupId, Group>) {
+fn drop_rows_if_torn(content: &mut Content, groups: &BTreeMap<GroupId, GroupLogState>) {
     let last_of = |group| Some(groups.get(&group)?.head.as_ref()?.last);
     if let Some(rows) = content.batches.get_mut(&content.last) {
         rows.retain(|row| !content.is_last_unfinished && last_of(row.group) == Some(row.last));
@@ -174,7 +174,7 @@ pub(super) fn damage(id: u64, offset: u64) -> Damage {
 fn read_last(
     disk: &dyn Disk,
     id: u64,
-) -> Result<(SegmentHeader, Content, BTreeMap<GroupId, Group>), OpenError> {
+) -> Result<(SegmentHeader, Content, BTreeMap<GroupId, GroupLogState>), OpenError> {
     let refuse = |offset, what: &str| {
         OpenError::corrupt(
             &file_name(id),
@@ -193,7 +193,7 @@ fn read_last(
             "both copies of a table are damaged",
         ));
     }
-    let mut by_id = BTreeMap::<GroupId, Group>::new();
+    let mut by_id = BTreeMap::<GroupId, GroupLogState>::new();
     for row in content.batches.values().flatten() {
         let read = by_id.entry(row.group).or_default().read_row(row);
         read.ok_or_else(|| refuse(0, "a table has a valid checksum and no meaning"))?;
