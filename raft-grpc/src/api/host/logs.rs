@@ -22,12 +22,12 @@ use crate::driver::Inheritance;
 use crate::error::StartError;
 
 /// The claim on the log of one group.
-pub(super) struct GroupLog {
+pub(super) struct LogClaim {
     pub(super) claim: raft_wal::GroupLog,
     pub(super) group: GroupId,
 }
 
-impl GroupLog {
+impl LogClaim {
     pub(super) fn files(&self) -> GroupFiles {
         self.claim.files()
     }
