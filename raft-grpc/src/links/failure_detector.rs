@@ -10,7 +10,7 @@ use raft_env::sync::lock;
 use tokio::sync::watch;
 
 use crate::inbox::Notice;
-use crate::links::groups::dispatch::Groups;
+use crate::links::groups::dispatch::GroupEndpoints;
 
 /// A host is down when it has been silent for so many keepalive intervals: an election timeout.
 pub(crate) const KEEPALIVES_PER_TIMEOUT: u32 = 3;
@@ -40,7 +40,7 @@ impl Presences {
 #[derive(Debug)]
 pub(crate) struct FailureDetector {
     interval: Duration,
-    groups: Arc<Groups>,
+    groups: Arc<GroupEndpoints>,
     state: Mutex<DetectorState>,
     published: watch::Sender<Presences>,
 }
@@ -72,7 +72,7 @@ pub(crate) struct Connected {
 
 impl FailureDetector {
     /// Creates a detector that gets a [tick](Self::tick) at this interval, and wakes these groups.
-    pub(crate) fn new(interval: Duration, groups: &Arc<Groups>) -> Arc<Self> {
+    pub(crate) fn new(interval: Duration, groups: &Arc<GroupEndpoints>) -> Arc<Self> {
         let (state, published) = Default::default();
         Arc::new(Self { interval, groups: Arc::clone(groups), state, published })
     }

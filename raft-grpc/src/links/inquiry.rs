@@ -23,7 +23,7 @@ use tonic::{Code, Status};
 use crate::inbox::Notice;
 use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, connect_to, with_handshake_timeout};
 use crate::links::convert::{decode_node_id, decode_raw_directory_id, directory_id_to_wire};
-use crate::links::groups::dispatch::Groups;
+use crate::links::groups::dispatch::GroupEndpoints;
 use crate::links::handshake::Identity;
 use crate::links::wire;
 use crate::links::wire::inquiry_reply::State as WireState;
@@ -43,7 +43,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_
 /// The inquiries of this node, and its answers to those of others.
 pub(crate) struct Inquiries {
     identity: Arc<Identity>,
-    groups: Arc<Groups>,
+    groups: Arc<GroupEndpoints>,
     /// The disk of a host, until it is closed.
     log: Mutex<Option<SharedLog>>,
     has_joined: AtomicBool,
@@ -76,7 +76,7 @@ pub(crate) struct Inquiry {
 impl Inquiries {
     pub(crate) fn new(
         identity: &Arc<Identity>,
-        groups: &Arc<Groups>,
+        groups: &Arc<GroupEndpoints>,
         log: Option<(SharedLog, bool)>,
         tasks: &TaskTracker,
         stop: &CancellationToken,

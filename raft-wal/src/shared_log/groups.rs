@@ -16,7 +16,7 @@ pub(super) struct EntryRef {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Groups {
+pub(super) struct GroupLogs {
     pub(super) by_id: BTreeMap<GroupId, GroupLogState>,
     pub(super) usage: Usage,
     /// Those that the next batch has a row for.
@@ -25,7 +25,7 @@ pub(super) struct Groups {
     table_bytes: u64,
 }
 
-impl Groups {
+impl GroupLogs {
     pub(super) fn recovered(mut by_id: BTreeMap<GroupId, GroupLogState>) -> Self {
         let mut usage = Usage::default();
         for group in by_id.values_mut() {

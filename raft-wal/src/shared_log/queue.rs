@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use raft_core::{GroupId, LogIndex, LogPosition};
 use raft_env::sync::{lock, recv, wait_while};
 
-use super::groups::Groups;
+use super::groups::GroupLogs;
 use crate::error::WalError;
 use crate::meters::Meters;
 use crate::recovery::group::StoredLog;
@@ -149,7 +149,7 @@ pub(super) struct SharedLogState {
     queue: Mutex<Queue>,
     wake: Condvar,
     /// Only the writer changes them, and never waits for the disk with this lock.
-    pub(super) groups: Mutex<Groups>,
+    pub(super) groups: Mutex<GroupLogs>,
     pub(super) directory: Arc<Directory>,
     /// The id of the segment that takes batches.
     pub(super) segment: AtomicU64,
@@ -161,7 +161,7 @@ pub(super) struct SharedLogState {
 }
 
 impl SharedLogState {
-    pub(super) fn new(groups: Groups, directory: Arc<Directory>, meters: Meters) -> Self {
+    pub(super) fn new(groups: GroupLogs, directory: Arc<Directory>, meters: Meters) -> Self {
         let (queue, wake, stats, on_trim_request) = Default::default();
         let (segment, room) = Default::default();
         let groups = Mutex::new(groups);
@@ -183,7 +183,7 @@ impl SharedLogState {
         lock(&self.queue)
     }
 
-    pub(super) fn groups(&self) -> MutexGuard<'_, Groups> {
+    pub(super) fn groups(&self) -> MutexGuard<'_, GroupLogs> {
         lock(&self.groups)
     }
 

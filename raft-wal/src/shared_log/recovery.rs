@@ -7,7 +7,7 @@ use std::io;
 use raft_core::GroupId;
 
 use super::group::GroupLogState;
-use super::groups::Groups;
+use super::groups::GroupLogs;
 use super::segments::segment_name;
 use crate::disk::{Disk, NamedFile};
 use crate::error::OpenError;
@@ -29,7 +29,7 @@ pub(super) struct Found {
     /// Of the last segment.
     pub(super) header: SegmentHeader,
     pub(super) tail: Tail,
-    pub(super) groups: Groups,
+    pub(super) groups: GroupLogs,
     /// The lengths of the segments that are intact and sealed, by their ids.
     pub(super) sound: BTreeMap<u64, u64>,
     /// The other ones. After a failed sync, what was read of them may never reach the disk.
@@ -139,7 +139,7 @@ pub(super) fn read(
         }
         supply_entries(id, content, &mut by_id);
     }
-    found.groups = Groups::recovered(by_id);
+    found.groups = GroupLogs::recovered(by_id);
     Ok(Some(found))
 }
 

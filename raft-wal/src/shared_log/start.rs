@@ -8,7 +8,7 @@ use std::sync::Arc;
 use raft_core::GroupId;
 
 use super::damaged::DamagedSegments;
-use super::groups::Groups;
+use super::groups::GroupLogs;
 use super::import_room;
 use super::recovery::{self, Found, RENAMED_SUFFIX, file_name};
 use super::reopen;
@@ -33,7 +33,7 @@ use crate::preallocation::PreallocationJob;
 
 pub(super) struct Started {
     pub(super) disk: SharedDisk,
-    pub(super) groups: Groups,
+    pub(super) groups: GroupLogs,
     pub(super) segments: Segments,
     pub(super) damages: u64,
 }
@@ -82,7 +82,7 @@ fn take_over(
     if !is_single {
         import_room::check(&directory, &names_in(&shared), Some(&file_name(id)), config)?;
     }
-    let groups = Groups::default();
+    let groups = GroupLogs::default();
     let current = begin_segment(&shared, id, &groups, config)?;
     // Only now, because a start takes a directory with this version and without a segment for damaged.
     write_empty_journal(&directory, SHARED_FORMAT_VERSION, shared.directory(), 0)?;
@@ -227,7 +227,7 @@ fn continue_last_segment(shared: &SharedDisk) -> Result<Option<(Found, Segment)>
 fn begin_segment(
     shared: &SharedDisk,
     id: u64,
-    groups: &Groups,
+    groups: &GroupLogs,
     config: &WalConfig,
 ) -> Result<Segment, OpenError> {
     let disk = &segment_disk(shared);
@@ -286,7 +286,7 @@ fn restore_segment_names(shared: &SharedDisk) -> Result<(), DiskError> {
 }
 
 /// The files that interrupted imports and deletions have left, except of groups whose rows may not be durable.
-fn leftovers(shared: &SharedDisk, groups: &Groups, unsettled: &BTreeSet<GroupId>) -> Vec<String> {
+fn leftovers(shared: &SharedDisk, groups: &GroupLogs, unsettled: &BTreeSet<GroupId>) -> Vec<String> {
     let mut names = names_in(shared);
     names.retain(|real| {
         let id = deleted_group(real).unwrap_or_else(|| owner_of(real));

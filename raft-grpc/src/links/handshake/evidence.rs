@@ -11,7 +11,7 @@ use super::Identity;
 use super::members::cluster_id_of;
 use crate::config::is_valid_contact;
 use crate::inbox::Notice;
-use crate::links::groups::dispatch::Groups;
+use crate::links::groups::dispatch::GroupEndpoints;
 use crate::links::wire;
 
 const SIGHTINGS_MAX: usize = 1 << 18;
@@ -22,7 +22,7 @@ pub(crate) struct Sightings {
     sightings: Mutex<BTreeMap<(GroupId, NodeId), Sighting>>,
     /// The addresses of the nodes that have called. The address book has only those that were admitted.
     callers: Mutex<BTreeMap<NodeId, String>>,
-    groups: OnceLock<Weak<Groups>>,
+    groups: OnceLock<Weak<GroupEndpoints>>,
 }
 
 /// A history of a group in which this node's number occurs, but not its directory.
@@ -37,7 +37,7 @@ pub(crate) struct Sighting {
 
 impl Sightings {
     /// From now on, new evidence wakes its group.
-    pub(crate) fn wake_by(&self, groups: &Arc<Groups>) {
+    pub(crate) fn wake_by(&self, groups: &Arc<GroupEndpoints>) {
         self.groups.get_or_init(|| Arc::downgrade(groups));
     }
 

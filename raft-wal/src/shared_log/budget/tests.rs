@@ -8,7 +8,7 @@ use crate::format::header::LossRecord;
 use crate::meters::Meters;
 use crate::recovery::group::LogHead;
 use crate::shared_disk::SharedDisk;
-use crate::shared_log::groups::Groups;
+use crate::shared_log::groups::GroupLogs;
 use crate::sim::SimDisk;
 use crate::snapshots::SnapshotStore;
 
@@ -24,7 +24,7 @@ impl Host {
     fn new(sizes: &[u64]) -> Self {
         let disk = Arc::new(SimDisk::new(1));
         let directory = Arc::clone(&SharedDisk::without_replay(disk.clone(), 1).unwrap().shared);
-        let shared = SharedLogState::new(Groups::default(), directory, Meters::new(None, 0));
+        let shared = SharedLogState::new(GroupLogs::default(), directory, Meters::new(None, 0));
         for id in (0..sizes.len() as u64).map(GroupId) {
             let snapshots = SnapshotStore::of_group(disk.clone(), 1, Vec::new());
             let group = OpenGroup::new(id, snapshots, 0, Box::new(drop));
