@@ -26,7 +26,7 @@ use crate::inbox::admin::{PendingChanges, PendingConfirmations, PendingTransfer}
 use crate::inbox::deferred::Deferred;
 use crate::inbox::pending::{PendingProposals, PendingReads};
 use crate::inbox::{InputBatch, InputGate, Notice, QueueDepths};
-use crate::links::handshake::Identity;
+use crate::links::handshake::LocalNode;
 use crate::links::peer::Links;
 use crate::requests::Requests;
 use crate::status::{LinkSample, Publisher};
@@ -108,7 +108,7 @@ pub(crate) struct Driver {
     pub(crate) apply: ApplyQueue,
     pub(crate) applied: watch::Receiver<LogIndex>,
     pub(crate) snapshots: Snapshots,
-    pub(crate) identity: Arc<Identity>,
+    pub(crate) identity: Arc<LocalNode>,
     pub(crate) links: Arc<Links>,
     pub(crate) publisher: Publisher,
     pub(crate) requests: Arc<Requests>,

@@ -21,7 +21,7 @@ use crate::links::convert::{
     admin_outcome_from_wire, admin_outcome_to_wire, admin_request_from_wire, admin_request_to_wire,
     answer_from_wire, answer_to_wire, directory_id_to_wire,
 };
-use crate::links::handshake::{Identity, Process, Reason, Refusal};
+use crate::links::handshake::{LocalNode, Process, Reason, Refusal};
 use crate::links::wire;
 
 #[cfg(feature = "typed")]
@@ -34,7 +34,7 @@ fn id(number: u64) -> NodeId {
 }
 
 /// Creates a node without a directory, whose log has these voters as of this index.
-pub(crate) fn test_identity(cluster: &str, this: u64, voters: &[u64], index: u64) -> Identity {
+pub(crate) fn test_identity(cluster: &str, this: u64, voters: &[u64], index: u64) -> LocalNode {
     use raft_core::{Contact, LogIndex};
     let nowhere = std::path::Path::new("there-is-no-such-directory");
     let own = Contact { address: format!("own:{this}"), ..Contact::default() };
@@ -44,7 +44,7 @@ pub(crate) fn test_identity(cluster: &str, this: u64, voters: &[u64], index: u64
     let members = vec![(LogIndex(index), members.expect("some voters"))];
     let directory_id = u128::from(this) << 90;
     let (cluster, security) = (cluster.into(), Security::Plaintext);
-    let identity = Identity::new(cluster, id(this), directory_id, book, security);
+    let identity = LocalNode::new(cluster, id(this), directory_id, book, security);
     identity.update_admission(|admission| admission.register(GroupId(0), members, index == 0));
     identity
 }
@@ -78,7 +78,7 @@ fn fuzz_frame(kind: u8, bytes: &[u8]) {
 }
 
 /// The identity of this node, which is one of three members.
-fn local_identity() -> Identity {
+fn local_identity() -> LocalNode {
     test_identity("one", 1, &[1, 2, 3], 0)
 }
 

@@ -28,7 +28,7 @@ use crate::error::{ProposeError, ReadError};
 use crate::inbox::admin::{AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError};
 use crate::inbox::committed::{CommittedEntries, EntriesError};
 use crate::inbox::pending::Applied;
-use crate::links::handshake::Identity;
+use crate::links::handshake::LocalNode;
 use crate::requests::{Requests, send_to_leader};
 use crate::status::NodeStatus;
 use crate::telemetry::events::{EventReader, Events, NodeEvent};
@@ -71,7 +71,7 @@ pub struct RaftHandle<S: StateMachine> {
 pub(crate) struct HandleShared {
     pub(crate) requests: Arc<Requests>,
     pub(crate) admin_requests: AdminSender,
-    pub(crate) identity: Arc<Identity>,
+    pub(crate) identity: Arc<LocalNode>,
     pub(crate) time: Arc<ClusterTime>,
     pub(crate) status: watch::Receiver<NodeStatus>,
     pub(crate) applied: watch::Receiver<LogIndex>,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_core::{Event, GroupId, Instant as Moment, Membership, Node, NodeId, RoleKind};
 
 use super::Driver;
-use crate::links::handshake::Identity;
+use crate::links::handshake::LocalNode;
 use crate::links::peer::Links;
 
 /// How often a leader checks whether its log lacks the directory of a member.
@@ -64,7 +64,7 @@ pub(super) fn update_connections(
     group: GroupId,
     event: &Event,
     node: &Node,
-    (identity, links): (&Identity, &Links),
+    (identity, links): (&LocalNode, &Links),
     are_settled: &mut bool,
 ) {
     match event {

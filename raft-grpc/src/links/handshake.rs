@@ -50,7 +50,7 @@ const HELLO_GROUPS_MAX: usize = 4096;
 
 /// The identity of this node, and what it knows about the other nodes.
 #[derive(Debug)]
-pub(crate) struct Identity {
+pub(crate) struct LocalNode {
     pub(crate) cluster: String,
     pub(crate) id: NodeId,
     pub(crate) directory_id: u128,
@@ -95,7 +95,7 @@ enum Direction {
     Outbound,
 }
 
-impl Identity {
+impl LocalNode {
     /// Lets the node call others over this network instead of TCP.
     pub(crate) fn with_network(self, network: Option<Arc<dyn Network>>) -> Self {
         let Some(dns) = network.clone() else { return self };

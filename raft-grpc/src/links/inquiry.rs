@@ -24,7 +24,7 @@ use crate::inbox::Notice;
 use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, connect_to, with_handshake_timeout};
 use crate::links::convert::{decode_node_id, decode_raw_directory_id, directory_id_to_wire};
 use crate::links::groups::dispatch::GroupEndpoints;
-use crate::links::handshake::Identity;
+use crate::links::handshake::LocalNode;
 use crate::links::wire;
 use crate::links::wire::inquiry_reply::State as WireState;
 use crate::links::wire::raft_client::RaftClient;
@@ -42,7 +42,7 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_
 
 /// The inquiries of this node, and its answers to those of others.
 pub(crate) struct Inquiries {
-    identity: Arc<Identity>,
+    identity: Arc<LocalNode>,
     groups: Arc<GroupEndpoints>,
     /// The disk of a host, until it is closed.
     log: Mutex<Option<SharedLog>>,
@@ -75,7 +75,7 @@ pub(crate) struct Inquiry {
 
 impl Inquiries {
     pub(crate) fn new(
-        identity: &Arc<Identity>,
+        identity: &Arc<LocalNode>,
         groups: &Arc<GroupEndpoints>,
         log: Option<(SharedLog, bool)>,
         tasks: &TaskTracker,

@@ -9,13 +9,13 @@ use crate::inbox::admin::{
     AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError, RETRY_PAUSE,
 };
 use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, open_peer_stream};
-use crate::links::handshake::{Identity, Reason};
+use crate::links::handshake::{LocalNode, Reason};
 use crate::links::slow_links::SLOW_TIMEOUT;
 use crate::links::receipts::ReceiptTimer;
 
 /// Executes an admin request on this node, unless the request mistakes another node for a member.
 pub(crate) async fn probe_then_execute(
-    identity: &Identity,
+    identity: &LocalNode,
     admin_requests: &AdminSender,
     group: GroupId,
     order: &LeaderRequest,
@@ -42,7 +42,7 @@ pub(crate) async fn probe_then_execute(
 /// Refuses to add or promote a member if another node answers at the given address. If the member's
 /// directory is recorded, that must answer there, unless it is the member's known address.
 async fn probe_member(
-    identity: &Identity,
+    identity: &LocalNode,
     group: GroupId,
     order: &LeaderRequest,
     deadline: Instant,

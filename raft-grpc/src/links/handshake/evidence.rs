@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use raft_core::{DirectoryId, GroupId, GroupMembers, NodeId};
 use raft_env::sync::lock;
 
-use super::Identity;
+use super::LocalNode;
 use super::members::cluster_id_of;
 use crate::config::is_valid_contact;
 use crate::inbox::Notice;
@@ -66,7 +66,7 @@ impl Sightings {
     }
 }
 
-impl Identity {
+impl LocalNode {
     /// Notes what a peer says of its logs. That replaces what it has said of them before.
     pub(super) fn note_evidence(&self, by: NodeId, logs: &[GroupMembers]) {
         let own = self.directory_id();

@@ -11,7 +11,7 @@ fn id(id: u64) -> NodeId {
     NodeId::new(id).unwrap()
 }
 
-fn identity(cluster: &str, this: u64) -> Identity {
+fn identity(cluster: &str, this: u64) -> LocalNode {
     test_identity(cluster, this, &[1, 2, 3], 0)
 }
 
@@ -22,7 +22,7 @@ fn members(voters: &[u64]) -> Membership {
 }
 
 /// These nodes as voters, with their directories, in the cluster that node 1 has named.
-fn membership_with_ids(nodes: &[&Identity]) -> Membership {
+fn membership_with_ids(nodes: &[&LocalNode]) -> Membership {
     let voters = Membership::new(nodes.iter().map(|it| it.id)).unwrap();
     voters.named(
         DirectoryId::new(1 << 90),
@@ -31,25 +31,25 @@ fn membership_with_ids(nodes: &[&Identity]) -> Membership {
 }
 
 /// An empty node with this number, and another directory than the usual one.
-fn wiped_node_identity(number: u64) -> Identity {
-    let Identity { cluster, id, book, security, .. } = identity("c", number);
-    let other = Identity::new(cluster, id, 99, book, security);
+fn wiped_node_identity(number: u64) -> LocalNode {
+    let LocalNode { cluster, id, book, security, .. } = identity("c", number);
+    let other = LocalNode::new(cluster, id, 99, book, security);
     other.update_admission(|admission| {
         admission.register(GROUP, vec![(LogIndex(0), members(&[1, 2, 3]))], true);
     });
     other
 }
 
-fn commit_membership(node: &Identity, index: u64, members: &Membership) {
+fn commit_membership(node: &LocalNode, index: u64, members: &Membership) {
     node.on_membership(GROUP, members, LogIndex(index));
     node.on_committed(GROUP, LogIndex(index));
 }
 
-fn open_session(here: &Identity, caller: &Identity) -> Result<Session, Refusal> {
+fn open_session(here: &LocalNode, caller: &LocalNode) -> Result<Session, Refusal> {
     here.check_hello(&caller.hello_message(here.id))
 }
 
-fn try_handshake(here: &Identity, caller: &Identity) -> Result<(), Reason> {
+fn try_handshake(here: &LocalNode, caller: &LocalNode) -> Result<(), Reason> {
     open_session(here, caller).map(drop).map_err(|why| why.reason)
 }
 

@@ -31,7 +31,7 @@ fn id(number: u64) -> NodeId {
 struct Setup {
     node: crate::RaftHandle<crate::api::node::testing::Count>,
     client: RaftClient<Channel>,
-    identity: Identity,
+    identity: LocalNode,
 }
 
 async fn setup() -> Setup {
@@ -247,7 +247,7 @@ async fn mounted_host_admits_next_process_of_silent_peer() {
     let io = crate::NodeIo::default().mounted(&service).disk(Arc::new(SimDisk::new(1)));
     let host = crate::Host::start_with(io, config).await.unwrap();
     let _group = host.start_group(GroupId(0), crate::api::node::testing::Count(0)).await.unwrap();
-    let open = async |process: &Identity, contents: Vec<Peer>| {
+    let open = async |process: &LocalNode, contents: Vec<Peer>| {
         let contents = [Peer::Hello(process.hello_message(id(1)))].into_iter().chain(contents);
         let requests =
             tokio_stream::iter(contents.map(|it| wire::PeerRequest { content: Some(it) }));
