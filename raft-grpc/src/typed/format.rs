@@ -46,7 +46,7 @@ pub(super) const fn state_codec<A: Replicated>() -> Codec {
 }
 
 /// A command of the log.
-pub(super) enum Logged<C> {
+pub(super) enum LoggedCommand<C> {
     Call(CommandId, C),
     /// Begins a comparison: each node takes the digest of its state at this entry.
     Mark,
@@ -124,20 +124,20 @@ pub fn decode_call<A: Replicated>(
     bytes: &[u8],
 ) -> Result<Option<(CommandId, A::Command)>, FormatError> {
     Ok(match decode_logged::<A>(bytes)? {
-        Logged::Call(id, command) => Some((id, command)),
-        Logged::Mark | Logged::Report(_) => None,
+        LoggedCommand::Call(id, command) => Some((id, command)),
+        LoggedCommand::Mark | LoggedCommand::Report(_) => None,
     })
 }
 
 pub(super) fn decode_logged<A: Replicated>(
     bytes: &[u8],
-) -> Result<Logged<A::Command>, FormatError> {
+) -> Result<LoggedCommand<A::Command>, FormatError> {
     if let Some((id, command)) = split_call(bytes) {
-        return Ok(Logged::Call(id, command_codec::<A>().read(command)?));
+        return Ok(LoggedCommand::Call(id, command_codec::<A>().read(command)?));
     }
     let own = match bytes {
-        [VERSION_1, MARK] => Some(Logged::Mark),
-        [VERSION_1, REPORT, report @ ..] => DigestReport::decode(report).map(Logged::Report),
+        [VERSION_1, MARK] => Some(LoggedCommand::Mark),
+        [VERSION_1, REPORT, report @ ..] => DigestReport::decode(report).map(LoggedCommand::Report),
         _ => None,
     };
     own.ok_or_else(|| foreign_bytes::<A::Command>(bytes))

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use raft_state_machine::{AppliedEntry, Capture, CommandId, RestoreError, StateMachine};
 
-use super::format::{self, Logged};
+use super::format::{self, LoggedCommand};
 use super::mailbox::Mailbox;
 use super::replicated::{Context, Replicated};
 use super::responses::Responses;
@@ -46,9 +46,9 @@ impl<A: Replicated> StateMachine for Typed<A> {
     fn try_apply(&mut self, entry: &AppliedEntry) -> io::Result<Bytes> {
         let context = Context::new(entry.position, entry.timestamp);
         match format::decode_logged::<A>(&entry.command).map_err(io::Error::other)? {
-            Logged::Call(id, command) => return Ok(self.apply_call(id, command, context).into()),
-            Logged::Mark => self.mailbox.on_mark(entry.position.index, &self.state),
-            Logged::Report(report) => self.mailbox.on_report(report),
+            LoggedCommand::Call(id, command) => return Ok(self.apply_call(id, command, context).into()),
+            LoggedCommand::Mark => self.mailbox.on_mark(entry.position.index, &self.state),
+            LoggedCommand::Report(report) => self.mailbox.on_report(report),
         }
         Ok(Bytes::new())
     }
