@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::codec::FormatError;
 use super::comparison::Comparison;
-use super::format::{Outcome, decode_outcome, encode_command, join_call};
+use super::format::{AttemptOutcome, decode_outcome, encode_command, join_call};
 use super::local::NodeLocal;
 use super::machine::Typed;
 use super::replicated::Replicated;
@@ -139,13 +139,13 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
             };
             let last = match attempt {
                 Ok(Applied { position, response }) => match decode_outcome::<A>(&response) {
-                    Outcome::Response(response) => return Ok(response),
-                    Outcome::Lost(why) => return Err(CallError::ResponseLost(why)),
-                    Outcome::Refused(why) if in_doubt.is_some() => {
+                    AttemptOutcome::Response(response) => return Ok(response),
+                    AttemptOutcome::Lost(why) => return Err(CallError::ResponseLost(why)),
+                    AttemptOutcome::Refused(why) if in_doubt.is_some() => {
                         return Err(CallError::IdRefused(why));
                     }
                     // This node lags far. The only copy with this id has had no effect.
-                    Outcome::Refused(_) => {
+                    AttemptOutcome::Refused(_) => {
                         refused_at = position.index;
                         NotApplied::Busy.into()
                     }

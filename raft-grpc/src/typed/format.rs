@@ -160,7 +160,7 @@ fn foreign_bytes<T>(bytes: &[u8]) -> FormatError {
 }
 
 /// The answer of the state machine to one attempt of a call.
-pub(super) enum Outcome<R> {
+pub(super) enum AttemptOutcome<R> {
     Response(R),
     /// The command has taken effect, and this is why there is no response.
     Lost(String),
@@ -193,16 +193,16 @@ pub(super) fn split_response(bytes: &[u8]) -> Option<&[u8]> {
     bytes.strip_prefix(&[VALUE])
 }
 
-pub(super) fn decode_outcome<A: Replicated>(bytes: &[u8]) -> Outcome<A::Response> {
+pub(super) fn decode_outcome<A: Replicated>(bytes: &[u8]) -> AttemptOutcome<A::Response> {
     match bytes {
         // A newer leader may have added a field. No state depends on it.
         [VALUE, value @ ..] => match state_codec::<A>().read_leniently(value) {
-            Ok(response) => Outcome::Response(response),
-            Err(error) => Outcome::Lost(error.to_string()),
+            Ok(response) => AttemptOutcome::Response(response),
+            Err(error) => AttemptOutcome::Lost(error.to_string()),
         },
-        [TOO_OLD] => Outcome::Refused(IdRefusal::TooOld),
-        [AHEAD_OF_LOG] => Outcome::Refused(IdRefusal::AheadOfLog),
-        _ => Outcome::Lost(String::from_utf8_lossy(bytes.get(1..).unwrap_or_default()).into()),
+        [TOO_OLD] => AttemptOutcome::Refused(IdRefusal::TooOld),
+        [AHEAD_OF_LOG] => AttemptOutcome::Refused(IdRefusal::AheadOfLog),
+        _ => AttemptOutcome::Lost(String::from_utf8_lossy(bytes.get(1..).unwrap_or_default()).into()),
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::codec::{Codec, Data, FormatError, is_equal};
 use super::digest::CborDigest;
-use super::format::{self, Outcome, command_codec, state_codec};
+use super::format::{self, AttemptOutcome, command_codec, state_codec};
 use super::parts::{Edits, find_missing};
 use super::replicated::Replicated;
 
@@ -29,9 +29,9 @@ pub fn state_difference<A: Replicated>(first: &A, second: &A) -> Option<String> 
 /// The reason why a call has no response.
 pub fn response_loss<A: Replicated>(response: &[u8]) -> Option<String> {
     match format::decode_outcome::<A>(response) {
-        Outcome::Response(_) => None,
-        Outcome::Lost(why) => Some(why),
-        Outcome::Refused(why) => Some(why.to_string()),
+        AttemptOutcome::Response(_) => None,
+        AttemptOutcome::Lost(why) => Some(why),
+        AttemptOutcome::Refused(why) => Some(why.to_string()),
     }
 }
 
