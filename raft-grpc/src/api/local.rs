@@ -57,10 +57,10 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 /// # }
 /// ```
 pub struct LocalCluster<S: StateMachine> {
-    members: BTreeMap<NodeId, Member<S>>,
+    members: BTreeMap<NodeId, LocalMember<S>>,
 }
 
-struct Member<S: StateMachine> {
+struct LocalMember<S: StateMachine> {
     config: NodeConfig,
     running: Option<(RaftHandle<S>, NodeTask)>,
 }
@@ -108,7 +108,7 @@ impl<S: StateMachine> LocalCluster<S> {
             let data_dir = dir.join(id.to_string());
             let mut config = NodeConfig::new("local", id, data_dir, address, peers.clone());
             configure(&mut config);
-            cluster.members.insert(id, Member { config, running: None });
+            cluster.members.insert(id, LocalMember { config, running: None });
             cluster.restart(id, machine(id)).await?;
         }
         Ok(cluster)
