@@ -32,7 +32,7 @@ use tracing::Span;
 use crate::driver::{Driver, OutputBatch, Round};
 use crate::error::Fatal;
 use crate::inbox::InputBatch;
-use crate::links::network::Network;
+use crate::links::network::NodeNetwork;
 use crate::status::LinkSample;
 
 /// The most turns in a round, so that the first of them does not wait long for its messages to leave.
@@ -112,7 +112,7 @@ impl Wake for GroupWaker {
 }
 
 impl EventLoop {
-    pub(crate) fn spawn(network: &Arc<Network>) -> Self {
+    pub(crate) fn spawn(network: &Arc<NodeNetwork>) -> Self {
         let (new_groups, receiver) = mpsc::unbounded_channel();
         let state = Loop {
             network: Arc::clone(network),
@@ -146,7 +146,7 @@ impl EventLoop {
 }
 
 struct Loop {
-    network: Arc<Network>,
+    network: Arc<NodeNetwork>,
     groups: Vec<Option<Box<DrivenGroup>>>,
     free_slots: Vec<SlabIndex>,
     queue: Arc<RunQueue>,

@@ -24,7 +24,7 @@ async fn start_host(disk: Arc<dyn Disk>, size: u64) -> Host {
 /// Whether the host accepts connections from node 2, and connects to it.
 fn accepts_and_dials_peer(host: &Host) -> (bool, bool) {
     let hello = test_identity("test", 2, &[2], 1).hello_message(id(1));
-    let Network { identity, links, .. } = &*host.network;
+    let NodeNetwork { identity, links, .. } = &*host.network;
     (identity.check_hello(&hello).is_ok(), !links.statuses().is_empty())
 }
 
