@@ -10,7 +10,7 @@ use std::time::Duration;
 use raft_core::{Instant as Moment, LogIndex, LogPosition, NodeId, PeerStatus};
 use raft_env::sync::lock;
 
-use super::observation::{LinkSymptoms, Observation};
+use super::observation::{LinkSymptoms, LeadershipObservation};
 use crate::inbox::PeerProgress;
 use crate::unfit::{Unfit, VoterFitness};
 
@@ -193,7 +193,7 @@ impl Fitness {
     }
 
     /// `stalled` is the finding of the watchdog.
-    pub(super) fn judge_self(&mut self, seen: &Observation, stalled: Option<Unfit>) {
+    pub(super) fn judge_self(&mut self, seen: &LeadershipObservation, stalled: Option<Unfit>) {
         let is_held_back = self.judge_budget(seen);
         let is_disk_slow =
             self.disk_overtaken.observe(seen.now, seen.is_disk_overtaken, self.stall_timeout);
@@ -211,7 +211,7 @@ impl Fitness {
     }
 
     /// Whether the budget holds the log back for longer than ordinary backpressure does.
-    fn judge_budget(&mut self, seen: &Observation) -> bool {
+    fn judge_budget(&mut self, seen: &LeadershipObservation) -> bool {
         let now = seen.now;
         let was_released = !self.was_throttled || !seen.is_throttled;
         self.was_throttled = seen.is_throttled;
@@ -237,8 +237,8 @@ impl Fitness {
 
     /// A follower calls this too, so that it has a goal as soon as it leads. `apply_goal` is the index that
     /// this node's own state machine is trying to reach.
-    pub(super) fn judge_voters(&mut self, seen: &Observation, apply_goal: Option<LogIndex>) {
-        let &Observation { now, ref status, election_timeout, .. } = seen;
+    pub(super) fn judge_voters(&mut self, seen: &LeadershipObservation, apply_goal: Option<LogIndex>) {
+        let &LeadershipObservation { now, ref status, election_timeout, .. } = seen;
         let lag_max = seen.allow_for_latency(election_timeout);
         if self.next_goal_since.is_none_or(|since| now.since(since) >= lag_max) {
             self.goal = self.next_goal;

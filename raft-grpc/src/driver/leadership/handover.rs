@@ -17,7 +17,7 @@ use std::time::Duration;
 use raft_core::{GroupId, Instant as Moment, Membership, NodeId, Status};
 
 use super::fitness::{Voter, Voters};
-use super::observation::Observation;
+use super::observation::LeadershipObservation;
 use super::spread;
 use crate::config::{LEADER_PRIORITY_DEFAULT, NodeConfig};
 use crate::unfit::Unfit;
@@ -91,7 +91,7 @@ impl Handover {
         self.handovers.remove(&voter);
     }
 
-    pub(super) fn record_attempt(&mut self, seen: &Observation, to: NodeId) {
+    pub(super) fn record_attempt(&mut self, seen: &LeadershipObservation, to: NodeId) {
         self.last_target = Some(to);
         // With slow disks or links, the attempt itself takes long.
         self.next_attempt =
@@ -110,7 +110,7 @@ impl Handover {
     }
 
     /// The voter that should get the role now by its priority.
-    pub(super) fn poll_preferred(&mut self, seen: &Observation, voters: &Voters) -> Option<NodeId> {
+    pub(super) fn poll_preferred(&mut self, seen: &LeadershipObservation, voters: &Voters) -> Option<NodeId> {
         let preferred = self.preferred_voters(&seen.status, voters);
         self.is_pending = !preferred.is_empty();
         let &(to, due) = preferred.iter().find(|(_, due)| *due <= seen.now.after(LOOKAHEAD))?;

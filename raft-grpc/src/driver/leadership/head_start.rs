@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_core::{Instant as Moment, LogIndex, RoleKind, Term};
 
-use super::observation::Observation;
+use super::observation::LeadershipObservation;
 use crate::status::Stall;
 
 /// How many election timeouts a node waits, so that other candidates come first. An unfit node comes
@@ -74,7 +74,7 @@ impl HeadStart {
     }
 
     /// `stall` and `steps_down` are the findings of the watchdog.
-    pub(super) fn observe(&mut self, seen: &Observation, stall: Option<Stall>, steps_down: bool) {
+    pub(super) fn observe(&mut self, seen: &LeadershipObservation, stall: Option<Stall>, steps_down: bool) {
         self.track_replication_failure(seen, stall);
         let status = &seen.status;
         let has_new_term = std::mem::replace(&mut self.term, status.term) < status.term;
@@ -120,7 +120,7 @@ impl HeadStart {
         self.deposed_at.is_some_and(|at| now.since(at) < PROBATION)
     }
 
-    fn track_replication_failure(&mut self, seen: &Observation, stall: Option<Stall>) {
+    fn track_replication_failure(&mut self, seen: &LeadershipObservation, stall: Option<Stall>) {
         let commit = seen.status.commit;
         self.replication_failure.take_if(|it| it.commit != commit);
         let has_failed = self.replication_failure.is_some() || stall == Some(Stall::Replication);

@@ -7,7 +7,7 @@ use raft_core::{Instant as Moment, NodeId, RoleKind, Status};
 
 /// The state of a node at one moment, and the findings of its detectors.
 #[derive(Clone, Debug)]
-pub(super) struct Observation {
+pub(super) struct LeadershipObservation {
     pub(super) now: Moment,
     pub(super) status: Status,
     /// With the slack of a busy host.
@@ -37,7 +37,7 @@ pub(super) struct LinkSymptoms {
     pub(super) fails_to_connect_anew: bool,
 }
 
-impl Observation {
+impl LeadershipObservation {
     pub(super) fn leads(&self) -> bool {
         self.status.role == RoleKind::Leader
     }

@@ -1,6 +1,6 @@
 //! The leadership policy: whether a leader keeps its role, and when another node campaigns.
 //!
-//! It has no I/O, clock or randomness. An [`Observation`] goes in, and a [`LeadershipDecision`] comes out:
+//! It has no I/O, clock or randomness. An [`LeadershipObservation`] goes in, and a [`LeadershipDecision`] comes out:
 //! the [watchdog](super::watchdog) finds stalls, [fitness](super::fitness) judges this node and the
 //! other voters, the [handover](super::handover) chooses a successor, and the
 //! [head start](super::head_start) delays this node's campaign.
@@ -13,7 +13,7 @@ use raft_core::{GroupId, Instant as Moment, NodeId};
 use super::fitness::{Fitness, Voter};
 use super::handover::{Handover, preference_for};
 use super::head_start::{HeadStart, Timing};
-use super::observation::Observation;
+use super::observation::LeadershipObservation;
 use super::watchdog::Watchdog;
 use crate::config::NodeConfig;
 use crate::inbox::PeerProgress;
@@ -74,7 +74,7 @@ impl Policy {
         now >= self.check_due || is_disk_full != (self.unfit() == Some(Unfit::DiskFull))
     }
 
-    pub(super) fn decide(&mut self, seen: &Observation) -> LeadershipDecision {
+    pub(super) fn decide(&mut self, seen: &LeadershipObservation) -> LeadershipDecision {
         self.check_due = seen.now.after(CHECK_INTERVAL);
         self.has_new_role = false;
         self.watchdog.observe(seen);
@@ -86,7 +86,7 @@ impl Policy {
         reason_to_step_down.map_or_else(|| self.decide_handover(seen), LeadershipDecision::StepDown)
     }
 
-    fn decide_handover(&mut self, seen: &Observation) -> LeadershipDecision {
+    fn decide_handover(&mut self, seen: &LeadershipObservation) -> LeadershipDecision {
         let (status, voters) = (&seen.status, self.fitness.voters());
         let preferred = self.handover.poll_preferred(seen, voters);
         if !seen.leads() || self.handover.is_paused(seen.now) {
@@ -116,7 +116,7 @@ impl Policy {
     }
 
     /// The core has accepted the handover of the last decision.
-    pub(super) fn on_handover_begun(&mut self, seen: &Observation, to: NodeId) {
+    pub(super) fn on_handover_begun(&mut self, seen: &LeadershipObservation, to: NodeId) {
         self.handover.record_attempt(seen, to);
         if self.reason_to_give_way().is_none() {
             self.handover.damp_flapping(to, &seen.status.membership);
@@ -128,7 +128,7 @@ impl Policy {
     /// The target of a handover on request or at shutdown, and what keeps it from taking over.
     pub(super) fn choose_successor(
         &mut self,
-        seen: &Observation,
+        seen: &LeadershipObservation,
         named: Option<NodeId>,
     ) -> Option<(NodeId, Option<Unfit>)> {
         self.fitness.judge_voters(seen, self.watchdog.apply_goal());

@@ -25,7 +25,7 @@ use std::time::Duration;
 use raft_core::{Instant as Moment, LogIndex, NodeId, ReplicationState};
 
 use super::apply_lag::ApplyLag;
-use super::observation::Observation;
+use super::observation::LeadershipObservation;
 use crate::status::Stall;
 use crate::unfit::Unfit;
 
@@ -71,7 +71,7 @@ impl Watchdog {
         Self { stall_timeout, ..Self::default() }
     }
 
-    pub(super) fn observe(&mut self, seen: &Observation) {
+    pub(super) fn observe(&mut self, seen: &LeadershipObservation) {
         self.apply_stall = self.detect_apply_stall(seen);
         self.commit_stall = self.detect_commit_stall(seen);
         self.is_segment_overdue = self.detect_overdue_segment(seen);
@@ -110,7 +110,7 @@ impl Watchdog {
     /// Rows 1 to 3, and 6.
     pub(super) fn reason_to_step_down(
         &self,
-        seen: &Observation,
+        seen: &LeadershipObservation,
         is_on_probation: bool,
     ) -> Option<Stall> {
         if !is_on_probation && self.is_unreachable(seen) {
@@ -132,7 +132,7 @@ impl Watchdog {
     }
 
     /// Row 6: whether a leader that proposals do not reach is to blame.
-    fn is_unreachable(&self, seen: &Observation) -> bool {
+    fn is_unreachable(&self, seen: &LeadershipObservation) -> bool {
         let members = &seen.status.membership;
         let passes_large_packets = |id| seen.is_active(id) && !seen.link(id).loses_large_packets;
         self.unreached_at.is_some()
@@ -145,13 +145,13 @@ impl Watchdog {
     }
 
     /// Whether slow commits cannot explain the standstill either.
-    fn is_unusually_long(&self, standstill: StuckIndex, seen: &Observation) -> bool {
+    fn is_unusually_long(&self, standstill: StuckIndex, seen: &LeadershipObservation) -> bool {
         seen.now.since(standstill.since) >= seen.allow_for_latency(self.stall_timeout)
             && self.is_long_stall(standstill, seen.now)
     }
 
     /// Row 7. Only the segment ends it: the first entry of the next leader needs no room.
-    fn detect_overdue_segment(&mut self, seen: &Observation) -> bool {
+    fn detect_overdue_segment(&mut self, seen: &LeadershipObservation) -> bool {
         let end = seen.status.last.index;
         let goal = if seen.awaits_segment { end.next() } else { end };
         self.log_end = StuckIndex::track(self.log_end, end, goal, seen.now);
@@ -159,8 +159,8 @@ impl Watchdog {
     }
 
     /// Rows 4 and 5: whether the state machine hangs.
-    fn detect_apply_stall(&mut self, seen: &Observation) -> Option<Stall> {
-        let &Observation { now, ref status, .. } = seen;
+    fn detect_apply_stall(&mut self, seen: &LeadershipObservation) -> Option<Stall> {
+        let &LeadershipObservation { now, ref status, .. } = seen;
         self.apply_lag.observe(now, status, self.stall_timeout);
         // A restore shows no progress until it ends.
         let is_restoring = status.snapshot.is_some_and(|it| it.position.index > status.applied);
@@ -171,8 +171,8 @@ impl Watchdog {
     }
 
     /// Rows 1 to 3: why the commit index of a leader stands still, if it does.
-    fn detect_commit_stall(&mut self, seen: &Observation) -> Option<Stall> {
-        let &Observation { now, ref status, .. } = seen;
+    fn detect_commit_stall(&mut self, seen: &LeadershipObservation) -> Option<Stall> {
+        let &LeadershipObservation { now, ref status, .. } = seen;
         let goal = if seen.leads() { status.last.index } else { status.commit };
         self.commit = StuckIndex::track(self.commit, status.commit, goal, now);
         let standstill = self.commit.filter(|it| now.since(it.since) >= self.stall_timeout)?;
@@ -184,8 +184,8 @@ impl Watchdog {
     }
 
     /// Rows 1 to 3: whether a leader with this stall should step down.
-    fn should_step_down(&self, stall: Stall, seen: &Observation, is_on_probation: bool) -> bool {
-        let &Observation { now, ref status, .. } = seen;
+    fn should_step_down(&self, stall: Stall, seen: &LeadershipObservation, is_on_probation: bool) -> bool {
+        let &LeadershipObservation { now, ref status, .. } = seen;
         let Some(standstill) = self.commit else { return false };
         let others_are_majority = |counts: &dyn Fn(NodeId) -> bool| {
             status.membership.is_quorum(|id| id != status.id && counts(id))

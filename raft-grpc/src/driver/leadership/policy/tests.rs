@@ -23,7 +23,7 @@ fn at(ms: u64) -> Moment {
 /// The input of one check at node 1. Without trouble, all nodes apply one entry for each check.
 struct Check {
     ms: u64,
-    seen: Observation,
+    seen: LeadershipObservation,
     /// Those of nodes 2 and 3.
     reports: [PeerProgress; 2],
 }
@@ -49,7 +49,7 @@ impl Check {
             unfit: None,
             priority: Some(1),
         };
-        let seen = Observation {
+        let seen = LeadershipObservation {
             now: at(ms),
             status,
             election_timeout: Duration::from_millis(300),
@@ -146,8 +146,8 @@ fn decisions(policy: &mut Policy, trouble: Trouble) -> Vec<(u64, LeadershipDecis
 }
 
 /// The end of the head start, if there has been one, at a node that has never heard another leader.
-fn head_start_end(policy: &mut Policy, seen: &Observation) -> Option<Moment> {
-    let &Observation { now, election_timeout, commit_latency, .. } = seen;
+fn head_start_end(policy: &mut Policy, seen: &LeadershipObservation) -> Option<Moment> {
+    let &LeadershipObservation { now, election_timeout, commit_latency, .. } = seen;
     policy.extend_head_start(Timing { now, led_until: at(0), election_timeout, commit_latency });
     Some(policy.earliest_campaign()).filter(|&end| end > at(0))
 }
