@@ -54,13 +54,13 @@ pub(crate) struct Inquiries {
 
 #[derive(Default)]
 struct InquiryState {
-    open: BTreeMap<GroupId, Open>,
+    open: BTreeMap<GroupId, OpenInquiry>,
     /// Makes the task that asks a host ask soon.
     pollers: BTreeMap<NodeId, Arc<Notify>>,
     last_number: u64,
 }
 
-struct Open {
+struct OpenInquiry {
     /// Tells the runs of a group apart: an answer counts only if it was asked for in this one.
     number: u64,
     founders: Membership,
@@ -115,7 +115,7 @@ impl Inquiries {
     pub(crate) fn begin(self: &Arc<Self>, group: GroupId, founders: Membership) -> Inquiry {
         let mut state = lock(&self.state);
         state.last_number += 1;
-        let open = Open { number: state.last_number, founders, answers: BTreeMap::new() };
+        let open = OpenInquiry { number: state.last_number, founders, answers: BTreeMap::new() };
         state.open.insert(group, open);
         state.pollers.values().for_each(|poller| poller.notify_one());
         Inquiry { inquiries: Arc::clone(self), group }

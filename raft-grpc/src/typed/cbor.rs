@@ -97,12 +97,12 @@ pub(super) enum StructureError {
 pub(super) struct Nesting {
     depth_max: usize,
     /// The containers around the next token, the innermost last.
-    open: Vec<Open>,
+    open: Vec<OpenContainer>,
     is_complete: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Open {
+enum OpenContainer {
     /// So many items are missing.
     Counted(u64),
     ListUntilBreak,
@@ -137,13 +137,13 @@ impl Nesting {
         }
         match token {
             Token::Scalar(_) | Token::Nan | Token::Text(_) => self.end_item(),
-            Token::List(Some(items)) => self.begin(Open::Counted(items))?,
-            Token::Map(Some(pairs)) => self.begin(Open::Counted(pairs.saturating_mul(2)))?,
-            Token::Tag(_) => self.begin(Open::Counted(1))?,
-            Token::List(None) => self.begin(Open::ListUntilBreak)?,
-            Token::Map(None) => self.begin(Open::MapUntilBreak { lacks_value: false })?,
+            Token::List(Some(items)) => self.begin(OpenContainer::Counted(items))?,
+            Token::Map(Some(pairs)) => self.begin(OpenContainer::Counted(pairs.saturating_mul(2)))?,
+            Token::Tag(_) => self.begin(OpenContainer::Counted(1))?,
+            Token::List(None) => self.begin(OpenContainer::ListUntilBreak)?,
+            Token::Map(None) => self.begin(OpenContainer::MapUntilBreak { lacks_value: false })?,
             Token::Break => match self.open.pop() {
-                Some(Open::ListUntilBreak | Open::MapUntilBreak { lacks_value: false }) => {
+                Some(OpenContainer::ListUntilBreak | OpenContainer::MapUntilBreak { lacks_value: false }) => {
                     self.end_item();
                 }
                 _ => return Err(StructureError::Malformed),
@@ -152,12 +152,12 @@ impl Nesting {
         Ok(())
     }
 
-    fn begin(&mut self, container: Open) -> Result<(), StructureError> {
+    fn begin(&mut self, container: OpenContainer) -> Result<(), StructureError> {
         if self.open.len() == self.depth_max {
             return Err(StructureError::TooDeep(self.depth_max));
         }
         match container {
-            Open::Counted(0) => self.end_item(),
+            OpenContainer::Counted(0) => self.end_item(),
             _ => self.open.push(container),
         }
         Ok(())
@@ -165,13 +165,13 @@ impl Nesting {
 
     /// Counts an item, and closes the containers that it completes.
     fn end_item(&mut self) {
-        while let Some(Open::Counted(1)) = self.open.last() {
+        while let Some(OpenContainer::Counted(1)) = self.open.last() {
             self.open.pop();
         }
         match self.open.last_mut() {
-            Some(Open::Counted(missing)) => *missing -= 1,
-            Some(Open::MapUntilBreak { lacks_value }) => *lacks_value = !*lacks_value,
-            Some(Open::ListUntilBreak) => {}
+            Some(OpenContainer::Counted(missing)) => *missing -= 1,
+            Some(OpenContainer::MapUntilBreak { lacks_value }) => *lacks_value = !*lacks_value,
+            Some(OpenContainer::ListUntilBreak) => {}
             None => self.is_complete = true,
         }
     }
