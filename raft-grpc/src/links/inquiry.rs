@@ -32,7 +32,7 @@ pub(crate) use answers::{HostAnswer, GroupState, Witness};
 use answers::{Bound, bound_after_removal};
 
 /// The answer of a host about one group.
-type Told = (GroupState, Option<Bound>);
+type GroupAnswer = (GroupState, Option<Bound>);
 
 /// The most groups in one request.
 const GROUPS_MAX: usize = 4096;
@@ -301,7 +301,7 @@ impl Inquiries {
         &self,
         host: NodeId,
         reply: wire::InquiryReply,
-    ) -> Option<(Witness, BTreeMap<GroupId, Told>)> {
+    ) -> Option<(Witness, BTreeMap<GroupId, GroupAnswer>)> {
         let directory = |bytes: &[u8]| DirectoryId::new(decode_raw_directory_id(bytes).ok()?);
         let (own, theirs) = (self.identity.directory_id(), directory(&reply.directory)?);
         let was_other = self.identity.book.directory(host).is_some_and(|met| met != theirs);
