@@ -2,7 +2,7 @@
 
 /// The head of an item, with the content of a string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Token<'a> {
+pub(super) enum CborToken<'a> {
     /// A number, a boolean, null or a byte string, as it is encoded.
     Scalar(&'a [u8]),
     /// Any NaN. Processors differ in the sign and the payload that they give to one.
@@ -16,14 +16,14 @@ pub(super) enum Token<'a> {
     Break,
 }
 
-/// The number of items of a list, or of pairs of a map. `None` if a [`Token::Break`] ends it.
+/// The number of items of a list, or of pairs of a map. `None` if a [`CborToken::Break`] ends it.
 pub(super) type Length = Option<u64>;
 
 const BREAK: u8 = 0xff;
 
 /// Takes the next token. `None` if it is cut or malformed; `input` then stays as it is.
 #[inline]
-pub(super) fn next_token<'a>(input: &mut &'a [u8]) -> Option<Token<'a>> {
+pub(super) fn next_token<'a>(input: &mut &'a [u8]) -> Option<CborToken<'a>> {
     let (&first, mut rest) = input.split_first()?;
     let (major, info) = (first >> 5, first & 31);
     let argument = match info {
@@ -40,13 +40,13 @@ pub(super) fn next_token<'a>(input: &mut &'a [u8]) -> Option<Token<'a>> {
         _ => &[],
     };
     let token = match (major, argument) {
-        (3, _) => Token::Text(content),
-        (4, length) => Token::List(length),
-        (5, length) => Token::Map(length),
-        (6, Some(tag)) => Token::Tag(tag),
-        (7, None) => Token::Break,
-        (7, Some(bits)) if is_nan(info, bits) => Token::Nan,
-        (_, Some(_)) => Token::Scalar(&input[..input.len() - rest.len()]),
+        (3, _) => CborToken::Text(content),
+        (4, length) => CborToken::List(length),
+        (5, length) => CborToken::Map(length),
+        (6, Some(tag)) => CborToken::Tag(tag),
+        (7, None) => CborToken::Break,
+        (7, Some(bits)) if is_nan(info, bits) => CborToken::Nan,
+        (_, Some(_)) => CborToken::Scalar(&input[..input.len() - rest.len()]),
         (_, None) => return None,
     };
     *input = rest;
@@ -64,7 +64,7 @@ fn is_nan(info: u8, bits: u64) -> bool {
 }
 
 pub(super) fn has_nan(mut input: &[u8]) -> bool {
-    std::iter::from_fn(|| next_token(&mut input)).any(|token| token == Token::Nan)
+    std::iter::from_fn(|| next_token(&mut input)).any(|token| token == CborToken::Nan)
 }
 
 /// Whether a list or a map has a further member. Counts `left` down, and takes the break.
@@ -131,18 +131,18 @@ impl Nesting {
         if is_whole { Ok(()) } else { Err(StructureError::Malformed) }
     }
 
-    fn on_token(&mut self, token: Token<'_>) -> Result<(), StructureError> {
+    fn on_token(&mut self, token: CborToken<'_>) -> Result<(), StructureError> {
         if self.is_complete {
             return Err(StructureError::Malformed);
         }
         match token {
-            Token::Scalar(_) | Token::Nan | Token::Text(_) => self.end_item(),
-            Token::List(Some(items)) => self.begin(OpenContainer::Counted(items))?,
-            Token::Map(Some(pairs)) => self.begin(OpenContainer::Counted(pairs.saturating_mul(2)))?,
-            Token::Tag(_) => self.begin(OpenContainer::Counted(1))?,
-            Token::List(None) => self.begin(OpenContainer::ListUntilBreak)?,
-            Token::Map(None) => self.begin(OpenContainer::MapUntilBreak { lacks_value: false })?,
-            Token::Break => match self.open.pop() {
+            CborToken::Scalar(_) | CborToken::Nan | CborToken::Text(_) => self.end_item(),
+            CborToken::List(Some(items)) => self.begin(OpenContainer::Counted(items))?,
+            CborToken::Map(Some(pairs)) => self.begin(OpenContainer::Counted(pairs.saturating_mul(2)))?,
+            CborToken::Tag(_) => self.begin(OpenContainer::Counted(1))?,
+            CborToken::List(None) => self.begin(OpenContainer::ListUntilBreak)?,
+            CborToken::Map(None) => self.begin(OpenContainer::MapUntilBreak { lacks_value: false })?,
+            CborToken::Break => match self.open.pop() {
                 Some(OpenContainer::ListUntilBreak | OpenContainer::MapUntilBreak { lacks_value: false }) => {
                     self.end_item();
                 }

@@ -2,7 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::cbor::{Token, has_member, next_token};
+use super::cbor::{CborToken, has_member, next_token};
 
 /// Two hashes of an item of CBOR. Both ignore the order of maps, which a `HashMap` does not keep.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,21 +24,21 @@ impl CborDigest {
         let own = hash_token(token);
         let mut sum = Self { unordered: own, ordered: own };
         match token {
-            Token::List(mut left) => {
+            CborToken::List(mut left) => {
                 let mut place = 0;
                 while has_member(&mut left, input) {
                     sum.add(Self { unordered: 0, ordered: place }, Self::take(input));
                     place += 1;
                 }
             }
-            Token::Map(mut left) => {
+            CborToken::Map(mut left) => {
                 while has_member(&mut left, input) {
                     let key = Self::take(input);
                     sum.add(key, Self::take(input));
                 }
             }
-            Token::Tag(_) => sum.add(Self::default(), Self::take(input)),
-            Token::Scalar(_) | Token::Nan | Token::Text(_) | Token::Break => {}
+            CborToken::Tag(_) => sum.add(Self::default(), Self::take(input)),
+            CborToken::Scalar(_) | CborToken::Nan | CborToken::Text(_) | CborToken::Break => {}
         }
         sum
     }
@@ -51,15 +51,15 @@ impl CborDigest {
 }
 
 /// Leaves out the length of a container, which `#[serde(flatten)]` does not write.
-pub(super) fn hash_token(token: Token<'_>) -> u64 {
+pub(super) fn hash_token(token: CborToken<'_>) -> u64 {
     match token {
-        Token::Scalar(bytes) => xxh3_64_with_seed(bytes, 1),
-        Token::Text(text) => xxh3_64_with_seed(text, 2),
-        Token::Tag(tag) => mix(3, tag),
-        Token::Nan => mix(4, 0),
-        Token::List(_) => mix(5, 0),
-        Token::Map(_) => mix(6, 0),
-        Token::Break => mix(7, 0),
+        CborToken::Scalar(bytes) => xxh3_64_with_seed(bytes, 1),
+        CborToken::Text(text) => xxh3_64_with_seed(text, 2),
+        CborToken::Tag(tag) => mix(3, tag),
+        CborToken::Nan => mix(4, 0),
+        CborToken::List(_) => mix(5, 0),
+        CborToken::Map(_) => mix(6, 0),
+        CborToken::Break => mix(7, 0),
     }
 }
 

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::cbor::{Token, has_member, next_token};
+use super::cbor::{CborToken, has_member, next_token};
 use super::digest::{CborDigest, hash_token, mix};
 
 /// How much of a path an error shows.
@@ -75,7 +75,7 @@ struct Walk<'a, F> {
     /// The names around the current item.
     names: Vec<&'a [u8]>,
     /// The token at which the walk was stopped.
-    last: Option<Token<'a>>,
+    last: Option<CborToken<'a>>,
     /// Takes the hash of a part, and returns whether to go on.
     visit: F,
 }
@@ -95,10 +95,10 @@ impl<F: FnMut(u64) -> bool> Walk<'_, F> {
             return is_old_form;
         }
         let (mut left, is_map) = match token {
-            Token::List(length) => (length, false),
-            Token::Map(length) => (length, true),
-            Token::Tag(_) => (Some(1), false),
-            Token::Scalar(_) | Token::Nan | Token::Text(_) | Token::Break => return true,
+            CborToken::List(length) => (length, false),
+            CborToken::Map(length) => (length, true),
+            CborToken::Tag(_) => (Some(1), false),
+            CborToken::Scalar(_) | CborToken::Nan | CborToken::Text(_) | CborToken::Break => return true,
         };
         while has_member(&mut left, &mut self.input) {
             if !(if is_map { self.pair(path) } else { self.item(path) }) {
@@ -110,7 +110,7 @@ impl<F: FnMut(u64) -> bool> Walk<'_, F> {
 
     fn pair(&mut self, path: u64) -> bool {
         let mut after_key = self.input;
-        let Some(key @ Token::Text(name)) = next_token(&mut after_key) else {
+        let Some(key @ CborToken::Text(name)) = next_token(&mut after_key) else {
             // Such a key may be a struct that has gained a field, so it is not part of the path.
             return self.item(mix(path, 0)) && self.item(mix(path, 1));
         };
@@ -148,15 +148,15 @@ impl<F: FnMut(u64) -> bool> Walk<'_, F> {
         })
     }
 
-    fn hash_renamed(&self, token: Token<'_>) -> u64 {
+    fn hash_renamed(&self, token: CborToken<'_>) -> u64 {
         match token {
-            Token::Text(text) => hash_token(Token::Text(self.synonyms.common(text))),
+            CborToken::Text(text) => hash_token(CborToken::Text(self.synonyms.common(text))),
             _ => hash_token(token),
         }
     }
 }
 
-fn describe(names: &[&[u8]], token: Option<Token<'_>>) -> String {
+fn describe(names: &[&[u8]], token: Option<CborToken<'_>>) -> String {
     let show = |name: &[u8]| {
         String::from_utf8_lossy(&name[..name.len().min(NAME_BYTES_SHOWN_MAX)]).into_owned()
     };
@@ -167,7 +167,7 @@ fn describe(names: &[&[u8]], token: Option<Token<'_>>) -> String {
     };
     match token {
         // It may be the name of a variant.
-        Some(Token::Text(text)) => format!("{place} (\"{}\")", show(text)),
+        Some(CborToken::Text(text)) => format!("{place} (\"{}\")", show(text)),
         _ => place,
     }
 }
