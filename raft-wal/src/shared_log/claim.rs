@@ -120,7 +120,7 @@ impl GroupLog {
         queue.open.insert(self.group, Arc::clone(&open));
         drop(queue);
         let wal =
-            Wal { backend: Some(Box::new(OpenLog { log: self.log.clone(), open })), snapshots };
+            Wal { backend: Some(Box::new(OpenGroupLog { log: self.log.clone(), open })), snapshots };
         let identity =
             Identity { cluster: config.cluster.clone(), node: config.node, directory_id: id };
         Ok(Opened { wal, restored, identity, report })
@@ -323,12 +323,12 @@ fn is_blank(head: &LogHead) -> bool {
 }
 
 /// The side of an open group that its [`Wal`] has.
-struct OpenLog {
+struct OpenGroupLog {
     log: SharedLog,
     open: Arc<OpenGroup>,
 }
 
-impl Backend for OpenLog {
+impl Backend for OpenGroupLog {
     fn enqueue(&self, job: WriterJob) {
         if let WriterJob::Write(write) = &job {
             self.open.backlog.fetch_add(write_bytes(write), Ordering::AcqRel);
