@@ -20,7 +20,7 @@ use crate::common::workers::Workers;
 use crate::driver::apply::ApplyQueue;
 use crate::driver::compaction::CompactionTriggers;
 use crate::driver::full_disk::LogSpace;
-use crate::driver::snapshots::Snapshots;
+use crate::driver::snapshots::SnapshotWorkers;
 use crate::error::Fatal;
 use crate::inbox::admin::{PendingChanges, PendingConfirmations, PendingTransfer};
 use crate::inbox::deferred::Deferred;
@@ -107,7 +107,7 @@ pub(crate) struct Driver {
     pub(crate) wal: Wal,
     pub(crate) apply: ApplyQueue,
     pub(crate) applied: watch::Receiver<LogIndex>,
-    pub(crate) snapshots: Snapshots,
+    pub(crate) snapshots: SnapshotWorkers,
     pub(crate) identity: Arc<LocalNode>,
     pub(crate) links: Arc<Links>,
     pub(crate) publisher: Publisher,
