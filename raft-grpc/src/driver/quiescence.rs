@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use super::{Driver, DriverState};
 use crate::inbox::Notice;
-use crate::links::failure_detector::{Presence, Presences};
+use crate::links::failure_detector::{PeerPresence, Presences};
 
 /// How often an idle group has a turn while the driver waits for something that does not wake it.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -52,7 +52,7 @@ pub(crate) struct Quiescence {
     /// A leader must hear from its peers after this.
     disturbed_at: Moment,
     /// The sender of the last AppendEntries, and its presence then.
-    trusted: Option<(NodeId, Presence)>,
+    trusted: Option<(NodeId, PeerPresence)>,
     /// The last leader that has resigned. Its entries may still arrive, on their own connection.
     resigned: Option<(NodeId, Term)>,
     /// The term that this node leads.
@@ -170,12 +170,12 @@ impl Quiescence {
     }
 
     fn is_down(&self, id: NodeId) -> bool {
-        self.presences.of(id) == Presence::Down
+        self.presences.of(id) == PeerPresence::Down
     }
 
     fn is_trusted(&self, leader: NodeId) -> bool {
         let presence = self.presences.of(leader);
-        matches!(presence, Presence::Up { .. }) && self.trusted == Some((leader, presence))
+        matches!(presence, PeerPresence::Up { .. }) && self.trusted == Some((leader, presence))
     }
 
     fn set_busy(&mut self, is_busy: bool) {
@@ -224,7 +224,7 @@ impl Driver {
             .as_ref()
             .is_some_and(|it| self.leadership.needs_heartbeats(|id| it.is_down(id)));
         let Some(this) = &mut self.quiescence else { return Some(deadline) };
-        let needs_heartbeats = |id| this.presences.of(id) == Presence::Unmonitored;
+        let needs_heartbeats = |id| this.presences.of(id) == PeerPresence::Unmonitored;
         this.is_idle = match this.leads {
             Some(_) if watches_voters => false,
             Some(_) if self.node.membership().nodes().any(needs_heartbeats) => false,

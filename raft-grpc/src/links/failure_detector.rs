@@ -17,7 +17,7 @@ pub(crate) const KEEPALIVES_PER_TIMEOUT: u32 = 3;
 
 /// What this host knows of another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Presence {
+pub(crate) enum PeerPresence {
     /// Not connected, or silent.
     Down,
     /// Connected, but it sends no keepalives, and expects heartbeats.
@@ -29,11 +29,11 @@ pub(crate) enum Presence {
 
 /// The presence of all nodes at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Presences(Arc<BTreeMap<NodeId, Presence>>);
+pub(crate) struct Presences(Arc<BTreeMap<NodeId, PeerPresence>>);
 
 impl Presences {
-    pub(crate) fn of(&self, id: NodeId) -> Presence {
-        self.0.get(&id).copied().unwrap_or(Presence::Down)
+    pub(crate) fn of(&self, id: NodeId) -> PeerPresence {
+        self.0.get(&id).copied().unwrap_or(PeerPresence::Down)
     }
 }
 
@@ -116,13 +116,13 @@ impl FailureDetector {
         self.update(|state| state.peers.values_mut().for_each(|it| it.silence += self.interval));
     }
 
-    fn presence(&self, peer: &Monitored) -> Presence {
+    fn presence(&self, peer: &Monitored) -> PeerPresence {
         let timeout =
             |theirs: Duration| theirs.max(self.interval).saturating_mul(KEEPALIVES_PER_TIMEOUT);
         match peer.keepalive {
-            None => Presence::Unmonitored,
-            Some(theirs) if peer.silence > timeout(theirs) => Presence::Down,
-            Some(_) => Presence::Up { epoch: peer.epoch },
+            None => PeerPresence::Unmonitored,
+            Some(theirs) if peer.silence > timeout(theirs) => PeerPresence::Down,
+            Some(_) => PeerPresence::Up { epoch: peer.epoch },
         }
     }
 
@@ -167,13 +167,13 @@ mod tests {
         let _connected = detector.on_connected(peer, Some(2 * INTERVAL));
         let up = presence();
         (0..2 * KEEPALIVES_PER_TIMEOUT).for_each(|_| detector.tick());
-        assert!(matches!(presence(), Presence::Up { .. }));
+        assert!(matches!(presence(), PeerPresence::Up { .. }));
         detector.tick();
-        assert_eq!(presence(), Presence::Down);
+        assert_eq!(presence(), PeerPresence::Down);
         detector.on_frame(peer, false);
         assert_eq!(presence(), up);
         detector.on_frame(peer, true);
-        assert!(matches!(presence(), Presence::Up { .. }) && presence() != up);
+        assert!(matches!(presence(), PeerPresence::Up { .. }) && presence() != up);
     }
 
     #[test]
@@ -182,8 +182,8 @@ mod tests {
         let presence = || detector.subscribe().borrow().of(peer);
         let [old, new] = [(); 2].map(|()| detector.on_connected(peer, None));
         drop(old);
-        assert_eq!(presence(), Presence::Unmonitored);
+        assert_eq!(presence(), PeerPresence::Unmonitored);
         drop(new);
-        assert_eq!(presence(), Presence::Down);
+        assert_eq!(presence(), PeerPresence::Down);
     }
 }
