@@ -21,7 +21,7 @@ use crate::links::convert::{
     admin_outcome_from_wire, admin_outcome_to_wire, admin_request_from_wire, admin_request_to_wire,
     answer_from_wire, answer_to_wire, directory_id_to_wire,
 };
-use crate::links::handshake::{LocalNode, Process, Reason, Refusal};
+use crate::links::handshake::{LocalNode, PeerProcess, Reason, Refusal};
 use crate::links::wire;
 
 #[cfg(feature = "typed")]
@@ -88,7 +88,7 @@ fn fuzz_hello(bytes: &[u8]) {
     let Ok(hello) = wire::Hello::decode(bytes) else { return };
     match local_identity().check_hello(&hello) {
         Ok(visit) => {
-            let Process { id: caller, directory, .. } = visit.peer.process;
+            let PeerProcess { id: caller, directory, .. } = visit.peer.process;
             let directory_id = directory.map_or(0, raft_core::DirectoryId::get);
             let first = (hello.membership.clone(), hello.membership_index);
             let others = hello.groups.iter().map(|it| (it.membership.clone(), it.membership_index));

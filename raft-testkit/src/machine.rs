@@ -21,7 +21,7 @@ use crate::disk::DiskControl;
 use crate::fabric::Fabric;
 use crate::hooks::{ProcessHooks, WorldHooks};
 use crate::invariants::NodeDisk;
-use crate::process::{Hardware, Process};
+use crate::process::{Hardware, SimProcess};
 use crate::slowness::{SYNC_TIME_MAX, Slowness, Work};
 use crate::sockets::{Dns, NetworkRegistry, Sockets};
 use crate::trace::Trace;
@@ -53,7 +53,7 @@ struct MachineState {
     name: Arc<str>,
     ip: Cell<IpAddr>,
     hardware: RefCell<Hardware>,
-    process: RefCell<Option<Process>>,
+    process: RefCell<Option<SimProcess>>,
     halt: Cell<Option<Halt>>,
     is_on: Cell<bool>,
 }
@@ -123,7 +123,7 @@ impl Machine {
             let disk = NodeDisk::new(hardware.disk.clone(), Arc::clone(&hardware.control));
             let (world, control) = (Rc::clone(&shared.hooks), Arc::clone(&hardware.control));
             let hooks = ProcessHooks::new(world, name, disk, control, !rng.get_seed());
-            Process::start(hardware, hooks, host, rng, shared.now.get())
+            SimProcess::start(hardware, hooks, host, rng, shared.now.get())
         });
         let (done, result) = oneshot::channel();
         process.spawn(async move { drop(done.send(task.await)) });
@@ -303,7 +303,7 @@ impl Machine {
         }
     }
 
-    fn with_process(&self, work: impl FnOnce(&mut Process)) {
+    fn with_process(&self, work: impl FnOnce(&mut SimProcess)) {
         let trace = &self.0.shared.trace;
         trace.lock_lines().source = Some(Arc::clone(&self.0.name));
         self.0.process.borrow_mut().as_mut().map(work);

@@ -118,7 +118,7 @@ impl Environment for System {
     }
 }
 
-pub(crate) struct Process {
+pub(crate) struct SimProcess {
     system: Rc<System>,
     host: HostId,
     runtime: Runtime,
@@ -129,7 +129,7 @@ pub(crate) struct Process {
     pub(crate) due: Duration,
 }
 
-impl Process {
+impl SimProcess {
     pub(crate) fn start(
         hardware: Hardware,
         hooks: ProcessHooks,

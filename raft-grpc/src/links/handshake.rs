@@ -31,7 +31,7 @@ mod updates;
 
 use evidence::Sightings;
 pub(crate) use refusal::{Reason, Refusal};
-pub(crate) use sessions::{Process, Session, Sessions};
+pub(crate) use sessions::{PeerProcess, Session, Sessions};
 pub(crate) use updates::{ReceivedUpdates, SentUpdates};
 
 /// The version of `proto/raft.proto`. A later one must support this too, for rolling upgrades.
@@ -79,7 +79,7 @@ pub(crate) struct LocalNode {
 /// The node at the other end of an accepted stream.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
-    pub(crate) process: Process,
+    pub(crate) process: PeerProcess,
     pub(crate) hello: Arc<Hello>,
     /// From its `Welcome`, if it is a host that sends keepalives.
     pub(crate) keepalive: Option<Duration>,
@@ -284,7 +284,7 @@ impl LocalNode {
         self.note_evidence(id, &groups);
         let named = groups.iter().filter(|it| it.membership.directory(id) == directory);
         let member_since = named.map(|it| it.index).max().unwrap_or_default();
-        let process = Process { id, directory, boot_id, member_since };
+        let process = PeerProcess { id, directory, boot_id, member_since };
         let hello = Arc::new(Hello { from: id, directory, groups });
         Ok(Peer {
             process,

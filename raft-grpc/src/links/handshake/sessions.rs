@@ -17,12 +17,12 @@ use super::{Peer, Reason, Refusal};
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     /// The process with each id, and a token that lives as long as any of its streams.
-    connected: Mutex<BTreeMap<NodeId, (Process, Weak<AtomicU64>)>>,
+    connected: Mutex<BTreeMap<NodeId, (PeerProcess, Weak<AtomicU64>)>>,
 }
 
 /// A process of another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Process {
+pub(crate) struct PeerProcess {
     pub(crate) id: NodeId,
     pub(crate) directory: Option<DirectoryId>,
     /// The random number of the process.
@@ -46,7 +46,7 @@ impl Session {
     }
 }
 
-impl Process {
+impl PeerProcess {
     fn is_same(&self, other: &Self) -> bool {
         (self.directory, self.boot_id) == (other.directory, other.boot_id)
     }
@@ -88,12 +88,12 @@ impl Sessions {
     }
 
     /// Checks that no other process has a better claim to this node id.
-    pub(crate) fn check_node_id_conflict(&self, other: &Process) -> Result<(), Refusal> {
+    pub(crate) fn check_node_id_conflict(&self, other: &PeerProcess) -> Result<(), Refusal> {
         self.get(other.id).map_or(Ok(()), |known| known.check_replaceable_by(other))
     }
 
     /// The process that is connected with this node id.
-    pub(crate) fn get(&self, id: NodeId) -> Option<Process> {
+    pub(crate) fn get(&self, id: NodeId) -> Option<PeerProcess> {
         lock(&self.connected).get(&id).filter(|it| it.1.strong_count() > 0).map(|it| it.0)
     }
 }
