@@ -31,7 +31,7 @@ mod updates;
 
 use evidence::Sightings;
 pub(crate) use refusal::{Reason, Refusal};
-pub(crate) use sessions::{PeerProcess, Session, Sessions};
+pub(crate) use sessions::{PeerProcess, PeerSession, Sessions};
 pub(crate) use updates::{ReceivedUpdates, SentUpdates};
 
 /// The version of `proto/raft.proto`. A later one must support this too, for rolling upgrades.
@@ -231,7 +231,7 @@ impl LocalNode {
 
     /// Accepts or refuses a caller by its `Hello`. [`check_certificate`](Self::check_certificate)
     /// checks that the caller is the node that it claims to be.
-    pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<Session, Refusal> {
+    pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<PeerSession, Refusal> {
         check_versions(hello.oldest_protocol_version, hello.protocol_version)?;
         self.check_callee(&hello.cluster, hello.to)?;
         let id = decode_node_id(hello.from, "Hello.from")?;

@@ -33,13 +33,13 @@ pub(crate) struct PeerProcess {
 
 /// An open stream of a caller.
 #[derive(Debug)]
-pub(crate) struct Session {
+pub(crate) struct PeerSession {
     /// Counts the streams of the process that have sent keepalives.
     token: Arc<AtomicU64>,
     pub(crate) peer: Peer,
 }
 
-impl Session {
+impl PeerSession {
     /// Makes this the stream that shows whether its process is alive, and returns its number.
     pub(crate) fn begin_keepalives(&self) -> u64 {
         self.token.fetch_add(1, Ordering::Relaxed) + 1
@@ -67,7 +67,7 @@ impl PeerProcess {
 
 impl Sessions {
     /// Registers a new stream, and returns whether it is the first of its process.
-    pub(crate) fn open(&self, peer: Peer) -> Result<(Session, bool), Refusal> {
+    pub(crate) fn open(&self, peer: Peer) -> Result<(PeerSession, bool), Refusal> {
         let (mut connected, process) = (lock(&self.connected), peer.process);
         connected.retain(|_, (_, token)| token.strong_count() > 0);
         let known = connected.get(&process.id);
@@ -75,12 +75,12 @@ impl Sessions {
         let shared = known.filter(|it| it.0.is_same(&process)).and_then(|it| it.1.upgrade());
         let (is_first, token) = (shared.is_none(), shared.unwrap_or_default());
         connected.insert(process.id, (process, Arc::downgrade(&token)));
-        Ok((Session { token, peer }, is_first))
+        Ok((PeerSession { token, peer }, is_first))
     }
 
     /// Lets another process take the place of one whose [keepalives](Session::begin_keepalives) have
     /// ended, although some of its streams are open. Does nothing if a later stream has them.
-    pub(crate) fn evict(&self, silent: &Session, stream: u64) {
+    pub(crate) fn evict(&self, silent: &PeerSession, stream: u64) {
         let is_its = |token: &Weak<AtomicU64>| token.as_ptr() == Arc::as_ptr(&silent.token);
         if silent.token.load(Ordering::Relaxed) == stream {
             lock(&self.connected).retain(|_, (_, token)| !is_its(token));

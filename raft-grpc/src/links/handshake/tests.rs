@@ -45,7 +45,7 @@ fn commit_membership(node: &LocalNode, index: u64, members: &Membership) {
     node.on_committed(GROUP, LogIndex(index));
 }
 
-fn open_session(here: &LocalNode, caller: &LocalNode) -> Result<Session, Refusal> {
+fn open_session(here: &LocalNode, caller: &LocalNode) -> Result<PeerSession, Refusal> {
     here.check_hello(&caller.hello_message(here.id))
 }
 
