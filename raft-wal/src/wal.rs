@@ -140,7 +140,7 @@ struct SingleLog {
 /// State shared by the [`Wal`] and its threads. It is consistent after every statement, so a
 /// poisoned lock does no harm.
 struct WalShared {
-    queue: Mutex<Queue>,
+    queue: Mutex<WriterQueue>,
     waker: OnceLock<Waker>,
     /// Wakes a writer that waits for free space, within its step.
     wake: Condvar,
@@ -154,7 +154,7 @@ struct WalShared {
 
 /// The jobs that wait for the writer. Callers must apply backpressure, see [`Wal::backlog_bytes`].
 #[derive(Default)]
-struct Queue {
+struct WriterQueue {
     jobs: VecDeque<WriterJob>,
     /// Results of the background threads, at most one of each.
     findings: VecDeque<BackgroundResult>,
@@ -166,7 +166,7 @@ struct Queue {
     failed: bool,
 }
 
-impl Queue {
+impl WriterQueue {
     /// Removes the first compaction from the queue if it can overtake every write before it,
     /// `waiting` included. It can, because the entries that it drops are durable already, unless
     /// one of those writes replaces the log with a snapshot.
@@ -487,7 +487,7 @@ impl Drop for Wal {
 }
 
 impl WalShared {
-    fn lock_queue(&self) -> MutexGuard<'_, Queue> {
+    fn lock_queue(&self) -> MutexGuard<'_, WriterQueue> {
         lock(&self.queue)
     }
 
@@ -499,7 +499,7 @@ impl WalShared {
     }
 
     /// Wakes the writer after a change, if it sleeps.
-    fn wake_writer(&self, mut queue: MutexGuard<'_, Queue>) {
+    fn wake_writer(&self, mut queue: MutexGuard<'_, WriterQueue>) {
         let asleep = std::mem::take(&mut queue.asleep);
         drop(queue);
         if asleep {
@@ -513,9 +513,9 @@ impl WalShared {
     fn wait_for_queue(
         &self,
         timeout: Duration,
-        ready: impl Fn(&Queue) -> bool,
-    ) -> MutexGuard<'_, Queue> {
-        let sleeps = |queue: &mut Queue| {
+        ready: impl Fn(&WriterQueue) -> bool,
+    ) -> MutexGuard<'_, WriterQueue> {
+        let sleeps = |queue: &mut WriterQueue| {
             queue.asleep = !ready(queue);
             queue.asleep
         };

@@ -33,10 +33,10 @@ const HYSTERESIS: Duration = Duration::from_secs(10);
 
 /// Admits or refuses the proposals of one node.
 #[derive(Debug, Default)]
-pub(crate) struct LoadShedder(Mutex<Queue>);
+pub(crate) struct LoadShedder(Mutex<ProposalQueue>);
 
 #[derive(Debug, Default)]
-struct Queue {
+struct ProposalQueue {
     /// The bytes of the proposals that wait for answers from the present leader.
     waiting: u64,
     /// The bytes of all that were applied.
@@ -141,7 +141,7 @@ impl LoadShedder {
     }
 }
 
-impl Queue {
+impl ProposalQueue {
     /// Every commit leaves the state machine behind for a moment, so only the time counts.
     fn observe_state_machine(&mut self, progress: ApplyProgress, now: Instant) {
         let ApplyProgress { commit, applied } = progress;

@@ -132,7 +132,7 @@ impl OpenGroup {
 }
 
 #[derive(Default)]
-pub(super) struct Queue {
+pub(super) struct TaskQueue {
     pub(super) tasks: Vec<Task>,
     /// The writer waits on the condition variable. Waking it takes a system call.
     is_asleep: bool,
@@ -146,7 +146,7 @@ pub(super) struct Queue {
 }
 
 pub(super) struct SharedLogState {
-    queue: Mutex<Queue>,
+    queue: Mutex<TaskQueue>,
     wake: Condvar,
     /// Only the writer changes them, and never waits for the disk with this lock.
     pub(super) groups: Mutex<GroupLogs>,
@@ -179,7 +179,7 @@ impl SharedLogState {
         }
     }
 
-    pub(super) fn queue(&self) -> MutexGuard<'_, Queue> {
+    pub(super) fn queue(&self) -> MutexGuard<'_, TaskQueue> {
         lock(&self.queue)
     }
 
@@ -235,7 +235,7 @@ impl SharedLogState {
         self.directory.check_not_failed().err().map_or(WalError::Poisoned, failed)
     }
 
-    pub(super) fn wake_writer(&self, mut queue: MutexGuard<'_, Queue>) {
+    pub(super) fn wake_writer(&self, mut queue: MutexGuard<'_, TaskQueue>) {
         queue.is_woken = true;
         let is_asleep = std::mem::take(&mut queue.is_asleep);
         drop(queue);
@@ -245,8 +245,8 @@ impl SharedLogState {
     }
 
     /// Lets the writer sleep until it is woken, at most for this time.
-    pub(super) fn sleep(&self, timeout: Duration) -> MutexGuard<'_, Queue> {
-        let sleeps = |queue: &mut Queue| {
+    pub(super) fn sleep(&self, timeout: Duration) -> MutexGuard<'_, TaskQueue> {
+        let sleeps = |queue: &mut TaskQueue| {
             queue.is_asleep = !queue.is_woken && !timeout.is_zero();
             queue.is_asleep
         };

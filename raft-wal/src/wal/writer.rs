@@ -10,7 +10,7 @@ use raft_env::now;
 use raft_env::pool::{Pool, Step, Worker};
 
 use super::timers::{Timers, clear_if_expired};
-use super::{Completion, WriterJob, OnCompletion, OnRewritten, Queue, WalShared, lock};
+use super::{Completion, WriterJob, OnCompletion, OnRewritten, WriterQueue, WalShared, lock};
 use crate::background::{Background, BackgroundResult};
 use crate::config::WalConfig;
 use crate::error::{WalError, ignore_no_space};
@@ -192,7 +192,7 @@ impl Writer {
         }
         lock(&self.shared.stats).waits_for_space += u64::from(!std::mem::replace(waits, true));
         self.set_disk_full(&error);
-        let event = |queue: &Queue| queue.closed || !queue.findings.is_empty();
+        let event = |queue: &WriterQueue| queue.closed || !queue.findings.is_empty();
         let mut queue = self.shared.wait_for_queue(self.timers.space_retry, event);
         if queue.closed {
             return Err(error);
