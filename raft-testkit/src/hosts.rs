@@ -26,7 +26,7 @@ use raft_grpc::{
 
 use crate::lasting::timeouts;
 use crate::observed::{Journal, Observed, users_handle};
-use crate::reference::{Boot, Sample};
+use crate::reference::{Boot, StateSample};
 use crate::{Machine, World};
 use admin_history::AdminHistory;
 use process::{Excuse, Program, SimHost};
@@ -295,7 +295,7 @@ impl<S: StateMachine> SimHosts<S> {
         group: GroupId,
         consistency: Consistency,
         question: impl FnOnce(&S) -> T + 'static,
-    ) -> Result<Sample<T>, ReadError> {
+    ) -> Result<StateSample<T>, ReadError> {
         let acknowledged = self.journal(group).lock_records().acknowledged;
         let read = async move |node: RaftHandle<Observed<S>>| {
             node.read(consistency).await.map(|state| (state.applied(), question(&state)))
@@ -308,7 +308,7 @@ impl<S: StateMachine> SimHosts<S> {
                 "{id} reads {group} as of {applied}, without the acknowledged entry {acknowledged}"
             ));
         }
-        Ok(Sample { id, time: self.world.now(), applied, view })
+        Ok(StateSample { id, time: self.world.now(), applied, view })
     }
 
     /// The voters that run the group's own history.

@@ -32,7 +32,7 @@ impl fmt::Debug for Boot {
 }
 
 /// The view of a node's state at one moment.
-pub(crate) struct Sample<T> {
+pub(crate) struct StateSample<T> {
     pub(crate) id: NodeId,
     pub(crate) time: Duration,
     pub(crate) applied: LogPosition,
@@ -44,7 +44,7 @@ pub(crate) struct Sample<T> {
 pub(crate) fn compare<S: StateMachine, T: PartialEq + Debug>(
     journal: &Journal,
     make: impl FnOnce(&Boot) -> S,
-    mut samples: Vec<Sample<T>>,
+    mut samples: Vec<StateSample<T>>,
     view: fn(&S) -> T,
 ) {
     samples.sort_by_key(|sample| sample.applied.index);
@@ -54,7 +54,7 @@ pub(crate) fn compare<S: StateMachine, T: PartialEq + Debug>(
     let mut reference =
         make(&Boot { id, disk: Arc::new(SimDisk::new(number)), has_lost_power: false });
     let mut records = journal.lock_records().commands.clone().into_values().peekable();
-    for Sample { id, time, applied, view: seen } in samples {
+    for StateSample { id, time, applied, view: seen } in samples {
         while let Some(Record { entry, response }) =
             records.next_if(|it| it.entry.position.index <= applied.index)
         {

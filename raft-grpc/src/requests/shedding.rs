@@ -47,7 +47,7 @@ struct ProposalQueue {
     epoch: u64,
     /// Whether a proposal to that leader has succeeded.
     has_succeeded: bool,
-    last: Option<Sample>,
+    last: Option<LatencySample>,
     /// The bytes that were applied while the last applied proposal waited, if it was late. A
     /// leader that hangs leaves no such measure.
     capacity_bytes: Option<u64>,
@@ -76,7 +76,7 @@ struct RecentDelays(VecDeque<(Duration, Instant)>);
 
 /// The latency of a proposal, and the bytes that were applied meanwhile.
 #[derive(Clone, Copy, Debug)]
-struct Sample {
+struct LatencySample {
     latency: Duration,
     bytes: u64,
     taken: Instant,
@@ -155,9 +155,9 @@ impl ProposalQueue {
     }
 
     /// More than the capacity would flood a narrow link, and cost the new leader its role too.
-    fn inherited(&self, sample: Sample) -> Sample {
+    fn inherited(&self, sample: LatencySample) -> LatencySample {
         let bytes_min = self.capacity_bytes.unwrap_or(u64::MAX).min(INHERITED_BYTES_MIN);
-        Sample { bytes: sample.bytes.max(bytes_min), ..sample }
+        LatencySample { bytes: sample.bytes.max(bytes_min), ..sample }
     }
 
     fn is_congested(&self) -> bool {
@@ -171,7 +171,7 @@ impl ProposalQueue {
     /// Whether the queue is too long for this budget. An empty one never is, so there are always
     /// new samples.
     fn is_too_long(&mut self, budget: Duration) -> bool {
-        let Some(Sample { latency, bytes, taken }) = self.last else { return false };
+        let Some(LatencySample { latency, bytes, taken }) = self.last else { return false };
         // The wait is `waiting` over the rate of the sample. A third of the budget is a reserve.
         let needed = latency.as_micros() * u128::from(self.waiting);
         if 3 * needed <= 2 * budget.as_micros() * u128::from(bytes) {
@@ -255,7 +255,7 @@ impl Permit<'_> {
         // A timeout shows only that this proposal takes longer, not that nothing moves. For a large
         // one, it shows no high rate either.
         let bytes = (queue.applied - self.applied_before).max(self.bytes.min(INHERITED_BYTES_MIN));
-        let sample = Sample { latency, bytes, taken: self.begun + latency };
+        let sample = LatencySample { latency, bytes, taken: self.begun + latency };
         queue.last = Some(if is_current { sample } else { queue.inherited(sample) });
     }
 }

@@ -6,7 +6,7 @@ use raft_grpc::{Consistency, NodeId, RaftHandle, StateMachine};
 
 use super::{SimCluster, TEST_TIMEOUT, TRY_TIME};
 use crate::observed::Observed;
-use crate::reference::{self, Sample};
+use crate::reference::{self, StateSample};
 
 impl<S: StateMachine> SimCluster<S> {
     /// Divergence check: asserts that every member runs, has every acknowledged command, and agrees
@@ -25,7 +25,7 @@ impl<S: StateMachine> SimCluster<S> {
     pub(super) async fn linearizable_samples<T: 'static>(
         &self,
         view: fn(&S) -> T,
-    ) -> Vec<Sample<T>> {
+    ) -> Vec<StateSample<T>> {
         let (deadline, mut samples) = (self.world.now() + TEST_TIMEOUT, Vec::new());
         let acknowledged = self.journal.lock_records().acknowledged;
         for id in self.members() {
@@ -55,17 +55,17 @@ impl<S: StateMachine> SimCluster<S> {
         id: NodeId,
         consistency: Consistency,
         view: fn(&S) -> T,
-    ) -> Option<Sample<T>> {
+    ) -> Option<StateSample<T>> {
         let read = async move |node: RaftHandle<Observed<S>>| {
             node.read(consistency).await.map(|state| (state.applied(), view(&state)))
         };
         let (applied, view) = self.call(id, read).await?.ok()?;
-        Some(Sample { id, time: self.world.now(), applied, view })
+        Some(StateSample { id, time: self.world.now(), applied, view })
     }
 
     pub(super) fn compare_with_reference<T: PartialEq + Debug>(
         &self,
-        samples: Vec<Sample<T>>,
+        samples: Vec<StateSample<T>>,
         view: fn(&S) -> T,
     ) {
         self.assert_no_failure();

@@ -14,7 +14,7 @@ use raft_grpc::{
 use super::SimCluster;
 use crate::Link;
 use crate::random_slowness::slow_down_at_random;
-use crate::reference::Sample;
+use crate::reference::StateSample;
 
 const CLIENTS: u64 = 4;
 
@@ -140,7 +140,7 @@ impl<S: StateMachine> SimCluster<S> {
     }
 
     /// Returns the states that it has seen. Ends with a healed cluster.
-    async fn inject_faults<T: 'static>(&self, time: Duration, view: fn(&S) -> T) -> Vec<Sample<T>> {
+    async fn inject_faults<T: 'static>(&self, time: Duration, view: fn(&S) -> T) -> Vec<StateSample<T>> {
         let (end, mut samples) = (self.world.now() + time, Vec::new());
         while self.world.now() < end {
             self.leader().await;

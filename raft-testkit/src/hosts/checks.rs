@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_grpc::{Consistency, GroupId, NodeId, NodeStatus, RoleKind, StateMachine};
 
 use super::{SimHosts, TEST_TIMEOUT};
-use crate::reference::{self, Sample};
+use crate::reference::{self, StateSample};
 
 /// Longer than any timer of a group with the default settings.
 const QUIET_TIME: Duration = Duration::from_secs(1);
@@ -23,7 +23,7 @@ impl<S: StateMachine> SimHosts<S> {
     /// If the check fails, or a voter answers no linearizable read within a minute.
     pub async fn assert_agreement<T: PartialEq + Debug + 'static>(&self, view: fn(&S) -> T) {
         for group in self.groups() {
-            let mut samples: Vec<Sample<T>> = Vec::new();
+            let mut samples: Vec<StateSample<T>> = Vec::new();
             for id in self.voters(group) {
                 let read =
                     async || Some(self.sample(id, group, Consistency::Linearizable, view).await);
