@@ -21,7 +21,7 @@ use crate::links::convert::{
     admin_outcome_from_wire, admin_outcome_to_wire, admin_request_from_wire, admin_request_to_wire,
     answer_from_wire, answer_to_wire, directory_id_to_wire,
 };
-use crate::links::handshake::{LocalNode, PeerProcess, Reason, Refusal};
+use crate::links::handshake::{LocalNode, PeerProcess, RefusalReason, Refusal};
 use crate::links::wire;
 
 #[cfg(feature = "typed")]
@@ -113,14 +113,14 @@ fn fuzz_welcome(bytes: &[u8]) {
         Err(why) => {
             let may_be = matches!(
                 why.reason,
-                Reason::Malformed
-                    | Reason::Version
-                    | Reason::OtherDirectory
-                    | Reason::Replaced
-                    | Reason::Displaced
-                    | Reason::NotReady
-                    | Reason::OtherFounders
-                    | Reason::MustJoin
+                RefusalReason::Malformed
+                    | RefusalReason::Version
+                    | RefusalReason::OtherDirectory
+                    | RefusalReason::Replaced
+                    | RefusalReason::Displaced
+                    | RefusalReason::NotReady
+                    | RefusalReason::OtherFounders
+                    | RefusalReason::MustJoin
             );
             assert!(named != 2 || may_be, "n2 was not taken for itself");
             assert_single_log_line(&why);

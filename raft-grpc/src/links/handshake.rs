@@ -30,7 +30,7 @@ mod sessions;
 mod updates;
 
 use evidence::Sightings;
-pub(crate) use refusal::{Reason, Refusal};
+pub(crate) use refusal::{RefusalReason, Refusal};
 pub(crate) use sessions::{PeerProcess, PeerSession, Sessions};
 pub(crate) use updates::{ReceivedUpdates, SentUpdates};
 
@@ -226,7 +226,7 @@ impl LocalNode {
         let needed = rotation.dns_name(decode_node_id(from, "Hello.from")?);
         let names = names.cloned().unwrap_or_default();
         let text = || format!("its certificate names {names}, not {needed}, which it claims to be");
-        if names.contains(&needed) { Ok(()) } else { Err(Reason::Certificate.with(text())) }
+        if names.contains(&needed) { Ok(()) } else { Err(RefusalReason::Certificate.with(text())) }
     }
 
     /// Accepts or refuses a caller by its `Hello`. [`check_certificate`](Self::check_certificate)
@@ -244,7 +244,7 @@ impl LocalNode {
         let groups = std::iter::once(first).chain(hello.groups.iter().cloned());
         let peer = self.decode_peer(id, &hello.incarnation, hello.life, groups)?;
         if (id, hello.life) == (self.id, self.boot_id) {
-            return Err(Reason::Itself.with("it has called itself"));
+            return Err(RefusalReason::Itself.with("it has called itself"));
         }
         self.evidence.note_caller(id, &hello.members);
         self.check_admission(&peer, Direction::Inbound)?;
@@ -264,7 +264,7 @@ impl LocalNode {
             let theirs: String = cluster.chars().take(64).collect();
             let text =
                 format!("it belongs to the cluster {theirs:?}, this node to {:?}", self.cluster);
-            return Err(Reason::ClusterName.with(text));
+            return Err(RefusalReason::ClusterName.with(text));
         }
         check_target(decode_node_id(to, "Hello.to")?, self.id)
     }
@@ -303,7 +303,7 @@ impl LocalNode {
     ) -> Result<(), Refusal> {
         let admission = self.lock_admission();
         if admission.groups().next().is_none() {
-            return Err(Reason::NotReady.with("no group runs on this node yet"));
+            return Err(RefusalReason::NotReady.with("no group runs on this node yet"));
         }
         let id = process.id;
         let met = self.book.directory(id);
@@ -328,14 +328,14 @@ impl LocalNode {
         verdict.map_err(|why| {
             let mut refusal = Refusal::not_admitted(&why, id, process.member_since.0 > 0);
             // This stops a node that has bootstrapped a cluster in place of a member.
-            if refusal.reason == Reason::OtherCluster && !admission.matches_identity(id, process.directory) {
-                refusal.reason = Reason::OtherDirectory;
+            if refusal.reason == RefusalReason::OtherCluster && !admission.matches_identity(id, process.directory) {
+                refusal.reason = RefusalReason::OtherDirectory;
             }
             refusal
         })?;
         // Row 12.
         if admission.is_former_member(hello) && self.book.operator_address(id).is_none() {
-            return Err(Reason::Other.with(format!(
+            return Err(RefusalReason::Other.with(format!(
                 "{id} is being added, and this one has an older log: stop it if it was removed; if \
                  it is the new node, add it again"
             )));
@@ -348,7 +348,7 @@ impl LocalNode {
         loop {
             let _ = peer.changes.changed().await; // The sender is in `self`.
             let verdict = self.check_admission(&peer, Direction::Inbound);
-            if verdict.is_err_and(|why| why.reason == Reason::NonMember) {
+            if verdict.is_err_and(|why| why.reason == RefusalReason::NonMember) {
                 let _ = tokio::time::timeout(GOAWAY, peer.changes.changed()).await;
             }
             if let Err(why) = self.check_admission(&peer, Direction::Inbound) {
@@ -422,7 +422,7 @@ impl LocalNode {
 
 fn check_target(meant: NodeId, this: NodeId) -> Result<(), Refusal> {
     let text = || format!("it looks for {meant}, this node is {this}; check its list of peers");
-    if meant == this { Ok(()) } else { Err(Reason::Other.with(text())) }
+    if meant == this { Ok(()) } else { Err(RefusalReason::Other.with(text())) }
 }
 
 /// Checks that another node supports this node's version. An `oldest` of 0 was not sent. Call this
@@ -432,7 +432,7 @@ pub(crate) fn check_versions(oldest: u32, newest: u32) -> Result<(), Refusal> {
     if (oldest..=newest).contains(&PROTOCOL_VERSION) {
         return Ok(());
     }
-    Err(Reason::Version.with(format!(
+    Err(RefusalReason::Version.with(format!(
         "it speaks the protocol versions {oldest} to {newest}, this node {PROTOCOL_VERSION} to \
          {PROTOCOL_VERSION}; upgrade one version at a time"
     )))
@@ -443,7 +443,7 @@ pub(crate) fn check_versions(oldest: u32, newest: u32) -> Result<(), Refusal> {
 pub(crate) fn check_release(metadata: &MetadataMap) -> Result<(), Refusal> {
     let text = "one of the two nodes runs release 0.1.0, which cannot run beside this one; stop \
                 all nodes, and start them with the new program";
-    if metadata.contains_key(RECEIPTS) { Ok(()) } else { Err(Reason::Version.with(text)) }
+    if metadata.contains_key(RECEIPTS) { Ok(()) } else { Err(RefusalReason::Version.with(text)) }
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use crate::inbox::admin::{
     AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError, RETRY_PAUSE,
 };
 use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, open_peer_stream};
-use crate::links::handshake::{LocalNode, Reason};
+use crate::links::handshake::{LocalNode, RefusalReason};
 use crate::links::slow_links::SLOW_TIMEOUT;
 use crate::links::receipts::ReceiptTimer;
 
@@ -71,10 +71,10 @@ async fn probe_member(
         Ok((_, peer)) => recorded.is_none() || peer.process.directory == recorded,
         Err(LinkError::Refused(_)) => false,
         Err(why) => match why.refusal().map(|it| it.reason) {
-            None | Some(Reason::NotReady | Reason::NeverMet | Reason::Version) => {
+            None | Some(RefusalReason::NotReady | RefusalReason::NeverMet | RefusalReason::Version) => {
                 recorded.is_none() || known.as_ref() == Some(address)
             }
-            Some(reason) => reason == Reason::Itself,
+            Some(reason) => reason == RefusalReason::Itself,
         },
     };
     if is_member { Ok(()) } else { Err(OrderError::LostDirectory(id)) }

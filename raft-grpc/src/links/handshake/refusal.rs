@@ -15,21 +15,21 @@ const ENDS_FOUNDER: &str = "raft-ends-founder";
 const OTHER_DIRECTORY: &str = "raft-other-directory";
 
 /// The reasons that a caller acts on, and the name of each on the wire.
-const ON_WIRE: [(Reason, &str); 9] = [
-    (Reason::Itself, "itself"),
-    (Reason::NotReady, "not-ready"),
-    (Reason::NeverMet, "never-met"),
-    (Reason::NonMember, "non-member"),
-    (Reason::Replaced, "replaced"),
-    (Reason::OtherDirectory, "other-directory"),
-    (Reason::OtherCluster, "other-cluster"),
-    (Reason::OtherFounders, "other-founders"),
-    (Reason::MustJoin, "must-join"),
+const ON_WIRE: [(RefusalReason, &str); 9] = [
+    (RefusalReason::Itself, "itself"),
+    (RefusalReason::NotReady, "not-ready"),
+    (RefusalReason::NeverMet, "never-met"),
+    (RefusalReason::NonMember, "non-member"),
+    (RefusalReason::Replaced, "replaced"),
+    (RefusalReason::OtherDirectory, "other-directory"),
+    (RefusalReason::OtherCluster, "other-cluster"),
+    (RefusalReason::OtherFounders, "other-founders"),
+    (RefusalReason::MustJoin, "must-join"),
 ];
 
 /// Why a caller or a callee is refused. [`AdmissionError`] explains those that follow from the logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reason {
+pub(crate) enum RefusalReason {
     Malformed,
     Certificate,
     /// The two programs cannot run side by side.
@@ -52,7 +52,7 @@ pub(crate) enum Reason {
     Other,
 }
 
-impl Reason {
+impl RefusalReason {
     pub(crate) fn with(self, text: impl Into<String>) -> Refusal {
         Refusal { reason: self, text: text.into() }
     }
@@ -69,7 +69,7 @@ impl Reason {
 
     /// Whether an empty node that is refused so must not bootstrap a cluster.
     pub(crate) const fn ends_founder(self) -> bool {
-        use Reason::{MustJoin, NonMember, OtherCluster, OtherFounders};
+        use RefusalReason::{MustJoin, NonMember, OtherCluster, OtherFounders};
         self.is_other_directory()
             || matches!(self, NonMember | OtherCluster | OtherFounders | MustJoin)
     }
@@ -79,46 +79,46 @@ impl Reason {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub(crate) struct Refusal {
-    pub(crate) reason: Reason,
+    pub(crate) reason: RefusalReason,
     pub(crate) text: String,
 }
 
 impl Refusal {
     pub(crate) fn no_hello() -> Self {
-        Reason::Malformed.with("it did not say who it is")
+        RefusalReason::Malformed.with("it did not say who it is")
     }
 
     /// Words why the logs do not admit the peer `id`. `was_member` is whether its own log names
     /// its directory.
     pub(crate) fn not_admitted(why: &AdmissionError, id: NodeId, was_member: bool) -> Self {
         match why {
-            AdmissionError::OtherDirectory if was_member => Reason::Replaced.with(format!(
+            AdmissionError::OtherDirectory if was_member => RefusalReason::Replaced.with(format!(
                 "the member {id} has another data directory: this one was replaced, or has founded \
                  a cluster of its own; stop its process, and leave the member as it is"
             )),
-            AdmissionError::OtherDirectory => Reason::OtherDirectory.with(format!(
+            AdmissionError::OtherDirectory => RefusalReason::OtherDirectory.with(format!(
                 "{id} is a member, and came back with another data directory: what it promised is \
                  lost; remove it from the cluster, start it to join, and add it again"
             )),
-            AdmissionError::Unrelated => Reason::OtherDirectory.with(format!("{id}: {why}")),
-            AdmissionError::Lagging => Reason::NotReady.with(format!("{id}: {why}")),
-            AdmissionError::Replaced => Reason::Displaced.with(format!("{id}: {why}")),
-            AdmissionError::OtherCluster { theirs, ours } => Reason::OtherCluster.with(format!(
+            AdmissionError::Unrelated => RefusalReason::OtherDirectory.with(format!("{id}: {why}")),
+            AdmissionError::Lagging => RefusalReason::NotReady.with(format!("{id}: {why}")),
+            AdmissionError::Replaced => RefusalReason::Displaced.with(format!("{id}: {why}")),
+            AdmissionError::OtherCluster { theirs, ours } => RefusalReason::OtherCluster.with(format!(
                 "it belongs to another cluster of the same name: to {theirs}, this node to {ours}; \
                  they were founded apart, or restored from different backups"
             )),
-            AdmissionError::OtherFounders { theirs, ours } => Reason::OtherFounders.with(format!(
+            AdmissionError::OtherFounders { theirs, ours } => RefusalReason::OtherFounders.with(format!(
                 "its list of peers names the members {theirs}, that of this node {ours}; a cluster \
                  is founded with the same list on all nodes"
             )),
-            AdmissionError::MustJoin => Reason::MustJoin.with(format!(
+            AdmissionError::MustJoin => RefusalReason::MustJoin.with(format!(
                 "{id} is being added to a cluster that exists, and was not started to join it"
             )),
-            AdmissionError::Unverified => Reason::NeverMet.with(format!(
+            AdmissionError::Unverified => RefusalReason::NeverMet.with(format!(
                 "this node has never met {id}, and lets it in when it has found it where its list \
                  of peers says"
             )),
-            _ => Reason::NonMember.with(format!("{id} is not one of the other members")),
+            _ => RefusalReason::NonMember.with(format!("{id} is not one of the other members")),
         }
     }
 
@@ -126,13 +126,13 @@ impl Refusal {
     pub(crate) fn from_status(status: &Status) -> Option<Self> {
         let (text, metadata) = (status.message().strip_prefix(REFUSED)?, status.metadata());
         // A release that names no reason is not supported beside this one, and may have a cluster.
-        let Some(sent) = metadata.get(REASON) else { return Some(Reason::Version.with(text)) };
+        let Some(sent) = metadata.get(REASON) else { return Some(RefusalReason::Version.with(text)) };
         let known = ON_WIRE.iter().find(|(_, name)| sent == name);
-        let reason = match known.map_or(Reason::Other, |it| it.0) {
+        let reason = match known.map_or(RefusalReason::Other, |it| it.0) {
             it if !it.is_other_directory() && metadata.contains_key(OTHER_DIRECTORY) => {
-                Reason::OtherDirectory
+                RefusalReason::OtherDirectory
             }
-            it if !it.ends_founder() && metadata.contains_key(ENDS_FOUNDER) => Reason::MustJoin,
+            it if !it.ends_founder() && metadata.contains_key(ENDS_FOUNDER) => RefusalReason::MustJoin,
             it => it,
         };
         Some(reason.with(text))
@@ -141,17 +141,17 @@ impl Refusal {
 
 impl From<Malformed> for Refusal {
     fn from(why: Malformed) -> Self {
-        Reason::Malformed.with(format!("its greeting is malformed: {why}"))
+        RefusalReason::Malformed.with(format!("its greeting is malformed: {why}"))
     }
 }
 
 impl From<&Refusal> for Status {
     fn from(&Refusal { reason, ref text }: &Refusal) -> Self {
         let code = match reason {
-            Reason::Malformed => Code::InvalidArgument,
-            Reason::Version => Code::Unimplemented,
-            Reason::Certificate => Code::Unauthenticated,
-            Reason::ClusterName | Reason::OtherCluster | Reason::NonMember => {
+            RefusalReason::Malformed => Code::InvalidArgument,
+            RefusalReason::Version => Code::Unimplemented,
+            RefusalReason::Certificate => Code::Unauthenticated,
+            RefusalReason::ClusterName | RefusalReason::OtherCluster | RefusalReason::NonMember => {
                 Code::PermissionDenied
             }
             _ => Code::FailedPrecondition,

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use raft_core::{DirectoryId, LogIndex, NodeId};
 use raft_env::sync::lock;
 
-use super::{Peer, Reason, Refusal};
+use super::{Peer, RefusalReason, Refusal};
 
 /// The process of each connected node.
 ///
@@ -57,7 +57,7 @@ impl PeerProcess {
         if self.is_same(other) || replaces {
             return Ok(());
         }
-        Err(Reason::Other.with(format!(
+        Err(RefusalReason::Other.with(format!(
             "another process is connected as {}; two must never run as the same node, nor on \
              copies of a data directory",
             other.id

@@ -49,7 +49,7 @@ fn open_session(here: &LocalNode, caller: &LocalNode) -> Result<PeerSession, Ref
     here.check_hello(&caller.hello_message(here.id))
 }
 
-fn try_handshake(here: &LocalNode, caller: &LocalNode) -> Result<(), Reason> {
+fn try_handshake(here: &LocalNode, caller: &LocalNode) -> Result<(), RefusalReason> {
     open_session(here, caller).map(drop).map_err(|why| why.reason)
 }
 
@@ -65,7 +65,7 @@ fn handshake_between_members_succeeds() {
     let caller = two.check_hello(&one.hello_message(id(2))).unwrap().peer.process;
     assert_eq!((caller.id, caller.directory, caller.boot_id), (id(1), one.directory_id(), one.boot_id));
     one.check_welcome(Some(two.welcome_message(id(2))), id(2)).unwrap();
-    assert_eq!(try_handshake(&one, &one), Err(Reason::Itself));
+    assert_eq!(try_handshake(&one, &one), Err(RefusalReason::Itself));
 }
 
 #[test]
@@ -74,25 +74,25 @@ fn invalid_hello_is_refused_with_specific_reason() {
     let from = |cluster, this| identity(cluster, this).hello_message(id(2));
     let refusal = |hello| here.check_hello(&hello).unwrap_err().reason;
 
-    assert_eq!(refusal(from("other", 1)), Reason::ClusterName);
-    assert_eq!(refusal(from("c", 9)), Reason::NonMember);
-    assert_eq!(refusal(from("c", 2)), Reason::NonMember);
+    assert_eq!(refusal(from("other", 1)), RefusalReason::ClusterName);
+    assert_eq!(refusal(from("c", 9)), RefusalReason::NonMember);
+    assert_eq!(refusal(from("c", 2)), RefusalReason::NonMember);
     let lost = here.check_hello(&identity("c", 1).hello_message(id(3))).unwrap_err();
     assert!(lost.text.starts_with("it looks for n3, this node is n2"), "{lost}");
     let nobody = wire::Hello { protocol_version: 1, cluster: "c".into(), ..Default::default() };
-    assert_eq!(refusal(nobody), Reason::Malformed);
+    assert_eq!(refusal(nobody), RefusalReason::Malformed);
     let mut short = from("c", 1);
     short.incarnation = vec![1; 15].into();
-    assert_eq!(refusal(short), Reason::Malformed);
+    assert_eq!(refusal(short), RefusalReason::Malformed);
     let mut newer = from("other", 9);
     newer.protocol_version = 2;
     newer.oldest_protocol_version = 0;
-    assert_eq!(refusal(newer.clone()), Reason::Version);
+    assert_eq!(refusal(newer.clone()), RefusalReason::Version);
     newer.oldest_protocol_version = 2;
-    assert_eq!(refusal(newer), Reason::Version);
+    assert_eq!(refusal(newer), RefusalReason::Version);
     let mut nonsense = from("c", 1);
     (nonsense.oldest_protocol_version, nonsense.protocol_version) = (3, 1);
-    assert_eq!(refusal(nonsense), Reason::Version);
+    assert_eq!(refusal(nonsense), RefusalReason::Version);
 }
 
 /// The next version of this program still supports this version of the protocol, so that nodes can
@@ -107,7 +107,7 @@ fn peer_with_overlapping_protocol_versions_is_admitted() {
     let mut welcome = identity("c", 1).welcome_message(id(2));
     welcome.protocol_version = 2;
     let refused = here.check_welcome(Some(welcome.clone()), id(1)).unwrap_err();
-    assert_eq!(refused.reason, Reason::Version);
+    assert_eq!(refused.reason, RefusalReason::Version);
     for version in [0, 1] {
         welcome.protocol_version = version;
         here.check_welcome(Some(welcome.clone()), id(1)).unwrap();
@@ -119,12 +119,12 @@ fn new_member_is_admitted_from_addition_until_removal() {
     let (newcomer, two) = (identity("c", 4), identity("c", 2));
     assert_eq!(try_handshake(&newcomer, &test_identity("c", 1, &[1, 2, 3, 4], 7)), Ok(()));
     assert_eq!(newcomer.book.get(id(1)).unwrap().address, "own:1");
-    assert_eq!(try_handshake(&two, &newcomer), Err(Reason::NonMember), "it cannot say so itself");
+    assert_eq!(try_handshake(&two, &newcomer), Err(RefusalReason::NonMember), "it cannot say so itself");
     newcomer.on_membership(GROUP, &members(&[1, 2, 3, 4]), LogIndex(7));
     assert_eq!(try_handshake(&two, &newcomer), Ok(()));
     assert_eq!(two.book.get(id(4)).unwrap().address, "own:4");
     commit_membership(&two, 9, &members(&[1, 2, 3]));
-    assert_eq!(try_handshake(&two, &newcomer), Err(Reason::NonMember));
+    assert_eq!(try_handshake(&two, &newcomer), Err(RefusalReason::NonMember));
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn peer_disk_identity_is_not_pinned_while_log_is_empty() {
     two.on_committed(GROUP, LogIndex(1));
     assert_eq!(
         try_handshake(&two, &first),
-        Err(Reason::OtherDirectory),
+        Err(RefusalReason::OtherDirectory),
         "the second may have voted"
     );
 }
@@ -144,19 +144,19 @@ fn wiped_member_rejoins_after_remove_and_add() {
     let [one, two, three] = [1, 2, 3].map(|number| identity("c", number));
     let wiped = wiped_node_identity(1);
     commit_membership(&two, 2, &membership_with_ids(&[&one, &two, &three]));
-    assert_eq!(try_handshake(&two, &wiped), Err(Reason::OtherDirectory));
-    assert_eq!(try_handshake(&wiped, &two), Err(Reason::Displaced));
+    assert_eq!(try_handshake(&two, &wiped), Err(RefusalReason::OtherDirectory));
+    assert_eq!(try_handshake(&wiped, &two), Err(RefusalReason::Displaced));
     let rest = membership_with_ids(&[&two, &three]);
     two.on_membership(GROUP, &rest, LogIndex(5));
     assert_eq!(
         try_handshake(&two, &wiped),
-        Err(Reason::OtherDirectory),
+        Err(RefusalReason::OtherDirectory),
         "that may not be committed"
     );
     two.on_committed(GROUP, LogIndex(5));
-    assert_eq!(try_handshake(&two, &wiped), Err(Reason::NonMember));
+    assert_eq!(try_handshake(&two, &wiped), Err(RefusalReason::NonMember));
     commit_membership(&two, 6, &rest.with_learner(id(1)).unwrap());
-    assert_eq!(try_handshake(&two, &wiped), Err(Reason::MustJoin));
+    assert_eq!(try_handshake(&two, &wiped), Err(RefusalReason::MustJoin));
     assert_eq!(
         (try_handshake(&wiped, &two), wiped.lock_joining_groups().remove(&GROUP)),
         (Ok(()), Some(id(2)))
@@ -170,11 +170,11 @@ fn directory_mismatch_in_any_group_refuses_peer() {
     let [one, two, three] = [1, 2, 3].map(|number| identity("c", number));
     let log = vec![(LogIndex(2), membership_with_ids(&[&one, &two, &three]))];
     two.update_admission(|admission| admission.register(GroupId(1), log, false));
-    assert_eq!(try_handshake(&two, &wiped_node_identity(1)), Err(Reason::OtherDirectory));
+    assert_eq!(try_handshake(&two, &wiped_node_identity(1)), Err(RefusalReason::OtherDirectory));
     two.update_admission(|admission| admission.unregister(GroupId(1)));
     assert_eq!(try_handshake(&two, &wiped_node_identity(1)), Ok(()));
     two.update_admission(|admission| admission.unregister(GROUP));
-    assert_eq!(try_handshake(&two, &one), Err(Reason::NotReady));
+    assert_eq!(try_handshake(&two, &one), Err(RefusalReason::NotReady));
 }
 
 #[tokio::test(start_paused = true)]
@@ -195,10 +195,10 @@ async fn stream_of_removed_node_ends_after_grace_period() {
     commit_membership(&three, 2, &membership_with_ids(&[&one, &two, &three]));
     assert_eq!(
         (try_handshake(&two, &three), two.evidence.has_predecessor(GROUP)),
-        (Err(Reason::NonMember), false)
+        (Err(RefusalReason::NonMember), false)
     );
     let begin = tokio::time::Instant::now();
-    assert_eq!((refused.await.reason, begin.elapsed()), (Reason::NonMember, GOAWAY));
+    assert_eq!((refused.await.reason, begin.elapsed()), (RefusalReason::NonMember, GOAWAY));
 }
 
 /// Node 2 was away while node 3 was replaced, and the old machine has connected first.
@@ -269,8 +269,8 @@ fn only_newer_log_tells_peer_to_stop() {
     }
     let later = membership_with_ids(&[&one, &two, &new]).with_learner(id(3)).unwrap();
     [&one, &new].into_iter().for_each(|node| commit_membership(node, 9, &later));
-    assert_eq!(try_handshake(&two, &new), Err(Reason::NotReady));
-    assert_eq!(try_handshake(&one, &old), Err(Reason::Replaced));
+    assert_eq!(try_handshake(&two, &new), Err(RefusalReason::NotReady));
+    assert_eq!(try_handshake(&one, &old), Err(RefusalReason::Replaced));
 }
 
 /// In a log that names no directories, only the address book tells the absent node 3 from a wiped one.
@@ -280,12 +280,12 @@ fn first_naming_records_directory_of_absent_voter() {
     assert_eq!(try_handshake(&one, &three), Ok(()));
     commit_membership(&one, 5, &one.add_directory_ids(GroupId(0), &members(&[1, 2, 3]), None));
     let called = one.check_welcome(Some(wiped_node_identity(3).welcome_message(id(2))), id(3));
-    assert_eq!(called.unwrap_err().reason, Reason::OtherDirectory);
+    assert_eq!(called.unwrap_err().reason, RefusalReason::OtherDirectory);
 }
 
 #[test]
 fn reason_on_wire_does_not_depend_on_text() {
-    use Reason::*;
+    use RefusalReason::*;
     let acted_on = [Itself, NotReady, NeverMet, NonMember, Replaced, OtherDirectory];
     for reason in acted_on.into_iter().chain([OtherCluster, OtherFounders, MustJoin, Other]) {
         let refusal = reason.with("n2 is not one of the other members");
@@ -299,5 +299,5 @@ fn reason_on_wire_does_not_depend_on_text() {
 #[test]
 fn refusal_without_reason_is_from_an_outdated_release() {
     let status = Status::failed_precondition("refused: n2 is not one of the other members");
-    assert_eq!(Refusal::from_status(&status).unwrap().reason, Reason::Version);
+    assert_eq!(Refusal::from_status(&status).unwrap().reason, RefusalReason::Version);
 }

@@ -66,7 +66,7 @@ async fn membership_change_resets_backoff() {
     // The clock is paused. This lets the tasks run, and is shorter than any backoff.
     let run_tasks = || tokio::time::sleep(Duration::from_millis(1));
     run_tasks().await;
-    let refused = Reason::NonMember.with("who are you");
+    let refused = RefusalReason::NonMember.with("who are you");
     *links.read_links()[&id(2)].state.lock_refusal() = Some(refused);
 
     links.set_members(GroupId(0), &members([1, 2, 3]));
