@@ -21,7 +21,7 @@ use crate::links::convert::{
     admin_outcome_from_wire, admin_outcome_to_wire, admin_request_from_wire, admin_request_to_wire,
     answer_from_wire, answer_to_wire, directory_id_to_wire,
 };
-use crate::links::handshake::{LocalNode, PeerProcess, RefusalReason, Refusal};
+use crate::links::handshake::{LocalNode, PeerProcess, RefusalReason, HandshakeRefusal};
 use crate::links::wire;
 
 #[cfg(feature = "typed")]
@@ -129,7 +129,7 @@ fn fuzz_welcome(bytes: &[u8]) {
 }
 
 /// Checks that a refusal is one log line of bounded length.
-fn assert_single_log_line(why: &Refusal) {
+fn assert_single_log_line(why: &HandshakeRefusal) {
     let line = why.to_string();
     assert!(!line.is_empty() && !line.contains(['\n', '\r', '\u{1b}']), "{line:?}");
     // The cluster's name is cut at 64 characters, each of which takes at most ten when it is

@@ -30,7 +30,7 @@ mod sessions;
 mod updates;
 
 use evidence::Sightings;
-pub(crate) use refusal::{RefusalReason, Refusal};
+pub(crate) use refusal::{RefusalReason, HandshakeRefusal};
 pub(crate) use sessions::{PeerProcess, PeerSession, Sessions};
 pub(crate) use updates::{ReceivedUpdates, SentUpdates};
 
@@ -221,7 +221,7 @@ impl LocalNode {
         &self,
         from: u64,
         names: Option<&CertificateNames>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), HandshakeRefusal> {
         let Security::Tls(rotation) = &self.security else { return Ok(()) };
         let needed = rotation.dns_name(decode_node_id(from, "Hello.from")?);
         let names = names.cloned().unwrap_or_default();
@@ -231,7 +231,7 @@ impl LocalNode {
 
     /// Accepts or refuses a caller by its `Hello`. [`check_certificate`](Self::check_certificate)
     /// checks that the caller is the node that it claims to be.
-    pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<PeerSession, Refusal> {
+    pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<PeerSession, HandshakeRefusal> {
         check_versions(hello.oldest_protocol_version, hello.protocol_version)?;
         self.check_callee(&hello.cluster, hello.to)?;
         let id = decode_node_id(hello.from, "Hello.from")?;
@@ -258,7 +258,7 @@ impl LocalNode {
     }
 
     /// Checks that a caller means this node of this cluster.
-    pub(crate) fn check_callee(&self, cluster: &str, to: u64) -> Result<(), Refusal> {
+    pub(crate) fn check_callee(&self, cluster: &str, to: u64) -> Result<(), HandshakeRefusal> {
         if cluster != self.cluster {
             // A hostile name is shortened and escaped, so that it stays on one log line.
             let theirs: String = cluster.chars().take(64).collect();
@@ -276,7 +276,7 @@ impl LocalNode {
         directory: &bytes::Bytes,
         boot_id: u64,
         groups: impl Iterator<Item = wire::GroupMembers>,
-    ) -> Result<Peer, Refusal> {
+    ) -> Result<Peer, HandshakeRefusal> {
         let directory = DirectoryId::new(decode_raw_directory_id(directory)?);
         let groups = groups.filter(|members| members.membership.is_some()).map(TryInto::try_into);
         let mut groups: Vec<GroupMembers> = groups.collect::<Result<_, _>>()?;
@@ -300,7 +300,7 @@ impl LocalNode {
         &self,
         Peer { process, hello, .. }: &Peer,
         direction: Direction,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), HandshakeRefusal> {
         let admission = self.lock_admission();
         if admission.groups().next().is_none() {
             return Err(RefusalReason::NotReady.with("no group runs on this node yet"));
@@ -326,7 +326,7 @@ impl LocalNode {
             },
         };
         verdict.map_err(|why| {
-            let mut refusal = Refusal::not_admitted(&why, id, process.member_since.0 > 0);
+            let mut refusal = HandshakeRefusal::not_admitted(&why, id, process.member_since.0 > 0);
             // This stops a node that has bootstrapped a cluster in place of a member.
             if refusal.reason == RefusalReason::OtherCluster && !admission.matches_identity(id, process.directory) {
                 refusal.reason = RefusalReason::OtherDirectory;
@@ -344,7 +344,7 @@ impl LocalNode {
     }
 
     /// Returns when a change of members has ended the admission of a peer, with the reason.
-    pub(crate) async fn wait_for_revocation(&self, mut peer: Peer) -> Refusal {
+    pub(crate) async fn wait_for_revocation(&self, mut peer: Peer) -> HandshakeRefusal {
         loop {
             let _ = peer.changes.changed().await; // The sender is in `self`.
             let verdict = self.check_admission(&peer, Direction::Inbound);
@@ -362,7 +362,7 @@ impl LocalNode {
                 && self.book.get(id).is_some_and(|it| it.directory.is_none())
                 && self.lock_admission().groups().any(|(_, members)| lacks(members))
             {
-                return Refusal::not_admitted(&AdmissionError::Unverified, id, false);
+                return HandshakeRefusal::not_admitted(&AdmissionError::Unverified, id, false);
             }
         }
     }
@@ -405,8 +405,8 @@ impl LocalNode {
         &self,
         welcome: Option<wire::Welcome>,
         meant: NodeId,
-    ) -> Result<Peer, Refusal> {
-        let welcome = welcome.ok_or_else(Refusal::no_hello)?;
+    ) -> Result<Peer, HandshakeRefusal> {
+        let welcome = welcome.ok_or_else(HandshakeRefusal::no_hello)?;
         check_versions(0, welcome.protocol_version.max(1))?;
         let this = decode_node_id(welcome.node, "Welcome.node")?;
         check_target(meant, this)?;
@@ -420,14 +420,14 @@ impl LocalNode {
     }
 }
 
-fn check_target(meant: NodeId, this: NodeId) -> Result<(), Refusal> {
+fn check_target(meant: NodeId, this: NodeId) -> Result<(), HandshakeRefusal> {
     let text = || format!("it looks for {meant}, this node is {this}; check its list of peers");
     if meant == this { Ok(()) } else { Err(RefusalReason::Other.with(text())) }
 }
 
 /// Checks that another node supports this node's version. An `oldest` of 0 was not sent. Call this
 /// first, because the version determines the meaning of the other fields.
-pub(crate) fn check_versions(oldest: u32, newest: u32) -> Result<(), Refusal> {
+pub(crate) fn check_versions(oldest: u32, newest: u32) -> Result<(), HandshakeRefusal> {
     let oldest = if oldest == 0 { newest } else { oldest };
     if (oldest..=newest).contains(&PROTOCOL_VERSION) {
         return Ok(());
@@ -440,7 +440,7 @@ pub(crate) fn check_versions(oldest: u32, newest: u32) -> Result<(), Refusal> {
 
 /// Refuses a release before 0.1.1. It has the same protocol version, but its streams of messages
 /// know no receipts.
-pub(crate) fn check_release(metadata: &MetadataMap) -> Result<(), Refusal> {
+pub(crate) fn check_release(metadata: &MetadataMap) -> Result<(), HandshakeRefusal> {
     let text = "one of the two nodes runs release 0.1.0, which cannot run beside this one; stop \
                 all nodes, and start them with the new program";
     if metadata.contains_key(RECEIPTS) { Ok(()) } else { Err(RefusalReason::Version.with(text)) }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_core::{Instant, LogIndex};
 
-use super::traffic::{ClientAnswer, Caller, ClientRequest, Refusal, Traffic};
+use super::traffic::{ClientAnswer, Caller, ClientRequest, ClientRefusal, Traffic};
 use super::{SimEvent, Simulation};
 use crate::history::{End, Freshness, Request};
 use crate::machine::{Operation, Workload};
@@ -305,7 +305,7 @@ impl<W: Workload> Simulation<W> {
             ClientAnswer::Refused(why) => {
                 under_way.refused = true;
                 self.report.refused += 1;
-                self.report.refused_busy += u64::from(why == Refusal::Busy);
+                self.report.refused_busy += u64::from(why == ClientRefusal::Busy);
             }
             ClientAnswer::Unknown => {
                 (under_way.refused, under_way.doubtful) = (true, true);

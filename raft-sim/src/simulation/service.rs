@@ -12,7 +12,7 @@ use raft_core::{
 
 use super::Moment;
 use super::clients::{FORWARD_MAX, RETRY_MAX};
-use super::traffic::{ClientAnswer, Caller, ClientRequest, Refusal, Traffic};
+use super::traffic::{ClientAnswer, Caller, ClientRequest, ClientRefusal, Traffic};
 use super::{SimEvent, Simulation};
 use crate::history::{Freshness, Request};
 use crate::machine::{StateMachine, Workload};
@@ -62,7 +62,7 @@ impl Service {
                 Some(entry) if entry.term == position.term => {
                     self.committed.push_back((position, caller));
                 }
-                Some(_) => answers.push((caller, ClientAnswer::Refused(Refusal::Superseded))),
+                Some(_) => answers.push((caller, ClientAnswer::Refused(ClientRefusal::Superseded))),
                 None => answers.push((caller, ClientAnswer::Unknown)),
             }
         }
@@ -75,7 +75,7 @@ impl Service {
         let ProposalOutcome { first, last, fate } = outcome;
         let answer = match fate {
             Fate::Committed => return Vec::new(), // Answered when the entries are applied.
-            Fate::Superseded => ClientAnswer::Refused(Refusal::Superseded),
+            Fate::Superseded => ClientAnswer::Refused(ClientRefusal::Superseded),
             Fate::Unknown => ClientAnswer::Unknown,
         };
         let positions: Vec<LogPosition> =
@@ -142,7 +142,7 @@ impl<W: Workload> Simulation<W> {
     /// Passes a request to a node, which processes it at once or lets more queue up.
     fn enqueue_request(&mut self, to: NodeId, asked: ClientRequest) {
         if !self.cluster.is_up(to) {
-            return self.respond(to, asked.caller, ClientAnswer::Refused(Refusal::Unreachable));
+            return self.respond(to, asked.caller, ClientAnswer::Refused(ClientRefusal::Unreachable));
         }
         self.trace_frequent_event(&(7_u8, to, &asked), || format!("{to} gets {}", asked.caller));
         let service = self.service(to);
@@ -212,7 +212,7 @@ impl<W: Workload> Simulation<W> {
                     ));
                 }
                 _ => {
-                    let why = if busy { Refusal::Busy } else { Refusal::NotLeader };
+                    let why = if busy { ClientRefusal::Busy } else { ClientRefusal::NotLeader };
                     self.respond(id, caller, ClientAnswer::Refused(why));
                 }
             }
@@ -346,10 +346,10 @@ impl<W: Workload> Simulation<W> {
     }
 }
 
-fn to_client_refusal(why: ReadRefused) -> Refusal {
+fn to_client_refusal(why: ReadRefused) -> ClientRefusal {
     match why {
-        ReadRefused::Busy => Refusal::Busy,
-        ReadRefused::NotReached { .. } => Refusal::NotReached,
-        _ => Refusal::NotLeader,
+        ReadRefused::Busy => ClientRefusal::Busy,
+        ReadRefused::NotReached { .. } => ClientRefusal::NotReached,
+        _ => ClientRefusal::NotLeader,
     }
 }

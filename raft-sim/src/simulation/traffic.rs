@@ -37,13 +37,13 @@ pub(super) enum ClientAnswer {
     /// The operation is done.
     Done { position: LogPosition, response: Bytes },
     /// The request is in no log and never will be; the client may try another node.
-    Refused(Refusal),
+    Refused(ClientRefusal),
     /// The operation may be done or not.
     Unknown,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Refusal {
+pub(super) enum ClientRefusal {
     /// The node does not exist, or does not run.
     Unreachable,
     /// The node knows no leader, or another node leads, or the node has lost its leadership.
@@ -112,7 +112,7 @@ impl ClientAnswer {
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for ClientRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Unreachable => "nobody is there",

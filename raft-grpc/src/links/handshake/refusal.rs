@@ -53,8 +53,8 @@ pub(crate) enum RefusalReason {
 }
 
 impl RefusalReason {
-    pub(crate) fn with(self, text: impl Into<String>) -> Refusal {
-        Refusal { reason: self, text: text.into() }
+    pub(crate) fn with(self, text: impl Into<String>) -> HandshakeRefusal {
+        HandshakeRefusal { reason: self, text: text.into() }
     }
 
     /// Whether healthy nodes refuse each other so for a moment. If it lasts, the caller warns.
@@ -78,12 +78,12 @@ impl RefusalReason {
 /// A refusal by this node, or by a callee.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
-pub(crate) struct Refusal {
+pub(crate) struct HandshakeRefusal {
     pub(crate) reason: RefusalReason,
     pub(crate) text: String,
 }
 
-impl Refusal {
+impl HandshakeRefusal {
     pub(crate) fn no_hello() -> Self {
         RefusalReason::Malformed.with("it did not say who it is")
     }
@@ -139,14 +139,14 @@ impl Refusal {
     }
 }
 
-impl From<Malformed> for Refusal {
+impl From<Malformed> for HandshakeRefusal {
     fn from(why: Malformed) -> Self {
         RefusalReason::Malformed.with(format!("its greeting is malformed: {why}"))
     }
 }
 
-impl From<&Refusal> for Status {
-    fn from(&Refusal { reason, ref text }: &Refusal) -> Self {
+impl From<&HandshakeRefusal> for Status {
+    fn from(&HandshakeRefusal { reason, ref text }: &HandshakeRefusal) -> Self {
         let code = match reason {
             RefusalReason::Malformed => Code::InvalidArgument,
             RefusalReason::Version => Code::Unimplemented,

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use raft_core::{DirectoryId, LogIndex, NodeId};
 use raft_env::sync::lock;
 
-use super::{Peer, RefusalReason, Refusal};
+use super::{Peer, RefusalReason, HandshakeRefusal};
 
 /// The process of each connected node.
 ///
@@ -52,7 +52,7 @@ impl PeerProcess {
     }
 
     /// Row 13 of the table in raft-core's `admission.rs`.
-    fn check_replaceable_by(&self, other: &Self) -> Result<(), Refusal> {
+    fn check_replaceable_by(&self, other: &Self) -> Result<(), HandshakeRefusal> {
         let replaces = self.directory != other.directory && other.member_since > self.member_since;
         if self.is_same(other) || replaces {
             return Ok(());
@@ -67,7 +67,7 @@ impl PeerProcess {
 
 impl Sessions {
     /// Registers a new stream, and returns whether it is the first of its process.
-    pub(crate) fn open(&self, peer: Peer) -> Result<(PeerSession, bool), Refusal> {
+    pub(crate) fn open(&self, peer: Peer) -> Result<(PeerSession, bool), HandshakeRefusal> {
         let (mut connected, process) = (lock(&self.connected), peer.process);
         connected.retain(|_, (_, token)| token.strong_count() > 0);
         let known = connected.get(&process.id);
@@ -88,7 +88,7 @@ impl Sessions {
     }
 
     /// Checks that no other process has a better claim to this node id.
-    pub(crate) fn check_node_id_conflict(&self, other: &PeerProcess) -> Result<(), Refusal> {
+    pub(crate) fn check_node_id_conflict(&self, other: &PeerProcess) -> Result<(), HandshakeRefusal> {
         self.get(other.id).map_or(Ok(()), |known| known.check_replaceable_by(other))
     }
 

@@ -45,7 +45,7 @@ fn commit_membership(node: &LocalNode, index: u64, members: &Membership) {
     node.on_committed(GROUP, LogIndex(index));
 }
 
-fn open_session(here: &LocalNode, caller: &LocalNode) -> Result<PeerSession, Refusal> {
+fn open_session(here: &LocalNode, caller: &LocalNode) -> Result<PeerSession, HandshakeRefusal> {
     here.check_hello(&caller.hello_message(here.id))
 }
 
@@ -54,7 +54,7 @@ fn try_handshake(here: &LocalNode, caller: &LocalNode) -> Result<(), RefusalReas
 }
 
 #[track_caller]
-fn assert_second_process(refusal: Option<Refusal>) {
+fn assert_second_process(refusal: Option<HandshakeRefusal>) {
     let text = refusal.unwrap().text;
     assert!(text.starts_with("another process is connected"), "{text}");
 }
@@ -244,7 +244,7 @@ fn handshake_reply_from_wrong_node_is_refused() {
     let welcome = identity("c", 3).welcome_message(id(2));
     let wrong = one.check_welcome(Some(welcome), id(2)).unwrap_err();
     assert!(wrong.text.starts_with("it looks for n2, this node is n3"), "{wrong}");
-    assert_eq!(one.check_welcome(None, id(2)).map(drop), Err(Refusal::no_hello()));
+    assert_eq!(one.check_welcome(None, id(2)).map(drop), Err(HandshakeRefusal::no_hello()));
 }
 
 #[test]
@@ -289,15 +289,15 @@ fn reason_on_wire_does_not_depend_on_text() {
     let acted_on = [Itself, NotReady, NeverMet, NonMember, Replaced, OtherDirectory];
     for reason in acted_on.into_iter().chain([OtherCluster, OtherFounders, MustJoin, Other]) {
         let refusal = reason.with("n2 is not one of the other members");
-        assert_eq!(Refusal::from_status(&Status::from(&refusal)), Some(refusal));
+        assert_eq!(HandshakeRefusal::from_status(&Status::from(&refusal)), Some(refusal));
     }
     let mut future = Status::from(&NonMember.with("why"));
     future.metadata_mut().insert("raft-refusal", "unheard-of".parse().unwrap());
-    assert!(Refusal::from_status(&future).unwrap().reason.ends_founder());
+    assert!(HandshakeRefusal::from_status(&future).unwrap().reason.ends_founder());
 }
 
 #[test]
 fn refusal_without_reason_is_from_an_outdated_release() {
     let status = Status::failed_precondition("refused: n2 is not one of the other members");
-    assert_eq!(Refusal::from_status(&status).unwrap().reason, RefusalReason::Version);
+    assert_eq!(HandshakeRefusal::from_status(&status).unwrap().reason, RefusalReason::Version);
 }

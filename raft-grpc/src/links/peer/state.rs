@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use super::HandshakeResult;
-use crate::links::handshake::Refusal;
+use crate::links::handshake::HandshakeRefusal;
 use crate::links::slow_links::LinkSpeed;
 use crate::links::receipts::ReceiptTimer;
 use crate::links::wire::raft_client::RaftClient;
@@ -29,7 +29,7 @@ pub(super) struct LinkState {
     /// Whether the peer has sent something lately.
     pub(super) heard: AtomicBool,
     /// The reason why the peer refuses this node, as the peer words it.
-    pub(super) refusal: Mutex<Option<Refusal>>,
+    pub(super) refusal: Mutex<Option<HandshakeRefusal>>,
     pub(super) answer: Mutex<HandshakeResult>,
     pub(super) error: Mutex<Option<String>>,
     /// The result of the [connection check](super::check).
@@ -102,7 +102,7 @@ impl LinkState {
         }
     }
 
-    pub(super) fn lock_refusal(&self) -> MutexGuard<'_, Option<Refusal>> {
+    pub(super) fn lock_refusal(&self) -> MutexGuard<'_, Option<HandshakeRefusal>> {
         self.refusal.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
