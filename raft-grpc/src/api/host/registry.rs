@@ -37,14 +37,14 @@ pub(super) struct Running {
 }
 
 /// The use of a group, until this is dropped.
-pub(super) struct Registration {
+pub(super) struct GroupRegistration {
     state: Arc<Mutex<RegistryState>>,
     group: GroupId,
     pub(super) slot: Arc<GroupSlot>,
 }
 
 impl Registry {
-    pub(super) fn register(&self, group: GroupId) -> Result<Registration, StartError> {
+    pub(super) fn register(&self, group: GroupId) -> Result<GroupRegistration, StartError> {
         let mut state = lock(&self.0);
         if state.is_closed {
             return Err(StartError::HostClosed);
@@ -53,7 +53,7 @@ impl Registry {
             return Err(StartError::GroupRuns(group));
         }
         let slot = Arc::clone(state.groups.entry(group).or_default());
-        Ok(Registration { state: Arc::clone(&self.0), group, slot })
+        Ok(GroupRegistration { state: Arc::clone(&self.0), group, slot })
     }
 
     pub(super) fn get(&self, group: GroupId) -> Option<Arc<GroupSlot>> {
@@ -81,7 +81,7 @@ impl Registry {
     }
 }
 
-impl Drop for Registration {
+impl Drop for GroupRegistration {
     fn drop(&mut self) {
         lock(&self.state).groups.remove(&self.group);
         self.slot.stop_tokens.stopped.cancel();
