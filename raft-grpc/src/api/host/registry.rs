@@ -27,10 +27,10 @@ struct RegistryState {
 #[derive(Default)]
 pub(super) struct GroupSlot {
     pub(super) stop_tokens: StopTokens,
-    pub(super) running: OnceLock<Running>,
+    pub(super) running: OnceLock<RunningGroup>,
 }
 
-pub(super) struct Running {
+pub(super) struct RunningGroup {
     /// A `RaftHandle` of any state machine.
     pub(super) handle: Box<dyn Any + Send + Sync>,
     pub(super) requests: Arc<Requests>,
