@@ -82,7 +82,7 @@ const AWAKE_INTERVAL: Duration = Duration::from_millis(500);
 const SLEEP_MAX: Duration = Duration::from_secs(3600);
 
 /// The buffers and the link status that the turns of one round share.
-pub(crate) struct Round<'a> {
+pub(crate) struct TurnContext<'a> {
     /// Empty between turns.
     pub(crate) input: &'a mut InputBatch,
     pub(crate) output: &'a mut Box<OutputBatch>,
@@ -172,7 +172,7 @@ impl Driver {
     /// the next turn is due without further input, or how the node ends.
     pub(crate) fn turn(
         &mut self,
-        round: &mut Round<'_>,
+        round: &mut TurnContext<'_>,
     ) -> ControlFlow<Result<(), Fatal>, Option<Instant>> {
         std::mem::swap(&mut self.state.output, round.output);
         let outcome = self.run_turn(round);
@@ -182,7 +182,7 @@ impl Driver {
 
     fn run_turn(
         &mut self,
-        round: &mut Round<'_>,
+        round: &mut TurnContext<'_>,
     ) -> ControlFlow<Result<(), Fatal>, Option<Instant>> {
         let is_stopping = self.take_input(round.input);
         // After the input, or a leader's lease could outlast the promise that a follower takes from it.

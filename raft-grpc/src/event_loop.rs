@@ -29,7 +29,7 @@ use tokio::task::{coop, yield_now};
 use tokio::time::{Instant, sleep_until};
 use tracing::Span;
 
-use crate::driver::{Driver, OutputBatch, Round};
+use crate::driver::{Driver, OutputBatch, TurnContext};
 use crate::error::Fatal;
 use crate::inbox::InputBatch;
 use crate::links::network::NodeNetwork;
@@ -269,7 +269,7 @@ impl Loop {
         // so they usually share one sync.
         let plug = log.as_ref().map(SharedLog::plug);
         let links = LinkSample::new(&self.network.links);
-        let mut round = Round { input: &mut self.input, output: &mut self.output, links };
+        let mut round = TurnContext { input: &mut self.input, output: &mut self.output, links };
         let mut ended = Vec::new();
         for &slot in ready {
             let Some(mut group) = self.groups[slot].take() else { continue };
@@ -304,7 +304,7 @@ impl Loop {
 }
 
 impl DrivenGroup {
-    fn turn(&mut self, round: &mut Round<'_>) -> ControlFlow<Result<(), Fatal>, Option<Instant>> {
+    fn turn(&mut self, round: &mut TurnContext<'_>) -> ControlFlow<Result<(), Fatal>, Option<Instant>> {
         if self.has_panicked {
             return ControlFlow::Break(Err(Fatal::Bug));
         }
