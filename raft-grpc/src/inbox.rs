@@ -12,7 +12,7 @@ use raft_wal::Completion;
 use tokio::sync::Notify;
 use worker_result::WorkerResult;
 
-use crate::common::queue::{ByteSize, SendError};
+use crate::common::queue::{ByteSize, QueueError};
 use crate::error::Fatal;
 use crate::inbox::admin::{AdminRequest, ADMIN_REQUESTS_MAX};
 use crate::inbox::pending::{Proposal, ReadWaiter};
@@ -237,14 +237,14 @@ impl Inbox {
         max: usize,
         is_closed: impl FnOnce(&InboxState) -> bool,
         queue: impl FnOnce(&mut InputBatch) -> &mut Vec<T>,
-    ) -> Result<(), SendError<T>> {
+    ) -> Result<(), QueueError<T>> {
         let mut state = lock(&self.state);
         if is_closed(&state) {
-            return Err(SendError::Closed(item));
+            return Err(QueueError::Closed(item));
         }
         let queue = queue(&mut state.queued);
         if queue.len() >= max {
-            return Err(SendError::Full(item));
+            return Err(QueueError::Full(item));
         }
         queue.push(item);
         schedule(state);
@@ -274,7 +274,7 @@ impl Inbox {
     }
 
     #[allow(clippy::result_large_err, reason = "a box would cost each frame an allocation")]
-    pub(crate) fn try_push_frame(&self, frame: MessageBatch) -> Result<(), SendError<MessageBatch>> {
+    pub(crate) fn try_push_frame(&self, frame: MessageBatch) -> Result<(), QueueError<MessageBatch>> {
         self.push(frame, self.frames_max, |it| it.is_closed, |it| &mut it.frames)
     }
 
@@ -286,23 +286,23 @@ impl Inbox {
         }
     }
 
-    pub(crate) fn try_push_read(&self, read: Read) -> Result<(), SendError<Read>> {
+    pub(crate) fn try_push_read(&self, read: Read) -> Result<(), QueueError<Read>> {
         self.push(read, self.reads_max, |it| it.refuses_requests, |it| &mut it.reads)
     }
 
-    fn try_push_admin_request(&self, order: AdminRequest) -> Result<(), SendError<AdminRequest>> {
+    fn try_push_admin_request(&self, order: AdminRequest) -> Result<(), QueueError<AdminRequest>> {
         self.push(order, ADMIN_REQUESTS_MAX, |it| it.refuses_requests, |it| &mut it.admin_requests)
     }
 
     /// A proposal of any size fits into an empty queue, because otherwise it could never be made.
-    pub(crate) fn try_push_proposal(&self, proposal: Proposal) -> Result<(), SendError<Proposal>> {
+    pub(crate) fn try_push_proposal(&self, proposal: Proposal) -> Result<(), QueueError<Proposal>> {
         let mut state = lock(&self.state);
         let (count, bytes) =
             (state.queued.proposals.len(), state.proposal_bytes + proposal.size_bytes());
         if state.refuses_requests {
-            return Err(SendError::Closed(proposal));
+            return Err(QueueError::Closed(proposal));
         } else if count >= self.proposals_max || count > 0 && bytes > PROPOSALS_BYTES_MAX {
-            return Err(SendError::Full(proposal));
+            return Err(QueueError::Full(proposal));
         }
         state.queued.proposals.push_back(proposal);
         state.proposal_bytes = bytes;

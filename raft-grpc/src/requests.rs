@@ -15,7 +15,7 @@ use tracing::Instrument as _;
 
 use crate::common::cluster_time::ClusterTime;
 use crate::common::missing_log::MissingLog;
-use crate::common::queue::{ByteSize as _, SendError};
+use crate::common::queue::{ByteSize as _, QueueError};
 use crate::error::{NotApplied, ProposeError, ReadError, Unknown};
 use crate::inbox::pending::{ProposalResult, Applied, CommandLimits, ProposalFailure, Proposal, ReadFailure};
 use crate::inbox::{Inbox, Notice, Read};
@@ -201,8 +201,8 @@ impl Requests {
         let permit = permit.after_waiting(begin.elapsed());
         let answer = if leader == self.id {
             self.inbox.try_push_proposal(proposal).map_err(|refused| match refused {
-                SendError::Full(_) => ProposalFailure::from(NotApplied::Busy),
-                SendError::Closed(_) => NotApplied::ShuttingDown.into(),
+                QueueError::Full(_) => ProposalFailure::from(NotApplied::Busy),
+                QueueError::Closed(_) => NotApplied::ShuttingDown.into(),
             })?;
             ticket.wait_until(deadline).await
         } else {
@@ -273,8 +273,8 @@ impl Requests {
     ) -> Result<Result<(), ReadFailure>, ReadError> {
         let (waiter, answer) = oneshot::channel();
         self.inbox.try_push_read(Read { consistency, waiter }).map_err(|error| match error {
-            SendError::Full(_) => ReadError::Busy,
-            SendError::Closed(_) => ReadError::ShuttingDown,
+            QueueError::Full(_) => ReadError::Busy,
+            QueueError::Closed(_) => ReadError::ShuttingDown,
         })?;
         let mut leadership = self.leadership.clone();
         tokio::select! {

@@ -7,7 +7,7 @@ pub(crate) trait ByteSize {
 
 /// Why an item was refused.
 #[derive(Debug)]
-pub(crate) enum SendError<T> {
+pub(crate) enum QueueError<T> {
     /// The queue is full.
     Full(T),
     /// The receiver is closed.

@@ -14,7 +14,7 @@ use raft_core::{
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use crate::common::queue::SendError;
+use crate::common::queue::QueueError;
 use crate::config::is_valid_contact;
 use crate::error::ReadError;
 use crate::inbox::Inbox;
@@ -423,8 +423,8 @@ impl AdminSender {
     ) -> Result<T, OrderError> {
         let (answer, answered) = oneshot::channel();
         self.inbox.try_push_admin_request(order(answer)).map_err(|error| match error {
-            SendError::Full(_) => OrderError::Busy,
-            SendError::Closed(_) => OrderError::ShuttingDown,
+            QueueError::Full(_) => OrderError::Busy,
+            QueueError::Closed(_) => OrderError::ShuttingDown,
         })?;
         match timeout_at(deadline, answered).await {
             Ok(Ok(end)) => end,

@@ -70,7 +70,7 @@ fn input_asks_for_one_turn_and_only_if_gate_admits_it() {
 fn proposals_are_bounded_by_bytes_in_queue_and_in_turn() {
     let (inbox, mut batch) = (Inbox::new(), InputBatch::default());
     inbox.try_push_proposal(proposal(40 << 20)).unwrap();
-    assert!(matches!(inbox.try_push_proposal(proposal(1)), Err(SendError::Full(_))));
+    assert!(matches!(inbox.try_push_proposal(proposal(1)), Err(QueueError::Full(_))));
     inbox.take(|| OPEN, &mut InputBatch::default());
     assert_eq!(
         (0..40).take_while(|_| inbox.try_push_proposal(proposal(1 << 20)).is_ok()).count(),
@@ -79,6 +79,6 @@ fn proposals_are_bounded_by_bytes_in_queue_and_in_turn() {
     inbox.take(|| OPEN, &mut batch);
     assert_eq!(batch.proposals.len(), 4);
     inbox.refuse_requests();
-    assert!(matches!(inbox.try_push_proposal(proposal(1)), Err(SendError::Closed(_))));
+    assert!(matches!(inbox.try_push_proposal(proposal(1)), Err(QueueError::Closed(_))));
     assert_eq!(inbox.depths().proposals, 0);
 }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use raft_core::GroupId;
 use tokio::sync::Notify;
 
-use crate::common::queue::{ByteSize, SendError};
+use crate::common::queue::{ByteSize, QueueError};
 
 /// How much capacity an empty share keeps.
 const ROOM_KEPT: usize = 64;
@@ -89,18 +89,18 @@ pub(crate) struct FairSender<T> {
 
 impl<T: HasGroup> FairSender<T> {
     /// Sends an item without waiting. Returns the item if its group's share has no space.
-    pub(crate) fn try_send(&self, item: T) -> Result<(), SendError<T>> {
+    pub(crate) fn try_send(&self, item: T) -> Result<(), QueueError<T>> {
         let (group, bytes) = (item.group(), item.size_bytes());
         let mut state = self.shared.lock_state();
         let FairQueueState { shares, turns, buffers, closed } = &mut *state;
         if *closed {
-            return Err(SendError::Closed(item));
+            return Err(QueueError::Closed(item));
         }
         let new = || GroupQueue { items: buffers.pop().unwrap_or_default(), bytes: 0 };
         let share = shares.entry(group).or_insert_with(new);
         let is_too_much = !share.items.is_empty() && share.bytes + bytes > self.bytes_max;
         if is_too_much || share.items.len() >= self.items_max {
-            return Err(SendError::Full(item));
+            return Err(QueueError::Full(item));
         }
         if share.items.is_empty() {
             turns.push_back(group);
@@ -211,9 +211,9 @@ mod tests {
         for weight in [4, 5, 1] {
             sender.try_send(Item(1, weight)).unwrap();
         }
-        assert!(matches!(sender.try_send(Item(1, 0)), Err(SendError::Full(_))), "three are inside");
+        assert!(matches!(sender.try_send(Item(1, 0)), Err(QueueError::Full(_))), "three are inside");
         sender.try_send(Item(2, 100)).unwrap();
-        assert!(matches!(sender.try_send(Item(2, 1)), Err(SendError::Full(_))), "too heavy");
+        assert!(matches!(sender.try_send(Item(2, 1)), Err(QueueError::Full(_))), "too heavy");
         sender.try_send(Item(3, 7)).unwrap();
         let out: Vec<_> = std::iter::from_fn(|| receiver.try_recv()).collect();
         let expected = [(1, 4), (2, 100), (3, 7), (1, 5), (1, 1)];
@@ -250,6 +250,6 @@ mod tests {
         assert_eq!((first, end), (Some(Item(1, 1)), None));
         let (sender, receiver) = fair_queue(3, 10);
         drop(receiver);
-        assert!(matches!(sender.try_send(Item(1, 1)), Err(SendError::Closed(_))));
+        assert!(matches!(sender.try_send(Item(1, 1)), Err(QueueError::Closed(_))));
     }
 }
