@@ -49,7 +49,7 @@ use leader_checks::PendingWrites;
 pub use options::Options;
 use raft_core::{Instant, NodeId, RoleKind};
 pub use report::{Report, Section};
-use service::Service;
+use service::WaitingRequests;
 pub use trace::Listener;
 use trace::Trace;
 
@@ -91,7 +91,7 @@ pub struct Simulation<W: Workload> {
     /// The nodes that had loaded their state when they began a pre-vote, since their last poll.
     campaigned_loaded: BTreeSet<NodeId>,
     /// The requests that wait at each node.
-    services: BTreeMap<NodeId, Service>,
+    services: BTreeMap<NodeId, WaitingRequests>,
     history: History,
     options: Options,
     /// The random numbers of the current event.

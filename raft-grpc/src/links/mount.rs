@@ -14,7 +14,7 @@ use tower_service::Service as Call;
 
 use crate::config::security::CertificateNames;
 use crate::links::connect::MESSAGE_BYTES_MAX;
-use crate::links::service::Service;
+use crate::links::service::PeerService;
 use crate::links::simulated_date::with_simulated_date;
 use crate::links::transport::Remote;
 use crate::links::wire::raft_server::RaftServer;
@@ -40,7 +40,7 @@ use crate::links::wire::raft_server::RaftServer;
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct RaftService {
-    server: Arc<Mutex<Option<RaftServer<Service>>>>,
+    server: Arc<Mutex<Option<RaftServer<PeerService>>>>,
 }
 
 /// A request extension for a [`RaftService`]: the client certificate of the connection, which the
@@ -61,7 +61,7 @@ impl RaftService {
     /// The paths of the service, as a route of axum.
     pub const ROUTE: &str = "/raft.v1.Raft/{method}";
 
-    pub(crate) fn attach(&self, service: Service) {
+    pub(crate) fn attach(&self, service: PeerService) {
         let server = RaftServer::new(service).max_decoding_message_size(MESSAGE_BYTES_MAX);
         *lock(&self.server) = Some(server);
     }
@@ -72,7 +72,7 @@ impl RaftService {
 }
 
 impl NamedService for RaftService {
-    const NAME: &'static str = RaftServer::<Service>::NAME;
+    const NAME: &'static str = RaftServer::<PeerService>::NAME;
 }
 
 impl<B> Call<http::Request<B>> for RaftService

@@ -26,7 +26,7 @@ use tower_service::Service as Call;
 
 use crate::links::allowance::{Allowance, OpenRequest};
 use crate::links::connect::MESSAGE_BYTES_MAX;
-use crate::links::service::Service;
+use crate::links::service::PeerService;
 use crate::links::simulated_date::with_simulated_date;
 use crate::links::transport::Remote;
 use crate::links::wire::raft_server::RaftServer;
@@ -36,12 +36,12 @@ const QUESTION_BYTES_MAX: usize = 4 << 10;
 
 /// The services with a health status: the whole server, which has no name, and the Raft service.
 /// Both have the same status.
-const HEALTHY_SERVICES: [&str; 2] = ["", RaftServer::<Service>::NAME];
+const HEALTHY_SERVICES: [&str; 2] = ["", RaftServer::<PeerService>::NAME];
 
 /// The services of one port. Cheap to clone; each connection gets a clone.
 #[derive(Clone)]
 pub(crate) struct PortServices {
-    raft: RaftServer<Service>,
+    raft: RaftServer<PeerService>,
     health: HealthServer<HealthService>,
     stop: CancellationToken,
 }
@@ -49,7 +49,7 @@ pub(crate) struct PortServices {
 /// Creates the services. Health is `SERVING` until `draining`; on `stop` the streams of its
 /// watchers end.
 pub(crate) async fn port_services(
-    raft: Service,
+    raft: PeerService,
     tasks: &TaskTracker,
     draining: CancellationToken,
     stop: CancellationToken,

@@ -19,7 +19,7 @@ use crate::machine::{StateMachine, Workload};
 
 /// The waiting requests at a node. They end with the boot of the node.
 #[derive(Debug, Default)]
-pub(super) struct Service {
+pub(super) struct WaitingRequests {
     boot: u64,
     /// Requests that the node has not processed yet.
     inbox: VecDeque<ClientRequest>,
@@ -33,7 +33,7 @@ pub(super) struct Service {
     waiting: BTreeMap<LogIndex, Vec<(Caller, Bytes)>>,
 }
 
-impl Service {
+impl WaitingRequests {
     /// Whether no request waits here.
     pub(super) fn is_idle(&self) -> bool {
         let Self { boot: _, inbox, proposals, committed, reads, waiting } = self;
@@ -86,11 +86,11 @@ impl Service {
 }
 
 impl<W: Workload> Simulation<W> {
-    pub(super) fn service(&mut self, id: NodeId) -> &mut Service {
+    pub(super) fn service(&mut self, id: NodeId) -> &mut WaitingRequests {
         let boot = self.cluster.members[&id].boots;
         let service = self.services.entry(id).or_default();
         if service.boot != boot {
-            *service = Service { boot, ..Service::default() };
+            *service = WaitingRequests { boot, ..WaitingRequests::default() };
         }
         service
     }
