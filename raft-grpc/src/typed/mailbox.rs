@@ -37,12 +37,12 @@ pub(super) struct Mail<A> {
 
 #[derive(Default)]
 pub(super) struct Mailbox<A> {
-    slots: Mutex<Slots<A>>,
+    slots: Mutex<MailboxSlots<A>>,
     arrived: Notify,
 }
 
 #[derive(Default)]
-struct Slots<A> {
+struct MailboxSlots<A> {
     marked: Option<Marked<A>>,
     digests: BTreeMap<NodeId, CborDigest>,
     pause: Duration,
