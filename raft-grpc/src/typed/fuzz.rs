@@ -17,7 +17,7 @@ use super::{Context, Replicated, Typed};
 
 /// A value with each shape that serde has.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) enum Value {
+pub(super) enum AnyShape {
     #[default]
     Unit,
     Flag(bool),
@@ -44,11 +44,11 @@ pub(super) enum Value {
 #[serde(tag = "t")]
 pub(super) enum Tagged {
     Inner {
-        value: Value,
+        value: AnyShape,
     },
     Flat {
         #[serde(flatten)]
-        rest: BTreeMap<String, Value>,
+        rest: BTreeMap<String, AnyShape>,
     },
 }
 
@@ -60,7 +60,7 @@ pub(super) enum Untagged {
     Second(u16),
 }
 
-impl Replicated for Value {
+impl Replicated for AnyShape {
     type Command = Self;
     type Response = Self;
 
@@ -76,25 +76,25 @@ impl Replicated for Value {
 pub fn bytes(input: &[u8]) {
     check_command(input);
     check_command(&join_call(CommandId::new(LogIndex(0), 1), input));
-    decode_outcome::<Value>(input);
+    decode_outcome::<AnyShape>(input);
     check_snapshot(input);
-    let empty = encode_snapshot(&Value::Unit, &Responses::default()).expect("a unit reads back");
+    let empty = encode_snapshot(&AnyShape::Unit, &Responses::default()).expect("a unit reads back");
     let (_, unit) = split_snapshot(&empty).expect("it is a snapshot");
     check_snapshot(&[&empty[..empty.len() - unit.len()], input].concat());
 }
 
 fn check_command(command: &[u8]) {
-    if Typed::<Value>::knows(command) {
+    if Typed::<AnyShape>::knows(command) {
         let position = LogPosition::new(Term(1), LogIndex(1));
         let entry = AppliedEntry::new(position, Timestamp(0), command.to_vec().into());
-        Typed::<Value>::default().apply(&entry);
+        Typed::<AnyShape>::default().apply(&entry);
     }
 }
 
 fn check_snapshot(snapshot: &[u8]) {
-    let Ok(restored) = Typed::<Value>::default().restore(&mut &*snapshot) else { return };
+    let Ok(restored) = Typed::<AnyShape>::default().restore(&mut &*snapshot) else { return };
     let (_, stored) = split_snapshot(snapshot).expect("it was restored");
-    let kept = state_codec::<Value>().encode(Vec::new(), &*restored).expect("it was no deeper");
+    let kept = state_codec::<AnyShape>().encode(Vec::new(), &*restored).expect("it was no deeper");
     assert_eq!(find_missing(stored, &kept, Edits::default()), None);
 }
 
@@ -116,7 +116,7 @@ mod tests {
             value in any_value(),
             damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
         ) {
-            let mut input = state_codec::<Value>().encode(Vec::new(), &value).unwrap();
+            let mut input = state_codec::<AnyShape>().encode(Vec::new(), &value).unwrap();
             for (place, byte) in damage {
                 *place.get_mut(&mut input) = byte;
             }

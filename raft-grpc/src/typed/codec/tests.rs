@@ -7,7 +7,7 @@ use serde_json::json;
 use super::*;
 use crate::typed::Cache;
 use crate::typed::digest::CborDigest;
-use crate::typed::fuzz::{Tagged, Untagged, Value};
+use crate::typed::fuzz::{Tagged, Untagged, AnyShape};
 
 const NO_EDITS: Edits = Edits { renamed: &[], removed: &[], converted: &[] };
 const CODEC: Codec = Codec { depth_max: 64, edits: NO_EDITS };
@@ -25,44 +25,44 @@ fn reread<New: Data>(codec: Codec, old: &impl Data) -> Result<New, String> {
     codec.read(&write(old).unwrap()).map_err(|error| error.to_string())
 }
 
-pub(crate) fn any_value() -> impl Strategy<Value = Value> {
+pub(crate) fn any_value() -> impl Strategy<Value = AnyShape> {
     use prop::collection::{btree_map, btree_set, vec};
     let (double, single) = (prop::num::f64::ANY, prop::num::f32::ANY);
     let leaf = prop_oneof![
-        Just(Value::Unit),
-        any::<bool>().prop_map(Value::Flag),
-        (any::<u128>(), 0..128).prop_map(|(bits, shift)| Value::Unsigned(bits >> shift)),
-        (any::<i128>(), 0..128).prop_map(|(bits, shift)| Value::Signed(bits >> shift)),
-        (double, single).prop_map(|(double, single)| Value::Float(double, single)),
-        Just(Value::Float(f64::NAN, 0.0)),
-        any::<(String, char)>().prop_map(|(text, letter)| Value::Text(text, letter)),
-        btree_set(any::<u8>(), 0..4).prop_map(Value::Set),
-        (200..300_u16).prop_map(|number| Value::Untagged(Untagged::Second(number))),
+        Just(AnyShape::Unit),
+        any::<bool>().prop_map(AnyShape::Flag),
+        (any::<u128>(), 0..128).prop_map(|(bits, shift)| AnyShape::Unsigned(bits >> shift)),
+        (any::<i128>(), 0..128).prop_map(|(bits, shift)| AnyShape::Signed(bits >> shift)),
+        (double, single).prop_map(|(double, single)| AnyShape::Float(double, single)),
+        Just(AnyShape::Float(f64::NAN, 0.0)),
+        any::<(String, char)>().prop_map(|(text, letter)| AnyShape::Text(text, letter)),
+        btree_set(any::<u8>(), 0..4).prop_map(AnyShape::Set),
+        (200..300_u16).prop_map(|number| AnyShape::Untagged(Untagged::Second(number))),
     ];
     leaf.prop_recursive(6, 40, 4, |inner| {
-        let tagged = |it| Value::Tagged(Box::new(it));
+        let tagged = |it| AnyShape::Tagged(Box::new(it));
         let maybe = prop::option::of(prop::option::weighted(0.8, inner.clone().prop_map(Box::new)));
         let record = (inner.clone().prop_map(Box::new), any::<Option<u8>>(), 0..8_u8);
         prop_oneof![
-            maybe.prop_map(Value::Maybe),
-            vec(inner.clone(), 0..4).prop_map(Value::List),
-            btree_map((any::<i8>(), "[ab]{0,2}"), inner.clone(), 0..4).prop_map(Value::Map),
+            maybe.prop_map(AnyShape::Maybe),
+            vec(inner.clone(), 0..4).prop_map(AnyShape::List),
+            btree_map((any::<i8>(), "[ab]{0,2}"), inner.clone(), 0..4).prop_map(AnyShape::Map),
             inner.clone().prop_map(move |value| tagged(Tagged::Inner { value })),
             btree_map("[abt]", inner, 0..3).prop_map(move |rest| tagged(Tagged::Flat { rest })),
-            record.prop_map(|(first, second, n)| Value::Record { first, second, skipped: n / 7 }),
+            record.prop_map(|(first, second, n)| AnyShape::Record { first, second, skipped: n / 7 }),
         ]
     })
 }
 
 /// Whether a value has none of the parts that the guide lists as refused.
-fn is_plain(value: &Value) -> bool {
+fn is_plain(value: &AnyShape) -> bool {
     match value {
-        Value::Maybe(Some(None)) | Value::Tagged(_) => false,
-        Value::Untagged(Untagged::Second(number)) => *number > 255,
-        Value::Maybe(Some(Some(inner))) => is_plain(inner),
-        Value::List(items) => items.iter().all(is_plain),
-        Value::Map(pairs) => pairs.values().all(is_plain),
-        Value::Record { first, skipped, .. } => *skipped == 0 && is_plain(first),
+        AnyShape::Maybe(Some(None)) | AnyShape::Tagged(_) => false,
+        AnyShape::Untagged(Untagged::Second(number)) => *number > 255,
+        AnyShape::Maybe(Some(Some(inner))) => is_plain(inner),
+        AnyShape::List(items) => items.iter().all(is_plain),
+        AnyShape::Map(pairs) => pairs.values().all(is_plain),
+        AnyShape::Record { first, skipped, .. } => *skipped == 0 && is_plain(first),
         _ => true,
     }
 }
@@ -75,7 +75,7 @@ proptest! {
         match write(&value) {
             // The texts, because a NaN equals nothing. This type has no `HashMap`.
             Ok(bytes) => {
-                let back: Value = CODEC.read(&bytes).unwrap();
+                let back: AnyShape = CODEC.read(&bytes).unwrap();
                 prop_assert_eq!(format!("{back:?}"), format!("{value:?}"));
             }
             Err(error) => prop_assert!(!is_plain(&value), "{}", error),
