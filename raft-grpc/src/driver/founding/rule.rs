@@ -25,7 +25,7 @@ use crate::links::inquiry::{HostAnswer, GroupState};
 use crate::status::{FoundingWait, Joining};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum FoundingVerdict {
     Found,
     /// Takes entries from a leader, but votes only when it has some.
     Follow(NodeId),
@@ -46,10 +46,10 @@ pub(super) struct Founding<'a> {
 }
 
 impl Founding<'_> {
-    pub(super) fn verdict(&self, has_timed_out: bool) -> Verdict {
+    pub(super) fn verdict(&self, has_timed_out: bool) -> FoundingVerdict {
         let answers = || self.answers.iter().map(|(&host, answer)| (host, answer));
         if let Some(why) = answers().find_map(|(_, answer)| self.reason_to_join(answer)) {
-            return Verdict::Join(why);
+            return FoundingVerdict::Join(why);
         }
         let founded = || {
             answers().filter_map(|(host, answer)| match &answer.state {
@@ -60,22 +60,22 @@ impl Founding<'_> {
         if let Some((host, _)) =
             founded().find(|it| self.has_voted || it.1.directory(self.id).is_some())
         {
-            return Verdict::Follow(host);
+            return FoundingVerdict::Follow(host);
         }
         let exists = founded().next().map(|it| FoundingWait::Exists(it.0));
         let objection = || answers().find_map(|(host, answer)| self.objection(host, answer));
         if let Some(why) = exists.or_else(objection) {
-            return Verdict::Wait(why);
+            return FoundingVerdict::Wait(why);
         }
         let is_witness = |id| self.is_cofounder(id) && !self.may_be_replacement(id);
         match self.founders.nodes().find(|&id| !self.is_cofounder(id)) {
-            Some(_) if has_timed_out && self.founders.is_quorum(is_witness) => Verdict::Found,
-            Some(missing) => Verdict::Wait(FoundingWait::MissingFounder(missing)),
-            None => Verdict::Found,
+            Some(_) if has_timed_out && self.founders.is_quorum(is_witness) => FoundingVerdict::Found,
+            Some(missing) => FoundingVerdict::Wait(FoundingWait::MissingFounder(missing)),
+            None => FoundingVerdict::Found,
         }
     }
 
-    /// The host whose answer has led to [`Verdict::Join`].
+    /// The host whose answer has led to [`FoundingVerdict::Join`].
     pub(super) fn host_to_join(&self) -> Option<NodeId> {
         let mut answers = self.answers.iter();
         answers.find(|(_, answer)| self.reason_to_join(answer).is_some()).map(|(host, _)| *host)

@@ -49,7 +49,7 @@ impl Case {
     }
 
     /// Before and after the timeout.
-    fn verdicts(&self) -> [Verdict; 2] {
+    fn verdicts(&self) -> [FoundingVerdict; 2] {
         let Self { has_joined, has_voted, ref answers } = *self;
         let (directory, founders) = (Some(directory(1)), &members(&[1, 2, 3]));
         let founding = Founding { id: id(1), directory, has_joined, has_voted, founders, answers };
@@ -57,15 +57,15 @@ impl Case {
     }
 }
 
-fn waits(why: fn(NodeId) -> FoundingWait, host: u64) -> [Verdict; 2] {
-    [Verdict::Wait(why(id(host))); 2]
+fn waits(why: fn(NodeId) -> FoundingWait, host: u64) -> [FoundingVerdict; 2] {
+    [FoundingVerdict::Wait(why(id(host))); 2]
 }
 
 #[test]
 fn founding_needs_all_founders_or_timeout() {
-    assert_eq!(Case::new([ours(), ours(), Unreachable]).verdicts(), [Verdict::Found; 2]);
-    let missing = Verdict::Wait(FoundingWait::MissingFounder(id(3)));
-    assert_eq!(Case::new([ours(), Unreachable, Never]).verdicts(), [missing, Verdict::Found]);
+    assert_eq!(Case::new([ours(), ours(), Unreachable]).verdicts(), [FoundingVerdict::Found; 2]);
+    let missing = FoundingVerdict::Wait(FoundingWait::MissingFounder(id(3)));
+    assert_eq!(Case::new([ours(), Unreachable, Never]).verdicts(), [missing, FoundingVerdict::Found]);
     assert_eq!(Case::new([Never, Never, Never]).verdicts(), waits(FoundingWait::MissingFounder, 2));
 }
 
@@ -90,21 +90,21 @@ fn any_host_that_had_the_group_blocks_founding_for_good() {
     assert_eq!(wiped.verdicts(), waits(FoundingWait::Stopped, 4));
     assert_eq!(
         case(Stopped).then(4, Never).verdicts(),
-        [Verdict::Found; 2],
+        [FoundingVerdict::Found; 2],
         "it waits to be added"
     );
     assert_eq!(case(Deleted).then(4, Never).verdicts(), waits(FoundingWait::Deleted, 4));
     assert_eq!(case(Outdated).verdicts(), waits(FoundingWait::Outdated, 4));
-    assert_eq!(case(Outdated).then(4, Never).verdicts(), [Verdict::Found; 2]);
+    assert_eq!(case(Outdated).then(4, Never).verdicts(), [FoundingVerdict::Found; 2]);
     let moved = case(Exists(members(&[4, 5, 6]))).then(4, Stopped);
-    assert_eq!(moved.verdicts(), [Verdict::Join(Joining::NewMember); 2]);
+    assert_eq!(moved.verdicts(), [FoundingVerdict::Join(Joining::NewMember); 2]);
 }
 
 #[test]
 fn rival_founders_block_unless_they_lack_a_majority() {
     let case = |rivals| Case::new([ours(), ours(), GroupState::Founding(members(rivals))]);
     assert_eq!(case(&[1, 4, 5]).verdicts(), waits(FoundingWait::OtherFounders, 4));
-    assert_eq!(case(&[1, 2, 4]).verdicts(), [Verdict::Found; 2]);
+    assert_eq!(case(&[1, 2, 4]).verdicts(), [FoundingVerdict::Found; 2]);
 }
 
 #[test]
@@ -114,18 +114,18 @@ fn late_founder_keeps_its_vote_only_if_no_other_directory_had_it() {
     };
     let late = |has_joined, named| Case { has_joined, ..Case::new([exists(named), Never, Never]) };
     assert_eq!(late(false, None).verdicts(), waits(FoundingWait::Exists, 2));
-    assert_eq!(late(true, Some(1)).verdicts(), [Verdict::Follow(id(2)); 2]);
-    assert_eq!(late(true, None).verdicts(), [Verdict::Join(Joining::NewMember); 2]);
+    assert_eq!(late(true, Some(1)).verdicts(), [FoundingVerdict::Follow(id(2)); 2]);
+    assert_eq!(late(true, None).verdicts(), [FoundingVerdict::Join(Joining::NewMember); 2]);
     assert_eq!(
         Case { has_voted: true, ..late(true, None) }.verdicts(),
-        [Verdict::Follow(id(2)); 2]
+        [FoundingVerdict::Follow(id(2)); 2]
     );
-    assert_eq!(late(false, Some(9)).verdicts(), [Verdict::Join(Joining::Replacement); 2]);
+    assert_eq!(late(false, Some(9)).verdicts(), [FoundingVerdict::Join(Joining::Replacement); 2]);
 }
 
 /// The first leader may die before its first entry has left it.
 #[test]
 fn cofounder_with_entries_does_not_block_another_election() {
     let case = Case::new([ours(), ours(), Never]).then(2, Exists(members(&[1, 2, 3])));
-    assert_eq!(case.then(2, Unreachable).verdicts(), [Verdict::Found; 2]);
+    assert_eq!(case.then(2, Unreachable).verdicts(), [FoundingVerdict::Found; 2]);
 }
