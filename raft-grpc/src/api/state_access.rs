@@ -79,12 +79,12 @@ impl<S, W: StateMachine + Deref<Target = S>> WrapperGuard<S> for ReadGuard<'_, W
     }
 }
 
-type PendingGuard<'a, S> = Pin<Box<dyn Future<Output = ReadGuard<'a, S>> + Send + Sync + 'a>>;
+type GuardFuture<'a, S> = Pin<Box<dyn Future<Output = ReadGuard<'a, S>> + Send + Sync + 'a>>;
 
 /// The readers' side of a [`StateLock`].
 pub(crate) trait StateAccess<S: StateMachine>: Send + Sync {
     fn try_guard(&self) -> Option<ReadGuard<'_, S>>;
-    fn guard(&self) -> PendingGuard<'_, S>;
+    fn guard(&self) -> GuardFuture<'_, S>;
     fn blocking_guard(&self) -> ReadGuard<'_, S>;
     fn take_state(&self) -> Option<S>;
 }
@@ -94,7 +94,7 @@ impl<S: StateMachine> StateAccess<S> for StateLock<AppliedState<S>> {
         Some(ReadGuard::direct(self, self.try_read()?))
     }
 
-    fn guard(&self) -> PendingGuard<'_, S> {
+    fn guard(&self) -> GuardFuture<'_, S> {
         Box::pin(async { ReadGuard::direct(self, self.read().await) })
     }
 
@@ -118,7 +118,7 @@ impl<S: StateMachine, W: StateMachine + Deref<Target = S>> StateAccess<S> for Un
         self.wrapper.try_guard().map(ReadGuard::wrapped)
     }
 
-    fn guard(&self) -> PendingGuard<'_, S> {
+    fn guard(&self) -> GuardFuture<'_, S> {
         Box::pin(async { ReadGuard::wrapped(self.wrapper.guard().await) })
     }
 
