@@ -256,7 +256,7 @@ impl<W: Workload> Simulation<W> {
         self.report.reads = self.cluster.checker.reads_served;
         self.report.configurations = self.cluster.checker.configurations;
         self.report.changes_committed = self.cluster.checker.changes_committed;
-        self.report.unknown_fates = self.cluster.checker.unknown_fates;
+        self.report.unknown_fates = self.cluster.checker.unknown_outcomes;
         self.report.installs = self.cluster.checker.snapshots_installed;
         for id in self.cluster.ids() {
             let disk = self.cluster.destroy(id);
