@@ -411,7 +411,7 @@ impl<W: Workload> Simulation<W> {
             return;
         }
         self.count_fault(Kind::FoundedBeside);
-        self.cluster.checker.forgo_spec(); // The specification describes only one cluster.
+        self.cluster.checker.disable_spec(); // The specification describes only one cluster.
         let new: Vec<NodeId> = (0..others).map(|_| self.next_node_id()).collect();
         let list = new.iter().fold(now.target(), |list, &id| list.with_voter(id));
         for id in new {

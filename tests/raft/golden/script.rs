@@ -287,7 +287,7 @@ fn dispatch(stage: &mut Stage, command: &Command) -> Result<(), Box<dyn Error>> 
         Command::Log(ids) => stage.print_nodes(ids.iter().map(|Id(id)| *id), transcript::log)?,
         Command::Network => stage.print_network(),
         Command::Arrive(raw) => {
-            stage.cluster()?.checker.forgo_spec();
+            stage.cluster()?.checker.disable_spec();
             stage.deliver_one(notation::parse_envelope(&raw.name)?)?;
         }
         of_one_node => dispatch_to_node(stage, of_one_node)?,

@@ -219,7 +219,7 @@ proptest! {
         let (leader, other, follower) = (n(1), n(2), n(3));
         let mut cluster = Cluster::in_memory(3, |id, boot_id| Config::new(id, id.get() * 1000 + boot_id));
         // The logs are made by hand, so the specification cannot explain them.
-        cluster.checker.forgo_spec();
+        cluster.checker.disable_spec();
         for id in [leader, other, follower] {
             let log = if id == follower { &fork.follower } else { &fork.leader };
             cluster.crash(id, 0);

@@ -70,7 +70,7 @@ impl Stage {
         terms: &[Term],
     ) -> Outcome {
         let cluster = self.cluster()?;
-        cluster.checker.forgo_spec();
+        cluster.checker.disable_spec();
         cluster.crash(id, 0);
         if hard_state == HardState::default() && terms.is_empty() {
             cluster.replace(id);
