@@ -48,7 +48,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         let (now, timestamp) = self.read_clocks(id);
         let taken = self.node_mut(id).propose(now, timestamp, commands);
         if let Ok(Proposed { first, last }) = taken {
-            self.checker.on_taken(id, first.term, first.index..=last.index);
+            self.checker.on_accepted(id, first.term, first.index..=last.index);
         }
         self.checker.on_step(&self.members, id, &Cause::Propose);
         taken
@@ -65,7 +65,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         let taken = self.node_mut(id).change_membership(now, timestamp, target, expected);
         let asked = taken.is_ok().then(|| target.clone());
         if let Ok(change) = taken {
-            self.checker.on_taken(id, change.term, change.index..=change.index);
+            self.checker.on_accepted(id, change.term, change.index..=change.index);
         }
         self.checker.on_step(&self.members, id, &Cause::Operator(asked));
         taken
