@@ -113,12 +113,12 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
 
     /// Like [`Cluster::add`], with a clock that runs fast by `drift_ppm` parts per million.
     pub fn add_with_drift(&mut self, id: NodeId, drift_ppm: i64) {
-        self.add_told(id, &self.membership.clone(), drift_ppm);
+        self.add_with_members(id, &self.membership.clone(), drift_ppm);
     }
 
     /// Like [`Cluster::add_with_drift`], for a node that is configured with these members. If
     /// another node had its number before, it [joins](raft_core::Config::joined).
-    pub fn add_told(&mut self, id: NodeId, members: &Membership, drift_ppm: i64) {
+    pub fn add_with_members(&mut self, id: NodeId, members: &Membership, drift_ppm: i64) {
         let past = self.past_boots.get(&id).copied();
         let others = members.without(id).ok().filter(|_| past.is_some());
         let disk = (self.empty_disk)(id, others.unwrap_or_else(|| members.clone()));

@@ -420,7 +420,7 @@ impl<W: Workload> Simulation<W> {
             self.places
                 .insert(id, NodeSetup { address, founds_beside: true, ..NodeSetup::default() });
             let drift = self.random_drift();
-            self.cluster.add_told(id, &list, drift);
+            self.cluster.add_with_members(id, &list, drift);
             self.open_endpoint(id);
         }
     }
