@@ -144,7 +144,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     /// Records directory ids in these members, for the nodes that came back under an old number. A
     /// leader learns them from its connections.
     #[must_use]
-    pub fn name(&self, members: &Membership) -> Membership {
+    pub fn with_directory_ids(&self, members: &Membership) -> Membership {
         let joined = self.members.iter().filter(|(_, member)| member.joined);
         members.named(None, joined.filter_map(|(&id, member)| Some((id, member.directory?))))
     }

@@ -41,7 +41,7 @@ impl Stage {
                 cluster.members.iter().filter_map(|(&id, it)| Some((id, it.directory?)));
             target.named(own.cluster.or(own.directory), directories)
         } else {
-            cluster.name(target)
+            cluster.with_directory_ids(target)
         };
         if let Err(refused) = cluster.change(id, target, expected) {
             self.print(format_args!("{id} refuses: {refused}"));
