@@ -22,7 +22,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
 
     /// Records a clock sample: passes the wall clock of `from` to `to`, as a transport does beside
     /// each message.
-    pub fn hear_clock(&mut self, from: NodeId, to: NodeId) {
+    pub fn observe_clock(&mut self, from: NodeId, to: NodeId) {
         let (now, told) = (self.now, self.wall_clock(from));
         if let Some(member) = self.members.get_mut(&to) {
             member.clocks.observe(now, from, told);

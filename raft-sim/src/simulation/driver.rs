@@ -29,7 +29,7 @@ impl<W: Workload> Simulation<W> {
         }
         self.trace_frequent_event(&(1_u8, &envelope), || &envelope);
         self.heard.insert((to, from), self.cluster.now);
-        self.cluster.hear_clock(from, to);
+        self.cluster.observe_clock(from, to);
         if !matches!(envelope.message, Message::AppendEntries { .. }) {
             self.trouble.hearing = Some(envelope.clone());
         }
