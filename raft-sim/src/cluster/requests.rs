@@ -97,7 +97,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
 
     /// Takes a snapshot of the state that a node has applied and stores it, without polling.
     /// Returns `None` if there is nothing new.
-    pub fn cut_snapshot(&mut self, id: NodeId) -> Option<SnapshotId> {
+    pub fn take_snapshot(&mut self, id: NodeId) -> Option<SnapshotId> {
         let status = self.node(id).status();
         let base = self.node(id).snapshot_base(status.applied)?;
         let is_held = status.snapshot.is_some_and(|held| held.position.index >= status.applied);

@@ -87,7 +87,7 @@ impl<W: Workload> Simulation<W> {
         if !self.is_running(id) {
             return;
         }
-        if let Some(snapshot) = self.cluster.cut_snapshot(id) {
+        if let Some(snapshot) = self.cluster.take_snapshot(id) {
             self.report.cuts += 1;
             self.without_snapshot.remove(&id);
             self.trace(|| format!("{id} cuts snapshot {snapshot}"));

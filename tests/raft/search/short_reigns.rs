@@ -63,7 +63,7 @@ impl Run {
             sent.into_iter().filter(|it| side.contains(&it.to)).for_each(|it| self.deliver(it));
         }
         for id in side {
-            self.cluster.cut_snapshot(id);
+            self.cluster.take_snapshot(id);
             self.settle(id);
         }
         self.network.clear();

@@ -65,7 +65,7 @@ impl Stage {
     }
 
     pub fn take_snapshot(&mut self, id: NodeId) -> Outcome {
-        match self.cluster()?.cut_snapshot(id) {
+        match self.cluster()?.take_snapshot(id) {
             Some(snapshot) => self.print(format_args!("{id} cuts the snapshot {snapshot}")),
             None => return Err(format!("{id} has nothing new to cut").into()),
         }
