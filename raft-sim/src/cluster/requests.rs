@@ -115,7 +115,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
 
     /// Rewrites a damaged snapshot of a node, if nothing was applied since. The bytes are the same,
     /// so the node need not be told.
-    pub fn cut_snapshot_again(&mut self, id: NodeId) -> bool {
+    pub fn rewrite_snapshot(&mut self, id: NodeId) -> bool {
         let status = self.node(id).status();
         let applied = self.replica(id).applied().index;
         let held = status.snapshot.filter(|held| held.position.index == applied);

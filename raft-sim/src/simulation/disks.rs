@@ -126,7 +126,7 @@ impl<W: Workload> Simulation<W> {
         // Nodes with a damaged snapshot write it again or take a newer one: peers may need it
         // before anything new can be committed.
         for id in self.without_snapshot.clone() {
-            if self.is_running(id) && self.cluster.cut_snapshot_again(id) {
+            if self.is_running(id) && self.cluster.rewrite_snapshot(id) {
                 self.trace(|| format!("{id} writes its snapshot again"));
                 self.without_snapshot.remove(&id);
             } else {
