@@ -78,7 +78,7 @@ pub enum Verdict {
     /// There is an order that explains every answer.
     Linearizable,
     /// Not linearizable: no order explains every answer.
-    Illegal(Explanation),
+    NotLinearizable(Explanation),
     /// The budget ran out before the result was certain. A test must count this as a failure.
     Unknown {
         /// How many steps of the model were tried.
@@ -90,11 +90,11 @@ impl Verdict {
     /// `Ok` if the history is linearizable, otherwise an explanation for people.
     ///
     /// # Errors
-    /// For [`Verdict::Illegal`] and [`Verdict::Unknown`].
+    /// For [`Verdict::NotLinearizable`] and [`Verdict::Unknown`].
     pub fn into_result(self) -> Result<(), String> {
         match self {
             Self::Linearizable => Ok(()),
-            Self::Illegal(explanation) => Err(explanation.to_string()),
+            Self::NotLinearizable(explanation) => Err(explanation.to_string()),
             Self::Unknown { steps } => {
                 Err(format!("nothing is known of this history after {steps} steps: a failure"))
             }
@@ -126,7 +126,7 @@ pub fn check<M: Model>(model: &M, history: &[OperationOf<M>], budget: u64) -> Ve
     let SearchResult { is_linearizable, steps, .. } = search(model, history, budget);
     match is_linearizable {
         Some(true) => Verdict::Linearizable,
-        Some(false) => Verdict::Illegal(explain::explain_violation(model, history, steps)),
+        Some(false) => Verdict::NotLinearizable(explain::explain_violation(model, history, steps)),
         None => Verdict::Unknown { steps },
     }
 }

@@ -86,7 +86,7 @@ fn check_history(history: &[Op]) -> Verdict {
 /// The answers that contradict each other.
 fn conflicting_operations(history: &[Op]) -> Vec<usize> {
     match check_history(history) {
-        Verdict::Illegal(explanation) => explanation.contradiction,
+        Verdict::NotLinearizable(explanation) => explanation.contradiction,
         other => panic!("{other:?}"),
     }
 }
@@ -226,7 +226,7 @@ fn exhausted_budget_gives_unknown_verdict() {
     for operation in &mut history[..30] {
         operation.input = 1;
     }
-    assert!(matches!(check(&Sum, &history, 10_000), Verdict::Illegal(_)));
+    assert!(matches!(check(&Sum, &history, 10_000), Verdict::NotLinearizable(_)));
     history[30] = ask(17);
     assert_eq!(check(&Sum, &history, 10_000), Verdict::Linearizable);
 }
@@ -361,13 +361,13 @@ fn assert_matches_brute_force(history: &[Op], count: &VerdictCounts) -> TestCase
     let verdict = check_history(history);
     let linearizable = match &verdict {
         Verdict::Linearizable => true,
-        Verdict::Illegal(_) => false,
+        Verdict::NotLinearizable(_) => false,
         Verdict::Unknown { .. } => return Err(TestCaseError::fail("the budget ran out")),
     };
     prop_assert_eq!(linearizable, brute_force(history));
     match verdict {
         // With more answers forgotten the search would take for ever.
-        Verdict::Illegal(explanation) if history.len() <= 10 => {
+        Verdict::NotLinearizable(explanation) if history.len() <= 10 => {
             assert_minimal_explanation(history, &explanation)?;
         }
         _ => {}
