@@ -37,7 +37,7 @@ pub struct Member<D> {
     /// The wall clocks of the other members, as far as this one knows them.
     pub clocks: Clocks,
     /// Clock skew: how far its wall clock has jumped ahead.
-    pub leap: Duration,
+    pub clock_skew: Duration,
     /// The clock of its timers and leases.
     pub(crate) clock: DriftingClock,
     /// The earliest time at which its running node may campaign.
@@ -58,7 +58,7 @@ impl<D> Member<D> {
             joined: false,
             losses: Vec::new(),
             clocks: Clocks::default(),
-            leap: Duration::ZERO,
+            clock_skew: Duration::ZERO,
             clock: DriftingClock::default(),
             campaigns_from: Instant::default(),
             output: Output::default(),

@@ -35,7 +35,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         let Some(member) = self.members.get(&id) else { return Timestamp(0) };
         let Timestamp(shown) = wall_clock(self.now, id, member.boots);
         let is_alone = member.clocks.is_alone(self.now);
-        let leap = if is_alone { 0 } else { member.leap.as_millis() };
+        let leap = if is_alone { 0 } else { member.clock_skew.as_millis() };
         Timestamp(shown.saturating_add(u64::try_from(leap).unwrap_or(u64::MAX)))
     }
 

@@ -271,7 +271,7 @@ impl<W: Workload> Simulation<W> {
     /// Sets a wall clock wrong by 40 days for a while, but never two at a time: no rule could
     /// detect that.
     fn skew_wall_clock(&mut self, id: NodeId) {
-        if self.cluster.members.values().all(|member| member.leap.is_zero()) {
+        if self.cluster.members.values().all(|member| member.clock_skew.is_zero()) {
             self.count_fault(Kind::ClockLeap);
             self.trace(|| format!("the wall clock of {id} leaps"));
             self.set_clock_skew(id, LEAP);
@@ -282,7 +282,7 @@ impl<W: Workload> Simulation<W> {
 
     pub(super) fn set_clock_skew(&mut self, id: NodeId, leap: Duration) {
         if let Some(member) = self.cluster.members.get_mut(&id) {
-            member.leap = leap;
+            member.clock_skew = leap;
         }
     }
 
