@@ -16,7 +16,7 @@ pub use unstable::{Parting, Unstable};
 #[derive(Clone, Debug)]
 pub enum Shrinking {
     /// The run passes, and the caller reported no failure.
-    Survives,
+    Passes,
     /// The shrunk run.
     Small(Box<Shrunk>),
     /// Nondeterministic: the run ends differently each time, so it cannot be shrunk.
@@ -66,7 +66,7 @@ where
     if told.is_some() && told != ending {
         return unstable(vec![told.cloned(), ending.cloned()]);
     }
-    let Some((broken, interventions)) = first else { return Shrinking::Survives };
+    let Some((broken, interventions)) = first else { return Shrinking::Passes };
     let again = run_to_failure(run, plan);
     if again.as_ref().is_none_or(|again| again.0 != broken || again.1 != interventions) {
         return unstable(vec![Some(broken), again.map(|(broken, _)| broken)]);
@@ -231,7 +231,7 @@ impl fmt::Display for Shrunk {
 impl fmt::Display for Shrinking {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Survives => f.write_str("it does not fail"),
+            Self::Passes => f.write_str("it does not fail"),
             Self::Small(small) => small.fmt(f),
             Self::Unstable(unstable) => unstable.fmt(f),
         }

@@ -43,5 +43,5 @@ fn shrinking_removes_irrelevant_faults() {
 #[test]
 fn passing_run_is_not_shrunk() {
     let run = |plan: &Plan, watch: Watch| simulate(plan, Registers, watch);
-    assert!(matches!(shrink(&run, &Plan::new(1, 100), None, 10), Shrinking::Survives));
+    assert!(matches!(shrink(&run, &Plan::new(1, 100), None, 10), Shrinking::Passes));
 }
