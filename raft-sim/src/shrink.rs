@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::campaign::{Broken, quietly};
 use crate::simulation::{Options, Plan, Report, Watch};
-pub use unstable::{Parting, Unstable};
+pub use unstable::{Parting, Nondeterminism};
 
 /// The result of shrinking a run. Its `Display` is the text to print.
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ pub enum Shrinking {
     /// The shrunk run.
     Small(Box<Shrunk>),
     /// Nondeterministic: the run ends differently each time, so it cannot be shrunk.
-    Unstable(Box<Unstable>),
+    Nondeterministic(Box<Nondeterminism>),
 }
 
 /// Minimized failing run.
@@ -60,7 +60,7 @@ pub fn shrink<R>(run: &R, plan: &Plan, told: Option<&Broken>, runs_max: usize) -
 where
     R: Fn(&Plan, Watch) -> Report,
 {
-    let unstable = |endings| Shrinking::Unstable(Box::new(Unstable::new(run, plan, endings)));
+    let unstable = |endings| Shrinking::Nondeterministic(Box::new(Nondeterminism::new(run, plan, endings)));
     let first = run_to_failure(run, plan);
     let ending = first.as_ref().map(|(broken, _)| broken);
     if told.is_some() && told != ending {
@@ -92,7 +92,7 @@ where
     let (ending, lines) = run_with_trace(run, &small);
     if ending.as_ref() != Some(&broken) {
         let endings = vec![Some(broken), ending];
-        return Shrinking::Unstable(Box::new(Unstable::new(run, &small, endings)));
+        return Shrinking::Nondeterministic(Box::new(Nondeterminism::new(run, &small, endings)));
     }
     let after = interventions.len();
     Shrinking::Small(Box::new(Shrunk { plan: small, broken, before, after, runs, lines }))
@@ -233,7 +233,7 @@ impl fmt::Display for Shrinking {
         match self {
             Self::Passes => f.write_str("it does not fail"),
             Self::Small(small) => small.fmt(f),
-            Self::Unstable(unstable) => unstable.fmt(f),
+            Self::Nondeterministic(unstable) => unstable.fmt(f),
         }
     }
 }

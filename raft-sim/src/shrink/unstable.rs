@@ -12,7 +12,7 @@ const COMMON_LINES: usize = 5;
 
 /// Nondeterminism: runs of one plan with different endings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unstable {
+pub struct Nondeterminism {
     /// The seed of the runs.
     pub seed: u64,
     /// How some runs ended, in order; `None` is a run that did not fail.
@@ -34,7 +34,7 @@ pub struct Parting {
     pub other: Option<String>,
 }
 
-impl Unstable {
+impl Nondeterminism {
     /// Runs the plan twice more, to find where its traces diverge.
     pub(super) fn new<R>(run: &R, plan: &Plan, endings: Vec<Option<Broken>>) -> Self
     where
@@ -52,7 +52,7 @@ impl Unstable {
     }
 }
 
-impl fmt::Display for Unstable {
+impl fmt::Display for Nondeterminism {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { seed, endings, parting } = self;
         writeln!(f, "seed {seed} is NOT DETERMINISTIC: it does not end the same each time.\n")?;

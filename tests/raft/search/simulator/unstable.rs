@@ -52,7 +52,7 @@ fn nondeterministic_state_machine_is_detected() {
     let plan = Plan::new(failure.seed, 2_000);
     for told in [Some(&failure.broken), None] {
         let shrinking = shrink(&run, &plan, told, 50);
-        let Shrinking::Unstable(unstable) = &shrinking else { panic!("{shrinking}") };
+        let Shrinking::Nondeterministic(unstable) = &shrinking else { panic!("{shrinking}") };
         assert_eq!(unstable.endings.len(), 2);
         assert_ne!(unstable.endings[0], unstable.endings[1]);
         if let Some(told) = told {
@@ -71,7 +71,7 @@ fn one_off_failure_is_reported_as_nondeterministic() {
         Report::default()
     };
     let shrinking = shrink(&run, &Plan::new(1, 1), None, 50);
-    let Shrinking::Unstable(unstable) = &shrinking else { panic!("{shrinking}") };
+    let Shrinking::Nondeterministic(unstable) = &shrinking else { panic!("{shrinking}") };
     assert!(unstable.endings[0].is_some() && unstable.endings[1].is_none());
 }
 
@@ -89,7 +89,7 @@ fn different_failure_on_rerun_is_reported_as_nondeterministic() {
         panic!("always the same");
     };
     let shrinking = shrink(&run, &Plan::new(1, 1), None, 50);
-    let Shrinking::Unstable(unstable) = &shrinking else { panic!("{shrinking}") };
+    let Shrinking::Nondeterministic(unstable) = &shrinking else { panic!("{shrinking}") };
     let said = |ending: &Option<Broken>| ending.as_ref().map(|it| it.message.clone());
     let said: Vec<_> = unstable.endings.iter().filter_map(said).collect();
     assert_eq!(said, ["always the same", "another reason, in run 0"]);
