@@ -212,7 +212,7 @@ where
 impl Shrunk {
     /// Summary, such as `2 of 31 interventions are left, found in 90 runs`.
     #[must_use]
-    pub fn in_short(&self) -> String {
+    pub fn summary(&self) -> String {
         let Self { after, before, runs, .. } = self;
         let s = if *before == 1 { "" } else { "s" };
         let are = if *after == 1 { "is" } else { "are" };
@@ -224,7 +224,7 @@ impl Shrunk {
 impl fmt::Display for Shrunk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.lines.iter().try_for_each(|line| writeln!(f, "{line}"))?;
-        write!(f, "\n{}\n\n{}", self.broken, self.in_short())
+        write!(f, "\n{}\n\n{}", self.broken, self.summary())
     }
 }
 

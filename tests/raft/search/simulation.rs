@@ -80,7 +80,7 @@ fn shrink_and_print(plan: &Plan, told: &Broken) {
     let Shrinking::Small(story) = shrinking else {
         return println!("{shrinking}");
     };
-    println!("made small: {}", story.in_short());
+    println!("made small: {}", story.summary());
     let file = concat!(env!("CARGO_TARGET_TMPDIR"), "/shrunk.txt");
     let text = format!("{:?}\n\n{}\n", story.plan, Shrinking::Small(story.clone()));
     match std::fs::write(file, text) {
