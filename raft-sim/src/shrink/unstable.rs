@@ -19,7 +19,7 @@ pub struct Nondeterminism {
     pub endings: Vec<Option<Broken>>,
     /// Divergence of the traces of two more runs, if there is one.
     #[doc(alias = "divergence")]
-    pub parting: Option<Parting>,
+    pub divergence: Option<Parting>,
 }
 
 /// Divergence: the point where two traces begin to differ.
@@ -48,13 +48,13 @@ impl Nondeterminism {
             one: one.get(same).cloned(),
             other: other.get(same).cloned(),
         });
-        Self { seed: plan.seed, endings, parting }
+        Self { seed: plan.seed, endings, divergence: parting }
     }
 }
 
 impl fmt::Display for Nondeterminism {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, endings, parting } = self;
+        let Self { seed, endings, divergence: parting } = self;
         writeln!(f, "seed {seed} is NOT DETERMINISTIC: it does not end the same each time.\n")?;
         for (number, ending) in (1..).zip(endings) {
             match ending {
