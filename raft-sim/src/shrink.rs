@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::campaign::{Broken, quietly};
 use crate::simulation::{Options, Plan, Report, Watch};
-pub use unstable::{Parting, Nondeterminism};
+pub use unstable::{Divergence, Nondeterminism};
 
 /// The result of shrinking a run. Its `Display` is the text to print.
 #[derive(Clone, Debug)]

@@ -19,13 +19,13 @@ pub struct Nondeterminism {
     pub endings: Vec<Option<Broken>>,
     /// Divergence of the traces of two more runs, if there is one.
     #[doc(alias = "divergence")]
-    pub divergence: Option<Parting>,
+    pub divergence: Option<Divergence>,
 }
 
 /// Divergence: the point where two traces begin to differ.
 #[doc(alias = "divergence")]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Parting {
+pub struct Divergence {
     /// The last common lines.
     pub common: Vec<String>,
     /// The next line of the first trace, unless it ends here.
@@ -43,7 +43,7 @@ impl Nondeterminism {
         let ((_, one), (_, other)) = (run_with_trace(run, plan), run_with_trace(run, plan));
         let same = one.iter().zip(&other).take_while(|(one, other)| one == other).count();
         let parts = same < one.len() || same < other.len();
-        let parting = parts.then(|| Parting {
+        let parting = parts.then(|| Divergence {
             common: one[same.saturating_sub(COMMON_LINES)..same].to_vec(),
             one: one.get(same).cloned(),
             other: other.get(same).cloned(),
@@ -65,7 +65,7 @@ impl fmt::Display for Nondeterminism {
                 None => writeln!(f, "  run {number}: does not fail")?,
             }
         }
-        if let Some(Parting { common, one, other }) = parting {
+        if let Some(Divergence { common, one, other }) = parting {
             let end = || "(its story ends here)".to_owned();
             let (one, other) = (one.clone(), other.clone());
             writeln!(f, "\nTwo more runs were the same until here:\n")?;
