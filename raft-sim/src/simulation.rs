@@ -106,7 +106,7 @@ pub struct Simulation<W: Workload> {
     /// The seeds of the interventions that are allowed; `None` allows all.
     only: Option<Arc<BTreeSet<u64>>>,
     /// Collects the seeds of all interventions, if the caller asked for them.
-    interventions: Option<Interventions>,
+    interventions: Option<InjectedFaults>,
     /// Directed links that are cut, each with the number of the partition that cut it.
     cut: BTreeSet<(NodeId, NodeId, u64)>,
     paused: BTreeSet<NodeId>,
@@ -132,7 +132,7 @@ pub struct Simulation<W: Workload> {
 }
 
 /// Injected faults, and other actions that a run can do without: their seeds, in order.
-pub type Interventions = Arc<Mutex<Vec<u64>>>;
+pub type InjectedFaults = Arc<Mutex<Vec<u64>>>;
 
 /// The parameters of a run. The same plan repeats the same run.
 #[derive(Clone, Debug)]
@@ -161,7 +161,7 @@ pub struct Watch {
     /// Trace listener: receives a line for everything that happens.
     pub lines: Option<Listener>,
     /// Receives the seeds of all interventions.
-    pub interventions: Option<Interventions>,
+    pub interventions: Option<InjectedFaults>,
 }
 
 impl<W: Workload> Simulation<W> {
