@@ -31,7 +31,7 @@ pub struct ClientOptions {
     /// Request timeout: how long a client waits for an answer.
     pub timeout: Duration,
     /// Attempts: how many nodes a client tries for one operation.
-    pub tries: u32,
+    pub attempts: u32,
     /// The longest delay between the commit of an entry and its application.
     pub apply_max: Duration,
 }
@@ -43,7 +43,7 @@ impl ClientOptions {
             count: random.u64(1..=8),
             flood: random.u8(..8) == 0,
             timeout: millis([50, 150, 400, 1_000][random.usize(..4)]),
-            tries: random.u32(1..=6),
+            attempts: random.u32(1..=6),
             apply_max: millis([1, 3, 3, 100][random.usize(..4)]),
         }
     }
@@ -255,7 +255,7 @@ impl<W: Workload> Simulation<W> {
         let Some(under_way) = &self.clients[client_index(client)].under_way else { return false };
         let request = &self.history.operation(under_way.operation).request;
         let repeatable = !matches!(request, Request::Write { repeatable: false, .. });
-        let tries = self.options.clients.tries;
+        let tries = self.options.clients.attempts;
         let age = self.cluster.now.since(under_way.began);
         (repeatable || !under_way.doubtful)
             && (under_way.attempt < tries || client == self.probe_client_id())

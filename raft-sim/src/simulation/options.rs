@@ -308,7 +308,7 @@ impl fmt::Display for Options {
             self.inflight_messages_max,
             self.waiting_reads_max,
         )?;
-        let ClientOptions { count: _, flood, timeout: client_timeout, tries, apply_max } = &self.clients;
+        let ClientOptions { count: _, flood, timeout: client_timeout, attempts: tries, apply_max } = &self.clients;
         writeln!(
             f,
             "clients: {}{}, each every {:?}, waits {client_timeout:?}, asks up to {tries} times; machines \
