@@ -302,7 +302,7 @@ impl<W: Workload> Simulation<W> {
         self.trace(|| format!("{leader} is to hand over: {}", transcript::format_result(&taken)));
         self.poll_soon(leader);
         // The old leader may not receive the messages of the next moments.
-        if taken.is_ok() && self.random.f64() < self.options.curse {
+        if taken.is_ok() && self.random.f64() < self.options.attack_new_leader {
             let wait = self.random_delay(self.options.delay_max * 4);
             self.schedule(wait, SimEvent::Deafen(leader));
         }

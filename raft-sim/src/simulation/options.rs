@@ -41,7 +41,7 @@ pub struct Options {
     pub lazy_poll: f64,
     /// Attack on new leaders: the probability that one is partitioned or crashed within moments.
     /// This makes the histories of Figures 7 and 8 common.
-    pub curse: f64,
+    pub attack_new_leader: f64,
     /// The approximate interval between the operations of operators.
     pub operator_interval: Duration,
     /// [`Config::snapshot_after_bytes`](raft_core::Config).
@@ -131,7 +131,7 @@ impl Options {
             uncommitted_bytes_max: uncommitted[random.usize(..2)],
             unapplied_bytes_max: [200, 1 << 20][random.usize(..2)],
             lazy_poll: sometimes(random, 0.9),
-            curse: sometimes(random, 0.9),
+            attack_new_leader: sometimes(random, 0.9),
             operator_interval: millis(random, &[20, 100, 500, 100_000]),
             snapshot_after_bytes: [300, 3_000, 1 << 20][random.usize(..3)],
             trailing_bytes_max: [0, 500, 1 << 20][random.usize(..3)],
@@ -180,7 +180,7 @@ impl Options {
             loss: self.loss.min(0.02),
             delay_max: self.delay_max.min(timeout / 20),
             sync_max: self.sync_max.min(timeout / 20),
-            curse: self.curse.min(0.2),
+            attack_new_leader: self.attack_new_leader.min(0.2),
             lazy_poll: self.lazy_poll.min(0.3),
             fault_interval: self.fault_interval.max(timeout * 10),
             disk_fault_interval: self.disk_fault_interval.max(timeout * 20),
@@ -203,7 +203,7 @@ impl Options {
             loss: self.loss.min(0.03),
             delay_max: self.delay_max.min(self.election_timeout / 20),
             sync_max: self.sync_max.min(self.election_timeout / 20),
-            curse: self.curse.min(0.2),
+            attack_new_leader: self.attack_new_leader.min(0.2),
             fault_interval: self.fault_interval.max(self.election_timeout * 20),
             disk_fault_interval: self.disk_fault_interval.max(self.election_timeout * 20),
             client_interval: Duration::from_millis(20).max(self.client_interval),
@@ -329,7 +329,7 @@ impl fmt::Display for Options {
         let faults: Vec<_> = self.faults.iter().map(|kind| kind.name()).collect();
         writeln!(f, "faults every {:?}: crashes, {}", self.fault_interval, faults.join(", "))?;
         let moments: Vec<_> = self.moments.iter().map(|moment| moment.name()).collect();
-        let (strike, curse) = (percent(self.strike), percent(self.curse));
+        let (strike, curse) = (percent(self.strike), percent(self.attack_new_leader));
         write!(f, "new leaders cursed {curse}; strikes {strike}, as: {}", moments.join(", "))
     }
 }
