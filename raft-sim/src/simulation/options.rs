@@ -74,7 +74,7 @@ pub struct Options {
     /// The kinds of faults in this run, besides crashes.
     pub faults: Vec<Kind>,
     /// Fault points: the moments at which faults are likely.
-    pub moments: Vec<Moment>,
+    pub fault_points: Vec<Moment>,
     /// Fault injection probability at a fault point, 0 to 1.
     pub strike: f64,
     /// The probability that a message is held back for seconds.
@@ -147,7 +147,7 @@ impl Options {
             uneven_timeouts: lease_clock_drift_ppm.is_none() && random.u8(..4) == 0,
             waiting_reads_max: [1, 3, 100_000][random.usize(..3)],
             faults: FAULTS.iter().copied().filter(|_| random.bool()).collect(),
-            moments: Moment::ALL
+            fault_points: Moment::ALL
                 .iter()
                 .copied()
                 .filter(|&it| random.u8(..3) > 0 || it == Moment::DiskEpochChanged)
@@ -328,7 +328,7 @@ impl fmt::Display for Options {
         )?;
         let faults: Vec<_> = self.faults.iter().map(|kind| kind.name()).collect();
         writeln!(f, "faults every {:?}: crashes, {}", self.fault_interval, faults.join(", "))?;
-        let moments: Vec<_> = self.moments.iter().map(|moment| moment.name()).collect();
+        let moments: Vec<_> = self.fault_points.iter().map(|moment| moment.name()).collect();
         let (strike, curse) = (percent(self.strike), percent(self.attack_new_leader));
         write!(f, "new leaders cursed {curse}; strikes {strike}, as: {}", moments.join(", "))
     }
