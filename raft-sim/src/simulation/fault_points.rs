@@ -70,7 +70,7 @@ impl<W: Workload> Simulation<W> {
     /// messages leave it.
     pub(super) fn inject_at_fault_point(&mut self, id: NodeId, moment: Moment) -> bool {
         let (chance, seed) = (self.random.f64(), self.random.u64(..));
-        let likely = self.options.strike * moment.weight();
+        let likely = self.options.fault_probability * moment.weight();
         let chosen = self.options.fault_points.contains(&moment);
         if !self.chaos || !chosen || chance >= likely || !self.may_inject_fault_with_seed(seed) {
             return false;

@@ -76,7 +76,7 @@ pub struct Options {
     /// Fault points: the moments at which faults are likely.
     pub fault_points: Vec<Moment>,
     /// Fault injection probability at a fault point, 0 to 1.
-    pub strike: f64,
+    pub fault_probability: f64,
     /// The probability that a message is held back for seconds.
     pub late: f64,
     /// Invalid messages, such as those of non-members: the approximate interval between them.
@@ -152,7 +152,7 @@ impl Options {
                 .copied()
                 .filter(|&it| random.u8(..3) > 0 || it == Moment::DiskEpochChanged)
                 .collect(),
-            strike: if random.u8(..3) > 0 { 0.1 + 0.9 * random.f64() } else { 0.0 },
+            fault_probability: if random.u8(..3) > 0 { 0.1 + 0.9 * random.f64() } else { 0.0 },
             late: sometimes(random, 0.05),
             stranger_interval: millis(random, &[20, 100, 400, 100_000]),
             churn: sometimes(random, 1.0),
@@ -187,7 +187,7 @@ impl Options {
             operator_interval: timeout * 4,
             late: self.late.max(0.03),
             stranger_interval: self.stranger_interval.max(timeout * 10),
-            strike: 0.3 * random.f64(),
+            fault_probability: 0.3 * random.f64(),
             waiting_reads_max: 100_000,
             client_interval: Duration::from_millis(2),
             clients: self.clients.without_overload(),
@@ -207,7 +207,7 @@ impl Options {
             fault_interval: self.fault_interval.max(self.election_timeout * 20),
             disk_fault_interval: self.disk_fault_interval.max(self.election_timeout * 20),
             client_interval: Duration::from_millis(20).max(self.client_interval),
-            strike: 0.3 * random.f64(),
+            fault_probability: 0.3 * random.f64(),
             snapshot_after_bytes: [300, 3_000][random.usize(..2)],
             trailing_bytes_max: [0, 500][random.usize(..2)],
             ..self
@@ -329,7 +329,7 @@ impl fmt::Display for Options {
         let faults: Vec<_> = self.faults.iter().map(|kind| kind.name()).collect();
         writeln!(f, "faults every {:?}: crashes, {}", self.fault_interval, faults.join(", "))?;
         let moments: Vec<_> = self.fault_points.iter().map(|moment| moment.name()).collect();
-        let (strike, curse) = (percent(self.strike), percent(self.attack_new_leader));
+        let (strike, curse) = (percent(self.fault_probability), percent(self.attack_new_leader));
         write!(f, "new leaders cursed {curse}; strikes {strike}, as: {}", moments.join(", "))
     }
 }

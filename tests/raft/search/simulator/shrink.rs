@@ -17,7 +17,7 @@ fn fail_on_pause_and_partition(plan: &Plan, watch: Watch) -> Report {
 #[ignore = "slow: left to the gate"]
 fn shrinking_removes_irrelevant_faults() {
     let plan = |seed| {
-        let options = Options { strike: 0.0, ..Options::of_seed(seed) };
+        let options = Options { fault_probability: 0.0, ..Options::of_seed(seed) };
         Plan { options: Some(options), ..Plan::new(seed, 300) }
     };
     let mut left = Vec::new();
