@@ -236,7 +236,7 @@ impl<W: Workload> Simulation<W> {
         simulation.schedule(simulation.options.fault_interval, SimEvent::Fault);
         simulation.schedule(simulation.options.disk_fault_interval, SimEvent::DiskFault);
         simulation.schedule(simulation.options.scrub_interval, SimEvent::Scrub);
-        simulation.schedule(simulation.options.stranger_interval, SimEvent::Stranger);
+        simulation.schedule(simulation.options.invalid_message_interval, SimEvent::Stranger);
         simulation
     }
 

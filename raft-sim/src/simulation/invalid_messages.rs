@@ -46,7 +46,7 @@ impl<W: Workload> Simulation<W> {
         if !self.chaos {
             return;
         }
-        let wait = self.random_delay(self.options.stranger_interval * 2);
+        let wait = self.random_delay(self.options.invalid_message_interval * 2);
         self.schedule(wait, SimEvent::Stranger);
         if !self.may_inject_fault() {
             return;

@@ -80,7 +80,7 @@ pub struct Options {
     /// The probability that a message is held back for seconds.
     pub late: f64,
     /// Invalid messages, such as those of non-members: the approximate interval between them.
-    pub stranger_interval: Duration,
+    pub invalid_message_interval: Duration,
     /// The probability that an operator begins a plan of many steps.
     pub churn: f64,
     /// The probability that a new node reuses the number of a removed one.
@@ -154,7 +154,7 @@ impl Options {
                 .collect(),
             fault_probability: if random.u8(..3) > 0 { 0.1 + 0.9 * random.f64() } else { 0.0 },
             late: sometimes(random, 0.05),
-            stranger_interval: millis(random, &[20, 100, 400, 100_000]),
+            invalid_message_interval: millis(random, &[20, 100, 400, 100_000]),
             churn: sometimes(random, 1.0),
             reuse: sometimes(random, 1.0),
             bandwidth: [None, None, Some(50_000), Some(200_000)][random.usize(..4)],
@@ -186,7 +186,7 @@ impl Options {
             disk_fault_interval: self.disk_fault_interval.max(timeout * 20),
             operator_interval: timeout * 4,
             late: self.late.max(0.03),
-            stranger_interval: self.stranger_interval.max(timeout * 10),
+            invalid_message_interval: self.invalid_message_interval.max(timeout * 10),
             fault_probability: 0.3 * random.f64(),
             waiting_reads_max: 100_000,
             client_interval: Duration::from_millis(2),
@@ -323,7 +323,7 @@ impl fmt::Display for Options {
             self.operator_interval,
             percent(self.churn),
             percent(self.reuse),
-            self.stranger_interval,
+            self.invalid_message_interval,
             self.promotion,
         )?;
         let faults: Vec<_> = self.faults.iter().map(|kind| kind.name()).collect();
