@@ -69,7 +69,7 @@ impl Durable {
 
     /// Prepares the installation of a snapshot: applies its vote, and removes the entries from
     /// `index` on.
-    pub fn make_way(&mut self, vote: Option<HardState>, index: LogIndex) {
+    pub fn prepare_install(&mut self, vote: Option<HardState>, index: LogIndex) {
         self.vote(vote);
         self.append(Some(index), &[]);
     }

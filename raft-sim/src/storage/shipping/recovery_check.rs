@@ -66,13 +66,13 @@ impl Store {
         match &self.unsure {
             None => {}
             Some(InDoubt::BeforeSnapshot(vote, index)) => {
-                and(&|state| state.make_way(*vote, *index));
+                and(&|state| state.prepare_install(*vote, *index));
             }
             Some(InDoubt::Compaction(base)) => and(&|state| state.compact(base.clone())),
             Some(InDoubt::Writes(batch)) => {
                 let first = &batch[0];
                 if let Some(snapshot) = first.snapshot() {
-                    and(&|state| state.make_way(first.hard_state(), snapshot.index()));
+                    and(&|state| state.prepare_install(first.hard_state(), snapshot.index()));
                     and(&|state| state.install(snapshot));
                     // The same snapshot, and the writes after it.
                     and(&|state| state.append(first.truncate_from(), first.entries()));
