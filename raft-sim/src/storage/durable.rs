@@ -77,7 +77,7 @@ impl Durable {
     /// Replaces the log by a snapshot from another node.
     pub fn install(&mut self, snapshot: &Snapshot) {
         if self.snapshots.last() != Some(snapshot) {
-            self.keep(snapshot.clone());
+            self.save_snapshot(snapshot.clone());
         }
         self.drop_log_without_snapshot();
     }
@@ -93,7 +93,7 @@ impl Durable {
     }
 
     /// Saves a durable snapshot; only the two newest are kept.
-    pub fn keep(&mut self, snapshot: Snapshot) {
+    pub fn save_snapshot(&mut self, snapshot: Snapshot) {
         self.snapshots.retain(|held| held.base.position != snapshot.base.position);
         self.snapshots.push(snapshot);
         if self.snapshots.len() > 2 {

@@ -66,7 +66,7 @@ impl Disk {
         self.durable.vote(first.hard_state);
         if let Some((snapshot, bytes)) = first.snapshot {
             self.store_snapshot_bytes(snapshot.id(), bytes);
-            self.durable.keep(snapshot);
+            self.durable.save_snapshot(snapshot);
             self.durable.drop_log_without_snapshot();
         }
         self.durable.append(first.truncate_from, &first.entries);
@@ -142,7 +142,7 @@ impl Storage for Disk {
     fn keep(&mut self, base: LogBase, bytes: &Bytes) -> Result<Snapshot, WalError> {
         let snapshot = Snapshot { base, length: bytes.len() as u64, digest: digest(bytes) };
         self.store_snapshot_bytes(snapshot.id(), bytes.clone());
-        self.durable.keep(snapshot.clone());
+        self.durable.save_snapshot(snapshot.clone());
         Ok(snapshot)
     }
 

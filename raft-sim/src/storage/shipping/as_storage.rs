@@ -95,7 +95,7 @@ impl Storage for Store {
         match &kept {
             Ok(snapshot) => {
                 self.newest_unsure = false;
-                self.durable.keep(snapshot.clone());
+                self.durable.save_snapshot(snapshot.clone());
                 self.made.push(snapshot.clone());
             }
             // The file never had the name of a snapshot.

@@ -160,7 +160,7 @@ impl Site {
         let Some(base) = self.node.snapshot_base(self.node.status().applied) else { return };
         let digest = u128::from(base.position.index.0);
         let snapshot = Snapshot { base, length: 1, digest };
-        self.disk.keep(snapshot.clone());
+        self.disk.save_snapshot(snapshot.clone());
         self.node.step(NOW, Input::SnapshotCut(snapshot));
     }
 

@@ -139,7 +139,7 @@ impl TestNode {
                     let snapshot = Snapshot { base, length: 3, digest: 0 };
                     // If a newer snapshot has arrived meanwhile, keep that one.
                     if disk.snapshots.last().is_none_or(|held| held.index() < snapshot.index()) {
-                        disk.keep(snapshot.clone());
+                        disk.save_snapshot(snapshot.clone());
                     }
                     node.step(*now, Input::SnapshotCut(snapshot));
                 }
