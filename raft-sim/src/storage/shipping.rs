@@ -76,12 +76,12 @@ pub struct Store {
     /// Recovery report of the last start.
     pub recovery_report: RecoveryReport,
     /// The counts of what happened to this store.
-    pub tally: Tally,
+    pub tally: StoreStats,
 }
 
 /// Statistics of a store, besides those of its disk.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Tally {
+pub struct StoreStats {
     /// Batches made durable.
     pub batches: u64,
     /// Segments created.
@@ -163,7 +163,7 @@ impl Store {
             newest_segment: 0,
             starts: 0,
             recovery_report: RecoveryReport::default(),
-            tally: Tally::default(),
+            tally: StoreStats::default(),
         }
     }
 
