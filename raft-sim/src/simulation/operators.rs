@@ -351,7 +351,7 @@ impl<W: Workload> Simulation<W> {
         let members = &self.cluster.members;
         let wanting = |disk: &Store| {
             let durable = disk.durable();
-            disk.is_suspect() || durable.last() < durable.lost
+            disk.has_undetected_damage() || durable.last() < durable.lost
         };
         members.values().any(|member| wanting(&member.disk))
             || self

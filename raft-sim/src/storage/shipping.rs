@@ -183,7 +183,7 @@ impl Store {
 
     /// Undetected damage: whether something was damaged that may be needed, and no start has read
     /// it since.
-    pub fn is_suspect(&self) -> bool {
+    pub fn has_undetected_damage(&self) -> bool {
         self.suspect
     }
 
