@@ -193,7 +193,7 @@ impl Store {
     }
 
     /// Permanent failure: whether the error comes from unreadable data. Then no start will succeed.
-    pub fn fails_for_good(&self, error: &OpenError) -> bool {
+    pub fn is_permanent(&self, error: &OpenError) -> bool {
         self.unreadable && matches!(error, OpenError::Io { doing: "read", .. })
     }
 
