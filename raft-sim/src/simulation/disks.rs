@@ -314,7 +314,7 @@ impl<W: Workload> Simulation<W> {
             self.inject_boot_faults(id);
         }
         let before = image.then(|| self.disk(id).image());
-        let faults = self.disk(id).faults_met();
+        let faults = self.disk(id).fault_count();
         let Err(error) = self.cluster.restart(id) else {
             let found = self.disk(id).recovery_report.clone();
             self.report.disks.count_start(&found);
@@ -332,7 +332,7 @@ impl<W: Workload> Simulation<W> {
             return self.open_endpoint(id);
         };
         self.trace(|| format!("{id} does not start: {error}"));
-        let injected = self.disk(id).faults_met() > faults;
+        let injected = self.disk(id).fault_count() > faults;
         let hopeless =
             error.is_safety_refusal() || !injected && self.disk(id).is_permanent(&error);
         self.cluster.stop(id);

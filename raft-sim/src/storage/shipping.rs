@@ -198,7 +198,7 @@ impl Store {
     }
 
     /// Fault count: how many operations have failed because of an injected fault or a full disk.
-    pub fn faults_met(&self) -> u64 {
+    pub fn fault_count(&self) -> u64 {
         let stats = self.sim.stats();
         stats.read_errors
             + stats.write_errors
