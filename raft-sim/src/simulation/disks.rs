@@ -388,7 +388,7 @@ impl<W: Workload> Simulation<W> {
             let _done_at_once = disk.sim.take_cost();
             // A node whose power failed while its disk did nothing important has not noticed it
             // yet.
-            let starts_again = disk.is_damaged() || disk.is_cut_off() || is_doomed;
+            let starts_again = disk.is_damaged() || disk.has_lost_power() || is_doomed;
             if let Some((boot, _)) = self.busy.remove(&id) {
                 // From now on the disk has its normal speed, also for its current operation.
                 self.schedule(Duration::ZERO, SimEvent::Sync(id, boot));

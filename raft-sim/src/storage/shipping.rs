@@ -357,11 +357,11 @@ impl Store {
 
     /// Fails every operation after a power failure, whatever the operation itself returned.
     fn fail_if_power_lost<T>(&mut self, outcome: Result<T, WalError>) -> Result<T, WalError> {
-        if self.is_cut_off() { outcome.and(Err(WalError::Poisoned)) } else { outcome }
+        if self.has_lost_power() { outcome.and(Err(WalError::Poisoned)) } else { outcome }
     }
 
     /// Power loss: whether the power has failed in this boot.
-    pub fn is_cut_off(&self) -> bool {
+    pub fn has_lost_power(&self) -> bool {
         self.sim.stats().operations_cut > self.cuts_seen
     }
 

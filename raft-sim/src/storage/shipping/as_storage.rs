@@ -64,7 +64,7 @@ impl Storage for Store {
         self.receipts.clear();
         // After a power failure the machine must be switched off; otherwise the cache of the
         // operating system might survive.
-        let power_fails = self.is_cut_off() || self.random.bool();
+        let power_fails = self.has_lost_power() || self.random.bool();
         self.settled = power_fails;
         if power_fails {
             self.sim.crash();
