@@ -58,13 +58,13 @@ use crate::digest::combine_seeds;
 use crate::history::History;
 pub use crate::kinds::{Counts, Kind, Moment};
 use crate::machine::{Words, Workload};
-use crate::storage::shipping::Store;
+use crate::storage::shipping::WalStore;
 use crate::transcript;
 
 /// One run of a seed.
 pub struct Simulation<W: Workload> {
     /// The nodes and their checker.
-    pub cluster: Cluster<Store, W::Machine>,
+    pub cluster: Cluster<WalStore, W::Machine>,
     workload: Rc<W>,
     clients: Vec<Client>,
     /// Whether clients may begin new operations.

@@ -12,11 +12,11 @@ use super::{SimEvent, Simulation};
 use crate::kinds::{Kind, Moment};
 use crate::machine::Workload;
 use crate::storage::Storage;
-use crate::storage::shipping::{StoreProgress, Store};
+use crate::storage::shipping::{StoreProgress, WalStore};
 use crate::transcript;
 
 impl<W: Workload> Simulation<W> {
-    fn disk(&mut self, id: NodeId) -> &mut Store {
+    fn disk(&mut self, id: NodeId) -> &mut WalStore {
         &mut self.cluster.members.get_mut(&id).unwrap_or_else(|| panic!("there is no {id}")).disk
     }
 

@@ -11,7 +11,7 @@ use crate::cluster::{DriverCall, n};
 use crate::kinds::{Kind, Moment};
 use crate::machine::Workload;
 use crate::storage::Storage;
-use crate::storage::shipping::Store;
+use crate::storage::shipping::WalStore;
 use crate::transcript;
 
 /// The maximum number of nodes at a time.
@@ -349,7 +349,7 @@ impl<W: Workload> Simulation<W> {
     /// for good.
     pub(super) fn has_unrepaired_data_loss(&self) -> bool {
         let members = &self.cluster.members;
-        let wanting = |disk: &Store| {
+        let wanting = |disk: &WalStore| {
             let durable = disk.durable();
             disk.has_undetected_damage() || durable.last() < durable.lost
         };

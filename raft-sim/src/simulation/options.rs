@@ -10,7 +10,7 @@ use super::clients::ClientOptions;
 use super::faults::FAULTS;
 use crate::digest::combine_seeds;
 use crate::kinds::{Kind, Moment};
-use crate::storage::shipping::Store;
+use crate::storage::shipping::WalStore;
 
 /// The options of a simulation, drawn from its seed.
 #[derive(Clone, Debug, PartialEq)]
@@ -215,11 +215,11 @@ impl Options {
     }
 
     /// Creates the disks of nodes that have never run.
-    pub(super) fn disk_factory(&self, seed: u64) -> impl Fn(NodeId, Membership) -> Store + 'static {
+    pub(super) fn disk_factory(&self, seed: u64) -> impl Fn(NodeId, Membership) -> WalStore + 'static {
         let (segment_bytes, short_io) = (self.segment_bytes, self.short_io);
         move |id, membership| {
             let seed = combine_seeds(combine_seeds(seed, id.get()), 0xD15C);
-            let store = Store::empty(id, seed, membership, segment_bytes);
+            let store = WalStore::empty(id, seed, membership, segment_bytes);
             if short_io {
                 store.sim.shorten_reads();
                 store.sim.shorten_writes();

@@ -6,7 +6,7 @@ use raft_core::Event;
 use raft_wal::RecoveryReport;
 
 use crate::kinds::{self, Counts, Kind, Moment};
-use crate::storage::shipping::Store;
+use crate::storage::shipping::WalStore;
 
 /// A group of related counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -324,7 +324,7 @@ impl Disks {
         self.identities_repaired += u64::from(found.identity_repaired);
     }
 
-    pub fn count_disk(&mut self, mut store: Store) {
+    pub fn count_disk(&mut self, mut store: WalStore) {
         store.note_rolls();
         let (tally, disk) = (store.tally, store.sim.stats());
         assert_eq!(disk.syncs_after_failure, 0, "a file was synced again after that had failed");

@@ -23,7 +23,7 @@ use raft_wal::{Log, OpenError, RecoveryReport, Repair, ScrubJob, PreallocationJo
 use super::durable::Durable;
 
 /// The log, the snapshots and the disk of a member.
-pub struct Store {
+pub struct WalStore {
     /// The disk, which can be made to fail.
     pub sim: SimDisk,
     config: WalConfig,
@@ -128,7 +128,7 @@ pub enum StoreProgress {
     NoSpace,
 }
 
-impl Store {
+impl WalStore {
     /// Creates the store of a node that is configured with these members, on an empty disk.
     pub fn empty(id: NodeId, seed: u64, membership: Membership, segment_bytes: u64) -> Self {
         let mut random = fastrand::Rng::with_seed(seed);

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use raft_core::{ChunkOrder, Entry, Incoming, LogBase, Restored, Snapshot, SnapshotId, Write};
 use raft_wal::{Log, OpenError, OpenedLog, WalError};
 
-use super::{InDoubt, QueuedOperation, Store};
+use super::{InDoubt, QueuedOperation, WalStore};
 use crate::storage::Storage;
 use crate::storage::durable::Durable;
 
-impl Storage for Store {
+impl Storage for WalStore {
     fn durable(&self) -> &Durable {
         &self.durable
     }

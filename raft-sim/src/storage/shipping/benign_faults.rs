@@ -7,7 +7,7 @@ use std::ops::Range;
 use raft_core::{LogIndex, Snapshot};
 use raft_wal::sim::Damage;
 
-use super::Store;
+use super::WalStore;
 use super::bit_rot::SECTOR_BYTES;
 
 /// The size of a copy. The identity has two copies, one after the other, and so has the header of
@@ -28,7 +28,7 @@ pub(super) struct BenignDamage {
     pub(super) unseen: bool,
 }
 
-impl Store {
+impl WalStore {
     /// Records damage. If it is harmless, the next start must still find everything.
     pub(super) fn record_damage(&mut self, harmless: bool) {
         if harmless {

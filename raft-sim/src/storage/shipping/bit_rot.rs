@@ -2,14 +2,14 @@
 
 use raft_wal::sim::Damage;
 
-use super::Store;
+use super::WalStore;
 use crate::kinds::Kind;
 
 pub(super) const SECTOR_BYTES: u64 = 512;
 /// The size of a segment's header, as long as there are few members.
 const HEADER_BYTES: u64 = 8192;
 
-impl Store {
+impl WalStore {
     /// Bit rot injection: damages some data on the disk. Returns the kind and a description if it
     /// made a difference.
     ///

@@ -3,7 +3,7 @@
 
 use raft_wal::sim::Damage;
 
-use super::Store;
+use super::WalStore;
 use crate::kinds::Kind;
 
 /// How many copies of files are kept, to be put back later.
@@ -18,7 +18,7 @@ pub struct Image {
     files: Vec<(String, Vec<u8>)>,
 }
 
-impl Store {
+impl WalStore {
     /// File fault injection: changes a file of a node that does not run. Returns the kind and a
     /// description if it made a difference.
     ///

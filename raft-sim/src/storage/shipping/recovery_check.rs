@@ -3,10 +3,10 @@
 use raft_core::{LogBase, LogIndex, LogPosition, Restored, Snapshot};
 use raft_wal::{OpenError, RecoveryReport};
 
-use super::{InDoubt, Store};
+use super::{InDoubt, WalStore};
 use crate::storage::durable::Durable;
 
-impl Store {
+impl WalStore {
     /// A start may fail because of a disk error, and may refuse because data that it needs is
     /// damaged. A power cut is no reason to refuse.
     pub(super) fn check_open_error(&self, error: &OpenError) {
