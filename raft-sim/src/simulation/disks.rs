@@ -233,7 +233,7 @@ impl<W: Workload> Simulation<W> {
     pub(super) fn inject_bit_rot(&mut self) {
         let Some(victim) = self.pick_disk_victim() else { return };
         for _ in 0..self.random.u8(1..=2) {
-            if let Some((kind, damage)) = self.disk(victim).rot() {
+            if let Some((kind, damage)) = self.disk(victim).inject_bit_rot() {
                 self.count_fault(kind);
                 self.trace(|| format!("the disk of {victim} rots: {damage}"));
                 self.report.disks.disks_damaged += 1;

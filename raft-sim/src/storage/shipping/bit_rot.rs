@@ -17,7 +17,7 @@ impl WalStore {
     /// if it had never happened is allowed only if a sync marker proves that write: otherwise no
     /// start could detect the loss.
     #[doc(alias = "bit rot")]
-    pub fn rot(&mut self) -> Option<(Kind, String)> {
+    pub fn inject_bit_rot(&mut self) -> Option<(Kind, String)> {
         let name = self.pick_victim_file()?;
         let content = self.sim.read(&name)?;
         let used = content.iter().rposition(|&byte| byte != 0)? as u64 + 1;
