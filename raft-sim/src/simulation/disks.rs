@@ -251,7 +251,7 @@ impl<W: Workload> Simulation<W> {
         if self.cluster.is_up(victim) || self.has_unrepaired_data_loss() {
             return;
         }
-        if let Some((kind, what)) = self.disk(victim).meddle() {
+        if let Some((kind, what)) = self.disk(victim).inject_file_fault() {
             self.count_fault(kind);
             self.trace(|| format!("the disk of {victim}: {what}"));
             self.report.disks.disks_damaged += u64::from(self.disk(victim).is_damaged());

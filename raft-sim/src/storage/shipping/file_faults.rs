@@ -24,7 +24,7 @@ impl WalStore {
     ///
     /// Some changes make the log look as if its last write had never happened. They are made only
     /// if a sync marker after that write proves it: otherwise no start could detect the loss.
-    pub fn meddle(&mut self) -> Option<(Kind, String)> {
+    pub fn inject_file_fault(&mut self) -> Option<(Kind, String)> {
         assert!(self.log.is_none(), "the files of a running node are in use");
         (0..TRIES).find_map(|_| self.try_inject_file_fault())
     }
