@@ -345,7 +345,7 @@ impl<W: Workload> Simulation<W> {
         self.report.disks.starts_failed += 1;
         // The node never ran in this boot, so no other node heard from it: the old state of its
         // disk is as good.
-        if before.is_some_and(|image| self.disk(id).put_back(&image)) {
+        if before.is_some_and(|image| self.disk(id).restore_image(&image)) {
             self.count_fault(Kind::ImageRestored);
             self.trace(|| format!("the disk of {id} is what it was before"));
         }

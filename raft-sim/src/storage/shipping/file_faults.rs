@@ -152,7 +152,7 @@ impl WalStore {
 
     /// Restores the whole disk from an image, unless a later start has found all the data: the node
     /// may rely on that.
-    pub fn put_back(&mut self, image: &Image) -> bool {
+    pub fn restore_image(&mut self, image: &Image) -> bool {
         if image.starts != self.starts {
             return false;
         }
