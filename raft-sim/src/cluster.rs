@@ -27,7 +27,7 @@ use super::replica::{Applied, Replica};
 use super::spec::Cause;
 use super::storage::Storage;
 use super::storage::durable::Durable;
-use super::storage::memory::Disk;
+use super::storage::memory::MemoryDisk;
 
 /// The node with this number.
 pub fn n(id: u64) -> NodeId {
@@ -35,7 +35,7 @@ pub fn n(id: u64) -> NodeId {
 }
 
 /// The members, their state machines and the checker.
-pub struct Cluster<D = Disk, M = DigestMachine> {
+pub struct Cluster<D = MemoryDisk, M = DigestMachine> {
     /// The true time.
     pub now: Instant,
     /// All members that exist, up or down.
@@ -397,7 +397,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
 impl Cluster {
     /// Like [`Cluster::new`], over in-memory disks.
     pub fn in_memory(size: u64, config: impl Fn(NodeId, u64) -> Config + 'static) -> Self {
-        Self::new(size, config, |_, membership| Disk::empty(membership), DigestMachine::default)
+        Self::new(size, config, |_, membership| MemoryDisk::empty(membership), DigestMachine::default)
     }
 
     /// Stops a node at once. The first `survivors` writes that were not synced still reach the
@@ -419,7 +419,7 @@ impl Cluster {
         let others = self.membership.without(id).expect("somebody is left");
         let member = self.members.get_mut(&id).unwrap_or_else(|| panic!("there is no {id}"));
         assert!(member.node.is_none(), "{id} runs");
-        member.disk = Disk::empty(others);
+        member.disk = MemoryDisk::empty(others);
         self.saved.remove(&id);
         (member.directory, member.joined) = (DirectoryId::new(self.directories), true);
     }

@@ -14,7 +14,7 @@ use super::durable::Durable;
 
 /// A disk that loses whatever was not synced. Writes may complete in any order, but a crash keeps
 /// only those without an incomplete write before them.
-pub struct Disk {
+pub struct MemoryDisk {
     /// The data that would survive a crash.
     pub durable: Durable,
     /// The bytes of complete snapshots, the newest last; two are kept.
@@ -39,7 +39,7 @@ pub struct Queued {
     write: Option<Write>,
 }
 
-impl Disk {
+impl MemoryDisk {
     /// The empty disk of a node that is configured with these members.
     pub fn empty(membership: Membership) -> Self {
         Self {
@@ -100,7 +100,7 @@ impl Disk {
     }
 }
 
-impl Storage for Disk {
+impl Storage for MemoryDisk {
     fn durable(&self) -> &Durable {
         &self.durable
     }
