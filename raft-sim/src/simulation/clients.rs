@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_core::{Instant, LogIndex};
 
-use super::traffic::{ClientAnswer, Caller, ClientRequest, ClientRefusal, Traffic};
+use super::traffic::{ClientAnswer, AttemptId, ClientRequest, ClientRefusal, Traffic};
 use super::{SimEvent, Simulation};
 use crate::history::{End, Freshness, Request};
 use crate::machine::{Operation, Workload};
@@ -233,7 +233,7 @@ impl<W: Workload> Simulation<W> {
         under_way.attempt += 1;
         under_way.refused = false;
         under_way.waits_until = now.after(timeout);
-        let caller = Caller {
+        let caller = AttemptId {
             client,
             number: under_way.number,
             attempt: under_way.attempt,
@@ -276,13 +276,13 @@ impl<W: Workload> Simulation<W> {
 
     /// Gives an answer to a client. It ignores late answers, except that the prober accepts an
     /// answer to any of its attempts: it sends many, and a leader's disk may be slow for ever.
-    pub(super) fn on_client_response(&mut self, caller: Caller, answer: ClientAnswer) {
+    pub(super) fn on_client_response(&mut self, caller: AttemptId, answer: ClientAnswer) {
         let (workload, request) =
             (Rc::clone(&self.workload), self.history.operation(caller.operation).request.clone());
         self.trace_frequent_event(&(4_u8, caller, &answer), || {
             format!("{caller} hears {}", answer.describe(&request, &*workload))
         });
-        let Caller { client, number, attempt, operation, until, .. } = caller;
+        let AttemptId { client, number, attempt, operation, until, .. } = caller;
         let (now, at_event, prober) =
             (self.cluster.now, self.report.events, self.probe_client_id());
         let me = &mut self.clients[client_index(client)];

@@ -12,7 +12,7 @@ use raft_core::{
 
 use super::Moment;
 use super::clients::{FORWARD_MAX, RETRY_MAX};
-use super::traffic::{ClientAnswer, Caller, ClientRequest, ClientRefusal, Traffic};
+use super::traffic::{ClientAnswer, AttemptId, ClientRequest, ClientRefusal, Traffic};
 use super::{SimEvent, Simulation};
 use crate::history::{Freshness, Request};
 use crate::machine::{StateMachine, Workload};
@@ -24,13 +24,13 @@ pub(super) struct WaitingRequests {
     /// Requests that the node has not processed yet.
     inbox: VecDeque<ClientRequest>,
     /// Commands in the log that are not known to be committed.
-    proposals: BTreeMap<LogPosition, Caller>,
+    proposals: BTreeMap<LogPosition, AttemptId>,
     /// Committed commands that are not applied.
-    committed: VecDeque<(LogPosition, Caller)>,
+    committed: VecDeque<(LogPosition, AttemptId)>,
     /// Reads whose index is not known yet.
-    reads: BTreeMap<ReadId, (Caller, Bytes)>,
+    reads: BTreeMap<ReadId, (AttemptId, Bytes)>,
     /// Reads that wait until the state machine reaches their index.
-    waiting: BTreeMap<LogIndex, Vec<(Caller, Bytes)>>,
+    waiting: BTreeMap<LogIndex, Vec<(AttemptId, Bytes)>>,
 }
 
 impl WaitingRequests {
@@ -46,7 +46,7 @@ impl WaitingRequests {
 
     /// Removes the proposals that these entries decide, and returns the answers for those that
     /// other entries have replaced.
-    fn on_committed(&mut self, entries: &[Entry]) -> Vec<(Caller, ClientAnswer)> {
+    fn on_committed(&mut self, entries: &[Entry]) -> Vec<(AttemptId, ClientAnswer)> {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return Vec::new();
         };
@@ -71,7 +71,7 @@ impl WaitingRequests {
 
     /// Removes the proposals of an outcome, and returns their answers, unless the commit itself
     /// decides them.
-    fn resolve_proposals(&mut self, outcome: &ProposalOutcome) -> Vec<(Caller, ClientAnswer)> {
+    fn resolve_proposals(&mut self, outcome: &ProposalOutcome) -> Vec<(AttemptId, ClientAnswer)> {
         let ProposalOutcome { first, last, fate } = outcome;
         let answer = match fate {
             Fate::Committed => return Vec::new(), // Answered when the entries are applied.
@@ -179,7 +179,7 @@ impl<W: Workload> Simulation<W> {
         self.poll_soon(id);
     }
 
-    fn propose(&mut self, id: NodeId, together: Vec<(Caller, Bytes)>) {
+    fn propose(&mut self, id: NodeId, together: Vec<(AttemptId, Bytes)>) {
         let commands = together.iter().map(|(_, command)| command.clone()).collect();
         let refusal = match self.cluster.propose(id, commands) {
             Ok(proposed) => {
@@ -219,7 +219,7 @@ impl<W: Workload> Simulation<W> {
         }
     }
 
-    fn track_proposal(&mut self, id: NodeId, position: LogPosition, caller: Caller) {
+    fn track_proposal(&mut self, id: NodeId, position: LogPosition, caller: AttemptId) {
         self.trace_frequent_event(&(8_u8, id, position), || {
             format!("{id} takes {caller} as {position}")
         });
@@ -240,7 +240,7 @@ impl<W: Workload> Simulation<W> {
         assert!(alone || bytes <= max, "{id} took more than it may: {bytes} bytes");
     }
 
-    fn start_read(&mut self, id: NodeId, caller: Caller, query: Bytes, how: Freshness) {
+    fn start_read(&mut self, id: NodeId, caller: AttemptId, query: Bytes, how: Freshness) {
         let consistency = match how {
             Freshness::Linearizable => Consistency::Linearizable,
             Freshness::Lease => Consistency::Lease,
@@ -261,14 +261,14 @@ impl<W: Workload> Simulation<W> {
         }
     }
 
-    fn answer_read(&mut self, id: NodeId, caller: Caller, query: &Bytes) {
+    fn answer_read(&mut self, id: NodeId, caller: AttemptId, query: &Bytes) {
         let replica = self.cluster.replica(id);
         let (position, response) = (replica.applied(), replica.machine().query(query));
         self.respond(id, caller, ClientAnswer::Done { position, response });
     }
 
     /// Sends an answer back on the path of the request.
-    fn respond(&mut self, id: NodeId, caller: Caller, answer: ClientAnswer) {
+    fn respond(&mut self, id: NodeId, caller: AttemptId, answer: ClientAnswer) {
         match caller.via {
             Some((via, boot)) => {
                 self.send_client_message(Traffic::Relay(id, via, boot, caller, answer));

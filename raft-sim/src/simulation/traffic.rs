@@ -10,7 +10,7 @@ use crate::machine::Workload;
 
 /// The client of a request, and the number of the attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Caller {
+pub(super) struct AttemptId {
     pub(super) client: u64,
     pub(super) number: u64,
     pub(super) attempt: u32,
@@ -27,7 +27,7 @@ pub(super) struct Caller {
 /// A request that is under way, or waits at a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct ClientRequest {
-    pub(super) caller: Caller,
+    pub(super) caller: AttemptId,
     pub(super) request: Request,
 }
 
@@ -71,9 +71,9 @@ pub(super) enum Traffic {
     Serve(NodeId, u64),
     /// An answer from the leader to the node that forwarded the request, if it is still in this
     /// boot.
-    Relay(NodeId, NodeId, u64, Caller, ClientAnswer),
+    Relay(NodeId, NodeId, u64, AttemptId, ClientAnswer),
     /// An answer from a node to a client.
-    Answer(Caller, ClientAnswer),
+    Answer(AttemptId, ClientAnswer),
 }
 
 impl Traffic {
@@ -87,7 +87,7 @@ impl Traffic {
     }
 }
 
-impl fmt::Display for Caller {
+impl fmt::Display for AttemptId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "c{}#{}.{}", self.client, self.number, self.attempt)
     }
