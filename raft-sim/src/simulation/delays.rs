@@ -43,14 +43,14 @@ pub(super) struct Delays {
     /// The same before a quick commit lowered it, halved for each timed commit after that one.
     pub(super) former_commit: Duration,
     election: Election,
-    download: Download,
+    download: DownloadDelays,
     /// The longest election timeout that the node has had when a message came.
     election_timeout_max: Duration,
 }
 
 /// The delays of the snapshot that the node is fetching, if any.
 #[derive(Default)]
-struct Download {
+struct DownloadDelays {
     /// When the wait for the next chunk began, if faults can delay that.
     since: Option<Instant>,
     longest: Duration,
@@ -154,9 +154,9 @@ impl Delays {
         match *event {
             Event::SnapshotDownloadStarted { from, .. } => {
                 let since = is_chaos.then_some(now);
-                self.download = Download { since, source: Some(from), ..Download::default() };
+                self.download = DownloadDelays { since, source: Some(from), ..DownloadDelays::default() };
             }
-            Event::SnapshotInstalled { .. } => self.download = Download::default(),
+            Event::SnapshotInstalled { .. } => self.download = DownloadDelays::default(),
             Event::Committed { index } => self.on_commit(now, index),
             Event::Role { leader, .. } => {
                 self.uncommitted.clear();
@@ -248,7 +248,7 @@ impl<W: Workload> Simulation<W> {
         let delays = self.delays(id);
         let since = delays.unpolled_since.take().unwrap_or(now);
         if is_abandoned {
-            delays.download = Download::default();
+            delays.download = DownloadDelays::default();
         } else if effects.incoming > 0 {
             delays.on_chunk(now, is_chaos);
         }
