@@ -45,7 +45,7 @@ pub(crate) const STEPS_BETWEEN_AUDITS: u64 = 64;
 #[derive(Clone, Debug, Default)]
 pub struct Spec {
     servers: BTreeMap<NodeId, Server>,
-    elections: BTreeMap<Term, Election>,
+    elections: BTreeMap<Term, ElectedTerm>,
     /// The configurations, by the position of their entry; the first one is at `0@0`.
     configurations: BTreeMap<LogPosition, Membership>,
     /// The entries that some leader has committed.
@@ -61,7 +61,7 @@ pub struct Spec {
 
 /// A term that has a leader.
 #[derive(Clone, Debug)]
-struct Election {
+struct ElectedTerm {
     leader: NodeId,
     /// The leader's log, and how much of it the leader has committed.
     log: Log,
@@ -265,7 +265,7 @@ impl Spec {
         server.match_index.clear();
         let (log, commit_index) = (server.log.clone(), server.commit_index);
         let term = server.current_term;
-        let election = Election { leader: id, log, commit_index };
+        let election = ElectedTerm { leader: id, log, commit_index };
         refuse(self.elections.insert(term, election).is_none(), "Election Safety")
     }
 
@@ -352,7 +352,7 @@ impl Spec {
         let term = server.current_term;
         let election = self.elections.get_mut(&term).expect("a leader was elected");
         election.commit_index = to;
-        let complete = |later: &Election| later.log.contains(position.expect("looked at above"));
+        let complete = |later: &ElectedTerm| later.log.contains(position.expect("looked at above"));
         let all = self.elections.range(term.next()..).all(|(_, later)| complete(later));
         refuse(all, "Leader Completeness: a later leader lacks it")
     }

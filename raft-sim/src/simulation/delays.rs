@@ -42,7 +42,7 @@ pub(super) struct Delays {
     pub(super) commit: Duration,
     /// The same before a quick commit lowered it, halved for each timed commit after that one.
     pub(super) former_commit: Duration,
-    election: Election,
+    election: ElectionDelays,
     download: DownloadDelays,
     /// The longest election timeout that the node has had when a message came.
     election_timeout_max: Duration,
@@ -73,7 +73,7 @@ struct Append {
 
 /// The longest delays since the node last learnt of a leader.
 #[derive(Default)]
-struct Election {
+struct ElectionDelays {
     ballots: Vec<(Ballot, Instant)>,
     answer: Duration,
     sync: Duration,
@@ -84,7 +84,7 @@ struct Election {
 impl Delays {
     /// How long the node has reason to expect a vote to take.
     pub(super) fn vote(&self) -> Duration {
-        let Election { answer, sync, is_transfer, .. } = self.election;
+        let ElectionDelays { answer, sync, is_transfer, .. } = self.election;
         (answer + sync).max(if is_transfer { self.commit } else { Duration::ZERO })
     }
 
@@ -161,7 +161,7 @@ impl Delays {
             Event::Role { leader, .. } => {
                 self.uncommitted.clear();
                 if leader.is_some() {
-                    self.election = Election::default();
+                    self.election = ElectionDelays::default();
                 }
             }
             // The answers of a majority are at least that late.
