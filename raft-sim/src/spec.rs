@@ -34,7 +34,7 @@ use raft_core::{
 };
 
 use crate::storage::durable::Durable;
-use log::Log;
+use log::SpecLog;
 pub use refine::{Cause, View};
 use server::Server;
 
@@ -49,7 +49,7 @@ pub struct Spec {
     /// The configurations, by the position of their entry; the first one is at `0@0`.
     configurations: BTreeMap<LogPosition, Membership>,
     /// The entries that some leader has committed.
-    committed: Log,
+    committed: SpecLog,
     /// The directory that has each number now, and whether it joined under an old number.
     identities: BTreeMap<NodeId, (Option<DirectoryId>, bool)>,
     cluster_id: Option<DirectoryId>,
@@ -64,7 +64,7 @@ pub struct Spec {
 struct ElectedTerm {
     leader: NodeId,
     /// The leader's log, and how much of it the leader has committed.
-    log: Log,
+    log: SpecLog,
     commit_index: LogIndex,
 }
 
@@ -118,7 +118,7 @@ impl Spec {
         self.servers.get_mut(&id).unwrap_or_else(|| panic!("{id} was never started"))
     }
 
-    fn configurations_in(&self, log: &Log) -> Vec<(LogIndex, Membership)> {
+    fn configurations_in(&self, log: &SpecLog) -> Vec<(LogIndex, Membership)> {
         let brought = self.configurations.iter().filter(|(at, _)| log.contains(**at));
         brought.map(|(at, membership)| (at.index, membership.clone())).collect()
     }
@@ -132,7 +132,7 @@ impl Spec {
         let Durable { lost, disk_epoch, .. } = *disk;
         let base = disk.base.position;
         refuse(self.committed.contains(base), "it begins behind what is not committed")?;
-        let mut log = Log::default();
+        let mut log = SpecLog::default();
         for position in self.committed.positions_between(LogIndex(1), base.index) {
             log.overwrite_from(position);
         }

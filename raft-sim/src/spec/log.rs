@@ -6,9 +6,9 @@ use raft_core::{LogIndex, LogPosition, Term};
 /// The terms of all entries. The content of an entry follows from its position (Log Matching, which
 /// the checker verifies for all nodes).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Log(Vec<Term>);
+pub(super) struct SpecLog(Vec<Term>);
 
-impl Log {
+impl SpecLog {
     /// The position at `index`, if the log goes that far; `0@0` is in every log.
     pub(super) fn position_at(&self, index: LogIndex) -> Option<LogPosition> {
         let Some(slot) = index.0.checked_sub(1) else { return Some(LogPosition::ZERO) };

@@ -7,7 +7,7 @@ use raft_core::{
     Payload, RoleKind, Term,
 };
 
-use super::log::Log;
+use super::log::SpecLog;
 
 /// One server: the variables of `raft.tla`, by their names.
 #[derive(Clone, Debug)]
@@ -15,7 +15,7 @@ pub(super) struct Server {
     pub(super) role: RoleKind,
     pub(super) current_term: Term,
     pub(super) voted_for: Option<NodeId>,
-    pub(super) log: Log,
+    pub(super) log: SpecLog,
     pub(super) commit_index: LogIndex,
     /// The ballot of its last request for votes; answers to any other do not count.
     pub(super) asked: Option<Ballot>,
