@@ -36,7 +36,7 @@ use raft_core::{
 use crate::storage::durable::Durable;
 use log::SpecLog;
 pub use refine::{Cause, View};
-use server::Server;
+use server::SpecServer;
 
 /// The interval, in steps, at which a whole log is checked, not only the changes.
 pub(crate) const STEPS_BETWEEN_AUDITS: u64 = 64;
@@ -44,7 +44,7 @@ pub(crate) const STEPS_BETWEEN_AUDITS: u64 = 64;
 /// All servers, and the history: the leaders, their logs, the committed entries.
 #[derive(Clone, Debug, Default)]
 pub struct Spec {
-    servers: BTreeMap<NodeId, Server>,
+    servers: BTreeMap<NodeId, SpecServer>,
     elections: BTreeMap<Term, ElectedTerm>,
     /// The configurations, by the position of their entry; the first one is at `0@0`.
     configurations: BTreeMap<LogPosition, Membership>,
@@ -114,7 +114,7 @@ fn is_valid_transition(now: &Membership, next: &Membership) -> bool {
 
 /// The actions.
 impl Spec {
-    fn server(&mut self, id: NodeId) -> &mut Server {
+    fn server(&mut self, id: NodeId) -> &mut SpecServer {
         self.servers.get_mut(&id).unwrap_or_else(|| panic!("{id} was never started"))
     }
 
@@ -169,7 +169,7 @@ impl Spec {
             configurations[0].1 = disk.base.membership.clone();
         }
         let promised = self.servers.get(&id).map(|before| before.promised).unwrap_or_default();
-        let server = Server {
+        let server = SpecServer {
             role: RoleKind::Follower,
             current_term: term,
             voted_for,

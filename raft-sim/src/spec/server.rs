@@ -11,7 +11,7 @@ use super::log::SpecLog;
 
 /// One server: the variables of `raft.tla`, by their names.
 #[derive(Clone, Debug)]
-pub(super) struct Server {
+pub(super) struct SpecServer {
     pub(super) role: RoleKind,
     pub(super) current_term: Term,
     pub(super) voted_for: Option<NodeId>,
@@ -50,7 +50,7 @@ pub(super) struct Server {
     pub(super) cluster_id: Option<DirectoryId>,
 }
 
-impl Server {
+impl SpecServer {
     pub(super) fn configuration(&self) -> &(LogIndex, Membership) {
         self.configurations.last().expect("a log stands on a configuration")
     }
