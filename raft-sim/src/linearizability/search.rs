@@ -41,7 +41,7 @@ pub fn search<M: Model>(
     history: &[OperationOf<M>],
     budget: u64,
 ) -> SearchResult<M::State> {
-    let start = Point { first: 0, ahead: Vec::new(), state: model.initial() };
+    let start = SearchPoint { first: 0, ahead: Vec::new(), state: model.initial() };
     let mut search = Search::new(model, history, budget);
     search.frontier.push(start, Vec::new(), None);
     let mut furthest = 0;
@@ -61,7 +61,7 @@ pub fn search<M: Model>(
             break None;
         }
     };
-    let Point { first, state, .. } = &*search.frontier.visits[furthest].point;
+    let SearchPoint { first, state, .. } = &*search.frontier.visits[furthest].point;
     SearchResult {
         is_linearizable,
         steps: search.steps,
@@ -73,7 +73,7 @@ pub fn search<M: Model>(
 
 /// The answered operations that an order has placed, numbered by their returns, and its state.
 #[derive(PartialEq, Eq, Hash)]
-struct Point<S> {
+struct SearchPoint<S> {
     /// All before this one are placed.
     first: usize,
     /// The later ones that are placed too, ascending.
@@ -81,7 +81,7 @@ struct Point<S> {
     state: S,
 }
 
-impl<S> Point<S> {
+impl<S> SearchPoint<S> {
     fn successor(&self, placed: usize, state: S) -> Self {
         let (mut first, mut ahead) = (self.first, with_inserted(&self.ahead, placed));
         while ahead.first() == Some(&first) {
@@ -99,7 +99,7 @@ fn with_inserted(ascending: &[usize], number: usize) -> Vec<usize> {
 
 /// A point of the search, and the order of operations by which it was reached.
 struct Visit<S> {
-    point: Rc<Point<S>>,
+    point: Rc<SearchPoint<S>>,
     /// The pending operations on this way, ascending.
     used: Vec<usize>,
     /// The visit before, and the operation that leads from there to here.
@@ -111,14 +111,14 @@ struct Frontier<S> {
     /// The visits that are not expanded yet, by priority; among equals the latest comes first.
     queue: BinaryHeap<(isize, usize)>,
     /// The first visits of each point.
-    visits_by_point: HashMap<Rc<Point<S>>, Vec<usize>>,
+    visits_by_point: HashMap<Rc<SearchPoint<S>>, Vec<usize>>,
     /// The later ones, with the pending operations that they have used.
-    later_visits: HashSet<(Rc<Point<S>>, Vec<usize>)>,
+    later_visits: HashSet<(Rc<SearchPoint<S>>, Vec<usize>)>,
     is_depth_first: bool,
 }
 
 impl<S: Eq + Hash> Frontier<S> {
-    fn push(&mut self, point: Point<S>, used: Vec<usize>, previous: Option<(usize, usize)>) {
+    fn push(&mut self, point: SearchPoint<S>, used: Vec<usize>, previous: Option<(usize, usize)>) {
         let point = Rc::new(point);
         let earlier = self.visits_by_point.entry(Rc::clone(&point)).or_default();
         // A pending operation need not happen, so having used fewer is at least as good.
@@ -262,7 +262,7 @@ impl<'a, M: Model> Search<'a, M> {
                 && twin.is_none_or(is_used)
                 && let Some(state) = self.step(&point.state, operation)?
             {
-                let next = Point { first: point.first, ahead: point.ahead.clone(), state };
+                let next = SearchPoint { first: point.first, ahead: point.ahead.clone(), state };
                 self.frontier.push(next, with_inserted(&used, operation), Some((visit, operation)));
             }
         }
