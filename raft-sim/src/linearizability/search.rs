@@ -42,7 +42,7 @@ pub fn search<M: Model>(
     budget: u64,
 ) -> SearchResult<M::State> {
     let start = SearchPoint { first: 0, ahead: Vec::new(), state: model.initial() };
-    let mut search = Search::new(model, history, budget);
+    let mut search = LinearizationSearch::new(model, history, budget);
     search.frontier.push(start, Vec::new(), None);
     let mut furthest = 0;
     let is_linearizable = loop {
@@ -175,7 +175,7 @@ struct PendingOperation {
 
 struct OutOfBudget;
 
-struct Search<'a, M: Model> {
+struct LinearizationSearch<'a, M: Model> {
     model: &'a M,
     history: &'a [OperationOf<M>],
     /// By their returns.
@@ -187,7 +187,7 @@ struct Search<'a, M: Model> {
     budget: u64,
 }
 
-impl<'a, M: Model> Search<'a, M> {
+impl<'a, M: Model> LinearizationSearch<'a, M> {
     fn new(model: &'a M, history: &'a [OperationOf<M>], budget: u64) -> Self {
         let (mut answered, mut pending) = (Vec::new(), Vec::new());
         for (operation, it) in history.iter().enumerate() {
