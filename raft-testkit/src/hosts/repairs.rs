@@ -19,7 +19,7 @@ use super::process::{Excuse, SimHost};
 use crate::observed::{Journal, Observed};
 
 #[derive(Clone)]
-struct Backup {
+struct GroupBackup {
     position: LogPosition,
     timestamp: Timestamp,
     bytes: Vec<u8>,
@@ -82,7 +82,7 @@ impl<S: StateMachine> SimHosts<S> {
         }
     }
 
-    async fn back_up(&self, group: GroupId) -> Backup {
+    async fn back_up(&self, group: GroupId) -> GroupBackup {
         let backup = async |node: RaftHandle<Observed<S>>| {
             let raft_grpc::Backup { position, timestamp, state, .. } =
                 node.backup().await.map_err(|why| why.to_string())?;
@@ -90,7 +90,7 @@ impl<S: StateMachine> SimHosts<S> {
                 let mut bytes = Vec::new();
                 // A planted failure passes. `Observed` reports every other one.
                 state.write(&mut bytes).map_err(|why| why.to_string())?;
-                Ok::<_, String>(Backup { position, timestamp, bytes })
+                Ok::<_, String>(GroupBackup { position, timestamp, bytes })
             };
             raft_env::task::spawn_blocking(write).await.expect("it does not panic")
         };
@@ -99,7 +99,7 @@ impl<S: StateMachine> SimHosts<S> {
     }
 
     /// From now on the checks of `to` know the commands in this backup of `from`, and no others.
-    fn begin_history(&self, from: GroupId, to: GroupId, backup: &Backup) {
+    fn begin_history(&self, from: GroupId, to: GroupId, backup: &GroupBackup) {
         self.assert_no_failure();
         let (mut commands, journal) =
             (self.journal(from).lock_records().commands.clone(), Journal::default());
@@ -112,8 +112,8 @@ impl<S: StateMachine> SimHosts<S> {
         self.program.ids.borrow_mut().remove(&to);
     }
 
-    async fn restore_on(&self, id: NodeId, group: GroupId, voters: &[NodeId], backup: &Backup) {
-        let (members, Backup { position, timestamp, bytes }) = (voters.to_vec(), backup.clone());
+    async fn restore_on(&self, id: NodeId, group: GroupId, voters: &[NodeId], backup: &GroupBackup) {
+        let (members, GroupBackup { position, timestamp, bytes }) = (voters.to_vec(), backup.clone());
         let restore = async move |host: &Host| {
             host.delete_group(group).await?; // An earlier attempt may have been interrupted.
             host.restore_group(group, members, position, timestamp, Cursor::new(bytes)).await
