@@ -273,14 +273,14 @@ impl Promises {
 
 /// A log as a start would find it.
 #[derive(Debug, Default)]
-struct Durable {
+struct RecoverableLog {
     state: HardState,
     base: LogIndex,
     /// Of the entries after the base.
     terms: Vec<Term>,
 }
 
-impl Durable {
+impl RecoverableLog {
     fn keeps(&self, Promise { term, vote, entry }: Promise) -> bool {
         let has = |(index, term): (LogIndex, Option<Term>)| {
             let Some(offset) = index.0.checked_sub(self.base.0 + 1) else { return true };
@@ -304,7 +304,7 @@ pub(crate) struct NodeDisk {
     /// How often the test had destroyed synced data when the process started.
     tamperings: u64,
     /// The last reading, which is renewed only for a promise that goes beyond it.
-    durable: Durable,
+    durable: RecoverableLog,
     /// The commit index and the members.
     last_turn: Option<(LogIndex, Membership)>,
     commit: Option<LogPosition>,
@@ -319,7 +319,7 @@ impl NodeDisk {
             tamperings: count_tamperings(&disk),
             disk,
             control,
-            durable: Durable::default(),
+            durable: RecoverableLog::default(),
             last_turn: None,
             commit: None,
             cluster: None,
@@ -334,7 +334,7 @@ impl NodeDisk {
 
     /// A process can start a node, or a group, more than once.
     fn begin_log(&mut self, directory: u128) {
-        (self.directory, self.durable) = (Some(directory), Durable::default());
+        (self.directory, self.durable) = (Some(directory), RecoverableLog::default());
         (self.last_turn, self.commit, self.cluster) = (None, None, None);
     }
 
@@ -344,7 +344,7 @@ impl NodeDisk {
         }
         let log = self.recover_after_power_cut()?;
         let terms = log.entries.iter().map(|entry| entry.term).collect();
-        self.durable = Durable { state: log.hard_state, base: log.base.position.index, terms };
+        self.durable = RecoverableLog { state: log.hard_state, base: log.base.position.index, terms };
         if self.durable.keeps(promise) {
             return Ok(());
         }
