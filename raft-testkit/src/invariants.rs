@@ -72,7 +72,7 @@ impl GroupRecord {
                         .or_default();
                     *highest = index.max(*highest);
                 }
-                let promise = Promise { term, vote, entry: acknowledges };
+                let promise = DurabilityPromise { term, vote, entry: acknowledges };
                 let kept = if self.is_enabled { disk.keeps(promise) } else { Ok(()) };
                 let earlier = disk.directory.and_then(|it| self.promises.get_mut(&it));
                 let kept = earlier.map_or(Ok(()), |it| it.add(promise)).and(kept);
@@ -202,7 +202,7 @@ impl GroupRecord {
                 "durability: {id} commits {position} without a majority of {members}"
             ));
         }
-        let promise = Promise { term, vote: None, entry: Some((commit, Some(term))) };
+        let promise = DurabilityPromise { term, vote: None, entry: Some((commit, Some(term))) };
         disk.keeps(promise).map_err(|why| {
             format!("durability: {id} counts itself to commit {position}, but {why}")
         })
@@ -211,7 +211,7 @@ impl GroupRecord {
 
 /// What a node must still know after a power cut.
 #[derive(Clone, Copy, Debug)]
-struct Promise {
+struct DurabilityPromise {
     term: Term,
     vote: Option<NodeId>,
     entry: Option<(LogIndex, Option<Term>)>,
@@ -229,7 +229,7 @@ struct Promises {
 }
 
 impl Promises {
-    fn add(&mut self, Promise { term, vote, entry }: Promise) -> Result<(), String> {
+    fn add(&mut self, DurabilityPromise { term, vote, entry }: DurabilityPromise) -> Result<(), String> {
         if term > self.state.term {
             (self.state, self.acknowledged) = (HardState { term, voted_for: None }, LogIndex(0));
         }
@@ -281,7 +281,7 @@ struct RecoverableLog {
 }
 
 impl RecoverableLog {
-    fn keeps(&self, Promise { term, vote, entry }: Promise) -> bool {
+    fn keeps(&self, DurabilityPromise { term, vote, entry }: DurabilityPromise) -> bool {
         let has = |(index, term): (LogIndex, Option<Term>)| {
             let Some(offset) = index.0.checked_sub(self.base.0 + 1) else { return true };
             self.terms.get(offset as usize).is_some_and(|it| term.is_none_or(|term| term == *it))
@@ -338,7 +338,7 @@ impl NodeDisk {
         (self.last_turn, self.commit, self.cluster) = (None, None, None);
     }
 
-    fn keeps(&mut self, promise: Promise) -> Result<(), String> {
+    fn keeps(&mut self, promise: DurabilityPromise) -> Result<(), String> {
         if self.durable.keeps(promise) || self.is_tampered_with() {
             return Ok(());
         }
