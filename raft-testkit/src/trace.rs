@@ -71,7 +71,7 @@ impl Subscriber for Trace {
     }
 
     fn event(&self, event: &Event<'_>) {
-        let mut fields = Fields(String::new());
+        let mut fields = FieldText(String::new());
         event.record(&mut fields);
         let mut lines = self.lock_lines();
         if lines.is_muted {
@@ -100,9 +100,9 @@ impl Subscriber for Trace {
     fn exit(&self, _: &span::Id) {}
 }
 
-struct Fields(String);
+struct FieldText(String);
 
-impl Visit for Fields {
+impl Visit for FieldText {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         let _ = match field.name() {
             "message" => write!(self.0, " {value:?}"),

@@ -113,7 +113,7 @@ pub(crate) fn entry_encoded_len(entry: &Entry) -> u64 {
 }
 
 /// The fields of a record header, without length, group and checksums.
-struct Fields {
+struct HeaderFields {
     kind: u8,
     index: LogIndex,
     term: Term,
@@ -137,7 +137,7 @@ pub(crate) fn put_hard_state(
     state: HardState,
 ) {
     let vote = state.voted_for.map_or(0, NodeId::get).to_le_bytes();
-    let fields = Fields { term: state.term, ..Fields::with_kind(KIND_HARD_STATE) };
+    let fields = HeaderFields { term: state.term, ..HeaderFields::with_kind(KIND_HARD_STATE) };
     put_record(out, salting, offset, group, &fields, &vote);
 }
 
@@ -148,7 +148,7 @@ pub(crate) fn put_truncate(
     group: GroupId,
     from: LogIndex,
 ) {
-    let fields = Fields { index: from, ..Fields::with_kind(KIND_TRUNCATE) };
+    let fields = HeaderFields { index: from, ..HeaderFields::with_kind(KIND_TRUNCATE) };
     put_record(out, salting, offset, group, &fields, &[]);
 }
 
@@ -160,7 +160,7 @@ pub(crate) fn put_entry(
     entry: &Entry,
 ) {
     let Entry { index, term, timestamp, payload } = entry;
-    let fields = |kind| Fields { kind, index: *index, term: *term, timestamp: *timestamp };
+    let fields = |kind| HeaderFields { kind, index: *index, term: *term, timestamp: *timestamp };
     match payload {
         Payload::Noop => put_record(out, salting, offset, group, &fields(KIND_NOOP), &[]),
         Payload::Command(command) => {
@@ -203,7 +203,7 @@ fn put_log_base_record(
     (kind, base): (u8, &LogBase),
 ) {
     let LogBase { position, timestamp, membership, membership_index } = base;
-    let fields = Fields { kind, index: position.index, term: position.term, timestamp: *timestamp };
+    let fields = HeaderFields { kind, index: position.index, term: position.term, timestamp: *timestamp };
     let mut payload = membership_index.0.to_le_bytes().to_vec();
     payload.extend_from_slice(&encode_membership(membership));
     put_record(out, salting, offset, group, &fields, &payload);
@@ -216,10 +216,10 @@ pub(crate) fn put_seal(
     group: GroupId,
     next: u64,
 ) {
-    put_record(out, salting, offset, group, &Fields::with_kind(KIND_SEAL), &next.to_le_bytes());
+    put_record(out, salting, offset, group, &HeaderFields::with_kind(KIND_SEAL), &next.to_le_bytes());
 }
 
-impl Fields {
+impl HeaderFields {
     fn with_kind(kind: u8) -> Self {
         Self {
             kind,
@@ -235,7 +235,7 @@ fn put_record(
     salting: ChecksumSeed,
     offset: u64,
     group: GroupId,
-    fields: &Fields,
+    fields: &HeaderFields,
     payload: &[u8],
 ) {
     let seed = checksum_seed(salting.salt, offset, salting.chain);
