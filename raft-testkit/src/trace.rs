@@ -14,7 +14,7 @@ use tracing::{Dispatch, Event, Level, Metadata, Subscriber, span};
 const PANIC: &str = "panic";
 
 #[derive(Debug, Default)]
-pub(crate) struct Lines {
+pub(crate) struct TraceLines {
     pub(crate) text: String,
     pub(crate) now: Duration,
     /// The machine that runs.
@@ -26,7 +26,7 @@ pub(crate) struct Lines {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Trace(Arc<Mutex<Lines>>);
+pub(crate) struct Trace(Arc<Mutex<TraceLines>>);
 
 impl Trace {
     pub(crate) fn new() -> Self {
@@ -50,7 +50,7 @@ impl Trace {
         tracing::error!(target: PANIC, "{failure}");
     }
 
-    pub(crate) fn lock_lines(&self) -> MutexGuard<'_, Lines> {
+    pub(crate) fn lock_lines(&self) -> MutexGuard<'_, TraceLines> {
         lock(&self.0)
     }
 }
