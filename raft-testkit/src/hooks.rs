@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::disk::{DiskControl, spend_time};
 use crate::invariants::{Invariants, NodeDisk};
 use crate::slowness::Work;
-use crate::trace::Trace;
+use crate::trace::TraceBuffer;
 
 /// Swarm testing: a run uses one in so many of the knobs, and of the places to buggify.
 const ACTIVE_ONE_IN: u8 = 3;
@@ -36,7 +36,7 @@ pub(crate) type Watcher = RefCell<dyn FnMut(&str, &dyn Any) -> bool>;
 #[derive(Default)]
 pub(crate) struct WorldHooks {
     pub(crate) seed: u64,
-    pub(crate) trace: Trace,
+    pub(crate) trace: TraceBuffer,
     pub(crate) lowers_knobs: Cell<bool>,
     pub(crate) fixed_knobs: RefCell<BTreeMap<&'static str, u64>>,
     pub(crate) buggifies: Cell<bool>,
@@ -171,7 +171,7 @@ impl Hooks for ProcessHooks {
         self.spend_time_for(fact);
         self.show_watchers(fact);
         if let Err(violation) = self.check(fact) {
-            Trace::report_failure(&violation);
+            TraceBuffer::report_failure(&violation);
             self.world.violation.replace(Some(violation));
         }
     }

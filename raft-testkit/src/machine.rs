@@ -24,7 +24,7 @@ use crate::invariants::NodeDisk;
 use crate::process::{Hardware, SimProcess};
 use crate::slowness::{SYNC_TIME_MAX, Slowness, Work};
 use crate::sockets::{Dns, NetworkRegistry, Sockets};
-use crate::trace::Trace;
+use crate::trace::TraceBuffer;
 
 /// The state that the machines of a world share.
 pub(crate) struct WorldShared {
@@ -32,7 +32,7 @@ pub(crate) struct WorldShared {
     pub(crate) rng: RefCell<Rng>,
     pub(crate) fabric: RefCell<Fabric>,
     pub(crate) directory: Arc<Mutex<NetworkRegistry>>,
-    pub(crate) trace: Trace,
+    pub(crate) trace: TraceBuffer,
     pub(crate) hooks: Rc<WorldHooks>,
     pub(crate) epoch: Rc<Cell<Duration>>,
 }

@@ -26,9 +26,9 @@ pub(crate) struct TraceLines {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Trace(Arc<Mutex<TraceLines>>);
+pub(crate) struct TraceBuffer(Arc<Mutex<TraceLines>>);
 
-impl Trace {
+impl TraceBuffer {
     pub(crate) fn new() -> Self {
         // While only one subscriber exists, `tracing` asks the current thread's about a new call
         // site. A thread outside any world would so turn that site off for the worlds too.
@@ -55,7 +55,7 @@ impl Trace {
     }
 }
 
-impl Subscriber for Trace {
+impl Subscriber for TraceBuffer {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
         let is_protocol =
             ["h2", "hyper", "tonic"].iter().any(|it| metadata.target().starts_with(it));

@@ -21,7 +21,7 @@ use crate::fabric::{Fabric, Link};
 use crate::hooks::{Watcher, WorldHooks};
 use crate::machine::{Machine, WorldShared};
 use crate::process::TICK;
-use crate::trace::Trace;
+use crate::trace::TraceBuffer;
 
 /// See [`World::set_idle_interval`].
 const IDLE_INTERVAL: Duration = Duration::from_millis(10);
@@ -64,7 +64,7 @@ impl World {
     /// panics and the test does not [take that](Self::take_panics). The seed and the end of the
     /// trace are printed.
     pub fn run<T>(seed: u64, test: impl AsyncFnOnce(Self) -> T) -> T {
-        let (mut rng, trace) = (Rng::with_seed(seed), Trace::new());
+        let (mut rng, trace) = (Rng::with_seed(seed), TraceBuffer::new());
         let _subscribed = tracing::subscriber::set_default(trace.clone());
         let shared = WorldShared {
             now: Cell::default(),
