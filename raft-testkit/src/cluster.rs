@@ -22,7 +22,7 @@ use crate::lasting::timeouts;
 use crate::observed::{Journal, Observed, users_handle};
 use crate::reference::Boot;
 use crate::{Machine, World};
-use node::{Factory, Node};
+use node::{Factory, SimNode};
 pub use random_run::Client;
 
 /// How long a test waits for what a healthy cluster does within seconds.
@@ -41,7 +41,7 @@ type Configure = dyn Fn(&mut NodeConfig);
 pub struct SimCluster<S: StateMachine> {
     world: World,
     /// Also the removed ones.
-    nodes: RefCell<BTreeMap<NodeId, Rc<Node<S>>>>,
+    nodes: RefCell<BTreeMap<NodeId, Rc<SimNode<S>>>>,
     members: RefCell<Vec<NodeId>>,
     factory: Factory<S>,
     configure: Box<Configure>,
@@ -109,12 +109,12 @@ impl<S: StateMachine> SimCluster<S> {
         let defaults = timeouts(&config);
         (self.configure)(&mut config);
         self.has_default_timeouts.update(|so_far| so_far && timeouts(&config) == defaults);
-        let node = Node::new(self.world.machine(&id.to_string()), config, Rc::clone(&self.tasks));
+        let node = SimNode::new(self.world.machine(&id.to_string()), config, Rc::clone(&self.tasks));
         node.boot(&self.factory, &self.journal, false);
         self.nodes.borrow_mut().insert(id, Rc::new(node));
     }
 
-    fn node(&self, id: NodeId) -> Rc<Node<S>> {
+    fn node(&self, id: NodeId) -> Rc<SimNode<S>> {
         let node = self.nodes.borrow().get(&id).cloned();
         node.unwrap_or_else(|| panic!("{id} is no node of this cluster"))
     }

@@ -16,7 +16,7 @@ pub(super) type Factory<S> = Rc<RefCell<dyn FnMut(&Boot) -> S>>;
 /// Empty while the node starts.
 type HandleSlot<S> = OnceCell<RaftHandle<Observed<S>>>;
 
-pub(super) struct Node<S: StateMachine> {
+pub(super) struct SimNode<S: StateMachine> {
     pub(super) machine: Machine,
     config: NodeConfig,
     tasks: Rc<BootTasks<S>>,
@@ -25,7 +25,7 @@ pub(super) struct Node<S: StateMachine> {
     failure: Rc<RefCell<Option<String>>>,
 }
 
-impl<S: StateMachine> Node<S> {
+impl<S: StateMachine> SimNode<S> {
     pub(super) fn new(machine: Machine, config: NodeConfig, tasks: Rc<BootTasks<S>>) -> Self {
         Self { machine, config, tasks, running: RefCell::default(), failure: Rc::default() }
     }
