@@ -27,7 +27,7 @@ const DOUBLINGS_MAX: u32 = 4;
 /// The branch that a slow state machine always takes, because only a thread can wait.
 const APPLY_ON_THREAD: &str = "a quick batch goes to the apply thread";
 
-pub(crate) type Observer = Box<dyn FnMut(&str, &dyn Any) -> Result<(), String>>;
+pub(crate) type FactObserver = Box<dyn FnMut(&str, &dyn Any) -> Result<(), String>>;
 
 /// Returns whether the fact is the one for which the test waits.
 pub(crate) type Watcher = RefCell<dyn FnMut(&str, &dyn Any) -> bool>;
@@ -42,7 +42,7 @@ pub(crate) struct WorldHooks {
     pub(crate) buggifies: Cell<bool>,
     pub(crate) probes: RefCell<BTreeMap<&'static str, u64>>,
     pub(crate) invariants: RefCell<Invariants>,
-    pub(crate) observers: RefCell<Vec<Observer>>,
+    pub(crate) observers: RefCell<Vec<FactObserver>>,
     pub(crate) watchers: RefCell<Vec<Weak<Watcher>>>,
     /// A watcher has seen its fact, so the test must run before the next tick.
     pub(crate) is_test_due: Cell<bool>,
