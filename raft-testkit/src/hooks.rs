@@ -30,7 +30,7 @@ const APPLY_ON_THREAD: &str = "a quick batch goes to the apply thread";
 pub(crate) type FactObserver = Box<dyn FnMut(&str, &dyn Any) -> Result<(), String>>;
 
 /// Returns whether the fact is the one for which the test waits.
-pub(crate) type Watcher = RefCell<dyn FnMut(&str, &dyn Any) -> bool>;
+pub(crate) type FactMatcher = RefCell<dyn FnMut(&str, &dyn Any) -> bool>;
 
 /// The part that all processes share.
 #[derive(Default)]
@@ -43,7 +43,7 @@ pub(crate) struct WorldHooks {
     pub(crate) probes: RefCell<BTreeMap<&'static str, u64>>,
     pub(crate) invariants: RefCell<Invariants>,
     pub(crate) observers: RefCell<Vec<FactObserver>>,
-    pub(crate) watchers: RefCell<Vec<Weak<Watcher>>>,
+    pub(crate) watchers: RefCell<Vec<Weak<FactMatcher>>>,
     /// A watcher has seen its fact, so the test must run before the next tick.
     pub(crate) is_test_due: Cell<bool>,
     /// The first broken invariant.

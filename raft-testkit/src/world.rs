@@ -18,7 +18,7 @@ use futures_util::future::{Either, select};
 use raft_env::sync::lock;
 
 use crate::fabric::{Fabric, Link};
-use crate::hooks::{Watcher, WorldHooks};
+use crate::hooks::{FactMatcher, WorldHooks};
 use crate::machine::{Machine, WorldShared};
 use crate::process::TICK;
 use crate::trace::TraceBuffer;
@@ -214,7 +214,7 @@ impl World {
     ) -> T {
         let found = Rc::new(Cell::new(None));
         let slot = Rc::clone(&found);
-        let watcher: Rc<Watcher> = Rc::new(RefCell::new(move |machine: &str, fact: &dyn Any| {
+        let watcher: Rc<FactMatcher> = Rc::new(RefCell::new(move |machine: &str, fact: &dyn Any| {
             find(machine, fact).map(|value| slot.set(Some(value))).is_some()
         }));
         self.0.shared.hooks.watchers.borrow_mut().push(Rc::downgrade(&watcher));
