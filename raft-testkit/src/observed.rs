@@ -20,14 +20,14 @@ const DELAY_MS_MAX: u64 = 40;
 
 /// A committed command, with the response of the first node that has applied it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Record {
+pub(crate) struct CommandRecord {
     pub(crate) entry: AppliedEntry,
     pub(crate) response: Bytes,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Records {
-    pub(crate) commands: BTreeMap<LogIndex, Record>,
+    pub(crate) commands: BTreeMap<LogIndex, CommandRecord>,
     /// The last command whose proposer got an answer.
     pub(crate) acknowledged: LogIndex,
     /// Whether the test has proposed a command, other than with a handle of its own.
@@ -55,7 +55,7 @@ impl Journal {
         raft_env::sync::lock(&self.0)
     }
 
-    fn record_apply(&self, id: NodeId, own: &Record) {
+    fn record_apply(&self, id: NodeId, own: &CommandRecord) {
         let (mut records, position) = (self.lock_records(), own.entry.position);
         let first = records.commands.entry(position.index).or_insert_with(|| own.clone()).clone();
         if first.entry != own.entry {
@@ -87,7 +87,7 @@ impl Journal {
     fn record_ack(&self, id: NodeId, command: &Bytes, applied: &Applied) {
         let (mut records, Applied { position, response }) = (self.lock_records(), applied);
         records.acknowledged = records.acknowledged.max(position.index);
-        let is_same = |it: &Record| {
+        let is_same = |it: &CommandRecord| {
             (&it.entry.position, &it.entry.command, &it.response) == (position, command, response)
         };
         if !records.commands.get(&position.index).is_some_and(is_same) {
@@ -151,7 +151,7 @@ impl<S: StateMachine> StateMachine for Observed<S> {
     }
 
     fn try_apply(&mut self, entry: &AppliedEntry) -> io::Result<Bytes> {
-        let record = Record { entry: entry.clone(), response: self.state.try_apply(entry)? };
+        let record = CommandRecord { entry: entry.clone(), response: self.state.try_apply(entry)? };
         self.journal.record_apply(self.id, &record);
         Ok(record.response)
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use raft_grpc::{Disk, LogPosition, NodeId, StateMachine};
 use raft_wal::sim::SimDisk;
 
-use crate::observed::{Journal, Record};
+use crate::observed::{Journal, CommandRecord};
 
 /// One start of a node, for which a [`SimCluster`](crate::SimCluster) or
 /// [`SimHosts`](crate::SimHosts) needs a state machine.
@@ -55,7 +55,7 @@ pub(crate) fn compare<S: StateMachine, T: PartialEq + Debug>(
         make(&Boot { id, disk: Arc::new(SimDisk::new(number)), has_lost_power: false });
     let mut records = journal.lock_records().commands.clone().into_values().peekable();
     for StateSample { id, time, applied, view: seen } in samples {
-        while let Some(Record { entry, response }) =
+        while let Some(CommandRecord { entry, response }) =
             records.next_if(|it| it.entry.position.index <= applied.index)
         {
             let (position, command) = (entry.position, &entry.command);
