@@ -26,7 +26,7 @@ pub(crate) struct CommandRecord {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Records {
+pub(crate) struct CommandRecords {
     pub(crate) commands: BTreeMap<LogIndex, CommandRecord>,
     /// The last command whose proposer got an answer.
     pub(crate) acknowledged: LogIndex,
@@ -39,7 +39,7 @@ pub(crate) struct Records {
     pub(crate) references: u64,
 }
 
-impl Records {
+impl CommandRecords {
     pub(crate) fn record_violation(&mut self, violation: String) {
         tracing::error!("{violation}");
         self.violation.get_or_insert(violation);
@@ -48,10 +48,10 @@ impl Records {
 
 /// Clones are the same journal.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Journal(Arc<Mutex<Records>>);
+pub(crate) struct Journal(Arc<Mutex<CommandRecords>>);
 
 impl Journal {
-    pub(crate) fn lock_records(&self) -> MutexGuard<'_, Records> {
+    pub(crate) fn lock_records(&self) -> MutexGuard<'_, CommandRecords> {
         raft_env::sync::lock(&self.0)
     }
 
