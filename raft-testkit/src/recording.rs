@@ -31,13 +31,13 @@ const MILLIS_PER_COMMAND: u64 = 1000;
 #[non_exhaustive]
 pub struct Recording {
     /// The first has the index 1.
-    steps: Vec<Step>,
+    steps: Vec<RecordedCommand>,
     /// By the number of steps before them.
     snapshots: BTreeMap<usize, Vec<u8>>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
-struct Step {
+struct RecordedCommand {
     command: Bytes,
     response: Bytes,
 }
@@ -110,7 +110,7 @@ impl Recording {
         let mut recording = Self { steps: Vec::new(), snapshots: BTreeMap::new() };
         for (number, command) in (1..).zip(commands) {
             let response = apply(&mut machine, number, &command)?;
-            recording.steps.push(Step { command, response });
+            recording.steps.push(RecordedCommand { command, response });
             if cuts.contains(&number) {
                 recording.snapshots.insert(number, take_snapshot(&machine, number)?);
             }
@@ -149,7 +149,7 @@ impl Recording {
     ) -> Result<(), UpgradeError> {
         let (mut from_start, mut from_snapshots) = (make(), Vec::new());
         let mut changed_response = None;
-        for (number, Step { command, response }) in (1..).zip(&self.steps) {
+        for (number, RecordedCommand { command, response }) in (1..).zip(&self.steps) {
             let restored = from_snapshots.iter_mut().map(|(_, machine)| machine);
             for machine in restored.chain([&mut from_start]) {
                 let difference = (compare.responses)(response, &apply(machine, number, command)?);

@@ -12,7 +12,7 @@ use crate::format::header::{
     HeaderError, SEGMENT_PREFIX, SegmentHeader, SegmentLink, segment_name,
 };
 use crate::format::record::Record;
-use crate::format::walk::{WrittenBatch, End, Step, Walker};
+use crate::format::walk::{WrittenBatch, End, WalkStep, Walker};
 use crate::report::Damage;
 
 /// The valid segment numbers. Segments are numbered one by one from 1. No log reaches the end of
@@ -225,7 +225,7 @@ impl Scan {
         self.untouched = walker.is_rest_unwritten();
         loop {
             let fault = match walker.next_batch() {
-                Step::Batch(batch) => match self.add_batch(batch) {
+                WalkStep::Batch(batch) => match self.add_batch(batch) {
                     Ok(true) => {
                         let (end, chain) = (walker.offset(), walker.chain_checksum());
                         self.link = SegmentLink { end, chain, ..self.link };
@@ -234,15 +234,15 @@ impl Scan {
                     Ok(false) => continue,
                     Err((offset, what)) => (offset, what.to_owned()),
                 },
-                Step::End(End::Clean) => return,
-                Step::End(End::Torn { bytes }) if self.sealed_for.is_none() => {
+                WalkStep::End(End::Clean) => return,
+                WalkStep::End(End::Torn { bytes }) if self.sealed_for.is_none() => {
                     self.torn_bytes = bytes;
                     return;
                 }
-                Step::End(End::Torn { .. }) => {
+                WalkStep::End(End::Torn { .. }) => {
                     (walker.offset(), "something stands behind the seal".to_owned())
                 }
-                Step::End(End::Damaged { what }) => (walker.offset(), what),
+                WalkStep::End(End::Damaged { what }) => (walker.offset(), what),
             };
             self.surviving = walker.salvage_vote_and_last_entry();
             self.surviving_members = walker.salvage_membership();

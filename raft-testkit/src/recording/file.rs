@@ -12,7 +12,7 @@ use std::path::Path;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Recording, Step};
+use super::{Recording, RecordedCommand};
 
 /// With a zero byte, so that git takes the file for binary, and changes no line ends in it.
 const MAGIC: &[u8] = b"raft-testkit recording 1\0";
@@ -46,7 +46,7 @@ impl Recording {
 
     fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = MAGIC.to_vec();
-        for (number, Step { command, response }) in (1..).zip(&self.steps) {
+        for (number, RecordedCommand { command, response }) in (1..).zip(&self.steps) {
             put_item(&mut bytes, COMMAND, command);
             put_item(&mut bytes, RESPONSE, response);
             if let Some(snapshot) = self.snapshots.get(&number) {
@@ -67,7 +67,7 @@ impl Recording {
         while !rest.is_empty() {
             let command = Bytes::copy_from_slice(take_item(&mut rest, COMMAND)?);
             let response = Bytes::copy_from_slice(take_item(&mut rest, RESPONSE)?);
-            steps.push(Step { command, response });
+            steps.push(RecordedCommand { command, response });
             if rest.first() == Some(&SNAPSHOT) {
                 snapshots.insert(steps.len(), take_item(&mut rest, SNAPSHOT)?.to_vec());
             }

@@ -20,7 +20,7 @@ pub(crate) struct WrittenBatch {
 
 /// The next item in a segment.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum WalkStep {
     Batch(WrittenBatch),
     End(End),
 }
@@ -74,11 +74,11 @@ impl<'a> Walker<'a> {
     }
 
     /// Reads the next batch, or decides why there is none. After the end it stays there.
-    pub(crate) fn next_batch(&mut self) -> Step {
+    pub(crate) fn next_batch(&mut self) -> WalkStep {
         let rest = &self.bytes[self.at..];
         let first_sector = &rest[..rest.len().min(SECTOR_BYTES)];
         if is_unwritten(first_sector) {
-            return Step::End(self.classify_missing_header());
+            return WalkStep::End(self.classify_missing_header());
         }
         let Some(header) = BatchHeader::read(rest, self.salt, self.segment, self.offset()) else {
             // A sector arrives whole or not at all, and this one arrived: case 4 of `FORMAT.md`.
@@ -96,14 +96,14 @@ impl<'a> Walker<'a> {
             );
         };
         let Some(chain) = header.verify_checksum(bytes) else {
-            return Step::End(self.classify_bad_body(&header, bytes));
+            return WalkStep::End(self.classify_bad_body(&header, bytes));
         };
         match header.decode_records(bytes) {
             Ok(records) => {
                 self.at += bytes.len();
                 self.sequence += 1;
                 self.chain = chain;
-                Step::Batch(WrittenBatch { header, records })
+                WalkStep::Batch(WrittenBatch { header, records })
             }
             Err(what) => corruption_result(&format!("the batch's checksum is valid, but {what}")),
         }
@@ -225,8 +225,8 @@ impl<'a> Walker<'a> {
     }
 }
 
-fn corruption_result(what: &str) -> Step {
-    Step::End(End::Damaged { what: what.to_owned() })
+fn corruption_result(what: &str) -> WalkStep {
+    WalkStep::End(End::Damaged { what: what.to_owned() })
 }
 
 #[cfg(test)]
@@ -275,8 +275,8 @@ mod tests {
         let mut walker = Walker::new(bytes, SALT, 1, START, 9);
         for batches in 0.. {
             match walker.next_batch() {
-                Step::Batch(_) => {}
-                Step::End(end) => return (batches, walker.offset(), end),
+                WalkStep::Batch(_) => {}
+                WalkStep::End(end) => return (batches, walker.offset(), end),
             }
         }
         unreachable!("a walk ends")
@@ -344,7 +344,7 @@ mod tests {
     fn vote_and_last_entry_survive_single_byte_corruption() {
         let survivor = |bytes: &[u8]| {
             let mut walker = Walker::new(bytes, SALT, 1, START, 9);
-            while matches!(walker.next_batch(), Step::Batch(_)) {}
+            while matches!(walker.next_batch(), WalkStep::Batch(_)) {}
             walker.salvage_vote_and_last_entry()
         };
         let whole = build_segment(|own| own);
@@ -382,10 +382,10 @@ mod tests {
     fn stale_or_misplaced_batch_is_rejected() {
         let bytes = build_segment(|own| own);
         let mut other_salt = Walker::new(&bytes, SALT + 1, 1, START, 9);
-        assert!(matches!(other_salt.next_batch(), Step::End(End::Damaged { .. })));
+        assert!(matches!(other_salt.next_batch(), WalkStep::End(End::Damaged { .. })));
         let mut other_segment = Walker::new(&bytes, SALT, 2, START, 9);
-        assert!(matches!(other_segment.next_batch(), Step::End(End::Damaged { .. })));
+        assert!(matches!(other_segment.next_batch(), WalkStep::End(End::Damaged { .. })));
         let mut other_past = Walker::new(&bytes, SALT, 1, START, 8);
-        assert!(matches!(other_past.next_batch(), Step::End(End::Damaged { .. })));
+        assert!(matches!(other_past.next_batch(), WalkStep::End(End::Damaged { .. })));
     }
 }
