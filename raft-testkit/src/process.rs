@@ -21,7 +21,7 @@ use turmoil_net::HostId;
 use crate::disk::{DiskControl, Timed};
 use crate::hooks::ProcessHooks;
 use crate::sockets::Sockets;
-use crate::threads::Threads;
+use crate::threads::SimThreads;
 
 /// The unit of time: that of tokio's timers.
 pub(crate) const TICK: Duration = Duration::from_millis(1);
@@ -41,7 +41,7 @@ pub(crate) struct Hardware {
 struct System {
     hardware: Hardware,
     hooks: ProcessHooks,
-    threads: Threads,
+    threads: SimThreads,
     rng: RefCell<Rng>,
     /// The start of the process, by its own clock and by that of the world.
     started: (Instant, Duration),
@@ -144,7 +144,7 @@ impl SimProcess {
         let runtime = runtime.expect("a runtime without I/O needs nothing of the system");
         let system = System {
             hooks,
-            threads: Threads::new(rng.fork()),
+            threads: SimThreads::new(rng.fork()),
             rng: RefCell::new(rng),
             started: (runtime.block_on(async { Instant::now() }), now),
             suspended: Cell::default(),

@@ -34,7 +34,7 @@ struct SimThread {
     coroutine: Generator<'static, (), ()>,
 }
 
-pub(crate) struct Threads {
+pub(crate) struct SimThreads {
     all: RefCell<Vec<SimThread>>,
     /// The name of the thread that runs; `None` while tasks run.
     running: RefCell<Option<Rc<str>>>,
@@ -51,7 +51,7 @@ pub(crate) struct Threads {
     stalled: RefCell<Option<String>>,
 }
 
-impl Threads {
+impl SimThreads {
     pub(crate) fn new(rng: Rng) -> Self {
         Self {
             all: RefCell::default(),
@@ -175,7 +175,7 @@ impl Threads {
     }
 }
 
-impl Drop for Threads {
+impl Drop for SimThreads {
     fn drop(&mut self) {
         // These threads wait for ever. Dropping one would run destructors outside its process.
         std::mem::forget(self.all.take().into_iter().map(|it| it.coroutine).collect::<Vec<_>>());

@@ -88,10 +88,10 @@ struct SharedLogOwner {
     disk: SharedDisk,
     /// Each import holds it, and one that lacks room holds it alone.
     imports: RwLock<()>,
-    threads: Mutex<Option<Threads>>,
+    threads: Mutex<Option<SharedLogThreads>>,
 }
 
-struct Threads {
+struct SharedLogThreads {
     writer: JoinHandle<Result<(), WalError>>,
     /// The thread ends when the sender is dropped.
     scrub: Option<(JoinHandle<()>, SyncSender<()>)>,
@@ -144,7 +144,7 @@ impl SharedLog {
         let writer = Writer::new(&shared, files, config, budget, &pool);
         let writer = thread::spawn(format!("wal-{}", config.node), move || writer.run())
             .map_err(no_thread())?;
-        let threads = Mutex::new(Some(Threads { writer, scrub: None }));
+        let threads = Mutex::new(Some(SharedLogThreads { writer, scrub: None }));
         let log = Self(Arc::new(SharedLogOwner {
             shared: Arc::clone(&shared),
             disk,
@@ -260,7 +260,7 @@ impl SharedLog {
 
 impl SharedLogOwner {
     fn close(&self) -> Result<(), WalError> {
-        let Some(Threads { writer, scrub }) = lock(&self.threads).take() else { return Ok(()) };
+        let Some(SharedLogThreads { writer, scrub }) = lock(&self.threads).take() else { return Ok(()) };
         let mut queue = self.shared.queue();
         queue.is_closed = true;
         self.shared.wake_writer(queue);
