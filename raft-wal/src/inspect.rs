@@ -132,7 +132,7 @@ impl Inspector {
     /// Sets a progress callback: calls `watcher` after each read with the number of bytes, on the
     /// thread that reads.
     #[must_use]
-    pub fn watched_by(mut self, watcher: impl Fn(u64) + Send + Sync + 'static) -> Self {
+    pub fn with_progress(mut self, watcher: impl Fn(u64) + Send + Sync + 'static) -> Self {
         self.disk.set_progress_callback(Arc::new(watcher));
         self
     }

@@ -266,7 +266,7 @@ fn progress_callback_counts_every_byte_read() {
     let disk = Workload { seed: 3, acts: 30, closed: true, alone: false }.build_disk();
     let read = Arc::new(AtomicU64::new(0));
     let counter = Arc::clone(&read);
-    let watched = inspector(&disk).watched_by(move |bytes| {
+    let watched = inspector(&disk).with_progress(move |bytes| {
         counter.fetch_add(bytes, Ordering::Relaxed);
     });
     let announced = watched.bytes().unwrap();
