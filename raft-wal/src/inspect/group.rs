@@ -13,7 +13,7 @@ type SharedGroup = (Identity, GroupId, StoredLog);
 
 pub(super) fn identity_summary(identity: &Identity) -> IdentitySummary {
     let (identity, format_version) = (identity.clone(), SHARED_FORMAT_VERSION);
-    IdentitySummary { identity, established: true, intact: true, format_version }
+    IdentitySummary { identity, is_initialized: true, intact: true, format_version }
 }
 
 impl Inspector {

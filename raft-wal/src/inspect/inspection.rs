@@ -34,7 +34,7 @@ pub struct IdentitySummary {
     pub identity: Identity,
     /// Initialized: whether the log was ever opened completely. From then on, a log without
     /// segments has lost them.
-    pub established: bool,
+    pub is_initialized: bool,
     /// Whether both copies are intact.
     pub intact: bool,
     /// The version of the format.
@@ -147,7 +147,7 @@ impl IdentitySummary {
     pub(super) fn from_stored(stored: &StoredIdentity, intact: bool) -> Self {
         Self {
             identity: stored.identity.clone(),
-            established: stored.established,
+            is_initialized: stored.established,
             intact,
             format_version: stored.version,
         }

@@ -24,7 +24,7 @@ fn inspection_lists_identity_segments_and_snapshots() {
     let identity = inspection.identity.unwrap();
     assert_eq!(inspector(&disk).identity().unwrap().as_ref(), Some(&identity));
     assert_eq!((identity.identity.cluster.as_str(), identity.identity.node), ("tests", node(1)));
-    assert!(identity.established && identity.intact);
+    assert!(identity.is_initialized && identity.intact);
     assert_eq!(identity.format_version, FORMAT_VERSION);
     let segment = |kind: &FileKind| match kind {
         FileKind::Segment(segment) => Some(segment.clone()),
