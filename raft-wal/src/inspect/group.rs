@@ -39,9 +39,9 @@ impl Inspector {
         };
         for file in &mut inspection.files {
             if snapshots.obsolete.contains(&file.name) {
-                file.fate = Fate::Removed;
+                file.action = Fate::Removed;
             } else if snapshots.broken.contains(&file.name) {
-                file.fate = Fate::Quarantined;
+                file.action = Fate::Quarantined;
             }
         }
         let members = restored.configurations().pop().map(|it| it.1);

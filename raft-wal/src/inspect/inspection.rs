@@ -62,7 +62,7 @@ pub struct FileSummary {
     /// The kind of the file.
     pub kind: FileKind,
     /// Planned action: what recovery would do with the file.
-    pub fate: Fate,
+    pub action: Fate,
 }
 
 /// The kind of a file, by its name and its content.
@@ -162,7 +162,7 @@ impl Inspection {
             self.members = Some(at_end);
         }
         for file in &mut self.files {
-            file.fate = planned_file_action(plan, &file.name);
+            file.action = planned_file_action(plan, &file.name);
         }
     }
 
@@ -170,7 +170,7 @@ impl Inspection {
     /// directory.
     pub(super) fn mark_temporary_files_removed(&mut self) {
         for file in self.files.iter_mut().filter(|file| matches!(file.kind, FileKind::Temporary)) {
-            file.fate = Fate::Removed;
+            file.action = Fate::Removed;
         }
     }
 

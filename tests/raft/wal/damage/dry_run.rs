@@ -68,7 +68,7 @@ fn check_dry_run_matches_recovery(disk: &SimDisk, config: &WalConfig, context: &
             for file in &inspection.files {
                 let stays = fork.names().contains(&file.name);
                 let foretold = if stays { Fate::Stays } else { Fate::Removed };
-                assert_eq!(file.fate, foretold, "{context}: {}", file.name);
+                assert_eq!(file.action, foretold, "{context}: {}", file.name);
             }
         }
         (Start::Begin, Ok(opened)) => assert!(opened.report.created, "{context}"),
@@ -112,7 +112,7 @@ fn assert_predicted_files(inspection: &Inspection, after: &[String], context: &s
     let aside = |name: &str| format!("{name}.broken");
     for file in &inspection.files {
         let name = &file.name;
-        let fine = match file.fate {
+        let fine = match file.action {
             Fate::Stays => is_there(name),
             Fate::WrittenAgain => !is_there(name),
             Fate::Quarantined => !is_there(name) && is_there(&aside(name)),
@@ -125,7 +125,7 @@ fn assert_predicted_files(inspection: &Inspection, after: &[String], context: &s
         assert!(fine, "{context}: {file:?} was not to be expected: {after:?}");
     }
     // The log continues in one segment, with the valid part of one old segment.
-    let again = inspection.files.iter().filter(|file| file.fate == Fate::WrittenAgain).count();
+    let again = inspection.files.iter().filter(|file| file.action == Fate::WrittenAgain).count();
     let Start::Open(opening) = &inspection.start else { panic!("{context}: opened") };
     let report = &opening.report;
     let anew = report.created || opening.begins_behind_snapshot;
@@ -246,8 +246,8 @@ fn inspection_predicts_empty_and_new_directories() {
     );
     let inspection = inspector(&disk).inspect().unwrap();
     let [notes, preallocated] = &inspection.files[..] else { panic!("{inspection:?}") };
-    assert!(matches!((&notes.kind, notes.fate), (FileKind::Foreign, Fate::Stays)));
-    assert!(matches!((&preallocated.kind, preallocated.fate), (FileKind::Temporary, Fate::Removed)));
+    assert!(matches!((&notes.kind, notes.action), (FileKind::Foreign, Fate::Stays)));
+    assert!(matches!((&preallocated.kind, preallocated.action), (FileKind::Temporary, Fate::Removed)));
 
     // The very first start was interrupted.
     let disk = SimDisk::new(1);

@@ -43,7 +43,7 @@ fn inspection_lists_identity_segments_and_snapshots() {
     assert_eq!(last.sealed_for, None);
     for file in &inspection.files {
         let fate = if file.name == last.name { Fate::WrittenAgain } else { Fate::Stays };
-        assert_eq!(file.fate, fate, "{}", file.name);
+        assert_eq!(file.action, fate, "{}", file.name);
     }
     let snapshot = |kind: &FileKind| match kind {
         FileKind::Snapshot(snapshot) => Some(snapshot.clone().unwrap()),
