@@ -53,7 +53,7 @@ mod segment;
 
 pub use crate::format::record::Record;
 pub use inspection::{
-    DescribedSnapshot, Fate, FileKind, FileSummary, IdentitySummary, Inspection, Opening, Start,
+    DescribedSnapshot, RecoveryAction, FileKind, FileSummary, IdentitySummary, Inspection, Opening, Start,
 };
 pub use segment::{LocatedRecord, SegmentContent, SegmentSummary, Segments};
 
@@ -407,7 +407,7 @@ impl Inspector {
             // Do not open files of other programs: they may be anything.
             let foreign = matches!(kind, FileKind::Foreign);
             let bytes = if foreign { None } else { self.file_len(name) };
-            FileSummary { name: name.clone(), bytes, kind, action: Fate::Stays }
+            FileSummary { name: name.clone(), bytes, kind, action: RecoveryAction::Stays }
         };
         names.iter().map(file).collect()
     }

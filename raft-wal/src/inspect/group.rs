@@ -2,7 +2,7 @@
 
 use raft_core::{Entry, GroupId};
 
-use super::{Fate, IdentitySummary, Inspection, Inspector, Opening, Start, placeholder_membership};
+use super::{RecoveryAction, IdentitySummary, Inspection, Inspector, Opening, Start, placeholder_membership};
 use crate::config::WalConfig;
 use crate::error::OpenError;
 use crate::format::shared::SHARED_FORMAT_VERSION;
@@ -39,9 +39,9 @@ impl Inspector {
         };
         for file in &mut inspection.files {
             if snapshots.obsolete.contains(&file.name) {
-                file.action = Fate::Removed;
+                file.action = RecoveryAction::Removed;
             } else if snapshots.broken.contains(&file.name) {
-                file.action = Fate::Quarantined;
+                file.action = RecoveryAction::Quarantined;
             }
         }
         let members = restored.configurations().pop().map(|it| it.1);

@@ -62,7 +62,7 @@ pub struct FileSummary {
     /// The kind of the file.
     pub kind: FileKind,
     /// Planned action: what recovery would do with the file.
-    pub action: Fate,
+    pub action: RecoveryAction,
 }
 
 /// The kind of a file, by its name and its content.
@@ -94,7 +94,7 @@ pub enum FileKind {
 /// Planned action: what recovery would do with a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Fate {
+pub enum RecoveryAction {
     /// Kept: the file stays as it is.
     Stays,
     /// Rewritten: recovery copies its valid part into a segment that replaces it.
@@ -170,7 +170,7 @@ impl Inspection {
     /// directory.
     pub(super) fn mark_temporary_files_removed(&mut self) {
         for file in self.files.iter_mut().filter(|file| matches!(file.kind, FileKind::Temporary)) {
-            file.action = Fate::Removed;
+            file.action = RecoveryAction::Removed;
         }
     }
 
@@ -219,16 +219,16 @@ impl Opening {
     }
 }
 
-fn planned_file_action(plan: &Plan, name: &String) -> Fate {
+fn planned_file_action(plan: &Plan, name: &String) -> RecoveryAction {
     if plan.rewritten.as_ref() == Some(name) && !plan.broken.contains(name) {
-        Fate::WrittenAgain
+        RecoveryAction::WrittenAgain
     } else if plan.obsolete.contains(name) {
-        Fate::Removed
+        RecoveryAction::Removed
     } else if plan.broken.contains(name) {
-        Fate::Quarantined
+        RecoveryAction::Quarantined
     } else if !plan.broken.is_empty() && !plan.quarantines_again && is_quarantined(name) {
-        Fate::Removed
+        RecoveryAction::Removed
     } else {
-        Fate::Stays
+        RecoveryAction::Stays
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use raft_core::Entry;
-use raft_wal::inspect::{Fate, FileKind, Inspection, Opening, Start};
+use raft_wal::inspect::{RecoveryAction, FileKind, Inspection, Opening, Start};
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Log, OpenedLog, WalConfig};
 use test_size::{quick_or_full, run_seeds};
@@ -67,7 +67,7 @@ fn check_dry_run_matches_recovery(disk: &SimDisk, config: &WalConfig, context: &
             assert!(!inspection.is_sound(), "{context}");
             for file in &inspection.files {
                 let stays = fork.names().contains(&file.name);
-                let foretold = if stays { Fate::Stays } else { Fate::Removed };
+                let foretold = if stays { RecoveryAction::Stays } else { RecoveryAction::Removed };
                 assert_eq!(file.action, foretold, "{context}: {}", file.name);
             }
         }
@@ -113,11 +113,11 @@ fn assert_predicted_files(inspection: &Inspection, after: &[String], context: &s
     for file in &inspection.files {
         let name = &file.name;
         let fine = match file.action {
-            Fate::Stays => is_there(name),
-            Fate::WrittenAgain => !is_there(name),
-            Fate::Quarantined => !is_there(name) && is_there(&aside(name)),
+            RecoveryAction::Stays => is_there(name),
+            RecoveryAction::WrittenAgain => !is_there(name),
+            RecoveryAction::Quarantined => !is_there(name) && is_there(&aside(name)),
             // Another file may get its name.
-            Fate::Removed => {
+            RecoveryAction::Removed => {
                 !is_there(name) || inspection.files.iter().any(|other| aside(&other.name) == *name)
             }
             other => panic!("{other:?}"),
@@ -125,7 +125,7 @@ fn assert_predicted_files(inspection: &Inspection, after: &[String], context: &s
         assert!(fine, "{context}: {file:?} was not to be expected: {after:?}");
     }
     // The log continues in one segment, with the valid part of one old segment.
-    let again = inspection.files.iter().filter(|file| file.action == Fate::WrittenAgain).count();
+    let again = inspection.files.iter().filter(|file| file.action == RecoveryAction::WrittenAgain).count();
     let Start::Open(opening) = &inspection.start else { panic!("{context}: opened") };
     let report = &opening.report;
     let anew = report.created || opening.begins_behind_snapshot;
@@ -246,8 +246,8 @@ fn inspection_predicts_empty_and_new_directories() {
     );
     let inspection = inspector(&disk).inspect().unwrap();
     let [notes, preallocated] = &inspection.files[..] else { panic!("{inspection:?}") };
-    assert!(matches!((&notes.kind, notes.action), (FileKind::Foreign, Fate::Stays)));
-    assert!(matches!((&preallocated.kind, preallocated.action), (FileKind::Temporary, Fate::Removed)));
+    assert!(matches!((&notes.kind, notes.action), (FileKind::Foreign, RecoveryAction::Stays)));
+    assert!(matches!((&preallocated.kind, preallocated.action), (FileKind::Temporary, RecoveryAction::Removed)));
 
     // The very first start was interrupted.
     let disk = SimDisk::new(1);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raft_core::{
     ChunkOrder, Entry, HardState, LogIndex, LogPosition, Payload, Snapshot, Term, Write,
 };
-use raft_wal::inspect::{Fate, FileKind};
+use raft_wal::inspect::{RecoveryAction, FileKind};
 use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenedLog, Repair, Scrubbed, WalError};
 use wal_tests::history::{
@@ -251,7 +251,7 @@ fn segments_left_over_by_repair_are_removed_at_startup() {
     for file in &inspection.files {
         let is_replaced = replaced.contains(&file.name);
         assert_eq!(matches!(file.kind, FileKind::Replaced), is_replaced, "{file:?}");
-        assert_eq!(file.action == Fate::Removed, is_replaced, "{file:?}");
+        assert_eq!(file.action == RecoveryAction::Removed, is_replaced, "{file:?}");
     }
     let OpenedLog { restored, .. } = open(&disk).unwrap();
     assert_eq!(restored.entries, entries_after(LogIndex(0), 30));
