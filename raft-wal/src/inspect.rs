@@ -307,7 +307,7 @@ impl Inspector {
     ) -> Inspection {
         let mut kinds = BTreeMap::new();
         for name in findings.superseded_files() {
-            kinds.insert(name.clone(), FileKind::Replaced);
+            kinds.insert(name.clone(), FileKind::Superseded);
         }
         for scan in findings.segment_scans() {
             kinds

@@ -76,7 +76,7 @@ pub enum FileKind {
     /// A part of the log.
     Segment(SegmentSummary),
     /// A superseded segment: a newer one has a copy of it.
-    Replaced,
+    Superseded,
     /// A snapshot of the state machine: its metadata, or its damage.
     Snapshot(Result<Snapshot, String>),
     /// A temporary file of an interrupted run.

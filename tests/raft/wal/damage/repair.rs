@@ -250,7 +250,7 @@ fn segments_left_over_by_repair_are_removed_at_startup() {
     assert_eq!(inspection.damages, []);
     for file in &inspection.files {
         let is_replaced = replaced.contains(&file.name);
-        assert_eq!(matches!(file.kind, FileKind::Replaced), is_replaced, "{file:?}");
+        assert_eq!(matches!(file.kind, FileKind::Superseded), is_replaced, "{file:?}");
         assert_eq!(file.action == RecoveryAction::Removed, is_replaced, "{file:?}");
     }
     let OpenedLog { restored, .. } = open(&disk).unwrap();
