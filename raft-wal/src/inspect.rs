@@ -407,7 +407,7 @@ impl Inspector {
             // Do not open files of other programs: they may be anything.
             let foreign = matches!(kind, FileKind::Foreign);
             let bytes = if foreign { None } else { self.file_len(name) };
-            FileSummary { name: name.clone(), bytes, kind, action: RecoveryAction::Stays }
+            FileSummary { name: name.clone(), bytes, kind, action: RecoveryAction::Keep }
         };
         names.iter().map(file).collect()
     }

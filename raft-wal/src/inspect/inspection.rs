@@ -96,7 +96,7 @@ pub enum FileKind {
 #[non_exhaustive]
 pub enum RecoveryAction {
     /// Kept: the file stays as it is.
-    Stays,
+    Keep,
     /// Rewritten: recovery copies its valid part into a segment that replaces it.
     WrittenAgain,
     /// The start removes the file, because it is obsolete.
@@ -229,6 +229,6 @@ fn planned_file_action(plan: &Plan, name: &String) -> RecoveryAction {
     } else if !plan.broken.is_empty() && !plan.quarantines_again && is_quarantined(name) {
         RecoveryAction::Removed
     } else {
-        RecoveryAction::Stays
+        RecoveryAction::Keep
     }
 }

@@ -67,7 +67,7 @@ fn check_dry_run_matches_recovery(disk: &SimDisk, config: &WalConfig, context: &
             assert!(!inspection.is_sound(), "{context}");
             for file in &inspection.files {
                 let stays = fork.names().contains(&file.name);
-                let foretold = if stays { RecoveryAction::Stays } else { RecoveryAction::Removed };
+                let foretold = if stays { RecoveryAction::Keep } else { RecoveryAction::Removed };
                 assert_eq!(file.action, foretold, "{context}: {}", file.name);
             }
         }
@@ -113,7 +113,7 @@ fn assert_predicted_files(inspection: &Inspection, after: &[String], context: &s
     for file in &inspection.files {
         let name = &file.name;
         let fine = match file.action {
-            RecoveryAction::Stays => is_there(name),
+            RecoveryAction::Keep => is_there(name),
             RecoveryAction::WrittenAgain => !is_there(name),
             RecoveryAction::Quarantined => !is_there(name) && is_there(&aside(name)),
             // Another file may get its name.
@@ -246,7 +246,7 @@ fn inspection_predicts_empty_and_new_directories() {
     );
     let inspection = inspector(&disk).inspect().unwrap();
     let [notes, preallocated] = &inspection.files[..] else { panic!("{inspection:?}") };
-    assert!(matches!((&notes.kind, notes.action), (FileKind::Foreign, RecoveryAction::Stays)));
+    assert!(matches!((&notes.kind, notes.action), (FileKind::Foreign, RecoveryAction::Keep)));
     assert!(matches!((&preallocated.kind, preallocated.action), (FileKind::Temporary, RecoveryAction::Removed)));
 
     // The very first start was interrupted.
