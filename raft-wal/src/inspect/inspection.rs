@@ -98,7 +98,7 @@ pub enum RecoveryAction {
     /// Kept: the file stays as it is.
     Keep,
     /// Rewritten: recovery copies its valid part into a segment that replaces it.
-    WrittenAgain,
+    Rewrite,
     /// The start removes the file, because it is obsolete.
     Removed,
     /// Quarantined: recovery renames the file to end with `.broken`.
@@ -221,7 +221,7 @@ impl Opening {
 
 fn planned_file_action(plan: &Plan, name: &String) -> RecoveryAction {
     if plan.rewritten.as_ref() == Some(name) && !plan.broken.contains(name) {
-        RecoveryAction::WrittenAgain
+        RecoveryAction::Rewrite
     } else if plan.obsolete.contains(name) {
         RecoveryAction::Removed
     } else if plan.broken.contains(name) {

@@ -114,7 +114,7 @@ fn assert_predicted_files(inspection: &Inspection, after: &[String], context: &s
         let name = &file.name;
         let fine = match file.action {
             RecoveryAction::Keep => is_there(name),
-            RecoveryAction::WrittenAgain => !is_there(name),
+            RecoveryAction::Rewrite => !is_there(name),
             RecoveryAction::Quarantined => !is_there(name) && is_there(&aside(name)),
             // Another file may get its name.
             RecoveryAction::Removed => {
@@ -125,7 +125,7 @@ fn assert_predicted_files(inspection: &Inspection, after: &[String], context: &s
         assert!(fine, "{context}: {file:?} was not to be expected: {after:?}");
     }
     // The log continues in one segment, with the valid part of one old segment.
-    let again = inspection.files.iter().filter(|file| file.action == RecoveryAction::WrittenAgain).count();
+    let again = inspection.files.iter().filter(|file| file.action == RecoveryAction::Rewrite).count();
     let Start::Open(opening) = &inspection.start else { panic!("{context}: opened") };
     let report = &opening.report;
     let anew = report.created || opening.begins_behind_snapshot;

@@ -42,7 +42,7 @@ fn inspection_lists_identity_segments_and_snapshots() {
     let last = segments.last().unwrap();
     assert_eq!(last.sealed_for, None);
     for file in &inspection.files {
-        let fate = if file.name == last.name { RecoveryAction::WrittenAgain } else { RecoveryAction::Keep };
+        let fate = if file.name == last.name { RecoveryAction::Rewrite } else { RecoveryAction::Keep };
         assert_eq!(file.action, fate, "{}", file.name);
     }
     let snapshot = |kind: &FileKind| match kind {
