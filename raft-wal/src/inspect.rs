@@ -53,7 +53,7 @@ mod segment;
 
 pub use crate::format::record::Record;
 pub use inspection::{
-    DescribedSnapshot, RecoveryAction, FileKind, FileSummary, IdentitySummary, Inspection, Opening, Start,
+    DescribedSnapshot, RecoveryAction, FileKind, FileSummary, IdentitySummary, Inspection, Opening, RecoveryOutcome,
 };
 pub use segment::{LocatedRecord, SegmentContent, SegmentSummary, Segments};
 
@@ -243,11 +243,11 @@ impl Inspector {
         let (stored, intact) = match self.find_identity(&names) {
             Ok(Some(owner)) => owner,
             Ok(None) => {
-                let mut inspection = self.inspect_each_file(&names, Start::Begin);
+                let mut inspection = self.inspect_each_file(&names, RecoveryOutcome::Begin);
                 inspection.mark_temporary_files_removed();
                 return Ok(inspection);
             }
-            Err(error) => return Ok(self.inspect_each_file(&names, Start::Refuse(error))),
+            Err(error) => return Ok(self.inspect_each_file(&names, RecoveryOutcome::Refuse(error))),
         };
         let config = self.inferred_config(&stored.identity);
         let findings = DirectoryScan::read(&self.disk, &config, &stored, &names);
@@ -256,12 +256,12 @@ impl Inspector {
             // There is no segment: all are missing, or the log is new.
             Ok(None) => {
                 let start = match plan::plan_new_log(&config, &stored, &names) {
-                    Ok(plan) => Start::Open(Box::new(Opening::from_plan(&plan, intact))),
-                    Err(error) => Start::Refuse(error),
+                    Ok(plan) => RecoveryOutcome::Open(Box::new(Opening::from_plan(&plan, intact))),
+                    Err(error) => RecoveryOutcome::Refuse(error),
                 };
                 self.inspect_each_file(&names, start)
             }
-            Err(error) => self.inspect_each_file(&names, Start::Refuse(error)),
+            Err(error) => self.inspect_each_file(&names, RecoveryOutcome::Refuse(error)),
         };
         inspection.mark_temporary_files_removed();
         Ok(inspection)
@@ -326,15 +326,15 @@ impl Inspector {
             members,
             files: self.summarize_files(names, kinds),
             damages: Vec::new(),
-            start: Start::Begin,
+            start: RecoveryOutcome::Begin,
         };
         inspection.start = match findings.into_recovery_plan() {
             Ok(plan) => {
                 inspection.annotate_with_recovery_plan(&plan);
                 damages.extend(plan.report.damage.clone().filter(|it| !damages.contains(it)));
-                Start::Open(Box::new(Opening::from_plan(&plan, intact)))
+                RecoveryOutcome::Open(Box::new(Opening::from_plan(&plan, intact)))
             }
-            Err(error) => Start::Refuse(error),
+            Err(error) => RecoveryOutcome::Refuse(error),
         };
         damages.extend(inspection.unusable_file_errors(&damages));
         inspection.damages = damages;
@@ -342,7 +342,7 @@ impl Inspector {
     }
 
     /// Checks every file alone, because a start fails before it combines them.
-    fn inspect_each_file(&self, names: &[String], start: Start) -> Inspection {
+    fn inspect_each_file(&self, names: &[String], start: RecoveryOutcome) -> Inspection {
         let directory = self.directory_id(names);
         let mut kinds = BTreeMap::new();
         let (mut damages, mut members) = (Vec::new(), None);

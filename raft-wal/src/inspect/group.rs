@@ -2,7 +2,7 @@
 
 use raft_core::{Entry, GroupId};
 
-use super::{RecoveryAction, IdentitySummary, Inspection, Inspector, Opening, Start, placeholder_membership};
+use super::{RecoveryAction, IdentitySummary, Inspection, Inspector, Opening, RecoveryOutcome, placeholder_membership};
 use crate::config::WalConfig;
 use crate::error::OpenError;
 use crate::format::shared::SHARED_FORMAT_VERSION;
@@ -30,12 +30,12 @@ impl Inspector {
     }
 
     pub(super) fn inspect_shared(&self, shared: &SharedGroup, names: &[String]) -> Inspection {
-        let mut inspection = self.inspect_each_file(names, Start::Begin);
+        let mut inspection = self.inspect_each_file(names, RecoveryOutcome::Begin);
         inspection.identity = Some(identity_summary(&shared.0));
         inspection.mark_temporary_files_removed();
         let GroupPlan { restored, snapshots, report } = match self.plan_shared(shared, names) {
             Ok(plan) => plan,
-            Err(error) => return Inspection { start: Start::Refuse(error), ..inspection },
+            Err(error) => return Inspection { start: RecoveryOutcome::Refuse(error), ..inspection },
         };
         for file in &mut inspection.files {
             if snapshots.obsolete.contains(&file.name) {
@@ -48,7 +48,7 @@ impl Inspector {
         inspection.members = members.filter(|it| *it != placeholder_membership());
         inspection.damages.extend(report.damage.clone());
         let base = restored.base.position;
-        inspection.start = Start::Open(Box::new(Opening {
+        inspection.start = RecoveryOutcome::Open(Box::new(Opening {
             report,
             hard_state: restored.hard_state,
             disk_epoch: restored.disk_epoch,

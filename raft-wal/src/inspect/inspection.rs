@@ -23,7 +23,7 @@ pub struct Inspection {
     /// identity is not listed, because the other copy replaces it.
     pub damages: Vec<Damage>,
     /// The outcome that recovery would have.
-    pub start: Start,
+    pub start: RecoveryOutcome,
 }
 
 /// The contents of the file `IDENTITY`.
@@ -108,7 +108,7 @@ pub enum RecoveryAction {
 /// Predicted recovery outcome: what a start on this directory would do.
 #[derive(Debug)]
 #[non_exhaustive]
-pub enum Start {
+pub enum RecoveryOutcome {
     /// Create: there is no log, so the start creates one.
     Begin,
     /// The start opens the log.
@@ -196,7 +196,7 @@ impl Inspection {
             FileKind::Segment(segment) => segment.header_copies == 1,
             _ => false,
         });
-        self.damages.is_empty() && !copies_damaged && !matches!(self.start, Start::Refuse(_))
+        self.damages.is_empty() && !copies_damaged && !matches!(self.start, RecoveryOutcome::Refuse(_))
     }
 }
 

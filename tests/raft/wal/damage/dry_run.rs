@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use raft_core::Entry;
-use raft_wal::inspect::{RecoveryAction, FileKind, Inspection, Opening, Start};
+use raft_wal::inspect::{RecoveryAction, FileKind, Inspection, Opening, RecoveryOutcome};
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Log, OpenedLog, WalConfig};
 use test_size::{quick_or_full, run_seeds};
@@ -35,16 +35,16 @@ enum Prediction {
 impl Prediction {
     const ALL: usize = Self::Unreadable as usize + 1;
 
-    fn from_recovery_outcome(start: &Start) -> Self {
+    fn from_recovery_outcome(start: &RecoveryOutcome) -> Self {
         match start {
-            Start::Begin => Self::Begin,
-            Start::Refuse(error) if error.is_disk_failure() => Self::Unreadable,
-            Start::Refuse(_) => Self::Refused,
-            Start::Open(opening) if opening.report.degraded => Self::Degraded,
-            Start::Open(opening) if opening.begins_behind_snapshot => Self::BehindSnapshot,
-            Start::Open(opening) if opening.report.damage.is_some() => Self::Repaired,
-            Start::Open(opening) if opening.report.torn_bytes > 0 => Self::Torn,
-            Start::Open(_) => Self::Clean,
+            RecoveryOutcome::Begin => Self::Begin,
+            RecoveryOutcome::Refuse(error) if error.is_disk_failure() => Self::Unreadable,
+            RecoveryOutcome::Refuse(_) => Self::Refused,
+            RecoveryOutcome::Open(opening) if opening.report.degraded => Self::Degraded,
+            RecoveryOutcome::Open(opening) if opening.begins_behind_snapshot => Self::BehindSnapshot,
+            RecoveryOutcome::Open(opening) if opening.report.damage.is_some() => Self::Repaired,
+            RecoveryOutcome::Open(opening) if opening.report.torn_bytes > 0 => Self::Torn,
+            RecoveryOutcome::Open(_) => Self::Clean,
             other => panic!("{other:?}"),
         }
     }
@@ -62,7 +62,7 @@ fn check_dry_run_matches_recovery(disk: &SimDisk, config: &WalConfig, context: &
     let opened = Log::open(Arc::new(fork.for_this_boot()), config);
     assert_eq!(file_contents(disk), before, "{context}: looking changed something");
     match (&inspection.start, opened) {
-        (Start::Refuse(foretold), Err(error)) => {
+        (RecoveryOutcome::Refuse(foretold), Err(error)) => {
             assert_eq!(foretold.to_string(), error.to_string(), "{context}");
             assert!(!inspection.is_sound(), "{context}");
             for file in &inspection.files {
@@ -71,8 +71,8 @@ fn check_dry_run_matches_recovery(disk: &SimDisk, config: &WalConfig, context: &
                 assert_eq!(file.action, foretold, "{context}: {}", file.name);
             }
         }
-        (Start::Begin, Ok(opened)) => assert!(opened.report.created, "{context}"),
-        (Start::Open(opening), Ok(opened)) => {
+        (RecoveryOutcome::Begin, Ok(opened)) => assert!(opened.report.created, "{context}"),
+        (RecoveryOutcome::Open(opening), Ok(opened)) => {
             assert_predicted_state(opening, &opened, context);
             let identity = inspection.identity.as_ref().unwrap();
             assert_eq!(identity.identity, opened.identity, "{context}");
@@ -126,7 +126,7 @@ fn assert_predicted_files(inspection: &Inspection, after: &[String], context: &s
     }
     // The log continues in one segment, with the valid part of one old segment.
     let again = inspection.files.iter().filter(|file| file.action == RecoveryAction::Rewrite).count();
-    let Start::Open(opening) = &inspection.start else { panic!("{context}: opened") };
+    let RecoveryOutcome::Open(opening) = &inspection.start else { panic!("{context}: opened") };
     let report = &opening.report;
     let anew = report.created || opening.begins_behind_snapshot;
     let goes_on = again == 1 || again == 0 && report.damage.is_some();
@@ -235,7 +235,7 @@ fn inspection_predicts_recovery() {
 fn inspection_predicts_empty_and_new_directories() {
     let disk = SimDisk::new(1);
     let inspection = inspector(&disk).inspect().unwrap();
-    assert!(matches!(inspection.start, Start::Begin));
+    assert!(matches!(inspection.start, RecoveryOutcome::Begin));
     assert!(inspection.identity.is_none() && inspection.files.is_empty());
     assert!(disk.names().is_empty(), "nothing was created");
     disk.put("notes", b"hello".to_vec());
@@ -259,7 +259,7 @@ fn inspection_predicts_empty_and_new_directories() {
         check_dry_run_matches_recovery(&disk, &config(), "a first start cut short"),
         Prediction::Clean
     );
-    let Start::Open(opening) = inspector(&disk).inspect().unwrap().start else { panic!() };
+    let RecoveryOutcome::Open(opening) = inspector(&disk).inspect().unwrap().start else { panic!() };
     assert!(opening.report.created);
 }
 
@@ -277,7 +277,7 @@ fn recovery_from_newer_snapshot_happens_only_once() {
     disk.restart();
     for expected in [Prediction::BehindSnapshot, Prediction::Clean, Prediction::Clean] {
         assert_eq!(check_dry_run_matches_recovery(&disk, &config(), "behind a snapshot"), expected);
-        let Start::Open(opening) = inspector(&disk).inspect().unwrap().start else { panic!() };
+        let RecoveryOutcome::Open(opening) = inspector(&disk).inspect().unwrap().start else { panic!() };
         let at = snapshot(50).base.position;
         assert_eq!((opening.base, opening.last), (at, at));
         open(&disk).unwrap().log.close().unwrap();

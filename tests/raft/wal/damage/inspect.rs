@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use raft_core::{
     Entry, HardState, LogIndex, LogPosition, Membership, Payload, Term, Timestamp, Write,
 };
-use raft_wal::inspect::{RecoveryAction, FileKind, Inspector, Record, Start};
+use raft_wal::inspect::{RecoveryAction, FileKind, Inspector, Record, RecoveryOutcome};
 use raft_wal::sim::{Damage, SimDisk};
 use raft_wal::{FORMAT_VERSION, OpenError};
 use test_size::{quick_or_full, run_seeds};
@@ -55,7 +55,7 @@ fn inspection_lists_identity_segments_and_snapshots() {
     let described = inspector(&disk).snapshots().unwrap();
     let newest = described[0].content.as_ref().unwrap();
     assert!(snapshots.contains(newest));
-    let Start::Open(opening) = inspection.start else { panic!() };
+    let RecoveryOutcome::Open(opening) = inspection.start else { panic!() };
     assert_eq!(opening.snapshot.as_ref(), Some(newest));
     assert!(inspection.members.is_some());
 }
@@ -81,17 +81,17 @@ fn inspection_locates_corruption() {
     let inspection = inspector(&disk).inspect().unwrap();
     let damage = &inspection.damages[0];
     assert_eq!((&damage.file, damage.offset), (first, 2 * 4096 + 512), "{damage}");
-    let Start::Refuse(error) = inspection.start else { panic!("it is the only voter") };
+    let RecoveryOutcome::Refuse(error) = inspection.start else { panic!("it is the only voter") };
     assert!(error.to_string().contains("--accept-data-loss"), "{error}");
     let accepted = inspector(&disk).accepting_data_loss().inspect().unwrap();
-    let Start::Open(opening) = accepted.start else { panic!() };
+    let RecoveryOutcome::Open(opening) = accepted.start else { panic!() };
     assert_eq!(opening.last, LogPosition::ZERO);
     assert_eq!(accepted.members, Some(members(&[1])), "as the segments say");
 
     disk.put(first, content);
     disk.put("segment-of-\u{1b}[31mnothing", vec![]);
     let inspection = inspector(&disk).inspect().unwrap();
-    assert!(matches!(inspection.start, Start::Refuse(OpenError::Corrupt { .. })));
+    assert!(matches!(inspection.start, RecoveryOutcome::Refuse(OpenError::Corrupt { .. })));
     assert!(inspection.damages.iter().any(|damage| damage.what.contains("no segment has such")));
     // The inspection still reports all other files.
     assert_eq!(inspection.identity.unwrap().identity.node, node(1));
@@ -109,7 +109,7 @@ fn unreadable_file_does_not_hide_other_files() {
         assert!(disk.damage(&segments[0], &Damage::Unreadable { sector }));
     }
     let inspection = inspector(&disk).inspect().unwrap();
-    assert!(matches!(&inspection.start, Start::Refuse(error) if error.is_disk_failure()));
+    assert!(matches!(&inspection.start, RecoveryOutcome::Refuse(error) if error.is_disk_failure()));
     for name in &segments {
         let file = inspection.files.iter().find(|file| file.name == *name).unwrap();
         match &file.kind {
