@@ -243,7 +243,7 @@ impl Inspector {
         let (stored, intact) = match self.find_identity(&names) {
             Ok(Some(owner)) => owner,
             Ok(None) => {
-                let mut inspection = self.inspect_each_file(&names, RecoveryOutcome::Begin);
+                let mut inspection = self.inspect_each_file(&names, RecoveryOutcome::Create);
                 inspection.mark_temporary_files_removed();
                 return Ok(inspection);
             }
@@ -326,7 +326,7 @@ impl Inspector {
             members,
             files: self.summarize_files(names, kinds),
             damages: Vec::new(),
-            start: RecoveryOutcome::Begin,
+            start: RecoveryOutcome::Create,
         };
         inspection.start = match findings.into_recovery_plan() {
             Ok(plan) => {

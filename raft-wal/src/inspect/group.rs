@@ -30,7 +30,7 @@ impl Inspector {
     }
 
     pub(super) fn inspect_shared(&self, shared: &SharedGroup, names: &[String]) -> Inspection {
-        let mut inspection = self.inspect_each_file(names, RecoveryOutcome::Begin);
+        let mut inspection = self.inspect_each_file(names, RecoveryOutcome::Create);
         inspection.identity = Some(identity_summary(&shared.0));
         inspection.mark_temporary_files_removed();
         let GroupPlan { restored, snapshots, report } = match self.plan_shared(shared, names) {

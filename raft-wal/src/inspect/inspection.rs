@@ -110,7 +110,7 @@ pub enum RecoveryAction {
 #[non_exhaustive]
 pub enum RecoveryOutcome {
     /// Create: there is no log, so the start creates one.
-    Begin,
+    Create,
     /// The start opens the log.
     Open(Box<Opening>),
     /// The start refuses with this error. It changes nothing, except that it may remove temporary

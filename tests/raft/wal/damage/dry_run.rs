@@ -37,7 +37,7 @@ impl Prediction {
 
     fn from_recovery_outcome(start: &RecoveryOutcome) -> Self {
         match start {
-            RecoveryOutcome::Begin => Self::Begin,
+            RecoveryOutcome::Create => Self::Begin,
             RecoveryOutcome::Refuse(error) if error.is_disk_failure() => Self::Unreadable,
             RecoveryOutcome::Refuse(_) => Self::Refused,
             RecoveryOutcome::Open(opening) if opening.report.degraded => Self::Degraded,
@@ -71,7 +71,7 @@ fn check_dry_run_matches_recovery(disk: &SimDisk, config: &WalConfig, context: &
                 assert_eq!(file.action, foretold, "{context}: {}", file.name);
             }
         }
-        (RecoveryOutcome::Begin, Ok(opened)) => assert!(opened.report.created, "{context}"),
+        (RecoveryOutcome::Create, Ok(opened)) => assert!(opened.report.created, "{context}"),
         (RecoveryOutcome::Open(opening), Ok(opened)) => {
             assert_predicted_state(opening, &opened, context);
             let identity = inspection.identity.as_ref().unwrap();
@@ -235,7 +235,7 @@ fn inspection_predicts_recovery() {
 fn inspection_predicts_empty_and_new_directories() {
     let disk = SimDisk::new(1);
     let inspection = inspector(&disk).inspect().unwrap();
-    assert!(matches!(inspection.start, RecoveryOutcome::Begin));
+    assert!(matches!(inspection.start, RecoveryOutcome::Create));
     assert!(inspection.identity.is_none() && inspection.files.is_empty());
     assert!(disk.names().is_empty(), "nothing was created");
     disk.put("notes", b"hello".to_vec());
