@@ -53,7 +53,7 @@ mod segment;
 
 pub use crate::format::record::Record;
 pub use inspection::{
-    DescribedSnapshot, RecoveryAction, FileKind, FileSummary, IdentitySummary, Inspection, Opening, RecoveryOutcome,
+    DescribedSnapshot, RecoveryAction, FileKind, FileSummary, IdentitySummary, Inspection, RecoveryForecast, RecoveryOutcome,
 };
 pub use segment::{LocatedRecord, SegmentContent, SegmentSummary, Segments};
 
@@ -256,7 +256,7 @@ impl Inspector {
             // There is no segment: all are missing, or the log is new.
             Ok(None) => {
                 let start = match plan::plan_new_log(&config, &stored, &names) {
-                    Ok(plan) => RecoveryOutcome::Open(Box::new(Opening::from_plan(&plan, intact))),
+                    Ok(plan) => RecoveryOutcome::Open(Box::new(RecoveryForecast::from_plan(&plan, intact))),
                     Err(error) => RecoveryOutcome::Refuse(error),
                 };
                 self.inspect_each_file(&names, start)
@@ -332,7 +332,7 @@ impl Inspector {
             Ok(plan) => {
                 inspection.annotate_with_recovery_plan(&plan);
                 damages.extend(plan.report.damage.clone().filter(|it| !damages.contains(it)));
-                RecoveryOutcome::Open(Box::new(Opening::from_plan(&plan, intact)))
+                RecoveryOutcome::Open(Box::new(RecoveryForecast::from_plan(&plan, intact)))
             }
             Err(error) => RecoveryOutcome::Refuse(error),
         };

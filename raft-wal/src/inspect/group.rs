@@ -2,7 +2,7 @@
 
 use raft_core::{Entry, GroupId};
 
-use super::{RecoveryAction, IdentitySummary, Inspection, Inspector, Opening, RecoveryOutcome, placeholder_membership};
+use super::{RecoveryAction, IdentitySummary, Inspection, Inspector, RecoveryForecast, RecoveryOutcome, placeholder_membership};
 use crate::config::WalConfig;
 use crate::error::OpenError;
 use crate::format::shared::SHARED_FORMAT_VERSION;
@@ -48,7 +48,7 @@ impl Inspector {
         inspection.members = members.filter(|it| *it != placeholder_membership());
         inspection.damages.extend(report.damage.clone());
         let base = restored.base.position;
-        inspection.start = RecoveryOutcome::Open(Box::new(Opening {
+        inspection.start = RecoveryOutcome::Open(Box::new(RecoveryForecast {
             report,
             hard_state: restored.hard_state,
             disk_epoch: restored.disk_epoch,

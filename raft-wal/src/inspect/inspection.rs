@@ -112,7 +112,7 @@ pub enum RecoveryOutcome {
     /// Create: there is no log, so the start creates one.
     Create,
     /// The start opens the log.
-    Open(Box<Opening>),
+    Open(Box<RecoveryForecast>),
     /// The start refuses with this error. It changes nothing, except that it may remove temporary
     /// files.
     Refuse(OpenError),
@@ -121,7 +121,7 @@ pub enum RecoveryOutcome {
 /// Recovery plan: the state with which a start would open the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Opening {
+pub struct RecoveryForecast {
     /// The recovery report, which includes whether the node would be
     /// [degraded](RecoveryReport::degraded).
     pub report: RecoveryReport,
@@ -200,7 +200,7 @@ impl Inspection {
     }
 }
 
-impl Opening {
+impl RecoveryForecast {
     pub(super) fn from_plan(plan: &Plan, identity_intact: bool) -> Self {
         let Plan { restored, rewritten, report, .. } = plan;
         let mut report = report.clone();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use raft_core::Entry;
-use raft_wal::inspect::{RecoveryAction, FileKind, Inspection, Opening, RecoveryOutcome};
+use raft_wal::inspect::{RecoveryAction, FileKind, Inspection, RecoveryForecast, RecoveryOutcome};
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Log, OpenedLog, WalConfig};
 use test_size::{quick_or_full, run_seeds};
@@ -95,7 +95,7 @@ fn check_dry_run_matches_recovery(disk: &SimDisk, config: &WalConfig, context: &
     Prediction::from_recovery_outcome(&inspection.start)
 }
 
-fn assert_predicted_state(opening: &Opening, opened: &OpenedLog, context: &str) {
+fn assert_predicted_state(opening: &RecoveryForecast, opened: &OpenedLog, context: &str) {
     let restored = &opened.restored;
     assert_eq!(opening.report, opened.report, "{context}");
     assert_eq!(opening.hard_state, restored.hard_state, "{context}");
