@@ -38,7 +38,7 @@ pub struct SegmentSummary {
     pub previous: Option<u64>,
     /// Successor: the id of the next segment according to the seal. The segment that was written
     /// last has no seal.
-    pub sealed_for: Option<u64>,
+    pub successor: Option<u64>,
     /// Batches with records, up to the end or the damage, without seals and sync markers.
     pub batches: u64,
     /// The records in them.
@@ -84,7 +84,7 @@ impl SegmentSummary {
             disk_epoch: header.map(|header| header.repairs.disk_epoch).unwrap_or_default(),
             lost: header.map(|header| header.repairs.lost).unwrap_or_default(),
             previous: header.and_then(|header| header.previous).map(|link| link.id),
-            sealed_for: scan.sealed_for,
+            successor: scan.sealed_for,
             batches: scan.batches.len() as u64,
             records: records().count() as u64,
             entries: first.zip(last),
@@ -106,7 +106,7 @@ pub struct SegmentContent {
 
 impl SegmentContent {
     /// The records up to the end or the damage, in the order of writing. The seal is not among
-    /// them: see [`SegmentSummary::sealed_for`].
+    /// them: see [`SegmentSummary::successor`].
     pub fn into_records(self) -> impl Iterator<Item = LocatedRecord> {
         self.batches.into_iter().flat_map(|batch| {
             let mut offset = batch.offset + BATCH_HEADER_BYTES as u64;

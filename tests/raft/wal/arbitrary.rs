@@ -312,7 +312,7 @@ fn end_of_segment_record_in_mixed_batch_is_corruption() {
         disk.put(name, segment.encode());
         let inspector = wal_tests::workload::inspector(&disk);
         let found = inspector.segments().unwrap().next().unwrap().unwrap().summary;
-        assert_eq!((&found.name, found.sealed_for.is_some()), (name, alone));
+        assert_eq!((&found.name, found.successor.is_some()), (name, alone));
         let damage = found.damage.map(|damage| damage.what);
         let expected = (!alone).then(|| "a seal stands among other records".to_owned());
         assert_eq!(damage, expected);

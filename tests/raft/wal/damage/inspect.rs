@@ -37,10 +37,10 @@ fn inspection_lists_identity_segments_and_snapshots() {
     for pair in segments.windows(2) {
         assert_eq!(pair[1].previous, Some(pair[0].id));
         assert_eq!(pair[1].base, pair[0].last);
-        assert!((pair[1].first_id..=pair[1].id).contains(&pair[0].sealed_for.unwrap()));
+        assert!((pair[1].first_id..=pair[1].id).contains(&pair[0].successor.unwrap()));
     }
     let last = segments.last().unwrap();
-    assert_eq!(last.sealed_for, None);
+    assert_eq!(last.successor, None);
     for file in &inspection.files {
         let fate = if file.name == last.name { RecoveryAction::Rewrite } else { RecoveryAction::Keep };
         assert_eq!(file.action, fate, "{}", file.name);

@@ -195,7 +195,7 @@ fn log_crashed_during_segment_roll() -> (SimDisk, Vec<String>) {
         let [.., previous, last] = last.as_slice() else { continue };
         if outcome.is_err()
             && segment_names(&disk).len() > before
-            && previous.sealed_for.is_none()
+            && previous.successor.is_none()
             && last.untouched
         {
             assert_eq!(last.base, log_position(2, 6));
