@@ -147,7 +147,7 @@ pub struct Segments<'a> {
 impl Segments<'_> {
     /// Superseded segments, which the iterator skips because a newer segment has a copy of them.
     #[must_use]
-    pub fn replaced(&self) -> &[String] {
+    pub fn superseded(&self) -> &[String] {
         &self.replaced
     }
 }

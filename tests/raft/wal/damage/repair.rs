@@ -232,7 +232,7 @@ fn segment_repair_rejects_mismatched_entries() {
 fn segments_left_over_by_repair_are_removed_at_startup() {
     let (disk, mut log) = log_with_entries(30);
     let before = segment_names(&disk);
-    assert_eq!(inspector(&disk).segments().unwrap().replaced(), &[] as &[String]);
+    assert_eq!(inspector(&disk).segments().unwrap().superseded(), &[] as &[String]);
     corrupt_file(&disk, &before[1]);
     let Repair::Entries { after } = scrub_until_damage(&mut log) else { panic!("it is needed") };
     disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Remove]).always());
@@ -241,7 +241,7 @@ fn segments_left_over_by_repair_are_removed_at_startup() {
     disk.restart();
     let inspector = inspector(&disk);
     let found = inspector.segments().unwrap();
-    let mut replaced = found.replaced().to_vec();
+    let mut replaced = found.superseded().to_vec();
     replaced.sort_unstable();
     let kept: Vec<String> = found.map(|content| content.unwrap().summary.name).collect();
     assert_eq!(replaced, before[1..], "{kept:?}");
