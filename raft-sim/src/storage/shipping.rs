@@ -351,7 +351,7 @@ impl WalStore {
         let Some(scrubbed) = job.run(|_| true) else { return Ok(Repair::None) };
         self.tally.scrubs += 1;
         self.tally.damage_scrubbed += u64::from(scrubbed.damage().is_some());
-        let repair = self.log().scrubbed(&scrubbed);
+        let repair = self.log().on_scrub_result(&scrubbed);
         self.fail_if_power_lost(repair)
     }
 

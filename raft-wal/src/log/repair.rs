@@ -46,7 +46,7 @@ impl Log {
     ///
     /// # Errors
     /// If the disk fails during the removal.
-    pub fn scrubbed(&mut self, scrubbed: &Scrubbed) -> Result<Repair, WalError> {
+    pub fn on_scrub_result(&mut self, scrubbed: &Scrubbed) -> Result<Repair, WalError> {
         let Some(damage) = &scrubbed.damage else { return Ok(Repair::None) };
         let id = match &scrubbed.target {
             ScrubTarget::Snapshot(snapshot) => {

@@ -366,7 +366,7 @@ impl Writer {
                     stats.damages += u64::from(scrubbed.damage().is_some());
                     drop(stats);
                     self.meters.record_scrub(scrubbed.bytes(), scrubbed.damage().is_some());
-                    let repair = self.log.scrubbed(&scrubbed)?;
+                    let repair = self.log.on_scrub_result(&scrubbed)?;
                     if repair != Repair::None {
                         self.damaged = true;
                         (self.on_completion)(Completion::Damaged(repair));

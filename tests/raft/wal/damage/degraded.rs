@@ -201,7 +201,7 @@ impl Node {
     fn scrub(&mut self, log: &mut Log, counts: &mut Counts) -> Result<(), WalError> {
         for _ in 0..12 {
             let Some(job) = log.next_scrub() else { continue };
-            match log.scrubbed(&job.run(|_| true).unwrap())? {
+            match log.on_scrub_result(&job.run(|_| true).unwrap())? {
                 Repair::Entries { after } if after >= self.base.position.index => {
                     let above = |entry: &&Entry| entry.index > after;
                     let entries: Vec<_> = self.entries.iter().filter(above).cloned().collect();

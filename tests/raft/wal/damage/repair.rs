@@ -77,9 +77,9 @@ fn damaged_obsolete_segment_is_removed_not_repaired() {
     let found = scrub_all(&mut log, &disk);
     let damaged: Vec<&Scrubbed> = found.iter().filter(|it| it.damage().is_some()).collect();
     assert_eq!(damaged.len(), 1);
-    assert_eq!(log.scrubbed(damaged[0]).unwrap(), Repair::None);
+    assert_eq!(log.on_scrub_result(damaged[0]).unwrap(), Repair::None);
     assert!(segment_names(&disk).len() < needed_by_older.len());
-    assert_eq!(log.scrubbed(damaged[0]).unwrap(), Repair::None, "it is gone already");
+    assert_eq!(log.on_scrub_result(damaged[0]).unwrap(), Repair::None, "it is gone already");
     let restored = reopen(&disk).restored;
     assert_eq!(restored.entries, entries_after(LogIndex(28), 30));
 }
@@ -95,7 +95,7 @@ fn scrub_takes_damaged_snapshot_out_of_use() {
     let found = scrub_all(&mut log, &disk);
     let damaged: Vec<&Scrubbed> = found.iter().filter(|it| it.damage().is_some()).collect();
     assert_eq!(damaged.len(), 1);
-    assert_eq!(log.scrubbed(damaged[0]).unwrap(), Repair::Snapshot);
+    assert_eq!(log.on_scrub_result(damaged[0]).unwrap(), Repair::Snapshot);
     let held: Vec<LogIndex> = log.snapshots().held().iter().map(Snapshot::index).collect();
     assert_eq!(held, [LogIndex(10)]);
     // Another snapshot replaces it under the same name.
@@ -170,7 +170,7 @@ fn full_disk_defers_segment_repair() {
     disk.set_capacity(Some(disk.used_bytes() + 1000));
     let found = scrub_all(&mut log, &disk);
     let damaged = found.iter().find(|it| it.damage().is_some()).unwrap();
-    let Repair::Entries { after } = log.scrubbed(damaged).unwrap() else { panic!("not found") };
+    let Repair::Entries { after } = log.on_scrub_result(damaged).unwrap() else { panic!("not found") };
     assert!(log.rewrite(&entries_after(after, 30)).unwrap_err().is_no_space());
     let vote = HardState { term: Term(3), voted_for: None };
     log.append(&[Write::detached(Some(vote), None, Vec::new())]).unwrap();
@@ -187,7 +187,7 @@ fn segment_repair_rejects_stale_entries() {
     let (disk, mut log) = log_with_entries(30);
     let damaged = segment_names(&disk)[2].clone();
     assert!(disk.damage(&damaged, &Damage::FlipBit { at: HEADERS + 100, bit: 1 }));
-    let mut repairs = scrub_all(&mut log, &disk).into_iter().map(|it| log.scrubbed(&it).unwrap());
+    let mut repairs = scrub_all(&mut log, &disk).into_iter().map(|it| log.on_scrub_result(&it).unwrap());
     let Some(Repair::Entries { after }) = repairs.find(|it| *it != Repair::None) else {
         panic!("the damage was not found");
     };

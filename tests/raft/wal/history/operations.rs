@@ -199,7 +199,7 @@ fn damaged_obsolete_segment_is_removed_when_possible() {
     };
     let (sim, disk, mut log, found) = compacted();
     let before = segment_names(&sim).len();
-    assert_eq!(log.scrubbed(&found).unwrap(), Repair::None);
+    assert_eq!(log.on_scrub_result(&found).unwrap(), Repair::None);
     let removed =
         ["remove segment 4", "remove segment 5", "remove segment 6", "sync the directory"];
     assert_eq!(disk.take_operations(), [&SNAPSHOT_WRITTEN_AGAIN[..], &removed].concat());
@@ -207,13 +207,13 @@ fn damaged_obsolete_segment_is_removed_when_possible() {
 
     let (sim, _, mut log, found) = compacted();
     sim.set_capacity(Some(sim.used_bytes()));
-    assert_eq!(log.scrubbed(&found).unwrap(), Repair::None);
+    assert_eq!(log.on_scrub_result(&found).unwrap(), Repair::None);
     assert_eq!(segment_names(&sim).len(), before);
     persist_vote(&mut log, 3);
 
     let (sim, _, mut log, found) = compacted();
     sim.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Remove]));
-    let outcome = log.scrubbed(&found);
+    let outcome = log.on_scrub_result(&found);
     assert!(matches!(outcome, Err(WalError::Disk { .. })), "{outcome:?}");
     assert!(matches!(log.sync(), Err(WalError::Poisoned)));
 }

@@ -72,7 +72,7 @@ pub fn scrub_all(log: &mut Log, disk: &SimDisk) -> Vec<Scrubbed> {
 pub fn scrub_until_damage(log: &mut Log) -> Repair {
     for _ in 0..100 {
         let Some(job) = log.next_scrub() else { continue };
-        let found = log.scrubbed(&job.run(|_| true).unwrap()).unwrap();
+        let found = log.on_scrub_result(&job.run(|_| true).unwrap()).unwrap();
         if found != Repair::None {
             return found;
         }
@@ -85,7 +85,7 @@ pub fn scrub_and_rewrite(log: &mut Log, disk: &SimDisk, last: u64) -> usize {
     let damaged = scrub_all(log, disk).into_iter().filter(|it| it.damage().is_some());
     let damaged: Vec<Scrubbed> = damaged.collect();
     for scrubbed in &damaged {
-        if let Repair::Entries { after } = log.scrubbed(scrubbed).unwrap() {
+        if let Repair::Entries { after } = log.on_scrub_result(scrubbed).unwrap() {
             log.rewrite(&entries_after(after, last)).unwrap();
         }
     }

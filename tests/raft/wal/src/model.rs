@@ -234,7 +234,7 @@ impl Model {
                 Some(damage) if damage.what.contains("is off") => return Err(WalError::Poisoned),
                 damage => assert_eq!(damage, None),
             }
-            assert_eq!(log.scrubbed(&scrubbed)?, raft_wal::Repair::None);
+            assert_eq!(log.on_scrub_result(&scrubbed)?, raft_wal::Repair::None);
             self.count_action("scrub");
         }
         Ok(())

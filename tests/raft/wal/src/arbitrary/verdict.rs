@@ -167,7 +167,7 @@ impl OpenLogChecker<'_> {
         for _ in 0..8 {
             let Some(job) = self.log.next_scrub() else { return };
             let scrubbed = job.run(|_| true).unwrap();
-            let repair = self.log.scrubbed(&scrubbed).unwrap();
+            let repair = self.log.on_scrub_result(&scrubbed).unwrap();
             assert_ne!(repair, Repair::Snapshot, "{:?}", scrubbed.damage());
             if let Repair::Entries { after } = repair {
                 let entries = self.restored.entries.iter().filter(|entry| entry.index > after);
