@@ -11,7 +11,7 @@ use raft_env::pool::{JobQueue, Pool};
 use raft_env::sync::recv_timeout;
 
 use crate::error::WalError;
-use crate::scrub::{ScrubJob, Scrubbed};
+use crate::scrub::{ScrubJob, ScrubResult};
 use crate::preallocation::{PreallocatedSegment, PreallocationJob};
 
 /// A writer waits for its sync on a thread, so this many logs can sync at once.
@@ -58,7 +58,7 @@ pub(crate) enum BackgroundResult {
     /// The preallocated segment, or the reason why there is none.
     PreallocatedSegment(Result<PreallocatedSegment, WalError>),
     /// A file that was checked.
-    Scrubbed(Scrubbed),
+    Scrubbed(ScrubResult),
 }
 
 /// The background work of one log. It has at most one job of each kind at a time.

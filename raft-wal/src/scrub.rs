@@ -33,13 +33,13 @@ pub(crate) enum ScrubTarget {
 
 /// The result of a scrub. Pass it to [`Log::on_scrub_result`](crate::Log::on_scrub_result).
 #[derive(Debug)]
-pub struct Scrubbed {
+pub struct ScrubResult {
     pub(crate) target: ScrubTarget,
     pub(crate) damage: Option<Damage>,
     bytes: u64,
 }
 
-impl Scrubbed {
+impl ScrubResult {
     /// The damage, if any.
     #[must_use]
     pub fn damage(&self) -> Option<&Damage> {
@@ -57,7 +57,7 @@ impl ScrubJob {
     /// Reads the file, and passes the size of each piece to `throttle`, which can sleep to throttle the
     /// scrub. If `throttle` returns false, the job stops and returns `None`.
     #[must_use]
-    pub fn run(self, mut throttle: impl FnMut(u64) -> bool) -> Option<Scrubbed> {
+    pub fn run(self, mut throttle: impl FnMut(u64) -> bool) -> Option<ScrubResult> {
         let Self { disk, directory, snapshots, target } = self;
         let (mut bytes, mut wanted) = (0, true);
         let mut count = |piece| {
@@ -74,7 +74,7 @@ impl ScrubJob {
                 what.map(|what| Damage { file: snapshot.id().to_string(), offset: 0, what })
             }
         };
-        wanted.then_some(Scrubbed { target, damage, bytes })
+        wanted.then_some(ScrubResult { target, damage, bytes })
     }
 }
 

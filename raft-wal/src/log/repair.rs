@@ -12,7 +12,7 @@ use crate::config::SEGMENT_BYTES_MAX;
 use crate::disk::{remove, sync_directory};
 use crate::format::header::SegmentHeader;
 use crate::format::record::{Record, entry_encoded_len};
-use crate::scrub::{ScrubJob, ScrubTarget, Scrubbed};
+use crate::scrub::{ScrubJob, ScrubTarget, ScrubResult};
 use crate::state::LogState;
 
 impl Log {
@@ -46,7 +46,7 @@ impl Log {
     ///
     /// # Errors
     /// If the disk fails during the removal.
-    pub fn on_scrub_result(&mut self, scrubbed: &Scrubbed) -> Result<Repair, WalError> {
+    pub fn on_scrub_result(&mut self, scrubbed: &ScrubResult) -> Result<Repair, WalError> {
         let Some(damage) = &scrubbed.damage else { return Ok(Repair::None) };
         let id = match &scrubbed.target {
             ScrubTarget::Snapshot(snapshot) => {

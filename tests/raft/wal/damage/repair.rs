@@ -7,7 +7,7 @@ use raft_core::{
 };
 use raft_wal::inspect::{RecoveryAction, FileKind};
 use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
-use raft_wal::{Log, OpenedLog, Repair, Scrubbed, WalError};
+use raft_wal::{Log, OpenedLog, Repair, ScrubResult, WalError};
 use wal_tests::history::{
     HEADERS, append, corrupt_file, entries_after, log_with_entries, newest_snapshot, persist_vote,
     reopen, restore_after_power_cut, scrub_all, scrub_and_rewrite, scrub_until_damage,
@@ -75,7 +75,7 @@ fn damaged_obsolete_segment_is_removed_not_repaired() {
     assert!(needed_by_older.len() > 2);
     assert!(disk.damage(&needed_by_older[0], &Damage::FlipBit { at: HEADERS + 700, bit: 1 }));
     let found = scrub_all(&mut log, &disk);
-    let damaged: Vec<&Scrubbed> = found.iter().filter(|it| it.damage().is_some()).collect();
+    let damaged: Vec<&ScrubResult> = found.iter().filter(|it| it.damage().is_some()).collect();
     assert_eq!(damaged.len(), 1);
     assert_eq!(log.on_scrub_result(damaged[0]).unwrap(), Repair::None);
     assert!(segment_names(&disk).len() < needed_by_older.len());
@@ -93,7 +93,7 @@ fn scrub_takes_damaged_snapshot_out_of_use() {
     let newest = "snapshot-00000000000000000002-00000000000000000020";
     assert!(disk.damage(newest, &Damage::FlipBit { at: 600, bit: 1 }));
     let found = scrub_all(&mut log, &disk);
-    let damaged: Vec<&Scrubbed> = found.iter().filter(|it| it.damage().is_some()).collect();
+    let damaged: Vec<&ScrubResult> = found.iter().filter(|it| it.damage().is_some()).collect();
     assert_eq!(damaged.len(), 1);
     assert_eq!(log.on_scrub_result(damaged[0]).unwrap(), Repair::Snapshot);
     let held: Vec<LogIndex> = log.snapshots().held().iter().map(Snapshot::index).collect();

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use raft_core::{Entry, HardState, Incoming, LogIndex, Restored, Snapshot, Term, Write};
 use raft_wal::sim::{Damage, SimDisk};
-use raft_wal::{Log, OpenedLog, Repair, Scrubbed, SnapshotStore};
+use raft_wal::{Log, OpenedLog, Repair, ScrubResult, SnapshotStore};
 
 use super::snapshots::{CLUSTER, log_base, snapshot_content};
 use super::{command_entry, node, open};
@@ -63,7 +63,7 @@ pub fn corrupt_file(disk: &SimDisk, name: &str) {
 }
 
 /// Checks every file once.
-pub fn scrub_all(log: &mut Log, disk: &SimDisk) -> Vec<Scrubbed> {
+pub fn scrub_all(log: &mut Log, disk: &SimDisk) -> Vec<ScrubResult> {
     let places = segment_names(disk).len() - 1 + log.snapshots().held().len();
     (0..places).map(|_| log.next_scrub().unwrap().run(|_| true).unwrap()).collect()
 }
@@ -83,7 +83,7 @@ pub fn scrub_until_damage(log: &mut Log) -> Repair {
 /// Checks every file, and repairs damaged segments; returns their number.
 pub fn scrub_and_rewrite(log: &mut Log, disk: &SimDisk, last: u64) -> usize {
     let damaged = scrub_all(log, disk).into_iter().filter(|it| it.damage().is_some());
-    let damaged: Vec<Scrubbed> = damaged.collect();
+    let damaged: Vec<ScrubResult> = damaged.collect();
     for scrubbed in &damaged {
         if let Repair::Entries { after } = log.on_scrub_result(scrubbed).unwrap() {
             log.rewrite(&entries_after(after, last)).unwrap();
