@@ -184,7 +184,7 @@ impl SimDisk {
     }
 
     /// Frees space: ends [`Fault::Full`]. A [capacity](Self::set_capacity) stays.
-    pub fn make_room(&self) {
+    pub fn free_space(&self) {
         self.lock_state().full = false;
     }
 

@@ -55,7 +55,7 @@ pub enum Fault {
     /// nothing.
     Interrupted,
     /// Disk full from this operation on, until the boot ends or the test [frees
-    /// space](super::SimDisk::make_room): every operation that needs space fails. For a disk of a
+    /// space](super::SimDisk::free_space): every operation that needs space fails. For a disk of a
     /// fixed size use [`SimDisk::set_capacity`](super::SimDisk::set_capacity).
     #[doc(alias = "ENOSPC")]
     Full,

@@ -305,7 +305,7 @@ fn injected_faults_can_be_scoped_and_cleared() {
     disk.inject(Fault::Full, 0);
     assert!(disk.create("file").is_err());
     assert!(disk.create("file").is_err());
-    disk.make_room();
+    disk.free_space();
     disk.create("file").unwrap();
 }
 

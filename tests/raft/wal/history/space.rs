@@ -171,7 +171,7 @@ fn vote_waits_when_reserved_space_is_exhausted() {
         full.expect_durable();
         let waits = full.is_waiting_for_space();
         waited += u64::from(waits);
-        full.disk.make_room();
+        full.disk.free_space();
         let left = if waits { 2 } else { 1 };
         (0..left).for_each(|_| full.expect_durable());
         full.wal.close().unwrap();
