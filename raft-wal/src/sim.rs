@@ -40,7 +40,7 @@
 //!   or with a probability: errors, interruptions, slowness, writes that the device loses or
 //!   misplaces.
 //! - *Space*: [`SimDisk::set_capacity`].
-//! - *At rest*: [`Damage`] to bytes, and files that are missing, renamed, duplicated.
+//! - *At rest*: [`Corruption`] to bytes, and files that are missing, renamed, duplicated.
 //! - *Every power cut*: [`SimDisk::power_cuts`] forks the disk for every subset of the unsynced
 //!   changes.
 //!
@@ -92,7 +92,7 @@ mod stats;
 #[cfg(test)]
 mod tests;
 
-pub use corruption::Damage;
+pub use corruption::Corruption;
 use fault::Target;
 pub use fault::{Fault, FaultRule, Operation};
 pub use latency::{Cost, Latency};

@@ -10,7 +10,7 @@ use raft_grpc::{
     Timestamp,
 };
 use raft_wal::inspect::Inspector;
-use raft_wal::sim::Damage;
+use raft_wal::sim::Corruption;
 
 use super::SimHosts;
 use super::admin_calls::AdminCall;
@@ -218,7 +218,7 @@ impl<S: StateMachine> SimHosts<S> {
         let content = disk.read(name).unwrap_or_default();
         let used = content.chunks(512).take_while(|it| it.iter().any(|byte| *byte != 0)).count();
         let bytes = if self.random_in(0..4) == 0 { content.len() } else { 512 * used };
-        let damage = Damage::random(bytes as u64, self.world.random());
+        let damage = Corruption::random(bytes as u64, self.world.random());
         tracing::info!("{name} of {id} gets {damage:?}");
         disk.damage(name, &damage);
         host.excuse(Excuse::Starts);

@@ -11,7 +11,7 @@ use crate::format::{SECTOR_BYTES, splitmix64};
 #[doc(alias = "bit rot")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Damage {
+pub enum Corruption {
     /// One bit flips.
     FlipBit {
         /// The offset of its byte.
@@ -76,7 +76,7 @@ pub enum Damage {
     },
 }
 
-impl Damage {
+impl Corruption {
     /// Random damage to a file of this length; the same for the same arguments. One in four changes
     /// only a bit, most others change a sector.
     #[must_use]
@@ -160,7 +160,7 @@ impl SimDisk {
 
     /// Corrupts a file. Returns whether reads now differ. If not, the damage changed nothing, and a
     /// test campaign should not count it.
-    pub fn damage(&self, name: &str, damage: &Damage) -> bool {
+    pub fn damage(&self, name: &str, damage: &Corruption) -> bool {
         let mut state = self.lock_state();
         let changed = state.inject_corruption(name, damage).unwrap_or(false);
         state.stats.damages += u64::from(changed);
@@ -194,9 +194,9 @@ impl DiskState {
         self.durable_names.insert(name.to_owned(), file);
     }
 
-    fn inject_corruption(&mut self, name: &str, damage: &Damage) -> Option<bool> {
+    fn inject_corruption(&mut self, name: &str, damage: &Corruption) -> Option<bool> {
         let misplaced = match damage {
-            Damage::Misplaced { from, from_sector, .. } => {
+            Corruption::Misplaced { from, from_sector, .. } => {
                 let other = self.files.get(self.names.get(from)?)?;
                 other.cached_sector(usize::try_from(*from_sector).ok()?)?
             }
@@ -213,40 +213,40 @@ impl DiskState {
         // At most the length of the file, so that no argument allocates more memory.
         let within = |file: &FileState, bytes: u64| (file.byte_len() as u64).min(bytes) as usize;
         Some(match damage {
-            Damage::FlipBit { at, bit } => {
+            Corruption::FlipBit { at, bit } => {
                 let byte = *file.bytes_at(usize::try_from(*at).ok()?, 1).first()?;
                 overwrite(file, *at, &[byte ^ 1 << (bit % 8)])
             }
-            Damage::Overwrite { at, bytes } => overwrite(file, *at, bytes),
-            Damage::Garbage { at, bytes, seed } => {
+            Corruption::Overwrite { at, bytes } => overwrite(file, *at, bytes),
+            Corruption::Garbage { at, bytes, seed } => {
                 let count = within(file, *bytes);
                 let garbage: Vec<u8> = (0..count as u64)
                     .map(|n| splitmix64(seed.wrapping_add(splitmix64(n))) as u8)
                     .collect();
                 overwrite(file, *at, &garbage)
             }
-            Damage::Zeros { at, bytes } => {
+            Corruption::Zeros { at, bytes } => {
                 let count = within(file, *bytes);
                 overwrite(file, *at, &vec![0; count])
             }
-            Damage::Stale { sector } => {
+            Corruption::Stale { sector } => {
                 let at = usize::try_from(*sector).ok()?.saturating_mul(SECTOR_BYTES);
                 let before = file.bytes_at(at, SECTOR_BYTES);
                 file.revert_sector(at / SECTOR_BYTES);
                 before != file.bytes_at(at, SECTOR_BYTES)
             }
-            Damage::Misplaced { sector, .. } => overwrite(
+            Corruption::Misplaced { sector, .. } => overwrite(
                 file,
                 sector.saturating_mul(SECTOR_BYTES as u64),
                 sector_as_bytes(&misplaced),
             ),
-            Damage::Unreadable { sector } => file.make_unreadable(usize::try_from(*sector).ok()?),
-            Damage::Truncate { bytes } => {
+            Corruption::Unreadable { sector } => file.make_unreadable(usize::try_from(*sector).ok()?),
+            Corruption::Truncate { bytes } => {
                 let before = file.byte_len();
                 file.truncate(within(file, *bytes));
                 file.byte_len() < before
             }
-            Damage::Extend { bytes, fill } => {
+            Corruption::Extend { bytes, fill } => {
                 let room = FILE_BYTES_MAX.saturating_sub(file.byte_len());
                 let more = usize::try_from(*bytes).unwrap_or(usize::MAX).min(room);
                 file.extend(more, *fill);

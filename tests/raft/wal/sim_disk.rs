@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raft_core::Write;
 use raft_wal::sim::{
-    Cost, Damage, Fault, FaultRule, Latency, Operation, SimDisk, SimStats, Unsynced,
+    Cost, Corruption, Fault, FaultRule, Latency, Operation, SimDisk, SimStats, Unsynced,
 };
 use raft_wal::{Disk, DiskFile, Log};
 use test_size::{quick_or_full, run_seeds};
@@ -549,18 +549,18 @@ fn injected_damage_is_exact_and_durable() {
     let [at, bytes] = sector(1);
     let misplaced = |from: &str, from_sector| {
         let from = from.to_owned();
-        Damage::Misplaced { sector: 1, from, from_sector }
+        Corruption::Misplaced { sector: 1, from, from_sector }
     };
-    let cases: [(Damage, &[u8]); 9] = [
-        (Damage::Zeros { at, bytes }, &[1, 0, 3]),
-        (Damage::Overwrite { at, bytes: vec![77; SECTOR] }, &[1, 77, 3]),
-        (Damage::Overwrite { at: 2 * at, bytes: vec![77; 9 * SECTOR] }, &[1, 2, 77]),
+    let cases: [(Corruption, &[u8]); 9] = [
+        (Corruption::Zeros { at, bytes }, &[1, 0, 3]),
+        (Corruption::Overwrite { at, bytes: vec![77; SECTOR] }, &[1, 77, 3]),
+        (Corruption::Overwrite { at: 2 * at, bytes: vec![77; 9 * SECTOR] }, &[1, 2, 77]),
         (misplaced("file", 2), &[1, 3, 3]),
         (misplaced("other", 1), &[1, 52, 3]),
-        (Damage::Truncate { bytes: at + 100 }, &[1, 2]),
-        (Damage::Extend { bytes: 700, fill: 5 }, &[1, 2, 3, 5, 5]),
-        (Damage::Extend { bytes, fill: 0 }, &[1, 2, 3, 0]),
-        (Damage::Stale { sector: 1 }, &[1, 0, 3]),
+        (Corruption::Truncate { bytes: at + 100 }, &[1, 2]),
+        (Corruption::Extend { bytes: 700, fill: 5 }, &[1, 2, 3, 5, 5]),
+        (Corruption::Extend { bytes, fill: 0 }, &[1, 2, 3, 0]),
+        (Corruption::Stale { sector: 1 }, &[1, 0, 3]),
     ];
     for (damage, expected) in cases {
         let disk = SimDisk::new(1);
@@ -582,11 +582,11 @@ fn injected_corruption_is_deterministic() {
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "file", 1, 3);
     let before = disk.read("file").unwrap();
-    assert!(disk.damage("file", &Damage::FlipBit { at: 700, bit: 11 }));
+    assert!(disk.damage("file", &Corruption::FlipBit { at: 700, bit: 11 }));
     let mut expected = before.clone();
     expected[700] ^= 8;
     assert!(disk.read("file").unwrap() == expected);
-    let garbage = |seed| Damage::Garbage { at: 300, bytes: 600, seed };
+    let garbage = |seed| Corruption::Garbage { at: 300, bytes: 600, seed };
     let [one, again, other] = [1, 1, 2].map(|seed| {
         let fork = disk.fork(seed);
         assert!(fork.damage("file", &garbage(seed)));
@@ -595,20 +595,20 @@ fn injected_corruption_is_deterministic() {
     assert!(one == again && one != other);
     assert!(one[..300] == expected[..300] && one[900..] == expected[900..]);
     for nothing in [
-        Damage::FlipBit { at: 1536, bit: 0 },
-        Damage::Overwrite { at: 0, bytes: vec![1; 9] },
-        Damage::Zeros { at: u64::MAX, bytes: u64::MAX },
-        Damage::Garbage { at: 0, bytes: 0, seed: 1 },
-        Damage::Stale { sector: u64::MAX },
-        Damage::Misplaced { sector: 0, from: "nobody".to_owned(), from_sector: 0 },
-        Damage::Misplaced { sector: 0, from: "file".to_owned(), from_sector: 3 },
-        Damage::Unreadable { sector: 3 },
-        Damage::Truncate { bytes: 1536 },
-        Damage::Extend { bytes: 0, fill: 1 },
+        Corruption::FlipBit { at: 1536, bit: 0 },
+        Corruption::Overwrite { at: 0, bytes: vec![1; 9] },
+        Corruption::Zeros { at: u64::MAX, bytes: u64::MAX },
+        Corruption::Garbage { at: 0, bytes: 0, seed: 1 },
+        Corruption::Stale { sector: u64::MAX },
+        Corruption::Misplaced { sector: 0, from: "nobody".to_owned(), from_sector: 0 },
+        Corruption::Misplaced { sector: 0, from: "file".to_owned(), from_sector: 3 },
+        Corruption::Unreadable { sector: 3 },
+        Corruption::Truncate { bytes: 1536 },
+        Corruption::Extend { bytes: 0, fill: 1 },
     ] {
         assert!(!disk.damage("file", &nothing), "{nothing:?}");
     }
-    assert!(!disk.damage("nobody", &Damage::FlipBit { at: 0, bit: 0 }));
+    assert!(!disk.damage("nobody", &Corruption::FlipBit { at: 0, bit: 0 }));
     assert_eq!(disk.stats().damages, 1);
 }
 
@@ -621,8 +621,8 @@ fn stale_sector_reverts_to_previous_content() {
         file.sync().unwrap();
     }
     fill_sectors(file.as_ref(), 3, 1, 1); // This write is not durable.
-    assert!(disk.damage("file", &Damage::Stale { sector: 0 }));
-    assert!(!disk.damage("file", &Damage::Stale { sector: 0 }), "it has no deeper memory");
+    assert!(disk.damage("file", &Corruption::Stale { sector: 0 }));
+    assert!(!disk.damage("file", &Corruption::Stale { sector: 0 }), "it has no deeper memory");
     assert_eq!(first_byte_of_each_sector(&disk, "file"), [1, 3]);
 }
 
@@ -630,7 +630,7 @@ fn stale_sector_reverts_to_previous_content() {
 fn unreadable_sector_fails_reads_until_overwritten() {
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "file", 1, 3);
-    assert!(disk.damage("file", &Damage::Unreadable { sector: 1 }));
+    assert!(disk.damage("file", &Corruption::Unreadable { sector: 1 }));
     disk.crash();
     let file = disk.open("file").unwrap();
     let read = |at: usize, count: usize| file.read_at(&mut vec![0; count], at as u64);
@@ -727,10 +727,10 @@ fn offline_truncate_and_overwrite_affect_only_their_range() {
     put_numbered_sectors(&disk, "file", 1, 6);
     let file = disk.open("file").unwrap();
     for sector in [1, 5] {
-        assert!(disk.damage("file", &Damage::Unreadable { sector }));
+        assert!(disk.damage("file", &Corruption::Unreadable { sector }));
     }
-    assert!(disk.damage("file", &Damage::Truncate { bytes: 4 * SECTOR as u64 }));
-    assert!(disk.damage("file", &Damage::Extend { bytes: 2 * SECTOR as u64, fill: 9 }));
+    assert!(disk.damage("file", &Corruption::Truncate { bytes: 4 * SECTOR as u64 }));
+    assert!(disk.damage("file", &Corruption::Extend { bytes: 2 * SECTOR as u64, fill: 9 }));
     let is_readable = |sector: usize| file.read_at(&mut [0; 8], (sector * SECTOR) as u64).is_ok();
     let readable: Vec<bool> = (0..6).map(is_readable).collect();
     assert_eq!(readable, [true, false, true, true, true, true]);
@@ -745,7 +745,7 @@ fn offline_truncate_and_overwrite_affect_only_their_range() {
     disk.clear_faults();
     fill_sectors(file.as_ref(), 8, 1, 3);
     let (bytes, last) = (2 * SECTOR as u64 + 100, 2);
-    assert!(disk.damage("file", &Damage::Truncate { bytes }));
+    assert!(disk.damage("file", &Corruption::Truncate { bytes }));
     let unsynced = |sector| Unsynced::Sector { name: "file".to_owned(), sector };
     assert_eq!(disk.unsynced(), [unsynced(1), unsynced(last)]);
     assert_eq!(first_byte_of_each_sector(&disk, "file"), [7, 8, 8]);
@@ -759,14 +759,14 @@ fn offline_truncate_and_overwrite_affect_only_their_range() {
         content[2 * SECTOR..],
         [[8; 100].as_slice(), &[0; SECTOR - 100], &[9; SECTOR]].concat()
     );
-    assert!(!disk.damage("file", &Damage::Stale { sector: 4 }), "it has no such sector");
+    assert!(!disk.damage("file", &Corruption::Stale { sector: 4 }), "it has no such sector");
 
     // Data that never reached the disk is overwritten only in the cache.
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "file", 1, 2);
     fill_sectors(disk.open("file").unwrap().as_ref(), 9, 2, 2);
     let (at, bytes) = (2 * SECTOR as u64, vec![77; SECTOR]);
-    assert!(disk.damage("file", &Damage::Overwrite { at, bytes }));
+    assert!(disk.damage("file", &Corruption::Overwrite { at, bytes }));
     assert_eq!(first_byte_of_each_sector(&disk, "file"), [1, 2, 77, 9]);
     assert_eq!(disk.unsynced().len(), 2);
     let cut = disk.after_power_cut(1, |item| item == 1);
@@ -778,30 +778,30 @@ fn random_damage_covers_all_kinds_within_file() {
     const FILE: u64 = 10 * SECTOR as u64 + 100;
     let mut kinds = BTreeSet::new();
     for seed in 0..400 {
-        let damage = Damage::random(FILE, seed);
-        assert_eq!(damage, Damage::random(FILE, seed));
+        let damage = Corruption::random(FILE, seed);
+        assert_eq!(damage, Corruption::random(FILE, seed));
         let whole_sector = |at: u64, bytes: u64| {
             at.is_multiple_of(SECTOR as u64) && bytes == SECTOR as u64 && at < FILE
         };
         let kind = match damage {
-            Damage::FlipBit { at, bit } => {
+            Corruption::FlipBit { at, bit } => {
                 assert!(at < FILE && bit < 8);
                 0
             }
-            Damage::Garbage { at, bytes, .. } if whole_sector(at, bytes) => 1,
-            Damage::Garbage { at, bytes, .. } => {
+            Corruption::Garbage { at, bytes, .. } if whole_sector(at, bytes) => 1,
+            Corruption::Garbage { at, bytes, .. } => {
                 assert!(at < FILE && (1..=2 * SECTOR as u64).contains(&bytes));
                 2
             }
-            Damage::Zeros { at, bytes } => {
+            Corruption::Zeros { at, bytes } => {
                 assert!(whole_sector(at, bytes));
                 3
             }
-            Damage::Stale { sector } | Damage::Unreadable { sector } => {
+            Corruption::Stale { sector } | Corruption::Unreadable { sector } => {
                 assert!(sector <= 10);
-                4 + u64::from(matches!(damage, Damage::Stale { .. }))
+                4 + u64::from(matches!(damage, Corruption::Stale { .. }))
             }
-            Damage::Truncate { bytes } => {
+            Corruption::Truncate { bytes } => {
                 assert!(bytes < FILE);
                 6
             }
@@ -810,7 +810,7 @@ fn random_damage_covers_all_kinds_within_file() {
         kinds.insert(kind);
     }
     assert_eq!(kinds.len(), 7);
-    assert_eq!(Damage::random(0, 1), Damage::random(0, 1), "of an empty file, too");
+    assert_eq!(Corruption::random(0, 1), Corruption::random(0, 1), "of an empty file, too");
 }
 
 /// Interruptions, short writes and short reads are not failures: the log hides them.

@@ -7,7 +7,7 @@ use std::fmt::{Debug, Write as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use raft_core::Write;
-use raft_wal::sim::{Damage, SimDisk};
+use raft_wal::sim::{Corruption, SimDisk};
 use raft_wal::{Log, WalConfig};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -85,7 +85,7 @@ fn log_messages_on_open(disk: &SimDisk) -> Vec<String> {
 const OPENED: &str = "INFO opened the log, dir=simulated";
 
 fn flip_bit(disk: &SimDisk, name: &str, at: u64) {
-    assert!(disk.damage(name, &Damage::FlipBit { at, bit: 1 }), "{name} at {at}");
+    assert!(disk.damage(name, &Corruption::FlipBit { at, bit: 1 }), "{name} at {at}");
 }
 
 fn closed_log(entries: u64) -> (SimDisk, Vec<String>) {

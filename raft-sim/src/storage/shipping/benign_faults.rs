@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use raft_core::{LogIndex, Snapshot};
-use raft_wal::sim::Damage;
+use raft_wal::sim::Corruption;
 
 use super::WalStore;
 use super::bit_rot::SECTOR_BYTES;
@@ -44,7 +44,7 @@ impl WalStore {
     pub(super) fn record_and_classify_damage(
         &mut self,
         name: &str,
-        damage: &Damage,
+        damage: &Corruption,
         bytes: u64,
     ) -> bool {
         let harmless = if name.starts_with("snapshot-") {
@@ -54,7 +54,7 @@ impl WalStore {
         } else {
             self.leaves_intact_copy(name, damaged_range(damage, bytes))
         };
-        self.harmless.unreadable |= harmless && matches!(damage, Damage::Unreadable { .. });
+        self.harmless.unreadable |= harmless && matches!(damage, Corruption::Unreadable { .. });
         harmless
     }
 
@@ -116,17 +116,17 @@ impl WalStore {
 }
 
 /// The range of bytes that the damage may change.
-fn damaged_range(damage: &Damage, file_bytes: u64) -> Range<u64> {
+fn damaged_range(damage: &Corruption, file_bytes: u64) -> Range<u64> {
     let sector = |sector: u64| sector * SECTOR_BYTES..(sector + 1) * SECTOR_BYTES;
     match *damage {
-        Damage::FlipBit { at, .. } => at..at + 1,
-        Damage::Garbage { at, bytes, .. } | Damage::Zeros { at, bytes } => {
+        Corruption::FlipBit { at, .. } => at..at + 1,
+        Corruption::Garbage { at, bytes, .. } | Corruption::Zeros { at, bytes } => {
             at..(at + bytes).min(file_bytes)
         }
-        Damage::Stale { sector: it }
-        | Damage::Misplaced { sector: it, .. }
-        | Damage::Unreadable { sector: it } => sector(it),
-        Damage::Truncate { bytes } => bytes..file_bytes,
+        Corruption::Stale { sector: it }
+        | Corruption::Misplaced { sector: it, .. }
+        | Corruption::Unreadable { sector: it } => sector(it),
+        Corruption::Truncate { bytes } => bytes..file_bytes,
         _ => 0..file_bytes,
     }
 }

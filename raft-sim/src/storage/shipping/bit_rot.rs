@@ -1,6 +1,6 @@
 //! Bit rot: damage to bytes at rest.
 
-use raft_wal::sim::Damage;
+use raft_wal::sim::Corruption;
 
 use super::WalStore;
 use crate::kinds::Kind;
@@ -28,19 +28,19 @@ impl WalStore {
         let damage = self
             .random_damage(&name, used.next_multiple_of(SECTOR_BYTES).min(content.len() as u64));
         let marked = self.log.as_ref().is_some_and(raft_wal::Log::has_sync_marker);
-        let plain = matches!(damage, Damage::FlipBit { .. } | Damage::Garbage { .. });
+        let plain = matches!(damage, Corruption::FlipBit { .. } | Corruption::Garbage { .. });
         if tail && !marked && !plain || !self.sim.damage(&name, &damage) {
             return None;
         }
         let harmless = self.record_and_classify_damage(&name, &damage, content.len() as u64);
         self.record_damage(harmless);
         self.tail_rotten |= tail;
-        self.unreadable |= matches!(damage, Damage::Unreadable { .. });
+        self.unreadable |= matches!(damage, Corruption::Unreadable { .. });
         let kind = match damage {
-            Damage::Stale { .. } => Kind::SectorStale,
-            Damage::Misplaced { .. } => Kind::SectorMisplaced,
-            Damage::Unreadable { .. } => Kind::SectorUnreadable,
-            Damage::Truncate { .. } => Kind::FileTruncated,
+            Corruption::Stale { .. } => Kind::SectorStale,
+            Corruption::Misplaced { .. } => Kind::SectorMisplaced,
+            Corruption::Unreadable { .. } => Kind::SectorUnreadable,
+            Corruption::Truncate { .. } => Kind::FileTruncated,
             _ => Kind::SectorBad,
         };
         Some((kind, format!("{name}: {damage:?}")))
@@ -67,7 +67,7 @@ impl WalStore {
     }
 
     /// Draws damage within the first `bytes` bytes; in a segment most often after its header.
-    fn random_damage(&mut self, name: &str, bytes: u64) -> Damage {
+    fn random_damage(&mut self, name: &str, bytes: u64) -> Corruption {
         let behind_header = name.starts_with("segment-") && self.random.u8(..4) > 0;
         let first =
             if behind_header { HEADER_BYTES.min(bytes - SECTOR_BYTES.min(bytes)) } else { 0 };
@@ -76,25 +76,25 @@ impl WalStore {
             let sectors = bytes.div_ceil(SECTOR_BYTES);
             let mut any = || self.random.u64(first / SECTOR_BYTES..sectors);
             let (sector, from_sector) = (any(), any());
-            return Damage::Misplaced { sector, from: name.to_owned(), from_sector };
+            return Corruption::Misplaced { sector, from: name.to_owned(), from_sector };
         }
         if choice == 2 || choice == 4 {
             let sectors = first / SECTOR_BYTES..bytes.div_ceil(SECTOR_BYTES);
-            return Damage::Stale { sector: self.random.u64(sectors) };
+            return Corruption::Stale { sector: self.random.u64(sectors) };
         }
         if choice == 3 {
             let sectors = first / SECTOR_BYTES..bytes.div_ceil(SECTOR_BYTES);
-            return Damage::Unreadable { sector: self.random.u64(sectors) };
+            return Corruption::Unreadable { sector: self.random.u64(sectors) };
         }
-        match Damage::random(bytes - first, self.random.u64(..)) {
-            Damage::FlipBit { at, bit } => Damage::FlipBit { at: at + first, bit },
-            Damage::Garbage { at, bytes, seed } => Damage::Garbage { at: at + first, bytes, seed },
-            Damage::Zeros { at, bytes } => Damage::Zeros { at: at + first, bytes },
-            Damage::Stale { sector } => Damage::Stale { sector: sector + first / SECTOR_BYTES },
-            Damage::Unreadable { sector } => {
-                Damage::Unreadable { sector: sector + first / SECTOR_BYTES }
+        match Corruption::random(bytes - first, self.random.u64(..)) {
+            Corruption::FlipBit { at, bit } => Corruption::FlipBit { at: at + first, bit },
+            Corruption::Garbage { at, bytes, seed } => Corruption::Garbage { at: at + first, bytes, seed },
+            Corruption::Zeros { at, bytes } => Corruption::Zeros { at: at + first, bytes },
+            Corruption::Stale { sector } => Corruption::Stale { sector: sector + first / SECTOR_BYTES },
+            Corruption::Unreadable { sector } => {
+                Corruption::Unreadable { sector: sector + first / SECTOR_BYTES }
             }
-            Damage::Truncate { bytes } => Damage::Truncate { bytes: bytes + first },
+            Corruption::Truncate { bytes } => Corruption::Truncate { bytes: bytes + first },
             other => other,
         }
     }

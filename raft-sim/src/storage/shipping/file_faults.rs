@@ -1,7 +1,7 @@
 //! File faults: changes to whole files while their node does not run, as if an operator moved,
 //! copied, deleted or restored them.
 
-use raft_wal::sim::Damage;
+use raft_wal::sim::Corruption;
 
 use super::WalStore;
 use crate::kinds::Kind;
@@ -70,7 +70,7 @@ impl WalStore {
     fn truncate_file(&mut self, name: &str, kind: Kind) -> Option<(Kind, bool, bool, String)> {
         let length = self.sim.read(name)?.len() as u64;
         let bytes = if kind == Kind::FileEmpty { 0 } else { self.random.u64(..length.max(1)) };
-        let damage = Damage::Truncate { bytes };
+        let damage = Corruption::Truncate { bytes };
         let harmless = self.record_and_classify_damage(name, &damage, length);
         let changed = self.sim.damage(name, &damage);
         Some((kind, changed, harmless, format!("has {bytes} of {length} bytes now")))

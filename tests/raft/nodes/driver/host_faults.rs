@@ -13,7 +13,7 @@ use raft_grpc::{
     Timestamp,
 };
 use raft_testkit::Link;
-use raft_wal::sim::{Damage, Fault, FaultRule};
+use raft_wal::sim::{Corruption, Fault, FaultRule};
 
 const GROUP: u64 = 7;
 const ALL: [usize; 3] = [1, 2, 3];
@@ -332,7 +332,7 @@ fn forget_group_as_if_unreadable(cluster: &Cluster, number: usize) {
         .filter(|it| it.starts_with("shared."))
         .for_each(|it| assert!(disk.take(it)));
     disk.put("group-7.IDENTITY", vec![1; 8192]);
-    disk.damage("group-7.IDENTITY", &Damage::Zeros { at: 0, bytes: 8192 });
+    disk.damage("group-7.IDENTITY", &Corruption::Zeros { at: 0, bytes: 8192 });
 }
 
 #[test]

@@ -6,7 +6,7 @@ use node_tests::real::{
     Counter, TEST_TIMEOUT, configure_for_test, free_address, id, number_command,
 };
 use raft_grpc::{GroupId, Host, Inspector, NodeConfig, StateMachine, rescue_backup};
-use raft_wal::sim::{Damage, SimDisk};
+use raft_wal::sim::{Corruption, SimDisk};
 
 /// The groups 0 and 7 have snapshots with the sums 1 and 2, and one later command. Group 8 has none.
 async fn stopped_host() -> SimDisk {
@@ -50,9 +50,9 @@ async fn rescue_with_newest_segment_refused_gives_newest_whole_snapshots() {
     let segment = newest(&whole, "shared.segment-");
     let [missing, garbled, unreadable] = [1, 2, 3].map(|seed| whole.fork(seed));
     missing.take(&segment);
-    garbled.damage(&segment, &Damage::Garbage { at: 512, bytes: (2 << 20) - 1024, seed: 1 });
+    garbled.damage(&segment, &Corruption::Garbage { at: 512, bytes: (2 << 20) - 1024, seed: 1 });
     for sector in 0..32 {
-        unreadable.damage(&segment, &Damage::Unreadable { sector });
+        unreadable.damage(&segment, &Corruption::Unreadable { sector });
     }
     for (disk, cluster) in [(missing, ""), (garbled, "test"), (unreadable, "")] {
         let directory = || Inspector::on(Arc::new(disk.clone()), "data");
@@ -63,7 +63,7 @@ async fn rescue_with_newest_segment_refused_gives_newest_whole_snapshots() {
         assert!(directory().group(GroupId(8)).is_err());
         assert_eq!(rescued_sum(directory(), cluster), 2);
         assert_eq!(rescued_sum(group(), cluster), 2);
-        disk.damage(&newest(&disk, "group-7.snapshot-"), &Damage::FlipBit { at: 515, bit: 0 });
+        disk.damage(&newest(&disk, "group-7.snapshot-"), &Corruption::FlipBit { at: 515, bit: 0 });
         assert_eq!(rescued_sum(group(), cluster), 1);
     }
 }

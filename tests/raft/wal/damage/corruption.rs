@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use raft_core::{Entry, HardState, DiskEpoch, LogPosition, Restored, Term, Write};
-use raft_wal::sim::{Damage, Fault, SimDisk};
+use raft_wal::sim::{Corruption, Fault, SimDisk};
 use raft_wal::{Log, OpenError};
 use wal_tests::{
     LogModel, Random, command_entry, config, configure, model_from_restored, node, open,
@@ -542,21 +542,21 @@ fn unreadable_sector_is_treated_as_corruption() {
     for name in files {
         let sectors = disk.read(&name).unwrap().len() / SECTOR;
         for sector in (0..sectors as u64).step_by(test_size::quick_or_full(9, 3)) {
-            let verdict = |damage: &Damage| {
+            let verdict = |damage: &Corruption| {
                 let fork = disk.fork(sector);
                 fork.damage(&name, damage);
                 open_and_classify(&fork, &history, &format!("{name}: {damage:?}"))
             };
-            let unreadable = verdict(&Damage::Unreadable { sector });
+            let unreadable = verdict(&Corruption::Unreadable { sector });
             let (at, bytes) = (sector * SECTOR as u64, SECTOR as u64);
-            assert_eq!(unreadable, verdict(&Damage::Garbage { at, bytes, seed: sector }));
+            assert_eq!(unreadable, verdict(&Corruption::Garbage { at, bytes, seed: sector }));
             degraded += u32::from(unreadable == Verdict::Degraded);
         }
     }
     assert!(degraded > test_size::quick_or_full(1, 5), "{degraded}");
     let gone = disk.fork(1);
     for sector in 0..16 {
-        gone.damage("IDENTITY", &Damage::Unreadable { sector });
+        gone.damage("IDENTITY", &Corruption::Unreadable { sector });
     }
     let error = open(&gone).map(drop).unwrap_err();
     assert!(error.is_disk_failure(), "{error}");

@@ -8,7 +8,7 @@ use raft_core::{
     Entry, HardState, DiskEpoch, Incoming, LogBase, LogIndex, LogPosition, Payload, Restored,
     Snapshot, Write,
 };
-use raft_wal::sim::{Damage, Fault, SimDisk};
+use raft_wal::sim::{Corruption, Fault, SimDisk};
 use raft_wal::{Log, OpenedLog, Repair, WalError};
 use test_size::{has_default_seeds, quick_or_full, run_seeds};
 use wal_tests::{LogModel, Random, open};
@@ -232,9 +232,9 @@ fn inject_bit_rot(disk: &SimDisk, random: &mut Random) {
     let Some(used) = bytes.iter().rposition(|byte| *byte != 0) else { return };
     let at = random.below(used as u64 + 1);
     let damage = if random.one_in(2) {
-        Damage::FlipBit { at, bit: 5 }
+        Corruption::FlipBit { at, bit: 5 }
     } else {
-        Damage::Garbage { at: at / 512 * 512, bytes: 512, seed: random.next() }
+        Corruption::Garbage { at: at / 512 * 512, bytes: 512, seed: random.next() }
     };
     disk.damage(name, &damage);
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use raft_core::Entry;
 use raft_wal::inspect::{RecoveryAction, FileKind, Inspection, RecoveryForecast, RecoveryOutcome};
-use raft_wal::sim::{Damage, Fault, SimDisk};
+use raft_wal::sim::{Corruption, Fault, SimDisk};
 use raft_wal::{Log, OpenedLog, WalConfig};
 use test_size::{quick_or_full, run_seeds};
 use wal_tests::history::{install_snapshot, log_with_entries, newest_snapshot, receive_snapshot};
@@ -190,13 +190,13 @@ fn damage_randomly(disk: &SimDisk, future: &SimDisk, random: &mut Random) -> Str
             // Single unreadable sectors are normal damage; so many mean that the disk fails.
             let sectors = disk.read(name).map_or(0, |content| content.len().div_ceil(512) as u64);
             for sector in 0..sectors {
-                disk.damage(name, &Damage::Unreadable { sector });
+                disk.damage(name, &Corruption::Unreadable { sector });
             }
             format!("nothing of {name} can be read")
         }
         _ => {
             let bytes = disk.read(name).map_or(0, |content| content.len() as u64);
-            let damage = Damage::random(bytes, random.next());
+            let damage = Corruption::random(bytes, random.next());
             disk.damage(name, &damage);
             format!("{name}: {damage:?}")
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use raft_core::{Restored, Write};
-use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
+use raft_wal::sim::{Corruption, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenErrorKind, WalError};
 use test_size::{quick_or_full, run_seeds};
 use wal_tests::history::{
@@ -235,7 +235,7 @@ fn interrupted_read_of_bad_sector_is_retried() {
     log.close().unwrap();
     disk.restart();
     let name = &segment_names(&disk)[1];
-    assert!(disk.damage(name, &Damage::Unreadable { sector: 17 }));
+    assert!(disk.damage(name, &Corruption::Unreadable { sector: 17 }));
     let lost = open(&disk.fork(1)).unwrap().restored.lost;
     let (seeds, interrupted) = (quick_or_full(4, 20), Tally::default());
     run_seeds(seeds, |seed| {

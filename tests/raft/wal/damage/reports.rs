@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use raft_core::{Entry, DiskEpoch, LogIndex, LogPosition, Payload, Restored, Term, Write};
 use raft_wal::inspect::Inspection;
-use raft_wal::sim::{Damage, Fault, SimDisk};
+use raft_wal::sim::{Corruption, Fault, SimDisk};
 use raft_wal::{Damage as Found, Log, OpenError, OpenedLog, RecoveryReport, Repair};
 use wal_tests::history::{
     HEADERS, append, corrupt_file, entries_after, log_with_entries, persist_vote, reopen,
@@ -41,7 +41,7 @@ fn inspect(disk: &SimDisk) -> Inspection {
 }
 
 fn flip_bit(disk: &SimDisk, name: &str, at: u64) {
-    assert!(disk.damage(name, &Damage::FlipBit { at, bit: 1 }), "{name} at {at}");
+    assert!(disk.damage(name, &Corruption::FlipBit { at, bit: 1 }), "{name} at {at}");
 }
 
 #[test]

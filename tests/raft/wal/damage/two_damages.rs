@@ -1,7 +1,7 @@
 //! Two damages at once, where the log could repair or detect each of them alone.
 
 use raft_core::{HardState, DiskEpoch, LogIndex, LogPosition, Term, Write};
-use raft_wal::sim::{Damage, SimDisk};
+use raft_wal::sim::{Corruption, SimDisk};
 use raft_wal::{Log, OpenError, OpenedLog};
 use wal_tests::history::{HEADERS, segment_names};
 use wal_tests::{command_entry, node, open};
@@ -48,7 +48,7 @@ fn missing_last_segment_is_detected_despite_corruption() {
     assert!(disk.take(&names[2]));
     for damaged in [false, true] {
         if damaged {
-            let flip = Damage::FlipBit { at: HEADERS + SECTOR + 200, bit: 1 };
+            let flip = Corruption::FlipBit { at: HEADERS + SECTOR + 200, bit: 1 };
             assert!(disk.damage(&names[1], &flip));
         }
         let outcome = open(&disk.fork(1)).map(|opened| opened.restored.hard_state);
@@ -65,12 +65,12 @@ fn data_loss_record_survives_second_corruption() {
     log.close().unwrap();
     disk.restart();
     let damaged = segment_names(&disk)[2].clone();
-    assert!(disk.damage(&damaged, &Damage::FlipBit { at: HEADERS + 200, bit: 1 }));
+    assert!(disk.damage(&damaged, &Corruption::FlipBit { at: HEADERS + 200, bit: 1 }));
     let lost = LogPosition::new(Term(3), LogIndex(last + 1));
     for mark_is_gone in [false, true] {
         if mark_is_gone {
             let repaired = segment_names(&disk).pop().unwrap();
-            assert!(disk.damage(&repaired, &Damage::Zeros { at: HEADERS, bytes: SECTOR }));
+            assert!(disk.damage(&repaired, &Corruption::Zeros { at: HEADERS, bytes: SECTOR }));
         }
         let OpenedLog { log, restored, .. } = open(&disk).unwrap();
         assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(1)), "{mark_is_gone}");

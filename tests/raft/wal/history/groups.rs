@@ -7,7 +7,7 @@ use raft_core::{
     Config, GroupId, Input, Instant, LogBase, LogIndex, LogPosition, Node, Output, Restored, Term,
     Timestamp, Write,
 };
-use raft_wal::sim::{Damage, SimDisk};
+use raft_wal::sim::{Corruption, SimDisk};
 use raft_wal::{Log, OpenedLog, WalError};
 use wal_tests::history::HEADERS;
 use wal_tests::{command_entry, config, configure, members, node};
@@ -84,7 +84,7 @@ fn repaired_log_uses_configured_raft_group() {
     disk.restart();
     // The vote, which follows on the mark of the start.
     let segment = disk.names().into_iter().find(|name| name.starts_with("segment-")).unwrap();
-    assert!(disk.damage(&segment, &Damage::FlipBit { at: HEADERS + 512 + 200, bit: 1 }));
+    assert!(disk.damage(&segment, &Corruption::FlipBit { at: HEADERS + 512 + 200, bit: 1 }));
     for is_damaged in [true, false] {
         let OpenedLog { mut log, restored, report, .. } = open();
         assert_eq!((restored.hard_state.term, report.damage.is_some()), (Term(1), is_damaged));

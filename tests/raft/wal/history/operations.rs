@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use raft_core::{ChunkOrder, Incoming};
-use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
+use raft_wal::sim::{Corruption, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, Repair, WalError};
 use wal_tests::history::{
     append, corrupt_file, log_with_entries, persist_vote, scrub_all, scrub_until_damage,
@@ -162,7 +162,7 @@ fn failed_snapshot_rewrite_keeps_segments() {
     let newest = "snapshot-00000000000000000002-00000000000000000020";
     // Damage the first chunk, the last one, and the header.
     for at in [600, 66_100, 20] {
-        let rot = Damage::FlipBit { at, bit: 1 };
+        let rot = Corruption::FlipBit { at, bit: 1 };
         let (_, mut log, outcome) = compact(&|disk| assert!(disk.damage(newest, &rot)));
         outcome.unwrap();
         assert_eq!(log.snapshots().held(), [snapshot(10)], "{at}");

@@ -1,7 +1,7 @@
 //! Snapshots from another node that replace the log.
 
 use raft_core::{Incoming, LogIndex, LogPosition, Snapshot, Term, Write};
-use raft_wal::sim::{Damage, Fault, SimDisk};
+use raft_wal::sim::{Corruption, Fault, SimDisk};
 use raft_wal::{Log, Repair};
 use wal_tests::history::{
     append, corrupt_file, entries_after, install_snapshot, log_with_entries, persist_vote,
@@ -146,7 +146,7 @@ fn sole_voter_check_uses_installed_snapshot_membership() {
         disk.restart();
         let last = disk.names().into_iter().rfind(|name| name.starts_with("segment-"));
         // Damage the first entry, after the record of the snapshot.
-        assert!(disk.damage(&last.unwrap(), &Damage::FlipBit { at: 2 * 4096 + 512 + 200, bit: 1 }));
+        assert!(disk.damage(&last.unwrap(), &Corruption::FlipBit { at: 2 * 4096 + 512 + 200, bit: 1 }));
         match open(&disk) {
             Ok(opened) => {
                 assert!(opened.report.degraded && !is_alone);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use raft_core::{
     Entry, HardState, Incoming, LogBase, LogIndex, LogPosition, Snapshot, Term, Write,
 };
-use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
+use raft_wal::sim::{Corruption, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenedLog, SnapshotStore, WalError, snapshot_digest};
 use wal_tests::recording::RecordingDisk;
 use wal_tests::snapshots::{CLUSTER, VOTE, log_base, snapshot, snapshot_content};
@@ -323,7 +323,7 @@ fn older_snapshot_stays_usable_after_log_truncation() {
     }
     log.close().unwrap();
     disk.restart();
-    assert!(disk.damage(&newest, &Damage::FlipBit { at: 0, bit: 1 }));
+    assert!(disk.damage(&newest, &Corruption::FlipBit { at: 0, bit: 1 }));
     let OpenedLog { restored, report, .. } = open(&disk).unwrap();
     assert!(!report.degraded && report.snapshots_damaged == 1, "{report:?}");
     assert_eq!(restored.entries.last().map(|entry| entry.index), Some(LogIndex(last)));

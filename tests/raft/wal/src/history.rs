@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use raft_core::{Entry, HardState, Incoming, LogIndex, Restored, Snapshot, Term, Write};
-use raft_wal::sim::{Damage, SimDisk};
+use raft_wal::sim::{Corruption, SimDisk};
 use raft_wal::{Log, OpenedLog, Repair, ScrubResult, SnapshotStore};
 
 use super::snapshots::{CLUSTER, log_base, snapshot_content};
@@ -59,7 +59,7 @@ pub fn newest_snapshot(disk: &SimDisk) -> String {
 pub fn corrupt_file(disk: &SimDisk, name: &str) {
     let bytes = disk.read(name).unwrap();
     let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
-    assert!(disk.damage(name, &Damage::FlipBit { at: used as u64 * 3 / 4, bit: 3 }));
+    assert!(disk.damage(name, &Corruption::FlipBit { at: used as u64 * 3 / 4, bit: 3 }));
 }
 
 /// Checks every file once.

@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use raft_core::{HardState, Term, Write};
-use raft_wal::sim::{Damage, SimDisk};
+use raft_wal::sim::{Corruption, SimDisk};
 use raft_wal::{Log, WalConfig};
 
 use super::forge::{Batch, Forgeable, Identity, Segment, Snapshot, relink_segments, u64_at};
@@ -134,7 +134,7 @@ impl DirectoryMutator<'_> {
     fn flip_bit(&mut self) {
         let Some((name, content)) = self.pick_file("") else { return };
         let (at, bit) = (self.pick_offset(&content) as u64, self.choices.next_byte());
-        self.disk().damage(&name, &Damage::FlipBit { at, bit });
+        self.disk().damage(&name, &Corruption::FlipBit { at, bit });
     }
 
     /// Overwrites with zeros, garbage, or a range of some file.
@@ -158,18 +158,18 @@ impl DirectoryMutator<'_> {
                 other[from..(from + bytes).min(other.len())].to_vec()
             }
         };
-        self.disk().damage(&name, &Damage::Overwrite { at: at as u64, bytes: new });
+        self.disk().damage(&name, &Corruption::Overwrite { at: at as u64, bytes: new });
     }
 
     fn resize_file(&mut self) {
         let Some((name, content)) = self.pick_file("") else { return };
         let damage = match self.choices.next_byte() % 3 {
-            0 => Damage::Extend {
+            0 => Corruption::Extend {
                 bytes: self.choices.edge_case_number(0) % 70_000,
                 fill: self.choices.next_byte() % 2,
             },
-            1 => Damage::Truncate { bytes: self.pick_offset(&content) as u64 },
-            _ => Damage::Truncate {
+            1 => Corruption::Truncate { bytes: self.pick_offset(&content) as u64 },
+            _ => Corruption::Truncate {
                 bytes: self.choices.next_below(content.len()) as u64 / 512 * 512,
             },
         };
@@ -463,7 +463,7 @@ fn repaired_disk() -> SimDisk {
     let disk = disk_with_entries(40, true);
     let names = disk.names();
     let first = names.iter().find(|name| name.starts_with("segment-")).unwrap();
-    assert!(disk.damage(first, &Damage::FlipBit { at: 10_000, bit: 0 }));
+    assert!(disk.damage(first, &Corruption::FlipBit { at: 10_000, bit: 0 }));
     assert!(open(&disk).unwrap().report.degraded);
     disk.restart();
     disk
