@@ -49,7 +49,7 @@ pub enum Corruption {
         sector: u64,
     },
     /// Misdirected write: the sector has the content of another one, of this file or of another.
-    Misplaced {
+    Misdirected {
         /// The number of the sector, from 0.
         sector: u64,
         /// The file of the other sector.
@@ -196,7 +196,7 @@ impl DiskState {
 
     fn inject_corruption(&mut self, name: &str, damage: &Corruption) -> Option<bool> {
         let misplaced = match damage {
-            Corruption::Misplaced { from, from_sector, .. } => {
+            Corruption::Misdirected { from, from_sector, .. } => {
                 let other = self.files.get(self.names.get(from)?)?;
                 other.cached_sector(usize::try_from(*from_sector).ok()?)?
             }
@@ -235,7 +235,7 @@ impl DiskState {
                 file.revert_sector(at / SECTOR_BYTES);
                 before != file.bytes_at(at, SECTOR_BYTES)
             }
-            Corruption::Misplaced { sector, .. } => overwrite(
+            Corruption::Misdirected { sector, .. } => overwrite(
                 file,
                 sector.saturating_mul(SECTOR_BYTES as u64),
                 sector_as_bytes(&misplaced),

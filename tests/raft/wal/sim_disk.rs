@@ -549,7 +549,7 @@ fn injected_damage_is_exact_and_durable() {
     let [at, bytes] = sector(1);
     let misplaced = |from: &str, from_sector| {
         let from = from.to_owned();
-        Corruption::Misplaced { sector: 1, from, from_sector }
+        Corruption::Misdirected { sector: 1, from, from_sector }
     };
     let cases: [(Corruption, &[u8]); 9] = [
         (Corruption::Zeros { at, bytes }, &[1, 0, 3]),
@@ -600,8 +600,8 @@ fn injected_corruption_is_deterministic() {
         Corruption::Zeros { at: u64::MAX, bytes: u64::MAX },
         Corruption::Garbage { at: 0, bytes: 0, seed: 1 },
         Corruption::Stale { sector: u64::MAX },
-        Corruption::Misplaced { sector: 0, from: "nobody".to_owned(), from_sector: 0 },
-        Corruption::Misplaced { sector: 0, from: "file".to_owned(), from_sector: 3 },
+        Corruption::Misdirected { sector: 0, from: "nobody".to_owned(), from_sector: 0 },
+        Corruption::Misdirected { sector: 0, from: "file".to_owned(), from_sector: 3 },
         Corruption::Unreadable { sector: 3 },
         Corruption::Truncate { bytes: 1536 },
         Corruption::Extend { bytes: 0, fill: 1 },

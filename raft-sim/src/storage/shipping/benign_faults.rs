@@ -124,7 +124,7 @@ fn damaged_range(damage: &Corruption, file_bytes: u64) -> Range<u64> {
             at..(at + bytes).min(file_bytes)
         }
         Corruption::Stale { sector: it }
-        | Corruption::Misplaced { sector: it, .. }
+        | Corruption::Misdirected { sector: it, .. }
         | Corruption::Unreadable { sector: it } => sector(it),
         Corruption::Truncate { bytes } => bytes..file_bytes,
         _ => 0..file_bytes,

@@ -38,7 +38,7 @@ impl WalStore {
         self.unreadable |= matches!(damage, Corruption::Unreadable { .. });
         let kind = match damage {
             Corruption::Stale { .. } => Kind::SectorStale,
-            Corruption::Misplaced { .. } => Kind::SectorMisplaced,
+            Corruption::Misdirected { .. } => Kind::SectorMisplaced,
             Corruption::Unreadable { .. } => Kind::SectorUnreadable,
             Corruption::Truncate { .. } => Kind::FileTruncated,
             _ => Kind::SectorBad,
@@ -76,7 +76,7 @@ impl WalStore {
             let sectors = bytes.div_ceil(SECTOR_BYTES);
             let mut any = || self.random.u64(first / SECTOR_BYTES..sectors);
             let (sector, from_sector) = (any(), any());
-            return Corruption::Misplaced { sector, from: name.to_owned(), from_sector };
+            return Corruption::Misdirected { sector, from: name.to_owned(), from_sector };
         }
         if choice == 2 || choice == 4 {
             let sectors = first / SECTOR_BYTES..bytes.div_ceil(SECTOR_BYTES);

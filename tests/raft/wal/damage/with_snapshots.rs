@@ -153,7 +153,7 @@ fn unusable_snapshot_falls_back_to_older_or_is_reported() {
     };
     assert_eq!(damaged("nothing", &|_| {}), Verdict::Same);
     let zeros = Corruption::Zeros { at: 512, bytes: 512 };
-    let misplaced = Corruption::Misplaced { sector: 1, from: older.clone(), from_sector: 0 };
+    let misplaced = Corruption::Misdirected { sector: 1, from: older.clone(), from_sector: 0 };
     let cut = |bytes| Corruption::Truncate { bytes };
     let longer = Corruption::Extend { bytes: 3, fill: 0 };
     // The length of the footer is at the end.
