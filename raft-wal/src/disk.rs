@@ -307,7 +307,7 @@ mod tests {
         for unreadable in 0..SECTORS {
             let disk = SimDisk::new(1);
             disk.put(FILE, sample_content());
-            assert!(disk.damage(FILE, &Corruption::Unreadable { sector: unreadable }));
+            assert!(disk.corrupt(FILE, &Corruption::Unreadable { sector: unreadable }));
             let mut expected = sample_content();
             expected[unreadable as usize * SECTOR_BYTES..][..SECTOR_BYTES].fill(UNREADABLE);
             let file = NamedFile::open(&disk, FILE).unwrap();

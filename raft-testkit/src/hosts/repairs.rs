@@ -220,7 +220,7 @@ impl<S: StateMachine> SimHosts<S> {
         let bytes = if self.random_in(0..4) == 0 { content.len() } else { 512 * used };
         let damage = Corruption::random(bytes as u64, self.world.random());
         tracing::info!("{name} of {id} gets {damage:?}");
-        disk.damage(name, &damage);
+        disk.corrupt(name, &damage);
         host.excuse(Excuse::Starts);
         self.restart(id);
         self.sleep_ms(1000..1500).await;

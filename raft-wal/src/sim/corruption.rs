@@ -160,7 +160,7 @@ impl SimDisk {
 
     /// Corrupts a file. Returns whether reads now differ. If not, the damage changed nothing, and a
     /// test campaign should not count it.
-    pub fn damage(&self, name: &str, damage: &Corruption) -> bool {
+    pub fn corrupt(&self, name: &str, damage: &Corruption) -> bool {
         let mut state = self.lock_state();
         let changed = state.inject_corruption(name, damage).unwrap_or(false);
         state.stats.damages += u64::from(changed);

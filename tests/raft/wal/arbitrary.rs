@@ -119,7 +119,7 @@ fn failed_open_does_not_repair_identity_file() {
     let disk = SimDisk::new(1);
     wal_tests::open(&disk).unwrap();
     mark_never_opened(&disk);
-    disk.damage("IDENTITY", &Corruption::FlipBit { at: 5000, bit: 1 });
+    disk.corrupt("IDENTITY", &Corruption::FlipBit { at: 5000, bit: 1 });
     disk.put("segment-something", vec![1]);
     assert_rejected(&disk, "a stray segment");
     disk.take("segment-something");
@@ -195,7 +195,7 @@ fn unknown_version_or_conflicting_copies_are_rejected() {
             let copy = disk.fork(1);
             copy.put(&name, bytes.clone());
             // This holds even if only the second copy of the header has the version.
-            copy.damage(&name, &Corruption::Garbage { at: 0, bytes: u64::from(damaged) * 64, seed: 1 });
+            copy.corrupt(&name, &Corruption::Garbage { at: 0, bytes: u64::from(damaged) * 64, seed: 1 });
             let error = open(&copy, &wal_tests::config()).err().unwrap();
             assert!(matches!(error, OpenError::UnsupportedVersion { found: 7, .. }), "{error}");
         }

@@ -567,7 +567,7 @@ fn injected_damage_is_exact_and_durable() {
         put_numbered_sectors(&disk, "file", 1, 3);
         put_numbered_sectors(&disk, "other", 51, 3);
         let file = disk.open("file").unwrap();
-        assert!(disk.damage("file", &damage), "{damage:?}");
+        assert!(disk.corrupt("file", &damage), "{damage:?}");
         assert_eq!(first_byte_of_each_sector(&disk, "file"), expected, "{damage:?}");
         assert_eq!(disk.stats().damages, 1);
         file.sync().unwrap();
@@ -582,14 +582,14 @@ fn injected_corruption_is_deterministic() {
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "file", 1, 3);
     let before = disk.read("file").unwrap();
-    assert!(disk.damage("file", &Corruption::FlipBit { at: 700, bit: 11 }));
+    assert!(disk.corrupt("file", &Corruption::FlipBit { at: 700, bit: 11 }));
     let mut expected = before.clone();
     expected[700] ^= 8;
     assert!(disk.read("file").unwrap() == expected);
     let garbage = |seed| Corruption::Garbage { at: 300, bytes: 600, seed };
     let [one, again, other] = [1, 1, 2].map(|seed| {
         let fork = disk.fork(seed);
-        assert!(fork.damage("file", &garbage(seed)));
+        assert!(fork.corrupt("file", &garbage(seed)));
         fork.read("file").unwrap()
     });
     assert!(one == again && one != other);
@@ -606,9 +606,9 @@ fn injected_corruption_is_deterministic() {
         Corruption::Truncate { bytes: 1536 },
         Corruption::Extend { bytes: 0, fill: 1 },
     ] {
-        assert!(!disk.damage("file", &nothing), "{nothing:?}");
+        assert!(!disk.corrupt("file", &nothing), "{nothing:?}");
     }
-    assert!(!disk.damage("nobody", &Corruption::FlipBit { at: 0, bit: 0 }));
+    assert!(!disk.corrupt("nobody", &Corruption::FlipBit { at: 0, bit: 0 }));
     assert_eq!(disk.stats().damages, 1);
 }
 
@@ -621,8 +621,8 @@ fn stale_sector_reverts_to_previous_content() {
         file.sync().unwrap();
     }
     fill_sectors(file.as_ref(), 3, 1, 1); // This write is not durable.
-    assert!(disk.damage("file", &Corruption::Stale { sector: 0 }));
-    assert!(!disk.damage("file", &Corruption::Stale { sector: 0 }), "it has no deeper memory");
+    assert!(disk.corrupt("file", &Corruption::Stale { sector: 0 }));
+    assert!(!disk.corrupt("file", &Corruption::Stale { sector: 0 }), "it has no deeper memory");
     assert_eq!(first_byte_of_each_sector(&disk, "file"), [1, 3]);
 }
 
@@ -630,7 +630,7 @@ fn stale_sector_reverts_to_previous_content() {
 fn unreadable_sector_fails_reads_until_overwritten() {
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "file", 1, 3);
-    assert!(disk.damage("file", &Corruption::Unreadable { sector: 1 }));
+    assert!(disk.corrupt("file", &Corruption::Unreadable { sector: 1 }));
     disk.crash();
     let file = disk.open("file").unwrap();
     let read = |at: usize, count: usize| file.read_at(&mut vec![0; count], at as u64);
@@ -727,10 +727,10 @@ fn offline_truncate_and_overwrite_affect_only_their_range() {
     put_numbered_sectors(&disk, "file", 1, 6);
     let file = disk.open("file").unwrap();
     for sector in [1, 5] {
-        assert!(disk.damage("file", &Corruption::Unreadable { sector }));
+        assert!(disk.corrupt("file", &Corruption::Unreadable { sector }));
     }
-    assert!(disk.damage("file", &Corruption::Truncate { bytes: 4 * SECTOR as u64 }));
-    assert!(disk.damage("file", &Corruption::Extend { bytes: 2 * SECTOR as u64, fill: 9 }));
+    assert!(disk.corrupt("file", &Corruption::Truncate { bytes: 4 * SECTOR as u64 }));
+    assert!(disk.corrupt("file", &Corruption::Extend { bytes: 2 * SECTOR as u64, fill: 9 }));
     let is_readable = |sector: usize| file.read_at(&mut [0; 8], (sector * SECTOR) as u64).is_ok();
     let readable: Vec<bool> = (0..6).map(is_readable).collect();
     assert_eq!(readable, [true, false, true, true, true, true]);
@@ -745,7 +745,7 @@ fn offline_truncate_and_overwrite_affect_only_their_range() {
     disk.clear_faults();
     fill_sectors(file.as_ref(), 8, 1, 3);
     let (bytes, last) = (2 * SECTOR as u64 + 100, 2);
-    assert!(disk.damage("file", &Corruption::Truncate { bytes }));
+    assert!(disk.corrupt("file", &Corruption::Truncate { bytes }));
     let unsynced = |sector| Unsynced::Sector { name: "file".to_owned(), sector };
     assert_eq!(disk.unsynced(), [unsynced(1), unsynced(last)]);
     assert_eq!(first_byte_of_each_sector(&disk, "file"), [7, 8, 8]);
@@ -759,14 +759,14 @@ fn offline_truncate_and_overwrite_affect_only_their_range() {
         content[2 * SECTOR..],
         [[8; 100].as_slice(), &[0; SECTOR - 100], &[9; SECTOR]].concat()
     );
-    assert!(!disk.damage("file", &Corruption::Stale { sector: 4 }), "it has no such sector");
+    assert!(!disk.corrupt("file", &Corruption::Stale { sector: 4 }), "it has no such sector");
 
     // Data that never reached the disk is overwritten only in the cache.
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "file", 1, 2);
     fill_sectors(disk.open("file").unwrap().as_ref(), 9, 2, 2);
     let (at, bytes) = (2 * SECTOR as u64, vec![77; SECTOR]);
-    assert!(disk.damage("file", &Corruption::Overwrite { at, bytes }));
+    assert!(disk.corrupt("file", &Corruption::Overwrite { at, bytes }));
     assert_eq!(first_byte_of_each_sector(&disk, "file"), [1, 2, 77, 9]);
     assert_eq!(disk.unsynced().len(), 2);
     let cut = disk.after_power_cut(1, |item| item == 1);

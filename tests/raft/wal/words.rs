@@ -85,7 +85,7 @@ fn log_messages_on_open(disk: &SimDisk) -> Vec<String> {
 const OPENED: &str = "INFO opened the log, dir=simulated";
 
 fn flip_bit(disk: &SimDisk, name: &str, at: u64) {
-    assert!(disk.damage(name, &Corruption::FlipBit { at, bit: 1 }), "{name} at {at}");
+    assert!(disk.corrupt(name, &Corruption::FlipBit { at, bit: 1 }), "{name} at {at}");
 }
 
 fn closed_log(entries: u64) -> (SimDisk, Vec<String>) {

@@ -29,7 +29,7 @@ impl WalStore {
             .random_damage(&name, used.next_multiple_of(SECTOR_BYTES).min(content.len() as u64));
         let marked = self.log.as_ref().is_some_and(raft_wal::Log::has_sync_marker);
         let plain = matches!(damage, Corruption::FlipBit { .. } | Corruption::Garbage { .. });
-        if tail && !marked && !plain || !self.sim.damage(&name, &damage) {
+        if tail && !marked && !plain || !self.sim.corrupt(&name, &damage) {
             return None;
         }
         let harmless = self.record_and_classify_damage(&name, &damage, content.len() as u64);

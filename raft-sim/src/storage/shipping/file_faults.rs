@@ -72,7 +72,7 @@ impl WalStore {
         let bytes = if kind == Kind::FileEmpty { 0 } else { self.random.u64(..length.max(1)) };
         let damage = Corruption::Truncate { bytes };
         let harmless = self.record_and_classify_damage(name, &damage, length);
-        let changed = self.sim.damage(name, &damage);
+        let changed = self.sim.corrupt(name, &damage);
         Some((kind, changed, harmless, format!("has {bytes} of {length} bytes now")))
     }
 

@@ -50,9 +50,9 @@ async fn rescue_with_newest_segment_refused_gives_newest_whole_snapshots() {
     let segment = newest(&whole, "shared.segment-");
     let [missing, garbled, unreadable] = [1, 2, 3].map(|seed| whole.fork(seed));
     missing.take(&segment);
-    garbled.damage(&segment, &Corruption::Garbage { at: 512, bytes: (2 << 20) - 1024, seed: 1 });
+    garbled.corrupt(&segment, &Corruption::Garbage { at: 512, bytes: (2 << 20) - 1024, seed: 1 });
     for sector in 0..32 {
-        unreadable.damage(&segment, &Corruption::Unreadable { sector });
+        unreadable.corrupt(&segment, &Corruption::Unreadable { sector });
     }
     for (disk, cluster) in [(missing, ""), (garbled, "test"), (unreadable, "")] {
         let directory = || Inspector::on(Arc::new(disk.clone()), "data");
@@ -63,7 +63,7 @@ async fn rescue_with_newest_segment_refused_gives_newest_whole_snapshots() {
         assert!(directory().group(GroupId(8)).is_err());
         assert_eq!(rescued_sum(directory(), cluster), 2);
         assert_eq!(rescued_sum(group(), cluster), 2);
-        disk.damage(&newest(&disk, "group-7.snapshot-"), &Corruption::FlipBit { at: 515, bit: 0 });
+        disk.corrupt(&newest(&disk, "group-7.snapshot-"), &Corruption::FlipBit { at: 515, bit: 0 });
         assert_eq!(rescued_sum(group(), cluster), 1);
     }
 }

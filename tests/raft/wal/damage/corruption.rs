@@ -544,7 +544,7 @@ fn unreadable_sector_is_treated_as_corruption() {
         for sector in (0..sectors as u64).step_by(test_size::quick_or_full(9, 3)) {
             let verdict = |damage: &Corruption| {
                 let fork = disk.fork(sector);
-                fork.damage(&name, damage);
+                fork.corrupt(&name, damage);
                 open_and_classify(&fork, &history, &format!("{name}: {damage:?}"))
             };
             let unreadable = verdict(&Corruption::Unreadable { sector });
@@ -556,7 +556,7 @@ fn unreadable_sector_is_treated_as_corruption() {
     assert!(degraded > test_size::quick_or_full(1, 5), "{degraded}");
     let gone = disk.fork(1);
     for sector in 0..16 {
-        gone.damage("IDENTITY", &Corruption::Unreadable { sector });
+        gone.corrupt("IDENTITY", &Corruption::Unreadable { sector });
     }
     let error = open(&gone).map(drop).unwrap_err();
     assert!(error.is_disk_failure(), "{error}");

@@ -236,7 +236,7 @@ fn inject_bit_rot(disk: &SimDisk, random: &mut Random) {
     } else {
         Corruption::Garbage { at: at / 512 * 512, bytes: 512, seed: random.next() }
     };
-    disk.damage(name, &damage);
+    disk.corrupt(name, &damage);
 }
 
 /// Several lives of one node on one disk.

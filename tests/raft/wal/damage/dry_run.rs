@@ -190,14 +190,14 @@ fn damage_randomly(disk: &SimDisk, future: &SimDisk, random: &mut Random) -> Str
             // Single unreadable sectors are normal damage; so many mean that the disk fails.
             let sectors = disk.read(name).map_or(0, |content| content.len().div_ceil(512) as u64);
             for sector in 0..sectors {
-                disk.damage(name, &Corruption::Unreadable { sector });
+                disk.corrupt(name, &Corruption::Unreadable { sector });
             }
             format!("nothing of {name} can be read")
         }
         _ => {
             let bytes = disk.read(name).map_or(0, |content| content.len() as u64);
             let damage = Corruption::random(bytes, random.next());
-            disk.damage(name, &damage);
+            disk.corrupt(name, &damage);
             format!("{name}: {damage:?}")
         }
     }

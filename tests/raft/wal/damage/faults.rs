@@ -235,7 +235,7 @@ fn interrupted_read_of_bad_sector_is_retried() {
     log.close().unwrap();
     disk.restart();
     let name = &segment_names(&disk)[1];
-    assert!(disk.damage(name, &Corruption::Unreadable { sector: 17 }));
+    assert!(disk.corrupt(name, &Corruption::Unreadable { sector: 17 }));
     let lost = open(&disk.fork(1)).unwrap().restored.lost;
     let (seeds, interrupted) = (quick_or_full(4, 20), Tally::default());
     run_seeds(seeds, |seed| {

@@ -106,7 +106,7 @@ fn unreadable_file_does_not_hide_other_files() {
         disk.names().into_iter().filter(|name| name.starts_with("segment-")).collect();
     // These are too many sectors for a single bad place.
     for sector in 0..20 {
-        assert!(disk.damage(&segments[0], &Corruption::Unreadable { sector }));
+        assert!(disk.corrupt(&segments[0], &Corruption::Unreadable { sector }));
     }
     let inspection = inspector(&disk).inspect().unwrap();
     assert!(matches!(&inspection.start, RecoveryOutcome::Refuse(error) if error.is_disk_failure()));
@@ -125,7 +125,7 @@ fn unreadable_file_does_not_hide_other_files() {
 fn identity_file_survives_one_corrupt_copy() {
     let disk = Workload { seed: 5, acts: 12, closed: true, alone: true }.build_disk();
     for (at, whole) in [(100, true), (4096 + 100, false)] {
-        assert!(disk.damage("IDENTITY", &Corruption::FlipBit { at, bit: 0 }));
+        assert!(disk.corrupt("IDENTITY", &Corruption::FlipBit { at, bit: 0 }));
         let inspection = inspector(&disk).inspect().unwrap();
         let file = inspection.files.iter().find(|file| file.name == "IDENTITY").unwrap();
         let FileKind::Identity(Err(what)) = &file.kind else { panic!("{file:?}") };
@@ -176,7 +176,7 @@ fn reported_record_offsets_match_file() {
         offset_before = located.offset;
         let harm = |at: u64, bit: u8| {
             let disk = disk.fork(1);
-            assert!(disk.damage(&name, &Corruption::FlipBit { at, bit }));
+            assert!(disk.corrupt(&name, &Corruption::FlipBit { at, bit }));
             let summary = inspector(&disk).segments().unwrap().next().unwrap().unwrap().summary;
             summary.damage.unwrap().what
         };
@@ -332,7 +332,7 @@ fn segments_are_listed_without_identity_file() {
         assert!(segments.len() >= 2, "{segments:#?}");
         for segment in &segments {
             assert_eq!((segment.header_copies, &segment.damage), (copies, &None), "{segment:#?}");
-            assert!(disk.damage(&segment.name, &Corruption::FlipBit { at: 100, bit: 0 }));
+            assert!(disk.corrupt(&segment.name, &Corruption::FlipBit { at: 100, bit: 0 }));
         }
     }
 }

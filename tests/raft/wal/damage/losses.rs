@@ -19,7 +19,7 @@ fn log_after_data_loss(closed: bool) -> (SimDisk, Log, LogPosition) {
         log.close().unwrap();
     }
     let damaged = segment_names(&disk)[2].clone();
-    assert!(disk.damage(&damaged, &Corruption::FlipBit { at: HEADERS + 100, bit: 1 }));
+    assert!(disk.corrupt(&damaged, &Corruption::FlipBit { at: HEADERS + 100, bit: 1 }));
     let OpenedLog { mut log, restored, report, .. } = reopen(&disk);
     let lost = LogPosition::new(Term(2), LogIndex(30));
     assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(1)));
@@ -35,7 +35,7 @@ fn data_loss_record_survives_segment_rewrite() {
     for (closed, damaged) in [(true, 0), (true, 1), (false, 1)] {
         let (disk, mut log, lost) = log_after_data_loss(closed);
         let name = segment_names(&disk)[damaged].clone();
-        assert!(disk.damage(&name, &Corruption::FlipBit { at: HEADERS + 100, bit: 1 }));
+        assert!(disk.corrupt(&name, &Corruption::FlipBit { at: HEADERS + 100, bit: 1 }));
         assert_eq!(scrub_and_rewrite(&mut log, &disk, 29), 1);
         for _ in 0..2 {
             let restored = reopen(&disk).restored;
@@ -76,7 +76,7 @@ fn second_data_loss_keeps_highest_lost_position() {
     let (disk, log, lost) = log_after_data_loss(true);
     log.close().unwrap();
     let damaged = segment_names(&disk)[3].clone();
-    assert!(disk.damage(&damaged, &Corruption::FlipBit { at: HEADERS + 100, bit: 1 }));
+    assert!(disk.corrupt(&damaged, &Corruption::FlipBit { at: HEADERS + 100, bit: 1 }));
     for boots in [2, 2] {
         let OpenedLog { restored, report, .. } = reopen(&disk);
         assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(boots)));
@@ -86,10 +86,10 @@ fn second_data_loss_keeps_highest_lost_position() {
     append(&mut log, 2, restored.entries.len() as u64 + 1..=40);
     log.close().unwrap();
     let last = segment_names(&disk).pop().unwrap();
-    assert!(disk.damage(&last, &Corruption::FlipBit { at: 8, bit: 1 }), "one copy of two");
+    assert!(disk.corrupt(&last, &Corruption::FlipBit { at: 8, bit: 1 }), "one copy of two");
     assert!(!reopen(&disk).report.degraded);
     let second = segment_names(&disk)[1].clone();
-    assert!(disk.damage(&second, &Corruption::Zeros { at: HEADERS, bytes: 2048 }));
+    assert!(disk.corrupt(&second, &Corruption::Zeros { at: HEADERS, bytes: 2048 }));
     let restored = reopen(&disk).restored;
     let farther = LogPosition::new(Term(2), LogIndex(40));
     assert_eq!((restored.lost, restored.disk_epoch), (farther, DiskEpoch(3)));
@@ -124,7 +124,7 @@ fn data_loss_record_survives_compaction() {
 /// without any snapshot.
 fn damaged_disks() -> Vec<SimDisk> {
     let spoil = |disk: &SimDisk, name: &str| {
-        assert!(disk.damage(name, &Corruption::FlipBit { at: HEADERS + 700, bit: 1 }));
+        assert!(disk.corrupt(name, &Corruption::FlipBit { at: HEADERS + 700, bit: 1 }));
     };
     let middle = log_with_entries(30).0;
     spoil(&middle, &segment_names(&middle)[2]);
@@ -135,7 +135,7 @@ fn damaged_disks() -> Vec<SimDisk> {
         log.snapshots().create(log_base(CLUSTER, index)).unwrap().finish().unwrap();
         log.compact(&log_base(CLUSTER, index)).unwrap();
         let name = format!("snapshot-{:020}-{index:020}", 2);
-        assert!(snapshots.damage(&name, &Corruption::FlipBit { at: 520, bit: 1 }));
+        assert!(snapshots.corrupt(&name, &Corruption::FlipBit { at: 520, bit: 1 }));
     }
     vec![middle, last, snapshots]
 }

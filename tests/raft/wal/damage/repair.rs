@@ -31,7 +31,7 @@ fn damage_in_any_sealed_segment_is_found_and_rewritten() {
             let (disk, mut log) = log_with_entries(30);
             let name = segment_names(&disk)[place].clone();
             match kind {
-                Some(damage) => assert!(disk.damage(&name, damage)),
+                Some(damage) => assert!(disk.corrupt(&name, damage)),
                 None => assert!(disk.take(&name)),
             }
             let context = format!("segment {place}, {kind:?}");
@@ -55,7 +55,7 @@ fn scrub_finds_lost_segment_tail() {
     let used = content.chunks(512).rposition(|sector| sector != [0; 512]).unwrap();
     for sectors in [1, 3] {
         let at = (used as u64 + 1 - sectors) * 512;
-        assert!(disk.damage(&name, &Corruption::Zeros { at, bytes: sectors * 512 }));
+        assert!(disk.corrupt(&name, &Corruption::Zeros { at, bytes: sectors * 512 }));
         let found = scrub_all(&mut log, &disk).into_iter().filter(|it| it.damage().is_some());
         let damage = found.map(|it| it.damage().unwrap().to_string()).collect::<Vec<_>>();
         assert_eq!(damage.len(), 1, "{damage:?}");
@@ -73,7 +73,7 @@ fn damaged_obsolete_segment_is_removed_not_repaired() {
     }
     let needed_by_older = segment_names(&disk);
     assert!(needed_by_older.len() > 2);
-    assert!(disk.damage(&needed_by_older[0], &Corruption::FlipBit { at: HEADERS + 700, bit: 1 }));
+    assert!(disk.corrupt(&needed_by_older[0], &Corruption::FlipBit { at: HEADERS + 700, bit: 1 }));
     let found = scrub_all(&mut log, &disk);
     let damaged: Vec<&ScrubResult> = found.iter().filter(|it| it.damage().is_some()).collect();
     assert_eq!(damaged.len(), 1);
@@ -91,7 +91,7 @@ fn scrub_takes_damaged_snapshot_out_of_use() {
         log.snapshots().create(log_base(CLUSTER, index)).unwrap().finish().unwrap();
     }
     let newest = "snapshot-00000000000000000002-00000000000000000020";
-    assert!(disk.damage(newest, &Corruption::FlipBit { at: 600, bit: 1 }));
+    assert!(disk.corrupt(newest, &Corruption::FlipBit { at: 600, bit: 1 }));
     let found = scrub_all(&mut log, &disk);
     let damaged: Vec<&ScrubResult> = found.iter().filter(|it| it.damage().is_some()).collect();
     assert_eq!(damaged.len(), 1);
@@ -166,7 +166,7 @@ fn scrub_can_be_cancelled() {
 fn full_disk_defers_segment_repair() {
     let (disk, mut log) = log_with_entries(30);
     let second = segment_names(&disk)[1].clone();
-    assert!(disk.damage(&second, &Corruption::FlipBit { at: HEADERS + 700, bit: 1 }));
+    assert!(disk.corrupt(&second, &Corruption::FlipBit { at: HEADERS + 700, bit: 1 }));
     disk.set_capacity(Some(disk.used_bytes() + 1000));
     let found = scrub_all(&mut log, &disk);
     let damaged = found.iter().find(|it| it.damage().is_some()).unwrap();
@@ -186,7 +186,7 @@ fn full_disk_defers_segment_repair() {
 fn segment_repair_rejects_stale_entries() {
     let (disk, mut log) = log_with_entries(30);
     let damaged = segment_names(&disk)[2].clone();
-    assert!(disk.damage(&damaged, &Corruption::FlipBit { at: HEADERS + 100, bit: 1 }));
+    assert!(disk.corrupt(&damaged, &Corruption::FlipBit { at: HEADERS + 100, bit: 1 }));
     let mut repairs = scrub_all(&mut log, &disk).into_iter().map(|it| log.on_scrub_result(&it).unwrap());
     let Some(Repair::Entries { after }) = repairs.find(|it| *it != Repair::None) else {
         panic!("the damage was not found");
@@ -327,7 +327,7 @@ fn corrupt_snapshot_does_not_allow_dropping_entries() {
         scrub_until_damage(&mut log);
     }
     // Only one copy of a header is damaged, so nothing is lost yet.
-    assert!(disk.damage(&segment_names(&disk)[0], &Corruption::FlipBit { at: 100, bit: 1 }));
+    assert!(disk.corrupt(&segment_names(&disk)[0], &Corruption::FlipBit { at: 100, bit: 1 }));
     let found = scrub_until_damage(&mut log);
     assert_eq!(found, Repair::Snapshot, "that is what has to come first");
     let entries: Vec<_> = (51..=90).map(|index| command_entry(index, 2, 900)).collect();

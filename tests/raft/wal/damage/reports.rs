@@ -41,7 +41,7 @@ fn inspect(disk: &SimDisk) -> Inspection {
 }
 
 fn flip_bit(disk: &SimDisk, name: &str, at: u64) {
-    assert!(disk.damage(name, &Corruption::FlipBit { at, bit: 1 }), "{name} at {at}");
+    assert!(disk.corrupt(name, &Corruption::FlipBit { at, bit: 1 }), "{name} at {at}");
 }
 
 #[test]

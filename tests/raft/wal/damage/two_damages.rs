@@ -49,7 +49,7 @@ fn missing_last_segment_is_detected_despite_corruption() {
     for damaged in [false, true] {
         if damaged {
             let flip = Corruption::FlipBit { at: HEADERS + SECTOR + 200, bit: 1 };
-            assert!(disk.damage(&names[1], &flip));
+            assert!(disk.corrupt(&names[1], &flip));
         }
         let outcome = open(&disk.fork(1)).map(|opened| opened.restored.hard_state);
         assert!(matches!(outcome, Err(OpenError::Corrupt { .. })), "{damaged}: {outcome:?}");
@@ -65,12 +65,12 @@ fn data_loss_record_survives_second_corruption() {
     log.close().unwrap();
     disk.restart();
     let damaged = segment_names(&disk)[2].clone();
-    assert!(disk.damage(&damaged, &Corruption::FlipBit { at: HEADERS + 200, bit: 1 }));
+    assert!(disk.corrupt(&damaged, &Corruption::FlipBit { at: HEADERS + 200, bit: 1 }));
     let lost = LogPosition::new(Term(3), LogIndex(last + 1));
     for mark_is_gone in [false, true] {
         if mark_is_gone {
             let repaired = segment_names(&disk).pop().unwrap();
-            assert!(disk.damage(&repaired, &Corruption::Zeros { at: HEADERS, bytes: SECTOR }));
+            assert!(disk.corrupt(&repaired, &Corruption::Zeros { at: HEADERS, bytes: SECTOR }));
         }
         let OpenedLog { log, restored, .. } = open(&disk).unwrap();
         assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(1)), "{mark_is_gone}");

@@ -128,7 +128,7 @@ fn byte_flip_in_snapshotted_log_is_harmless_or_reported() {
             let places = (0..bytes.len()).filter(|at| edge(*at) || at % 37 == 0);
             for at in test_size::sample(places) {
                 let copy = storage.fork();
-                copy.disk.damage(&name, &Corruption::FlipBit { at: at as u64, bit: at as u8 });
+                copy.disk.corrupt(&name, &Corruption::FlipBit { at: at as u64, bit: at as u8 });
                 let verdict = copy.open_and_classify(&format!("{name} at {at}, {voters:?}"));
                 let harmless = [Verdict::Same, Verdict::OlderSnapshot].contains(&verdict);
                 assert!(harmless || !is_snapshot, "{name} at {at}: {verdict:?}");
@@ -163,13 +163,13 @@ fn unusable_snapshot_falls_back_to_older_or_is_reported() {
     for damage in [zeros, misplaced, cut(0), cut(100), cut(512), cut(66_500), longer, absurd, large]
     {
         let spoil = |file: &str| {
-            damaged(&format!("{file}: {damage:?}"), &|disk| assert!(disk.damage(file, &damage)))
+            damaged(&format!("{file}: {damage:?}"), &|disk| assert!(disk.corrupt(file, &damage)))
         };
         assert_eq!(spoil(&newest), Verdict::OlderSnapshot);
         if damage != cut(66_500) {
             let oldest_kept = damage.clone();
             let copy = storage.fork();
-            copy.disk.damage(&older, &oldest_kept);
+            copy.disk.corrupt(&older, &oldest_kept);
             assert_eq!(copy.open_and_classify("the older one"), Verdict::Same);
         }
     }
@@ -211,7 +211,7 @@ fn unusable_snapshot_falls_back_to_older_or_is_reported() {
 fn compacted_log_without_snapshots_is_data_loss() {
     let spoil = |storage: &Storage| {
         for name in storage.files_with_prefix("snapshot-") {
-            assert!(storage.disk.damage(&name, &Corruption::FlipBit { at: 600, bit: 1 }));
+            assert!(storage.disk.corrupt(&name, &Corruption::FlipBit { at: 600, bit: 1 }));
         }
     };
     let cluster = Storage::with_voters(CLUSTER);
@@ -246,7 +246,7 @@ fn new_quarantine_replaces_earlier_quarantined_files() {
     let [older, newest] = <[String; 2]>::try_from(storage.files_with_prefix("snapshot-")).unwrap();
     storage.disk.put("notes.broken", vec![1]);
     for name in [&newest, &older] {
-        storage.disk.damage(name, &Corruption::FlipBit { at: 0, bit: 0 });
+        storage.disk.corrupt(name, &Corruption::FlipBit { at: 0, bit: 0 });
         storage.open().unwrap();
         let aside: Vec<String> =
             storage.disk.names().into_iter().filter(|name| name.ends_with(".broken")).collect();
@@ -278,13 +278,13 @@ fn snapshot_chunks_are_served_until_found_damaged() {
     let failed = store.read_chunk(&order(0, 9)).unwrap_err();
     assert!(matches!(failed, WalError::Disk { .. }), "{failed}");
     assert_eq!(store.held().len(), 2, "a disk that fails says nothing about what is on it");
-    storage.disk.damage(&name, &Corruption::FlipBit { at: 1000, bit: 1 });
+    storage.disk.corrupt(&name, &Corruption::FlipBit { at: 1000, bit: 1 });
     assert_eq!(read(65_900, 10).unwrap(), content[65_900..65_910], "in the other chunk");
     assert_eq!(read(0, 10), None);
     assert_eq!(store.held().len(), 1, "it is out of use");
     // Damage the header of the other snapshot.
     let [name, _] = <[String; 2]>::try_from(storage.files_with_prefix("snapshot-")).unwrap();
-    storage.disk.damage(&name, &Corruption::FlipBit { at: 20, bit: 1 });
+    storage.disk.corrupt(&name, &Corruption::FlipBit { at: 20, bit: 1 });
     assert!(store.open(store.held()[0].id()).unwrap().is_none());
     assert_eq!(store.held(), []);
 }

@@ -84,7 +84,7 @@ fn repaired_log_uses_configured_raft_group() {
     disk.restart();
     // The vote, which follows on the mark of the start.
     let segment = disk.names().into_iter().find(|name| name.starts_with("segment-")).unwrap();
-    assert!(disk.damage(&segment, &Corruption::FlipBit { at: HEADERS + 512 + 200, bit: 1 }));
+    assert!(disk.corrupt(&segment, &Corruption::FlipBit { at: HEADERS + 512 + 200, bit: 1 }));
     for is_damaged in [true, false] {
         let OpenedLog { mut log, restored, report, .. } = open();
         assert_eq!((restored.hard_state.term, report.damage.is_some()), (Term(1), is_damaged));

@@ -163,7 +163,7 @@ fn failed_snapshot_rewrite_keeps_segments() {
     // Damage the first chunk, the last one, and the header.
     for at in [600, 66_100, 20] {
         let rot = Corruption::FlipBit { at, bit: 1 };
-        let (_, mut log, outcome) = compact(&|disk| assert!(disk.damage(newest, &rot)));
+        let (_, mut log, outcome) = compact(&|disk| assert!(disk.corrupt(newest, &rot)));
         outcome.unwrap();
         assert_eq!(log.snapshots().held(), [snapshot(10)], "{at}");
         assert_eq!(scrub_until_damage(&mut log), Repair::Snapshot, "{at}");

@@ -337,7 +337,7 @@ fn damage_and_repair_are_counted() {
     segments.retain(|name| name.starts_with("segment-"));
     segments.sort_by_key(|name| name[name.len().saturating_sub(20)..].to_owned());
     let damaged = &segments[segments.len() - 2];
-    assert!(disk.damage(damaged, &Corruption::FlipBit { at: 9000, bit: 3 }));
+    assert!(disk.corrupt(damaged, &Corruption::FlipBit { at: 9000, bit: 3 }));
     open_gate.send(()).unwrap();
     let found = completions.recv_timeout(TIMEOUT).unwrap();
     let Completion::Damaged(Repair::Entries { after }) = found else { panic!("{found:?}") };

@@ -197,7 +197,7 @@ fn background_scrub_finds_corruption_for_repair() {
     let mut names = disk.names();
     names.sort_by_key(|name| name[name.len().saturating_sub(20)..].to_owned());
     let second = names.iter().filter(|name| name.starts_with("segment-")).nth(1).unwrap();
-    assert!(disk.damage(second, &Corruption::FlipBit { at: 9000, bit: 3 }));
+    assert!(disk.corrupt(second, &Corruption::FlipBit { at: 9000, bit: 3 }));
     let Completion::Damaged(Repair::Entries { after }) = completions.recv_timeout(TIMEOUT).unwrap()
     else {
         panic!("something else came first");

@@ -320,7 +320,7 @@ fn damage_in_one_place_costs_no_vote_and_only_named_groups_entries() {
             if is_removed {
                 disk.take(name)
             } else {
-                disk.damage(name, &damage)
+                disk.corrupt(name, &damage)
             };
             if is_last
                 && (is_removed || matches!(damage, Corruption::Truncate { .. }))
@@ -371,7 +371,7 @@ fn loss_of_both_copies_of_a_table_is_refused() {
     let name = disk.names().into_iter().find(|it| it.starts_with("shared.segment-")).unwrap();
     let bytes = disk.read(&name).unwrap().len() as u64;
     for (at, is_refused) in [(1024, false), (bytes - 1024 - 4096, true)] {
-        disk.damage(&name, &Corruption::Garbage { at, bytes: 4096, seed: 1 });
+        disk.corrupt(&name, &Corruption::Garbage { at, bytes: 4096, seed: 1 });
         assert_eq!(open_host(&disk.fork(1)).is_err_and(|it| it.is_safety_refusal()), is_refused);
     }
 }
@@ -387,7 +387,7 @@ fn only_voter_that_has_lost_entries_starts_only_if_that_is_accepted() {
     drop((plug, hit, other));
     drop(log);
     let name = disk.names().into_iter().find(|it| it.starts_with("shared.segment-")).unwrap();
-    disk.damage(&name, &Corruption::FlipBit { at: 15_000, bit: 0 });
+    disk.corrupt(&name, &Corruption::FlipBit { at: 15_000, bit: 0 });
     let log = open_host(&disk).unwrap();
     assert_eq!(Open::new(&log, 2, &alone).unwrap().1.entries.len(), 1);
     let refusal = Open::new(&log, 1, &alone).map(drop).unwrap_err().to_string();
@@ -560,7 +560,7 @@ fn last_vote_survives_zeroed_sector_without_marker() {
     let name = disk.names().into_iter().find(|it| it.starts_with("shared.segment-")).unwrap();
     let content = disk.read(&name).unwrap();
     let used = content.chunks(512).take_while(|it| it.iter().any(|byte| *byte != 0)).count();
-    disk.damage(&name, &Corruption::Zeros { at: 512 * (used as u64 - 1), bytes: 512 });
+    disk.corrupt(&name, &Corruption::Zeros { at: 512 * (used as u64 - 1), bytes: 512 });
     assert_eq!(Open::new(&open_host(&disk).unwrap(), 1, &config()).unwrap().1.hard_state, vote);
 }
 
@@ -600,7 +600,7 @@ fn scrub_replaces_damaged_segment_from_memory() {
         assert!(open.is_acknowledged());
     }
     let name = disk.names().into_iter().find(|it| it.starts_with("shared.segment-")).unwrap();
-    disk.damage(&name, &Corruption::Garbage { at: 8192, bytes: 8192, seed: 1 });
+    disk.corrupt(&name, &Corruption::Garbage { at: 8192, bytes: 8192, seed: 1 });
     wait_until("the repair", || disk.read(&name).is_none());
     assert_eq!(open.wal.stats().repairs, 1);
     disk.crash();

@@ -56,7 +56,7 @@ fn interrupt_start(disk: &SimDisk, (fault, loses_power): (Fault, bool), step: u6
 
 fn with_unreadable_sector(disk: &SimDisk, name: &str, sector: u64, act: impl FnOnce()) {
     let content = disk.read(name).unwrap();
-    disk.damage(name, &Corruption::Unreadable { sector });
+    disk.corrupt(name, &Corruption::Unreadable { sector });
     act();
     if disk.read(name).is_some() {
         disk.put(name, content);
@@ -104,7 +104,7 @@ fn damaged_segment_outlasts_cleaning_and_later_damage() {
         let (other, _) = Open::new(&open_host(&disk).unwrap(), 2, &alone()).unwrap();
         other.purge(Vec::new()).unwrap();
         drop(other);
-        disk.damage(&segments(&disk).pop().unwrap(), &Corruption::FlipBit { at: 20, bit: 0 });
+        disk.corrupt(&segments(&disk).pop().unwrap(), &Corruption::FlipBit { at: 20, bit: 0 });
         assert!(entry_count(&disk).is_err());
     });
     assert_eq!(entry_count(&disk).unwrap(), 1);
@@ -126,7 +126,7 @@ fn damaged_segment_given_up_by_one_group_is_kept_for_other() {
     let name = segments(&disk).remove(0);
     // One sector in the entry of each group.
     with_unreadable_sector(&disk, &name, 20, || {
-        disk.damage(&name, &Corruption::Unreadable { sector: 55 });
+        disk.corrupt(&name, &Corruption::Unreadable { sector: 55 });
         let log = open_host(&disk).unwrap();
         assert!(Open::new(&log, 1, &alone()).is_err());
         let accepting = configure(alone(), |it| it.accept_data_loss = true);
@@ -147,7 +147,7 @@ fn kept_segment_never_passes_for_missing_last_one() {
 /// The disk of a host whose group 1 has a gap in its only segment.
 fn host_with_gap() -> SimDisk {
     let disk = host_with(1, 20_000);
-    disk.damage(&segments(&disk)[0], &Corruption::Unreadable { sector: 20 });
+    disk.corrupt(&segments(&disk)[0], &Corruption::Unreadable { sector: 20 });
     disk
 }
 
@@ -179,7 +179,7 @@ fn start_that_finds_gap_never_fails_with_more_room() {
     let (written, mut has_started) = (host_with(1, 20_000), false);
     for free in (0..100).step_by(4) {
         let disk = written.fork(free);
-        disk.damage(&segments(&disk)[0], &Corruption::Unreadable { sector: 20 });
+        disk.corrupt(&segments(&disk)[0], &Corruption::Unreadable { sector: 20 });
         leave_free(&disk, free << 10);
         if let Err(error) = open_host(&disk) {
             assert!(!has_started, "with {free} KiB: {error}");
@@ -196,14 +196,14 @@ fn start_that_finds_gap_never_fails_with_more_room() {
 fn torn_batch_that_reads_again_never_replaces_its_damaged_successor() {
     let disk = host_with(1, 20_000);
     let name = segments(&disk).remove(0);
-    disk.damage(&name, &Corruption::Zeros { at: (64 << 10) - 4 * 512, bytes: 512 });
+    disk.corrupt(&name, &Corruption::Zeros { at: (64 << 10) - 4 * 512, bytes: 512 });
     let torn = disk.read(&name).unwrap();
-    disk.damage(&name, &Corruption::Unreadable { sector: 20 });
+    disk.corrupt(&name, &Corruption::Unreadable { sector: 20 });
     let (open, restored) = Open::new(&open_host(&disk).unwrap(), 1, &alone()).unwrap();
     assert!(restored.entries.is_empty());
     open.append(1, 19_000);
     drop(open);
-    disk.damage(&segments(&disk)[0], &Corruption::Unreadable { sector: 20 });
+    disk.corrupt(&segments(&disk)[0], &Corruption::Unreadable { sector: 20 });
     disk.put(&name, torn);
     assert!(entry_count(&disk).is_err_and(|it| it.is_safety_refusal()));
 }

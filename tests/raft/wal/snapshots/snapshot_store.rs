@@ -323,7 +323,7 @@ fn older_snapshot_stays_usable_after_log_truncation() {
     }
     log.close().unwrap();
     disk.restart();
-    assert!(disk.damage(&newest, &Corruption::FlipBit { at: 0, bit: 1 }));
+    assert!(disk.corrupt(&newest, &Corruption::FlipBit { at: 0, bit: 1 }));
     let OpenedLog { restored, report, .. } = open(&disk).unwrap();
     assert!(!report.degraded && report.snapshots_damaged == 1, "{report:?}");
     assert_eq!(restored.entries.last().map(|entry| entry.index), Some(LogIndex(last)));

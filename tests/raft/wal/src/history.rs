@@ -59,7 +59,7 @@ pub fn newest_snapshot(disk: &SimDisk) -> String {
 pub fn corrupt_file(disk: &SimDisk, name: &str) {
     let bytes = disk.read(name).unwrap();
     let used = bytes.iter().rposition(|byte| *byte != 0).unwrap();
-    assert!(disk.damage(name, &Corruption::FlipBit { at: used as u64 * 3 / 4, bit: 3 }));
+    assert!(disk.corrupt(name, &Corruption::FlipBit { at: used as u64 * 3 / 4, bit: 3 }));
 }
 
 /// Checks every file once.

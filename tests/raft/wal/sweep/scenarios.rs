@@ -91,7 +91,7 @@ fn damaged(machine: &Machine, kind: &str, newer: usize, at: u64) -> Machine {
     let mut machine = machine.clone();
     machine.disk = machine.disk.fork(1);
     let name = machine.disk.names().into_iter().filter(|it| it.contains(kind)).nth_back(newer);
-    assert!(machine.disk.damage(&name.unwrap(), &Corruption::FlipBit { at, bit: 0 }));
+    assert!(machine.disk.corrupt(&name.unwrap(), &Corruption::FlipBit { at, bit: 0 }));
     machine
 }
 

@@ -134,7 +134,7 @@ impl DirectoryMutator<'_> {
     fn flip_bit(&mut self) {
         let Some((name, content)) = self.pick_file("") else { return };
         let (at, bit) = (self.pick_offset(&content) as u64, self.choices.next_byte());
-        self.disk().damage(&name, &Corruption::FlipBit { at, bit });
+        self.disk().corrupt(&name, &Corruption::FlipBit { at, bit });
     }
 
     /// Overwrites with zeros, garbage, or a range of some file.
@@ -158,7 +158,7 @@ impl DirectoryMutator<'_> {
                 other[from..(from + bytes).min(other.len())].to_vec()
             }
         };
-        self.disk().damage(&name, &Corruption::Overwrite { at: at as u64, bytes: new });
+        self.disk().corrupt(&name, &Corruption::Overwrite { at: at as u64, bytes: new });
     }
 
     fn resize_file(&mut self) {
@@ -173,7 +173,7 @@ impl DirectoryMutator<'_> {
                 bytes: self.choices.next_below(content.len()) as u64 / 512 * 512,
             },
         };
-        self.disk().damage(&name, &damage);
+        self.disk().corrupt(&name, &damage);
     }
 
     fn swap_files(&mut self) {
@@ -463,7 +463,7 @@ fn repaired_disk() -> SimDisk {
     let disk = disk_with_entries(40, true);
     let names = disk.names();
     let first = names.iter().find(|name| name.starts_with("segment-")).unwrap();
-    assert!(disk.damage(first, &Corruption::FlipBit { at: 10_000, bit: 0 }));
+    assert!(disk.corrupt(first, &Corruption::FlipBit { at: 10_000, bit: 0 }));
     assert!(open(&disk).unwrap().report.degraded);
     disk.restart();
     disk
