@@ -86,7 +86,7 @@ impl<S: StateMachine> SimHosts<S> {
         self.machine(id).disk().add_fault(rule.files("shared.").after(self.random_in(0..4)));
         self.sleep_ms(20..200).await;
         let config = self.stop_on(id, group).await;
-        self.machine(id).disk().forget_cache();
+        self.machine(id).disk().drop_caches();
         config.into_iter().for_each(|config| self.host(id).assign(group, config));
         self.sleep_ms(100..300).await;
         self.heal();
@@ -98,7 +98,7 @@ impl<S: StateMachine> SimHosts<S> {
         let faulty = self.hosts.iter().filter(|it| it.1.troubles().excuse.get() == Excuse::All);
         for (&id, host) in faulty.filter(|it| it.1.machine.is_running()) {
             tracing::info!("{id} drops its cache, and starts its groups again");
-            host.machine.disk().forget_cache();
+            host.machine.disk().drop_caches();
             host.restart_groups();
             self.sleep_ms(100..500).await;
         }

@@ -169,7 +169,7 @@ impl SimDisk {
 
     /// Drops the page cache: reads of clean sectors now come from the disk. This reveals lost and
     /// misplaced writes, and data that a failed sync dropped.
-    pub fn forget_cache(&self) {
+    pub fn drop_caches(&self) {
         let mut state = self.lock_state();
         for file in state.files.values_mut().filter(|file| !file.is_fully_durable()) {
             Arc::make_mut(file).drop_cache();

@@ -29,7 +29,7 @@ fn forked_disks_share_memory_of_unchanged_files() {
     }
     let fork = disk.fork(1);
     assert!(["settled", "synced", "written"].iter().all(|name| shares_memory(&disk, &fork, name)));
-    fork.forget_cache();
+    fork.drop_caches();
     fork.crash();
     let cut = disk.after_power_cut(1, |_| true);
     for other in [fork, cut] {

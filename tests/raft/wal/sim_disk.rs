@@ -358,7 +358,7 @@ fn data_lost_by_failed_sync_is_readable_until_cache_drop() {
         file.sync().unwrap();
         assert_eq!(disk.stats().syncs_after_failure, 1);
         let crashed = disk.after_power_cut(1, |_| true);
-        disk.forget_cache();
+        disk.drop_caches();
         assert_eq!(
             first_byte_of_each_sector(&disk, "file"),
             first_byte_of_each_sector(&crashed, "file")
@@ -429,7 +429,7 @@ fn misdirected_write_corrupts_another_sector() {
             let fill = if spoilt == "file" { 101 } else { 102 };
             fill_sectors(file.as_ref(), fill, 0, 1);
             file.sync().unwrap();
-            disk.forget_cache();
+            disk.drop_caches();
             let after = [
                 first_byte_of_each_sector(&disk, "file"),
                 first_byte_of_each_sector(&disk, "other"),
@@ -458,7 +458,7 @@ fn misdirected_write_is_clipped_at_end_of_file() {
         disk.put("short", vec![11; 100]);
         disk.add_fault(FaultRule::new(Fault::MisplacedInOther));
         fill_sectors(disk.open("file").unwrap().as_ref(), 9, 0, 1);
-        disk.forget_cache();
+        disk.drop_caches();
         assert_eq!(disk.read("short").unwrap(), [9; 100]);
         assert_eq!(disk.open("short").unwrap().write_at(&[1], 200).unwrap(), 1);
         assert_eq!(disk.read("short").unwrap()[100..200], [0; 100]);
@@ -749,7 +749,7 @@ fn offline_truncate_and_overwrite_affect_only_their_range() {
     let unsynced = |sector| Unsynced::Sector { name: "file".to_owned(), sector };
     assert_eq!(disk.unsynced(), [unsynced(1), unsynced(last)]);
     assert_eq!(first_byte_of_each_sector(&disk, "file"), [7, 8, 8]);
-    disk.forget_cache();
+    disk.drop_caches();
     assert_eq!(first_byte_of_each_sector(&disk, "file"), [1, 8, 8]);
     // The content after the cut does not return when the file grows again.
     let at = 3 * SECTOR as u64;

@@ -283,7 +283,7 @@ fn power_cut_or_failure_loses_no_acknowledged_write() {
             } else {
                 disk.restart();
                 if history.random.one_in(3) {
-                    disk.forget_cache();
+                    disk.drop_caches();
                 }
             }
             drop(log);

@@ -90,7 +90,7 @@ impl Machine {
     /// Other disks that the next process may find: an empty cache, or the result of a power cut.
     pub(super) fn futures(&self, seed: u64) -> Vec<Self> {
         let evicted = self.disk.fork(seed);
-        evicted.forget_cache();
+        evicted.drop_caches();
         let mut futures = vec![self.with_disk(evicted, "the cache is emptied")];
         for cut in self.disk.power_cuts(POWER_CUTS_MAX, seed) {
             futures
