@@ -244,7 +244,7 @@ impl Machine {
     pub fn delete_directory(&self) {
         let disk = self.disk();
         for name in disk.names() {
-            disk.take(&name);
+            disk.delete(&name);
         }
         self.with_disk_control(|control| control.is_deleted = self.0.process.borrow().is_some());
     }

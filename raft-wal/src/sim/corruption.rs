@@ -129,7 +129,7 @@ impl SimDisk {
     }
 
     /// Removes a file. Returns whether it existed.
-    pub fn take(&self, name: &str) -> bool {
+    pub fn delete(&self, name: &str) -> bool {
         self.lock_state().unlink_durably(name).is_some()
     }
 

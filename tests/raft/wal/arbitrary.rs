@@ -122,7 +122,7 @@ fn failed_open_does_not_repair_identity_file() {
     disk.corrupt("IDENTITY", &Corruption::FlipBit { at: 5000, bit: 1 });
     disk.put("segment-something", vec![1]);
     assert_rejected(&disk, "a stray segment");
-    disk.take("segment-something");
+    disk.delete("segment-something");
     let segment = disk.names().into_iter().find(|name| name.starts_with("segment-")).unwrap();
     disk.put(&segment, vec![1; 20_000]);
     assert_rejected(&disk, "nothing but a damaged segment");
@@ -132,11 +132,11 @@ fn failed_open_does_not_repair_identity_file() {
 fn directory_with_only_snapshots_is_rejected() {
     let disk = disk_with_snapshots();
     let segments = disk.names().into_iter().filter(|name| name.starts_with("segment-"));
-    segments.for_each(|name| assert!(disk.take(&name)));
+    segments.for_each(|name| assert!(disk.delete(&name)));
     assert_rejected(&disk, "an established directory");
     mark_never_opened(&disk);
     assert_rejected(&disk, "one that is named, but not more");
-    disk.take("IDENTITY");
+    disk.delete("IDENTITY");
     assert_rejected(&disk, "one without a name");
 }
 
@@ -153,7 +153,7 @@ fn out_of_range_segment_ids_are_rejected() {
         let name = disk.names().into_iter().find(|name| name.starts_with("segment-")).unwrap();
         let mut segment = Segment::parse(&disk.read(&name).unwrap()).unwrap();
         segment.header.override_at(48, &id.to_le_bytes());
-        disk.take(&name);
+        disk.delete(&name);
         disk.put(&format!("segment-{:020}-{id:020}", 0), segment.encode());
         assert_rejected(&disk, &format!("segment {id}"));
     }

@@ -655,8 +655,8 @@ fn offline_rename_and_delete_survive_power_cut() {
         disk.remove("c").unwrap();
         disk.create("x").unwrap();
         disk.rename("x", "y").unwrap();
-        assert!(disk.take("y"));
-        assert!(disk.take("aa") && !disk.take("aa"));
+        assert!(disk.delete("y"));
+        assert!(disk.delete("aa") && !disk.delete("aa"));
         assert!(disk.rename_at_rest("new", "newer") && !disk.rename_at_rest("nobody", "e"));
         assert!(disk.duplicate("b", "c") && !disk.duplicate("nobody", "e"));
         assert!(disk.rename_at_rest("d", "b") && disk.rename_at_rest("b", "b"));

@@ -42,7 +42,7 @@ impl WalStore {
         let (kind, changed, harmless, what) = match choice {
             1 => {
                 let harmless = self.is_expendable_snapshot(&name);
-                (Kind::FileMissing, self.sim.take(&name), harmless, "is gone".to_owned())
+                (Kind::FileMissing, self.sim.delete(&name), harmless, "is gone".to_owned())
             }
             2 => {
                 let other = self.random_similar_name(&name)?;
@@ -157,7 +157,7 @@ impl WalStore {
             return false;
         }
         for name in self.sim.names() {
-            self.sim.take(&name);
+            self.sim.delete(&name);
         }
         for (name, content) in &image.files {
             self.sim.put(name, content.clone());

@@ -330,7 +330,7 @@ fn forget_group_as_if_unreadable(cluster: &Cluster, number: usize) {
     disk.names()
         .iter()
         .filter(|it| it.starts_with("shared."))
-        .for_each(|it| assert!(disk.take(it)));
+        .for_each(|it| assert!(disk.delete(it)));
     disk.put("group-7.IDENTITY", vec![1; 8192]);
     disk.corrupt("group-7.IDENTITY", &Corruption::Zeros { at: 0, bytes: 8192 });
 }

@@ -201,7 +201,7 @@ fn group_stopped_by_leftover_host_runs_again_without_its_marker() {
         }
         for name in markers(&cluster) {
             assert!(name.starts_with("group-7.superseded-"));
-            assert!(cluster.machine(1).disk().take(&name));
+            assert!(cluster.machine(1).disk().delete(&name));
         }
         assert_eq!(RunningHost::start(&cluster, 1).found(7, &[1]).propose(1), Ok(101));
     });

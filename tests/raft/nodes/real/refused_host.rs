@@ -49,7 +49,7 @@ async fn rescue_with_newest_segment_refused_gives_newest_whole_snapshots() {
     let whole = stopped_host().await;
     let segment = newest(&whole, "shared.segment-");
     let [missing, garbled, unreadable] = [1, 2, 3].map(|seed| whole.fork(seed));
-    missing.take(&segment);
+    missing.delete(&segment);
     garbled.corrupt(&segment, &Corruption::Garbage { at: 512, bytes: (2 << 20) - 1024, seed: 1 });
     for sector in 0..32 {
         unreadable.corrupt(&segment, &Corruption::Unreadable { sector });

@@ -189,7 +189,7 @@ fn missing_segment_is_detected_at_any_position() {
         let names = segment_names(&disk);
         for name in &names {
             let copy = disk.fork(0);
-            assert!(copy.take(name));
+            assert!(copy.delete(name));
             let verdict = open_and_classify(&copy, &history, &format!("without {name}"));
             // Without the last segment the vote is lost.
             let expected =
@@ -197,10 +197,10 @@ fn missing_segment_is_detected_at_any_position() {
             assert_eq!(verdict, expected, "without {name}");
         }
         let copy = disk.fork(0);
-        names.iter().for_each(|name| assert!(copy.take(name)));
+        names.iter().for_each(|name| assert!(copy.delete(name)));
         assert_rejected(&copy, "without any segment");
         let copy = disk.fork(0);
-        assert!(copy.take("IDENTITY"));
+        assert!(copy.delete("IDENTITY"));
         assert_rejected(&copy, "without an identity");
     }
 }
@@ -221,7 +221,7 @@ fn renamed_duplicated_and_swapped_segments_are_detected() {
         let copy = disk.fork(0);
         copy.put(&beyond, bytes.clone());
         assert_rejected(&copy, &format!("{name} once more as {beyond}: it could be a newer one"));
-        copy.take(name);
+        copy.delete(name);
         assert_rejected(&copy, &format!("{name} renamed to {beyond}"));
         for other in test_size::sample(&names[n + 1..]) {
             let copy = disk.fork(0);
@@ -249,7 +249,7 @@ fn segment_from_other_directory_is_detected() {
 fn segments_of_other_directory_are_rejected() {
     let (disk, _) = build_directory(7, 40, true);
     let (other, _) = build_directory(8, 40, true);
-    segment_names(&disk).iter().for_each(|name| assert!(disk.take(name)));
+    segment_names(&disk).iter().for_each(|name| assert!(disk.delete(name)));
     for name in segment_names(&other) {
         disk.put(&name, other.read(&name).unwrap());
     }

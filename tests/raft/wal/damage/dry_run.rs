@@ -146,7 +146,7 @@ fn damage_randomly(disk: &SimDisk, future: &SimDisk, random: &mut Random) -> Str
     let other = &names[random.below(names.len() as u64) as usize];
     match random.below(12) {
         0 => {
-            disk.take(name);
+            disk.delete(name);
             format!("without {name}")
         }
         1 => {

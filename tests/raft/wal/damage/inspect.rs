@@ -138,7 +138,7 @@ fn identity_file_survives_one_corrupt_copy() {
         assert_eq!(inspection.identity.map(|it| it.intact), whole.then_some(false));
         assert_eq!(inspector(&disk).identity().is_ok(), whole);
     }
-    assert!(disk.take("IDENTITY"));
+    assert!(disk.delete("IDENTITY"));
     assert!(inspector(&disk).identity().is_err(), "there are segments");
     assert_eq!(inspector(&SimDisk::new(1)).identity().unwrap(), None);
 }
@@ -324,7 +324,7 @@ fn inspection_never_interferes_with_running_node() {
 #[test]
 fn segments_are_listed_without_identity_file() {
     let disk = Workload { seed: 3, acts: 30, closed: true, alone: false }.build_disk();
-    assert!(disk.take("IDENTITY"));
+    assert!(disk.delete("IDENTITY"));
     for copies in [2, 1] {
         let inspector = inspector(&disk);
         let segments = inspector.segments().unwrap();

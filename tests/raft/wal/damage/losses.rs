@@ -114,7 +114,7 @@ fn data_loss_record_survives_compaction() {
     }
     // The last segment alone, with a snapshot before it, has the record too.
     for name in segment_names(&disk).iter().rev().skip(1) {
-        assert!(disk.take(name));
+        assert!(disk.delete(name));
     }
     let restored = reopen(&disk).restored;
     assert_eq!((restored.lost, restored.disk_epoch), (lost, DiskEpoch(1)));

@@ -32,7 +32,7 @@ fn damage_in_any_sealed_segment_is_found_and_rewritten() {
             let name = segment_names(&disk)[place].clone();
             match kind {
                 Some(damage) => assert!(disk.corrupt(&name, damage)),
-                None => assert!(disk.take(&name)),
+                None => assert!(disk.delete(&name)),
             }
             let context = format!("segment {place}, {kind:?}");
             assert_eq!(scrub_and_rewrite(&mut log, &disk, 30), 1, "{context}");

@@ -76,7 +76,7 @@ fn damaged_header_copy_is_counted_but_harmless() {
 fn each_corruption_is_reported_once() {
     let (disk, names) = closed_log(30);
     flip_bit(&disk, &names[2], HEADERS + 700);
-    assert!(disk.take(&names[6]));
+    assert!(disk.delete(&names[6]));
     let damages = inspect(&disk).damages;
     let places: Vec<(&str, u64)> = damages.iter().map(|it| (it.file.as_str(), it.offset)).collect();
     assert_eq!(places, [(names[2].as_str(), HEADERS), (&names[7], 0)], "{damages:#?}");
@@ -124,7 +124,7 @@ fn snapshot_with_wrong_term_cannot_replace_missing_segment() {
     log.close().unwrap();
     disk.restart();
     let names = segment_names(&disk);
-    assert!(disk.take(&names[0]));
+    assert!(disk.delete(&names[0]));
     let OpenedLog { restored, report, .. } = open(&disk).unwrap();
     let expected = Restored {
         hard_state: vote(term),
@@ -237,7 +237,7 @@ fn log_recovers_from_snapshot_and_empty_segment() {
     drop(log);
     let name = format!("snapshot-{:020}-{:020}", 2, 6);
     disk.put(&name, fork.read(&name).unwrap());
-    names.iter().for_each(|name| assert!(disk.take(name)));
+    names.iter().for_each(|name| assert!(disk.delete(name)));
     let OpenedLog { mut log, restored, report, .. } = open(&disk).unwrap();
     assert_eq!(report, self::expected_report(&[last], 0));
     assert_eq!((restored.base, restored.snapshot), (log_base(CLUSTER, 6), Some(newest)));

@@ -45,7 +45,7 @@ fn missing_last_segment_is_detected_despite_corruption() {
     log.close().unwrap();
     disk.restart();
     let names = segment_names(&disk);
-    assert!(disk.take(&names[2]));
+    assert!(disk.delete(&names[2]));
     for damaged in [false, true] {
         if damaged {
             let flip = Corruption::FlipBit { at: HEADERS + SECTOR + 200, bit: 1 };

@@ -176,10 +176,10 @@ fn unusable_snapshot_falls_back_to_older_or_is_reported() {
     // The newest snapshot is missing, and nothing shows that it existed: the log since the older
     // one is still there.
     assert_eq!(
-        damaged("the newest is missing", &|it| assert!(it.take(&newest))),
+        damaged("the newest is missing", &|it| assert!(it.delete(&newest))),
         Verdict::OlderSnapshot
     );
-    assert_eq!(damaged("the older is missing", &|it| assert!(it.take(&older))), Verdict::Same);
+    assert_eq!(damaged("the older is missing", &|it| assert!(it.delete(&older))), Verdict::Same);
     let swap = |disk: &SimDisk| {
         let (one, two) = (disk.read(&older).unwrap(), disk.read(&newest).unwrap());
         disk.put(&older, two);

@@ -318,7 +318,7 @@ fn damage_in_one_place_costs_no_vote_and_only_named_groups_entries() {
             let is_removed = round == 0;
             let context = format!("{damage:?} or removed {is_removed}, in {name}");
             if is_removed {
-                disk.take(name)
+                disk.delete(name)
             } else {
                 disk.corrupt(name, &damage)
             };

@@ -140,7 +140,7 @@ fn damaged_segment_given_up_by_one_group_is_kept_for_other() {
 fn kept_segment_never_passes_for_missing_last_one() {
     let disk = host_with(1, 20_000);
     with_unreadable_sector(&disk, &segments(&disk)[0], 20, || drop(open_host(&disk).unwrap()));
-    disk.take(&segments(&disk)[1]);
+    disk.delete(&segments(&disk)[1]);
     assert!(open_host(&disk).is_err_and(|it| it.is_safety_refusal()));
 }
 
@@ -153,7 +153,7 @@ fn host_with_gap() -> SimDisk {
 
 fn assert_loss_of_last_segment_is_refused(disk: &SimDisk) {
     disk.set_capacity(None);
-    disk.take(&segments(disk).pop().unwrap());
+    disk.delete(&segments(disk).pop().unwrap());
     assert!(open_host(disk).is_err_and(|it| it.is_safety_refusal()));
 }
 
@@ -231,7 +231,7 @@ fn host_without_any_room_starts_after_interruption_at_any_step_of_roll() {
             assert!(count >= acknowledged, "{context}");
             disk.crash();
             assert_eq!(entry_count(&disk).expect(&context), count, "{context}");
-            disk.take(&segments(&disk).pop().unwrap());
+            disk.delete(&segments(&disk).pop().unwrap());
             assert!(open_host(&disk).is_err_and(|it| it.is_safety_refusal()), "{context}");
         }
     }

@@ -54,7 +54,7 @@ fn wrong_address_does_not_merge_existing_clusters() {
         other.wait_for_cluster_id();
         other.kill(3);
         other.configs[2].peers.insert(id(2), old.configs[1].listen.to_string());
-        assert!(other.machine(3).disk().take("ADDRESSES"));
+        assert!(other.machine(3).disk().delete("ADDRESSES"));
         other.start(3);
         make_leader(&other, 3);
         other.node(1).increment(50);
@@ -206,7 +206,7 @@ fn node_stopped_by_leftover_cluster_runs_again_without_its_marker() {
         cluster.kill(2);
         let disk = cluster.machine(1).disk();
         let marker = disk.names().into_iter().find(|name| name.starts_with("superseded-"));
-        assert!(disk.take(&marker.expect("the verdict is stored")));
+        assert!(disk.delete(&marker.expect("the verdict is stored")));
         cluster.start(1);
         assert_eq!(read_sum(&cluster, 1), 1);
     });

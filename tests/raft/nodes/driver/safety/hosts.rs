@@ -66,7 +66,7 @@ fn wiped_peer_is_refused_even_without_address_file() {
         groups[1].increment(20);
         [two, three].into_iter().for_each(RunningHost::kill);
         cluster.machine(3).wipe();
-        assert!(cluster.machine(1).disk().take("ADDRESSES"));
+        assert!(cluster.machine(1).disk().delete("ADDRESSES"));
         let three = RunningHost::start(&cluster, 3);
         let _wiped = three.start_group(0);
         let (_one, group) = start_host_delaying_group(&cluster);

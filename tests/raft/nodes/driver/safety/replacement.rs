@@ -238,8 +238,8 @@ fn next_leader_does_not_mistake_removed_node_for_replacement() {
         let new = cluster.add_joining(3);
         cluster.node(1).add_member(id(3), &cluster.address(new)).expect("a majority runs");
         cluster.kill(2);
-        cluster.machine(2).disk().take("ADDRESSES");
-        cluster.machine(1).disk().take("ADDRESSES");
+        cluster.machine(2).disk().delete("ADDRESSES");
+        cluster.machine(1).disk().delete("ADDRESSES");
         cluster.kill(1);
         [1, 2].into_iter().for_each(|number| cluster.start(number));
         wait_until("a refusal", || count_lines_with(&["has an older log"]) > 0);

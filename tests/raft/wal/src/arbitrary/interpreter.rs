@@ -195,7 +195,7 @@ impl DirectoryMutator<'_> {
 
     fn remove_file(&mut self) {
         if let Some((name, _)) = self.pick_file("") {
-            self.disk().take(&name);
+            self.disk().delete(&name);
         }
     }
 
@@ -288,7 +288,7 @@ impl DirectoryMutator<'_> {
             _ => self.forge_field(&mut snapshot.footer),
         }
         if self.choices.next_bool() {
-            self.disk().take(&name);
+            self.disk().delete(&name);
             self.disk().put(&snapshot_name(snapshot.position()), snapshot.encode());
         } else {
             self.disk().put(&name, snapshot.encode());
@@ -312,7 +312,7 @@ impl DirectoryMutator<'_> {
             relink_segments(&mut segments);
         }
         for name in &names {
-            self.disk().take(name);
+            self.disk().delete(name);
         }
         for (name, segment) in names.iter().zip(&segments) {
             let own = segment_name(segment.base_index(), segment.id());
