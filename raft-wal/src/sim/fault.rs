@@ -29,14 +29,14 @@ pub enum Operation {
 
 impl Operation {
     /// Mutating operations, which [`SimStats::operations`](super::SimStats::operations) counts.
-    pub const CHANGES: &[Self] =
+    pub const MUTATING: &[Self] =
         &[Self::Create, Self::Write, Self::Sync, Self::Rename, Self::Remove, Self::SyncDirectory];
 
     /// Read-only operations.
     pub const LOOKS: &[Self] = &[Self::List, Self::Open, Self::Read];
 
     pub(super) fn is_mutation(self) -> bool {
-        Self::CHANGES.contains(&self)
+        Self::MUTATING.contains(&self)
     }
 }
 
@@ -119,7 +119,7 @@ impl FaultRule {
     pub fn new(fault: Fault) -> Self {
         Self {
             fault,
-            operations: Operation::CHANGES.to_vec(),
+            operations: Operation::MUTATING.to_vec(),
             prefix: String::new(),
             after: 0,
             times: 1,

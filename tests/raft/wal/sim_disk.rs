@@ -233,7 +233,7 @@ fn power_cut_may_restore_removed_file() {
 #[test]
 fn injected_errors_hit_only_selected_operations() {
     use Operation::{Create, List, Open, Read, Remove, Rename, Sync, SyncDirectory};
-    let all = [&[List, Open, Read], Operation::CHANGES].concat();
+    let all = [&[List, Open, Read], Operation::MUTATING].concat();
     assert_eq!(BTreeSet::from_iter(all.clone()).len(), 9);
     for chosen in all {
         let disk = SimDisk::new(1);

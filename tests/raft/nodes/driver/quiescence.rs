@@ -159,7 +159,7 @@ fn candidate_that_stops_before_its_term_is_durable_leads_idle_group_in_that_term
         cluster
             .machine(2)
             .disk()
-            .add_fault(FaultRule::new(Fault::Error).on(Operation::CHANGES).always());
+            .add_fault(FaultRule::new(Fault::Error).on(Operation::MUTATING).always());
         let third = RunningHost::start(&cluster, 3);
         let never_campaigns = GroupConfig::join().settings(|it| it.election_timeout = 5 * SECOND);
         let _follower = third.try_start_group_with(1, never_campaigns).unwrap();
