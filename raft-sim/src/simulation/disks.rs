@@ -360,7 +360,7 @@ impl<W: Workload> Simulation<W> {
         match kind {
             0 | 1 => sim.inject(Fault::PowerCut, soon),
             2 => sim.inject(Fault::Error, soon),
-            3 => sim.add_fault(FaultRule::new(Fault::Error).on(Operation::LOOKS).after(soon)),
+            3 => sim.add_fault(FaultRule::new(Fault::Error).on(Operation::READ_ONLY).after(soon)),
             _ => {}
         }
         if short_io {

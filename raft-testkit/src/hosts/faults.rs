@@ -138,7 +138,7 @@ impl<S: StateMachine> SimHosts<S> {
             _ if self.has_state_files() || self.proposals.borrow().is_empty() => {}
             F::DiskError => {
                 let syncs: &[_] = &[Operation::Sync];
-                let kinds = self.pick(&[syncs, syncs, Operation::MUTATING, Operation::LOOKS]);
+                let kinds = self.pick(&[syncs, syncs, Operation::MUTATING, Operation::READ_ONLY]);
                 let rule = FaultRule::new(Fault::Error).on(kinds.unwrap_or(syncs));
                 let files = self.pick(&["", "group-", "shared."]).unwrap_or_default();
                 host.excuse(Excuse::All);

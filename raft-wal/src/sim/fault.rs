@@ -33,7 +33,7 @@ impl Operation {
         &[Self::Create, Self::Write, Self::Sync, Self::Rename, Self::Remove, Self::SyncDirectory];
 
     /// Read-only operations.
-    pub const LOOKS: &[Self] = &[Self::List, Self::Open, Self::Read];
+    pub const READ_ONLY: &[Self] = &[Self::List, Self::Open, Self::Read];
 
     pub(super) fn is_mutation(self) -> bool {
         Self::MUTATING.contains(&self)

@@ -45,7 +45,7 @@ fn read_error_fails_open_and_changes_nothing() {
         let mut places = 0;
         for place in 0.. {
             let copy = disk.fork(place);
-            copy.add_fault(FaultRule::new(Fault::Error).on(Operation::LOOKS).after(place));
+            copy.add_fault(FaultRule::new(Fault::Error).on(Operation::READ_ONLY).after(place));
             match open(&copy) {
                 Err(error) => {
                     assert_eq!(error.kind(), OpenErrorKind::DiskFailure, "{place}: {error}");

@@ -63,7 +63,7 @@ impl Search {
 fn variants(kind: FaultKind, operation: Operation) -> usize {
     match (kind, operation) {
         // A kill at the next change leaves the same, and a read needs no room.
-        (FaultKind::Kill | FaultKind::NoSpace, _) if Operation::LOOKS.contains(&operation) => 0,
+        (FaultKind::Kill | FaultKind::NoSpace, _) if Operation::READ_ONLY.contains(&operation) => 0,
         (FaultKind::Error, Operation::SyncDirectory) => 8,
         (FaultKind::Error, Operation::Sync | Operation::Rename | Operation::Remove) => 2,
         _ => 1,
