@@ -71,9 +71,9 @@ pub enum Fault {
     LostSector,
     /// Misdirected write: like [`LostSector`](Self::LostSector), but the sector overwrites another
     /// place of the same file at once. In a file of one sector it is only lost.
-    MisplacedInFile,
+    MisdirectedInFile,
     /// Misdirected write into another file that has a name; otherwise like
-    /// [`MisplacedInFile`](Self::MisplacedInFile). If no such file has durable data, the sector is
+    /// [`MisdirectedInFile`](Self::MisdirectedInFile). If no such file has durable data, the sector is
     /// only lost.
     MisplacedInOther,
 }
@@ -81,7 +81,7 @@ pub enum Fault {
 impl Fault {
     fn applies_to(self, operation: Operation) -> bool {
         match self {
-            Self::LostWrite | Self::LostSector | Self::MisplacedInFile | Self::MisplacedInOther => {
+            Self::LostWrite | Self::LostSector | Self::MisdirectedInFile | Self::MisplacedInOther => {
                 operation == Operation::Write
             }
             _ => true,

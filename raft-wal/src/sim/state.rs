@@ -408,7 +408,7 @@ impl DiskState {
             sectors = chosen..chosen + 1;
         }
         let target = match fault {
-            Fault::MisplacedInFile => self.random_sector_in_same_file(file, sectors.start)?,
+            Fault::MisdirectedInFile => self.random_sector_in_same_file(file, sectors.start)?,
             Fault::MisplacedInOther => self.random_sector_in_other_file(file),
             _ => None,
         };

@@ -418,7 +418,7 @@ fn misdirected_write_corrupts_another_sector() {
         put_numbered_sectors(&disk, "other", 11, 4);
         let file = disk.open("file").unwrap();
         for (fault, spoilt) in
-            [(Fault::MisplacedInFile, "file"), (Fault::MisplacedInOther, "other")]
+            [(Fault::MisdirectedInFile, "file"), (Fault::MisplacedInOther, "other")]
         {
             let before = [
                 first_byte_of_each_sector(&disk, "file"),
@@ -444,7 +444,7 @@ fn misdirected_write_corrupts_another_sector() {
     });
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "only", 1, 1);
-    disk.add_fault(FaultRule::new(Fault::MisplacedInFile));
+    disk.add_fault(FaultRule::new(Fault::MisdirectedInFile));
     disk.add_fault(FaultRule::new(Fault::MisplacedInOther));
     (0..2).for_each(|_| fill_sectors(disk.open("only").unwrap().as_ref(), 9, 0, 1));
     assert_eq!((disk.stats().lost_writes, disk.stats().misplaced_writes), (2, 0), "no other place");
