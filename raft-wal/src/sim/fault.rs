@@ -75,13 +75,13 @@ pub enum Fault {
     /// Misdirected write into another file that has a name; otherwise like
     /// [`MisdirectedInFile`](Self::MisdirectedInFile). If no such file has durable data, the sector is
     /// only lost.
-    MisplacedInOther,
+    MisdirectedInOther,
 }
 
 impl Fault {
     fn applies_to(self, operation: Operation) -> bool {
         match self {
-            Self::LostWrite | Self::LostSector | Self::MisdirectedInFile | Self::MisplacedInOther => {
+            Self::LostWrite | Self::LostSector | Self::MisdirectedInFile | Self::MisdirectedInOther => {
                 operation == Operation::Write
             }
             _ => true,

@@ -409,7 +409,7 @@ impl DiskState {
         }
         let target = match fault {
             Fault::MisdirectedInFile => self.random_sector_in_same_file(file, sectors.start)?,
-            Fault::MisplacedInOther => self.random_sector_in_other_file(file),
+            Fault::MisdirectedInOther => self.random_sector_in_other_file(file),
             _ => None,
         };
         let content = self.file(file)?.cached_sector(sectors.start).flatten();

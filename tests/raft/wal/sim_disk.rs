@@ -104,7 +104,7 @@ fn same_seed_gives_same_bytes() {
         for boot in 0..20 {
             disk.add_fault(FaultRule::new(Fault::Error).always().one_in(9));
             disk.add_fault(FaultRule::new(Fault::LostSector).always().one_in(9));
-            disk.add_fault(FaultRule::new(Fault::MisplacedInOther).always().one_in(9));
+            disk.add_fault(FaultRule::new(Fault::MisdirectedInOther).always().one_in(9));
             disk.set_capacity(Some(20_000));
             run_random_operations(&disk, boot);
             disk.crash();
@@ -418,7 +418,7 @@ fn misdirected_write_corrupts_another_sector() {
         put_numbered_sectors(&disk, "other", 11, 4);
         let file = disk.open("file").unwrap();
         for (fault, spoilt) in
-            [(Fault::MisdirectedInFile, "file"), (Fault::MisplacedInOther, "other")]
+            [(Fault::MisdirectedInFile, "file"), (Fault::MisdirectedInOther, "other")]
         {
             let before = [
                 first_byte_of_each_sector(&disk, "file"),
@@ -445,7 +445,7 @@ fn misdirected_write_corrupts_another_sector() {
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "only", 1, 1);
     disk.add_fault(FaultRule::new(Fault::MisdirectedInFile));
-    disk.add_fault(FaultRule::new(Fault::MisplacedInOther));
+    disk.add_fault(FaultRule::new(Fault::MisdirectedInOther));
     (0..2).for_each(|_| fill_sectors(disk.open("only").unwrap().as_ref(), 9, 0, 1));
     assert_eq!((disk.stats().lost_writes, disk.stats().misplaced_writes), (2, 0), "no other place");
 }
@@ -456,7 +456,7 @@ fn misdirected_write_is_clipped_at_end_of_file() {
         let disk = SimDisk::new(seed);
         put_numbered_sectors(&disk, "file", 1, 1);
         disk.put("short", vec![11; 100]);
-        disk.add_fault(FaultRule::new(Fault::MisplacedInOther));
+        disk.add_fault(FaultRule::new(Fault::MisdirectedInOther));
         fill_sectors(disk.open("file").unwrap().as_ref(), 9, 0, 1);
         disk.drop_caches();
         assert_eq!(disk.read("short").unwrap(), [9; 100]);
