@@ -30,7 +30,7 @@ pub struct Latency {
     /// The cost of syncing a file; per byte that had to be written, in whole sectors.
     pub sync: Cost,
     /// Metadata latency: the cost of listing, creating, opening, renaming and removing files.
-    pub names_ns: u64,
+    pub metadata_ns: u64,
     /// The cost of syncing the directory.
     pub sync_directory_ns: u64,
 }
@@ -47,7 +47,7 @@ impl Latency {
             | Operation::Create
             | Operation::Open
             | Operation::Rename
-            | Operation::Remove => self.names_ns,
+            | Operation::Remove => self.metadata_ns,
         }
     }
 }

@@ -520,7 +520,7 @@ fn simulated_latency_accumulates_per_operation() {
         read: Cost { operation_ns: 1, kib_ns: 1024 },
         write: Cost { operation_ns: 10_000, kib_ns: 1_000_000 },
         sync: Cost { operation_ns: 100, kib_ns: 1000 },
-        names_ns: 7,
+        metadata_ns: 7,
         sync_directory_ns: 70,
     });
     let cost = |act: &dyn Fn()| {
