@@ -205,7 +205,7 @@ struct BatchHeader {
 
 /// The readable content of a segment.
 #[derive(Debug, Default)]
-pub(crate) struct Content {
+pub(crate) struct ReadableContent {
     /// The batches whose table is known, by their numbers. A torn one at the end is left out.
     pub(crate) batches: BTreeMap<u64, Vec<ReadRow>>,
     /// The number of the last batch, torn or not.
@@ -229,7 +229,7 @@ pub(crate) struct Tail {
     pub(crate) space: Range<u64>,
 }
 
-impl Content {
+impl ReadableContent {
     /// Whether the very last batch has no rows.
     pub(crate) fn has_sync_marker(&self) -> bool {
         self.batches.get(&self.last).is_some_and(Vec::is_empty)
@@ -252,13 +252,13 @@ pub(crate) struct SegmentReader<'a> {
 impl SegmentReader<'_> {
     /// Each batch is written when the one before it is durable, and the first one before the segment
     /// has its name. So only the last of several can be torn, and then a sector of it is still zeros.
-    pub(crate) fn read(&self) -> Content {
+    pub(crate) fn read(&self) -> ReadableContent {
         let (headers, mut free) = (self.batch_headers(), self.header.space());
         let last = headers.keys().next_back().copied();
-        let mut content = Content {
+        let mut content = ReadableContent {
             last: last.unwrap_or_default(),
             has_all_tables: last.is_some(),
-            ..Content::default()
+            ..ReadableContent::default()
         };
         let mut expected = 0;
         for (&sequence, header) in &headers {

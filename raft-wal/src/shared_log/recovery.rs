@@ -13,7 +13,7 @@ use crate::disk::{Disk, NamedFile};
 use crate::error::OpenError;
 use crate::format::SECTOR_BYTES;
 use crate::format::journal::JournalHeader;
-use crate::format::shared::{Content, SHARED_FORMAT_VERSION, SegmentHeader, SegmentReader, Tail};
+use crate::format::shared::{ReadableContent, SHARED_FORMAT_VERSION, SegmentHeader, SegmentReader, Tail};
 use crate::identity::JOURNAL_FILE;
 use crate::report::Damage;
 use crate::shared_disk::group::GroupNames;
@@ -42,7 +42,7 @@ pub(super) struct Found {
 }
 
 impl Found {
-    fn add_segment(&mut self, id: u64, bytes: u64, content: &Content) {
+    fn add_segment(&mut self, id: u64, bytes: u64, content: &ReadableContent) {
         if let Some(offset) = content.damaged_at {
             self.damages.insert(id, damage(id, offset));
         }
@@ -143,7 +143,7 @@ pub(super) fn read(
     Ok(Some(found))
 }
 
-fn supply_entries(segment: u64, content: Content, groups: &mut BTreeMap<GroupId, GroupLogState>) {
+fn supply_entries(segment: u64, content: ReadableContent, groups: &mut BTreeMap<GroupId, GroupLogState>) {
     for (sequence, rows) in content.batches {
         for row in rows {
             let Some(group) = groups.get_mut(&row.group) else { continue };
@@ -156,15 +156,15 @@ fn supply_entries(segment: u64, content: Content, groups: &mut BTreeMap<GroupId,
 
 /// A start that has replaced this segment may have dropped its last batch as torn, and then other entries
 /// have those indexes. But if it only failed to read them, their group still ends where its row says.
-fn drop_rows_if_torn(content: &mut Content, groups: &BTreeMap<GroupId, GroupLogState>) {
+fn drop_rows_if_torn(content: &mut ReadableContent, groups: &BTreeMap<GroupId, GroupLogState>) {
     let last_of = |group| Some(groups.get(&group)?.head.as_ref()?.last);
     if let Some(rows) = content.batches.get_mut(&content.last) {
         rows.retain(|row| !content.is_last_unfinished && last_of(row.group) == Some(row.last));
     }
 }
 
-fn unreadable() -> Content {
-    Content { damaged_at: Some(0), ..Content::default() }
+fn unreadable() -> ReadableContent {
+    ReadableContent { damaged_at: Some(0), ..ReadableContent::default() }
 }
 
 pub(super) fn damage(id: u64, offset: u64) -> Damage {
@@ -174,7 +174,7 @@ pub(super) fn damage(id: u64, offset: u64) -> Damage {
 fn read_last(
     disk: &dyn Disk,
     id: u64,
-) -> Result<(SegmentHeader, Content, BTreeMap<GroupId, GroupLogState>), OpenError> {
+) -> Result<(SegmentHeader, ReadableContent, BTreeMap<GroupId, GroupLogState>), OpenError> {
     let refuse = |offset, what: &str| {
         OpenError::corrupt(
             &file_name(id),
@@ -205,7 +205,7 @@ fn read_last(
 pub(super) fn read_segment(
     disk: &dyn Disk,
     id: u64,
-) -> Result<Option<(SegmentHeader, Content)>, OpenError> {
+) -> Result<Option<(SegmentHeader, ReadableContent)>, OpenError> {
     let read = |name: String| NamedFile::read(disk, &name, SEGMENT_FILE_BYTES_MAX);
     let (bytes, _) = match read(file_name(id)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {

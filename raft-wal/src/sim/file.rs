@@ -7,7 +7,7 @@ use crate::format::SECTOR_BYTES;
 
 /// The content of a sector; `None` means zeros. It is shared, because most copies never change:
 /// between cache and disk, and between a disk and its forks.
-pub(super) type Content = Option<Arc<[u8; SECTOR_BYTES]>>;
+pub(super) type SectorContent = Option<Arc<[u8; SECTOR_BYTES]>>;
 
 /// The maximum length of a file, so that a wrong offset is an error instead of using up the memory.
 pub(super) const FILE_BYTES_MAX: usize = 1 << 32;
@@ -17,11 +17,11 @@ static ZEROS: [u8; SECTOR_BYTES] = [0; SECTOR_BYTES];
 #[derive(Clone, Default)]
 struct Sector {
     /// The content that reads return: the cache of the system.
-    content: Content,
+    content: SectorContent,
     /// The content that a power cut leaves.
-    durable: Content,
+    durable: SectorContent,
     /// The durable content before the last write that changed it.
-    older: Content,
+    older: SectorContent,
     /// Whether a sync would write the sector.
     dirty: bool,
 }
@@ -210,7 +210,7 @@ impl FileState {
     }
 
     /// The cached content of this sector.
-    pub(super) fn cached_sector(&self, sector: usize) -> Option<Content> {
+    pub(super) fn cached_sector(&self, sector: usize) -> Option<SectorContent> {
         self.sectors.get(sector).map(|sector| sector.content.clone())
     }
 
@@ -221,7 +221,7 @@ impl FileState {
 
     /// Overwrites this durable sector with one that was written to another place. The cache does
     /// not change.
-    pub(super) fn apply_misdirected_write(&mut self, number: usize, content: Content) {
+    pub(super) fn apply_misdirected_write(&mut self, number: usize, content: SectorContent) {
         let cut = self.clip_to_durable_len(number, content);
         let sector = &mut self.sectors[number];
         if !is_same_content(&sector.durable, &cut) {
@@ -231,7 +231,7 @@ impl FileState {
     }
 
     /// Clears the part of the content after the durable end.
-    fn clip_to_durable_len(&self, sector: usize, mut content: Content) -> Content {
+    fn clip_to_durable_len(&self, sector: usize, mut content: SectorContent) -> SectorContent {
         zero_past_end(&mut content, sector, self.durable_bytes);
         content
     }
@@ -348,15 +348,15 @@ fn sector_ranges(
     })
 }
 
-fn sector_from_bytes(bytes: &[u8; SECTOR_BYTES]) -> Content {
+fn sector_from_bytes(bytes: &[u8; SECTOR_BYTES]) -> SectorContent {
     (*bytes != ZEROS).then(|| Arc::new(*bytes))
 }
 
-pub(super) fn sector_as_bytes(content: &Content) -> &[u8; SECTOR_BYTES] {
+pub(super) fn sector_as_bytes(content: &SectorContent) -> &[u8; SECTOR_BYTES] {
     content.as_deref().unwrap_or(&ZEROS)
 }
 
-fn is_same_content(one: &Content, other: &Content) -> bool {
+fn is_same_content(one: &SectorContent, other: &SectorContent) -> bool {
     match (one, other) {
         (Some(one), Some(other)) => Arc::ptr_eq(one, other) || one == other,
         (one, other) => sector_as_bytes(one) == sector_as_bytes(other),
@@ -364,12 +364,12 @@ fn is_same_content(one: &Content, other: &Content) -> bool {
 }
 
 /// Clears the content of this sector after the end of a file of this length.
-fn zero_past_end(content: &mut Content, sector: usize, bytes: usize) {
+fn zero_past_end(content: &mut SectorContent, sector: usize, bytes: usize) {
     let room = bytes.saturating_sub(sector * SECTOR_BYTES).min(SECTOR_BYTES);
     patch_sector(content, &ZEROS[room..], room);
 }
 
-fn patch_sector(content: &mut Content, bytes: &[u8], at: usize) {
+fn patch_sector(content: &mut SectorContent, bytes: &[u8], at: usize) {
     if sector_as_bytes(content)[at..at + bytes.len()] != *bytes {
         let sector = Arc::make_mut(content.get_or_insert_with(|| Arc::new(ZEROS)));
         sector[at..at + bytes.len()].copy_from_slice(bytes);
