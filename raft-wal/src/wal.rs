@@ -377,7 +377,7 @@ impl Wal {
         self.backend().backlog_bytes()
     }
 
-    /// Free space that is preallocated: the bytes, as [`Wal::bytes_of`] counts them, that can be
+    /// Free space that is preallocated: the bytes, as [`Wal::encoded_len`] counts them, that can be
     /// submitted without waiting, even if the disk is full by now. Use it for backpressure.
     ///
     /// Receipts come in the order of the writes, so a vote after commands that wait for space has
@@ -415,7 +415,7 @@ impl Wal {
     /// A write larger than a segment, [`WalConfig::segment_bytes`], never fits into
     /// [`Wal::room_bytes`].
     #[must_use]
-    pub fn bytes_of(entries: &[Entry]) -> u64 {
+    pub fn encoded_len(entries: &[Entry]) -> u64 {
         Log::batch_encoded_len(entries)
     }
 

@@ -154,7 +154,7 @@ impl LogSpace {
 fn needed_bytes(envelope: &Envelope) -> Option<u64> {
     let Message::AppendEntries { entries, .. } = &envelope.message else { return None };
     let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));
-    entries.iter().any(is_command).then(|| BATCH_BYTES + Wal::bytes_of(entries))
+    entries.iter().any(is_command).then(|| BATCH_BYTES + Wal::encoded_len(entries))
 }
 
 #[cfg(test)]

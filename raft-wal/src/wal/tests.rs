@@ -122,7 +122,7 @@ fn disk_full_status_persists_until_new_segment_fits() {
     };
     // Write until the next segment should be prepared, and cannot be.
     let mut index = 0;
-    while wal.room_bytes() > 2 * Wal::bytes_of(entry_write(1).entries()) {
+    while wal.room_bytes() > 2 * Wal::encoded_len(entry_write(1).entries()) {
         index += 1;
         wal.submit(entry_write(index));
         hear();

@@ -217,7 +217,7 @@ fn votes_never_block_if_caller_applies_backpressure() {
                 full.disk.set_capacity(Some(full.disk.used_bytes() + room));
             }
             let command = command_entry(full.last + 1, 1, random.below(1500) as usize);
-            if full.wal.room_bytes() >= Wal::bytes_of(std::slice::from_ref(&command)) {
+            if full.wal.room_bytes() >= Wal::encoded_len(std::slice::from_ref(&command)) {
                 full.wal.submit(Write::detached(None, None, vec![command]));
                 (full.last, pending, refused) = (full.last + 1, pending + 1, 0);
             } else {
