@@ -193,7 +193,7 @@ fn batch_crc(block: &[u8], salt: u64, offset: u64) -> u32 {
 
 /// The header of a batch, which its copy repeats.
 #[derive(Clone, Debug)]
-struct BatchHeader {
+struct SharedBatchHeader {
     sequence: u64,
     front: Range<u64>,
     back: Range<u64>,
@@ -308,12 +308,12 @@ impl SegmentReader<'_> {
         self.slice(block).is_some_and(|it| it.chunks(SECTOR_BYTES).any(is_unwritten))
     }
 
-    fn batch_headers(&self) -> BTreeMap<u64, BatchHeader> {
+    fn batch_headers(&self) -> BTreeMap<u64, SharedBatchHeader> {
         let offsets = (SECTOR..self.bytes.len() as u64).step_by(SECTOR_BYTES);
         offsets.filter_map(|at| self.batch_header_at(at)).map(|it| (it.sequence, it)).collect()
     }
 
-    fn batch_header_at(&self, offset: u64) -> Option<BatchHeader> {
+    fn batch_header_at(&self, offset: u64) -> Option<SharedBatchHeader> {
         let bytes = self.slice(&(offset..offset + BATCH_HEADER_BYTES as u64))?;
         if !bytes.starts_with(BATCH_MAGIC)
             || u32_at(bytes, AT_BATCH_CRC) != batch_crc(bytes, self.header.salt, offset)
@@ -333,7 +333,7 @@ impl SegmentReader<'_> {
             front.end <= back.start && (front.start | back.start).is_multiple_of(SECTOR);
         let is_seal = is_seal != 0;
         let header =
-            BatchHeader { sequence, front, back, table_bytes, records_bytes, table_crc, is_seal };
+            SharedBatchHeader { sequence, front, back, table_bytes, records_bytes, table_crc, is_seal };
         is_possible.then_some(header)
     }
 
@@ -344,7 +344,7 @@ impl SegmentReader<'_> {
     }
 
     /// The rows if they are known, whether all their entries are, and whether both copies of the table are whole.
-    fn read_batch(&self, header: &BatchHeader) -> (Option<Vec<ReadRow>>, bool, bool) {
+    fn read_batch(&self, header: &SharedBatchHeader) -> (Option<Vec<ReadRow>>, bool, bool) {
         let [front, back] = [header.front.start, header.back.start].map(|offset| {
             let table = self.unscrambled(offset + BATCH_HEADER_BYTES as u64, header.table_bytes);
             let table = table.filter(|it| u64::from(crc32c::crc32c(it)) == header.table_crc);
@@ -356,7 +356,7 @@ impl SegmentReader<'_> {
     }
 
     /// The rows, and whether all of their entries are intact.
-    fn read_rows(&self, header: &BatchHeader, mut table: &[u8]) -> Option<(Vec<ReadRow>, bool)> {
+    fn read_rows(&self, header: &SharedBatchHeader, mut table: &[u8]) -> Option<(Vec<ReadRow>, bool)> {
         let (mut rows, mut is_whole) = (Vec::new(), true);
         let mut offset = header.front.start + BATCH_HEADER_BYTES as u64 + header.table_bytes;
         let end = offset + header.records_bytes;
