@@ -38,7 +38,7 @@ const RECORD_SEED: ChecksumSeed = ChecksumSeed { salt: 0, chain: 0 };
 
 /// The first and the last sector of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SegmentHeader {
+pub(crate) struct SharedSegmentHeader {
     pub(crate) salt: u64,
     pub(crate) directory: u128,
     pub(crate) id: u64,
@@ -47,7 +47,7 @@ pub(crate) struct SegmentHeader {
     pub(crate) cluster: String,
 }
 
-impl SegmentHeader {
+impl SharedSegmentHeader {
     pub(crate) fn encode(&self) -> [u8; SECTOR_BYTES] {
         let Self { salt, directory, id, bytes, node, ref cluster } = *self;
         let (low, high) = (directory as u64, (directory >> 64) as u64);
@@ -245,7 +245,7 @@ impl ReadableContent {
 
 /// The bytes of a segment, which may be fewer than its header says.
 pub(crate) struct SegmentReader<'a> {
-    pub(crate) header: &'a SegmentHeader,
+    pub(crate) header: &'a SharedSegmentHeader,
     pub(crate) bytes: &'a [u8],
 }
 

@@ -13,7 +13,7 @@ use crate::disk::{Disk, NamedFile};
 use crate::error::OpenError;
 use crate::format::SECTOR_BYTES;
 use crate::format::journal::JournalHeader;
-use crate::format::shared::{ReadableContent, SHARED_FORMAT_VERSION, SegmentHeader, SegmentReader, Tail};
+use crate::format::shared::{ReadableContent, SHARED_FORMAT_VERSION, SharedSegmentHeader, SegmentReader, Tail};
 use crate::identity::JOURNAL_FILE;
 use crate::report::Damage;
 use crate::shared_disk::group::GroupNames;
@@ -27,7 +27,7 @@ pub(super) const RENAMED_SUFFIX: &str = ".renamed";
 /// The recovered groups and segments.
 pub(super) struct Found {
     /// Of the last segment.
-    pub(super) header: SegmentHeader,
+    pub(super) header: SharedSegmentHeader,
     pub(super) tail: Tail,
     pub(super) groups: GroupLogs,
     /// The lengths of the segments that are intact and sealed, by their ids.
@@ -174,7 +174,7 @@ pub(super) fn damage(id: u64, offset: u64) -> Damage {
 fn read_last(
     disk: &dyn Disk,
     id: u64,
-) -> Result<(SegmentHeader, ReadableContent, BTreeMap<GroupId, GroupLogState>), OpenError> {
+) -> Result<(SharedSegmentHeader, ReadableContent, BTreeMap<GroupId, GroupLogState>), OpenError> {
     let refuse = |offset, what: &str| {
         OpenError::corrupt(
             &file_name(id),
@@ -205,7 +205,7 @@ fn read_last(
 pub(super) fn read_segment(
     disk: &dyn Disk,
     id: u64,
-) -> Result<Option<(SegmentHeader, ReadableContent)>, OpenError> {
+) -> Result<Option<(SharedSegmentHeader, ReadableContent)>, OpenError> {
     let read = |name: String| NamedFile::read(disk, &name, SEGMENT_FILE_BYTES_MAX);
     let (bytes, _) = match read(file_name(id)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -214,7 +214,7 @@ pub(super) fn read_segment(
         outcome => outcome?,
     };
     let mut sectors = bytes.chunks(SECTOR_BYTES);
-    let copies = [sectors.next(), sectors.next_back()].map(|it| SegmentHeader::decode(it?));
+    let copies = [sectors.next(), sectors.next_back()].map(|it| SharedSegmentHeader::decode(it?));
     let header = match copies
         .iter()
         .flatten()

@@ -10,7 +10,7 @@ use crate::disk::{
     Disk, NamedFile, check_file_present, remove, remove_best_effort, sync_directory,
 };
 use crate::error::WalError;
-use crate::format::shared::{SharedBatch, Row, SegmentHeader, Tail};
+use crate::format::shared::{SharedBatch, Row, SharedSegmentHeader, Tail};
 use crate::format::{BLOCK_BYTES, SECTOR_BYTES, round_up, splitmix64};
 use crate::recent_batches::RecentBatches;
 use crate::preallocation::{PreallocatedSegment, PreallocationJob};
@@ -72,7 +72,7 @@ fn retry<T>(wait: ShortageWait<'_>, mut step: impl FnMut() -> Result<T, WalError
 
 pub(super) struct Segment {
     file: NamedFile,
-    pub(super) header: SegmentHeader,
+    pub(super) header: SharedSegmentHeader,
     free: Range<u64>,
     batches: u64,
     /// Whether no batch follows the last sync marker.
@@ -84,11 +84,11 @@ impl Segment {
     pub(super) fn begin(
         disk: &dyn Disk,
         PreallocatedSegment { file, bytes }: PreallocatedSegment,
-        header: SegmentHeader,
+        header: SharedSegmentHeader,
         checkpoint: &SharedBatch,
         wait: ShortageWait<'_>,
     ) -> Result<Self, WalError> {
-        let header = SegmentHeader { bytes, ..header };
+        let header = SharedSegmentHeader { bytes, ..header };
         let (free, name) = (header.space(), segment_name(header.id));
         let copies = [0, free.end].map(|offset| (offset, header.encode().to_vec()));
         let mut segment = Self { file, header, free, batches: 0, has_sync_marker: false };
@@ -104,7 +104,7 @@ impl Segment {
     /// so the same bytes are written again. Zeros replace a torn batch after it.
     pub(super) fn reopen(
         disk: &dyn Disk,
-        header: SegmentHeader,
+        header: SharedSegmentHeader,
         tail: &Tail,
     ) -> Result<Self, WalError> {
         let mut batch = SharedBatch::default();
@@ -272,7 +272,7 @@ impl Segments {
         let before = &self.current.header;
         // Drawing a salt may take a descriptor. Clients do not know the first one.
         let header =
-            SegmentHeader { salt: splitmix64(before.salt), id: before.id + 1, ..before.clone() };
+            SharedSegmentHeader { salt: splitmix64(before.salt), id: before.id + 1, ..before.clone() };
         let next = Segment::begin(self.disk.as_ref(), preallocated, header, checkpoint, wait)?;
         self.current.append(&SharedBatch::seal(), wait)?;
         let sealed = std::mem::replace(&mut self.current, next).header;

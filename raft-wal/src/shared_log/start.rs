@@ -19,7 +19,7 @@ use crate::config::WalConfig;
 use crate::disk::{Disk, random_u64, remove, rename_there_and_back, sync_directory};
 use crate::error::{DiskError, OpenError, is_disk_full};
 use crate::format::journal::JournalHeader;
-use crate::format::shared::{SHARED_FORMAT_VERSION, SegmentHeader};
+use crate::format::shared::{SHARED_FORMAT_VERSION, SharedSegmentHeader};
 use crate::identity::{JOURNAL_FILE, TEMPORARY_JOURNAL_FILE, check_owner, is_temp_file_name};
 use crate::recent_batches::RecentBatches;
 use crate::recovery::is_quarantined;
@@ -244,7 +244,7 @@ fn begin_segment(
     let salt = random_u64(disk.as_ref())?;
     let node = config.node;
     let cluster = config.cluster.clone();
-    let header = SegmentHeader { salt, directory, id, bytes: preallocated.bytes, node, cluster };
+    let header = SharedSegmentHeader { salt, directory, id, bytes: preallocated.bytes, node, cluster };
     Ok(Segment::begin(disk.as_ref(), preallocated, header, &batch, &mut Err)?)
 }
 
