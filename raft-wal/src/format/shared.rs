@@ -101,7 +101,7 @@ pub(crate) fn fields<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
 
 /// The row of one group in a batch.
 #[derive(Clone, Debug)]
-pub(crate) struct Row<D, E> {
+pub(crate) struct GroupRow<D, E> {
     pub(crate) group: GroupId,
     /// The vote and the last entry after the batch.
     pub(crate) hard_state: HardState,
@@ -112,7 +112,7 @@ pub(crate) struct Row<D, E> {
 }
 
 /// A row from a disk, with its entries up to the first damaged one.
-pub(crate) type ReadRow = Row<Vec<u8>, Vec<Entry>>;
+pub(crate) type ReadRow = GroupRow<Vec<u8>, Vec<Entry>>;
 
 /// A batch before it has a place.
 #[derive(Debug, Default)]
@@ -133,8 +133,8 @@ impl SharedBatch {
         bytes + 2 * (BATCH_HEADER_BYTES as u64 + SECTOR)
     }
 
-    pub(crate) fn push<'a>(&mut self, row: Row<&[u8], impl Iterator<Item = &'a Entry>>) {
-        let Row { group, hard_state, last, details, entries } = row;
+    pub(crate) fn push<'a>(&mut self, row: GroupRow<&[u8], impl Iterator<Item = &'a Entry>>) {
+        let GroupRow { group, hard_state, last, details, entries } = row;
         let start = self.records.len();
         for entry in entries {
             let offset = (self.records.len() - start) as u64;
@@ -378,7 +378,7 @@ impl SegmentReader<'_> {
                 at = next;
             }
             is_whole &= at as u64 == records;
-            rows.push(Row {
+            rows.push(GroupRow {
                 group: GroupId(group),
                 hard_state: HardState { term: Term(term), voted_for: NodeId::new(vote) },
                 last: LogPosition::new(Term(last_term), LogIndex(index)),

@@ -10,7 +10,7 @@ use raft_core::{
 use crate::format::SECTOR_BYTES;
 use crate::format::header::LossRecord;
 use crate::format::record::{decode_membership, encode_membership, entry_encoded_len};
-use crate::format::shared::{SharedBatch, ReadRow, Row, fields};
+use crate::format::shared::{SharedBatch, ReadRow, GroupRow, fields};
 use crate::recovery::group::{LogHead, StoredLog};
 use crate::shared_disk::tombstone::Tombstone;
 use crate::state::{check_continues, check_vote};
@@ -251,7 +251,7 @@ impl GroupLogState {
         let (hard_state, last) =
             self.head.as_ref().map(|it| (it.hard_state, it.last)).unwrap_or_default();
         let details = if is_first || self.has_new_details { &self.details[..] } else { &[] };
-        batch.push(Row {
+        batch.push(GroupRow {
             group,
             hard_state,
             last,

@@ -10,7 +10,7 @@ use crate::disk::{
     Disk, NamedFile, check_file_present, remove, remove_best_effort, sync_directory,
 };
 use crate::error::WalError;
-use crate::format::shared::{SharedBatch, Row, SharedSegmentHeader, Tail};
+use crate::format::shared::{SharedBatch, GroupRow, SharedSegmentHeader, Tail};
 use crate::format::{BLOCK_BYTES, SECTOR_BYTES, round_up, splitmix64};
 use crate::recent_batches::RecentBatches;
 use crate::preallocation::{PreallocatedSegment, PreallocationJob};
@@ -108,8 +108,8 @@ impl Segment {
         tail: &Tail,
     ) -> Result<Self, WalError> {
         let mut batch = SharedBatch::default();
-        for &Row { group, hard_state, last, ref details, ref entries } in &tail.rows {
-            batch.push(Row {
+        for &GroupRow { group, hard_state, last, ref details, ref entries } in &tail.rows {
+            batch.push(GroupRow {
                 group,
                 hard_state,
                 last,
