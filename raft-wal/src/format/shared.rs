@@ -222,7 +222,7 @@ pub(crate) struct ReadableContent {
 }
 
 /// The last whole batch of a segment.
-pub(crate) struct Tail {
+pub(crate) struct LastBatch {
     pub(crate) sequence: u64,
     pub(crate) rows: Vec<ReadRow>,
     /// The space that was free before it.
@@ -235,11 +235,11 @@ impl ReadableContent {
         self.batches.get(&self.last).is_some_and(Vec::is_empty)
     }
 
-    pub(crate) fn tail(&self) -> Tail {
+    pub(crate) fn tail(&self) -> LastBatch {
         let last = self.batches.last_key_value();
         let (sequence, rows) =
             last.map(|(sequence, rows)| (*sequence, rows.clone())).unwrap_or_default();
-        Tail { sequence, rows, space: self.tail_space.clone() }
+        LastBatch { sequence, rows, space: self.tail_space.clone() }
     }
 }
 

@@ -8,7 +8,7 @@ use crate::format::record::Record;
 use crate::state::LogState;
 
 /// The last part of the log, which must be written again before anything new.
-pub(crate) struct Tail {
+pub(crate) struct RecoveredTail {
     /// The header of its segment, with the number of the segment that replaces it.
     pub(crate) header: SegmentHeader,
     /// The batches after the header, without seals and sync markers.
@@ -36,7 +36,7 @@ pub(crate) struct SealedSegment {
 pub(crate) struct RecoveredLog {
     /// The state at the end of the log.
     pub(crate) state: LogState,
-    pub(crate) tail: Tail,
+    pub(crate) tail: RecoveredTail,
     /// Whether the log could begin with the tail.
     pub(crate) tail_is_beginning: bool,
     /// The segments before the tail, in order.
@@ -48,7 +48,7 @@ impl RecoveredLog {
     pub(crate) fn from_header(header: SegmentHeader) -> Self {
         Self {
             state: LogState::at_start_of(&header),
-            tail: Tail { header, batches: Vec::new() },
+            tail: RecoveredTail { header, batches: Vec::new() },
             tail_is_beginning: true,
             sealed: Vec::new(),
         }

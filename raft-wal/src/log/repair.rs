@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use raft_core::{Entry, GroupId, LogIndex};
 
-use super::recovered::{SealedSegment, Tail, TailBatch};
+use super::recovered::{SealedSegment, RecoveredTail, TailBatch};
 use super::segment::{rewrite_tail, total_batch_bytes};
 use super::{Log, WalError};
 use crate::config::SEGMENT_BYTES_MAX;
@@ -102,7 +102,7 @@ impl Log {
     /// # Errors
     /// The reason why these entries cannot be rewritten: they are not those of this log, the state
     /// before them is not certain, or they do not fit into a segment.
-    fn plan_rewrite(&self, entries: &[Entry]) -> Result<(usize, Tail), &'static str> {
+    fn plan_rewrite(&self, entries: &[Entry]) -> Result<(usize, RecoveredTail), &'static str> {
         const OTHERS: &str = "entries that are not those of this log";
         let first =
             entries.first().map_or(self.state.last_position().index.next(), |entry| entry.index);
@@ -128,10 +128,10 @@ impl Log {
         fits.then_some(()).ok_or("more than a segment can be made to hold")?;
         let is_this = state.next_segment_base() == self.state.next_segment_base()
             && state.last_vote_and_entry() == self.state.last_vote_and_entry();
-        is_this.then_some((place, Tail { header, batches })).ok_or(OTHERS)
+        is_this.then_some((place, RecoveredTail { header, batches })).ok_or(OTHERS)
     }
 
-    fn try_rewrite_segments(&mut self, place: usize, tail: Tail) -> Result<(), WalError> {
+    fn try_rewrite_segments(&mut self, place: usize, tail: RecoveredTail) -> Result<(), WalError> {
         let number = self.next_temp_file_number();
         let (segment, header) =
             rewrite_tail(&self.disk, self.current_segment_bytes(), tail, number, &mut self.buffer)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::recovered::{Tail, TailBatch};
+use super::recovered::{RecoveredTail, TailBatch};
 use crate::disk::{Disk, NamedFile, random_u64, remove_best_effort, sync_directory};
 use crate::error::{DiskError, WalError};
 use crate::format::batch::{Encoder, EndState, BatchPlacement, batch_encoded_len};
@@ -104,11 +104,11 @@ pub(super) fn total_batch_bytes(batches: &[TailBatch]) -> u64 {
 pub(super) fn rewrite_tail(
     disk: &Arc<dyn Disk>,
     segment_bytes: u64,
-    tail: Tail,
+    tail: RecoveredTail,
     number: u64,
     buffer: &mut Vec<u8>,
 ) -> Result<(Segment, SegmentHeader), DiskError> {
-    let Tail { mut header, batches } = tail;
+    let RecoveredTail { mut header, batches } = tail;
     let data = total_batch_bytes(&batches);
     let needed =
         header.encoded_len() + data + SMALL_BATCH_BYTES + vote_reserve_bytes(segment_bytes);

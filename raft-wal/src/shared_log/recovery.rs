@@ -13,7 +13,7 @@ use crate::disk::{Disk, NamedFile};
 use crate::error::OpenError;
 use crate::format::SECTOR_BYTES;
 use crate::format::journal::JournalHeader;
-use crate::format::shared::{ReadableContent, SHARED_FORMAT_VERSION, SharedSegmentHeader, SegmentReader, Tail};
+use crate::format::shared::{ReadableContent, SHARED_FORMAT_VERSION, SharedSegmentHeader, SegmentReader, LastBatch};
 use crate::identity::JOURNAL_FILE;
 use crate::report::Damage;
 use crate::shared_disk::group::GroupNames;
@@ -28,7 +28,7 @@ pub(super) const RENAMED_SUFFIX: &str = ".renamed";
 pub(super) struct Found {
     /// Of the last segment.
     pub(super) header: SharedSegmentHeader,
-    pub(super) tail: Tail,
+    pub(super) tail: LastBatch,
     pub(super) groups: GroupLogs,
     /// The lengths of the segments that are intact and sealed, by their ids.
     pub(super) sound: BTreeMap<u64, u64>,

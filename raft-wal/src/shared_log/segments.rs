@@ -10,7 +10,7 @@ use crate::disk::{
     Disk, NamedFile, check_file_present, remove, remove_best_effort, sync_directory,
 };
 use crate::error::WalError;
-use crate::format::shared::{SharedBatch, GroupRow, SharedSegmentHeader, Tail};
+use crate::format::shared::{SharedBatch, GroupRow, SharedSegmentHeader, LastBatch};
 use crate::format::{BLOCK_BYTES, SECTOR_BYTES, round_up, splitmix64};
 use crate::recent_batches::RecentBatches;
 use crate::preallocation::{PreallocatedSegment, PreallocationJob};
@@ -105,7 +105,7 @@ impl Segment {
     pub(super) fn reopen(
         disk: &dyn Disk,
         header: SharedSegmentHeader,
-        tail: &Tail,
+        tail: &LastBatch,
     ) -> Result<Self, WalError> {
         let mut batch = SharedBatch::default();
         for &GroupRow { group, hard_state, last, ref details, ref entries } in &tail.rows {
