@@ -244,12 +244,12 @@ impl ReadableContent {
 }
 
 /// The bytes of a segment, which may be fewer than its header says.
-pub(crate) struct SegmentReader<'a> {
+pub(crate) struct SharedSegmentReader<'a> {
     pub(crate) header: &'a SharedSegmentHeader,
     pub(crate) bytes: &'a [u8],
 }
 
-impl SegmentReader<'_> {
+impl SharedSegmentReader<'_> {
     /// Each batch is written when the one before it is durable, and the first one before the segment
     /// has its name. So only the last of several can be torn, and then a sector of it is still zeros.
     pub(crate) fn read(&self) -> ReadableContent {

@@ -13,7 +13,7 @@ use crate::disk::{Disk, NamedFile};
 use crate::error::OpenError;
 use crate::format::SECTOR_BYTES;
 use crate::format::journal::JournalHeader;
-use crate::format::shared::{ReadableContent, SHARED_FORMAT_VERSION, SharedSegmentHeader, SegmentReader, LastBatch};
+use crate::format::shared::{ReadableContent, SHARED_FORMAT_VERSION, SharedSegmentHeader, SharedSegmentReader, LastBatch};
 use crate::identity::JOURNAL_FILE;
 use crate::report::Damage;
 use crate::shared_disk::group::GroupNames;
@@ -226,7 +226,7 @@ pub(super) fn read_segment(
         }
         None => return Ok(None),
     };
-    let mut content = SegmentReader { header, bytes: &bytes }.read();
+    let mut content = SharedSegmentReader { header, bytes: &bytes }.read();
     if copies[0] != copies[1] {
         content.damaged_at = Some(0);
     }
