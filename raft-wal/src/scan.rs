@@ -12,7 +12,7 @@ use crate::format::header::{
     HeaderError, SEGMENT_PREFIX, SegmentHeader, SegmentLink, segment_name,
 };
 use crate::format::record::Record;
-use crate::format::walk::{WrittenBatch, End, WalkStep, Walker};
+use crate::format::walk::{WrittenBatch, WalkEnd, WalkStep, Walker};
 use crate::report::Damage;
 
 /// The valid segment numbers. Segments are numbered one by one from 1. No log reaches the end of
@@ -234,15 +234,15 @@ impl Scan {
                     Ok(false) => continue,
                     Err((offset, what)) => (offset, what.to_owned()),
                 },
-                WalkStep::End(End::Clean) => return,
-                WalkStep::End(End::Torn { bytes }) if self.sealed_for.is_none() => {
+                WalkStep::End(WalkEnd::Clean) => return,
+                WalkStep::End(WalkEnd::Torn { bytes }) if self.sealed_for.is_none() => {
                     self.torn_bytes = bytes;
                     return;
                 }
-                WalkStep::End(End::Torn { .. }) => {
+                WalkStep::End(WalkEnd::Torn { .. }) => {
                     (walker.offset(), "something stands behind the seal".to_owned())
                 }
-                WalkStep::End(End::Damaged { what }) => (walker.offset(), what),
+                WalkStep::End(WalkEnd::Damaged { what }) => (walker.offset(), what),
             };
             self.surviving = walker.salvage_vote_and_last_entry();
             self.surviving_members = walker.salvage_membership();

@@ -22,12 +22,12 @@ pub(crate) struct WrittenBatch {
 #[derive(Debug)]
 pub(crate) enum WalkStep {
     Batch(WrittenBatch),
-    End(End),
+    End(WalkEnd),
 }
 
 /// Why no batch follows.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum WalkEnd {
     /// Nothing was ever written after this point.
     Clean,
     /// A write did not arrive completely. None of it was acknowledged.
@@ -110,22 +110,22 @@ impl<'a> Walker<'a> {
     }
 
     /// Classifies a header sector of zeros: a clean end, a torn write or corruption.
-    fn classify_missing_header(&self) -> End {
+    fn classify_missing_header(&self) -> WalkEnd {
         if self.is_rest_unwritten() {
-            return End::Clean;
+            return WalkEnd::Clean;
         }
         match self.find_durability_proof(SECTOR_BYTES) {
-            Some(proof) => End::Damaged { what: format!("a batch header is gone; {proof}") },
+            Some(proof) => WalkEnd::Damaged { what: format!("a batch header is gone; {proof}") },
             None => self.torn_write_result(),
         }
     }
 
     /// Classifies a batch with a valid header and a bad body: a torn write or corruption.
-    fn classify_bad_body(&self, header: &BatchHeader, bytes: &[u8]) -> End {
+    fn classify_bad_body(&self, header: &BatchHeader, bytes: &[u8]) -> WalkEnd {
         let diagnosis = header.decode_records(bytes).err();
         let diagnosis = diagnosis.unwrap_or_else(|| "its padding or trailer changed".to_owned());
         if let Some(proof) = self.find_durability_proof(bytes.len()) {
-            return End::Damaged { what: format!("a batch is damaged: {diagnosis}; {proof}") };
+            return WalkEnd::Damaged { what: format!("a batch is damaged: {diagnosis}; {proof}") };
         }
         if bytes.chunks(SECTOR_BYTES).any(is_unwritten) {
             return self.torn_write_result();
@@ -134,7 +134,7 @@ impl<'a> Walker<'a> {
             "the last batch is damaged: {diagnosis}; all of its sectors were written, so this is \
              no torn write"
         );
-        End::Damaged { what }
+        WalkEnd::Damaged { what }
     }
 
     /// The outcome of the last batch of the segment, if it is still known although the batch here
@@ -217,16 +217,16 @@ impl<'a> Walker<'a> {
         None
     }
 
-    fn torn_write_result(&self) -> End {
+    fn torn_write_result(&self) -> WalkEnd {
         let rest = &self.bytes[self.at..];
         let mut sectors = rest.chunks(SECTOR_BYTES);
         let written = sectors.rposition(|sector| !is_unwritten(sector)).map_or(0, |n| n + 1);
-        End::Torn { bytes: (written * SECTOR_BYTES).min(rest.len()) as u64 }
+        WalkEnd::Torn { bytes: (written * SECTOR_BYTES).min(rest.len()) as u64 }
     }
 }
 
 fn corruption_result(what: &str) -> WalkStep {
-    WalkStep::End(End::Damaged { what: what.to_owned() })
+    WalkStep::End(WalkEnd::Damaged { what: what.to_owned() })
 }
 
 #[cfg(test)]
@@ -271,7 +271,7 @@ mod tests {
         EndState { last: LogPosition::new(Term(1), LogIndex(sequence)), ..EndState::default() }
     }
 
-    fn scan_batches(bytes: &[u8]) -> (usize, u64, End) {
+    fn scan_batches(bytes: &[u8]) -> (usize, u64, WalkEnd) {
         let mut walker = Walker::new(bytes, SALT, 1, START, 9);
         for batches in 0.. {
             match walker.next_batch() {
@@ -291,7 +291,7 @@ mod tests {
     fn intact_segment_scans_without_error() {
         assert_eq!(
             scan_batches(&build_segment(|own| own)),
-            (3, (START + 6 * SECTOR_BYTES) as u64, End::Clean)
+            (3, (START + 6 * SECTOR_BYTES) as u64, WalkEnd::Clean)
         );
     }
 
@@ -303,7 +303,7 @@ mod tests {
             zero_sector(&mut bytes, sector);
             let (batches, _, end) = scan_batches(&bytes);
             assert_eq!(batches, 1);
-            assert!(matches!(end, End::Torn { .. }), "{sector}: {end:?}");
+            assert!(matches!(end, WalkEnd::Torn { .. }), "{sector}: {end:?}");
         }
     }
 
@@ -313,7 +313,7 @@ mod tests {
             let mut bytes = build_segment(|own| own);
             zero_sector(&mut bytes, sector);
             let (_, _, end) = scan_batches(&bytes);
-            assert!(matches!(end, End::Damaged { .. }), "{sector}: {end:?}");
+            assert!(matches!(end, WalkEnd::Damaged { .. }), "{sector}: {end:?}");
         }
     }
 
@@ -323,7 +323,7 @@ mod tests {
             let mut bytes = build_segment(|_| START as u64);
             zero_sector(&mut bytes, sector);
             let (_, _, end) = scan_batches(&bytes);
-            assert!(matches!(end, End::Torn { .. }), "{sector}: {end:?}");
+            assert!(matches!(end, WalkEnd::Torn { .. }), "{sector}: {end:?}");
         }
     }
 
@@ -333,7 +333,7 @@ mod tests {
             let mut bytes = build_segment(|_| START as u64);
             bytes[at] ^= 0x10;
             let (_, _, end) = scan_batches(&bytes);
-            assert!(matches!(end, End::Damaged { .. }), "{at}: {end:?}");
+            assert!(matches!(end, WalkEnd::Damaged { .. }), "{at}: {end:?}");
         }
     }
 
@@ -382,10 +382,10 @@ mod tests {
     fn stale_or_misplaced_batch_is_rejected() {
         let bytes = build_segment(|own| own);
         let mut other_salt = Walker::new(&bytes, SALT + 1, 1, START, 9);
-        assert!(matches!(other_salt.next_batch(), WalkStep::End(End::Damaged { .. })));
+        assert!(matches!(other_salt.next_batch(), WalkStep::End(WalkEnd::Damaged { .. })));
         let mut other_segment = Walker::new(&bytes, SALT, 2, START, 9);
-        assert!(matches!(other_segment.next_batch(), WalkStep::End(End::Damaged { .. })));
+        assert!(matches!(other_segment.next_batch(), WalkStep::End(WalkEnd::Damaged { .. })));
         let mut other_past = Walker::new(&bytes, SALT, 1, START, 8);
-        assert!(matches!(other_past.next_batch(), WalkStep::End(End::Damaged { .. })));
+        assert!(matches!(other_past.next_batch(), WalkStep::End(WalkEnd::Damaged { .. })));
     }
 }
