@@ -43,11 +43,11 @@ pub(super) enum Task {
 pub(super) struct CompactionTask {
     pub(super) known: LogPosition,
     pub(super) through: LogIndex,
-    pub(super) cause: Cause,
+    pub(super) cause: CompactionCause,
 }
 
 /// What waits for the outcome of a compaction.
-pub(super) enum Cause {
+pub(super) enum CompactionCause {
     /// Nothing: the next compaction makes up for a failure.
     Routine,
     /// The budget.

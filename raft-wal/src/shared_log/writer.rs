@@ -15,7 +15,7 @@ use raft_env::sync::lock;
 use super::budget::Budget;
 use super::cleaner::{Cleaner, no_room};
 use super::files::{Files, Priority, SHORTAGE_PAUSE};
-use super::queue::{Cause, CompactionTask, OpenGroup, Reply, SharedLogState, Task};
+use super::queue::{CompactionCause, CompactionTask, OpenGroup, Reply, SharedLogState, Task};
 use super::recovery;
 use super::segments::segment_name;
 use super::snapshot_work::SnapshotWork;
@@ -186,7 +186,7 @@ impl Writer {
                 self.budget.on_trimmed(&group, now());
             }
             Task::Trim(group, base) => {
-                let trim = CompactionTask { known: base, through: base.index, cause: Cause::Trim };
+                let trim = CompactionTask { known: base, through: base.index, cause: CompactionCause::Trim };
                 self.begin_compaction(&group, trim)?;
             }
             Task::Prepared(id, group, compaction) => {
@@ -219,7 +219,7 @@ impl Writer {
                 // The older snapshot takes the place of a damaged newer one only with the entries since.
                 let through = base.position.index.min(group.snapshots.previous_snapshot_index());
                 let compaction =
-                    CompactionTask { known: base.position, through, cause: Cause::Routine };
+                    CompactionTask { known: base.position, through, cause: CompactionCause::Routine };
                 self.begin_compaction(group, compaction)?;
             }
             WriterJob::Rewrite(_, then) if self.stalled.contains(&group.id) => then(Err(no_room())),
@@ -313,7 +313,7 @@ impl Writer {
         // An obsolete snapshot, or a copy in progress, may have the secret that a purge is to erase.
         let has_old_files =
             || open.snapshots.has_obsolete() || open.snapshot_work.try_lock().is_err();
-        if needs_copy || matches!(compaction.cause, Cause::Purge(_)) && has_old_files() {
+        if needs_copy || matches!(compaction.cause, CompactionCause::Purge(_)) && has_old_files() {
             self.snapshot_work.push(open, Some(compaction));
             return Ok(());
         }
@@ -327,10 +327,10 @@ impl Writer {
     ) -> Result<(), WalError> {
         let are_gone = self.compact(open, &compaction)?;
         match compaction.cause {
-            Cause::Routine => {}
-            Cause::Trim => self.budget.on_trimmed(open, now()),
-            Cause::Purge(then) if are_gone => self.answers.purges.push(then),
-            Cause::Purge(then) => then(Err(no_snapshot())),
+            CompactionCause::Routine => {}
+            CompactionCause::Trim => self.budget.on_trimmed(open, now()),
+            CompactionCause::Purge(then) if are_gone => self.answers.purges.push(then),
+            CompactionCause::Purge(then) => then(Err(no_snapshot())),
         }
         Ok(())
     }
@@ -377,7 +377,7 @@ impl Writer {
         };
         self.begin_compaction(
             open,
-            CompactionTask { known: base, through: base.index, cause: Cause::Purge(then) },
+            CompactionTask { known: base, through: base.index, cause: CompactionCause::Purge(then) },
         )
     }
 
