@@ -22,7 +22,7 @@ use crate::snapshots::SnapshotStore;
 use crate::preallocation::PreallocatedSegment;
 use crate::wal::{Completion, WriterJob, OnCompletion, OnRewritten, WalStats};
 
-pub(super) type Reply = mpsc::Sender<Result<(), WalError>>;
+pub(super) type TaskReply = mpsc::Sender<Result<(), WalError>>;
 
 /// Work for the writer. The tasks of a group keep their order, but others may overtake them.
 pub(super) enum Task {
@@ -31,9 +31,9 @@ pub(super) enum Task {
     /// A compaction that has waited for work on its snapshots.
     Prepared(GroupId, Weak<OpenGroup>, CompactionTask),
     /// Replies when all earlier jobs of the group are durable.
-    Close(GroupId, Reply),
+    Close(GroupId, TaskReply),
     /// Gives a group that is not open another log, or none, and this tombstone.
-    Replace(GroupId, Box<(Option<StoredLog>, Option<Tombstone>)>, Reply),
+    Replace(GroupId, Box<(Option<StoredLog>, Option<Tombstone>)>, TaskReply),
     PreallocatedSegment(Result<PreallocatedSegment, WalError>),
     /// A sealed segment is damaged.
     Repair(u64, Damage),
@@ -219,7 +219,7 @@ impl SharedLogState {
     }
 
     /// Queues a task, and waits for its reply.
-    pub(super) fn request(&self, task: impl FnOnce(Reply) -> Task) -> Result<(), WalError> {
+    pub(super) fn request(&self, task: impl FnOnce(TaskReply) -> Task) -> Result<(), WalError> {
         let (reply, replied) = mpsc::channel();
         self.push(task(reply));
         recv(&replied).unwrap_or_else(|| Err(self.failure()))

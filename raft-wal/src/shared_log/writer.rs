@@ -15,7 +15,7 @@ use raft_env::sync::lock;
 use super::budget::Budget;
 use super::cleaner::{Cleaner, no_room};
 use super::files::{Files, Priority, SHORTAGE_PAUSE};
-use super::queue::{CompactionCause, CompactionTask, OpenGroup, Reply, SharedLogState, Task};
+use super::queue::{CompactionCause, CompactionTask, OpenGroup, TaskReply, SharedLogState, Task};
 use super::recovery;
 use super::segments::segment_name;
 use super::snapshot_work::SnapshotWork;
@@ -53,7 +53,7 @@ fn no_snapshot() -> WalError {
 #[derive(Default)]
 struct Answers {
     writes: Vec<(Arc<OpenGroup>, Write)>,
-    replies: Vec<Reply>,
+    replies: Vec<TaskReply>,
     purges: Vec<OnRewritten>,
 }
 
