@@ -9,7 +9,7 @@ use raft_env::sync::{lock, read, write};
 
 use super::SharedLog;
 use super::group::{GroupLogState, is_sole_voter};
-use super::queue::{OpenGroup, SharedLogState, Task};
+use super::queue::{OpenGroup, SharedLogState, WriterTask};
 use super::start::is_replaced;
 use super::writer::write_bytes;
 use crate::config::{SEGMENT_BYTES_MIN, WalConfig};
@@ -262,7 +262,7 @@ impl GroupLog {
         tombstone: Option<Tombstone>,
     ) -> Result<(), OpenError> {
         self.shared()
-            .request(|reply| Task::Replace(self.group, Box::new((log, tombstone)), reply))?;
+            .request(|reply| WriterTask::Replace(self.group, Box::new((log, tombstone)), reply))?;
         if self.log.0.disk.was_deleted(self.group) {
             let directory =
                 GroupDisk::unclaimed(&self.shared().directory, GroupNames::whole_directory());
@@ -333,7 +333,7 @@ impl Backend for OpenGroupLog {
         if let WriterJob::Write(write) = &job {
             self.open.backlog.fetch_add(write_bytes(write), Ordering::AcqRel);
         }
-        self.log.0.shared.push(Task::Job(Arc::clone(&self.open), job));
+        self.log.0.shared.push(WriterTask::Job(Arc::clone(&self.open), job));
     }
 
     fn room(&self) -> &Room {
@@ -363,7 +363,7 @@ impl Backend for OpenGroupLog {
     fn close(self: Box<Self>) -> Result<(), WalError> {
         let shared = &self.log.0.shared;
         let id = self.open.id;
-        let closed = shared.request(|reply| Task::Close(id, reply));
+        let closed = shared.request(|reply| WriterTask::Close(id, reply));
         shared.room.unregister(id);
         shared.queue().open.remove(&id);
         let was_running = self.open.end(None);
@@ -375,7 +375,7 @@ impl Backend for OpenGroupLog {
         drop(working);
         // The writer may be looking at the group, and lets go of it before it answers again.
         if is_held {
-            let _ = shared.request(|reply| Task::Close(id, reply));
+            let _ = shared.request(|reply| WriterTask::Close(id, reply));
             drop(lock(&work));
         }
         if was_running { closed } else { Err(WalError::Poisoned) }
@@ -391,6 +391,6 @@ impl Backend for OpenGroupLog {
             self.open.is_throttled.store(false, Ordering::Relaxed);
         }
         self.open.trim_to.store(0, Ordering::Relaxed);
-        self.log.0.shared.push(Task::Trim(Arc::clone(&self.open), base));
+        self.log.0.shared.push(WriterTask::Trim(Arc::clone(&self.open), base));
     }
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use raft_env::now;
 use raft_env::pool::{JobQueue, Pool};
 
-use super::queue::{SharedLogState, Task};
+use super::queue::{SharedLogState, WriterTask};
 use super::segments::{PREALLOCATIONS, Segments, usual_segment_bytes};
 use crate::error::WalError;
 use crate::format::shared::SharedBatch;
@@ -54,7 +54,7 @@ impl Files {
     ) -> Self {
         let to = Arc::clone(shared);
         let preallocations = pool.queue(move |job: PreallocationJob| {
-            to.push(Task::PreallocatedSegment(job.run_in_steps(|| to.queue().is_closed)));
+            to.push(WriterTask::PreallocatedSegment(job.run_in_steps(|| to.queue().is_closed)));
             ControlFlow::Continue(())
         });
         let shared = Arc::clone(shared);

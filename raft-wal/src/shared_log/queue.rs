@@ -25,7 +25,7 @@ use crate::wal::{Completion, WriterJob, OnCompletion, OnRewritten, WalStats};
 pub(super) type TaskReply = mpsc::Sender<Result<(), WalError>>;
 
 /// Work for the writer. The tasks of a group keep their order, but others may overtake them.
-pub(super) enum Task {
+pub(super) enum WriterTask {
     Job(Arc<OpenGroup>, WriterJob),
     Trim(Arc<OpenGroup>, LogPosition),
     /// A compaction that has waited for work on its snapshots.
@@ -133,7 +133,7 @@ impl OpenGroup {
 
 #[derive(Default)]
 pub(super) struct TaskQueue {
-    pub(super) tasks: Vec<Task>,
+    pub(super) tasks: Vec<WriterTask>,
     /// The writer waits on the condition variable. Waking it takes a system call.
     is_asleep: bool,
     /// Whether the writer should look at the queue.
@@ -206,12 +206,12 @@ impl SharedLogState {
     }
 
     /// Drops the task if the log is closed.
-    pub(super) fn push(&self, task: Task) {
+    pub(super) fn push(&self, task: WriterTask) {
         let mut queue = self.queue();
         if queue.is_closed {
             return drop(queue);
         }
-        let may_wait = queue.plugs > 0 && matches!(task, Task::Job(..));
+        let may_wait = queue.plugs > 0 && matches!(task, WriterTask::Job(..));
         queue.tasks.push(task);
         if !may_wait {
             self.wake_writer(queue);
@@ -219,7 +219,7 @@ impl SharedLogState {
     }
 
     /// Queues a task, and waits for its reply.
-    pub(super) fn request(&self, task: impl FnOnce(TaskReply) -> Task) -> Result<(), WalError> {
+    pub(super) fn request(&self, task: impl FnOnce(TaskReply) -> WriterTask) -> Result<(), WalError> {
         let (reply, replied) = mpsc::channel();
         self.push(task(reply));
         recv(&replied).unwrap_or_else(|| Err(self.failure()))

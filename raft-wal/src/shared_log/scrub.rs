@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raft_env::sync::{lock, recv_timeout};
 
-use super::queue::{OpenGroup, SharedLogState, Task};
+use super::queue::{OpenGroup, SharedLogState, WriterTask};
 use super::recovery::{damage, read_segment};
 use crate::background::throttle_scrub;
 use crate::error::{OpenError, is_out_of_descriptors};
@@ -48,7 +48,7 @@ fn scrub_segment(shared: &SharedLogState, id: u64) {
         Ok(None) | Err(_) => (0, Some(0)),
     };
     shared.meters.record_scrub(bytes, false);
-    damaged_at.into_iter().for_each(|offset| shared.push(Task::Repair(id, damage(id, offset))));
+    damaged_at.into_iter().for_each(|offset| shared.push(WriterTask::Repair(id, damage(id, offset))));
 }
 
 fn scrub_snapshot(shared: &SharedLogState, group: &OpenGroup, turn: usize, stopped: &Receiver<()>) {

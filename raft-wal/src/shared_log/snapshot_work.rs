@@ -9,7 +9,7 @@ use raft_env::pool::{Pool, Step, Worker};
 use raft_env::sim;
 use raft_env::sync::lock;
 
-use super::queue::{CompactionTask, OpenGroup, SharedLogState, Task};
+use super::queue::{CompactionTask, OpenGroup, SharedLogState, WriterTask};
 
 /// The most groups that are worked on at once. Each takes a thread, and the room for a copy.
 pub(super) const WORKERS_MAX: usize = 8;
@@ -110,7 +110,7 @@ impl SnapshotTask {
         }
         // Also after a failure, because the writer answers every compaction.
         if let Some(compaction) = self.compaction {
-            shared.push(Task::Prepared(self.id, self.group, compaction));
+            shared.push(WriterTask::Prepared(self.id, self.group, compaction));
         }
     }
 }

@@ -15,7 +15,7 @@ use raft_env::sync::lock;
 use super::budget::Budget;
 use super::cleaner::{Cleaner, no_room};
 use super::files::{Files, Priority, SHORTAGE_PAUSE};
-use super::queue::{CompactionCause, CompactionTask, OpenGroup, TaskReply, SharedLogState, Task};
+use super::queue::{CompactionCause, CompactionTask, OpenGroup, TaskReply, SharedLogState, WriterTask};
 use super::recovery;
 use super::segments::segment_name;
 use super::snapshot_work::SnapshotWork;
@@ -68,7 +68,7 @@ pub(super) struct Writer {
     sync_marker_after: Duration,
     answers: Answers,
     /// The jobs that have found no room, and their groups.
-    waiting: Vec<Task>,
+    waiting: Vec<WriterTask>,
     stalled: BTreeSet<GroupId>,
     /// Whether the cleaner can go on at once.
     is_cleaning: bool,
@@ -149,7 +149,7 @@ impl Writer {
             drop(queue);
             self.shared.directory.check_not_failed().map_err(|_| self.shared.failure())?;
             let stalled_before = std::mem::take(&mut self.stalled);
-            if new.iter().any(|it| !matches!(it, Task::PreallocatedSegment(_))) {
+            if new.iter().any(|it| !matches!(it, WriterTask::PreallocatedSegment(_))) {
                 self.cleaner.on_change(&self.files);
             }
             for task in std::mem::take(&mut self.waiting).into_iter().chain(new) {
@@ -174,39 +174,39 @@ impl Writer {
         }
     }
 
-    fn take(&mut self, task: Task) -> Result<(), WalError> {
+    fn take(&mut self, task: WriterTask) -> Result<(), WalError> {
         match task {
-            Task::Job(group, job) => {
+            WriterTask::Job(group, job) => {
                 if let Some(job) = self.try_job(&group, job)? {
                     self.stalled.insert(group.id);
-                    self.waiting.push(Task::Job(group, job));
+                    self.waiting.push(WriterTask::Job(group, job));
                 }
             }
-            Task::Trim(group, base) if !self.shared.has_entries_up_to(group.id, base.index) => {
+            WriterTask::Trim(group, base) if !self.shared.has_entries_up_to(group.id, base.index) => {
                 self.budget.on_trimmed(&group, now());
             }
-            Task::Trim(group, base) => {
+            WriterTask::Trim(group, base) => {
                 let trim = CompactionTask { known: base, through: base.index, cause: CompactionCause::Trim };
                 self.begin_compaction(&group, trim)?;
             }
-            Task::Prepared(id, group, compaction) => {
+            WriterTask::Prepared(id, group, compaction) => {
                 if let Some(group) = self.shared.if_open(id, &group) {
                     self.finish_compaction(&group, compaction)?;
                 }
             }
-            Task::Close(id, reply) if self.stalled.contains(&id) => {
-                self.waiting.retain(|task| !matches!(task, Task::Job(group, _) if group.id == id));
+            WriterTask::Close(id, reply) if self.stalled.contains(&id) => {
+                self.waiting.retain(|task| !matches!(task, WriterTask::Job(group, _) if group.id == id));
                 self.stalled.remove(&id);
                 self.commit()?;
                 let _ = reply.send(Err(no_room())); // The caller waits, unless its process has ended.
             }
-            Task::Close(_, reply) => self.answers.replies.push(reply),
-            Task::Replace(id, content, reply) => match self.replace(id, *content)? {
+            WriterTask::Close(_, reply) => self.answers.replies.push(reply),
+            WriterTask::Replace(id, content, reply) => match self.replace(id, *content)? {
                 true => self.answers.replies.push(reply),
                 false => drop(reply.send(Err(no_room()))),
             },
-            Task::PreallocatedSegment(preallocated) => self.files.on_preallocated(preallocated)?,
-            Task::Repair(segment, damage) => self.repair(segment, &damage),
+            WriterTask::PreallocatedSegment(preallocated) => self.files.on_preallocated(preallocated)?,
+            WriterTask::Repair(segment, damage) => self.repair(segment, &damage),
         }
         Ok(())
     }
