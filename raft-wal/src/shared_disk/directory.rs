@@ -10,7 +10,7 @@ use raft_env::sync::lock;
 use crate::disk::Disk;
 use crate::error::{DiskError, is_disk_full, is_out_of_descriptors};
 
-pub(crate) struct Directory {
+pub(crate) struct SharedDirectory {
     pub(crate) disk: Arc<dyn Disk>,
     /// All names, so that a group finds its own without listing those of all.
     names: Mutex<BTreeSet<String>>,
@@ -24,7 +24,7 @@ pub(crate) struct Directory {
     bytes: AtomicU64,
 }
 
-impl Directory {
+impl SharedDirectory {
     pub(super) fn new(disk: Arc<dyn Disk>) -> Result<Self, DiskError> {
         let names = disk.list().map_err(DiskError::context("list", "the directory"))?;
         let (failure, listener, syncing, syncs, bytes) = Default::default();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use raft_core::GroupId;
 
-use super::directory::Directory;
+use super::directory::SharedDirectory;
 use crate::disk::{Disk, DiskFile};
 use crate::identity::{IDENTITY_FILE, JOURNAL_FILE};
 
@@ -101,17 +101,17 @@ pub(super) struct GroupClaim;
 
 /// The files of one group.
 pub(crate) struct GroupDisk {
-    shared: Arc<Directory>,
+    shared: Arc<SharedDirectory>,
     names: GroupNames,
     claim: Arc<GroupClaim>,
 }
 
 impl GroupDisk {
-    pub(super) fn new(shared: &Arc<Directory>, names: GroupNames, claim: Arc<GroupClaim>) -> Self {
+    pub(super) fn new(shared: &Arc<SharedDirectory>, names: GroupNames, claim: Arc<GroupClaim>) -> Self {
         Self { shared: Arc::clone(shared), names, claim }
     }
 
-    pub(crate) fn unclaimed(shared: &Arc<Directory>, names: GroupNames) -> Self {
+    pub(crate) fn unclaimed(shared: &Arc<SharedDirectory>, names: GroupNames) -> Self {
         Self::new(shared, names, Arc::new(GroupClaim))
     }
 
@@ -192,7 +192,7 @@ impl Disk for GroupDisk {
 /// A file that is open for writing.
 struct GroupFile {
     file: Box<dyn DiskFile>,
-    shared: Arc<Directory>,
+    shared: Arc<SharedDirectory>,
     _claim: Arc<GroupClaim>,
 }
 

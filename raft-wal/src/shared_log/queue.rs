@@ -16,7 +16,7 @@ use crate::recovery::group::StoredLog;
 use crate::report::Damage;
 use crate::room::Room;
 use crate::shared_disk::SharedDiskStats;
-use crate::shared_disk::directory::Directory;
+use crate::shared_disk::directory::SharedDirectory;
 use crate::shared_disk::tombstone::Tombstone;
 use crate::snapshots::SnapshotStore;
 use crate::preallocation::PreallocatedSegment;
@@ -150,7 +150,7 @@ pub(super) struct SharedLogState {
     wake: Condvar,
     /// Only the writer changes them, and never waits for the disk with this lock.
     pub(super) groups: Mutex<GroupLogs>,
-    pub(super) directory: Arc<Directory>,
+    pub(super) directory: Arc<SharedDirectory>,
     /// The id of the segment that takes batches.
     pub(super) segment: AtomicU64,
     pub(super) room: Room,
@@ -161,7 +161,7 @@ pub(super) struct SharedLogState {
 }
 
 impl SharedLogState {
-    pub(super) fn new(groups: GroupLogs, directory: Arc<Directory>, meters: Meters) -> Self {
+    pub(super) fn new(groups: GroupLogs, directory: Arc<SharedDirectory>, meters: Meters) -> Self {
         let (queue, wake, stats, on_trim_request) = Default::default();
         let (segment, room) = Default::default();
         let groups = Mutex::new(groups);
