@@ -49,7 +49,7 @@ mod start;
 mod writer;
 
 pub use claim::GroupLog;
-use files::Files;
+use files::SegmentFiles;
 pub use inspect::SharedLogSummary;
 use queue::SharedLogState;
 use writer::Writer;
@@ -140,7 +140,7 @@ impl SharedLog {
         // One more, so that a preallocated segment never waits for work on snapshots.
         let size = snapshot_work::WORKERS_MAX + 1;
         let pool = Pool::elastic("wal-spare", size).map_err(no_thread())?;
-        let files = Files::new(&shared, segments, config.segment_bytes, &pool);
+        let files = SegmentFiles::new(&shared, segments, config.segment_bytes, &pool);
         let writer = Writer::new(&shared, files, config, budget, &pool);
         let writer = thread::spawn(format!("wal-{}", config.node), move || writer.run())
             .map_err(no_thread())?;

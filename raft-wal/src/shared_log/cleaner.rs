@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::files::{Files, Priority};
+use super::files::{SegmentFiles, Priority};
 use super::group::Usage;
 use super::groups::EntryRef;
 use super::queue::SharedLogState;
@@ -45,7 +45,7 @@ pub(super) struct Cleaner {
 
 impl Cleaner {
     /// Call this when groups have changed their logs.
-    pub(super) fn on_change(&mut self, files: &Files) {
+    pub(super) fn on_change(&mut self, files: &SegmentFiles) {
         self.horizon = files.segments.current.header.id;
     }
 
@@ -55,7 +55,7 @@ impl Cleaner {
     }
 
     /// Dooms all sealed segments, and answers when they are gone.
-    pub(super) fn purge(&mut self, files: &Files, waiting: Vec<OnRewritten>) {
+    pub(super) fn purge(&mut self, files: &SegmentFiles, waiting: Vec<OnRewritten>) {
         self.doomed.extend(files.segments.sealed.keys());
         for then in waiting {
             self.purges.push(Purge { below: files.segments.current.header.id, then });
@@ -67,7 +67,7 @@ impl Cleaner {
     pub(super) fn relocate(
         &mut self,
         shared: &SharedLogState,
-        files: &mut Files,
+        files: &mut SegmentFiles,
         bytes_max: u64,
     ) -> Result<bool, WalError> {
         let bytes_max = bytes_max.min(files.segments.current.header.bytes / STEP_SHARE_MAX);
@@ -105,7 +105,7 @@ impl Cleaner {
     }
 
     /// Chooses the next segments if need be, and returns whether there is something to write.
-    pub(super) fn plan(&mut self, shared: &SharedLogState, files: &mut Files) -> Result<bool, WalError> {
+    pub(super) fn plan(&mut self, shared: &SharedLogState, files: &mut SegmentFiles) -> Result<bool, WalError> {
         if !self.moving.is_empty() {
             return Ok(true);
         }
@@ -151,7 +151,7 @@ impl Cleaner {
     pub(super) fn remove_unused(
         &mut self,
         shared: &SharedLogState,
-        files: &mut Files,
+        files: &mut SegmentFiles,
     ) -> Result<(), WalError> {
         let groups = shared.groups();
         let sealed = files.segments.sealed.keys();

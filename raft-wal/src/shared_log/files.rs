@@ -31,7 +31,7 @@ pub(super) enum Priority {
     Vote,
 }
 
-pub(super) struct Files {
+pub(super) struct SegmentFiles {
     shared: Arc<SharedLogState>,
     pub(super) segments: Segments,
     configured_bytes: u64,
@@ -45,7 +45,7 @@ pub(super) struct Files {
     must_roll: bool,
 }
 
-impl Files {
+impl SegmentFiles {
     pub(super) fn new(
         shared: &Arc<SharedLogState>,
         segments: Segments,

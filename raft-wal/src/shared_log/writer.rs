@@ -14,7 +14,7 @@ use raft_env::sync::lock;
 
 use super::budget::Budget;
 use super::cleaner::{Cleaner, no_room};
-use super::files::{Files, Priority, SHORTAGE_PAUSE};
+use super::files::{SegmentFiles, Priority, SHORTAGE_PAUSE};
 use super::queue::{CompactionCause, CompactionTask, OpenGroup, TaskReply, SharedLogState, WriterTask};
 use super::recovery;
 use super::segments::segment_name;
@@ -59,7 +59,7 @@ struct Answers {
 
 pub(super) struct Writer {
     shared: Arc<SharedLogState>,
-    files: Files,
+    files: SegmentFiles,
     cleaner: Cleaner,
     snapshot_work: SnapshotWork,
     node: NodeId,
@@ -80,7 +80,7 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn new(
         shared: &Arc<SharedLogState>,
-        mut files: Files,
+        mut files: SegmentFiles,
         config: &WalConfig,
         budget: u64,
         pool: &Pool,
