@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::files::{SegmentFiles, Priority};
-use super::group::Usage;
+use super::group::SegmentUsage;
 use super::groups::EntryRef;
 use super::queue::SharedLogState;
 use super::segments::Segments;
@@ -177,7 +177,7 @@ impl Cleaner {
 /// What decides which segments are cleaned next.
 struct Survey<'a> {
     segments: &'a Segments,
-    usage: &'a Usage,
+    usage: &'a SegmentUsage,
     checkpoint_bytes: u64,
     horizon: u64,
 }

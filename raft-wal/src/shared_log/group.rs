@@ -23,11 +23,11 @@ const UNWRITTEN: u64 = 0;
 
 /// The bytes of the entries that are still needed, by their segments.
 #[derive(Debug, Default)]
-pub(super) struct Usage {
+pub(super) struct SegmentUsage {
     pub(super) by_segment: BTreeMap<u64, u64>,
 }
 
-impl Usage {
+impl SegmentUsage {
     fn add(&mut self, slot: &EntrySlot) {
         *self.by_segment.entry(slot.segment).or_default() += entry_encoded_len(&slot.entry);
     }
@@ -100,7 +100,7 @@ impl GroupLogState {
     }
 
     /// Replaces or deletes the log.
-    pub(super) fn replace(&mut self, log: Option<StoredLog>, now: BatchId, usage: &mut Usage) {
+    pub(super) fn replace(&mut self, log: Option<StoredLog>, now: BatchId, usage: &mut SegmentUsage) {
         self.truncate(LogIndex(0), now, usage);
         if let Some(StoredLog { head, entries }) = log {
             for entry in entries {
@@ -119,7 +119,7 @@ impl GroupLogState {
         &mut self,
         write: &Write,
         (node, now): (NodeId, BatchId),
-        usage: &mut Usage,
+        usage: &mut SegmentUsage,
     ) -> Result<(), String> {
         let last = self.last_after(write)?;
         let void_from = write.snapshot().map(|_| LogIndex(0)).or(write.truncate_from());
@@ -180,7 +180,7 @@ impl GroupLogState {
         }
     }
 
-    fn push(&mut self, entry: Entry, segment: u64, usage: &mut Usage) {
+    fn push(&mut self, entry: Entry, segment: u64, usage: &mut SegmentUsage) {
         if segment == UNWRITTEN {
             self.unwritten_from =
                 Some(self.unwritten_from.map_or(entry.index, |it| it.min(entry.index)));
@@ -191,7 +191,7 @@ impl GroupLogState {
         self.slots.push_back(slot);
     }
 
-    fn drop_slots(&mut self, places: std::ops::Range<usize>, usage: &mut Usage) {
+    fn drop_slots(&mut self, places: std::ops::Range<usize>, usage: &mut SegmentUsage) {
         for slot in self.slots.drain(places) {
             self.bytes -= entry_encoded_len(&slot.entry);
             usage.remove(&slot);
@@ -199,14 +199,14 @@ impl GroupLogState {
         self.slots.shrink_to(2 * self.slots.len());
     }
 
-    fn truncate(&mut self, from: LogIndex, now: BatchId, usage: &mut Usage) {
+    fn truncate(&mut self, from: LogIndex, now: BatchId, usage: &mut SegmentUsage) {
         self.drop_slots(self.place_of(from)..self.slots.len(), usage);
         self.fences.retain(|it| it.from < from);
         self.fences.push(Fence { from, since: now });
     }
 
     /// Drops the entries up to this one, for which there is a durable snapshot.
-    pub(super) fn compact(&mut self, through: LogIndex, usage: &mut Usage) {
+    pub(super) fn compact(&mut self, through: LogIndex, usage: &mut SegmentUsage) {
         let count = self.place_of(through.next());
         let Some(LogHead { base, .. }) = &mut self.head else { return };
         for EntrySlot { entry, .. } in self.slots.range(..count) {
@@ -229,7 +229,7 @@ impl GroupLogState {
     }
 
     /// Lets the next batch write this entry again, if it is still there.
-    pub(super) fn relocate(&mut self, index: LogIndex, usage: &mut Usage) {
+    pub(super) fn relocate(&mut self, index: LogIndex, usage: &mut SegmentUsage) {
         let place = self.place_of(index);
         let Some(slot) = self.slots.get_mut(place).filter(|it| it.entry.index == index) else {
             return;
@@ -260,7 +260,7 @@ impl GroupLogState {
         });
     }
 
-    pub(super) fn on_written(&mut self, segment: u64, usage: &mut Usage) {
+    pub(super) fn on_written(&mut self, segment: u64, usage: &mut SegmentUsage) {
         let first = self.first_unwritten();
         for slot in self.slots.range_mut(first..).filter(|it| it.segment == UNWRITTEN) {
             usage.remove(slot);
@@ -374,7 +374,7 @@ impl GroupLogState {
     }
 
     /// Keeps the newest copy of each entry that was read.
-    pub(super) fn sort_entries(&mut self, usage: &mut Usage) {
+    pub(super) fn sort_entries(&mut self, usage: &mut SegmentUsage) {
         let mut read = Vec::from(std::mem::take(&mut self.slots));
         read.sort_by_key(|it| (it.entry.index, std::cmp::Reverse(it.segment)));
         read.dedup_by_key(|it| it.entry.index);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raft_core::{GroupId, LogIndex};
 
-use super::group::{BatchId, GroupLogState, Usage};
+use super::group::{BatchId, GroupLogState, SegmentUsage};
 use crate::format::record::entry_encoded_len;
 use crate::format::shared::{SharedBatch, ROW_BYTES};
 
@@ -18,7 +18,7 @@ pub(super) struct EntryRef {
 #[derive(Debug, Default)]
 pub(super) struct GroupLogs {
     pub(super) by_id: BTreeMap<GroupId, GroupLogState>,
-    pub(super) usage: Usage,
+    pub(super) usage: SegmentUsage,
     /// Those that the next batch has a row for.
     changed: Vec<GroupId>,
     /// Of a table with a row and details for each group.
@@ -27,7 +27,7 @@ pub(super) struct GroupLogs {
 
 impl GroupLogs {
     pub(super) fn recovered(mut by_id: BTreeMap<GroupId, GroupLogState>) -> Self {
-        let mut usage = Usage::default();
+        let mut usage = SegmentUsage::default();
         for group in by_id.values_mut() {
             group.sort_entries(&mut usage);
         }
@@ -39,7 +39,7 @@ impl GroupLogs {
     pub(super) fn change<T>(
         &mut self,
         id: GroupId,
-        act: impl FnOnce(&mut GroupLogState, &mut Usage) -> T,
+        act: impl FnOnce(&mut GroupLogState, &mut SegmentUsage) -> T,
     ) -> T {
         let group = self.by_id.entry(id).or_default();
         if !std::mem::replace(&mut group.is_changed, true) {
