@@ -63,7 +63,7 @@ struct StoreShared {
     arriving: Mutex<Option<IncomingSnapshot>>,
     /// Held while a complete snapshot is opened, or gets or loses its name. The size of a snapshot never
     /// decides for how long.
-    names: Mutex<Names>,
+    names: Mutex<SnapshotNames>,
     /// Held while obsolete files are removed.
     removal: Mutex<()>,
     /// Never held while the disk works, so that an event loop may take it.
@@ -71,7 +71,7 @@ struct StoreShared {
 }
 
 #[derive(Default)]
-struct Names {
+struct SnapshotNames {
     /// Snapshots that are complete, checked and synced under a temporary name. Each waits for the
     /// write that replaces the log with it, while the next one may already arrive.
     arrived: Vec<(Snapshot, NamedFile)>,
@@ -132,7 +132,7 @@ impl SnapshotStore {
         self.shared.disk.as_ref()
     }
 
-    fn lock_names(&self) -> MutexGuard<'_, Names> {
+    fn lock_names(&self) -> MutexGuard<'_, SnapshotNames> {
         lock(&self.shared.names)
     }
 
@@ -207,7 +207,7 @@ impl SnapshotStore {
 
     /// Locks the names once no file with that of this snapshot is obsolete, because its removal would
     /// take the new file. A file becomes obsolete only under this lock.
-    fn lock_names_for(&self, snapshot: &Snapshot) -> MutexGuard<'_, Names> {
+    fn lock_names_for(&self, snapshot: &Snapshot) -> MutexGuard<'_, SnapshotNames> {
         let name = snapshot_name(snapshot.base.position);
         loop {
             let names = self.lock_names();
@@ -224,7 +224,7 @@ impl SnapshotStore {
     /// then are older snapshots obsolete. The lock is from [`Self::lock_names_for`].
     fn commit_file(
         &self,
-        _locked: &Names,
+        _locked: &SnapshotNames,
         file: &mut NamedFile,
         snapshot: Snapshot,
     ) -> Result<(), WalError> {

@@ -4,7 +4,7 @@ use raft_core::{Incoming, Snapshot, SnapshotId};
 use raft_env::sync::lock;
 
 use super::writing::TempSnapshotFile;
-use super::{Names, SnapshotStore};
+use super::{SnapshotNames, SnapshotStore};
 use crate::disk::remove_best_effort;
 use crate::error::WalError;
 
@@ -119,7 +119,7 @@ impl SnapshotStore {
         Ok(())
     }
 
-    fn discard_received(&self, names: &mut Names, unwanted: impl Fn(&Snapshot) -> bool) {
+    fn discard_received(&self, names: &mut SnapshotNames, unwanted: impl Fn(&Snapshot) -> bool) {
         for (_, file) in names.arrived.extract_if(.., |(snapshot, _)| unwanted(snapshot)) {
             self.lock_state().obsolete.push(file.name);
         }
