@@ -39,7 +39,7 @@ pub struct GroupLog {
 }
 
 /// A log that is durable, and about to be opened.
-struct Ready {
+struct PreparedLog {
     id: u128,
     restored: Restored,
     snapshots: SnapshotStore,
@@ -91,7 +91,7 @@ impl GroupLog {
     ) -> Result<Opened, OpenError> {
         let config = &WalConfig { group: self.group, ..config.clone() };
         let (stored, names) = self.look()?;
-        let Ready { id, restored, snapshots, report } = match stored {
+        let PreparedLog { id, restored, snapshots, report } = match stored {
             Some(Some(log))
                 if is_blank(&log.head) && log.head.base.membership != config.membership =>
             {
@@ -144,7 +144,7 @@ impl GroupLog {
         self.disk.list().map_err(DiskError::context("list", "the directory"))
     }
 
-    fn create(&self, config: &WalConfig, id: u128) -> Result<Ready, OpenError> {
+    fn create(&self, config: &WalConfig, id: u128) -> Result<PreparedLog, OpenError> {
         let restored = Restored {
             disk_epoch: config.first_disk_epoch,
             ..Restored::empty(config.membership.clone())
@@ -152,11 +152,11 @@ impl GroupLog {
         let joined = !config.membership.contains(config.node);
         let report = RecoveryReport { created: true, joined, ..RecoveryReport::default() };
         let snapshots = SnapshotStore::of_group(Arc::clone(&self.disk), id, Vec::new());
-        let ready = Ready { id, restored, snapshots, report };
+        let ready = PreparedLog { id, restored, snapshots, report };
         self.store(config, &ready).map(|()| ready)
     }
 
-    fn import(&self, config: &WalConfig) -> Result<Ready, OpenError> {
+    fn import(&self, config: &WalConfig) -> Result<PreparedLog, OpenError> {
         let beside_others = read(&self.log.0.imports);
         match self.try_import(config) {
             Err(OpenError::Io { source, .. }) if is_disk_full(&source) && !self.is_imported() => {}
@@ -179,11 +179,11 @@ impl GroupLog {
     }
 
     /// Moves a log from files of its own into the shared one. Until that is durable, those files count.
-    fn try_import(&self, config: &WalConfig) -> Result<Ready, OpenError> {
+    fn try_import(&self, config: &WalConfig) -> Result<PreparedLog, OpenError> {
         let config = &WalConfig { first_segment_bytes: Some(SEGMENT_BYTES_MIN), ..config.clone() };
         let OpenedLog { log, restored, identity, report } =
             Log::open(Arc::clone(&self.disk), config)?;
-        let ready = Ready {
+        let ready = PreparedLog {
             id: identity.directory_id,
             restored,
             snapshots: SnapshotStore::of_group(
@@ -205,13 +205,13 @@ impl GroupLog {
         config: &WalConfig,
         log: StoredLog,
         names: &[String],
-    ) -> Result<Ready, OpenError> {
+    ) -> Result<PreparedLog, OpenError> {
         let before = log.head.clone();
         remove_temporary_files(self.disk.as_ref(), names)?;
         let GroupPlan { restored, snapshots: files, report } =
             log.plan(self.disk.as_ref(), names, config)?;
         let snapshots = SnapshotStore::of_group(Arc::clone(&self.disk), before.id, files.held);
-        let ready = Ready { id: before.id, restored, snapshots, report };
+        let ready = PreparedLog { id: before.id, restored, snapshots, report };
         let is_changed = ready.report.damage.is_some() || ready.restored.base != before.base;
         // The name of a snapshot from an earlier run may exist only in the memory of the system.
         let relies_on_snapshot =
@@ -236,7 +236,7 @@ impl GroupLog {
     fn store(
         &self,
         config: &WalConfig,
-        Ready { id, restored, report, .. }: &Ready,
+        PreparedLog { id, restored, report, .. }: &PreparedLog,
     ) -> Result<(), OpenError> {
         let Restored { hard_state, disk_epoch, lost, base, entries, .. } = restored.clone();
         let members = restored
