@@ -5,7 +5,7 @@ use raft_core::{Entry, HardState, DiskEpoch, LogPosition, Membership, Snapshot};
 use super::{SegmentSummary, placeholder_membership};
 use crate::error::OpenError;
 use crate::identity::{Identity, StoredIdentity};
-use crate::recovery::plan::Plan;
+use crate::recovery::plan::RecoveryPlan;
 use crate::recovery::{Damage, RecoveryReport, is_quarantined};
 
 /// The result of [`Inspector::inspect`](super::Inspector::inspect).
@@ -156,7 +156,7 @@ impl IdentitySummary {
 
 impl Inspection {
     /// Adds what a start would do.
-    pub(super) fn annotate_with_recovery_plan(&mut self, plan: &Plan) {
+    pub(super) fn annotate_with_recovery_plan(&mut self, plan: &RecoveryPlan) {
         let at_end = plan.log.state.next_segment_base().membership;
         if at_end != placeholder_membership() {
             self.members = Some(at_end);
@@ -201,8 +201,8 @@ impl Inspection {
 }
 
 impl RecoveryForecast {
-    pub(super) fn from_plan(plan: &Plan, identity_intact: bool) -> Self {
-        let Plan { restored, rewritten, report, .. } = plan;
+    pub(super) fn from_plan(plan: &RecoveryPlan, identity_intact: bool) -> Self {
+        let RecoveryPlan { restored, rewritten, report, .. } = plan;
         let mut report = report.clone();
         report.finalize(restored, identity_intact);
         let base = restored.base.position;
@@ -219,7 +219,7 @@ impl RecoveryForecast {
     }
 }
 
-fn planned_file_action(plan: &Plan, name: &String) -> RecoveryAction {
+fn planned_file_action(plan: &RecoveryPlan, name: &String) -> RecoveryAction {
     if plan.rewritten.as_ref() == Some(name) && !plan.broken.contains(name) {
         RecoveryAction::Rewrite
     } else if plan.obsolete.contains(name) {

@@ -28,7 +28,7 @@ use crate::scan::{Scan, ScannedBatch, segment_files};
 use crate::snapshots::{SnapshotFiles, is_snapshot, snapshot_name};
 
 /// The plan for opening a directory.
-pub(crate) struct Plan {
+pub(crate) struct RecoveryPlan {
     pub(crate) restored: Restored,
     pub(crate) log: RecoveredLog,
     /// Intact snapshots, the newest last.
@@ -59,7 +59,7 @@ pub(crate) fn plan_recovery(
     config: &WalConfig,
     stored: &StoredIdentity,
     names: &[String],
-) -> Result<Plan, OpenError> {
+) -> Result<RecoveryPlan, OpenError> {
     match DirectoryScan::read(disk, config, stored, names)? {
         Some(findings) => findings.into_recovery_plan(),
         None => plan_new_log(config, stored, names),
@@ -71,7 +71,7 @@ pub(crate) fn plan_new_log(
     config: &WalConfig,
     stored: &StoredIdentity,
     names: &[String],
-) -> Result<Plan, OpenError> {
+) -> Result<RecoveryPlan, OpenError> {
     // Snapshots exist only after the first segment.
     if stored.established || !SnapshotFiles::from_names(names).is_empty() {
         let what = "all segments are missing";
@@ -90,7 +90,7 @@ pub(crate) fn plan_new_log(
         base,
         repairs: LossRecord { disk_epoch: config.first_disk_epoch, ..LossRecord::default() },
     };
-    Ok(Plan {
+    Ok(RecoveryPlan {
         restored: Restored {
             disk_epoch: config.first_disk_epoch,
             ..Restored::empty(config.membership.clone())
@@ -112,9 +112,9 @@ pub(crate) fn plan_new_log(
 pub(crate) fn plan_blank_log_again(
     config: &WalConfig,
     stored: &StoredIdentity,
-    blank: &Plan,
+    blank: &RecoveryPlan,
     names: &[String],
-) -> Result<Plan, OpenError> {
+) -> Result<RecoveryPlan, OpenError> {
     let mut plan = plan_new_log(config, stored, &[])?;
     plan.log.tail.header.id = blank.log.tail.header.id;
     plan.obsolete = segment_files(names)?.into_iter().map(|file| file.name).collect();
@@ -126,7 +126,7 @@ impl DirectoryScan<'_> {
     ///
     /// # Errors
     /// The reason why the directory must not be opened.
-    pub(crate) fn into_recovery_plan(mut self) -> Result<Plan, OpenError> {
+    pub(crate) fn into_recovery_plan(mut self) -> Result<RecoveryPlan, OpenError> {
         self.report.torn_bytes = self.scans.iter().map(|scan| scan.torn_bytes).sum();
         let run = self.runs.last().cloned().unwrap_or_default();
         let end = self.last_vote_and_entry()?;
@@ -220,7 +220,7 @@ impl DirectoryScan<'_> {
         mut self,
         run: Range<usize>,
         snapshot: Option<Snapshot>,
-    ) -> Result<Plan, OpenError> {
+    ) -> Result<RecoveryPlan, OpenError> {
         let replay = self.replays.pop().flatten();
         let replay = replay.unwrap_or_else(|| unreachable!("the last run was judged by it"));
         self.plan_keeping_segments(run, replay, snapshot, None)
@@ -233,7 +233,7 @@ impl DirectoryScan<'_> {
         hard_state: HardState,
         repairs: LossRecord,
         group: GroupId,
-    ) -> Plan {
+    ) -> RecoveryPlan {
         let header = self.replacement_segment_header(snapshot.base.clone(), hard_state, repairs);
         let mut log = RecoveredLog::from_header(header);
         log.state.set_group(group);
@@ -246,7 +246,7 @@ impl DirectoryScan<'_> {
             snapshot: Some(snapshot),
         };
         self.mark_for_removal(&(0..0), None);
-        Plan {
+        RecoveryPlan {
             restored,
             log,
             unsure: self.snapshots.first().cloned(),
@@ -305,7 +305,7 @@ impl DirectoryScan<'_> {
 
     /// Plans a repair, because durable data is lost. If other nodes have it, this one starts
     /// degraded, with the undamaged entries.
-    fn plan_after_corruption(mut self, end: EndState) -> Result<Plan, OpenError> {
+    fn plan_after_corruption(mut self, end: EndState) -> Result<RecoveryPlan, OpenError> {
         let snapshot = self.snapshots.first().cloned();
         let usable = |replay: &Replay| match &snapshot {
             Some(snapshot) => replay.contains(snapshot.base.position),
@@ -408,7 +408,7 @@ impl DirectoryScan<'_> {
         mut replay: Replay,
         snapshot: Option<Snapshot>,
         repaired: Option<(EndState, LossRecord)>,
-    ) -> Result<Plan, OpenError> {
+    ) -> Result<RecoveryPlan, OpenError> {
         let id = self.next_segment_id();
         let unsure = snapshot.clone().filter(|_| self.relies_on_snapshot(&run, &replay));
         let goes_up_to = snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
@@ -461,7 +461,7 @@ impl DirectoryScan<'_> {
         });
         let sealed: Vec<_> = sealed.collect();
         let Replay { base, entries, .. } = replay;
-        Ok(Plan {
+        Ok(RecoveryPlan {
             restored: Restored {
                 hard_state,
                 disk_epoch: repairs.disk_epoch,
