@@ -10,14 +10,14 @@ use raft_env::sync::lock;
 
 /// Every change that can end a wait for room wakes the groups that wait, and no others.
 #[derive(Default)]
-pub(crate) struct Room {
+pub(crate) struct PreallocatedRoom {
     bytes: AtomicU64,
     segment_bytes: AtomicU64,
     is_disk_full: AtomicBool,
     waiting: Mutex<BTreeMap<GroupId, Waker>>,
 }
 
-impl Room {
+impl PreallocatedRoom {
     /// The bytes that fit even if the disk is full by now, the backlog included.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Acquire)

@@ -21,7 +21,7 @@ use crate::identity::Identity;
 use crate::log::{Log, Repair};
 use crate::marker::{Marker, MarkerKind};
 use crate::recovery::{OpenedLog, RecoveryReport};
-use crate::room::Room;
+use crate::room::PreallocatedRoom;
 use crate::snapshots::SnapshotStore;
 
 mod timers;
@@ -112,7 +112,7 @@ pub struct Wal {
 /// The backend of a [`Wal`]: a writer of its own, or that of a shared log.
 pub(crate) trait Backend: Send + Sync {
     fn enqueue(&self, job: WriterJob);
-    fn room(&self) -> &Room;
+    fn room(&self) -> &PreallocatedRoom;
     fn wake_on_room(&self, waker: task::Waker);
     fn backlog_bytes(&self) -> u64;
     fn stats(&self) -> WalStats;
@@ -148,7 +148,7 @@ struct WalShared {
     outcome: Mutex<Option<Result<(), WalError>>>,
     /// Upper bound on the size of unsynced writes.
     backlog: AtomicU64,
-    room: Room,
+    room: PreallocatedRoom,
     stats: Mutex<WalStats>,
 }
 
@@ -262,7 +262,7 @@ impl Wal {
             wake: Condvar::new(),
             outcome: Mutex::default(),
             backlog: AtomicU64::new(0),
-            room: Room::default(),
+            room: PreallocatedRoom::default(),
             stats: Mutex::new(WalStats { damages, repairs: damages, ..WalStats::default() }),
         });
         let snapshots = log.snapshots().clone();
@@ -453,7 +453,7 @@ impl Backend for SingleLog {
         self.shared.wake_writer(queue);
     }
 
-    fn room(&self) -> &Room {
+    fn room(&self) -> &PreallocatedRoom {
         &self.shared.room
     }
 

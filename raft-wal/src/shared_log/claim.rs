@@ -22,7 +22,7 @@ use crate::marker::is_marker;
 use crate::recovery::group::{GroupPlan, LogHead, StoredLog};
 use crate::recovery::{OpenedLog, is_quarantined, log_recovery, remove_and_quarantine};
 use crate::report::RecoveryReport;
-use crate::room::Room;
+use crate::room::PreallocatedRoom;
 use crate::shared_disk::GroupFiles;
 use crate::shared_disk::group::{GroupDisk, GroupNames};
 use crate::shared_disk::tombstone::{Tombstone, deleted_file_name, is_of_log};
@@ -336,7 +336,7 @@ impl Backend for OpenGroupLog {
         self.log.0.shared.push(WriterTask::Job(Arc::clone(&self.open), job));
     }
 
-    fn room(&self) -> &Room {
+    fn room(&self) -> &PreallocatedRoom {
         &self.log.0.shared.room
     }
 

@@ -14,7 +14,7 @@ use crate::error::WalError;
 use crate::meters::Meters;
 use crate::recovery::group::StoredLog;
 use crate::report::Damage;
-use crate::room::Room;
+use crate::room::PreallocatedRoom;
 use crate::shared_disk::SharedDiskStats;
 use crate::shared_disk::directory::SharedDirectory;
 use crate::shared_disk::tombstone::Tombstone;
@@ -153,7 +153,7 @@ pub(super) struct SharedLogState {
     pub(super) directory: Arc<SharedDirectory>,
     /// The id of the segment that takes batches.
     pub(super) segment: AtomicU64,
-    pub(super) room: Room,
+    pub(super) room: PreallocatedRoom,
     pub(super) stats: Mutex<SharedDiskStats>,
     pub(super) meters: Meters,
     pub(super) on_trim_request: OnceLock<Box<dyn Fn(GroupId) + Send + Sync>>,
