@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use super::recovery::{Found, file_name, read_segment};
-use super::segments::Segment;
+use super::segments::SharedSegment;
 use crate::disk::Disk;
 use crate::error::{DiskError, OpenError};
 use crate::format::shared::SharedBatch;
@@ -27,8 +27,8 @@ pub(super) fn reopen(
     disk: &dyn Disk,
     found: &mut Found,
     to_seal: BTreeSet<u64>,
-) -> Result<Segment, OpenError> {
-    let current = Segment::reopen(disk, found.header.clone(), &found.tail)?;
+) -> Result<SharedSegment, OpenError> {
+    let current = SharedSegment::reopen(disk, found.header.clone(), &found.tail)?;
     found.unsound.remove(&found.header.id);
     // As in a roll: a start must notice if the last segment is missing.
     for id in to_seal {
@@ -43,7 +43,7 @@ pub(super) fn reopen(
         };
         found.unsound.remove(&id);
         found.sound.insert(id, header.bytes);
-        Segment::reopen(disk, header, &content.tail())?.append(&SharedBatch::seal(), &mut Err)?;
+        SharedSegment::reopen(disk, header, &content.tail())?.append(&SharedBatch::seal(), &mut Err)?;
     }
     Ok(current)
 }

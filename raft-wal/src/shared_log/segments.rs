@@ -70,7 +70,7 @@ fn retry<T>(wait: ShortageWait<'_>, mut step: impl FnMut() -> Result<T, WalError
     }
 }
 
-pub(super) struct Segment {
+pub(super) struct SharedSegment {
     file: NamedFile,
     pub(super) header: SharedSegmentHeader,
     free: Range<u64>,
@@ -79,7 +79,7 @@ pub(super) struct Segment {
     has_sync_marker: bool,
 }
 
-impl Segment {
+impl SharedSegment {
     /// Makes a preallocated segment the segment of this header. It gets its name when its first batch is durable.
     pub(super) fn begin(
         disk: &dyn Disk,
@@ -183,7 +183,7 @@ impl Segment {
 
 pub(super) struct Segments {
     pub(super) disk: Arc<dyn Disk>,
-    pub(super) current: Segment,
+    pub(super) current: SharedSegment,
     /// The lengths of the earlier segments, by their ids.
     pub(super) sealed: BTreeMap<u64, u64>,
     pub(super) damaged: DamagedSegments,
@@ -197,7 +197,7 @@ pub(super) struct Segments {
 impl Segments {
     pub(super) fn new(
         disk: Arc<dyn Disk>,
-        current: Segment,
+        current: SharedSegment,
         sealed: BTreeMap<u64, u64>,
         damaged: DamagedSegments,
         recent_batches: RecentBatches,
@@ -273,7 +273,7 @@ impl Segments {
         // Drawing a salt may take a descriptor. Clients do not know the first one.
         let header =
             SharedSegmentHeader { salt: splitmix64(before.salt), id: before.id + 1, ..before.clone() };
-        let next = Segment::begin(self.disk.as_ref(), preallocated, header, checkpoint, wait)?;
+        let next = SharedSegment::begin(self.disk.as_ref(), preallocated, header, checkpoint, wait)?;
         self.current.append(&SharedBatch::seal(), wait)?;
         let sealed = std::mem::replace(&mut self.current, next).header;
         self.sealed.insert(sealed.id, sealed.bytes);

@@ -13,7 +13,7 @@ use super::import_room;
 use super::recovery::{self, Found, RENAMED_SUFFIX, file_name};
 use super::reopen;
 use super::segments::{
-    Segment, Segments, segment_bytes_for, segment_name, tight_segment_bytes, usual_segment_bytes,
+    SharedSegment, Segments, segment_bytes_for, segment_name, tight_segment_bytes, usual_segment_bytes,
 };
 use crate::config::WalConfig;
 use crate::disk::{Disk, random_u64, remove, rename_there_and_back, sync_directory};
@@ -178,7 +178,7 @@ fn replace_unsound_segments(
     found: &mut Found,
     journal: Option<JournalHeader>,
     config: &WalConfig,
-) -> Result<Segment, OpenError> {
+) -> Result<SharedSegment, OpenError> {
     let needs_journal = !is_sufficient(journal, &kept_segments(found));
     let superseded = superseded_files(shared, found);
     let Found { header, groups, unsound, .. } = found;
@@ -207,7 +207,7 @@ fn replace_unsound_segments(
 }
 
 /// `None` if only a new segment would do, or the disk cannot write to an existing file.
-fn continue_last_segment(shared: &SharedDisk) -> Result<Option<(Found, Segment)>, OpenError> {
+fn continue_last_segment(shared: &SharedDisk) -> Result<Option<(Found, SharedSegment)>, OpenError> {
     let directory = whole_directory(shared);
     remove_temporary_files(&directory, &names_in(shared))?;
     restore_segment_names(shared)?;
@@ -229,7 +229,7 @@ fn begin_segment(
     id: u64,
     groups: &GroupLogs,
     config: &WalConfig,
-) -> Result<Segment, OpenError> {
+) -> Result<SharedSegment, OpenError> {
     let disk = &segment_disk(shared);
     let directory = shared.directory();
     let batch = groups.checkpoint();
@@ -245,7 +245,7 @@ fn begin_segment(
     let node = config.node;
     let cluster = config.cluster.clone();
     let header = SharedSegmentHeader { salt, directory, id, bytes: preallocated.bytes, node, cluster };
-    Ok(Segment::begin(disk.as_ref(), preallocated, header, &batch, &mut Err)?)
+    Ok(SharedSegment::begin(disk.as_ref(), preallocated, header, &batch, &mut Err)?)
 }
 
 /// The files that an interrupted start, import or deletion had already replaced. They may go before there
