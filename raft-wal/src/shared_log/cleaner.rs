@@ -7,7 +7,7 @@ use super::files::{SegmentFiles, Priority};
 use super::group::SegmentUsage;
 use super::groups::EntryRef;
 use super::queue::SharedLogState;
-use super::segments::Segments;
+use super::segments::SharedSegments;
 use crate::error::{EXTEND, WalError};
 use crate::format::shared::ROW_BYTES;
 use crate::wal::OnRewritten;
@@ -176,7 +176,7 @@ impl Cleaner {
 
 /// What decides which segments are cleaned next.
 struct Survey<'a> {
-    segments: &'a Segments,
+    segments: &'a SharedSegments,
     usage: &'a SegmentUsage,
     checkpoint_bytes: u64,
     horizon: u64,

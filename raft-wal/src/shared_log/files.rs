@@ -12,7 +12,7 @@ use raft_env::now;
 use raft_env::pool::{JobQueue, Pool};
 
 use super::queue::{SharedLogState, WriterTask};
-use super::segments::{PREALLOCATIONS, Segments, usual_segment_bytes};
+use super::segments::{PREALLOCATIONS, SharedSegments, usual_segment_bytes};
 use crate::error::WalError;
 use crate::format::shared::SharedBatch;
 use crate::preallocation::{PreallocatedSegment, PreallocationJob};
@@ -33,7 +33,7 @@ pub(super) enum Priority {
 
 pub(super) struct SegmentFiles {
     shared: Arc<SharedLogState>,
-    pub(super) segments: Segments,
+    pub(super) segments: SharedSegments,
     configured_bytes: u64,
     preallocations: JobQueue<PreallocationJob>,
     is_preallocation_ordered: bool,
@@ -48,7 +48,7 @@ pub(super) struct SegmentFiles {
 impl SegmentFiles {
     pub(super) fn new(
         shared: &Arc<SharedLogState>,
-        segments: Segments,
+        segments: SharedSegments,
         configured_bytes: u64,
         pool: &Pool,
     ) -> Self {

@@ -181,7 +181,7 @@ impl SharedSegment {
     }
 }
 
-pub(super) struct Segments {
+pub(super) struct SharedSegments {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) current: SharedSegment,
     /// The lengths of the earlier segments, by their ids.
@@ -194,7 +194,7 @@ pub(super) struct Segments {
     preallocations: u64,
 }
 
-impl Segments {
+impl SharedSegments {
     pub(super) fn new(
         disk: Arc<dyn Disk>,
         current: SharedSegment,

@@ -13,7 +13,7 @@ use super::import_room;
 use super::recovery::{self, Found, RENAMED_SUFFIX, file_name};
 use super::reopen;
 use super::segments::{
-    SharedSegment, Segments, segment_bytes_for, segment_name, tight_segment_bytes, usual_segment_bytes,
+    SharedSegment, SharedSegments, segment_bytes_for, segment_name, tight_segment_bytes, usual_segment_bytes,
 };
 use crate::config::WalConfig;
 use crate::disk::{Disk, random_u64, remove, rename_there_and_back, sync_directory};
@@ -34,7 +34,7 @@ use crate::preallocation::PreallocationJob;
 pub(super) struct Started {
     pub(super) disk: SharedDisk,
     pub(super) groups: GroupLogs,
-    pub(super) segments: Segments,
+    pub(super) segments: SharedSegments,
     pub(super) damages: u64,
 }
 
@@ -87,7 +87,7 @@ fn take_over(
     // Only now, because a start takes a directory with this version and without a segment for damaged.
     write_empty_journal(&directory, SHARED_FORMAT_VERSION, shared.directory(), 0)?;
     let recent = RecentBatches::new(config.long_batch_bytes);
-    let segments = Segments::new(
+    let segments = SharedSegments::new(
         segment_disk(&shared),
         current,
         BTreeMap::new(),
@@ -148,7 +148,7 @@ fn resume(
     let damaged =
         DamagedSegments { names: kept.into_iter().map(segment_name).collect(), needed_by };
     let recent = RecentBatches::new(config.long_batch_bytes);
-    let segments = Segments::new(segment_disk(&shared), current, sound, damaged, recent);
+    let segments = SharedSegments::new(segment_disk(&shared), current, sound, damaged, recent);
     Ok(Started { disk: shared, groups, segments, damages: damages.len() as u64 })
 }
 
