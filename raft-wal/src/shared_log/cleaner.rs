@@ -112,7 +112,7 @@ impl Cleaner {
         self.is_reclaiming = files.is_short();
         let (checkpoint_bytes, _) = files.sizes();
         let groups = shared.groups();
-        let survey = Survey {
+        let survey = CleaningSurvey {
             segments: &files.segments,
             usage: &groups.usage,
             checkpoint_bytes,
@@ -175,14 +175,14 @@ impl Cleaner {
 }
 
 /// What decides which segments are cleaned next.
-struct Survey<'a> {
+struct CleaningSurvey<'a> {
     segments: &'a SharedSegments,
     usage: &'a SegmentUsage,
     checkpoint_bytes: u64,
     horizon: u64,
 }
 
-impl Survey<'_> {
+impl CleaningSurvey<'_> {
     /// The ids and lengths of the segments that may be cleaned. One without entries is simply removed.
     fn candidates(&self) -> impl Iterator<Item = (u64, u64)> {
         let sealed = self.segments.sealed.range(..=self.horizon);
