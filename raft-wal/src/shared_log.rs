@@ -52,7 +52,7 @@ pub use claim::GroupLog;
 use files::SegmentFiles;
 pub use inspect::SharedLogSummary;
 use queue::SharedLogState;
-use writer::Writer;
+use writer::SharedWriter;
 
 /// One write-ahead log for many Raft groups. Each gets a [`Wal`](crate::Wal), and the writes of all that
 /// are queued share one batch and one sync. A group costs no file except its snapshots, no descriptor and
@@ -141,7 +141,7 @@ impl SharedLog {
         let size = snapshot_work::WORKERS_MAX + 1;
         let pool = Pool::elastic("wal-spare", size).map_err(no_thread())?;
         let files = SegmentFiles::new(&shared, segments, config.segment_bytes, &pool);
-        let writer = Writer::new(&shared, files, config, budget, &pool);
+        let writer = SharedWriter::new(&shared, files, config, budget, &pool);
         let writer = thread::spawn(format!("wal-{}", config.node), move || writer.run())
             .map_err(no_thread())?;
         let threads = Mutex::new(Some(SharedLogThreads { writer, scrub: None }));

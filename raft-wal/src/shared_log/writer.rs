@@ -57,7 +57,7 @@ struct Answers {
     purges: Vec<OnRewritten>,
 }
 
-pub(super) struct Writer {
+pub(super) struct SharedWriter {
     shared: Arc<SharedLogState>,
     files: SegmentFiles,
     cleaner: Cleaner,
@@ -77,7 +77,7 @@ pub(super) struct Writer {
     checks: u64,
 }
 
-impl Writer {
+impl SharedWriter {
     pub(super) fn new(
         shared: &Arc<SharedLogState>,
         mut files: SegmentFiles,
