@@ -207,7 +207,10 @@ mod tests {
         let last = Instant::default().after(KEPT);
         clocks.observe(Instant::default(), peer, Timestamp(NOW));
         clocks.observe(last, peer, Timestamp(NOW));
-        assert!(clocks.is_recently_active(last, peer) && !clocks.is_recently_active(last.after(WINDOW), peer));
+        assert!(
+            clocks.is_recently_active(last, peer)
+                && !clocks.is_recently_active(last.after(WINDOW), peer)
+        );
         assert_eq!(clocks.offsets(last.after(WINDOW), Timestamp(NOW)).len(), 1);
         assert!(clocks.offsets(last.after(KEPT), Timestamp(NOW)).is_empty());
     }

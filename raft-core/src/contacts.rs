@@ -104,12 +104,14 @@ impl Contacts {
     /// operator. This counts until the node itself announces something else.
     pub fn set(&mut self, id: NodeId, address: &str, metadata: &str) -> bool {
         let known = self.entries.get(&id).cloned().unwrap_or_default();
-        let metadata = if metadata.is_empty() { known.metadata.clone() } else { metadata.to_owned() };
+        let metadata =
+            if metadata.is_empty() { known.metadata.clone() } else { metadata.to_owned() };
         if id == self.own || (known.address == address && known.metadata == metadata) {
             return false;
         }
         let version = known.version.saturating_add(1);
-        self.entries.insert(id, Contact { address: address.to_owned(), metadata, version, ..known });
+        self.entries
+            .insert(id, Contact { address: address.to_owned(), metadata, version, ..known });
         true
     }
 

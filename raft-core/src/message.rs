@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::entries::Entries;
 use crate::snapshot::{Snapshot, SnapshotId};
-use crate::types::{GroupId, DiskEpoch, LogIndex, LogPosition, NodeId, Term};
+use crate::types::{DiskEpoch, GroupId, LogIndex, LogPosition, NodeId, Term};
 
 /// A message with its addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -34,7 +34,7 @@ use backoff::ElectionBackoff;
 use bytes::Bytes;
 use change::PendingChange;
 use identity::PeerDisk;
-use outbox::{Outbox, EnvelopeHeader};
+use outbox::{EnvelopeHeader, Outbox};
 use pending_reads::MinIndexRead;
 use quiescence::Timeouts;
 use role::Role;
@@ -59,7 +59,7 @@ use crate::random::Random;
 use crate::refusal::{ChangeRefusal, ProposeRefused, ReadRefused, TransferRefusal};
 use crate::restored::{Restored, StartError};
 use crate::snapshot::{LogBase, Snapshot};
-use crate::status::{ReplicationState, PeerStatus, RoleKind, Status};
+use crate::status::{PeerStatus, ReplicationState, RoleKind, Status};
 use crate::types::{
     DirectoryId, DiskEpoch, Instant, LogIndex, LogPosition, NodeId, Term, Timestamp,
 };

@@ -175,7 +175,7 @@ mod tests {
     use crate::entry::{Entry, Payload};
     use crate::membership::Membership;
     use crate::message::Message;
-    use crate::types::{GroupId, DiskEpoch, NodeId, Term, Timestamp};
+    use crate::types::{DiskEpoch, GroupId, NodeId, Term, Timestamp};
     use alloc::vec;
 
     fn snapshot(node: NodeId) -> Snapshot {

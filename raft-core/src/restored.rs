@@ -7,7 +7,7 @@ use crate::config::ConfigError;
 use crate::entry::{Entry, Payload};
 use crate::membership::Membership;
 use crate::snapshot::{LogBase, Snapshot};
-use crate::types::{INDEX_MAX, DiskEpoch, LogIndex, LogPosition, TERM_MAX, Term};
+use crate::types::{DiskEpoch, INDEX_MAX, LogIndex, LogPosition, TERM_MAX, Term};
 use crate::write::HardState;
 
 /// Recovered state: what a node's storage has at boot, checked by [`Node::new`](crate::Node::new).

@@ -17,7 +17,9 @@ pub fn spawn<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
     let Some(environment) = current() else {
-        return Ok(JoinHandle(HandleKind::Real(thread::Builder::new().name(name.into()).spawn(work)?)));
+        return Ok(JoinHandle(HandleKind::Real(
+            thread::Builder::new().name(name.into()).spawn(work)?,
+        )));
     };
     let (done, outcome) = mpsc::channel();
     let work = move || drop(done.send(catch_unwind(AssertUnwindSafe(work))));

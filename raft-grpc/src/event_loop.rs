@@ -304,7 +304,10 @@ impl Loop {
 }
 
 impl DrivenGroup {
-    fn turn(&mut self, round: &mut TurnContext<'_>) -> ControlFlow<Result<(), Fatal>, Option<Instant>> {
+    fn turn(
+        &mut self,
+        round: &mut TurnContext<'_>,
+    ) -> ControlFlow<Result<(), Fatal>, Option<Instant>> {
         if self.has_panicked {
             return ControlFlow::Break(Err(Fatal::Bug));
         }

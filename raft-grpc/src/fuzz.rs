@@ -9,8 +9,8 @@
 use bytes::Bytes;
 use prost::Message as _;
 use raft_core::{
-    Ballot, BallotKind, Config, Envelope, GroupId, DiskEpoch, Input, Instant, Membership,
-    Message, Node, NodeId, Output, RequestId, Restored, RoleKind, Term,
+    Ballot, BallotKind, Config, DiskEpoch, Envelope, GroupId, Input, Instant, Membership, Message,
+    Node, NodeId, Output, RequestId, Restored, RoleKind, Term,
 };
 
 use crate::config::security::Security;
@@ -21,7 +21,7 @@ use crate::links::convert::{
     admin_outcome_from_wire, admin_outcome_to_wire, admin_request_from_wire, admin_request_to_wire,
     answer_from_wire, answer_to_wire, directory_id_to_wire,
 };
-use crate::links::handshake::{LocalNode, PeerProcess, RefusalReason, HandshakeRefusal};
+use crate::links::handshake::{HandshakeRefusal, LocalNode, PeerProcess, RefusalReason};
 use crate::links::wire;
 
 #[cfg(feature = "typed")]

@@ -14,7 +14,7 @@ use worker_result::WorkerResult;
 
 use crate::common::queue::{ByteSize, QueueError};
 use crate::error::Fatal;
-use crate::inbox::admin::{AdminRequest, ADMIN_REQUESTS_MAX};
+use crate::inbox::admin::{ADMIN_REQUESTS_MAX, AdminRequest};
 use crate::inbox::pending::{Proposal, ReadWaiter};
 use crate::unfit::Unfit;
 
@@ -191,8 +191,16 @@ struct InboxState {
 impl InboxState {
     /// Reports of progress need no turn, because a frame follows.
     fn needs_turn(&self) -> bool {
-        let InputBatch { completions, frames, notices, proposals, reads, results, admin_requests, .. } =
-            &self.queued;
+        let InputBatch {
+            completions,
+            frames,
+            notices,
+            proposals,
+            reads,
+            results,
+            admin_requests,
+            ..
+        } = &self.queued;
         self.is_poked
             || !(completions.is_empty() && notices.is_empty() && results.is_empty())
             || !(reads.is_empty() && admin_requests.is_empty())
@@ -274,7 +282,10 @@ impl Inbox {
     }
 
     #[allow(clippy::result_large_err, reason = "a box would cost each frame an allocation")]
-    pub(crate) fn try_push_frame(&self, frame: MessageBatch) -> Result<(), QueueError<MessageBatch>> {
+    pub(crate) fn try_push_frame(
+        &self,
+        frame: MessageBatch,
+    ) -> Result<(), QueueError<MessageBatch>> {
         self.push(frame, self.frames_max, |it| it.is_closed, |it| &mut it.frames)
     }
 

@@ -155,9 +155,9 @@ pub use inbox::pending::Applied;
 pub use links::mount::{PeerCertificate, RaftService};
 pub use links::peer::PeerLink;
 pub use raft_core::{
-    ChangeRefusal, DirectoryId, Entry, Event, GroupId, Ignored, DiskEpoch, LogIndex, LogPosition,
-    Membership, NodeId, NodeIdError, Payload, ReplicationState, PeerStatus, RoleKind, SnapshotId, Status,
-    Term, Timestamp, TransferRefusal, VoteRefusal,
+    ChangeRefusal, DirectoryId, DiskEpoch, Entry, Event, GroupId, Ignored, LogIndex, LogPosition,
+    Membership, NodeId, NodeIdError, Payload, PeerStatus, ReplicationState, RoleKind, SnapshotId,
+    Status, Term, Timestamp, TransferRefusal, VoteRefusal,
 };
 pub use raft_env::resolver::Resolver;
 pub use raft_env::{Disk, DiskFile, net};

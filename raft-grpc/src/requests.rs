@@ -17,7 +17,9 @@ use crate::common::cluster_time::ClusterTime;
 use crate::common::missing_log::MissingLog;
 use crate::common::queue::{ByteSize as _, QueueError};
 use crate::error::{NotApplied, ProposeError, ReadError, Unknown};
-use crate::inbox::pending::{ProposalResult, Applied, CommandLimits, ProposalFailure, Proposal, ReadFailure};
+use crate::inbox::pending::{
+    Applied, CommandLimits, Proposal, ProposalFailure, ProposalResult, ReadFailure,
+};
 use crate::inbox::{Inbox, Notice, Read};
 use crate::links::forward::Forwarders;
 use crate::links::peer::Links;

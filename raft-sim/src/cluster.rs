@@ -397,7 +397,12 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
 impl Cluster {
     /// Like [`Cluster::new`], over in-memory disks.
     pub fn in_memory(size: u64, config: impl Fn(NodeId, u64) -> Config + 'static) -> Self {
-        Self::new(size, config, |_, membership| MemoryDisk::empty(membership), DigestMachine::default)
+        Self::new(
+            size,
+            config,
+            |_, membership| MemoryDisk::empty(membership),
+            DigestMachine::default,
+        )
     }
 
     /// Stops a node at once. The first `survivors` writes that were not synced still reach the

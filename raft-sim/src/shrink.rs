@@ -60,7 +60,8 @@ pub fn shrink<R>(run: &R, plan: &Plan, told: Option<&Broken>, runs_max: usize) -
 where
     R: Fn(&Plan, Watch) -> Report,
 {
-    let unstable = |endings| Shrinking::Nondeterministic(Box::new(Nondeterminism::new(run, plan, endings)));
+    let unstable =
+        |endings| Shrinking::Nondeterministic(Box::new(Nondeterminism::new(run, plan, endings)));
     let first = run_to_failure(run, plan);
     let ending = first.as_ref().map(|(broken, _)| broken);
     if told.is_some() && told != ending {

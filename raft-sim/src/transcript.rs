@@ -4,8 +4,8 @@
 use std::fmt::{Display, Write as _};
 
 use raft_core::{
-    ChangeOutcome, Entry, Event, Fate, LogIndex, LogPosition, Node, NodeId, ReplicationState,
-    ProposalOutcome, ReadOutcome, ReadRefused, Status, VoteRefusal,
+    ChangeOutcome, Entry, Event, Fate, LogIndex, LogPosition, Node, NodeId, ProposalOutcome,
+    ReadOutcome, ReadRefused, ReplicationState, Status, VoteRefusal,
 };
 
 use raft_wal::RecoveryReport;
@@ -146,7 +146,9 @@ pub fn event(id: NodeId, event: &Event) -> String {
         Event::Promoting { learner } => format!("{id} promotes {learner}: it has caught up"),
         Event::Committed { index } => format!("{id} commits up to {index}"),
         Event::Compacted { base } => format!("{id} compacts its log up to {base}"),
-        Event::SnapshotDownloadStarted { snapshot, from } => format!("{id} fetches {snapshot} from {from}"),
+        Event::SnapshotDownloadStarted { snapshot, from } => {
+            format!("{id} fetches {snapshot} from {from}")
+        }
         Event::SnapshotInstalled { snapshot } => format!("{id} installs {snapshot}"),
         Event::DiskEpochChanged { peer, disk_epoch } => {
             format!("{id} meets {peer} reborn, in incarnation {}", disk_epoch.0)

@@ -109,7 +109,8 @@ impl<S: StateMachine> SimCluster<S> {
         let defaults = timeouts(&config);
         (self.configure)(&mut config);
         self.has_default_timeouts.update(|so_far| so_far && timeouts(&config) == defaults);
-        let node = SimNode::new(self.world.machine(&id.to_string()), config, Rc::clone(&self.tasks));
+        let node =
+            SimNode::new(self.world.machine(&id.to_string()), config, Rc::clone(&self.tasks));
         node.boot(&self.factory, &self.journal, false);
         self.nodes.borrow_mut().insert(id, Rc::new(node));
     }

@@ -229,7 +229,10 @@ struct Promises {
 }
 
 impl Promises {
-    fn add(&mut self, DurabilityPromise { term, vote, entry }: DurabilityPromise) -> Result<(), String> {
+    fn add(
+        &mut self,
+        DurabilityPromise { term, vote, entry }: DurabilityPromise,
+    ) -> Result<(), String> {
         if term > self.state.term {
             (self.state, self.acknowledged) = (HardState { term, voted_for: None }, LogIndex(0));
         }
@@ -344,7 +347,8 @@ impl NodeDisk {
         }
         let log = self.recover_after_power_cut()?;
         let terms = log.entries.iter().map(|entry| entry.term).collect();
-        self.durable = RecoverableLog { state: log.hard_state, base: log.base.position.index, terms };
+        self.durable =
+            RecoverableLog { state: log.hard_state, base: log.base.position.index, terms };
         if self.durable.keeps(promise) {
             return Ok(());
         }

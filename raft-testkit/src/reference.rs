@@ -8,7 +8,7 @@ use std::time::Duration;
 use raft_grpc::{Disk, LogPosition, NodeId, StateMachine};
 use raft_wal::sim::SimDisk;
 
-use crate::observed::{Journal, CommandRecord};
+use crate::observed::{CommandRecord, Journal};
 
 /// One start of a node, for which a [`SimCluster`](crate::SimCluster) or
 /// [`SimHosts`](crate::SimHosts) needs a state machine.

@@ -214,9 +214,10 @@ impl World {
     ) -> T {
         let found = Rc::new(Cell::new(None));
         let slot = Rc::clone(&found);
-        let watcher: Rc<FactMatcher> = Rc::new(RefCell::new(move |machine: &str, fact: &dyn Any| {
-            find(machine, fact).map(|value| slot.set(Some(value))).is_some()
-        }));
+        let watcher: Rc<FactMatcher> =
+            Rc::new(RefCell::new(move |machine: &str, fact: &dyn Any| {
+                find(machine, fact).map(|value| slot.set(Some(value))).is_some()
+            }));
         self.0.shared.hooks.watchers.borrow_mut().push(Rc::downgrade(&watcher));
         poll_fn(|cx| {
             cx.waker().wake_by_ref(); // As in `sleep`.

@@ -11,8 +11,8 @@ use raft_env::pool::{JobQueue, Pool};
 use raft_env::sync::recv_timeout;
 
 use crate::error::WalError;
-use crate::scrub::{ScrubJob, ScrubResult};
 use crate::preallocation::{PreallocatedSegment, PreallocationJob};
+use crate::scrub::{ScrubJob, ScrubResult};
 
 /// A writer waits for its sync on a thread, so this many logs can sync at once.
 const SHARED_WRITERS: usize = 20;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use raft_core::{GroupId, DiskEpoch, Membership, NodeId};
+use raft_core::{DiskEpoch, GroupId, Membership, NodeId};
 use raft_env::sim;
 
 use crate::error::OpenError;

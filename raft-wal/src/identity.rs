@@ -62,7 +62,8 @@ impl StoredIdentity {
     /// Draws a new identity for a directory without one.
     pub(crate) fn generate(disk: &dyn Disk, config: &WalConfig) -> Result<Self, DiskError> {
         let directory_id = random_u128(disk)?;
-        let identity = Identity { cluster: config.cluster.clone(), node: config.node, directory_id };
+        let identity =
+            Identity { cluster: config.cluster.clone(), node: config.node, directory_id };
         Ok(Self { identity, established: false, joined: false, version: FORMAT_VERSION })
     }
 

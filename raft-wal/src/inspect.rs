@@ -53,7 +53,8 @@ mod segment;
 
 pub use crate::format::record::Record;
 pub use inspection::{
-    DescribedSnapshot, RecoveryAction, FileKind, FileSummary, IdentitySummary, Inspection, RecoveryForecast, RecoveryOutcome,
+    DescribedSnapshot, FileKind, FileSummary, IdentitySummary, Inspection, RecoveryAction,
+    RecoveryForecast, RecoveryOutcome,
 };
 pub use segment::{LocatedRecord, SegmentContent, SegmentSummary, Segments};
 
@@ -256,7 +257,9 @@ impl Inspector {
             // There is no segment: all are missing, or the log is new.
             Ok(None) => {
                 let start = match plan::plan_new_log(&config, &stored, &names) {
-                    Ok(plan) => RecoveryOutcome::Open(Box::new(RecoveryForecast::from_plan(&plan, intact))),
+                    Ok(plan) => {
+                        RecoveryOutcome::Open(Box::new(RecoveryForecast::from_plan(&plan, intact)))
+                    }
                     Err(error) => RecoveryOutcome::Refuse(error),
                 };
                 self.inspect_each_file(&names, start)

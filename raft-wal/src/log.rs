@@ -15,9 +15,9 @@ use crate::format::batch::{Encoder, batch_encoded_len};
 use crate::format::header::{SegmentHeader, SegmentLink};
 use crate::format::record::{Record, entry_encoded_len, log_base_encoded_len, record_encoded_len};
 use crate::identity::IDENTITY_FILE;
+use crate::preallocation::{PreallocatedSegment, PreallocationJob};
 use crate::recent_batches::RecentBatches;
 use crate::snapshots::SnapshotStore;
-use crate::preallocation::{PreallocatedSegment, PreallocationJob};
 use crate::state::LogState;
 
 mod compaction;
@@ -151,7 +151,8 @@ impl Log {
     pub fn write_sync_marker(&mut self) -> Result<(), WalError> {
         self.with_poison_guard(|log| {
             log.sync_segment()?;
-            if log.segment.has_sync_marker || !log.has_space(SMALL_BATCH_BYTES, ReserveUse::Urgent) {
+            if log.segment.has_sync_marker || !log.has_space(SMALL_BATCH_BYTES, ReserveUse::Urgent)
+            {
                 return Ok(());
             }
             let encoder = Encoder::new(&mut log.buffer, log.segment.next_batch_position());
@@ -194,7 +195,8 @@ impl Log {
     pub fn preallocation_wanted(&mut self) -> Option<PreallocationJob> {
         let bytes = self.next_segment_bytes();
         // A large write has made the segments grow since this one was ordered.
-        if let Some(outgrown) = self.preallocated.take_if(|preallocated| preallocated.bytes < bytes) {
+        if let Some(outgrown) = self.preallocated.take_if(|preallocated| preallocated.bytes < bytes)
+        {
             remove_best_effort(self.disk.as_ref(), &outgrown.file.name);
         }
         // Half a segment lasts for only a few long batches.

@@ -57,7 +57,10 @@ impl PreallocationJob {
 
     /// Syncs in steps, but not once a shutdown waits for the end. Nor does a retry: on a full disk,
     /// each would send all the free space to the device.
-    pub(crate) fn run_in_steps(self, is_awaited: impl Fn() -> bool) -> Result<PreallocatedSegment, WalError> {
+    pub(crate) fn run_in_steps(
+        self,
+        is_awaited: impl Fn() -> bool,
+    ) -> Result<PreallocatedSegment, WalError> {
         let is_retry = self.is_retry;
         self.create(|| !is_retry && !is_awaited()).map_err(WalError::from_allocation_error)
     }

@@ -16,7 +16,8 @@ pub const IN_PLACE: &str = "restore.in-place";
 /// leftover.
 pub(crate) fn check_not_interrupted(names: &[String]) -> Result<(), OpenError> {
     let has = |name: &str| names.iter().any(|it| it == name);
-    let sync_markers: &[_] = if has(IDENTITY_FILE) { &[IN_PLACE] } else { &[IN_PLACE, MOVING, WRITING] };
+    let sync_markers: &[_] =
+        if has(IDENTITY_FILE) { &[IN_PLACE] } else { &[IN_PLACE, MOVING, WRITING] };
     let mark = sync_markers.iter().find(|it| has(it));
     mark.map_or(Ok(()), |file| Err(OpenError::InterruptedRestore { file }))
 }

@@ -12,7 +12,7 @@ use crate::format::header::{
     HeaderError, SEGMENT_PREFIX, SegmentHeader, SegmentLink, segment_name,
 };
 use crate::format::record::Record;
-use crate::format::walk::{WrittenBatch, WalkEnd, WalkStep, Walker};
+use crate::format::walk::{WalkEnd, WalkStep, Walker, WrittenBatch};
 use crate::report::Damage;
 
 /// The valid segment numbers. Segments are numbered one by one from 1. No log reaches the end of

@@ -127,8 +127,11 @@ impl SharedLog {
     ) -> Result<Self, OpenError> {
         config.validate()?;
         let start::Started { disk, groups, segments, damages } = start::start(disk, config)?;
-        let shared =
-            Arc::new(SharedLogState::new(groups, Arc::clone(&disk.shared), Meters::new(None, damages)));
+        let shared = Arc::new(SharedLogState::new(
+            groups,
+            Arc::clone(&disk.shared),
+            Meters::new(None, damages),
+        ));
         let weak = Arc::downgrade(&shared);
         disk.shared.on_failure(move || {
             if let Some(shared) = weak.upgrade() {
@@ -260,7 +263,9 @@ impl SharedLog {
 
 impl SharedLogOwner {
     fn close(&self) -> Result<(), WalError> {
-        let Some(SharedLogThreads { writer, scrub }) = lock(&self.threads).take() else { return Ok(()) };
+        let Some(SharedLogThreads { writer, scrub }) = lock(&self.threads).take() else {
+            return Ok(());
+        };
         let mut queue = self.shared.queue();
         queue.is_closed = true;
         self.shared.wake_writer(queue);

@@ -97,7 +97,7 @@ use fault::Target;
 pub use fault::{Fault, FaultRule, Operation};
 pub use latency::{Cost, Latency};
 pub use power::{PowerCut, PowerCuts, Unsynced};
-use state::{NameChange, OpOutcome, DiskState};
+use state::{DiskState, NameChange, OpOutcome};
 pub use stats::SimStats;
 
 /// A simulated disk. Clones are the same disk. This handle stays valid after a

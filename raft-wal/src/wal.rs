@@ -174,7 +174,8 @@ impl WriterQueue {
         if waiting.iter().any(|write| write.snapshot().is_some()) {
             return None;
         }
-        let ordinary = |job: &&WriterJob| matches!(job, WriterJob::Write(write) if write.snapshot().is_none());
+        let ordinary =
+            |job: &&WriterJob| matches!(job, WriterJob::Write(write) if write.snapshot().is_none());
         let place = self.jobs.iter().take_while(ordinary).count();
         let Some(WriterJob::Compact(base)) = self.jobs.get(place) else { return None };
         let base = base.clone();

@@ -118,12 +118,18 @@ fn peer_must_match_directory_id_once_log_records_it() {
     let again = |number| Some(directory(number));
     assert!(one.admission.matches_identity(id(3), again(33)));
     one.admission.on_members(GROUP, LogIndex(5), &with_directories(&[1, 2, 3], &[], &[]));
-    assert!(one.admission.matches_identity(id(3), again(30)) && !one.admission.matches_identity(id(3), again(33)));
+    assert!(
+        one.admission.matches_identity(id(3), again(30))
+            && !one.admission.matches_identity(id(3), again(33))
+    );
     // The former member may be needed until its removal is committed, which a later change implies.
     one.admission.on_members(GROUP, LogIndex(6), &with_directories(&[1, 2], &[], &[]));
     assert!(one.admission.matches_identity(id(3), again(30)));
     one.admission.on_members(GROUP, LogIndex(7), &with_directories(&[1, 2], &[3], &[(3, 33)]));
-    assert!(!one.admission.matches_identity(id(3), again(30)) && one.admission.matches_identity(id(3), again(33)));
+    assert!(
+        !one.admission.matches_identity(id(3), again(30))
+            && one.admission.matches_identity(id(3), again(33))
+    );
 }
 
 #[test]

@@ -67,7 +67,8 @@ impl Node {
         if self.gave_way || self.is_state_machine_caught_up() {
             return false;
         }
-        self.events.push(Event::CampaignDeferred { applied: self.applied, commit: self.commit_index });
+        self.events
+            .push(Event::CampaignDeferred { applied: self.applied, commit: self.commit_index });
         self.become_follower(self.hard_state.term); // This forgets the leader, as a candidate does.
         self.reset_election_timer();
         self.gave_way = true;

@@ -17,8 +17,8 @@ use crate::alarm::{Alarm, TimeNormalizer};
 use crate::event::Ignored;
 use crate::message::{Envelope, Message};
 use crate::output::drain_into;
-use crate::types::{GroupId, DiskEpoch, Instant, LogIndex, NodeId, Term};
-use crate::write::{HardState, LogMark, Receipt, WriteId, Write};
+use crate::types::{DiskEpoch, GroupId, Instant, LogIndex, NodeId, Term};
+use crate::write::{HardState, LogMark, Receipt, Write, WriteId};
 
 /// The most messages that wait for the disk; beyond that the oldest are lost, as any message may
 /// be.

@@ -37,7 +37,9 @@ impl Node {
         }
         match &mut self.role {
             Role::Leader(leader) if leader.reads.len() < max => {
-                leader.reads.push_back(PendingRead { asker: Requester::Here(id), request_id: None });
+                leader
+                    .reads
+                    .push_back(PendingRead { asker: Requester::Here(id), request_id: None });
             }
             Role::Follower(FollowerState { leader: Some(_), reads, .. }) if reads.len() < max => {
                 reads.queued.push(id);
@@ -131,7 +133,8 @@ impl Node {
         let confirmed = confirmed_round(self.configurations.current(), leader);
         leader.lease.on_round_confirmed(confirmed);
         let mut answers = Vec::new();
-        while let Some(PendingRead { asker, request_id: Some((round, index)) }) = leader.reads.front()
+        while let Some(PendingRead { asker, request_id: Some((round, index)) }) =
+            leader.reads.front()
         {
             if *round > confirmed {
                 break;
@@ -174,7 +177,8 @@ impl Node {
     /// Asks the leader for an index, for all reads that wait at this follower.
     pub(super) fn request_read_index(&mut self) {
         let retry_due = self.now.after(self.config.heartbeat_interval);
-        let Role::Follower(FollowerState { leader: Some(leader), reads, .. }) = &mut self.role else {
+        let Role::Follower(FollowerState { leader: Some(leader), reads, .. }) = &mut self.role
+        else {
             return;
         };
         if reads.asked.is_some() || reads.queued.is_empty() {
@@ -194,7 +198,8 @@ impl Node {
     /// leader determined any answer to it after all its reads had begun.
     pub(super) fn retry_read_index(&mut self) {
         let (now, later) = (self.now, self.now.after(self.config.heartbeat_interval));
-        let Role::Follower(FollowerState { leader: Some(leader), reads, .. }) = &mut self.role else {
+        let Role::Follower(FollowerState { leader: Some(leader), reads, .. }) = &mut self.role
+        else {
             return;
         };
         if now >= self.election_deadline {
@@ -252,7 +257,8 @@ impl Node {
         ticket: RequestId,
         mut index: Option<LogIndex>,
     ) {
-        let Role::Follower(FollowerState { leader: Some(leader), reads, .. }) = &mut self.role else {
+        let Role::Follower(FollowerState { leader: Some(leader), reads, .. }) = &mut self.role
+        else {
             return self.report_ignored_input(Some(from), Ignored::StaleReply);
         };
         let Some(asked) = reads.asked.take_if(|asked| leader.id == from && asked.ticket == ticket)

@@ -6,7 +6,7 @@
 //! cannot take back its consent to an election, so it has no lease for the rest of the term.
 
 use super::Node;
-use super::role::{Leader, Role, LeadershipTransfer};
+use super::role::{Leader, LeadershipTransfer, Role};
 use crate::event::{Event, Ignored};
 use crate::message::{BallotKind, Message};
 use crate::output::{Fate, ProposalOutcome};

@@ -28,7 +28,10 @@ enum Held<'a, S> {
 }
 
 impl<'a, S: StateMachine> ReadGuard<'a, S> {
-    fn direct(lock: &StateLock<AppliedState<S>>, machine: StateReadGuard<'a, AppliedState<S>>) -> Self {
+    fn direct(
+        lock: &StateLock<AppliedState<S>>,
+        machine: StateReadGuard<'a, AppliedState<S>>,
+    ) -> Self {
         Self { is_intact: lock.is_intact(&machine), held: Held::Direct(machine) }
     }
 

@@ -7,7 +7,8 @@ use raft_core::{
 
 use super::Driver;
 use crate::inbox::admin::{
-    AdminRequest, AdminResponder, ChangeEnd, MembershipEdit, OrderError, check_caught_up, target_membership,
+    AdminRequest, AdminResponder, ChangeEnd, MembershipEdit, OrderError, check_caught_up,
+    target_membership,
 };
 use crate::inbox::committed::CommittedEntries;
 

@@ -155,7 +155,7 @@ impl CatchUpThrottle {
 mod tests {
     use bytes::Bytes;
     use raft_core::{
-        Config, Envelope, GroupId, DiskEpoch, Input, Instant, LogBase, LogIndex, Membership,
+        Config, DiskEpoch, Envelope, GroupId, Input, Instant, LogBase, LogIndex, Membership,
         NodeId, Output, Restored, Round, Snapshot, Term, Timestamp,
     };
 

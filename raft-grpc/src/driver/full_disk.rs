@@ -163,7 +163,7 @@ mod tests {
 
     use bytes::Bytes;
     use raft_core::{
-        Entries, Entry, GroupId, DiskEpoch, LogIndex, LogPosition, Membership, NodeId, Payload,
+        DiskEpoch, Entries, Entry, GroupId, LogIndex, LogPosition, Membership, NodeId, Payload,
         Round, Term, Timestamp,
     };
     use raft_wal::WalConfig;

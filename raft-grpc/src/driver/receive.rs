@@ -7,7 +7,11 @@ use super::Driver;
 use crate::inbox::MessageBatch;
 
 impl Driver {
-    pub(super) fn receive_frame(&mut self, now: Moment, MessageBatch { origin, envelopes }: MessageBatch) {
+    pub(super) fn receive_frame(
+        &mut self,
+        now: Moment,
+        MessageBatch { origin, envelopes }: MessageBatch,
+    ) {
         for envelope in envelopes {
             if self.deferred.precedes(&envelope, self.node.last().index)
                 || self.state.full_disk.awaits_segment_for(&envelope)

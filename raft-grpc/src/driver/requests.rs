@@ -11,7 +11,7 @@ use crate::common::queue::ByteSize;
 use crate::error::NotApplied;
 use crate::inbox::Read;
 use crate::inbox::packing::pack_commands;
-use crate::inbox::pending::{ProposalFailure, Proposal, ReadFailure, Waiter, answer_reads};
+use crate::inbox::pending::{Proposal, ProposalFailure, ReadFailure, Waiter, answer_reads};
 use crate::telemetry::trail;
 
 /// How many bytes go into one call of [`Node::propose`](raft_core::Node::propose), which accepts
@@ -57,7 +57,11 @@ impl Driver {
         }
     }
 
-    fn try_propose(&mut self, now: Moment, mut commands: Vec<Bytes>) -> Result<Proposed, ProposalFailure> {
+    fn try_propose(
+        &mut self,
+        now: Moment,
+        mut commands: Vec<Bytes>,
+    ) -> Result<Proposed, ProposalFailure> {
         let leads = self.node.role().0 == RoleKind::Leader;
         if leads && !self.state.full_disk.try_reserve_commands(&commands) {
             sim::probe("the leader's disk has no room for a proposal");

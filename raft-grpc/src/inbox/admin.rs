@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::{
-    ChangeOutcome, Event, Fate, LogIndex, LogPosition, Membership, NodeId, ReplicationState, PeerStatus,
-    SnapshotId, Status, TransferRefusal,
+    ChangeOutcome, Event, Fate, LogIndex, LogPosition, Membership, NodeId, PeerStatus,
+    ReplicationState, SnapshotId, Status, TransferRefusal,
 };
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
@@ -204,13 +204,17 @@ pub(crate) fn target_membership(
 /// Whether this learner has enough of the leader's log to become a voter.
 pub(crate) fn check_caught_up(leader: &Status, id: NodeId) -> Result<(), OrderError> {
     let lag = match leader.peers.iter().find(|peer| peer.id == id) {
-        Some(PeerStatus { recently_active: true, replication_state: ReplicationState::Snapshot { held }, .. }) => {
-            Lag::Snapshot { held: *held }
-        }
+        Some(PeerStatus {
+            recently_active: true,
+            replication_state: ReplicationState::Snapshot { held },
+            ..
+        }) => Lag::Snapshot { held: *held },
         Some(PeerStatus { recently_active: true, loading: Some(applied), .. }) => {
             Lag::Loading { applied: *applied, commit: leader.commit }
         }
-        Some(PeerStatus { recently_active: true, match_index, replication_state: speed, .. }) => {
+        Some(PeerStatus {
+            recently_active: true, match_index, replication_state: speed, ..
+        }) => {
             let missing = leader.last.index.0.saturating_sub(match_index.0);
             let knows_members = *match_index >= leader.membership_index;
             if missing <= LAG_MAX && *speed == ReplicationState::Replicate && knows_members {
@@ -314,7 +318,8 @@ pub(crate) struct AdminSender {
 impl AdminSender {
     /// Creates the sender for this inbox.
     pub(crate) fn new(inbox: Arc<Inbox>) -> Self {
-        let [room, log_reads] = [ADMIN_REQUESTS_MAX, LOG_READS_MAX].map(Semaphore::new).map(Arc::new);
+        let [room, log_reads] =
+            [ADMIN_REQUESTS_MAX, LOG_READS_MAX].map(Semaphore::new).map(Arc::new);
         Self { inbox, room, log_reads }
     }
 

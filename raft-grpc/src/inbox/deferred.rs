@@ -63,7 +63,7 @@ impl Deferred {
 
 #[cfg(test)]
 mod tests {
-    use raft_core::{Entries, GroupId, DiskEpoch, LogPosition, NodeId, Round, Term};
+    use raft_core::{DiskEpoch, Entries, GroupId, LogPosition, NodeId, Round, Term};
 
     use super::*;
 

@@ -16,8 +16,8 @@ pub(crate) use answer::{answer_from_wire, answer_to_wire};
 use bytes::Bytes;
 pub(crate) use progress::{progress_from_wire, progress_to_wire};
 use raft_core::{
-    AppendOutcome, Ballot, BallotKind, DirectoryId, Entry, Envelope, GroupId, GroupMembers,
-    DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Payload, RequestId,
+    AppendOutcome, Ballot, BallotKind, DirectoryId, DiskEpoch, Entry, Envelope, GroupId,
+    GroupMembers, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Payload, RequestId,
     Round, Snapshot, SnapshotId, Term, Timestamp,
 };
 
@@ -224,7 +224,8 @@ impl From<RequestId> for wire::RequestId {
 }
 
 fn decode_request_id(id: Option<wire::RequestId>) -> Result<RequestId, Malformed> {
-    let wire::RequestId { life: boot_id, number } = id.ok_or(Malformed::Missing("a question's number"))?;
+    let wire::RequestId { life: boot_id, number } =
+        id.ok_or(Malformed::Missing("a question's number"))?;
     Ok(RequestId { boot_id, number })
 }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use raft_core::{
-    Admission, DirectoryId, Hello, GroupId, GroupMembers, Membership, NodeId, AdmissionError,
+    Admission, AdmissionError, DirectoryId, GroupId, GroupMembers, Hello, Membership, NodeId,
 };
 use raft_env::net::Network;
 use raft_env::random;
@@ -19,8 +19,8 @@ use tonic::metadata::MetadataMap;
 use crate::config::security::{CertificateNames, Security};
 use crate::links::address_book::AddressBook;
 use crate::links::convert::{decode_node_id, decode_raw_directory_id, directory_id_to_wire};
-use crate::links::slow_links::SlowLinks;
 use crate::links::receipts::RECEIPTS;
+use crate::links::slow_links::SlowLinks;
 use crate::links::wire;
 
 mod evidence;
@@ -30,7 +30,7 @@ mod sessions;
 mod updates;
 
 use evidence::Sightings;
-pub(crate) use refusal::{RefusalReason, HandshakeRefusal};
+pub(crate) use refusal::{HandshakeRefusal, RefusalReason};
 pub(crate) use sessions::{PeerProcess, PeerSession, Sessions};
 pub(crate) use updates::{ReceivedUpdates, SentUpdates};
 
@@ -328,7 +328,9 @@ impl LocalNode {
         verdict.map_err(|why| {
             let mut refusal = HandshakeRefusal::not_admitted(&why, id, process.member_since.0 > 0);
             // This stops a node that has bootstrapped a cluster in place of a member.
-            if refusal.reason == RefusalReason::OtherCluster && !admission.matches_identity(id, process.directory) {
+            if refusal.reason == RefusalReason::OtherCluster
+                && !admission.matches_identity(id, process.directory)
+            {
                 refusal.reason = RefusalReason::OtherDirectory;
             }
             refusal

@@ -28,8 +28,8 @@ use crate::links::handshake::LocalNode;
 use crate::links::wire;
 use crate::links::wire::inquiry_reply::State as WireState;
 use crate::links::wire::raft_client::RaftClient;
-pub(crate) use answers::{HostAnswer, GroupState, Witness};
 use answers::{Bound, bound_after_removal};
+pub(crate) use answers::{GroupState, HostAnswer, Witness};
 
 /// The answer of a host about one group.
 type GroupAnswer = (GroupState, Option<Bound>);
@@ -207,7 +207,8 @@ impl Inquiries {
     /// A host that asks about a group is founding it, which may be news.
     fn ask_back(&self, caller: NodeId, groups: &[u64]) {
         let state = lock(&self.state);
-        let is_known = |it: &HostAnswer| matches!(it.state, GroupState::Founding(_)) || it.is_replaced;
+        let is_known =
+            |it: &HostAnswer| matches!(it.state, GroupState::Founding(_)) || it.is_replaced;
         let mut open = groups.iter().filter_map(|&group| state.open.get(&GroupId(group)));
         if open.any(|it| !it.answers.get(&caller).is_some_and(is_known)) {
             state.pollers.get(&caller).inspect(|poller| poller.notify_one());

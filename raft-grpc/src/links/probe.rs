@@ -10,8 +10,8 @@ use crate::inbox::admin::{
 };
 use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, open_peer_stream};
 use crate::links::handshake::{LocalNode, RefusalReason};
-use crate::links::slow_links::SLOW_TIMEOUT;
 use crate::links::receipts::ReceiptTimer;
+use crate::links::slow_links::SLOW_TIMEOUT;
 
 /// Executes an admin request on this node, unless the request mistakes another node for a member.
 pub(crate) async fn probe_then_execute(
@@ -71,7 +71,8 @@ async fn probe_member(
         Ok((_, peer)) => recorded.is_none() || peer.process.directory == recorded,
         Err(LinkError::Refused(_)) => false,
         Err(why) => match why.refusal().map(|it| it.reason) {
-            None | Some(RefusalReason::NotReady | RefusalReason::NeverMet | RefusalReason::Version) => {
+            None
+            | Some(RefusalReason::NotReady | RefusalReason::NeverMet | RefusalReason::Version) => {
                 recorded.is_none() || known.as_ref() == Some(address)
             }
             Some(reason) => reason == RefusalReason::Itself,

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Requests;
 use crate::error::Unknown;
-use crate::inbox::pending::{ProposalResult, ProposalFailure, ProposalReceiver};
+use crate::inbox::pending::{ProposalFailure, ProposalReceiver, ProposalResult};
 
 /// Nearly all answers come within this time. Their callers never subscribe to changes of the leader.
 const USUAL_WAIT: Duration = Duration::from_millis(100);

@@ -17,7 +17,7 @@ use raft_env::sync::lock;
 use tokio::time::Instant;
 
 use crate::error::{NotApplied, ProposeError, Unknown};
-use crate::inbox::pending::{ProposalResult, ProposalFailure};
+use crate::inbox::pending::{ProposalFailure, ProposalResult};
 
 /// Overload can cause elections, so what it has shown outlasts the leader. But the leader may have
 /// been the cause, so a sample from an earlier one counts as at least this many bytes, unless

@@ -202,7 +202,9 @@ pub(super) fn decode_outcome<A: Replicated>(bytes: &[u8]) -> AttemptOutcome<A::R
         },
         [TOO_OLD] => AttemptOutcome::Refused(IdRefusal::TooOld),
         [AHEAD_OF_LOG] => AttemptOutcome::Refused(IdRefusal::AheadOfLog),
-        _ => AttemptOutcome::Lost(String::from_utf8_lossy(bytes.get(1..).unwrap_or_default()).into()),
+        _ => {
+            AttemptOutcome::Lost(String::from_utf8_lossy(bytes.get(1..).unwrap_or_default()).into())
+        }
     }
 }
 

@@ -46,7 +46,9 @@ impl<A: Replicated> StateMachine for Typed<A> {
     fn try_apply(&mut self, entry: &AppliedEntry) -> io::Result<Bytes> {
         let context = Context::new(entry.position, entry.timestamp);
         match format::decode_logged::<A>(&entry.command).map_err(io::Error::other)? {
-            LoggedCommand::Call(id, command) => return Ok(self.apply_call(id, command, context).into()),
+            LoggedCommand::Call(id, command) => {
+                return Ok(self.apply_call(id, command, context).into());
+            }
             LoggedCommand::Mark => self.mailbox.on_mark(entry.position.index, &self.state),
             LoggedCommand::Report(report) => self.mailbox.on_report(report),
         }

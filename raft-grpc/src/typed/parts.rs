@@ -98,7 +98,9 @@ impl<F: FnMut(u64) -> bool> Walk<'_, F> {
             CborToken::List(length) => (length, false),
             CborToken::Map(length) => (length, true),
             CborToken::Tag(_) => (Some(1), false),
-            CborToken::Scalar(_) | CborToken::Nan | CborToken::Text(_) | CborToken::Break => return true,
+            CborToken::Scalar(_) | CborToken::Nan | CborToken::Text(_) | CborToken::Break => {
+                return true;
+            }
         };
         while has_member(&mut left, &mut self.input) {
             if !(if is_map { self.pair(path) } else { self.item(path) }) {

@@ -20,7 +20,7 @@ use super::budget;
 use super::codec::FormatError;
 use super::comparison::Comparison;
 use super::digest::CborDigest;
-use super::format::{MARK_COMMAND, DigestReport, state_codec};
+use super::format::{DigestReport, MARK_COMMAND, state_codec};
 use super::local::NodeLocal;
 use super::mailbox::{Mail, Mailbox, Marked};
 use super::replicated::Replicated;

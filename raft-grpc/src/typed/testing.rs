@@ -17,7 +17,8 @@ pub fn state_difference<A: Replicated>(first: &A, second: &A) -> Option<String> 
         (Err(why), _) | (_, Err(why)) => return Some(why.to_string()),
     };
     // Beside a NaN, `is_equal` does not see which key has which value.
-    if is_equal(first, second, &left) && CborDigest::of(&left).unordered == CborDigest::of(&right).unordered
+    if is_equal(first, second, &left)
+        && CborDigest::of(&left).unordered == CborDigest::of(&right).unordered
     {
         return None;
     }

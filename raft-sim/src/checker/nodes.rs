@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use raft_core::{
-    DirectoryId, DiskEpoch, LogIndex, LogPosition, Membership, Node, NodeId, RoleKind, Status,
-    Term,
+    DirectoryId, DiskEpoch, LogIndex, LogPosition, Membership, Node, NodeId, RoleKind, Status, Term,
 };
 
 use super::Checker;

@@ -48,7 +48,8 @@ impl<W: Workload> Simulation<W> {
             (Some(MembershipGoal::Shrink), _) => self.shrink_cluster(leader, &now),
             (None, _) => {
                 let grow = now.voters().len() < 4;
-                self.trouble.goal = Some(if grow { MembershipGoal::Grow } else { MembershipGoal::Shrink });
+                self.trouble.goal =
+                    Some(if grow { MembershipGoal::Grow } else { MembershipGoal::Shrink });
             }
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_core::{Instant, LogIndex};
 
-use super::traffic::{ClientAnswer, AttemptId, ClientRequest, ClientRefusal, Traffic};
+use super::traffic::{AttemptId, ClientAnswer, ClientRefusal, ClientRequest, Traffic};
 use super::{SimEvent, Simulation};
 use crate::history::{End, Freshness, Request};
 use crate::machine::{Operation, Workload};
@@ -264,7 +264,8 @@ impl<W: Workload> Simulation<W> {
 
     fn abandon_operation(&mut self, client: u64) {
         let under_way = self.clients[client_index(client)].under_way.take();
-        let OpenOperation { operation, number, doubtful, .. } = under_way.expect("there is something");
+        let OpenOperation { operation, number, doubtful, .. } =
+            under_way.expect("there is something");
         let at = self.report.events;
         let end = if doubtful { End::Open } else { End::Refused { at } };
         self.report.given_up += 1;
@@ -286,7 +287,8 @@ impl<W: Workload> Simulation<W> {
         let (now, at_event, prober) =
             (self.cluster.now, self.report.events, self.probe_client_id());
         let me = &mut self.clients[client_index(client)];
-        let this_attempt = |it: &OpenOperation| it.attempt == attempt && !it.refused && now <= until;
+        let this_attempt =
+            |it: &OpenOperation| it.attempt == attempt && !it.refused && now <= until;
         let late = client == prober && matches!(answer, ClientAnswer::Done { .. });
         let heard = |it: &OpenOperation| it.number == number && (late || this_attempt(it));
         if !me.under_way.as_ref().is_some_and(heard) {

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
-    Admission, Contact, Contacts, DirectoryId, Entry, Event, BootstrapWait, GroupId, Instant,
-    Membership, NodeId, AdmissionError, Payload, RoleKind,
+    Admission, AdmissionError, BootstrapWait, Contact, Contacts, DirectoryId, Entry, Event,
+    GroupId, Instant, Membership, NodeId, Payload, RoleKind,
 };
 
 use super::{SimEvent, Simulation};
@@ -281,7 +281,8 @@ impl<W: Workload> Simulation<W> {
         match (event, status) {
             (Event::MembershipChanged { index, membership }, _) => {
                 admission.on_members(GroupId(0), *index, membership);
-                callers.retain(|&id, &mut (_, directory)| admission.matches_identity(id, directory));
+                callers
+                    .retain(|&id, &mut (_, directory)| admission.matches_identity(id, directory));
             }
             (Event::Committed { index }, _) => {
                 let left = admission.on_committed(GroupId(0), *index);
@@ -294,7 +295,8 @@ impl<W: Workload> Simulation<W> {
             (_, Some(status)) => {
                 let (index, members) = (status.membership_index, &status.membership);
                 admission.on_snapshot(GroupId(0), index, members);
-                callers.retain(|&id, &mut (_, directory)| admission.matches_identity(id, directory));
+                callers
+                    .retain(|&id, &mut (_, directory)| admission.matches_identity(id, directory));
                 contacts.forget_directories(|id| !admission.is_member(id));
             }
             _ => return,

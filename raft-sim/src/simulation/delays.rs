@@ -154,7 +154,8 @@ impl Delays {
         match *event {
             Event::SnapshotDownloadStarted { from, .. } => {
                 let since = is_chaos.then_some(now);
-                self.download = DownloadDelays { since, source: Some(from), ..DownloadDelays::default() };
+                self.download =
+                    DownloadDelays { since, source: Some(from), ..DownloadDelays::default() };
             }
             Event::SnapshotInstalled { .. } => self.download = DownloadDelays::default(),
             Event::Committed { index } => self.on_commit(now, index),

@@ -333,8 +333,7 @@ impl<W: Workload> Simulation<W> {
         };
         self.trace(|| format!("{id} does not start: {error}"));
         let injected = self.disk(id).fault_count() > faults;
-        let hopeless =
-            error.is_safety_refusal() || !injected && self.disk(id).is_permanent(&error);
+        let hopeless = error.is_safety_refusal() || !injected && self.disk(id).is_permanent(&error);
         self.cluster.stop(id);
         if hopeless {
             self.report.disks.refusals += 1;

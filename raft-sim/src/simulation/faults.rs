@@ -120,7 +120,10 @@ impl<W: Workload> Simulation<W> {
     /// Causes trouble for a new leader: it soon crashes, and its messages may be lost before.
     pub(super) fn maybe_crash_new_leader(&mut self, id: NodeId) {
         let (curse, seed) = (self.random.f64(), self.random.u64(..));
-        if !self.chaos || curse >= self.options.attack_new_leader || !self.may_inject_fault_with_seed(seed) {
+        if !self.chaos
+            || curse >= self.options.attack_new_leader
+            || !self.may_inject_fault_with_seed(seed)
+        {
             return;
         }
         let outer = std::mem::replace(&mut self.random, fastrand::Rng::with_seed(seed));

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{
-    AppendOutcome, Ballot, BallotKind, Entry, Envelope, Event, GroupId, DiskEpoch, Input,
-    Instant, LogIndex, LogPosition, Message, Node, NodeId, Origin, Output, Payload, RequestId,
-    Round, Status, Term, Timestamp,
+    AppendOutcome, Ballot, BallotKind, DiskEpoch, Entry, Envelope, Event, GroupId, Input, Instant,
+    LogIndex, LogPosition, Message, Node, NodeId, Origin, Output, Payload, RequestId, Round,
+    Status, Term, Timestamp,
 };
 
 use super::{SimEvent, Simulation};

@@ -215,7 +215,10 @@ impl Options {
     }
 
     /// Creates the disks of nodes that have never run.
-    pub(super) fn disk_factory(&self, seed: u64) -> impl Fn(NodeId, Membership) -> WalStore + 'static {
+    pub(super) fn disk_factory(
+        &self,
+        seed: u64,
+    ) -> impl Fn(NodeId, Membership) -> WalStore + 'static {
         let (segment_bytes, short_io) = (self.segment_bytes, self.short_io);
         move |id, membership| {
             let seed = combine_seeds(combine_seeds(seed, id.get()), 0xD15C);
@@ -308,7 +311,8 @@ impl fmt::Display for Options {
             self.inflight_messages_max,
             self.waiting_reads_max,
         )?;
-        let ClientOptions { count: _, flood, timeout: client_timeout, attempts: tries, apply_max } = &self.clients;
+        let ClientOptions { count: _, flood, timeout: client_timeout, attempts: tries, apply_max } =
+            &self.clients;
         writeln!(
             f,
             "clients: {}{}, each every {:?}, waits {client_timeout:?}, asks up to {tries} times; machines \

@@ -12,7 +12,7 @@ use raft_core::{
 
 use super::Moment;
 use super::clients::{FORWARD_MAX, RETRY_MAX};
-use super::traffic::{ClientAnswer, AttemptId, ClientRequest, ClientRefusal, Traffic};
+use super::traffic::{AttemptId, ClientAnswer, ClientRefusal, ClientRequest, Traffic};
 use super::{SimEvent, Simulation};
 use crate::history::{Freshness, Request};
 use crate::machine::{StateMachine, Workload};
@@ -142,7 +142,11 @@ impl<W: Workload> Simulation<W> {
     /// Passes a request to a node, which processes it at once or lets more queue up.
     fn enqueue_request(&mut self, to: NodeId, asked: ClientRequest) {
         if !self.cluster.is_up(to) {
-            return self.respond(to, asked.caller, ClientAnswer::Refused(ClientRefusal::Unreachable));
+            return self.respond(
+                to,
+                asked.caller,
+                ClientAnswer::Refused(ClientRefusal::Unreachable),
+            );
         }
         self.trace_frequent_event(&(7_u8, to, &asked), || format!("{to} gets {}", asked.caller));
         let service = self.service(to);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{
-    Ballot, DirectoryId, Entry, HardState, DiskEpoch, LogIndex, LogPosition, Membership, NodeId,
+    Ballot, DirectoryId, DiskEpoch, Entry, HardState, LogIndex, LogPosition, Membership, NodeId,
     Payload, RoleKind, Term,
 };
 

@@ -1,7 +1,7 @@
 //! A simple model of the durable data: what a storage would remember after a crash.
 
 use raft_core::{
-    Entry, HardState, DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Restored, Snapshot,
+    DiskEpoch, Entry, HardState, LogBase, LogIndex, LogPosition, Membership, Restored, Snapshot,
     Write,
 };
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use raft_core::{
-    ChunkOrder, Entry, HardState, DiskEpoch, Incoming, LogBase, LogIndex, Membership, Receipt,
+    ChunkOrder, DiskEpoch, Entry, HardState, Incoming, LogBase, LogIndex, Membership, Receipt,
     Restored, Snapshot, SnapshotId, Write,
 };
 use raft_wal::{OpenError, WalError};

@@ -18,7 +18,9 @@ use raft_core::{
     SnapshotId, Write,
 };
 use raft_wal::sim::SimDisk;
-use raft_wal::{Log, OpenError, RecoveryReport, Repair, ScrubJob, PreallocationJob, WalConfig, WalError};
+use raft_wal::{
+    Log, OpenError, PreallocationJob, RecoveryReport, Repair, ScrubJob, WalConfig, WalError,
+};
 
 use super::durable::Durable;
 
@@ -241,7 +243,9 @@ impl WalStore {
         let mut batch = vec![first];
         while batch.len() < writes_max {
             match self.queue.pop_front() {
-                Some(QueuedOperation::Write(write)) if write.snapshot().is_none() => batch.push(write),
+                Some(QueuedOperation::Write(write)) if write.snapshot().is_none() => {
+                    batch.push(write)
+                }
                 other => {
                     other.into_iter().for_each(|job| self.queue.push_front(job));
                     break;

@@ -140,7 +140,11 @@ impl<S: StateMachine> SimCluster<S> {
     }
 
     /// Returns the states that it has seen. Ends with a healed cluster.
-    async fn inject_faults<T: 'static>(&self, time: Duration, view: fn(&S) -> T) -> Vec<StateSample<T>> {
+    async fn inject_faults<T: 'static>(
+        &self,
+        time: Duration,
+        view: fn(&S) -> T,
+    ) -> Vec<StateSample<T>> {
         let (end, mut samples) = (self.world.now() + time, Vec::new());
         while self.world.now() < end {
             self.leader().await;

@@ -98,7 +98,8 @@ struct Assignment {
 
 impl<S: StateMachine> SimHost<S> {
     pub(super) fn new(machine: Machine, config: NodeConfig, program: &Rc<Program<S>>) -> Self {
-        let (program, (troubles, known, assigned, running)) = (Rc::clone(program), Default::default());
+        let (program, (troubles, known, assigned, running)) =
+            (Rc::clone(program), Default::default());
         Self {
             machine,
             shared: Rc::new(HostShared { config, troubles, known, program, assigned, running }),

@@ -112,8 +112,15 @@ impl<S: StateMachine> SimHosts<S> {
         self.program.ids.borrow_mut().remove(&to);
     }
 
-    async fn restore_on(&self, id: NodeId, group: GroupId, voters: &[NodeId], backup: &GroupBackup) {
-        let (members, GroupBackup { position, timestamp, bytes }) = (voters.to_vec(), backup.clone());
+    async fn restore_on(
+        &self,
+        id: NodeId,
+        group: GroupId,
+        voters: &[NodeId],
+        backup: &GroupBackup,
+    ) {
+        let (members, GroupBackup { position, timestamp, bytes }) =
+            (voters.to_vec(), backup.clone());
         let restore = async move |host: &Host| {
             host.delete_group(group).await?; // An earlier attempt may have been interrupted.
             host.restore_group(group, members, position, timestamp, Cursor::new(bytes)).await

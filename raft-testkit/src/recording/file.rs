@@ -12,7 +12,7 @@ use std::path::Path;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Recording, RecordedCommand};
+use super::{RecordedCommand, Recording};
 
 /// With a zero byte, so that git takes the file for binary, and changes no line ends in it.
 const MAGIC: &[u8] = b"raft-testkit recording 1\0";

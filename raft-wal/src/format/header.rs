@@ -3,7 +3,7 @@
 //! There are two copies, because the vote depends on it: the salt in the header is needed to read
 //! the rest of the segment.
 
-use raft_core::{HardState, DiskEpoch, LogBase, LogIndex, LogPosition, NodeId, Term, Timestamp};
+use raft_core::{DiskEpoch, HardState, LogBase, LogIndex, LogPosition, NodeId, Term, Timestamp};
 
 use super::record::{decode_membership, encode_membership, membership_encoded_len};
 use super::{

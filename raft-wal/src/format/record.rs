@@ -203,7 +203,8 @@ fn put_log_base_record(
     (kind, base): (u8, &LogBase),
 ) {
     let LogBase { position, timestamp, membership, membership_index } = base;
-    let fields = HeaderFields { kind, index: position.index, term: position.term, timestamp: *timestamp };
+    let fields =
+        HeaderFields { kind, index: position.index, term: position.term, timestamp: *timestamp };
     let mut payload = membership_index.0.to_le_bytes().to_vec();
     payload.extend_from_slice(&encode_membership(membership));
     put_record(out, salting, offset, group, &fields, &payload);
@@ -216,7 +217,14 @@ pub(crate) fn put_seal(
     group: GroupId,
     next: u64,
 ) {
-    put_record(out, salting, offset, group, &HeaderFields::with_kind(KIND_SEAL), &next.to_le_bytes());
+    put_record(
+        out,
+        salting,
+        offset,
+        group,
+        &HeaderFields::with_kind(KIND_SEAL),
+        &next.to_le_bytes(),
+    );
 }
 
 impl HeaderFields {

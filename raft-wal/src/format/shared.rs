@@ -332,8 +332,15 @@ impl SharedSegmentReader<'_> {
         let is_possible =
             front.end <= back.start && (front.start | back.start).is_multiple_of(SECTOR);
         let is_seal = is_seal != 0;
-        let header =
-            SharedBatchHeader { sequence, front, back, table_bytes, records_bytes, table_crc, is_seal };
+        let header = SharedBatchHeader {
+            sequence,
+            front,
+            back,
+            table_bytes,
+            records_bytes,
+            table_crc,
+            is_seal,
+        };
         is_possible.then_some(header)
     }
 
@@ -356,7 +363,11 @@ impl SharedSegmentReader<'_> {
     }
 
     /// The rows, and whether all of their entries are intact.
-    fn read_rows(&self, header: &SharedBatchHeader, mut table: &[u8]) -> Option<(Vec<ReadRow>, bool)> {
+    fn read_rows(
+        &self,
+        header: &SharedBatchHeader,
+        mut table: &[u8],
+    ) -> Option<(Vec<ReadRow>, bool)> {
         let (mut rows, mut is_whole) = (Vec::new(), true);
         let mut offset = header.front.start + BATCH_HEADER_BYTES as u64 + header.table_bytes;
         let end = offset + header.records_bytes;

@@ -233,7 +233,7 @@ fn corruption_result(what: &str) -> WalkStep {
 mod tests {
     use raft_core::{HardState, LogIndex, LogPosition, Term};
 
-    use super::super::batch::{Encoder, BatchPlacement};
+    use super::super::batch::{BatchPlacement, Encoder};
     use super::*;
 
     const SALT: u64 = 0x5EED;

@@ -2,7 +2,10 @@
 
 use raft_core::{Entry, GroupId};
 
-use super::{RecoveryAction, IdentitySummary, Inspection, Inspector, RecoveryForecast, RecoveryOutcome, placeholder_membership};
+use super::{
+    IdentitySummary, Inspection, Inspector, RecoveryAction, RecoveryForecast, RecoveryOutcome,
+    placeholder_membership,
+};
 use crate::config::WalConfig;
 use crate::error::OpenError;
 use crate::format::shared::SHARED_FORMAT_VERSION;
@@ -35,7 +38,9 @@ impl Inspector {
         inspection.mark_temporary_files_removed();
         let GroupPlan { restored, snapshots, report } = match self.plan_shared(shared, names) {
             Ok(plan) => plan,
-            Err(error) => return Inspection { start: RecoveryOutcome::Refuse(error), ..inspection },
+            Err(error) => {
+                return Inspection { start: RecoveryOutcome::Refuse(error), ..inspection };
+            }
         };
         for file in &mut inspection.files {
             if snapshots.obsolete.contains(&file.name) {

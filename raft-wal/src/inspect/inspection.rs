@@ -1,6 +1,6 @@
 //! The results of an inspection.
 
-use raft_core::{Entry, HardState, DiskEpoch, LogPosition, Membership, Snapshot};
+use raft_core::{DiskEpoch, Entry, HardState, LogPosition, Membership, Snapshot};
 
 use super::{SegmentSummary, placeholder_membership};
 use crate::error::OpenError;
@@ -196,7 +196,9 @@ impl Inspection {
             FileKind::Segment(segment) => segment.header_copies == 1,
             _ => false,
         });
-        self.damages.is_empty() && !copies_damaged && !matches!(self.start, RecoveryOutcome::Refuse(_))
+        self.damages.is_empty()
+            && !copies_damaged
+            && !matches!(self.start, RecoveryOutcome::Refuse(_))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::vec;
 
-use raft_core::{GroupId, HardState, DiskEpoch, LogIndex, LogPosition};
+use raft_core::{DiskEpoch, GroupId, HardState, LogIndex, LogPosition};
 
 use super::{ReadOnlyDisk, Record};
 use crate::disk::NamedFile;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use raft_core::{Entry, GroupId, LogIndex};
 
-use super::recovered::{SealedSegment, RecoveredTail, TailBatch};
+use super::recovered::{RecoveredTail, SealedSegment, TailBatch};
 use super::segment::{rewrite_tail, total_batch_bytes};
 use super::{Log, WalError};
 use crate::config::SEGMENT_BYTES_MAX;
 use crate::disk::{remove, sync_directory};
 use crate::format::header::SegmentHeader;
 use crate::format::record::{Record, entry_encoded_len};
-use crate::scrub::{ScrubJob, ScrubTarget, ScrubResult};
+use crate::scrub::{ScrubJob, ScrubResult, ScrubTarget};
 use crate::state::LogState;
 
 impl Log {

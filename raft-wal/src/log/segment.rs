@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::recovered::{RecoveredTail, TailBatch};
 use crate::disk::{Disk, NamedFile, random_u64, remove_best_effort, sync_directory};
 use crate::error::{DiskError, WalError};
-use crate::format::batch::{Encoder, EndState, BatchPlacement, batch_encoded_len};
+use crate::format::batch::{BatchPlacement, Encoder, EndState, batch_encoded_len};
 use crate::format::header::{SegmentHeader, segment_name};
 use crate::format::{BLOCK_BYTES, FORMAT_VERSION, SMALL_BATCH_BYTES, round_up};
 use crate::preallocation::{PreallocatedSegment, PreallocationJob};
@@ -161,7 +161,10 @@ pub(super) fn activate_segment(
 }
 
 /// Writes the header into a preallocated segment, without a sync.
-fn init_segment(preallocated: PreallocatedSegment, header: &SegmentHeader) -> Result<Segment, DiskError> {
+fn init_segment(
+    preallocated: PreallocatedSegment,
+    header: &SegmentHeader,
+) -> Result<Segment, DiskError> {
     let PreallocatedSegment { file, bytes } = preallocated;
     file.write(&header.encode(), 0)?;
     let end = header.encoded_len();

@@ -3,9 +3,7 @@
 
 use std::ops::Range;
 
-use raft_core::{
-    Entry, HardState, DiskEpoch, LogBase, LogIndex, LogPosition, Restored, Snapshot,
-};
+use raft_core::{DiskEpoch, Entry, HardState, LogBase, LogIndex, LogPosition, Restored, Snapshot};
 
 use crate::config::WalConfig;
 use crate::disk::Disk;

@@ -9,7 +9,7 @@
 use std::ops::Range;
 
 use raft_core::{
-    GroupId, HardState, DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Restored, Snapshot,
+    DiskEpoch, GroupId, HardState, LogBase, LogIndex, LogPosition, Membership, Restored, Snapshot,
 };
 
 use crate::config::WalConfig;
@@ -20,7 +20,7 @@ use crate::format::batch::EndState;
 use crate::format::header::{LossRecord, SegmentHeader};
 use crate::format::record::Record;
 use crate::identity::StoredIdentity;
-use crate::log::recovered::{RecoveredLog, SealedSegment, RecoveredTail, TailBatch};
+use crate::log::recovered::{RecoveredLog, RecoveredTail, SealedSegment, TailBatch};
 use crate::recovery::findings::DirectoryScan;
 use crate::recovery::replay::Replay;
 use crate::report::{Damage, RecoveryReport};
@@ -470,7 +470,12 @@ impl DirectoryScan<'_> {
                 entries,
                 snapshot,
             },
-            log: RecoveredLog { state, tail: RecoveredTail { header, batches }, tail_is_beginning, sealed },
+            log: RecoveredLog {
+                state,
+                tail: RecoveredTail { header, batches },
+                tail_is_beginning,
+                sealed,
+            },
             held: self.snapshots.into_iter().rev().collect(),
             unsure,
             may_stay: repaired.is_none().then_some(stand_behind),

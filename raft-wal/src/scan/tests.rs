@@ -3,7 +3,7 @@
 use raft_core::{HardState, LogBase, Membership, NodeId, Term};
 
 use super::*;
-use crate::format::batch::{Encoder, BatchPlacement};
+use crate::format::batch::{BatchPlacement, Encoder};
 use crate::format::header::LossRecord;
 use crate::sim::SimDisk;
 

@@ -107,7 +107,11 @@ pub(crate) struct GroupDisk {
 }
 
 impl GroupDisk {
-    pub(super) fn new(shared: &Arc<SharedDirectory>, names: GroupNames, claim: Arc<GroupClaim>) -> Self {
+    pub(super) fn new(
+        shared: &Arc<SharedDirectory>,
+        names: GroupNames,
+        claim: Arc<GroupClaim>,
+    ) -> Self {
         Self { shared: Arc::clone(shared), names, claim }
     }
 

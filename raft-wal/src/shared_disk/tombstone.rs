@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use raft_core::{
-    DirectoryId, GroupId, HardState, DiskEpoch, LogIndex, LogPosition, NodeId, Restored, Term,
+    DirectoryId, DiskEpoch, GroupId, HardState, LogIndex, LogPosition, NodeId, Restored, Term,
 };
 
 use super::group::{GroupNames, owner_of, without_prefix};

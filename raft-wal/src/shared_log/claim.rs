@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task;
 
-use raft_core::{Entry, GroupId, HardState, DiskEpoch, LogPosition, Restored, Term};
+use raft_core::{DiskEpoch, Entry, GroupId, HardState, LogPosition, Restored, Term};
 use raft_env::sync::{lock, read, write};
 
 use super::SharedLog;
@@ -27,7 +27,7 @@ use crate::shared_disk::GroupFiles;
 use crate::shared_disk::group::{GroupDisk, GroupNames};
 use crate::shared_disk::tombstone::{Tombstone, deleted_file_name, is_of_log};
 use crate::snapshots::SnapshotStore;
-use crate::wal::{Backend, Completion, WriterJob, Opened, Wal, WalStats};
+use crate::wal::{Backend, Completion, Opened, Wal, WalStats, WriterJob};
 
 /// The claim on one group of a [`SharedLog`]. Its methods wait for the disk, except
 /// [`files`](Self::files).
@@ -119,8 +119,10 @@ impl GroupLog {
         }
         queue.open.insert(self.group, Arc::clone(&open));
         drop(queue);
-        let wal =
-            Wal { backend: Some(Box::new(OpenGroupLog { log: self.log.clone(), open })), snapshots };
+        let wal = Wal {
+            backend: Some(Box::new(OpenGroupLog { log: self.log.clone(), open })),
+            snapshots,
+        };
         let identity =
             Identity { cluster: config.cluster.clone(), node: config.node, directory_id: id };
         Ok(Opened { wal, restored, identity, report })

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::files::{SegmentFiles, Priority};
+use super::files::{Priority, SegmentFiles};
 use super::group::SegmentUsage;
 use super::groups::EntryRef;
 use super::queue::SharedLogState;
@@ -105,7 +105,11 @@ impl Cleaner {
     }
 
     /// Chooses the next segments if need be, and returns whether there is something to write.
-    pub(super) fn plan(&mut self, shared: &SharedLogState, files: &mut SegmentFiles) -> Result<bool, WalError> {
+    pub(super) fn plan(
+        &mut self,
+        shared: &SharedLogState,
+        files: &mut SegmentFiles,
+    ) -> Result<bool, WalError> {
         if !self.moving.is_empty() {
             return Ok(true);
         }

@@ -103,8 +103,8 @@ impl SegmentFiles {
             checkpoint + self.pending_bytes + bytes,
             if priority == Priority::Command { PREALLOCATIONS } else { 1 },
         );
-        let mut can_roll =
-            self.segments.preallocated_room() >= space && self.segments.preallocations_of(0) >= count;
+        let mut can_roll = self.segments.preallocated_room() >= space
+            && self.segments.preallocations_of(0) >= count;
         if !can_roll && !self.is_pausing() {
             let outcome = self.segments.ensure_preallocations(count, space, usual);
             can_roll = self.note_preallocation(outcome)?;
@@ -136,9 +136,13 @@ impl SegmentFiles {
         Ok(self.shortage.is_none())
     }
 
-    pub(super) fn on_preallocated(&mut self, preallocated: Result<PreallocatedSegment, WalError>) -> Result<(), WalError> {
+    pub(super) fn on_preallocated(
+        &mut self,
+        preallocated: Result<PreallocatedSegment, WalError>,
+    ) -> Result<(), WalError> {
         self.is_preallocation_ordered = false;
-        let outcome = preallocated.map(|preallocated| self.segments.offer_preallocated(preallocated));
+        let outcome =
+            preallocated.map(|preallocated| self.segments.offer_preallocated(preallocated));
         self.note_preallocation(outcome).map(drop)
     }
 
@@ -176,10 +180,15 @@ impl SegmentFiles {
             self.shortage.take_if(|(_, until)| !is_awaited && *until <= now());
         } else if !self.is_preallocation_ordered && !self.is_pausing() {
             self.is_preallocation_ordered = true;
-            self.preallocations.push(self.segments.preallocation_job(usual, self.shortage.is_some()));
+            self.preallocations
+                .push(self.segments.preallocation_job(usual, self.shortage.is_some()));
         }
         let Self { shared, segments, .. } = &*self;
-        let next = if segments.preallocations_of(0) == PREALLOCATIONS { segments.preallocated_room() } else { 0 };
+        let next = if segments.preallocations_of(0) == PREALLOCATIONS {
+            segments.preallocated_room()
+        } else {
+            0
+        };
         let room = self.room(Priority::Command).max(next.saturating_sub(checkpoint));
         shared.segment.store(segments.current.header.id, Ordering::Relaxed);
         shared.room.set_segment_bytes(usual);

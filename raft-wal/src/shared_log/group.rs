@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::{
-    Entry, GroupId, DiskEpoch, LogBase, LogIndex, LogPosition, Membership, NodeId, Payload, Term,
+    DiskEpoch, Entry, GroupId, LogBase, LogIndex, LogPosition, Membership, NodeId, Payload, Term,
     Timestamp, Write,
 };
 
 use crate::format::SECTOR_BYTES;
 use crate::format::header::LossRecord;
 use crate::format::record::{decode_membership, encode_membership, entry_encoded_len};
-use crate::format::shared::{SharedBatch, ReadRow, GroupRow, fields};
+use crate::format::shared::{GroupRow, ReadRow, SharedBatch, fields};
 use crate::recovery::group::{LogHead, StoredLog};
 use crate::shared_disk::tombstone::Tombstone;
 use crate::state::{check_continues, check_vote};
@@ -100,7 +100,12 @@ impl GroupLogState {
     }
 
     /// Replaces or deletes the log.
-    pub(super) fn replace(&mut self, log: Option<StoredLog>, now: BatchId, usage: &mut SegmentUsage) {
+    pub(super) fn replace(
+        &mut self,
+        log: Option<StoredLog>,
+        now: BatchId,
+        usage: &mut SegmentUsage,
+    ) {
         self.truncate(LogIndex(0), now, usage);
         if let Some(StoredLog { head, entries }) = log {
             for entry in entries {

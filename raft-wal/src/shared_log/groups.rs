@@ -6,7 +6,7 @@ use raft_core::{GroupId, LogIndex};
 
 use super::group::{BatchId, GroupLogState, SegmentUsage};
 use crate::format::record::entry_encoded_len;
-use crate::format::shared::{SharedBatch, ROW_BYTES};
+use crate::format::shared::{ROW_BYTES, SharedBatch};
 
 /// An entry of a group, and its length in a segment.
 pub(super) struct EntryRef {

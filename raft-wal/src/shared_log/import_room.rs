@@ -11,9 +11,9 @@ use crate::error::{DiskError, IMPORT};
 use crate::format::journal::HEADERS_BYTES;
 use crate::format::{BLOCK_BYTES, SECTOR_BYTES, is_unwritten};
 use crate::identity::{JOURNAL_FILE, TEMPORARY_JOURNAL_FILE};
+use crate::preallocation::zero_fill_in_steps;
 use crate::recovery::is_quarantined;
 use crate::shared_disk::group::{owner_of, without_prefix};
-use crate::preallocation::zero_fill_in_steps;
 
 /// The segments of one separate log.
 #[derive(Default)]

@@ -141,7 +141,8 @@ impl Inspector {
                     let node = header.node;
                     Box::new((Identity { cluster, node, directory_id: log.head.id }, group, log))
                 };
-                let shared = groups.by_id.get(&group).and_then(GroupLogState::stored_log).map(with_owner);
+                let shared =
+                    groups.by_id.get(&group).and_then(GroupLogState::stored_log).map(with_owner);
                 (GroupView::without_journal(directory, names), shared)
             }
         };

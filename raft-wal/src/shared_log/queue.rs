@@ -12,6 +12,7 @@ use raft_env::sync::{lock, recv, wait_while};
 use super::groups::GroupLogs;
 use crate::error::WalError;
 use crate::meters::Meters;
+use crate::preallocation::PreallocatedSegment;
 use crate::recovery::group::StoredLog;
 use crate::report::Damage;
 use crate::room::PreallocatedRoom;
@@ -19,8 +20,7 @@ use crate::shared_disk::SharedDiskStats;
 use crate::shared_disk::directory::SharedDirectory;
 use crate::shared_disk::tombstone::Tombstone;
 use crate::snapshots::SnapshotStore;
-use crate::preallocation::PreallocatedSegment;
-use crate::wal::{Completion, WriterJob, OnCompletion, OnRewritten, WalStats};
+use crate::wal::{Completion, OnCompletion, OnRewritten, WalStats, WriterJob};
 
 pub(super) type TaskReply = mpsc::Sender<Result<(), WalError>>;
 
@@ -219,7 +219,10 @@ impl SharedLogState {
     }
 
     /// Queues a task, and waits for its reply.
-    pub(super) fn request(&self, task: impl FnOnce(TaskReply) -> WriterTask) -> Result<(), WalError> {
+    pub(super) fn request(
+        &self,
+        task: impl FnOnce(TaskReply) -> WriterTask,
+    ) -> Result<(), WalError> {
         let (reply, replied) = mpsc::channel();
         self.push(task(reply));
         recv(&replied).unwrap_or_else(|| Err(self.failure()))

@@ -13,7 +13,9 @@ use crate::disk::{Disk, NamedFile};
 use crate::error::OpenError;
 use crate::format::SECTOR_BYTES;
 use crate::format::journal::JournalHeader;
-use crate::format::shared::{ReadableContent, SHARED_FORMAT_VERSION, SharedSegmentHeader, SharedSegmentReader, LastBatch};
+use crate::format::shared::{
+    LastBatch, ReadableContent, SHARED_FORMAT_VERSION, SharedSegmentHeader, SharedSegmentReader,
+};
 use crate::identity::JOURNAL_FILE;
 use crate::report::Damage;
 use crate::shared_disk::group::GroupNames;
@@ -143,7 +145,11 @@ pub(super) fn read(
     Ok(Some(found))
 }
 
-fn supply_entries(segment: u64, content: ReadableContent, groups: &mut BTreeMap<GroupId, GroupLogState>) {
+fn supply_entries(
+    segment: u64,
+    content: ReadableContent,
+    groups: &mut BTreeMap<GroupId, GroupLogState>,
+) {
     for (sequence, rows) in content.batches {
         for row in rows {
             let Some(group) = groups.get_mut(&row.group) else { continue };

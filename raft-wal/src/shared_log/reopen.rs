@@ -43,7 +43,8 @@ pub(super) fn reopen(
         };
         found.unsound.remove(&id);
         found.sound.insert(id, header.bytes);
-        SharedSegment::reopen(disk, header, &content.tail())?.append(&SharedBatch::seal(), &mut Err)?;
+        SharedSegment::reopen(disk, header, &content.tail())?
+            .append(&SharedBatch::seal(), &mut Err)?;
     }
     Ok(current)
 }

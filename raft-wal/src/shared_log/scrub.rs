@@ -48,7 +48,9 @@ fn scrub_segment(shared: &SharedLogState, id: u64) {
         Ok(None) | Err(_) => (0, Some(0)),
     };
     shared.meters.record_scrub(bytes, false);
-    damaged_at.into_iter().for_each(|offset| shared.push(WriterTask::Repair(id, damage(id, offset))));
+    damaged_at
+        .into_iter()
+        .for_each(|offset| shared.push(WriterTask::Repair(id, damage(id, offset))));
 }
 
 fn scrub_snapshot(shared: &SharedLogState, group: &OpenGroup, turn: usize, stopped: &Receiver<()>) {

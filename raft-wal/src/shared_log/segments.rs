@@ -10,10 +10,10 @@ use crate::disk::{
     Disk, NamedFile, check_file_present, remove, remove_best_effort, sync_directory,
 };
 use crate::error::WalError;
-use crate::format::shared::{SharedBatch, GroupRow, SharedSegmentHeader, LastBatch};
+use crate::format::shared::{GroupRow, LastBatch, SharedBatch, SharedSegmentHeader};
 use crate::format::{BLOCK_BYTES, SECTOR_BYTES, round_up, splitmix64};
-use crate::recent_batches::RecentBatches;
 use crate::preallocation::{PreallocatedSegment, PreallocationJob};
+use crate::recent_batches::RecentBatches;
 
 /// A smaller segment would be mostly its reserve.
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
@@ -61,7 +61,10 @@ pub(super) fn usual_segment_bytes(configured: u64, checkpoint_bytes: u64) -> u64
 /// Waits after an error if it is only a shortage, and returns it otherwise.
 pub(super) type ShortageWait<'a> = &'a mut dyn FnMut(WalError) -> Result<(), WalError>;
 
-fn retry<T>(wait: ShortageWait<'_>, mut step: impl FnMut() -> Result<T, WalError>) -> Result<T, WalError> {
+fn retry<T>(
+    wait: ShortageWait<'_>,
+    mut step: impl FnMut() -> Result<T, WalError>,
+) -> Result<T, WalError> {
     loop {
         match step() {
             Err(error) => wait(error)?,
@@ -137,7 +140,11 @@ impl SharedSegment {
     }
 
     /// Makes a batch durable, for which there is room.
-    pub(super) fn append(&mut self, batch: &SharedBatch, wait: ShortageWait<'_>) -> Result<(), WalError> {
+    pub(super) fn append(
+        &mut self,
+        batch: &SharedBatch,
+        wait: ShortageWait<'_>,
+    ) -> Result<(), WalError> {
         self.write(&[], batch, wait)
     }
 
@@ -226,7 +233,11 @@ impl SharedSegments {
     pub(super) fn preallocation_job(&mut self, bytes: u64, is_retry: bool) -> PreallocationJob {
         self.preallocations += 1;
         let is_bulk = self.recent_batches.are_long();
-        PreallocationJob { is_retry, is_bulk, ..PreallocationJob::new(&self.disk, self.preallocations, bytes) }
+        PreallocationJob {
+            is_retry,
+            is_bulk,
+            ..PreallocationJob::new(&self.disk, self.preallocations, bytes)
+        }
     }
 
     /// Keeps the longest preallocated segments.
@@ -271,9 +282,13 @@ impl SharedSegments {
         let preallocated = self.preallocated.pop().expect("it was just ensured");
         let before = &self.current.header;
         // Drawing a salt may take a descriptor. Clients do not know the first one.
-        let header =
-            SharedSegmentHeader { salt: splitmix64(before.salt), id: before.id + 1, ..before.clone() };
-        let next = SharedSegment::begin(self.disk.as_ref(), preallocated, header, checkpoint, wait)?;
+        let header = SharedSegmentHeader {
+            salt: splitmix64(before.salt),
+            id: before.id + 1,
+            ..before.clone()
+        };
+        let next =
+            SharedSegment::begin(self.disk.as_ref(), preallocated, header, checkpoint, wait)?;
         self.current.append(&SharedBatch::seal(), wait)?;
         let sealed = std::mem::replace(&mut self.current, next).header;
         self.sealed.insert(sealed.id, sealed.bytes);

@@ -62,7 +62,12 @@ impl SnapshotWork {
     pub(super) fn push(&self, group: &Arc<OpenGroup>, compaction: Option<CompactionTask>) {
         let (id, working) = (group.id, Arc::clone(&group.snapshot_work));
         let mut jobs = lock(&self.jobs);
-        jobs.waiting.push_back(SnapshotTask { id, group: Arc::downgrade(group), working, compaction });
+        jobs.waiting.push_back(SnapshotTask {
+            id,
+            group: Arc::downgrade(group),
+            working,
+            compaction,
+        });
         let idle = jobs.idle.pop();
         drop(jobs);
         if let Some(number) = idle {

@@ -13,7 +13,8 @@ use super::import_room;
 use super::recovery::{self, Found, RENAMED_SUFFIX, file_name};
 use super::reopen;
 use super::segments::{
-    SharedSegment, SharedSegments, segment_bytes_for, segment_name, tight_segment_bytes, usual_segment_bytes,
+    SharedSegment, SharedSegments, segment_bytes_for, segment_name, tight_segment_bytes,
+    usual_segment_bytes,
 };
 use crate::config::WalConfig;
 use crate::disk::{Disk, random_u64, remove, rename_there_and_back, sync_directory};
@@ -21,6 +22,7 @@ use crate::error::{DiskError, OpenError, is_disk_full};
 use crate::format::journal::JournalHeader;
 use crate::format::shared::{SHARED_FORMAT_VERSION, SharedSegmentHeader};
 use crate::identity::{JOURNAL_FILE, TEMPORARY_JOURNAL_FILE, check_owner, is_temp_file_name};
+use crate::preallocation::PreallocationJob;
 use crate::recent_batches::RecentBatches;
 use crate::recovery::is_quarantined;
 use crate::shared_disk::SharedDisk;
@@ -29,7 +31,6 @@ use crate::shared_disk::journal::{
     journal_header, migrate_single_log_to_group, reserve_empty_journal, write_empty_journal,
 };
 use crate::shared_disk::tombstone::{deleted_group, is_of_log};
-use crate::preallocation::PreallocationJob;
 
 pub(super) struct Started {
     pub(super) disk: SharedDisk,
@@ -244,7 +245,8 @@ fn begin_segment(
     let salt = random_u64(disk.as_ref())?;
     let node = config.node;
     let cluster = config.cluster.clone();
-    let header = SharedSegmentHeader { salt, directory, id, bytes: preallocated.bytes, node, cluster };
+    let header =
+        SharedSegmentHeader { salt, directory, id, bytes: preallocated.bytes, node, cluster };
     Ok(SharedSegment::begin(disk.as_ref(), preallocated, header, &batch, &mut Err)?)
 }
 
@@ -286,7 +288,11 @@ fn restore_segment_names(shared: &SharedDisk) -> Result<(), DiskError> {
 }
 
 /// The files that interrupted imports and deletions have left, except of groups whose rows may not be durable.
-fn leftovers(shared: &SharedDisk, groups: &GroupLogs, unsettled: &BTreeSet<GroupId>) -> Vec<String> {
+fn leftovers(
+    shared: &SharedDisk,
+    groups: &GroupLogs,
+    unsettled: &BTreeSet<GroupId>,
+) -> Vec<String> {
     let mut names = names_in(shared);
     names.retain(|real| {
         let id = deleted_group(real).unwrap_or_else(|| owner_of(real));

@@ -14,8 +14,10 @@ use raft_env::sync::lock;
 
 use super::budget::Budget;
 use super::cleaner::{Cleaner, no_room};
-use super::files::{SegmentFiles, Priority, SHORTAGE_PAUSE};
-use super::queue::{CompactionCause, CompactionTask, OpenGroup, TaskReply, SharedLogState, WriterTask};
+use super::files::{Priority, SHORTAGE_PAUSE, SegmentFiles};
+use super::queue::{
+    CompactionCause, CompactionTask, OpenGroup, SharedLogState, TaskReply, WriterTask,
+};
 use super::recovery;
 use super::segments::segment_name;
 use super::snapshot_work::SnapshotWork;
@@ -27,7 +29,7 @@ use crate::log::Log;
 use crate::recovery::group::StoredLog;
 use crate::report::Damage;
 use crate::shared_disk::tombstone::Tombstone;
-use crate::wal::{Completion, WriterJob, OnRewritten};
+use crate::wal::{Completion, OnRewritten, WriterJob};
 
 /// The room that a row is given for its details. If they are longer, they take some of the reserve.
 const DETAILS_BYTES: u64 = 2 * 512;
@@ -182,11 +184,17 @@ impl SharedWriter {
                     self.waiting.push(WriterTask::Job(group, job));
                 }
             }
-            WriterTask::Trim(group, base) if !self.shared.has_entries_up_to(group.id, base.index) => {
+            WriterTask::Trim(group, base)
+                if !self.shared.has_entries_up_to(group.id, base.index) =>
+            {
                 self.budget.on_trimmed(&group, now());
             }
             WriterTask::Trim(group, base) => {
-                let trim = CompactionTask { known: base, through: base.index, cause: CompactionCause::Trim };
+                let trim = CompactionTask {
+                    known: base,
+                    through: base.index,
+                    cause: CompactionCause::Trim,
+                };
                 self.begin_compaction(&group, trim)?;
             }
             WriterTask::Prepared(id, group, compaction) => {
@@ -195,7 +203,8 @@ impl SharedWriter {
                 }
             }
             WriterTask::Close(id, reply) if self.stalled.contains(&id) => {
-                self.waiting.retain(|task| !matches!(task, WriterTask::Job(group, _) if group.id == id));
+                self.waiting
+                    .retain(|task| !matches!(task, WriterTask::Job(group, _) if group.id == id));
                 self.stalled.remove(&id);
                 self.commit()?;
                 let _ = reply.send(Err(no_room())); // The caller waits, unless its process has ended.
@@ -205,21 +214,30 @@ impl SharedWriter {
                 true => self.answers.replies.push(reply),
                 false => drop(reply.send(Err(no_room()))),
             },
-            WriterTask::PreallocatedSegment(preallocated) => self.files.on_preallocated(preallocated)?,
+            WriterTask::PreallocatedSegment(preallocated) => {
+                self.files.on_preallocated(preallocated)?
+            }
             WriterTask::Repair(segment, damage) => self.repair(segment, &damage),
         }
         Ok(())
     }
 
     /// Returns the job if it must wait. Compactions make room, so they never do.
-    fn try_job(&mut self, group: &Arc<OpenGroup>, job: WriterJob) -> Result<Option<WriterJob>, WalError> {
+    fn try_job(
+        &mut self,
+        group: &Arc<OpenGroup>,
+        job: WriterJob,
+    ) -> Result<Option<WriterJob>, WalError> {
         match job {
             _ if group.has_ended() => {}
             WriterJob::Compact(base) => {
                 // The older snapshot takes the place of a damaged newer one only with the entries since.
                 let through = base.position.index.min(group.snapshots.previous_snapshot_index());
-                let compaction =
-                    CompactionTask { known: base.position, through, cause: CompactionCause::Routine };
+                let compaction = CompactionTask {
+                    known: base.position,
+                    through,
+                    cause: CompactionCause::Routine,
+                };
                 self.begin_compaction(group, compaction)?;
             }
             WriterJob::Rewrite(_, then) if self.stalled.contains(&group.id) => then(Err(no_room())),
@@ -227,7 +245,9 @@ impl SharedWriter {
                 self.purge(group, entries.first().map(|it| it.index), then)?;
             }
             job if self.stalled.contains(&group.id) => return Ok(Some(job)),
-            WriterJob::Write(write) => return Ok(self.try_write(group, write)?.map(WriterJob::Write)),
+            WriterJob::Write(write) => {
+                return Ok(self.try_write(group, write)?.map(WriterJob::Write));
+            }
             WriterJob::MarkJoined if !self.files.admit(DETAILS_BYTES, Priority::Vote)? => {
                 return Ok(Some(WriterJob::MarkJoined));
             }
@@ -377,7 +397,11 @@ impl SharedWriter {
         };
         self.begin_compaction(
             open,
-            CompactionTask { known: base, through: base.index, cause: CompactionCause::Purge(then) },
+            CompactionTask {
+                known: base,
+                through: base.index,
+                cause: CompactionCause::Purge(then),
+            },
         )
     }
 

@@ -240,7 +240,9 @@ impl DiskState {
                 sector.saturating_mul(SECTOR_BYTES as u64),
                 sector_as_bytes(&misplaced),
             ),
-            Corruption::Unreadable { sector } => file.make_unreadable(usize::try_from(*sector).ok()?),
+            Corruption::Unreadable { sector } => {
+                file.make_unreadable(usize::try_from(*sector).ok()?)
+            }
             Corruption::Truncate { bytes } => {
                 let before = file.byte_len();
                 file.truncate(within(file, *bytes));

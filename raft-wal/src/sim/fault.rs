@@ -81,9 +81,10 @@ pub enum Fault {
 impl Fault {
     fn applies_to(self, operation: Operation) -> bool {
         match self {
-            Self::LostWrite | Self::LostSector | Self::MisdirectedInFile | Self::MisdirectedInOther => {
-                operation == Operation::Write
-            }
+            Self::LostWrite
+            | Self::LostSector
+            | Self::MisdirectedInFile
+            | Self::MisdirectedInOther => operation == Operation::Write,
             _ => true,
         }
     }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use super::SimDisk;
 use super::file::FileState;
-use super::state::{NameChange, DiskState};
+use super::state::{DiskState, NameChange};
 use crate::format::splitmix64;
 
 /// An unsynced change, which a power cut may keep or lose.

@@ -10,7 +10,7 @@ use raft_env::now;
 use raft_env::pool::{Pool, Step, Worker};
 
 use super::timers::{Timers, clear_if_expired};
-use super::{Completion, WriterJob, OnCompletion, OnRewritten, WriterQueue, WalShared, lock};
+use super::{Completion, OnCompletion, OnRewritten, WalShared, WriterJob, WriterQueue, lock};
 use crate::background::{Background, BackgroundResult};
 use crate::config::WalConfig;
 use crate::error::{WalError, ignore_no_space};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft_core::{
-    Config, DirectoryId, BootstrapWait, Instant, LogBase, LogIndex, Origin, Restored, RoleKind,
+    BootstrapWait, Config, DirectoryId, Instant, LogBase, LogIndex, Origin, Restored, RoleKind,
 };
 
 use crate::builders::{

@@ -1,7 +1,7 @@
 //! A node ignores messages from a disk that a peer has lost. The number of a disk, its disk epoch,
 //! means nothing for another directory, or for another member with the same id.
 
-use raft_core::{Config, DirectoryId, Ignored, DiskEpoch, Message, Origin, Restored};
+use raft_core::{Config, DirectoryId, DiskEpoch, Ignored, Message, Origin, Restored};
 
 use crate::builders::{
     append, append_accepted, at, config_entry, n, snapshot, ticket, voters, with_learners,

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use raft_core::{
-    AppendOutcome, Ballot, BallotKind, Config, Consistency, DirectoryId, Entries, Entry, Envelope,
-    GroupId, DiskEpoch, Input, Instant, LogIndex, LogPosition, Membership, Message, Node, NodeId,
+    AppendOutcome, Ballot, BallotKind, Config, Consistency, DirectoryId, DiskEpoch, Entries, Entry,
+    Envelope, GroupId, Input, Instant, LogIndex, LogPosition, Membership, Message, Node, NodeId,
     Origin, Output, Payload, RequestId, Restored, RoleKind, Round, Term, Timestamp,
 };
 
@@ -90,7 +90,8 @@ impl TestNode {
 
     /// Whether a candidate in term 5, whose log ends at `last`, gets the vote.
     fn grants_vote(&mut self, candidate: Origin, last: LogPosition) -> bool {
-        let ballot = Ballot { kind: BallotKind::Vote, campaign: RequestId { boot_id: 3, number: 1 } };
+        let ballot =
+            Ballot { kind: BallotKind::Vote, campaign: RequestId { boot_id: 3, number: 1 } };
         let replies =
             self.receive_in_term(Term(5), candidate, Message::RequestVote { ballot, last });
         replies.contains(&Message::RequestVoteReply { ballot, granted: true })

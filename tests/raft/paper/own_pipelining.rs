@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raft_core::{
-    Config, Envelope, GroupId, HardState, DiskEpoch, Incoming, Input, Instant, Message, Node,
+    Config, DiskEpoch, Envelope, GroupId, HardState, Incoming, Input, Instant, Message, Node,
     Origin, Output, Restored, Snapshot, Term,
 };
 

@@ -2,8 +2,8 @@
 //! boot, and repeated reports. The documentation of `raft_core` states each rule.
 
 use raft_core::{
-    BallotKind, Config, Consistency, Envelope, Event, Fate, GroupId, Ignored, DiskEpoch, Input,
-    Instant, LogIndex, LogPosition, Message, RequestId, ReadRefused, Restored, RoleKind, Term,
+    BallotKind, Config, Consistency, DiskEpoch, Envelope, Event, Fate, GroupId, Ignored, Input,
+    Instant, LogIndex, LogPosition, Message, ReadRefused, RequestId, Restored, RoleKind, Term,
     Write,
 };
 
@@ -124,7 +124,8 @@ fn follower_limits_pending_reads() {
 #[test]
 fn leader_limits_pending_reads() {
     let mut stand = TestNode::leader_with_config(config_with_read_limit(2), voters(&[1, 2, 3]));
-    let ask = |number| Message::ReadIndex { ticket: RequestId { boot_id: 7, number }, lease: false };
+    let ask =
+        |number| Message::ReadIndex { ticket: RequestId { boot_id: 7, number }, lease: false };
     assert!(stand.read(Consistency::Linearizable).is_ok());
     stand.receive(2, 1, ask(1));
     assert!(!stand.has_ignored_input(Ignored::Busy));

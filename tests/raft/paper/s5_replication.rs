@@ -1,6 +1,6 @@
 //! §5.3: log replication; AppendEntries of Figure 2, both sides.
 
-use raft_core::{Fate, Ignored, LogIndex, ReplicationState, PeerStatus, ProposalOutcome, Round};
+use raft_core::{Fate, Ignored, LogIndex, PeerStatus, ProposalOutcome, ReplicationState, Round};
 
 use crate::builders::{append, append_accepted, append_rejected, at, entries, entry, heartbeat, n};
 use crate::test_cluster::TestCluster;

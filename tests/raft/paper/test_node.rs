@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use raft_core::{
-    Ballot, BallotKind, ChangeOutcome, ChangeRefusal, ChunkOrder, Config, Entry, Envelope, Event,
-    GroupId, HardState, Ignored, DiskEpoch, Incoming, Input, Instant, LogBase, LogIndex,
+    Ballot, BallotKind, ChangeOutcome, ChangeRefusal, ChunkOrder, Config, DiskEpoch, Entry,
+    Envelope, Event, GroupId, HardState, Ignored, Incoming, Input, Instant, LogBase, LogIndex,
     LogPosition, Membership, Message, Node, NodeId, Origin, Output, ProposalOutcome,
     ProposeRefusal, Proposed, ReadOutcome, Restored, RoleKind, Round, Snapshot, SnapshotId,
     Timestamp, Write,

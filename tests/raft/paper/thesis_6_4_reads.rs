@@ -2,8 +2,8 @@
 
 use raft_core::Consistency::{AtLeast, Lease, Linearizable};
 use raft_core::{
-    Config, Consistency, Envelope, Event, GroupId, Ignored, DiskEpoch, Input, LogIndex, Message,
-    RequestId, ReadId, ReadOutcome, ReadRefused, Restored, RoleKind, Round,
+    Config, Consistency, DiskEpoch, Envelope, Event, GroupId, Ignored, Input, LogIndex, Message,
+    ReadId, ReadOutcome, ReadRefused, RequestId, Restored, RoleKind, Round,
 };
 
 use crate::builders::{

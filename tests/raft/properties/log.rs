@@ -8,7 +8,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use proptest::prelude::*;
 use raft_core::{
-    AppendOutcome, Config, Entry, Envelope, GroupId, HardState, DiskEpoch, Input, Instant,
+    AppendOutcome, Config, DiskEpoch, Entry, Envelope, GroupId, HardState, Input, Instant,
     LogIndex, LogPosition, Membership, Message, Node, NodeId, Origin, Output, Payload, Restored,
     RoleKind, Round, Term, Timestamp,
 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{
-    Config, Entry, Envelope, GroupId, DiskEpoch, Input, Instant, LogBase, LogIndex, LogPosition,
+    Config, DiskEpoch, Entry, Envelope, GroupId, Input, Instant, LogBase, LogIndex, LogPosition,
     Membership, Message, Node, NodeId, Origin, Output, Payload, Restored, Round, Snapshot, Term,
     Timestamp,
 };

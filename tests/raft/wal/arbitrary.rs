@@ -195,7 +195,10 @@ fn unknown_version_or_conflicting_copies_are_rejected() {
             let copy = disk.fork(1);
             copy.put(&name, bytes.clone());
             // This holds even if only the second copy of the header has the version.
-            copy.corrupt(&name, &Corruption::Garbage { at: 0, bytes: u64::from(damaged) * 64, seed: 1 });
+            copy.corrupt(
+                &name,
+                &Corruption::Garbage { at: 0, bytes: u64::from(damaged) * 64, seed: 1 },
+            );
             let error = open(&copy, &wal_tests::config()).err().unwrap();
             assert!(matches!(error, OpenError::UnsupportedVersion { found: 7, .. }), "{error}");
         }

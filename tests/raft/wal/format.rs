@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 use std::io::Read as _;
 
 use raft_core::{
-    DirectoryId, Entry, DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Payload, Restored,
+    DirectoryId, DiskEpoch, Entry, LogBase, LogIndex, LogPosition, Membership, Payload, Restored,
     Snapshot, Term, Timestamp, Write,
 };
 use raft_wal::FORMAT_VERSION;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raft_core::Write;
 use raft_wal::sim::{
-    Cost, Corruption, Fault, FaultRule, Latency, Operation, SimDisk, SimStats, Unsynced,
+    Corruption, Cost, Fault, FaultRule, Latency, Operation, SimDisk, SimStats, Unsynced,
 };
 use raft_wal::{Disk, DiskFile, Log};
 use test_size::{quick_or_full, run_seeds};

@@ -13,7 +13,7 @@
 
 use std::io;
 
-use raft_core::{GroupId, HardState, DiskEpoch, LogBase, Restored, Write};
+use raft_core::{DiskEpoch, GroupId, HardState, LogBase, Restored, Write};
 use raft_wal::{GroupFiles, OpenError, Opened, RecoveryReport, Tombstone, WalConfig};
 
 use crate::api::backup::{has_log_error, write_initial_log};

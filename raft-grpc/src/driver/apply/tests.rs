@@ -173,8 +173,9 @@ fn push_command(
 #[test]
 fn inline_apply_keeps_order_and_never_waits_for_readers() {
     let (queue, machine, _ends) = spawn_applier();
-    let place =
-        |answer: oneshot::Receiver<ProposalResult>| answer.blocking_recv().unwrap().unwrap().response;
+    let place = |answer: oneshot::Receiver<ProposalResult>| {
+        answer.blocking_recv().unwrap().unwrap().response
+    };
     assert_eq!(place(push_command(&queue, 1, "quick")), "driver");
     let reader = machine.blocking_read();
     let delayed = push_command(&queue, 2, "quick");

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 use raft_core::{DirectoryId, Membership, NodeId};
 
-use crate::links::inquiry::{HostAnswer, GroupState};
+use crate::links::inquiry::{GroupState, HostAnswer};
 use crate::status::{FoundingWait, Joining};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +69,9 @@ impl Founding<'_> {
         }
         let is_witness = |id| self.is_cofounder(id) && !self.may_be_replacement(id);
         match self.founders.nodes().find(|&id| !self.is_cofounder(id)) {
-            Some(_) if has_timed_out && self.founders.is_quorum(is_witness) => FoundingVerdict::Found,
+            Some(_) if has_timed_out && self.founders.is_quorum(is_witness) => {
+                FoundingVerdict::Found
+            }
             Some(missing) => FoundingVerdict::Wait(FoundingWait::MissingFounder(missing)),
             None => FoundingVerdict::Found,
         }

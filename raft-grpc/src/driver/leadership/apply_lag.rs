@@ -50,8 +50,12 @@ impl ApplyLag {
             self.is_overtaken = reached.is_missed && has_backlog;
         }
         let Some(goal) = &mut self.goal else {
-            let next =
-                ApplyTarget { index: status.commit, since: now, overtaken_at: None, is_missed: false };
+            let next = ApplyTarget {
+                index: status.commit,
+                since: now,
+                overtaken_at: None,
+                is_missed: false,
+            };
             self.goal = has_backlog.then_some(next);
             return;
         };

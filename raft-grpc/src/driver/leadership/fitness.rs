@@ -10,7 +10,7 @@ use std::time::Duration;
 use raft_core::{Instant as Moment, LogIndex, LogPosition, NodeId, PeerStatus};
 use raft_env::sync::lock;
 
-use super::observation::{LinkSymptoms, LeadershipObservation};
+use super::observation::{LeadershipObservation, LinkSymptoms};
 use crate::inbox::PeerProgress;
 use crate::unfit::{Unfit, VoterFitness};
 
@@ -186,7 +186,8 @@ impl Fitness {
     pub(super) fn on_report(&mut self, peer: NodeId, progress: PeerProgress) -> bool {
         let PeerProgress { applied: LogPosition { index: applied, .. }, priority, unfit, .. } =
             progress;
-        let report = FitnessReport { priority, unfit, is_apply_behind: applied < self.goal.applied };
+        let report =
+            FitnessReport { priority, unfit, is_apply_behind: applied < self.goal.applied };
         let voter = self.voters.entry(peer).or_insert_with(Voter::new);
         voter.applied = applied;
         voter.report.replace(report) != Some(report) || voter.verdict == Err(Unfit::Unreachable)
@@ -237,7 +238,11 @@ impl Fitness {
 
     /// A follower calls this too, so that it has a goal as soon as it leads. `apply_goal` is the index that
     /// this node's own state machine is trying to reach.
-    pub(super) fn judge_voters(&mut self, seen: &LeadershipObservation, apply_goal: Option<LogIndex>) {
+    pub(super) fn judge_voters(
+        &mut self,
+        seen: &LeadershipObservation,
+        apply_goal: Option<LogIndex>,
+    ) {
         let &LeadershipObservation { now, ref status, election_timeout, .. } = seen;
         let lag_max = seen.allow_for_latency(election_timeout);
         if self.next_goal_since.is_none_or(|since| now.since(since) >= lag_max) {

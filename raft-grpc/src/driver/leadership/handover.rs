@@ -110,7 +110,11 @@ impl Handover {
     }
 
     /// The voter that should get the role now by its priority.
-    pub(super) fn poll_preferred(&mut self, seen: &LeadershipObservation, voters: &Voters) -> Option<NodeId> {
+    pub(super) fn poll_preferred(
+        &mut self,
+        seen: &LeadershipObservation,
+        voters: &Voters,
+    ) -> Option<NodeId> {
         let preferred = self.preferred_voters(&seen.status, voters);
         self.is_pending = !preferred.is_empty();
         let &(to, due) = preferred.iter().find(|(_, due)| *due <= seen.now.after(LOOKAHEAD))?;

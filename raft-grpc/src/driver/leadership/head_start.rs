@@ -74,7 +74,12 @@ impl HeadStart {
     }
 
     /// `stall` and `steps_down` are the findings of the watchdog.
-    pub(super) fn observe(&mut self, seen: &LeadershipObservation, stall: Option<Stall>, steps_down: bool) {
+    pub(super) fn observe(
+        &mut self,
+        seen: &LeadershipObservation,
+        stall: Option<Stall>,
+        steps_down: bool,
+    ) {
         self.track_replication_failure(seen, stall);
         let status = &seen.status;
         let has_new_term = std::mem::replace(&mut self.term, status.term) < status.term;

@@ -105,7 +105,9 @@ impl Policy {
             None if status.commit < status.membership_index || status.membership.is_joint() => {
                 LeadershipDecision::Stay
             }
-            None => preferred.map_or(LeadershipDecision::Stay, LeadershipDecision::HandOverByPriority),
+            None => {
+                preferred.map_or(LeadershipDecision::Stay, LeadershipDecision::HandOverByPriority)
+            }
         }
     }
 
@@ -187,7 +189,12 @@ impl Policy {
     }
 
     /// Takes the same report once more, if this node leads and the peer is a voter.
-    pub(super) fn on_report_to_leader(&mut self, now: Moment, voter: NodeId, progress: PeerProgress) {
+    pub(super) fn on_report_to_leader(
+        &mut self,
+        now: Moment,
+        voter: NodeId,
+        progress: PeerProgress,
+    ) {
         if self.fitness.on_report(voter, progress) {
             self.check_now(now);
         }

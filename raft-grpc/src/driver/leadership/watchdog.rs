@@ -184,7 +184,12 @@ impl Watchdog {
     }
 
     /// Rows 1 to 3: whether a leader with this stall should step down.
-    fn should_step_down(&self, stall: Stall, seen: &LeadershipObservation, is_on_probation: bool) -> bool {
+    fn should_step_down(
+        &self,
+        stall: Stall,
+        seen: &LeadershipObservation,
+        is_on_probation: bool,
+    ) -> bool {
         let &LeadershipObservation { now, ref status, .. } = seen;
         let Some(standstill) = self.commit else { return false };
         let others_are_majority = |counts: &dyn Fn(NodeId) -> bool| {
@@ -197,7 +202,9 @@ impl Watchdog {
         let awaits_own_disk = |id| {
             let mut peers = status.peers.iter();
             status.durable <= status.commit
-                && peers.any(|it| it.id == id && matches!(it.replication_state, ReplicationState::Snapshot { .. }))
+                && peers.any(|it| {
+                    it.id == id && matches!(it.replication_state, ReplicationState::Snapshot { .. })
+                })
         };
         let is_due = self.is_long_stall(standstill, now) && !is_on_probation;
         match stall {

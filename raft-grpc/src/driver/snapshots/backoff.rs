@@ -16,7 +16,8 @@ pub(super) const AFTER_STATE_MACHINE: BackoffBounds =
     Duration::from_millis(100)..=Duration::from_secs(300);
 
 /// The copy of a state on disk is large, and no write waits for it.
-pub(super) const AFTER_COPY_FOR_PEER: BackoffBounds = Duration::from_secs(5)..=Duration::from_secs(300);
+pub(super) const AFTER_COPY_FOR_PEER: BackoffBounds =
+    Duration::from_secs(5)..=Duration::from_secs(300);
 
 #[derive(Default)]
 pub(super) struct SnapshotBackoff {

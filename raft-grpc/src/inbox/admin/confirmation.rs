@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use raft_core::{ChangeRefusal, ReadId, ReadOutcome};
 use tokio::time::Instant;
 
-use super::{AdminRequest, AdminSender, AdminResponder, ChangeEnd, OrderError};
+use super::{AdminRequest, AdminResponder, AdminSender, ChangeEnd, OrderError};
 
 /// Nothing was begun, so the request may go to the next leader.
 const UNCONFIRMED: OrderError = OrderError::NotLeader { leader: None };

@@ -65,7 +65,10 @@ fn promotion_requires_active_learner_with_small_lag() {
         (peer(3999, true, ReplicationState::Replicate), not_yet(Lag::Entries(1001))),
         (peer(5000, false, ReplicationState::Replicate), not_yet(Lag::Silent)),
         (peer(5000, true, ReplicationState::Probe), not_yet(Lag::Entries(0))),
-        (peer(4999, true, ReplicationState::Snapshot { held: 7 }), not_yet(Lag::Snapshot { held: 7 })),
+        (
+            peer(4999, true, ReplicationState::Snapshot { held: 7 }),
+            not_yet(Lag::Snapshot { held: 7 }),
+        ),
     ] {
         status.peers = vec![peer];
         assert_eq!(check_caught_up(&status, id(4)), end, "{peer:?}");

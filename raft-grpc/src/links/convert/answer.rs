@@ -4,7 +4,7 @@ use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
 use crate::error::{NotApplied, ProposeError, Unknown};
 use crate::inbox::pending::Applied;
-use crate::inbox::pending::{ProposalResult, ProposalFailure};
+use crate::inbox::pending::{ProposalFailure, ProposalResult};
 use crate::links::wire;
 use crate::links::wire::answer::{self, Outcome, SizeLimit};
 

@@ -211,7 +211,10 @@ mod tests {
         for weight in [4, 5, 1] {
             sender.try_send(Item(1, weight)).unwrap();
         }
-        assert!(matches!(sender.try_send(Item(1, 0)), Err(QueueError::Full(_))), "three are inside");
+        assert!(
+            matches!(sender.try_send(Item(1, 0)), Err(QueueError::Full(_))),
+            "three are inside"
+        );
         sender.try_send(Item(2, 100)).unwrap();
         assert!(matches!(sender.try_send(Item(2, 1)), Err(QueueError::Full(_))), "too heavy");
         sender.try_send(Item(3, 7)).unwrap();

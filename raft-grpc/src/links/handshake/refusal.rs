@@ -1,6 +1,6 @@
 //! Refusals of a connection: a reason for programs, and a text for operators.
 
-use raft_core::{NodeId, AdmissionError};
+use raft_core::{AdmissionError, NodeId};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
@@ -126,13 +126,17 @@ impl HandshakeRefusal {
     pub(crate) fn from_status(status: &Status) -> Option<Self> {
         let (text, metadata) = (status.message().strip_prefix(REFUSED)?, status.metadata());
         // A release that names no reason is not supported beside this one, and may have a cluster.
-        let Some(sent) = metadata.get(REASON) else { return Some(RefusalReason::Version.with(text)) };
+        let Some(sent) = metadata.get(REASON) else {
+            return Some(RefusalReason::Version.with(text));
+        };
         let known = ON_WIRE.iter().find(|(_, name)| sent == name);
         let reason = match known.map_or(RefusalReason::Other, |it| it.0) {
             it if !it.is_other_directory() && metadata.contains_key(OTHER_DIRECTORY) => {
                 RefusalReason::OtherDirectory
             }
-            it if !it.ends_founder() && metadata.contains_key(ENDS_FOUNDER) => RefusalReason::MustJoin,
+            it if !it.ends_founder() && metadata.contains_key(ENDS_FOUNDER) => {
+                RefusalReason::MustJoin
+            }
             it => it,
         };
         Some(reason.with(text))

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, Weak};
 use raft_core::{DirectoryId, LogIndex, NodeId};
 use raft_env::sync::lock;
 
-use super::{Peer, RefusalReason, HandshakeRefusal};
+use super::{HandshakeRefusal, Peer, RefusalReason};
 
 /// The process of each connected node.
 ///
@@ -88,7 +88,10 @@ impl Sessions {
     }
 
     /// Checks that no other process has a better claim to this node id.
-    pub(crate) fn check_node_id_conflict(&self, other: &PeerProcess) -> Result<(), HandshakeRefusal> {
+    pub(crate) fn check_node_id_conflict(
+        &self,
+        other: &PeerProcess,
+    ) -> Result<(), HandshakeRefusal> {
         self.get(other.id).map_or(Ok(()), |known| known.check_replaceable_by(other))
     }
 

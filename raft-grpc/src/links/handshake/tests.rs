@@ -63,7 +63,10 @@ fn assert_second_process(refusal: Option<HandshakeRefusal>) {
 fn handshake_between_members_succeeds() {
     let (one, two) = (identity("c", 1), identity("c", 2));
     let caller = two.check_hello(&one.hello_message(id(2))).unwrap().peer.process;
-    assert_eq!((caller.id, caller.directory, caller.boot_id), (id(1), one.directory_id(), one.boot_id));
+    assert_eq!(
+        (caller.id, caller.directory, caller.boot_id),
+        (id(1), one.directory_id(), one.boot_id)
+    );
     one.check_welcome(Some(two.welcome_message(id(2))), id(2)).unwrap();
     assert_eq!(try_handshake(&one, &one), Err(RefusalReason::Itself));
 }
@@ -119,7 +122,11 @@ fn new_member_is_admitted_from_addition_until_removal() {
     let (newcomer, two) = (identity("c", 4), identity("c", 2));
     assert_eq!(try_handshake(&newcomer, &test_identity("c", 1, &[1, 2, 3, 4], 7)), Ok(()));
     assert_eq!(newcomer.book.get(id(1)).unwrap().address, "own:1");
-    assert_eq!(try_handshake(&two, &newcomer), Err(RefusalReason::NonMember), "it cannot say so itself");
+    assert_eq!(
+        try_handshake(&two, &newcomer),
+        Err(RefusalReason::NonMember),
+        "it cannot say so itself"
+    );
     newcomer.on_membership(GROUP, &members(&[1, 2, 3, 4]), LogIndex(7));
     assert_eq!(try_handshake(&two, &newcomer), Ok(()));
     assert_eq!(two.book.get(id(4)).unwrap().address, "own:4");

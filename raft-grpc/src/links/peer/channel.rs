@@ -41,7 +41,11 @@ impl ChannelSelector {
                 // A heartbeat begins a round and does not refer to entries that are still on their
                 // way. Later messages of the same round may ask whether earlier entries have
                 // arrived, so they must not overtake them.
-                if begins_round && entries.is_empty() { PeerChannel::Urgent } else { PeerChannel::Entries }
+                if begins_round && entries.is_empty() {
+                    PeerChannel::Urgent
+                } else {
+                    PeerChannel::Entries
+                }
             }
             _ => PeerChannel::Urgent,
         }
@@ -50,9 +54,7 @@ impl ChannelSelector {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use raft_core::{
-        Entries, Entry, DiskEpoch, LogIndex, LogPosition, NodeId, Payload, Timestamp,
-    };
+    use raft_core::{DiskEpoch, Entries, Entry, LogIndex, LogPosition, NodeId, Payload, Timestamp};
 
     use super::*;
 
@@ -79,7 +81,11 @@ pub(super) mod tests {
         assert_eq!(channel_of(0, 1, 3), PeerChannel::Entries);
         assert_eq!(channel_of(0, 1, 0), PeerChannel::Entries, "it tells what is committed");
         assert_eq!(channel_of(0, 2, 0), PeerChannel::Urgent);
-        assert_eq!(channel_of(0, 2, 0), PeerChannel::Entries, "it asks whether the entries have arrived");
+        assert_eq!(
+            channel_of(0, 2, 0),
+            PeerChannel::Entries,
+            "it asks whether the entries have arrived"
+        );
         assert_eq!(channel_of(7, 2, 0), PeerChannel::Urgent, "another group has rounds of its own");
         assert_eq!(channel_of(0, 3, 0), PeerChannel::Urgent);
     }

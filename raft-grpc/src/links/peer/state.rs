@@ -13,8 +13,8 @@ use tonic::transport::Channel;
 
 use super::HandshakeResult;
 use crate::links::handshake::HandshakeRefusal;
-use crate::links::slow_links::LinkSpeed;
 use crate::links::receipts::ReceiptTimer;
+use crate::links::slow_links::LinkSpeed;
 use crate::links::wire::raft_client::RaftClient;
 use crate::telemetry::meters::dropped_messages_counter;
 

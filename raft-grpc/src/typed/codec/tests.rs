@@ -7,7 +7,7 @@ use serde_json::json;
 use super::*;
 use crate::typed::Cache;
 use crate::typed::digest::CborDigest;
-use crate::typed::fuzz::{Tagged, Untagged, AnyShape};
+use crate::typed::fuzz::{AnyShape, Tagged, Untagged};
 
 const NO_EDITS: Edits = Edits { renamed: &[], removed: &[], converted: &[] };
 const CODEC: Codec = Codec { depth_max: 64, edits: NO_EDITS };
@@ -49,7 +49,11 @@ pub(crate) fn any_value() -> impl Strategy<Value = AnyShape> {
             btree_map((any::<i8>(), "[ab]{0,2}"), inner.clone(), 0..4).prop_map(AnyShape::Map),
             inner.clone().prop_map(move |value| tagged(Tagged::Inner { value })),
             btree_map("[abt]", inner, 0..3).prop_map(move |rest| tagged(Tagged::Flat { rest })),
-            record.prop_map(|(first, second, n)| AnyShape::Record { first, second, skipped: n / 7 }),
+            record.prop_map(|(first, second, n)| AnyShape::Record {
+                first,
+                second,
+                skipped: n / 7
+            }),
         ]
     })
 }

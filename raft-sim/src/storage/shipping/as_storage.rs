@@ -20,7 +20,9 @@ impl Storage for WalStore {
     fn pending(&self) -> impl Iterator<Item = &Entry> {
         let queued = self.queue.iter().filter_map(|job| match job {
             QueuedOperation::Write(write) => Some(write),
-            QueuedOperation::Sync | QueuedOperation::Compact(_) | QueuedOperation::Rewrite(_) => None,
+            QueuedOperation::Sync | QueuedOperation::Compact(_) | QueuedOperation::Rewrite(_) => {
+                None
+            }
         });
         let unsure = match &self.unsure {
             Some(InDoubt::Writes(writes)) => writes.as_slice(),

@@ -88,9 +88,13 @@ impl WalStore {
         }
         match Corruption::random(bytes - first, self.random.u64(..)) {
             Corruption::FlipBit { at, bit } => Corruption::FlipBit { at: at + first, bit },
-            Corruption::Garbage { at, bytes, seed } => Corruption::Garbage { at: at + first, bytes, seed },
+            Corruption::Garbage { at, bytes, seed } => {
+                Corruption::Garbage { at: at + first, bytes, seed }
+            }
             Corruption::Zeros { at, bytes } => Corruption::Zeros { at: at + first, bytes },
-            Corruption::Stale { sector } => Corruption::Stale { sector: sector + first / SECTOR_BYTES },
+            Corruption::Stale { sector } => {
+                Corruption::Stale { sector: sector + first / SECTOR_BYTES }
+            }
             Corruption::Unreadable { sector } => {
                 Corruption::Unreadable { sector: sector + first / SECTOR_BYTES }
             }

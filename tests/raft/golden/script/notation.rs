@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use raft_core::{
-    AppendOutcome, Ballot, BallotKind, Entry, Envelope, GroupId, DiskEpoch, LogBase, LogIndex,
+    AppendOutcome, Ballot, BallotKind, DiskEpoch, Entry, Envelope, GroupId, LogBase, LogIndex,
     LogPosition, Membership, Message, NodeId, Payload, RequestId, Round, Snapshot, SnapshotId,
     Term, Timestamp,
 };
@@ -20,7 +20,8 @@ pub fn parse_envelope(text: &str) -> Result<Envelope, String> {
     };
     let (from, term) = from.split_once('@').ok_or("the sender is like n2@1")?;
     let boot_id = parse_extra_field(&extra, "life")?.unwrap_or(1);
-    let campaign = RequestId { boot_id, number: parse_extra_field(&extra, "campaign")?.unwrap_or(1) };
+    let campaign =
+        RequestId { boot_id, number: parse_extra_field(&extra, "campaign")?.unwrap_or(1) };
     let envelope = Envelope {
         group: GroupId(parse_extra_field(&extra, "group")?.unwrap_or(0)),
         from: parse_node(from)?,

@@ -106,8 +106,10 @@ fn follower_forwards_admin_requests_to_leader() {
         let others: Vec<usize> = (1..=3).filter(|&number| number != leader).collect();
         let (at, other) = (cluster.node(others[0]), id(others[1]));
         cluster.start(4);
-        at.call(async move |at, time| at.add_member_with_metadata(id(4), &there, "a note", time).await)
-            .expect("it is added");
+        at.call(async move |at, time| {
+            at.add_member_with_metadata(id(4), &there, "a note", time).await
+        })
+        .expect("it is added");
         wait_until("all to hear of it", || {
             (1..=3).all(|number| cluster.node(number).handle.addresses().contains_key(&id(4)))
         });

@@ -6,8 +6,8 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 use raft_core::{
-    AppendOutcome, Ballot, BallotKind, DirectoryId, Entries, Entry, Envelope, GroupId, HardState,
-    DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Origin, Payload,
+    AppendOutcome, Ballot, BallotKind, DirectoryId, DiskEpoch, Entries, Entry, Envelope, GroupId,
+    HardState, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Origin, Payload,
     RequestId, Restored, Round, Snapshot, Term, Timestamp,
 };
 use raft_sim::cluster::n;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use raft_core::{
-    Alarm, AppendOutcome, Envelope, GroupId, DiskEpoch, LogIndex, Membership, Message, NodeId,
+    Alarm, AppendOutcome, DiskEpoch, Envelope, GroupId, LogIndex, Membership, Message, NodeId,
     Origin, RoleKind, Round, Term,
 };
 

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use raft_core::{
-    Ballot, BallotKind, Config, Entry, Envelope, GroupId, DiskEpoch, Input, Instant, LogIndex,
+    Ballot, BallotKind, Config, DiskEpoch, Entry, Envelope, GroupId, Input, Instant, LogIndex,
     LogPosition, Membership, Message, Node, NodeId, Origin, Output, Payload, RequestId, Restored,
     RoleKind, Round, Term, Timestamp,
 };

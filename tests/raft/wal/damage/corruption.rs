@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use raft_core::{Entry, HardState, DiskEpoch, LogPosition, Restored, Term, Write};
+use raft_core::{DiskEpoch, Entry, HardState, LogPosition, Restored, Term, Write};
 use raft_wal::sim::{Corruption, Fault, SimDisk};
 use raft_wal::{Log, OpenError};
 use wal_tests::{

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use bytes::Bytes;
 use raft_core::{
-    Entry, HardState, DiskEpoch, Incoming, LogBase, LogIndex, LogPosition, Payload, Restored,
+    DiskEpoch, Entry, HardState, Incoming, LogBase, LogIndex, LogPosition, Payload, Restored,
     Snapshot, Write,
 };
 use raft_wal::sim::{Corruption, Fault, SimDisk};

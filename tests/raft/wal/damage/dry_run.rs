@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use raft_core::Entry;
-use raft_wal::inspect::{RecoveryAction, FileKind, Inspection, RecoveryForecast, RecoveryOutcome};
+use raft_wal::inspect::{FileKind, Inspection, RecoveryAction, RecoveryForecast, RecoveryOutcome};
 use raft_wal::sim::{Corruption, Fault, SimDisk};
 use raft_wal::{Log, OpenedLog, WalConfig};
 use test_size::{quick_or_full, run_seeds};
@@ -41,7 +41,9 @@ impl Prediction {
             RecoveryOutcome::Refuse(error) if error.is_disk_failure() => Self::Unreadable,
             RecoveryOutcome::Refuse(_) => Self::Refused,
             RecoveryOutcome::Open(opening) if opening.report.degraded => Self::Degraded,
-            RecoveryOutcome::Open(opening) if opening.begins_behind_snapshot => Self::BehindSnapshot,
+            RecoveryOutcome::Open(opening) if opening.begins_behind_snapshot => {
+                Self::BehindSnapshot
+            }
             RecoveryOutcome::Open(opening) if opening.report.damage.is_some() => Self::Repaired,
             RecoveryOutcome::Open(opening) if opening.report.torn_bytes > 0 => Self::Torn,
             RecoveryOutcome::Open(_) => Self::Clean,
@@ -125,7 +127,8 @@ fn assert_predicted_files(inspection: &Inspection, after: &[String], context: &s
         assert!(fine, "{context}: {file:?} was not to be expected: {after:?}");
     }
     // The log continues in one segment, with the valid part of one old segment.
-    let again = inspection.files.iter().filter(|file| file.action == RecoveryAction::Rewrite).count();
+    let again =
+        inspection.files.iter().filter(|file| file.action == RecoveryAction::Rewrite).count();
     let RecoveryOutcome::Open(opening) = &inspection.start else { panic!("{context}: opened") };
     let report = &opening.report;
     let anew = report.created || opening.begins_behind_snapshot;
@@ -247,7 +250,10 @@ fn inspection_predicts_empty_and_new_directories() {
     let inspection = inspector(&disk).inspect().unwrap();
     let [notes, preallocated] = &inspection.files[..] else { panic!("{inspection:?}") };
     assert!(matches!((&notes.kind, notes.action), (FileKind::Foreign, RecoveryAction::Keep)));
-    assert!(matches!((&preallocated.kind, preallocated.action), (FileKind::Temporary, RecoveryAction::Removed)));
+    assert!(matches!(
+        (&preallocated.kind, preallocated.action),
+        (FileKind::Temporary, RecoveryAction::Removed)
+    ));
 
     // The very first start was interrupted.
     let disk = SimDisk::new(1);
@@ -259,7 +265,9 @@ fn inspection_predicts_empty_and_new_directories() {
         check_dry_run_matches_recovery(&disk, &config(), "a first start cut short"),
         Prediction::Clean
     );
-    let RecoveryOutcome::Open(opening) = inspector(&disk).inspect().unwrap().start else { panic!() };
+    let RecoveryOutcome::Open(opening) = inspector(&disk).inspect().unwrap().start else {
+        panic!()
+    };
     assert!(opening.report.created);
 }
 
@@ -277,7 +285,9 @@ fn recovery_from_newer_snapshot_happens_only_once() {
     disk.restart();
     for expected in [Prediction::BehindSnapshot, Prediction::Clean, Prediction::Clean] {
         assert_eq!(check_dry_run_matches_recovery(&disk, &config(), "behind a snapshot"), expected);
-        let RecoveryOutcome::Open(opening) = inspector(&disk).inspect().unwrap().start else { panic!() };
+        let RecoveryOutcome::Open(opening) = inspector(&disk).inspect().unwrap().start else {
+            panic!()
+        };
         let at = snapshot(50).base.position;
         assert_eq!((opening.base, opening.last), (at, at));
         open(&disk).unwrap().log.close().unwrap();

@@ -87,9 +87,13 @@ fn failed_log_rejects_further_writes() {
         assert!(matches!(error, WalError::Disk { .. }), "{operation:?}: {error}");
         let again = Write::detached(None, None, vec![command_entry(2, 1, 10)]);
         let base = raft_core::LogBase::initial(wal_tests::members(&[1]));
-        for outcome in
-            [log.append(&[again]), log.sync(), log.write_sync_marker(), log.compact(&base), log.rewrite(&[])]
-        {
+        for outcome in [
+            log.append(&[again]),
+            log.sync(),
+            log.write_sync_marker(),
+            log.compact(&base),
+            log.rewrite(&[]),
+        ] {
             assert!(matches!(outcome, Err(WalError::Poisoned)), "{operation:?}: {outcome:?}");
         }
         assert!(log.preallocation_wanted().is_none());

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use raft_core::{
     Entry, HardState, LogIndex, LogPosition, Membership, Payload, Term, Timestamp, Write,
 };
-use raft_wal::inspect::{RecoveryAction, FileKind, Inspector, Record, RecoveryOutcome};
+use raft_wal::inspect::{FileKind, Inspector, Record, RecoveryAction, RecoveryOutcome};
 use raft_wal::sim::{Corruption, SimDisk};
 use raft_wal::{FORMAT_VERSION, OpenError};
 use test_size::{quick_or_full, run_seeds};
@@ -42,7 +42,8 @@ fn inspection_lists_identity_segments_and_snapshots() {
     let last = segments.last().unwrap();
     assert_eq!(last.successor, None);
     for file in &inspection.files {
-        let fate = if file.name == last.name { RecoveryAction::Rewrite } else { RecoveryAction::Keep };
+        let fate =
+            if file.name == last.name { RecoveryAction::Rewrite } else { RecoveryAction::Keep };
         assert_eq!(file.action, fate, "{}", file.name);
     }
     let snapshot = |kind: &FileKind| match kind {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raft_core::{
     ChunkOrder, Entry, HardState, LogIndex, LogPosition, Payload, Snapshot, Term, Write,
 };
-use raft_wal::inspect::{RecoveryAction, FileKind};
+use raft_wal::inspect::{FileKind, RecoveryAction};
 use raft_wal::sim::{Corruption, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenedLog, Repair, ScrubResult, WalError};
 use wal_tests::history::{
@@ -22,7 +22,8 @@ fn damage_in_any_sealed_segment_is_found_and_rewritten() {
     let (_, log) = log_with_entries(30);
     drop(log);
     let header = [100, 4096 + 100, 7].map(|at| Corruption::FlipBit { at, bit: 1 });
-    let data = [Corruption::FlipBit { at: HEADERS + 700, bit: 1 }, Corruption::Unreadable { sector: 16 }];
+    let data =
+        [Corruption::FlipBit { at: HEADERS + 700, bit: 1 }, Corruption::Unreadable { sector: 16 }];
     let whole = [Corruption::Truncate { bytes: 9000 }, Corruption::Extend { bytes: 4096, fill: 0 }];
     let kinds: Vec<Option<Corruption>> =
         header.into_iter().chain(data).chain(whole).map(Some).chain([None]).collect();
@@ -170,7 +171,9 @@ fn full_disk_defers_segment_repair() {
     disk.set_capacity(Some(disk.used_bytes() + 1000));
     let found = scrub_all(&mut log, &disk);
     let damaged = found.iter().find(|it| it.damage().is_some()).unwrap();
-    let Repair::Entries { after } = log.on_scrub_result(damaged).unwrap() else { panic!("not found") };
+    let Repair::Entries { after } = log.on_scrub_result(damaged).unwrap() else {
+        panic!("not found")
+    };
     assert!(log.rewrite(&entries_after(after, 30)).unwrap_err().is_no_space());
     let vote = HardState { term: Term(3), voted_for: None };
     log.append(&[Write::detached(Some(vote), None, Vec::new())]).unwrap();
@@ -187,7 +190,8 @@ fn segment_repair_rejects_stale_entries() {
     let (disk, mut log) = log_with_entries(30);
     let damaged = segment_names(&disk)[2].clone();
     assert!(disk.corrupt(&damaged, &Corruption::FlipBit { at: HEADERS + 100, bit: 1 }));
-    let mut repairs = scrub_all(&mut log, &disk).into_iter().map(|it| log.on_scrub_result(&it).unwrap());
+    let mut repairs =
+        scrub_all(&mut log, &disk).into_iter().map(|it| log.on_scrub_result(&it).unwrap());
     let Some(Repair::Entries { after }) = repairs.find(|it| *it != Repair::None) else {
         panic!("the damage was not found");
     };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft_core::{Entry, DiskEpoch, LogIndex, LogPosition, Payload, Restored, Term, Write};
+use raft_core::{DiskEpoch, Entry, LogIndex, LogPosition, Payload, Restored, Term, Write};
 use raft_wal::inspect::Inspection;
 use raft_wal::sim::{Corruption, Fault, SimDisk};
 use raft_wal::{Damage as Found, Log, OpenError, OpenedLog, RecoveryReport, Repair};

@@ -3,7 +3,7 @@
 use std::io::Read as _;
 use std::sync::Arc;
 
-use raft_core::{ChunkOrder, Entry, DiskEpoch, LogIndex, LogPosition, Term, Write};
+use raft_core::{ChunkOrder, DiskEpoch, Entry, LogIndex, LogPosition, Term, Write};
 use raft_wal::sim::{Corruption, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenError, OpenedLog, WalConfig, WalError};
 use wal_tests::snapshots::{ALONE, CLUSTER, VOTE, log_base, snapshot, snapshot_content};

@@ -19,7 +19,8 @@ enum Preallocations {
     AllocationRefused,
 }
 
-const PREALLOCATIONS: [Preallocations; 3] = [Preallocations::Zeros, Preallocations::Allocated, Preallocations::AllocationRefused];
+const PREALLOCATIONS: [Preallocations; 3] =
+    [Preallocations::Zeros, Preallocations::Allocated, Preallocations::AllocationRefused];
 
 /// The writes of a node, and how many were acknowledged.
 struct Run {

@@ -311,7 +311,9 @@ fn damage_in_one_place_costs_no_vote_and_only_named_groups_entries() {
             let (bytes, is_last) =
                 (disk.read(name).unwrap().len() as u64, Some(name) == segments.last());
             let damage = match random.below(6) {
-                0 => Corruption::Garbage { at: random.below(bytes / 4096) * 4096, bytes: 4096, seed },
+                0 => {
+                    Corruption::Garbage { at: random.below(bytes / 4096) * 4096, bytes: 4096, seed }
+                }
                 1 => Corruption::Zeros { at: random.below(bytes / 4096) * 4096, bytes: 4096 },
                 _ => Corruption::random(bytes, random.next()),
             };

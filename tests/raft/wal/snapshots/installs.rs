@@ -146,7 +146,9 @@ fn sole_voter_check_uses_installed_snapshot_membership() {
         disk.restart();
         let last = disk.names().into_iter().rfind(|name| name.starts_with("segment-"));
         // Damage the first entry, after the record of the snapshot.
-        assert!(disk.corrupt(&last.unwrap(), &Corruption::FlipBit { at: 2 * 4096 + 512 + 200, bit: 1 }));
+        assert!(
+            disk.corrupt(&last.unwrap(), &Corruption::FlipBit { at: 2 * 4096 + 512 + 200, bit: 1 })
+        );
         match open(&disk) {
             Ok(opened) => {
                 assert!(opened.report.degraded && !is_alone);

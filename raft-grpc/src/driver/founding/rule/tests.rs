@@ -65,7 +65,10 @@ fn waits(why: fn(NodeId) -> FoundingWait, host: u64) -> [FoundingVerdict; 2] {
 fn founding_needs_all_founders_or_timeout() {
     assert_eq!(Case::new([ours(), ours(), Unreachable]).verdicts(), [FoundingVerdict::Found; 2]);
     let missing = FoundingVerdict::Wait(FoundingWait::MissingFounder(id(3)));
-    assert_eq!(Case::new([ours(), Unreachable, Never]).verdicts(), [missing, FoundingVerdict::Found]);
+    assert_eq!(
+        Case::new([ours(), Unreachable, Never]).verdicts(),
+        [missing, FoundingVerdict::Found]
+    );
     assert_eq!(Case::new([Never, Never, Never]).verdicts(), waits(FoundingWait::MissingFounder, 2));
 }
 

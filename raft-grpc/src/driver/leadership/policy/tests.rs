@@ -178,7 +178,8 @@ fn leader_that_commits_nothing_steps_down_only_for_a_majority() {
                 it.stop_commits();
                 it.seen.status.durable = LogIndex(1);
                 it.seen.status.peers[0].match_index = LogIndex(2);
-                it.seen.status.peers[1].replication_state = raft_core::ReplicationState::Snapshot { held: 0 };
+                it.seen.status.peers[1].replication_state =
+                    raft_core::ReplicationState::Snapshot { held: 0 };
             },
             Some((6000, StepDown(Stall::Commit))),
         ),
@@ -205,7 +206,8 @@ fn step_down_that_may_be_in_vain_waits_for_end_of_probation() {
 
 #[test]
 fn unreached_leader_steps_down_only_if_its_own_links_are_bad() {
-    for (bad_links, expected) in [(1, LeadershipDecision::Stay), (2, StepDown(Stall::Replication))] {
+    for (bad_links, expected) in [(1, LeadershipDecision::Stay), (2, StepDown(Stall::Replication))]
+    {
         let (mut policy, mut seen) = (policy(), Check::healthy(0).seen);
         for link in seen.links.values_mut().take(bad_links) {
             link.loses_large_packets = true;

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use raft_core::{
-    AppendOutcome, Ballot, BallotKind, ChunkOrder, Config, Consistency, Envelope, GroupId,
-    HardState, DiskEpoch, Incoming, Input, Instant, LogIndex, Membership, Message, Node, NodeId,
-    Origin, Output, RequestId, Receipt, Restored, Snapshot, SnapshotId, Term, Timestamp, Write,
+    AppendOutcome, Ballot, BallotKind, ChunkOrder, Config, Consistency, DiskEpoch, Envelope,
+    GroupId, HardState, Incoming, Input, Instant, LogIndex, Membership, Message, Node, NodeId,
+    Origin, Output, Receipt, RequestId, Restored, Snapshot, SnapshotId, Term, Timestamp, Write,
 };
 use raft_sim::storage::durable::Durable;
 

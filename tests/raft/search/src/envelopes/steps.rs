@@ -5,9 +5,9 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::sample::select;
 use raft_core::{
-    AppendOutcome, Ballot, BallotKind, Consistency, Entry, Envelope, GroupId, HardState,
-    DiskEpoch, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Payload, RequestId,
-    Restored, Round, Snapshot, Term, Timestamp,
+    AppendOutcome, Ballot, BallotKind, Consistency, DiskEpoch, Entry, Envelope, GroupId, HardState,
+    LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Payload, RequestId, Restored,
+    Round, Snapshot, Term, Timestamp,
 };
 
 use super::driven::{SEED, Step, n};

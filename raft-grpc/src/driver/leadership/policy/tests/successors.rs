@@ -51,7 +51,8 @@ fn preferred_voter_waits_longer_only_after_short_tenure_that_failed() {
         );
         policy.on_role(at(end), Some(n(1)), 0);
         let mut waits = (0..20_000).step_by(1000);
-        let waited = waits.find(|ms| check(&mut policy, end + ms, prefer) != LeadershipDecision::Stay);
+        let waited =
+            waits.find(|ms| check(&mut policy, end + ms, prefer) != LeadershipDecision::Stay);
         assert_eq!(waited, Some(wait), "after {tenure} ms, with {last_report:?}");
     }
 }
