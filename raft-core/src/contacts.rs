@@ -2,7 +2,7 @@
 //! node announces its own address when it starts, and all nodes exchange the addresses that they
 //! know. A member's own announcement takes precedence over what others say.
 //!
-//! Addresses do not decide [who is a member](crate::Admission): a wrong address costs a refused
+//! Addresses do not decide [who is a member](crate::transport::Admission): a wrong address costs a refused
 //! hello.
 
 use alloc::borrow::ToOwned;
@@ -22,7 +22,7 @@ pub struct Contact {
     pub metadata: String,
     /// The version of this data; nodes keep the greatest.
     pub version: u64,
-    /// Its directory when it was last admitted, for [`Admission::admit_inbound`](crate::Admission::admit_inbound).
+    /// Its directory when it was last admitted, for [`Admission::admit_inbound`](crate::transport::Admission::admit_inbound).
     /// Other nodes do not get it.
     pub directory: Option<DirectoryId>,
 }

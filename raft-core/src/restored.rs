@@ -55,7 +55,7 @@ impl Restored {
     }
 
     /// All configurations in the log, with their indexes, that of the base first, for
-    /// [`Admission::register`](crate::Admission::register).
+    /// [`Admission::register`](crate::transport::Admission::register).
     #[must_use]
     pub fn configurations(&self) -> Vec<(LogIndex, Membership)> {
         let base = (self.base.membership_index, self.base.membership.clone());

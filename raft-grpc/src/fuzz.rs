@@ -35,7 +35,8 @@ fn id(number: u64) -> NodeId {
 
 /// Creates a node without a directory, whose log has these voters as of this index.
 pub(crate) fn test_identity(cluster: &str, this: u64, voters: &[u64], index: u64) -> LocalNode {
-    use raft_core::{Contact, LogIndex};
+    use raft_core::LogIndex;
+    use raft_core::transport::Contact;
     let nowhere = std::path::Path::new("there-is-no-such-directory");
     let own = Contact { address: format!("own:{this}"), ..Contact::default() };
     let book =

@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 pub(crate) use driver_calls::DriverCall;
+use raft_core::transport::Clocks;
 use raft_core::{
-    Clocks, Config, DirectoryId, Envelope, Input, Instant, LogIndex, Membership, Node, NodeId,
-    Origin, Output,
+    Config, DirectoryId, Envelope, Input, Instant, LogIndex, Membership, Node, NodeId, Origin,
+    Output,
 };
 use raft_wal::{OpenError, Repair, WalError};
 

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use raft_core::transport::Clocks;
 use raft_core::{
-    ChangeOutcome, ChunkOrder, Clocks, DirectoryId, Entry, Envelope, Event, Incoming, Instant,
-    LogPosition, Membership, Node, NodeId, Output, ProposalOutcome, ReadOutcome, Snapshot,
+    ChangeOutcome, ChunkOrder, DirectoryId, Entry, Envelope, Event, Incoming, Instant, LogPosition,
+    Membership, Node, NodeId, Output, ProposalOutcome, ReadOutcome, Snapshot,
 };
 use raft_wal::Repair;
 

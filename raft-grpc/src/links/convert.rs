@@ -15,10 +15,11 @@ pub(crate) use admin_messages::{
 pub(crate) use answer::{answer_from_wire, answer_to_wire};
 use bytes::Bytes;
 pub(crate) use progress::{progress_from_wire, progress_to_wire};
+use raft_core::transport::GroupMembers;
 use raft_core::{
-    AppendOutcome, Ballot, BallotKind, DirectoryId, DiskEpoch, Entry, Envelope, GroupId,
-    GroupMembers, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Payload, RequestId,
-    Round, Snapshot, SnapshotId, Term, Timestamp,
+    AppendOutcome, Ballot, BallotKind, DirectoryId, DiskEpoch, Entry, Envelope, GroupId, LogBase,
+    LogIndex, LogPosition, Membership, Message, NodeId, Payload, RequestId, Round, Snapshot,
+    SnapshotId, Term, Timestamp,
 };
 
 use crate::inbox::packing::pack_commands;

@@ -7,9 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use raft_core::{
-    Admission, AdmissionError, DirectoryId, GroupId, GroupMembers, Hello, Membership, NodeId,
-};
+use raft_core::transport::{Admission, AdmissionError, GroupMembers, Hello};
+use raft_core::{DirectoryId, GroupId, Membership, NodeId};
 use raft_env::net::Network;
 use raft_env::random;
 use raft_env::resolver::Resolver;

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use raft_core::transport::{Admission, AdmissionError, BootstrapWait, Contact, Contacts};
 use raft_core::{
-    Admission, AdmissionError, BootstrapWait, Contact, Contacts, DirectoryId, Entry, Event,
-    GroupId, Instant, Membership, NodeId, Payload, RoleKind,
+    DirectoryId, Entry, Event, GroupId, Instant, Membership, NodeId, Payload, RoleKind,
 };
 
 use super::{SimEvent, Simulation};

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use raft_core::{
-    BootstrapWait, Config, DirectoryId, Instant, LogBase, LogIndex, Origin, Restored, RoleKind,
-};
+use raft_core::transport::BootstrapWait;
+use raft_core::{Config, DirectoryId, Instant, LogBase, LogIndex, Origin, Restored, RoleKind};
 
 use crate::builders::{
     append, at, config_entry, entries, joint_membership, n, snapshot, vote_request, voters,

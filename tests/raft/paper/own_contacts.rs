@@ -1,6 +1,7 @@
 //! The address book: the newest version counts, and an overruled address is still tried.
 
-use raft_core::{Contact, Contacts, DirectoryId};
+use raft_core::DirectoryId;
+use raft_core::transport::{Contact, Contacts};
 
 use crate::builders::n;
 

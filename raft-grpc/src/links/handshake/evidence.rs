@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
-use raft_core::{DirectoryId, GroupId, GroupMembers, NodeId};
+use raft_core::transport::GroupMembers;
+use raft_core::{DirectoryId, GroupId, NodeId};
 use raft_env::sync::lock;
 
 use super::LocalNode;

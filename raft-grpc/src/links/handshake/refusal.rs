@@ -1,6 +1,7 @@
 //! Refusals of a connection: a reason for programs, and a text for operators.
 
-use raft_core::{AdmissionError, NodeId};
+use raft_core::NodeId;
+use raft_core::transport::AdmissionError;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
