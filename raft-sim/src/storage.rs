@@ -2,7 +2,7 @@
 //!
 //! There are two kinds of storage. [`memory::Disk`] is for golden scripts: each write completes
 //! when the script says so, in any order. [`shipping::Store`] is for the simulation: the production
-//! `raft_wal::Log` over a simulated disk. For both, [`durable::Durable`] is the data that would
+//! `raft_wal::internal::Log` over a simulated disk. For both, [`durable::Durable`] is the data that would
 //! survive a crash now.
 
 pub mod durable;

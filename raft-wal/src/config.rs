@@ -66,7 +66,7 @@ pub struct WalConfig {
     /// larger write fails the log, so choose the limits of [`raft_core::Config`] below it.
     pub write_bytes_max: u64,
     /// Sync marker delay: how long the log must be idle before it writes a
-    /// [marker](crate::Log::write_sync_marker), an empty batch that proves everything before it durable and
+    /// [marker](crate::internal::Log::write_sync_marker), an empty batch that proves everything before it durable and
     /// repeats the vote. 10 ms by default; a marker costs a sync.
     pub sync_marker_after: Duration,
     /// The pause between scrubs, which check sealed segments and snapshots for corruption; a minute

@@ -1,5 +1,5 @@
 //! Offline inspection of a log directory, like a read-only `fsck`: its files, its damage, and a dry
-//! run of what [`Log::open`](crate::Log::open) would do with it.
+//! run of what [`Log::open`](crate::internal::Log::open) would do with it.
 //!
 //! An inspection never writes, renames, removes or creates a file: its disk refuses to. The code of
 //! a real start decides what a start would do, so the two cannot disagree.

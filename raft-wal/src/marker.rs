@@ -14,7 +14,6 @@ use crate::format::BLOCK_BYTES;
 pub(crate) const RESERVE_FILE: &str = "RESERVE";
 
 /// The verdict that a marker stores.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MarkerKind {
@@ -56,7 +55,6 @@ pub(crate) fn reserve_room(disk: &dyn Disk) {
 }
 
 /// One marker of one log, which may not be stored yet. It keeps the directory open.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct Marker {
     disk: Arc<dyn Disk>,

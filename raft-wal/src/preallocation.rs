@@ -32,7 +32,7 @@ pub struct PreallocationJob {
     pub(crate) is_bulk: bool,
 }
 
-/// A preallocated segment. Pass it to [`Log::offer_preallocated`](crate::Log::offer_preallocated).
+/// A preallocated segment. Pass it to [`Log::offer_preallocated`](crate::internal::Log::offer_preallocated).
 pub struct PreallocatedSegment {
     pub(crate) file: NamedFile,
     pub(crate) bytes: u64,

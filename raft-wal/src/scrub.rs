@@ -31,7 +31,7 @@ pub(crate) enum ScrubTarget {
     Snapshot(Snapshot),
 }
 
-/// The result of a scrub. Pass it to [`Log::on_scrub_result`](crate::Log::on_scrub_result).
+/// The result of a scrub. Pass it to [`Log::on_scrub_result`](crate::internal::Log::on_scrub_result).
 #[derive(Debug)]
 pub struct ScrubResult {
     pub(crate) target: ScrubTarget,

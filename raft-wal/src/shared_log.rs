@@ -105,7 +105,7 @@ impl SharedLog {
     /// Opens and locks the directory, and starts up to four threads. The owner and the sizes in `config` are those
     /// of all groups. `budget` is in bytes of entries: each counts as its command and 48 bytes.
     ///
-    /// It takes over the directory of a [`SharedDisk`] or of a single log, which then is group 0; this
+    /// It takes over a directory of separate logs, or that of a single log, which then is group 0; this
     /// cannot be undone. Each of those logs is imported when it is first opened.
     ///
     /// # Errors

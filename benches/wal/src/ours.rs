@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{Entry, LogIndex, Membership, NodeId, Payload, Term, Timestamp, Write};
-use raft_wal::{Completion, Log, Opened, Wal, WalConfig};
+use raft_wal::internal::{Log};
+use raft_wal::{Completion, Opened, Wal, WalConfig};
 use tempfile::TempDir;
 
 use crate::counting::{CountingDisk, Syncs};

@@ -17,10 +17,9 @@ use raft_core::{
     Entry, HardState, LogBase, LogIndex, Membership, NodeId, Payload, Receipt, Snapshot,
     SnapshotId, Write,
 };
+use raft_wal::internal::{Log, PreallocationJob, ScrubJob};
 use raft_wal::sim::SimDisk;
-use raft_wal::{
-    Log, OpenError, PreallocationJob, RecoveryReport, Repair, ScrubJob, WalConfig, WalError,
-};
+use raft_wal::{OpenError, RecoveryReport, Repair, WalConfig, WalError};
 
 use super::durable::Durable;
 

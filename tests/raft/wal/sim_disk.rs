@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::Write;
+use raft_wal::internal::Log;
 use raft_wal::sim::{
     Corruption, Cost, Fault, FaultRule, Latency, Operation, SimDisk, SimStats, Unsynced,
 };
-use raft_wal::{Disk, DiskFile, Log};
+use raft_wal::{Disk, DiskFile};
 use test_size::{quick_or_full, run_seeds};
 use wal_tests::{LogModel, Random, config, model_from_restored};
 

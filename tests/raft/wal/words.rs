@@ -7,8 +7,9 @@ use std::fmt::{Debug, Write as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use raft_core::Write;
+use raft_wal::WalConfig;
+use raft_wal::internal::Log;
 use raft_wal::sim::{Corruption, SimDisk};
-use raft_wal::{Log, WalConfig};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raft_core::Restored;
-use raft_wal::{FileDisk, Log};
+use raft_wal::internal::{Log};
+use raft_wal::{FileDisk};
 use rustix::fs::sync;
 use wal::ours::{Entries, config};
 use wal::{commands, directory, median, processor_time};

@@ -116,7 +116,7 @@ fn store_with_snapshots(indexes: &[u64]) -> (SnapshotStore, Vec<Snapshot>) {
     let members = raft_core::Membership::new(NodeId::new(1)).unwrap();
     let config = raft_wal::WalConfig::new("simulated", "c", NodeId::new(1).unwrap(), members);
     let disk = Arc::new(raft_wal::sim::SimDisk::new(1));
-    let store = raft_wal::Log::open(disk, &config).unwrap().log.snapshots().clone();
+    let store = raft_wal::internal::Log::open(disk, &config).unwrap().log.snapshots().clone();
     let cut = |index: &u64| {
         let position = LogPosition::new(Term(1), LogIndex(*index));
         let base = raft_core::LogBase {

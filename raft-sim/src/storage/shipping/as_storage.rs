@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_core::{ChunkOrder, Entry, Incoming, LogBase, Restored, Snapshot, SnapshotId, Write};
-use raft_wal::{Log, OpenError, OpenedLog, WalError};
+use raft_wal::internal::{Log, OpenedLog};
+use raft_wal::{OpenError, WalError};
 
 use super::{InDoubt, QueuedOperation, WalStore};
 use crate::storage::Storage;

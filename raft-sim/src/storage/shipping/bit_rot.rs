@@ -27,7 +27,7 @@ impl WalStore {
         }
         let damage = self
             .random_damage(&name, used.next_multiple_of(SECTOR_BYTES).min(content.len() as u64));
-        let marked = self.log.as_ref().is_some_and(raft_wal::Log::has_sync_marker);
+        let marked = self.log.as_ref().is_some_and(raft_wal::internal::Log::has_sync_marker);
         let plain = matches!(damage, Corruption::FlipBit { .. } | Corruption::Garbage { .. });
         if tail && !marked && !plain || !self.sim.corrupt(&name, &damage) {
             return None;

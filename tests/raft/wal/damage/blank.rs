@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use raft_core::{HardState, Term, Write};
+use raft_wal::internal::{Log, OpenedLog};
 use raft_wal::sim::{Fault, SimDisk};
-use raft_wal::{Log, OpenError, OpenedLog, Wal};
+use raft_wal::{OpenError, Wal};
 use wal_tests::{config, configure, members, open};
 
 fn open_as_joining_node(disk: &SimDisk) -> Result<OpenedLog, OpenError> {

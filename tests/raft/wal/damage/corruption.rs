@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use raft_core::{DiskEpoch, Entry, HardState, LogPosition, Restored, Term, Write};
+use raft_wal::OpenError;
+use raft_wal::internal::Log;
 use raft_wal::sim::{Corruption, Fault, SimDisk};
-use raft_wal::{Log, OpenError};
 use wal_tests::{
     LogModel, Random, command_entry, config, configure, model_from_restored, node, open,
 };

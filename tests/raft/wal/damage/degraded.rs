@@ -8,8 +8,9 @@ use raft_core::{
     DiskEpoch, Entry, HardState, Incoming, LogBase, LogIndex, LogPosition, Payload, Restored,
     Snapshot, Write,
 };
+use raft_wal::internal::{Log, OpenedLog};
 use raft_wal::sim::{Corruption, Fault, SimDisk};
-use raft_wal::{Log, OpenedLog, Repair, WalError};
+use raft_wal::{Repair, WalError};
 use test_size::{has_default_seeds, quick_or_full, run_seeds};
 use wal_tests::{LogModel, Random, open};
 use xxhash_rust::xxh3::xxh3_128;

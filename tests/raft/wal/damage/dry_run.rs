@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use raft_core::Entry;
+use raft_wal::WalConfig;
 use raft_wal::inspect::{FileKind, Inspection, RecoveryAction, RecoveryForecast, RecoveryOutcome};
+use raft_wal::internal::{Log, OpenedLog};
 use raft_wal::sim::{Corruption, Fault, SimDisk};
-use raft_wal::{Log, OpenedLog, WalConfig};
 use test_size::{quick_or_full, run_seeds};
 use wal_tests::history::{install_snapshot, log_with_entries, newest_snapshot, receive_snapshot};
 use wal_tests::snapshots::snapshot;

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use raft_core::{Restored, Write};
+use raft_wal::internal::Log;
 use raft_wal::sim::{Corruption, Fault, FaultRule, Operation, SimDisk};
-use raft_wal::{Log, OpenErrorKind, WalError};
+use raft_wal::{OpenErrorKind, WalError};
 use test_size::{quick_or_full, run_seeds};
 use wal_tests::history::{
     HEADERS, append, log_with_entries, persist_vote, restore_after_power_cut, segment_names,

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use raft_core::{DiskEpoch, LogIndex, LogPosition, Term};
+use raft_wal::Repair;
+use raft_wal::internal::{Log, OpenedLog};
 use raft_wal::sim::{Corruption, Fault, SimDisk};
-use raft_wal::{Log, OpenedLog, Repair};
 use wal_tests::history::{
     HEADERS, append, corrupt_file, entries_after, log_with_entries, persist_vote, reopen,
     restore_after_power_cut, scrub_and_rewrite, scrub_until_damage, segment_names, vote,

@@ -7,7 +7,8 @@ use std::sync::mpsc::{Receiver, channel};
 use raft_core::{
     Entry, GroupId, LogBase, LogIndex, LogPosition, Payload, Snapshot, Term, Timestamp, Write,
 };
-use raft_wal::{Completion, SharedDisk, Wal, WalError};
+use raft_wal::internal::SharedDisk;
+use raft_wal::{Completion, Wal, WalError};
 use tempfile::TempDir;
 use wal_tests::{TIMEOUT, config, configure, members, wait_until};
 

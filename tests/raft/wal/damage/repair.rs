@@ -6,8 +6,9 @@ use raft_core::{
     ChunkOrder, Entry, HardState, LogIndex, LogPosition, Payload, Snapshot, Term, Write,
 };
 use raft_wal::inspect::{FileKind, RecoveryAction};
+use raft_wal::internal::{Log, OpenedLog, ScrubResult};
 use raft_wal::sim::{Corruption, Fault, FaultRule, Operation, SimDisk};
-use raft_wal::{Log, OpenedLog, Repair, ScrubResult, WalError};
+use raft_wal::{Repair, WalError};
 use wal_tests::history::{
     HEADERS, append, corrupt_file, entries_after, log_with_entries, newest_snapshot, persist_vote,
     reopen, restore_after_power_cut, scrub_all, scrub_and_rewrite, scrub_until_damage,

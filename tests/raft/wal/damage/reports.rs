@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use raft_core::{DiskEpoch, Entry, LogIndex, LogPosition, Payload, Restored, Term, Write};
 use raft_wal::inspect::Inspection;
+use raft_wal::internal::{Log, OpenedLog};
 use raft_wal::sim::{Corruption, Fault, SimDisk};
-use raft_wal::{Damage as Found, Log, OpenError, OpenedLog, RecoveryReport, Repair};
+use raft_wal::{Damage as Found, OpenError, RecoveryReport, Repair};
 use wal_tests::history::{
     HEADERS, append, corrupt_file, entries_after, log_with_entries, persist_vote, reopen,
     scrub_until_damage, segment_names, take_snapshot, vote,

@@ -1,8 +1,9 @@
 //! Two damages at once, where the log could repair or detect each of them alone.
 
 use raft_core::{DiskEpoch, HardState, LogIndex, LogPosition, Term, Write};
+use raft_wal::OpenError;
+use raft_wal::internal::{Log, OpenedLog};
 use raft_wal::sim::{Corruption, SimDisk};
-use raft_wal::{Log, OpenError, OpenedLog};
 use wal_tests::history::{HEADERS, segment_names};
 use wal_tests::{command_entry, node, open};
 

@@ -4,8 +4,9 @@ use std::io::Read as _;
 use std::sync::Arc;
 
 use raft_core::{ChunkOrder, DiskEpoch, Entry, LogIndex, LogPosition, Term, Write};
+use raft_wal::internal::{Log, OpenedLog};
 use raft_wal::sim::{Corruption, Fault, FaultRule, Operation, SimDisk};
-use raft_wal::{Log, OpenError, OpenedLog, WalConfig, WalError};
+use raft_wal::{OpenError, WalConfig, WalError};
 use wal_tests::snapshots::{ALONE, CLUSTER, VOTE, log_base, snapshot, snapshot_content};
 use wal_tests::workload::inspector;
 use wal_tests::{command_entry, config, configure, members, node};

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use raft_core::Write;
+use raft_wal::WalConfig;
+use raft_wal::internal::{Log, PreallocationJob};
 use raft_wal::sim::{Fault, SimDisk};
-use raft_wal::{Log, PreallocationJob, WalConfig};
 use test_size::{has_default_seeds, is_full, quick_or_full, run_seeds};
 use wal_tests::{LogModel, Random, config, configure, model_from_restored, open};
 

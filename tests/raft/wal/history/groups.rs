@@ -7,8 +7,9 @@ use raft_core::{
     Config, GroupId, Input, Instant, LogBase, LogIndex, LogPosition, Node, Output, Restored, Term,
     Timestamp, Write,
 };
+use raft_wal::WalError;
+use raft_wal::internal::{Log, OpenedLog};
 use raft_wal::sim::{Corruption, SimDisk};
-use raft_wal::{Log, OpenedLog, WalError};
 use wal_tests::history::HEADERS;
 use wal_tests::{command_entry, config, configure, members, node};
 

@@ -4,8 +4,9 @@
 use std::sync::{Arc, LazyLock};
 
 use raft_core::Write;
+use raft_wal::OpenError;
+use raft_wal::internal::{Log, OpenedLog};
 use raft_wal::sim::{Fault, FaultRule, Operation, SimDisk};
-use raft_wal::{Log, OpenError, OpenedLog};
 use test_size::quick_or_full;
 use wal_tests::{LogModel, Random, config, configure, model_from_restored};
 

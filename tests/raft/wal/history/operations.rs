@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use raft_core::{ChunkOrder, Incoming};
+use raft_wal::internal::Log;
 use raft_wal::sim::{Corruption, Fault, FaultRule, Operation, SimDisk};
-use raft_wal::{Log, Repair, WalError};
+use raft_wal::{Repair, WalError};
 use wal_tests::history::{
     append, corrupt_file, log_with_entries, persist_vote, scrub_all, scrub_until_damage,
     segment_names, take_snapshot,

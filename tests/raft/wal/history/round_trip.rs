@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use raft_core::{HardState, Term, Write};
+use raft_wal::internal::Log;
 use raft_wal::sim::SimDisk;
-use raft_wal::{Log, OpenError, SEGMENT_BYTES_MIN, WalError};
+use raft_wal::{OpenError, SEGMENT_BYTES_MIN, WalError};
 use wal_tests::{
     LogModel, Random, command_entry, config, configure, model_from_restored, node, open,
 };

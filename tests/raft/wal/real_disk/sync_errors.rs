@@ -5,7 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use raft_wal::{FileDisk, Log};
+use raft_wal::FileDisk;
+use raft_wal::internal::Log;
 use wal_tests::order::CALLS;
 use wal_tests::strace::{self, Call};
 use wal_tests::{LogModel, model_from_restored};

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use raft_core::{GroupId, Write};
 use raft_wal::inspect::Inspector;
+use raft_wal::internal::Log;
 use raft_wal::sim::{Corruption, Fault, SimDisk};
-use raft_wal::{Log, OpenError, SharedLog, WalConfig};
+use raft_wal::{OpenError, SharedLog, WalConfig};
 use wal_tests::{command_entry, config, configure, members};
 
 use super::group_files::{open_log, open_shared, vote};

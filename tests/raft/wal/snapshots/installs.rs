@@ -1,8 +1,9 @@
 //! Snapshots from another node that replace the log.
 
 use raft_core::{Incoming, LogIndex, LogPosition, Snapshot, Term, Write};
+use raft_wal::Repair;
+use raft_wal::internal::Log;
 use raft_wal::sim::{Corruption, Fault, SimDisk};
-use raft_wal::{Log, Repair};
 use wal_tests::history::{
     append, corrupt_file, entries_after, install_snapshot, log_with_entries, persist_vote,
     receive_snapshot, reopen, restore_after_power_cut, scrub_until_damage, segment_names, vote,

@@ -4,8 +4,9 @@
 
 use std::io::Write as _;
 
+use raft_wal::WalError;
+use raft_wal::internal::OpenedLog;
 use raft_wal::sim::{Fault, FaultRule, Operation, SimDisk};
-use raft_wal::{OpenedLog, WalError};
 use test_size::{quick_or_full, run_seeds};
 use wal_tests::history::{
     append, corrupt_file, entries_after, install_snapshot, newest_snapshot, persist_vote,

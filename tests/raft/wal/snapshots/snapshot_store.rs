@@ -6,8 +6,9 @@ use bytes::Bytes;
 use raft_core::{
     Entry, HardState, Incoming, LogBase, LogIndex, LogPosition, Snapshot, Term, Write,
 };
+use raft_wal::internal::{Log, OpenedLog};
 use raft_wal::sim::{Corruption, Fault, FaultRule, Operation, SimDisk};
-use raft_wal::{Log, OpenedLog, SnapshotStore, WalError, snapshot_digest};
+use raft_wal::{SnapshotStore, WalError, snapshot_digest};
 use wal_tests::recording::RecordingDisk;
 use wal_tests::snapshots::{CLUSTER, VOTE, log_base, snapshot, snapshot_content};
 use wal_tests::{command_entry, config, open};

@@ -4,8 +4,9 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use raft_core::{Entry, HardState, Incoming, LogIndex, Restored, Snapshot, Term, Write};
+use raft_wal::internal::{Log, OpenedLog, ScrubResult};
 use raft_wal::sim::{Corruption, SimDisk};
-use raft_wal::{Log, OpenedLog, Repair, ScrubResult, SnapshotStore};
+use raft_wal::{Repair, SnapshotStore};
 
 use super::snapshots::{CLUSTER, log_base, snapshot_content};
 use super::{command_entry, node, open};

@@ -30,8 +30,9 @@ use raft_core::{
     Entry, HardState, LogIndex, LogPosition, Membership, NodeId, Payload, Restored, Term,
     Timestamp, Write,
 };
+use raft_wal::internal::{Log, OpenedLog};
 use raft_wal::sim::SimDisk;
-use raft_wal::{Log, OpenError, OpenedLog, SEGMENT_BYTES_MIN, WalConfig};
+use raft_wal::{OpenError, SEGMENT_BYTES_MIN, WalConfig};
 
 /// The time after which a test gives up waiting for the log's threads.
 pub const TIMEOUT: Duration = Duration::from_secs(30);

@@ -9,7 +9,8 @@ use raft_core::{
     Config, Entry, HardState, Incoming, Instant, LogBase, LogIndex, LogPosition, Node, Payload,
     Restored, Snapshot, Term, Write,
 };
-use raft_wal::{Log, SnapshotStore, WalError};
+use raft_wal::internal::Log;
+use raft_wal::{SnapshotStore, WalError};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::{LogModel, Random, members, node};
@@ -99,7 +100,7 @@ impl Model {
             }
             4 if random.one_in(3) => self.rewrite_log(log),
             5 => {
-                match log.preallocation_wanted().map(raft_wal::PreallocationJob::run) {
+                match log.preallocation_wanted().map(raft_wal::internal::PreallocationJob::run) {
                     Some(Ok(preallocated)) => {
                         log.offer_preallocated(preallocated);
                         self.count_action("spare");

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use raft_core::{HardState, Term, Write};
 use raft_wal::inspect::Inspector;
+use raft_wal::internal::{Log, OpenedLog};
 use raft_wal::sim::{Fault, SimDisk};
-use raft_wal::{Log, OpenError, OpenedLog, WalConfig};
+use raft_wal::{OpenError, WalConfig};
 
 use super::model::Model;
 use super::{Random, command_entry, config, configure, members, node};

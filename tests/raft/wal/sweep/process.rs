@@ -9,10 +9,8 @@ use raft_core::{
     GroupId, HardState, Incoming, LogBase, LogIndex, LogPosition, Snapshot, Term, Write,
 };
 use raft_env::sync::recv;
-use raft_wal::{
-    Completion, Marker, MarkerKind, OpenError, SharedDisk, SharedLog, Wal, WalConfig, WalError,
-    snapshot_digest,
-};
+use raft_wal::internal::{Marker, MarkerKind, SharedDisk};
+use raft_wal::{Completion, OpenError, SharedLog, Wal, WalConfig, WalError, snapshot_digest};
 use wal_tests::{config, configure, members, node};
 
 use super::faulty_disk::FaultyDisk;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use raft_core::GroupId;
+use raft_wal::internal::{Log, SharedDisk};
 use raft_wal::sim::Operation;
-use raft_wal::{Log, SharedDisk};
 
 use super::faulty_disk::FaultKind;
 use super::process::Layout::{Separate, Single};

@@ -3,8 +3,9 @@
 use std::sync::{Arc, LazyLock};
 
 use raft_core::{HardState, Term, Write};
+use raft_wal::WalConfig;
+use raft_wal::internal::Log;
 use raft_wal::sim::{Corruption, SimDisk};
-use raft_wal::{Log, WalConfig};
 
 use super::forge::{Batch, Forgeable, Identity, Segment, Snapshot, relink_segments, u64_at};
 use crate::model::Model;

@@ -8,8 +8,9 @@ use raft_core::{
     Config, Entry, HardState, Instant, LogBase, LogIndex, Node, Payload, Restored, Snapshot, Term,
     Timestamp, Write,
 };
+use raft_wal::internal::{Log, OpenedLog};
 use raft_wal::sim::SimDisk;
-use raft_wal::{Log, OpenError, OpenedLog, Repair, WalConfig};
+use raft_wal::{OpenError, Repair, WalConfig};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::interpreter::Directory;
