@@ -18,6 +18,7 @@ pub mod pool;
 #[cfg(feature = "tokio")]
 pub mod resolver;
 pub mod sim;
+pub mod simulator;
 pub mod sync;
 #[cfg(feature = "tokio")]
 pub mod task;
@@ -25,9 +26,8 @@ pub mod thread;
 
 pub use disk::{Disk, DiskFile};
 use environment::current;
-pub use environment::{Environment, Installed, install};
 
-/// Whether an [`Environment`] replaces the operating system on this thread. Only for what has no
+/// Whether an [`Environment`](simulator::Environment) replaces the operating system on this thread. Only for what has no
 /// meaning in a simulation, such as the memory of the process.
 #[inline]
 #[must_use]

@@ -8,10 +8,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fastrand::Rng;
+use raft_env::Disk;
 use raft_env::net::Network;
 use raft_env::sim::Hooks;
+use raft_env::simulator::{Environment, Installed};
 use raft_env::sync::lock;
-use raft_env::{Disk, Environment, Installed};
 use raft_wal::sim::SimDisk;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::LocalSet;
@@ -156,7 +157,7 @@ impl SimProcess {
     /// Makes this the process that calls `raft-env` and the sockets.
     fn enter(&self) -> Installed {
         turmoil_net::set_current(self.host);
-        raft_env::install(Rc::clone(&self.system) as _)
+        raft_env::simulator::install(Rc::clone(&self.system) as _)
     }
 
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + 'static) {

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use generator::{Generator, Gn};
-use raft_env::{Disk, Environment};
+use raft_env::Disk;
+use raft_env::simulator::Environment;
 use wal_tests::Random;
 
 const STACK_WORDS: usize = (1 << 20) / size_of::<usize>();
@@ -31,7 +32,7 @@ pub(super) fn run<T>(seed: u64, main: impl FnOnce() -> T) -> T {
         is_in_coroutine: Cell::default(),
         has_progressed: Cell::default(),
     });
-    let _installed = raft_env::install(threads.clone());
+    let _installed = raft_env::simulator::install(threads.clone());
     let outcome = main();
     threads.block(None, &mut || threads.coroutines.borrow().is_empty());
     outcome
