@@ -13,7 +13,7 @@ use std::time::Duration;
 use raft_core::{
     Consistency, DirectoryId, HardState, LogIndex, LogPosition, Membership, NodeId, Term,
 };
-use raft_sim::transcript;
+use raft_sim::harness::transcript;
 
 use stage::Stage;
 

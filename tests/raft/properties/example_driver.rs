@@ -147,7 +147,7 @@ fn cluster_with_emptied_voter(tune: fn(&mut Config)) -> Cluster {
 
 #[test]
 fn leftover_of_other_cluster_does_not_take_place_of_late_member() {
-    let late = raft_sim::cluster::n(3);
+    let late = raft_sim::harness::n(3);
     let mut cluster = Cluster::new(1, defaults);
     cluster.jobs.clear();
     for id in cluster.roles().into_iter().filter(|&id| id != late) {

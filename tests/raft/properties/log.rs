@@ -12,7 +12,7 @@ use raft_core::{
     LogIndex, LogPosition, Membership, Message, Node, NodeId, Origin, Output, Payload, Restored,
     RoleKind, Round, Term, Timestamp,
 };
-use raft_sim::cluster::{Cluster, n};
+use raft_sim::harness::{Cluster, n};
 
 /// Two logs that can exist in one cluster: equal up to the fork, with different terms after it.
 #[derive(Clone, Debug)]

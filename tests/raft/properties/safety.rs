@@ -11,7 +11,7 @@ mod steps;
 
 use history::{History, Read, State};
 use raft_core::{Entry, LogIndex, Payload, Term, Timestamp};
-use raft_sim::cluster::n;
+use raft_sim::harness::n;
 use runner::check;
 
 /// At most one node leads in a term (§5.2).

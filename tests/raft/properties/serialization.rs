@@ -11,7 +11,7 @@ use raft_core::{
     Config, DirectoryId, Envelope, Instant, Membership, Message, Node, Origin, Payload, Receipt,
     Restored, Write,
 };
-use raft_sim::cluster::n;
+use raft_sim::harness::n;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fastrand::Rng;
 use raft_core::{Config, Consistency, Envelope, Input, Instant, NodeId, RoleKind, Snapshot};
-use raft_sim::cluster::Cluster;
+use raft_sim::harness::Cluster;
 
 const REIGNS: usize = 60;
 /// A pre-vote and a vote take so many hops.

@@ -14,8 +14,7 @@ use raft_core::{
 };
 
 use super::{MessageFilter, settings};
-use raft_sim::cluster::{Cluster, Effects, n};
-use raft_sim::transcript;
+use raft_sim::harness::{Cluster, Effects, n, transcript};
 
 /// A command that takes more steps than this does not end.
 const STEPS_MAX: usize = 1000;

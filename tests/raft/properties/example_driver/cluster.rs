@@ -8,7 +8,7 @@ use fastrand::Rng;
 use raft_core::{
     Config, DirectoryId, Envelope, Instant, Membership, NodeId, Origin, RoleKind, Timestamp,
 };
-use raft_sim::cluster::n;
+use raft_sim::harness::n;
 
 use super::driver::{Answer, Disk, Driver, Host, Job, Result};
 

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, TryRecvError};
 
 use fastrand::Rng;
 use raft_core::{Config, Message, NodeId};
-use raft_sim::cluster::n;
+use raft_sim::harness::n;
 
 use super::cluster::Cluster;
 use super::driver::{Answer, Job};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use raft_core::{Entry, LogIndex, Node, NodeId, RoleKind, Term};
-use raft_sim::cluster::Cluster;
+use raft_sim::harness::Cluster;
 
 /// One node at one moment.
 #[derive(PartialEq)]

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use proptest::test_runner::{Config, RngSeed, TestCaseError, TestError, TestRunner};
 use raft_sim::campaign::{Broken, quietly};
-use raft_sim::storage::memory::digest;
+use raft_sim::harness::memory::digest;
 
 use super::history::History;
 use super::steps::{Run, cases};

@@ -7,7 +7,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use raft_core::{Instant, NodeId, RoleKind};
-use raft_sim::cluster::Cluster;
+use raft_sim::harness::Cluster;
 
 use super::history::History;
 use crate::golden::script::Script;

@@ -10,7 +10,7 @@ use raft_core::{
     HardState, LogBase, LogIndex, LogPosition, Membership, Message, NodeId, Origin, Payload,
     RequestId, Restored, Round, Snapshot, Term, Timestamp,
 };
-use raft_sim::cluster::n;
+use raft_sim::harness::n;
 
 fn number() -> BoxedStrategy<u64> {
     prop_oneof![0..3u64, any::<u64>(), Just(u64::MAX)].boxed()

@@ -4,7 +4,7 @@ use raft_core::{
     AppendOutcome, BallotKind, Entry, Envelope, Event, Fate, LogIndex, LogPosition, Membership,
     Message, Payload, ReadId, ReadOutcome, RoleKind, Status, Term,
 };
-use raft_sim::storage::durable::Durable;
+use raft_sim::harness::durable::Durable;
 
 use super::action::Action;
 use super::site::Site;

@@ -11,7 +11,7 @@ use raft_core::{
     Alarm, Config, Entry, Incoming, Input, Instant, LogIndex, LogPosition, Membership, Message,
     Node, NodeId, Origin, Output, Receipt, RoleKind, Snapshot, Status, Timestamp, Write,
 };
-use raft_sim::storage::durable::Durable;
+use raft_sim::harness::durable::Durable;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::action::Action;

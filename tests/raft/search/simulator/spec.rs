@@ -7,9 +7,8 @@ use raft_core::{
     LogPosition, Membership, Message, Node, NodeId, Origin, Output, Payload, RequestId, Restored,
     RoleKind, Round, Term, Timestamp,
 };
-use raft_sim::cluster::n;
-use raft_sim::spec::{Cause, Spec, View};
-use raft_sim::storage::durable::Durable;
+use raft_sim::harness::durable::Durable;
+use raft_sim::harness::{Cause, Spec, View, n};
 
 /// One node of a cluster, its disk, and the specification that watches it.
 struct CheckedNode {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use raft_core::{Consistency, LogIndex, Membership, NodeId};
 
 use super::{Outcome, Stage};
-use raft_sim::transcript;
+use raft_sim::harness::transcript;
 
 impl Stage {
     pub fn propose(&mut self, id: NodeId, commands: &[String]) -> Outcome {

@@ -5,7 +5,7 @@ use std::error::Error;
 use raft_core::{Incoming, NodeId};
 
 use super::{Outcome, Stage};
-use raft_sim::transcript;
+use raft_sim::harness::transcript;
 
 impl Stage {
     pub fn stall_disk(&mut self, id: NodeId) {

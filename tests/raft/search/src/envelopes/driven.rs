@@ -6,7 +6,7 @@ use raft_core::{
     GroupId, HardState, Incoming, Input, Instant, LogIndex, Membership, Message, Node, NodeId,
     Origin, Output, Receipt, RequestId, Restored, Snapshot, SnapshotId, Term, Timestamp, Write,
 };
-use raft_sim::storage::durable::Durable;
+use raft_sim::harness::durable::Durable;
 
 /// The seed of the node's first life.
 pub const SEED: u64 = 1;
