@@ -100,7 +100,7 @@ impl Contacts {
         })
     }
 
-    /// Sets a node's address, and its metadata (`metadata`) unless that is empty, at the request of an
+    /// Sets a node's address, and its metadata unless that is empty, at the request of an
     /// operator. This counts until the node itself announces something else.
     pub fn set(&mut self, id: NodeId, address: &str, metadata: &str) -> bool {
         let known = self.entries.get(&id).cloned().unwrap_or_default();

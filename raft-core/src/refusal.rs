@@ -26,7 +26,6 @@ pub enum ProposeRefusal {
         hint: Option<NodeId>,
     },
     /// Backpressure: too many entries are waiting to be committed.
-    #[doc(alias = "backpressure")]
     Busy {
         /// How many bytes the proposal is over [`Config::uncommitted_bytes_max`](crate::Config).
         bytes_over: u64,
@@ -80,7 +79,6 @@ pub enum ReadRefused {
     /// The leader lost its leadership before the read was confirmed; it may have been this node.
     LeadershipLost,
     /// Backpressure: [`Config::waiting_reads_max`](crate::Config) reads wait already.
-    #[doc(alias = "backpressure")]
     Busy,
     /// The requested index is not known to be committed here after an election timeout.
     NotReached {

@@ -104,8 +104,8 @@ impl PeerStatus {
     #[must_use]
     pub const fn new(id: NodeId) -> Self {
         let (match_index, next_index) = (LogIndex(0), LogIndex(1));
-        let (recently_active, loading, pace) = (false, None, ReplicationState::Probe);
-        Self { id, match_index, next_index, recently_active, loading, replication_state: pace }
+        let (recently_active, loading, replication_state) = (false, None, ReplicationState::Probe);
+        Self { id, match_index, next_index, recently_active, loading, replication_state }
     }
 }
 
@@ -116,7 +116,6 @@ pub enum ReplicationState {
     /// The leader does not know yet where the logs agree, and sends one message at a time.
     Probe,
     /// Pipelining: the leader sends without waiting for answers, within a window.
-    #[doc(alias = "pipelining")]
     Replicate,
     /// The peer fetches a snapshot, because its log ends before the leader's begins.
     Snapshot {

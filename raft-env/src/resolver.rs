@@ -67,7 +67,7 @@ impl CacheEntry {
 }
 
 impl Resolver {
-    /// Uses the resolver of the system. `lookup_timeout` is the timeout of a caller that waits for the
+    /// Uses the resolver of the system. `lookup_timeout` is how long a caller waits for the
     /// first address of a name.
     #[must_use]
     pub fn new(lookup_timeout: Duration) -> Self {

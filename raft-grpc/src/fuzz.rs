@@ -228,7 +228,7 @@ impl FuzzNode {
                 BallotKind::PreVote => Term(0),
                 BallotKind::Vote | BallotKind::Transfer => Term(1),
             },
-            directory_id: DiskEpoch(0),
+            disk_epoch: DiskEpoch(0),
             message: Message::RequestVoteReply { ballot, granted: true },
         });
     }
@@ -266,7 +266,7 @@ mod tests {
             from: id(from),
             to: id(1),
             term: Term(term),
-            directory_id: DiskEpoch(0),
+            disk_epoch: DiskEpoch(0),
             ..envelope
         })
     }

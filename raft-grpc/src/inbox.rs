@@ -111,7 +111,6 @@ const ROOM_KEPT: usize = 4;
 
 /// The lengths of a node's queues. All of them are bounded, for backpressure: excess requests are
 /// refused, and excess messages stay unread on the network.
-#[doc(alias = "backpressure")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]

@@ -123,11 +123,11 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         let past = self.past_boots.get(&id).copied();
         let others = members.without(id).ok().filter(|_| past.is_some());
         let disk = (self.empty_disk)(id, others.unwrap_or_else(|| members.clone()));
-        let pace = DriftingClock { drift_ppm, ..DriftingClock::default() };
+        let clock = DriftingClock { drift_ppm, ..DriftingClock::default() };
         self.directories += 1;
         let (directory, joined) = (DirectoryId::new(self.directories), past.is_some());
         let boots = past.unwrap_or(0);
-        let member = Member { clock: pace, directory, joined, boots, ..Member::new(disk) };
+        let member = Member { clock, directory, joined, boots, ..Member::new(disk) };
         assert!(self.members.insert(id, member).is_none(), "there is a {id} already");
         self.restart(id).expect("an empty disk that does not fail");
     }

@@ -39,8 +39,7 @@ macro_rules! kinds {
 }
 
 kinds! {
-/// Fault kind. In the names of the kinds, a *founder* is an initial member at bootstrap, a
-/// *hello* is a handshake, and an *disk epoch* is a disk epoch.
+/// A kind of fault.
 Kind {
     /// A node does nothing for 1 to 20 election timeouts; messages wait.
     Pause => "pauses of 1 to 20 election timeouts",
@@ -129,7 +128,7 @@ Kind {
     /// A leader records the members' directories in the log.
     Named => "members named",
     /// A hello is refused.
-    NotAdmitted => "greetings refused",
+    NotAdmitted => "hellos refused",
     /// A membership change is accepted while a node fetches a snapshot.
     ChangeDuringSnapshot => "changes while a snapshot is fetched",
     /// Many requests for a snapshot at once.
@@ -140,7 +139,7 @@ Kind {
     UnknownSender => "messages of unknown senders",
     /// The sender is gone, or is in no configuration of the receiver.
     RemovedSender => "messages of removed nodes",
-    StaleDiskEpoch => "messages of a stale incarnation",
+    StaleDiskEpoch => "messages of a stale disk epoch",
     AbsurdTerm => "messages of an absurd term",
     /// Entries that leave out an index, or fall in term.
     EntryGaps => "entries with gaps",

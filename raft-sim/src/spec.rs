@@ -152,7 +152,7 @@ impl Spec {
                 || term == before.current_term
                     && (voted_for == before.voted_for || voted_for.is_none());
             refuse(known, "a vote that it never gave")?;
-            refuse(disk_epoch >= before.disk_epoch, "an incarnation that has passed")?;
+            refuse(disk_epoch >= before.disk_epoch, "a disk epoch that has passed")?;
             refuse(lost >= before.lost, "what was lost once is forgotten")?;
             let durable = before.log.position_at(before.durable).expect("durable up to there");
             refuse(log.contains(durable) || lost >= durable, "an entry that was durable is gone")?;

@@ -75,7 +75,7 @@ pub struct WalConfig {
     /// Lets a node that is the only voter start with a damaged log, with the entries before the
     /// damage. Otherwise it refuses to start, because no other node has the lost entries.
     pub accept_data_loss: bool,
-    /// Disk epoch of a *new* directory, for [`Restored::disk_epoch`](raft_core::Restored); 0 by
+    /// The disk epoch of a *new* directory, for [`Restored::disk_epoch`](raft_core::Restored); 0 by
     /// default. If a node may return under its id with a new directory, this must be higher than in
     /// any earlier directory of the node, or the other nodes ignore it. The current time in seconds
     /// is high enough.

@@ -14,8 +14,8 @@
 //! }
 //! match inspection.start {
 //!     Start::Begin => println!("there is no log here"),
-//!     Start::Open(opening) if opening.report.degraded => println!("lost: up to {}", opening.lost),
-//!     Start::Open(opening) => println!("the log goes up to {}", opening.last),
+//!     RecoveryOutcome::Open(opening) if opening.report.degraded => println!("lost: up to {}", opening.lost),
+//!     RecoveryOutcome::Open(opening) => println!("the log goes up to {}", opening.last),
 //!     Start::Refuse(error) => println!("{error}"),
 //!     _ => {}
 //! }

@@ -190,7 +190,7 @@ impl Log {
 
     /// Preallocation request: a job to preallocate the next segment, as soon as the current one is
     /// half full, recent batches are long, or the last attempt failed. There is no other request until
-    /// [`Log::offer_preallocated`] or [`Log::preallocation_failed`] answers this one. Run the job on another thread.
+    /// [`Log::offer_preallocated`] or [`Log::on_preallocation_failure`] answers this one. Run the job on another thread.
     /// If the caller runs no jobs, the log preallocates segments itself, and each roll takes longer.
     pub fn preallocation_wanted(&mut self) -> Option<PreallocationJob> {
         let bytes = self.next_segment_bytes();
@@ -231,9 +231,9 @@ impl Log {
         self.preallocation_missed
     }
 
-    /// Preallocation failed: reports that a [`PreallocationJob`] returned an error. The log may request
+    /// Reports that a [`PreallocationJob`] returned an error. The log may request
     /// another one.
-    pub fn preallocation_failed(&mut self) {
+    pub fn on_preallocation_failure(&mut self) {
         (self.preallocation_ordered, self.preallocation_missed) = (false, true);
     }
 

@@ -1,4 +1,4 @@
-//! Preallocated segments (*spares*): files that read as zeros, made before the log needs them, so that
+//! Preallocated segments: files that read as zeros, made before the log needs them, so that
 //! a full disk shows early. Until it is renamed such a file means nothing, and recovery removes it.
 //!
 //! For short batches the zeros are written, because a sync costs least after overwriting existing

@@ -1,4 +1,4 @@
-//! The length of a log's recent batches, which decides how its [spares](crate::preallocated) are made.
+//! The length of a log's recent batches, which decides how its [next segments](crate::preallocation) are made.
 
 /// The newest batch makes up one part in so many of the mean.
 const SMOOTHING: u64 = 8;

@@ -7,7 +7,7 @@
 //! One thread writes (`writer.rs`). The cleaner (`cleaner.rs`) keeps the use of the disk in
 //! proportion to the entries, and the budget (`budget.rs`) bounds those.
 //!
-//! The log preallocates up to two empty segments, the *spares*. When the disk is full, it keeps the
+//! The log preallocates up to two empty segments. When the disk is full, it keeps the
 //! last preallocated segment from commands, because the cleaner must write before it frees anything, and a
 //! starting host begins a new segment. Each segment also reserves room for votes and tombstones, so
 //! a full host can still vote and delete groups.
@@ -228,10 +228,7 @@ impl SharedLog {
     /// Counts since the log was opened.
     #[must_use]
     pub fn stats(&self) -> SharedDiskStats {
-        SharedDiskStats {
-            file_syncs: self.0.disk.stats().file_syncs,
-            ..*lock(&self.0.shared.stats)
-        }
+        SharedDiskStats { file_syncs: self.0.disk.sync_count(), ..*lock(&self.0.shared.stats) }
     }
 
     /// Has `tell` called with each group that gets a [request to shrink](crate::Wal::trim_request), is

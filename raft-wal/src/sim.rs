@@ -7,7 +7,7 @@
 //!
 //! # Boots
 //!
-//! A boot (a *boot*, in the names here) is one run of the process under test. That code gets
+//! A *boot* is one run of the process under test. That code gets
 //! [`SimDisk::for_this_boot`]; the test keeps the disk itself. [`SimDisk::crash`] is a power cut:
 //! it keeps a random subset of the unsynced sectors and name changes. [`SimDisk::restart`] ends a
 //! process: nothing is lost, but a later power cut may still lose what was never synced. Both end
@@ -23,10 +23,10 @@
 //! let mut config = WalConfig::new("simulated", "demo", node, members);
 //! config.segment_bytes = 64 << 10;
 //! let disk = SimDisk::new(7);
-//! let opened = Log::open(Arc::new(disk.for_this_life()), &config)?;
+//! let opened = Log::open(Arc::new(disk.for_this_boot()), &config)?;
 //! assert!(opened.report.created);
 //! disk.crash(); // the log of before only gets errors from now on
-//! let opened = Log::open(Arc::new(disk.for_this_life()), &config)?;
+//! let opened = Log::open(Arc::new(disk.for_this_boot()), &config)?;
 //! assert!(!opened.report.created);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```

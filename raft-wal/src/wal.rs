@@ -372,7 +372,6 @@ impl Wal {
     /// Upper bound on the size of unsynced writes, in bytes on disk. Use it for backpressure: the
     /// queue has no limit, so the caller must stop taking input when this exceeds a limit of its
     /// own.
-    #[doc(alias = "backpressure")]
     #[must_use]
     pub fn backlog_bytes(&self) -> u64 {
         self.backend().backlog_bytes()
@@ -385,7 +384,6 @@ impl Wal {
     /// to wait for them. Votes never wait if the caller submits at most this many bytes of other
     /// writes at a time. The number grows once the next segment is preallocated; if the disk is too
     /// full for that, [`Wal::space`] reports it.
-    #[doc(alias = "backpressure")]
     #[must_use]
     pub fn room_bytes(&self) -> u64 {
         if self.is_throttled() {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{Entry, LogIndex, Membership, NodeId, Payload, Term, Timestamp, Write};
-use raft_wal::internal::{Log};
+use raft_wal::internal::Log;
 use raft_wal::{Completion, Opened, Wal, WalConfig};
 use tempfile::TempDir;
 
@@ -158,7 +158,7 @@ impl Side for Threaded {
                 batch.into_iter().for_each(|write| self.wal.submit(write));
                 self.done.recv().expect("the writer lives");
             },
-            // Wait for the log's mark, and for a segment that it may be preparing.
+            // Wait for the log's sync marker, and for a segment that it may be preparing.
             || sleep(Duration::from_millis(60)),
         )
     }

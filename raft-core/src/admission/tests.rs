@@ -1,4 +1,4 @@
-//! Tests with nodes that greet each other, each with its own log.
+//! Tests with nodes that exchange hellos, each with its own log.
 
 mod bookkeeping;
 mod row_conditions;

@@ -14,7 +14,7 @@ use crate::types::{Instant, LogIndex, NodeId};
 pub(super) struct PendingRead {
     pub(super) asker: Requester,
     /// The round that must be confirmed, and the index to read at; `None` until that round starts.
-    pub(super) request_id: Option<(Round, LogIndex)>,
+    pub(super) confirmation: Option<(Round, LogIndex)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -39,7 +39,7 @@ impl Node {
             Role::Leader(leader) if leader.reads.len() < max => {
                 leader
                     .reads
-                    .push_back(PendingRead { asker: Requester::Here(id), request_id: None });
+                    .push_back(PendingRead { asker: Requester::Here(id), confirmation: None });
             }
             Role::Follower(FollowerState { leader: Some(_), reads, .. }) if reads.len() < max => {
                 reads.queued.push(id);
@@ -107,15 +107,15 @@ impl Node {
         let Role::Leader(leader) = &mut self.role else {
             return;
         };
-        let under_way = leader.reads.front().is_some_and(|read| read.request_id.is_some());
+        let under_way = leader.reads.front().is_some_and(|read| read.confirmation.is_some());
         // A leader does not know the commit index until an entry of its own term is committed
         // (thesis §6.4).
         if leader.reads.is_empty() || under_way || self.commit_index < leader.opening {
             return;
         }
-        let request_id = Some((leader.round.next(), self.commit_index));
+        let confirmation = Some((leader.round.next(), self.commit_index));
         for read in &mut leader.reads {
-            read.request_id = request_id;
+            read.confirmation = confirmation;
         }
         self.start_heartbeat_round();
         self.answer_confirmed_reads(); // A cluster of one node already has its majority.
@@ -133,7 +133,7 @@ impl Node {
         let confirmed = confirmed_round(self.configurations.current(), leader);
         leader.lease.on_round_confirmed(confirmed);
         let mut answers = Vec::new();
-        while let Some(PendingRead { asker, request_id: Some((round, index)) }) =
+        while let Some(PendingRead { asker, confirmation: Some((round, index)) }) =
             leader.reads.front()
         {
             if *round > confirmed {
@@ -231,7 +231,7 @@ impl Node {
             }
             Role::Leader(leader) if leader.reads.len() < max => {
                 leader.drop_previous_read_request(from);
-                return leader.reads.push_back(PendingRead { asker, request_id: None });
+                return leader.reads.push_back(PendingRead { asker, confirmation: None });
             }
             Role::Leader(_) => Ignored::Busy,
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => Ignored::NotLeader,

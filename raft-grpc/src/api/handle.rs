@@ -399,7 +399,7 @@ impl<S: StateMachine> RaftHandle<S> {
         self.add_member_with_metadata(id, address, "", timeout).await
     }
 
-    /// Adds a learner with member metadata: [`add_member`](Self::add_member) with metadata, which the
+    /// Adds a learner like [`add_member`](Self::add_member), with metadata, which the
     /// other nodes use until the node sends its own ([`NodeConfig::metadata`]).
     ///
     /// # Errors

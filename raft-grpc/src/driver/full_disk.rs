@@ -240,7 +240,7 @@ mod tests {
             let membership = Membership::new([node]).unwrap();
             let mut config = WalConfig::new("simulated", "test", node, membership);
             config.segment_bytes = segment_bytes;
-            let disk = Arc::new(SimDisk::new(1).for_this_boot_id());
+            let disk = Arc::new(SimDisk::new(1).for_this_boot());
             let wal = Wal::open_on(disk, config, |_| {}).unwrap().wal;
             let mut full_disk = LogSpace::default();
             for bytes in (0..segment_bytes as usize).step_by(100) {

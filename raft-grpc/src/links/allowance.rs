@@ -11,7 +11,7 @@ use std::time::Duration;
 use raft_env::sync::lock;
 use tokio::time::Instant;
 
-/// A health checker never greets, and may stay for months. So the count begins anew, but not more
+/// A health checker never sends a hello, and may stay for months. So the count begins anew, but not more
 /// often than this: a request takes a moment from its first bytes to its handler.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -205,7 +205,7 @@ fn ballot_kind_to_wire(kind: BallotKind) -> i32 {
     }
 }
 
-fn decode_ballot(kind: i32, campaign: Option<wire::RequestId>) -> Result<Ballot, Malformed> {
+fn decode_ballot(kind: i32, campaign: Option<wire::QuestionId>) -> Result<Ballot, Malformed> {
     let kind = match wire::BallotKind::try_from(kind) {
         Ok(wire::BallotKind::PreVote) => BallotKind::PreVote,
         Ok(wire::BallotKind::Vote) => BallotKind::Vote,
@@ -218,14 +218,14 @@ fn decode_ballot(kind: i32, campaign: Option<wire::RequestId>) -> Result<Ballot,
     Ok(Ballot { kind, campaign })
 }
 
-impl From<RequestId> for wire::RequestId {
+impl From<RequestId> for wire::QuestionId {
     fn from(RequestId { boot_id, number }: RequestId) -> Self {
         Self { life: boot_id, number }
     }
 }
 
-fn decode_request_id(id: Option<wire::RequestId>) -> Result<RequestId, Malformed> {
-    let wire::RequestId { life: boot_id, number } =
+fn decode_request_id(id: Option<wire::QuestionId>) -> Result<RequestId, Malformed> {
+    let wire::QuestionId { life: boot_id, number } =
         id.ok_or(Malformed::Missing("a question's number"))?;
     Ok(RequestId { boot_id, number })
 }
@@ -437,7 +437,7 @@ fn decode_directory_id(bytes: &[u8]) -> Result<Option<DirectoryId>, Malformed> {
 /// Decodes the random number of a data directory.
 pub(crate) fn decode_raw_directory_id(bytes: &[u8]) -> Result<u128, Malformed> {
     let bytes = bytes.try_into();
-    let bytes = bytes.map_err(|_| Malformed::Missing("the incarnation (16 bytes)"))?;
+    let bytes = bytes.map_err(|_| Malformed::Missing("the directory id (16 bytes)"))?;
     Ok(u128::from_be_bytes(bytes))
 }
 

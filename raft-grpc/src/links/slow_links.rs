@@ -20,7 +20,7 @@ pub(crate) const SLOW_TIMEOUT: Duration = Duration::from_secs(5);
 /// A connection that opens within this time shows that the usual timeouts suffice.
 const QUICK_CONNECT_MAX: Duration = Duration::from_millis(700);
 
-/// The pace of each peer, for as long as its link holds it.
+/// The speed of each peer, for as long as its link holds it.
 #[derive(Debug, Default)]
 pub(crate) struct SlowLinks {
     all: Mutex<BTreeMap<NodeId, Weak<LinkSpeed>>>,

@@ -139,12 +139,12 @@ impl Nesting {
             CborToken::Scalar(_) | CborToken::Nan | CborToken::Text(_) => self.end_item(),
             CborToken::List(Some(items)) => self.begin(OpenContainer::Counted(items))?,
             CborToken::Map(Some(pairs)) => {
-                self.begin(OpenContainer::Counted(pairs.saturating_mul(2)))?
+                self.begin(OpenContainer::Counted(pairs.saturating_mul(2)))?;
             }
             CborToken::Tag(_) => self.begin(OpenContainer::Counted(1))?,
             CborToken::List(None) => self.begin(OpenContainer::ListUntilBreak)?,
             CborToken::Map(None) => {
-                self.begin(OpenContainer::MapUntilBreak { lacks_value: false })?
+                self.begin(OpenContainer::MapUntilBreak { lacks_value: false })?;
             }
             CborToken::Break => match self.open.pop() {
                 Some(

@@ -25,14 +25,14 @@ pub(super) enum AnyShape {
     Signed(i128),
     Float(f64, f32),
     Text(String, char),
-    Maybe(Option<Option<Box<Value>>>),
-    List(Vec<Value>),
+    Maybe(Option<Option<Box<AnyShape>>>),
+    List(Vec<AnyShape>),
     Set(BTreeSet<u8>),
-    Map(BTreeMap<(i8, String), Value>),
+    Map(BTreeMap<(i8, String), AnyShape>),
     Tagged(Box<Tagged>),
     Untagged(Untagged),
     Record {
-        first: Box<Value>,
+        first: Box<AnyShape>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         second: Option<u8>,
         #[serde(skip)]

@@ -18,12 +18,10 @@ pub struct Nondeterminism {
     /// How some runs ended, in order; `None` is a run that did not fail.
     pub endings: Vec<Option<Broken>>,
     /// Divergence of the traces of two more runs, if there is one.
-    #[doc(alias = "divergence")]
     pub divergence: Option<Divergence>,
 }
 
 /// Divergence: the point where two traces begin to differ.
-#[doc(alias = "divergence")]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Divergence {
     /// The last common lines.

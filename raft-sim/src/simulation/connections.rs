@@ -124,7 +124,7 @@ impl<W: Workload> Simulation<W> {
         let is_alone = others.iter().any(|&other| !self.is_connected(id, other));
         let wait = self.max_election_timeout() / if is_alone { 8 } else { 1 };
         let wait = wait / 2 + self.random_delay(wait / 2);
-        self.schedule(wait, SimEvent::Greet(id, boot));
+        self.schedule(wait, SimEvent::Dial(id, boot));
     }
 
     /// Whether there is a connection for messages from the first node to the second.

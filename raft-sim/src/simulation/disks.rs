@@ -325,7 +325,7 @@ impl<W: Workload> Simulation<W> {
                     at => format!(", restores a snapshot as of {at}"),
                 };
                 format!(
-                    "{id} starts, life {boot}: {}{snapshot}",
+                    "{id} starts, boot {boot}: {}{snapshot}",
                     transcript::format_recovery(&found)
                 )
             });

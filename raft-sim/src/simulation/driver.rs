@@ -210,7 +210,7 @@ impl<W: Workload> Simulation<W> {
             // A node need not give way if it knows that it may be needed: the other candidate lacks
             // entries that it has.
             Event::CampaignDeferred { .. } | Event::VoteRefused { .. } => {
-                drop(self.gave_way.insert(id))
+                self.gave_way.insert(id);
             }
             Event::Role { leader: Some(_), .. } => drop(self.gave_way.remove(&id)),
             Event::Role { role: RoleKind::PreCandidate, .. } => {

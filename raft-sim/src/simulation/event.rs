@@ -69,7 +69,7 @@ pub(super) enum SimEvent {
     Change,
     Stranger,
     /// A node in this boot calls the other members.
-    Greet(NodeId, u64),
+    Dial(NodeId, u64),
     /// The wall clock of this node is right again.
     ClockRight(NodeId),
     /// Nodes that are broken for ever repeat old messages.
@@ -137,7 +137,7 @@ impl<W: Workload> Simulation<W> {
             SimEvent::Storm(id) => self.crash_during_restart_storm(id),
             SimEvent::Change => self.reconfigure_during_snapshot(),
             SimEvent::Stranger => self.inject_invalid_message(),
-            SimEvent::Greet(id, boot) => self.dial_peers(id, boot),
+            SimEvent::Dial(id, boot) => self.dial_peers(id, boot),
             SimEvent::ClockRight(id) => self.set_clock_skew(id, Duration::ZERO),
             SimEvent::Stale => self.replay_stale_messages(),
             SimEvent::Pause(id) => self.pause(id),
@@ -196,7 +196,7 @@ impl fmt::Display for SimEvent {
             Self::Storm(id) => write!(f, "{id} crashes in a storm"),
             Self::Crash(id, _) => write!(f, "{id} crashes"),
             Self::Stranger => f.write_str("a stranger speaks"),
-            Self::Greet(id, _) => write!(f, "{id} calls the others"),
+            Self::Dial(id, _) => write!(f, "{id} calls the others"),
             Self::ClockRight(id) => write!(f, "the wall clock of {id} is right"),
             Self::Stale => f.write_str("old messages are said again"),
             Self::Traffic(traffic) => write!(f, "{traffic} arrives"),

@@ -77,7 +77,7 @@ impl<W: Workload> Simulation<W> {
         known.timeout_max = known.timeout_max.max(timeout_max);
     }
 
-    /// Passes a receipt to a node, and metadata whether its disk is late again.
+    /// Passes a receipt to a node, and notes whether its disk is late again.
     pub(super) fn deliver_receipt(&mut self, id: NodeId, receipt: Input) {
         let now = self.cluster.clock(id);
         let is_late = self.cluster.node(id).is_disk_overtaken(now);

@@ -311,11 +311,10 @@ impl fmt::Display for Options {
             self.inflight_messages_max,
             self.waiting_reads_max,
         )?;
-        let ClientOptions { count: _, flood, timeout: client_timeout, attempts: tries, apply_max } =
-            &self.clients;
+        let ClientOptions { count: _, flood, timeout, attempts, apply_max } = &self.clients;
         writeln!(
             f,
-            "clients: {}{}, each every {:?}, waits {client_timeout:?}, asks up to {tries} times; machines \
+            "clients: {}{}, each every {:?}, waits {timeout:?}, asks up to {attempts} times; machines \
              take up to {apply_max:?}",
             self.clients.total_clients(),
             yes(*flood, " (a flood)"),

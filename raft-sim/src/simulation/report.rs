@@ -51,7 +51,7 @@ macro_rules! counters {
 
 counters! {
 /// The statistics of a run, or of many. In the names of the counters, a *cut* is a snapshot that
-/// was taken, a *fate* is an outcome, and *repaired* is a changed disk epoch.
+/// was taken.
 Report {
     /// Things that happened: messages that arrived, timers, syncs, faults, clients' turns.
     events,
@@ -240,8 +240,8 @@ impl Report {
 }
 
 counters! {
-/// The counts of disk faults, and of their effects on logs. A *degraded* node is degraded: its
-/// voting is restricted until it is repaired. A *mark* is a sync marker, and *room* is free space.
+/// The counts of disk faults, and of their effects on logs. The voting of a *degraded* node is
+/// restricted until it is repaired.
 Disks {
     /// Disks on which something rotted.
     disks_damaged,

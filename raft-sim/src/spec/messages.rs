@@ -24,7 +24,7 @@ impl Spec {
         let server = self.server(id);
         let (term, voted_for) = (server.current_term, server.voted_for);
         require(envelope.term == term, "Send", "another term")?;
-        require(envelope.disk_epoch == server.disk_epoch, "Send", "another incarnation")?;
+        require(envelope.disk_epoch == server.disk_epoch, "Send", "another disk epoch")?;
         let durable = disk.hard_state == HardState { term, voted_for };
         require(durable, "Send", "a term or a vote that is not durable")?;
         server.promised = HardState { term, voted_for };

@@ -62,7 +62,7 @@ pub struct WalStore {
     unreadable: bool,
     /// Whether the end of the log was damaged so that it may look as if it had never been written.
     tail_rotten: bool,
-    /// Whether a mark stood after the end of the log when the last boot ended.
+    /// Whether a sync marker stood after the end of the log when the last boot ended.
     ended_with_sync_marker: bool,
     /// Copies of files from the ends of earlier boots.
     copies: Vec<(String, Vec<u8>)>,
@@ -243,7 +243,7 @@ impl WalStore {
         while batch.len() < writes_max {
             match self.queue.pop_front() {
                 Some(QueuedOperation::Write(write)) if write.snapshot().is_none() => {
-                    batch.push(write)
+                    batch.push(write);
                 }
                 other => {
                     other.into_iter().for_each(|job| self.queue.push_front(job));
@@ -333,7 +333,7 @@ impl WalStore {
         let Some(log) = &mut self.log else { return };
         match self.preallocated.take().map(PreallocationJob::run) {
             Some(Ok(preallocated)) => log.offer_preallocated(preallocated),
-            Some(Err(_)) => log.preallocation_failed(),
+            Some(Err(_)) => log.on_preallocation_failure(),
             None => self.preallocated = log.preallocation_wanted(),
         }
     }

@@ -3,7 +3,7 @@
 //! The segments form *runs*, in which each continues the one before it without damage. If the last
 //! run reaches the end of the log, and also the beginning or a snapshot, the log is complete,
 //! whatever happened to earlier segments. Otherwise durable data is lost, and the node can only
-//! start *degraded* (`degraded`): with the vote, with the undamaged entries, and with a record of
+//! start *degraded*: with the vote, with the undamaged entries, and with a record of
 //! how far its log may have gone.
 
 use std::ops::Range;
@@ -461,21 +461,10 @@ impl DirectoryScan<'_> {
         });
         let sealed: Vec<_> = sealed.collect();
         let Replay { base, entries, .. } = replay;
+        let (LossRecord { disk_epoch, lost }, tail) = (repairs, RecoveredTail { header, batches });
         Ok(RecoveryPlan {
-            restored: Restored {
-                hard_state,
-                disk_epoch: repairs.disk_epoch,
-                lost: repairs.lost,
-                base,
-                entries,
-                snapshot,
-            },
-            log: RecoveredLog {
-                state,
-                tail: RecoveredTail { header, batches },
-                tail_is_beginning,
-                sealed,
-            },
+            restored: Restored { hard_state, disk_epoch, lost, base, entries, snapshot },
+            log: RecoveredLog { state, tail, tail_is_beginning, sealed },
             held: self.snapshots.into_iter().rev().collect(),
             unsure,
             may_stay: repaired.is_none().then_some(stand_behind),

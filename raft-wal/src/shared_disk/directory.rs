@@ -21,15 +21,14 @@ pub(crate) struct SharedDirectory {
     /// have begun before it.
     syncing: Mutex<()>,
     syncs: AtomicU64,
-    bytes: AtomicU64,
 }
 
 impl SharedDirectory {
     pub(super) fn new(disk: Arc<dyn Disk>) -> Result<Self, DiskError> {
         let names = disk.list().map_err(DiskError::context("list", "the directory"))?;
-        let (failure, listener, syncing, syncs, bytes) = Default::default();
+        let (failure, listener, syncing, syncs) = Default::default();
         let names = Mutex::new(names.into_iter().collect());
-        Ok(Self { disk, names, failure, listener, syncing, syncs, bytes })
+        Ok(Self { disk, names, failure, listener, syncing, syncs })
     }
 
     pub(crate) fn names(&self) -> MutexGuard<'_, BTreeSet<String>> {
@@ -72,12 +71,6 @@ impl SharedDirectory {
         })
     }
 
-    pub(super) fn write(&self, write: impl FnOnce() -> io::Result<usize>) -> io::Result<usize> {
-        let written = self.change(write)?;
-        self.bytes.fetch_add(written as u64, Ordering::Relaxed);
-        Ok(written)
-    }
-
     /// A disk that cannot allocate has not failed.
     pub(super) fn allocate(&self, allocate: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.guard(allocate, |it| it.kind() == io::ErrorKind::Unsupported || changes_nothing(it))
@@ -95,9 +88,8 @@ impl SharedDirectory {
         self.guard(|| self.disk.sync_directory(), |_| false)
     }
 
-    /// The syncs so far, and the bytes written.
-    pub(crate) fn counts(&self) -> (u64, u64) {
-        (self.syncs.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed))
+    pub(crate) fn sync_count(&self) -> u64 {
+        self.syncs.load(Ordering::Relaxed)
     }
 }
 

@@ -211,7 +211,7 @@ impl DiskFile for GroupFile {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
-        self.shared.write(|| self.file.write_at(bytes, offset))
+        self.shared.change(|| self.file.write_at(bytes, offset))
     }
 
     fn allocate(&self, bytes: u64) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! The boot of one group's log: creating, importing, opening, repairing and deleting it.
+//! The lifecycle of one group's log: creating, importing, opening, repairing and deleting it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -215,7 +215,7 @@ impl SharedWriter {
                 false => drop(reply.send(Err(no_room()))),
             },
             WriterTask::PreallocatedSegment(preallocated) => {
-                self.files.on_preallocated(preallocated)?
+                self.files.on_preallocated(preallocated)?;
             }
             WriterTask::Repair(segment, damage) => self.repair(segment, &damage),
         }

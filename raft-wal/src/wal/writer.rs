@@ -353,7 +353,7 @@ impl Writer {
                     self.clear_disk_full();
                 }
                 BackgroundResult::PreallocatedSegment(Err(error)) if error.is_no_space() => {
-                    self.log.preallocation_failed();
+                    self.log.on_preallocation_failure();
                     self.timers.schedule_disk_full_retry(now());
                     self.set_disk_full(&error);
                 }

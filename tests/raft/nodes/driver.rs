@@ -6,7 +6,7 @@ mod damage;
 mod failed_snapshots;
 mod failover;
 mod forwarding;
-mod group_life;
+mod group_lifecycle;
 mod groups;
 mod host_faults;
 mod leadership;

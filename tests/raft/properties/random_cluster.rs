@@ -103,7 +103,7 @@ impl Cluster {
                     && numbers.below(50) > 0
                 {
                     self.feed_and_poll(envelope.to, |node, now| {
-                        node.receive(now, Origin::default(), envelope)
+                        node.receive(now, Origin::default(), envelope);
                     });
                 }
             }

@@ -118,11 +118,11 @@ fn check_fault_coverage(total: &Report) {
         assert!(count >= least, "only {count} {what} in {SEEDS} seeds");
     }
     // Of a hundred damaged disks 39 are refused, and 17 start degraded. There would be more if a
-    // node refused where it could start degraded, or limped after any damage.
+    // node refused where it could start degraded, or did so after any damage.
     let disks = &total.disks;
     let (damaged, refusals, degraded) = (disks.disks_damaged, disks.refusals, disks.degraded);
     assert!(refusals <= damaged / 2, "{refusals} refusals of {damaged} damaged disks");
-    assert!(degraded <= damaged / 4, "{degraded} starts that limp of {damaged} damaged disks");
+    assert!(degraded <= damaged / 4, "{degraded} degraded starts of {damaged} damaged disks");
     // About three runs in two thousand lose too many disks to continue. More such runs mean a defect in
     // the nodes or in this excuse.
     let hopeless = total.hopeless;

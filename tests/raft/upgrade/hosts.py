@@ -20,7 +20,7 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 BUSY = range(50)
 DELETED, REJOINED, STOPPED, FOUNDED_MEANWHILE = 60, 61, 62, 70
-PATIENCE_SECONDS = 120
+TIMEOUT_SECONDS = 120
 
 
 def require(condition: bool, failure: str) -> None:
@@ -72,7 +72,7 @@ class Host:
 
     def stop(self) -> None:
         with self.turn:
-            self.process.communicate(timeout=PATIENCE_SECONDS)
+            self.process.communicate(timeout=TIMEOUT_SECONDS)
         require(self.process.returncode == 0, f"host {self.number} does not stop in good order")
 
     def ask(self, verb: str, group: int, number: int = 0) -> str:
@@ -88,7 +88,7 @@ class Host:
         return line.decode()
 
     def insist(self, verb: str, group: int, number: int = 0) -> list[int]:
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         while not (answer := self.ask(verb, group, number)).startswith("ok"):
             require(time.monotonic() < deadline, f"{verb} of group {group} at host {self.number}: {answer}")
             time.sleep(0.1)
@@ -118,7 +118,7 @@ class Writes:
             self.attempt(host, random.choice(BUSY))
 
     def to_each(self, host: Host, groups: range | list[int] = BUSY) -> None:
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         for group in groups:
             while not self.attempt(host, group):
                 require(time.monotonic() < deadline, f"group {group} takes no write at host {host.number}")

@@ -292,7 +292,7 @@ fn injected_faults_expire_by_count_or_restart() {
     assert_eq!(fails(100), 0);
     disk.add_fault(FaultRule::new(Fault::Error).always());
     disk.restart();
-    assert!(file.sync().is_err(), "it belongs to the life before");
+    assert!(file.sync().is_err(), "it belongs to the boot before");
     assert!(disk.open("file").unwrap().sync().is_ok());
 }
 
@@ -497,7 +497,7 @@ fn bounded_disk_fills_up_and_reclaims_space() {
     disk.restart();
     assert_eq!(disk.used_bytes(), 4 * SECTOR as u64);
     let file = disk.open("b").unwrap();
-    assert!(full(file.write_at(&[2; 1], 4 * SECTOR as u64)), "no larger in the next life");
+    assert!(full(file.write_at(&[2; 1], 4 * SECTOR as u64)), "no larger in the next boot");
     disk.set_capacity(None);
     fill_sectors(file.as_ref(), 1, 4, 4);
     disk.inject(Fault::Full, 1);

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use raft_core::Restored;
-use raft_wal::internal::{Log};
-use raft_wal::{FileDisk};
+use raft_wal::FileDisk;
+use raft_wal::internal::Log;
 use rustix::fs::sync;
 use wal::ours::{Entries, config};
 use wal::{commands, directory, median, processor_time};
@@ -41,7 +41,7 @@ fn fill(directory: &Path, bytes: usize) -> u64 {
     let count = WRITE_BYTES / bytes;
     let mut entries = Entries::new(commands(count, bytes));
     let mut last = 0;
-    // One file is the current segment, and one is spare.
+    // One file is the current segment, and one is preallocated.
     while log_bytes(directory) < LOG_BYTES {
         log.append(&entries.one_write(count)).expect("there is room");
         log.sync().expect("the disk works");
@@ -75,7 +75,7 @@ fn report(what: &str, openings: usize, directory: &Path, last: u64, prepare: imp
         let (wall, processor) = (wall.elapsed(), processor_time() - processor);
         assert_eq!(restored.entries.len() as u64, last, "all of it");
         // Dropping these is not measured: a node keeps the entries, and the next opening does not
-        // need a mark at the end.
+        // need a sync marker at the end.
         drop((log, restored));
         if opening > 0 {
             walls.push(wall);

@@ -30,7 +30,7 @@ fn accepts_and_dials_peer(host: &Host) -> (bool, bool) {
 
 #[tokio::test]
 async fn host_tracks_members_of_running_groups_only() {
-    let host = start_host(Arc::new(SimDisk::new(1).for_this_boot_id()), 2).await;
+    let host = start_host(Arc::new(SimDisk::new(1).for_this_boot()), 2).await;
     assert_eq!(accepts_and_dials_peer(&host), (false, false), "no log can judge it");
     for group in [1, 2] {
         let _running = host.start_group(GroupId(group), Count(0)).await.unwrap();

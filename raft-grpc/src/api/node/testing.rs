@@ -40,7 +40,7 @@ pub(crate) async fn start_on_disk(
     peers: BTreeMap<NodeId, String>,
 ) -> (RaftHandle<Count>, NodeTask) {
     let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a free port");
-    start_member(1, listener, Arc::new(disk.for_this_boot_id()), peers).await
+    start_member(1, listener, Arc::new(disk.for_this_boot()), peers).await
 }
 
 pub(crate) async fn start_member(
@@ -77,7 +77,7 @@ pub(crate) struct HangingDisk {
 
 impl HangingDisk {
     pub(crate) fn new() -> Self {
-        Self { disk: SimDisk::new(1).for_this_boot_id(), hangs: Arc::default() }
+        Self { disk: SimDisk::new(1).for_this_boot(), hangs: Arc::default() }
     }
 
     pub(crate) fn hang(&self) {

@@ -182,7 +182,7 @@ fn handshake_and_forward_samples() -> Vec<(&'static str, Vec<u8>)> {
         protocol_version: 1,
         ..Default::default()
     };
-    let (of_a_boot_id, of_groups_and_a_boot_id) = with_directory_ids(&hello, &welcome);
+    let (with_boot_id, with_groups_and_boot_id) = with_directory_ids(&hello, &welcome);
     let answer = |id, outcome| wire::Answer { id, outcome: Some(outcome) };
     let limit = SizeLimit { bytes: 2_000_000, max: 1_048_576 };
     let answers = vec![
@@ -204,8 +204,8 @@ fn handshake_and_forward_samples() -> Vec<(&'static str, Vec<u8>)> {
         ("proposals", proposals(0)),
         ("proposals to a group", proposals(7)),
         ("answers", wire::Answers { answers }.encode_to_vec()),
-        ("hello of a life, with directories", of_a_boot_id.encode_to_vec()),
-        ("welcome of a life, with groups", of_groups_and_a_boot_id.encode_to_vec()),
+        ("hello of a life, with directories", with_boot_id.encode_to_vec()),
+        ("welcome of a life, with groups", with_groups_and_boot_id.encode_to_vec()),
     ]
 }
 
@@ -227,14 +227,14 @@ fn with_directory_ids(
         membership_index: 2,
         is_empty: true,
     };
-    let of_a_boot_id = wire::Hello {
+    let with_boot_id = wire::Hello {
         membership: named.membership.clone(),
         life: 0x0123_4567_89AB_CDEF,
         is_empty: true,
         ..hello.clone()
     };
-    let boot_id = of_a_boot_id.life;
-    (of_a_boot_id, wire::Welcome { groups: vec![named], life: boot_id, ..welcome.clone() })
+    let boot_id = with_boot_id.life;
+    (with_boot_id, wire::Welcome { groups: vec![named], life: boot_id, ..welcome.clone() })
 }
 
 /// Operator requests and their results, which older nodes need not support.

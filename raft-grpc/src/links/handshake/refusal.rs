@@ -146,7 +146,7 @@ impl HandshakeRefusal {
 
 impl From<Malformed> for HandshakeRefusal {
     fn from(why: Malformed) -> Self {
-        RefusalReason::Malformed.with(format!("its greeting is malformed: {why}"))
+        RefusalReason::Malformed.with(format!("its hello is malformed: {why}"))
     }
 }
 

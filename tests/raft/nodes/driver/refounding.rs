@@ -76,7 +76,7 @@ fn lone_founder_within_reach_takes_no_write_in_any_boot() {
             // The callers reach their longest pause.
             advance_time(3 * SECOND + Duration::from_millis(world().random() % 1000));
             let again = RunningHost::start(&cluster, 1).found(7, &[1]);
-            assert!(again.propose(100).is_err(), "life {boot}");
+            assert!(again.propose(100).is_err(), "boot {boot}");
             assert!(matches!(again.wait_for_exit(), Err(Fatal::GroupExists)));
             cluster.machine(1).kill();
             if boot % 2 == 1 {
@@ -100,7 +100,7 @@ fn lone_founder_whose_address_was_silent_takes_no_write() {
             // A real kernel repeats a lost SYN only after a second, so the call under way times out.
             advance_time(SECOND);
             world().heal();
-            assert!(again.propose(100).is_err(), "life {boot}");
+            assert!(again.propose(100).is_err(), "boot {boot}");
             cluster.machine(1).wipe();
         }
     });

@@ -98,7 +98,7 @@ fn group_restore_cut_at_any_change_never_starts_empty_and_can_be_repeated() {
         for changes in (0..).step_by(test_size::quick_or_full(5, 1)) {
             machine.wipe();
             let host = RunningHost::start(&cluster, 1);
-            advance_time(Duration::from_secs(10)); // For the spare segments.
+            advance_time(Duration::from_secs(10)); // For the preallocated segments.
             let is_through = interrupt(machine, changes, || host.spawn(restore));
             let log = Inspector::on(Arc::new(machine.disk().fork(0)), "data").shared_log().unwrap();
             if log.is_none_or(|it| it.groups.is_empty() && it.deleted_groups.is_empty()) {

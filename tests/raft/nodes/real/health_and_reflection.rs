@@ -100,8 +100,8 @@ fn stranger_that_sends_megabytes_and_reads_nothing_is_disconnected() {
         }
         sent
     });
-    assert!(sent > 4_000_000, "the longest greeting must fit");
-    let line = ["refused a connection", "megabytes without a greeting"];
+    assert!(sent > 4_000_000, "the longest hello must fit");
+    let line = ["refused a connection", "megabytes without a hello"];
     wait_for("the line", || (count_lines_with(&line) > 0).then_some(()));
     cluster.propose(1, 1).expect("the node goes on");
 }

@@ -1,4 +1,4 @@
-//! Lives of a node whose disk is sometimes damaged: the node never forgets a promise that it may
+//! Boots of a node whose disk is sometimes damaged: the node never forgets a promise that it may
 //! have made, over restarts, power cuts, repairs, snapshots and compactions.
 
 use std::sync::Mutex;
@@ -80,7 +80,7 @@ impl Node {
         let vote = restored.hard_state;
         let votes = [Some(self.hard_state), unsure.as_ref().map(|(vote, _)| *vote)];
         assert!(votes.contains(&Some(vote)), "{context}: {vote:?} of {votes:?}");
-        assert!(restored.disk_epoch >= self.disk_epoch, "{context}: the incarnation");
+        assert!(restored.disk_epoch >= self.disk_epoch, "{context}: the disk epoch");
         // It may have more of the compacted entries.
         let from = self.base.position.index.max(restored.base.position.index);
         let above = |entry: &&Entry| entry.index > from;
@@ -240,13 +240,13 @@ fn inject_bit_rot(disk: &SimDisk, random: &mut Random) {
     disk.corrupt(name, &damage);
 }
 
-/// Several lives of one node on one disk.
+/// Several boots of one node on one disk.
 fn run_restart_cycles(seed: u64, counts: &mut Counts) {
     let disk = SimDisk::new(seed);
     let mut random = Random(seed);
     let mut node: Option<Node> = None;
     for boot in 0..12 {
-        let context = format!("seed {seed}, life {boot}");
+        let context = format!("seed {seed}, boot {boot}");
         let rotten = boot > 0 && random.one_in(2);
         if rotten {
             inject_bit_rot(&disk, &mut random);

@@ -103,7 +103,7 @@ fn failed_log_rejects_further_writes() {
     }
 }
 
-/// A failed preallocated segment matters only when it is needed, and then the log tries once more.
+/// A failed preallocation matters only when it is needed, and then the log tries once more.
 #[test]
 fn failed_preallocation_is_retried_at_roll() {
     let disk = SimDisk::new(1);
@@ -114,7 +114,7 @@ fn failed_preallocation_is_retried_at_roll() {
         if let Some(job) = log.preallocation_wanted() {
             disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Write]).files("spare-"));
             assert!(matches!(job.run(), Err(WalError::Disk { .. })));
-            log.preallocation_failed();
+            log.on_preallocation_failure();
             disk.clear_faults();
         }
     }

@@ -77,7 +77,7 @@ impl Run {
             if random.one_in(3) {
                 match log.preallocation_wanted().map(PreallocationJob::run) {
                     Some(Ok(preallocated)) => log.offer_preallocated(preallocated),
-                    Some(Err(_)) => log.preallocation_failed(),
+                    Some(Err(_)) => log.on_preallocation_failure(),
                     None => {}
                 }
             }

@@ -179,8 +179,8 @@ fn full_disk_accepts_votes_and_resumes_when_freed() {
     };
     loop {
         if let Some(job) = log.preallocation_wanted() {
-            assert!(job.run().is_err_and(|error| error.is_no_space()), "no room for a spare");
-            log.preallocation_failed();
+            assert!(job.run().is_err_and(|error| error.is_no_space()), "no room to preallocate");
+            log.on_preallocation_failure();
         }
         match append(&mut log, written + 1) {
             Ok(()) => written += 1,

@@ -105,7 +105,7 @@ impl Model {
                         log.offer_preallocated(preallocated);
                         self.count_action("spare");
                     }
-                    Some(Err(_)) => log.preallocation_failed(),
+                    Some(Err(_)) => log.on_preallocation_failure(),
                     None => {}
                 }
                 Ok(())

@@ -8,7 +8,7 @@ use raft_core::{
 };
 use raft_sim::harness::durable::Durable;
 
-/// The seed of the node's first life.
+/// The seed of the node's first boot.
 pub const SEED: u64 = 1;
 
 pub fn n(id: u64) -> NodeId {
@@ -47,7 +47,7 @@ pub enum Step {
     Glance,
     /// The write at this place is durable, whatever is before it.
     Written(usize),
-    /// A receipt that belongs to no life of the node.
+    /// A receipt that belongs to no boot of the node.
     ForeignReceipt,
     /// The node crashes after this many more writes are durable, and restarts from its disk.
     Restart(usize),

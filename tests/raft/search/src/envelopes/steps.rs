@@ -147,7 +147,7 @@ fn any_consistency() -> impl Strategy<Value = Consistency> {
 fn any_message() -> impl Strategy<Value = Message> {
     let question = || {
         (prop_oneof![3 => Just(SEED), 1 => any_number()], 0..8u64)
-            .prop_map(|(life, number)| RequestId { boot_id: life, number })
+            .prop_map(|(boot_id, number)| RequestId { boot_id, number })
     };
     let ballot = move || {
         let kind = select(vec![BallotKind::PreVote, BallotKind::Vote, BallotKind::Transfer]);

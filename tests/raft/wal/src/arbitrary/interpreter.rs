@@ -408,7 +408,7 @@ pub static BASES: LazyLock<Vec<SimDisk>> = LazyLock::new(|| {
         disk_with_entries(40, true),
         disk_with_entries(6, false),
     ];
-    // Whole storages, each at two moments of its boot.
+    // Whole storages, each at two moments of its history.
     for seed in 0..6 {
         bases.extend(random_history_disks(seed));
     }

@@ -1,4 +1,4 @@
-//! The boot of a group on hosts: it is founded once, moved and deleted.
+//! The lifecycle of a group on hosts: it is founded once, moved and deleted.
 
 use std::io::Cursor;
 use std::time::Duration;
