@@ -159,7 +159,6 @@ pub use raft_core::{
     Membership, NodeId, NodeIdError, Payload, PeerStatus, ReplicationState, RoleKind, SnapshotId,
     Status, Term, Timestamp, TransferRefusal, VoteRefusal,
 };
-pub use raft_env::resolver::Resolver;
 pub use raft_env::{Disk, DiskFile, net};
 pub use raft_state_machine::{
     AppliedEntry, Capture, CommandId, ExactlyOnce, IdRefusal, NoRoom, ParseCommandIdError,

@@ -5,7 +5,7 @@
 //! a real start decides what a start would do, so the two cannot disagree.
 //!
 //! ```no_run
-//! use raft_wal::inspect::{Inspector, Start};
+//! use raft_wal::inspect::{Inspector, RecoveryOutcome};
 //!
 //! # fn main() -> Result<(), raft_wal::OpenError> {
 //! let inspection = Inspector::open("/var/lib/board/n1")?.inspect()?;
@@ -13,10 +13,10 @@
 //!     println!("{damage}");
 //! }
 //! match inspection.start {
-//!     Start::Begin => println!("there is no log here"),
-//!     RecoveryOutcome::Open(opening) if opening.report.degraded => println!("lost: up to {}", opening.lost),
-//!     RecoveryOutcome::Open(opening) => println!("the log goes up to {}", opening.last),
-//!     Start::Refuse(error) => println!("{error}"),
+//!     RecoveryOutcome::Create => println!("there is no log here"),
+//!     RecoveryOutcome::Open(log) if log.report.degraded => println!("lost: up to {}", log.lost),
+//!     RecoveryOutcome::Open(log) => println!("the log goes up to {}", log.last),
+//!     RecoveryOutcome::Refuse(error) => println!("{error}"),
 //!     _ => {}
 //! }
 //! # Ok(())

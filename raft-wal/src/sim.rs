@@ -16,7 +16,7 @@
 //! ```
 //! use std::sync::Arc;
 //! use raft_core::{Membership, NodeId};
-//! use raft_wal::{Log, WalConfig, sim::SimDisk};
+//! use raft_wal::{WalConfig, internal::Log, sim::SimDisk};
 //!
 //! let node = NodeId::new(1).expect("not zero");
 //! let members = Membership::new([node])?;

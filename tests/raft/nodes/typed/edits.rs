@@ -33,7 +33,7 @@ mod first {
     pub(super) enum Command {
         Add(u64),
         Vote { score: u64 },
-        Tip { amount: u64, metadata: String },
+        Tip { amount: u64, note: String },
         Scale { factor: u64 },
         Double,
         Halve,
@@ -217,7 +217,7 @@ fn assert_careful_release_has(cluster: &Cluster, old: &first::Poll) {
 fn edited_command_stops_node_with_its_type_and_loses_nothing() {
     for (command, name) in [
         (Command::Vote { score: 4 }, "Vote.score"),
-        (Command::Tip { amount: 4, metadata: "thanks".into() }, "Tip.note"),
+        (Command::Tip { amount: 4, note: "thanks".into() }, "Tip.note"),
         (Command::Scale { factor: 4 }, "divisor"),
         (Command::Double, "Double"),
         (Command::Halve, "Halve"),
@@ -328,7 +328,7 @@ fn declared_edits_read_log_with_both_names() {
             nodes[0].call(command).unwrap();
         }
         vote_with_staggered_snapshots(&nodes);
-        nodes[0].call(Command::Tip { amount: 5, metadata: "thanks".into() }).unwrap();
+        nodes[0].call(Command::Tip { amount: 5, note: "thanks".into() }).unwrap();
         assert_eq!(nodes[0].call(Command::Double), Ok(70));
 
         let nodes = cluster.start_all::<careful::Poll>();
