@@ -111,7 +111,7 @@ impl SimDisk {
         self.lock_state().names.keys().cloned().collect()
     }
 
-    /// The content of a file, if it exists. This also reads [unreadable](Damage::Unreadable)
+    /// The content of a file, if it exists. This also reads [unreadable](Corruption::Unreadable)
     /// sectors.
     #[must_use]
     pub fn read(&self, name: &str) -> Option<Vec<u8>> {

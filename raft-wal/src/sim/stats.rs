@@ -36,7 +36,7 @@ pub struct SimStats {
     pub lost_writes: u64,
     /// Writes with a sector that went to another place without an error.
     pub misplaced_writes: u64,
-    /// Reads and writes that hit an [unreadable](super::Damage::Unreadable) sector.
+    /// Reads and writes that hit an [unreadable](super::Corruption::Unreadable) sector.
     pub unreadable_hits: u64,
     /// Damages at rest that changed what reads return.
     pub damages: u64,
