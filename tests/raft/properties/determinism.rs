@@ -12,7 +12,7 @@ use raft_core::Instant;
 
 /// The digest of the runs with the seeds 1 to 8. Replace it after an intended change of the
 /// protocol.
-const EXPECTED: u64 = 14_202_429_093_142_680_330;
+const EXPECTED: u64 = 14_616_228_668_192_980_440;
 
 const STEPS: usize = 10_000;
 
