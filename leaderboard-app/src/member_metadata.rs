@@ -1,4 +1,4 @@
-//! The metadata of a node, [`NodeConfig::note`], which it sends to the others with its Raft address:
+//! The metadata of a node, [`NodeConfig::metadata`], which it sends to the others with its Raft address:
 //! `key=value` pairs, separated by spaces. Nodes ignore unknown keys.
 
 use std::net::SocketAddr;
@@ -15,7 +15,7 @@ const COMMANDS: &str = "commands=";
 /// The key of the node's limit on memory, in bytes.
 const MEMORY: &str = "memory=";
 
-/// The longest metadata that [`NodeConfig::note`] allows.
+/// The longest metadata that [`NodeConfig::metadata`] allows.
 const BYTES_MAX: usize = 256;
 
 /// The metadata of a node with this HTTP address.

@@ -166,7 +166,7 @@ fn members(status: &NodeStatus) -> impl Iterator<Item = Member> {
             Some(peer) if peer.error.is_some() => Link::Unreachable,
             _ => Link::Untried,
         };
-        let announced = peer.and_then(|peer| member_metadata::command_version(&peer.note));
+        let announced = peer.and_then(|peer| member_metadata::command_version(&peer.metadata));
         Member { id, is_voter: membership.is_voter(id), link, announced }
     })
 }

@@ -342,7 +342,7 @@ fn save_from_data_dir(dir: &Path, to: &PartialFile) -> Result<BufWriter<Draft<'s
     let read = || {
         let inspector = Inspector::open(dir)?;
         let bar = progress::byte_progress_bar("reading", inspector.bytes().ok());
-        rescue_backup(inspector.watched_by(move |bytes| bar.inc(bytes)), Leaderboard::default())
+        rescue_backup(inspector.with_progress(move |bytes| bar.inc(bytes)), Leaderboard::default())
     };
     let Backup { cluster, position, timestamp, state, lost, .. } = read().map_err(|error| {
         let exit_code = match &error {

@@ -65,7 +65,7 @@ fn describe_missing_log(
     let directory = |id: NodeId| match members.directory(id) {
         Some(named) => Some(named.get()),
         // A single node records no names.
-        None => members.nodes().eq([status.raft.id]).then_some(status.incarnation),
+        None => members.nodes().eq([status.raft.id]).then_some(status.directory_id),
     };
     let voters = members.nodes().filter(|&id| members.is_voter(id));
     MissingView {
@@ -78,13 +78,13 @@ fn describe_missing_log(
 }
 
 fn describe_log(status: &LogStatus, missing: Option<MissingView>) -> LogView {
-    let LogStatus { space, limping_until, stats, backlog_bytes, .. } = status;
+    let LogStatus { space, degraded_until, stats, backlog_bytes, .. } = status;
     LogView {
         space: match space {
             Space::Ample => "ample".to_owned(),
             Space::Low => "low".to_owned(),
         },
-        degraded: limping_until.is_some(),
+        degraded: degraded_until.is_some(),
         missing,
         backlog_bytes: *backlog_bytes,
         syncs: stats.batches,
@@ -166,7 +166,7 @@ pub(super) fn describe_cluster(api: &Api, summary: StateSummary) -> ClusterView 
         snapshot_index: raft.snapshot.map_or(0, |snapshot| snapshot.position.index.0),
         digest: digest.to_string(),
         diverged: difference.map(describe_difference),
-        directory_id: format_id(status.incarnation),
+        directory_id: format_id(status.directory_id),
         cluster_id: status.cluster_id.map(|id| format_id(id.get())),
         bootstrapping: is_bootstrapping(&status),
         joining: status.joining.map(|why| match why {

@@ -220,7 +220,7 @@ fn event_name_and_details(event: &Event) -> (&'static str, Value) {
             ("role", json!({ "role": role, "term": term.0, "leader": leader }))
         }
         Event::QuorumLost { term } => ("quorum_lost", json!({ "term": term.0 })),
-        Event::DiskHangs { term } => ("disk_hangs", json!({ "term": term.0 })),
+        Event::DiskStalled { term } => ("disk_hangs", json!({ "term": term.0 })),
         Event::Voted { term, candidate } => {
             ("voted", json!({ "term": term.0, "candidate": candidate.get() }))
         }
@@ -235,20 +235,20 @@ fn event_name_and_details(event: &Event) -> (&'static str, Value) {
             let [prev, hint] = [prev, hint].map(ToString::to_string);
             ("append_refused", json!({ "prev": prev, "hint": hint }))
         }
-        Event::GaveWay { applied, commit } => {
+        Event::CampaignDeferred { applied, commit } => {
             ("gave_way", json!({ "applied": applied.0, "commit": commit.0 }))
         }
         Event::TransferStarted { to } => ("transfer_started", json!({ "to": to.get() })),
         Event::TransferFailed { to } => ("transfer_failed", json!({ "to": to.get() })),
         Event::Promoting { learner } => ("promoting", json!({ "learner": learner.get() })),
         Event::Compacted { base } => ("compacted", json!({ "index": base.index.0 })),
-        Event::SnapshotFetched { snapshot, from } => {
+        Event::SnapshotDownloadStarted { snapshot, from } => {
             let mut what = snapshot_json(snapshot);
             what["from"] = from.get().into();
             ("snapshot_fetched", what)
         }
         Event::SnapshotInstalled { snapshot } => ("snapshot_installed", snapshot_json(snapshot)),
-        Event::PeerReborn { peer, .. } => ("peer_reborn", json!({ "peer": peer.get() })),
+        Event::DiskEpochChanged { peer, .. } => ("peer_reborn", json!({ "peer": peer.get() })),
         Event::PeerLostEntries { peer, acknowledged } => {
             let what = json!({ "peer": peer.get(), "index": acknowledged.0 });
             ("peer_lost_entries", what)

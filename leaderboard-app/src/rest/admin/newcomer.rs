@@ -44,7 +44,7 @@ pub(super) async fn check_newcomer(
     loop {
         let status = api.raft.status();
         let (members, link) = (&status.raft.membership, status.peers.iter().find(|it| it.id == id));
-        let announced = link.and_then(|link| member_metadata::command_version(&link.note));
+        let announced = link.and_then(|link| member_metadata::command_version(&link.metadata));
         let is_connected = link.is_some_and(|link| link.connected);
         let is_late = deadline.remaining() <= RESERVE;
         let has_had_time = is_late || Instant::now() >= heard_by;
@@ -63,7 +63,7 @@ pub(super) async fn check_newcomer(
             _ => has_had_time,
         };
         if is_settled {
-            let limit = link.and_then(|link| member_metadata::memory_max(&link.note));
+            let limit = link.and_then(|link| member_metadata::memory_max(&link.metadata));
             let Some(limit) = limit.filter(|_| to_vote) else { return Ok(()) };
             return api.memory.check_new_voter(&api.raft, id, limit, deadline).await;
         }

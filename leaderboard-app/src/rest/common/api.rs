@@ -82,7 +82,7 @@ impl Api {
         let status = self.raft.status();
         let members = &status.raft.membership;
         let named = members.nodes().filter_map(|id| members.directory(id)).map(DirectoryId::get);
-        let ids = BTreeSet::from_iter(named.chain([status.incarnation]));
+        let ids = BTreeSet::from_iter(named.chain([status.directory_id]));
         let ids = Vec::from_iter(ids.into_iter().map(format_id));
         ids.join(",").try_into().expect("hexadecimal digits and commas")
     }

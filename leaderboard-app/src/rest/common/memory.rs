@@ -164,7 +164,7 @@ impl MemoryBudget {
         raft.trailing_bytes_max = raft.trailing_bytes_max.min(before);
         // An installed snapshot empties the log, so the entries behind it can have all of its room.
         raft.restore_backlog_bytes_max = raft.restore_backlog_bytes_max.min(after + before);
-        raft.note = member_metadata::with_memory_max(&raft.note, own_max);
+        raft.metadata = member_metadata::with_memory_max(&raft.metadata, own_max);
         let after = raft.snapshot_after_bytes.max(raft.snapshot_after_bytes_max);
         let usage = MemoryUsage {
             max_bytes: own_max,

@@ -66,7 +66,7 @@ impl Prober {
             return interpret(Err(error.to_string()));
         }
         let answer = self.send_in_time(node, keeps_connection).await;
-        interpret(answer.map_err(|error| match self.resolver.trouble(host) {
+        interpret(answer.map_err(|error| match self.resolver.last_error(host) {
             Some(dns) => format!("{dns}, and at its last known address: {error}"),
             None => error,
         }))

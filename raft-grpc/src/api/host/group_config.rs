@@ -77,7 +77,7 @@ impl GroupConfig {
             ("peers", config.peers == host.peers),
             ("join", config.join == host.join),
             ("advertise", config.advertise == host.advertise),
-            ("note", config.metadata == host.metadata),
+            ("metadata", config.metadata == host.metadata),
             ("security", config.security == host.security),
             ("log_bytes_max", config.log_bytes_max == host.log_bytes_max),
             ("labelled_groups_max", config.labelled_groups_max == host.labelled_groups_max),

@@ -54,7 +54,7 @@ impl Plan {
     /// A node that announces an old version of commands, and raises none. Beside others, it should not lead.
     async fn start_old(&self, id: u64, version: u8) -> RaftHandle<Leaderboard> {
         let mut config = self.settings(id).raft;
-        (config.note, config.election_timeout) =
+        (config.metadata, config.election_timeout) =
             (format!("commands={version}"), Duration::from_secs(60));
         raft_grpc::start(config, Leaderboard::default()).await.unwrap().0
     }

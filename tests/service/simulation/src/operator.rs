@@ -7,7 +7,7 @@ use std::fs;
 use std::rc::Rc;
 use std::time::Duration;
 
-use raft_wal::sim::Damage;
+use raft_wal::sim::Corruption;
 
 use crate::cluster::{Cluster, Servers, endpoints, is_majority};
 use crate::kinds::Kind;
@@ -201,9 +201,9 @@ impl Operator {
                 let disk = node.machine.disk();
                 let Some(name) = self.site.pick(&disk.names()) else { return };
                 let bytes = disk.read(&name).map_or(0, |it| it.len() as u64);
-                let damage = Damage::random(bytes.max(1), self.site.world.random());
+                let damage = Corruption::random(bytes.max(1), self.site.world.random());
                 tracing::info!("{name}: {damage:?}");
-                disk.damage(&name, &damage);
+                disk.corrupt(&name, &damage);
                 if self.site.one_in(2) {
                     node.machine.power_off();
                 }

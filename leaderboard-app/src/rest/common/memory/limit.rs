@@ -33,7 +33,7 @@ impl MemoryLimit {
         let members = &status.raft.membership;
         let connected = status.peers.iter().filter(|peer| peer.connected);
         let others = connected.filter_map(|peer| {
-            Some(Self { bytes: member_metadata::memory_max(&peer.note)?, node: peer.id })
+            Some(Self { bytes: member_metadata::memory_max(&peer.metadata)?, node: peer.id })
         });
         let voters: Vec<_> = others.chain([self]).filter(|it| members.is_voter(it.node)).collect();
         smallest(&voters, members.voters().len() / 2 + 1, state).unwrap_or(self)

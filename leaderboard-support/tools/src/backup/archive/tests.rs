@@ -58,7 +58,7 @@ fn options(keep: Option<u64>) -> Options {
 }
 
 fn open_with(disk: &SimDisk, options: Options) -> io::Result<Writer> {
-    let mut writer = Writer::open(Path::new("a"), Arc::new(disk.for_this_life()), options)?;
+    let mut writer = Writer::open(Path::new("a"), Arc::new(disk.for_this_boot()), options)?;
     run_scrub(&mut writer).map(|()| writer)
 }
 
@@ -182,7 +182,7 @@ fn base_that_manifest_lacks_expires_no_other() {
 #[test]
 fn oldest_base_missing_beside_its_log_is_damage() {
     let disk = filled(100);
-    disk.take(&base_name(1));
+    disk.delete(&base_name(1));
     assert!(verify(&source(&disk).unwrap()).is_err());
 }
 
@@ -260,7 +260,7 @@ fn damaged_or_cut_file_gives_right_state_or_last_good_moment() {
 #[test]
 fn gap_or_damage_makes_new_base_due() {
     let disk = filled(100);
-    disk.take(&segment_name(id(13)));
+    disk.delete(&segment_name(id(13)));
     let mut writer = open(&disk, 100).unwrap();
     for index in [LAST + 1, LAST + 3] {
         store(&mut writer, index).unwrap();
@@ -320,7 +320,7 @@ fn damage_counts_although_base_expires_under_scrub() {
     (LAST + 1..=18).for_each(|index| store(&mut writer, index).unwrap());
     writer.end_scrub(&scrub, scrub.find_damage(0).unwrap());
     assert!(!disk.names().contains(&base_name(1)) && writer.progress().trouble.is_none());
-    disk.take(&segment_name(id(9)));
+    disk.delete(&segment_name(id(9)));
     writer.end_scrub(&scrub, scrub.find_damage(0).unwrap());
     assert_eq!(writer.progress().trouble, Some(BackupTrouble::Damaged));
 }

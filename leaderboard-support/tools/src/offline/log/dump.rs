@@ -68,7 +68,7 @@ impl<W: Write> Dump<'_, W> {
             Ok(IdentitySummary { identity, intact, format_version, .. }) => {
                 self.damaged |= !intact;
                 let (cluster, node) = (identity.cluster.as_str(), identity.node);
-                let directory = format!("{:032x}", identity.incarnation);
+                let directory = format!("{:032x}", identity.directory_id);
                 if self.json {
                     let node = node.get();
                     let line = JsonLine::Directory {
@@ -123,7 +123,7 @@ impl<W: Write> Dump<'_, W> {
 
     fn print_segments(&mut self, inspector: &Inspector) -> Result<(), LogError> {
         let segments = inspector.segments()?;
-        for replaced in segments.replaced() {
+        for replaced in segments.superseded() {
             if self.json {
                 self.out.print_json(&JsonLine::Replaced { segment: replaced })?;
             } else {
@@ -157,7 +157,7 @@ impl<W: Write> Dump<'_, W> {
                 }
                 self.print_record(&summary.name, record)?;
             }
-            if let Some(next) = summary.sealed_for.filter(|_| self.everything) {
+            if let Some(next) = summary.successor.filter(|_| self.everything) {
                 let (offset, group) = (summary.data_end, raft_core::GroupId::default());
                 let seal = LocatedRecord { offset, group, record: Record::Seal(next) };
                 self.print_record(&summary.name, seal)?;
@@ -223,7 +223,7 @@ pub(super) fn segment_state(summary: &SegmentSummary) -> &'static str {
     match summary {
         SegmentSummary { damage: Some(_), .. } => "damaged",
         SegmentSummary { torn_bytes: 1.., .. } => "torn",
-        SegmentSummary { sealed_for: Some(_), .. } => "sealed",
+        SegmentSummary { successor: Some(_), .. } => "sealed",
         SegmentSummary { untouched: true, .. } => "prepared",
         _ => "open",
     }

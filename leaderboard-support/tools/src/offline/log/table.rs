@@ -1,6 +1,6 @@
 //! The table of files, and a file for programs.
 
-use raft_wal::inspect::{Fate, FileKind, FileSummary};
+use raft_wal::inspect::{FileKind, FileSummary, RecoveryAction};
 use serde::Serialize;
 
 use super::dump::segment_state;
@@ -39,9 +39,9 @@ fn state_label(kind: &FileKind) -> &'static str {
         FileKind::Segment(segment) => segment_state(segment),
         FileKind::Identity(Ok(())) | FileKind::Snapshot(Ok(_)) => "whole",
         FileKind::Identity(Err(_)) | FileKind::Snapshot(Err(_)) => "damaged",
-        FileKind::Replaced => "replaced",
+        FileKind::Superseded => "replaced",
         FileKind::Temporary => "temporary",
-        FileKind::PutAside => "put aside",
+        FileKind::Quarantined => "put aside",
         FileKind::Unreadable(_) => "unreadable",
         FileKind::Marker => "marker",
         // A file of another program, or of a kind that a later version of the library has added.
@@ -57,7 +57,8 @@ pub(super) struct FileField<'a> {
     state: &'static str,
     bytes: Option<u64>,
     /// The action that recovery would take on it.
-    fate: &'static str,
+    #[serde(rename = "fate")]
+    action: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     segment: Option<SegmentField>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -115,7 +116,7 @@ impl<'a> FileField<'a> {
             kind: kind_label(&file.kind),
             state: state_label(&file.kind),
             bytes: file.bytes,
-            fate: outcome_label(file.fate),
+            action: action_label(file.action),
             segment,
             snapshot,
         }
@@ -126,21 +127,21 @@ fn kind_label(kind: &FileKind) -> &'static str {
     match kind {
         FileKind::Lock => "lock",
         FileKind::Identity(_) => "identity",
-        FileKind::Segment(_) | FileKind::Replaced => "segment",
+        FileKind::Segment(_) | FileKind::Superseded => "segment",
         FileKind::Snapshot(_) => "snapshot",
         FileKind::Temporary => "temporary",
-        FileKind::PutAside => "broken",
+        FileKind::Quarantined => "broken",
         FileKind::Unreadable(_) => "unreadable",
         FileKind::Marker => "marker",
         _ => "foreign",
     }
 }
 
-fn outcome_label(fate: Fate) -> &'static str {
-    match fate {
-        Fate::WrittenAgain => "written_again",
-        Fate::Removed => "removed",
-        Fate::PutAside => "put_aside",
+fn action_label(action: RecoveryAction) -> &'static str {
+    match action {
+        RecoveryAction::Rewrite => "written_again",
+        RecoveryAction::Removed => "removed",
+        RecoveryAction::Quarantined => "put_aside",
         _ => "stays",
     }
 }

@@ -4,8 +4,9 @@ use std::io::{self, Write};
 
 use leaderboard_app_state::text::pluralize;
 use raft_core::{LogPosition, NodeId, Snapshot};
-use raft_wal::inspect::{Fate, Inspection, Opening, Record, Start};
-use raft_wal::{Damage, MarkerKind, OpenError};
+use raft_wal::inspect::{Inspection, Record, RecoveryAction, RecoveryForecast, RecoveryOutcome};
+use raft_wal::internal::MarkerKind;
+use raft_wal::{Damage, OpenError};
 use serde::Serialize;
 
 use super::records::MembersField;
@@ -24,18 +25,20 @@ pub(super) fn run<W: Write>(args: &VerifyArgs, out: &mut Printer<W>) -> Result<u
     let inspector = open_inspector(&args.dir)?;
     let bar = progress::byte_progress_bar("reading", inspector.bytes().ok());
     let read = bar.clone();
-    let inspector = inspector.watched_by(move |bytes| read.inc(bytes));
+    let inspector = inspector.with_progress(move |bytes| read.inc(bytes));
     let inspection = inspector.inspect()?;
     let Some(verdict) = Verdict::from_inspection(&inspection) else {
         return Err(no_log_error(&args.dir));
     };
     let accepted = match &inspection.start {
-        Start::Refuse(OpenError::Corrupt { .. }) => inspector.accepting_data_loss().inspect().ok(),
+        RecoveryOutcome::Refuse(OpenError::Corrupt { .. }) => {
+            inspector.accepting_data_loss().inspect().ok()
+        }
         _ => None,
     };
     bar.finish_and_clear();
     let accepted = accepted.and_then(|inspection| match inspection.start {
-        Start::Open(opening) => Some(opening),
+        RecoveryOutcome::Open(forecast) => Some(forecast),
         _ => None,
     });
     let found = Findings { inspection: &inspection, verdict, accepted: accepted.as_deref() };
@@ -63,13 +66,13 @@ impl Verdict {
     /// `None` if there is no log.
     fn from_inspection(inspection: &Inspection) -> Option<Self> {
         Some(match &inspection.start {
-            Start::Refuse(error) if error.is_disk_failure() => Self::Unreadable,
-            Start::Refuse(_) => Self::Refused,
-            Start::Open(_) if stored_verdict(inspection).is_some() => Self::Refused,
-            Start::Open(opening) if opening.report.limping => Self::Degraded,
-            Start::Open(_) if !inspection.is_sound() => Self::Damaged,
-            Start::Open(opening) if opening.report.torn_bytes > 0 => Self::Torn,
-            Start::Open(_) => Self::Sound,
+            RecoveryOutcome::Refuse(error) if error.is_disk_failure() => Self::Unreadable,
+            RecoveryOutcome::Refuse(_) => Self::Refused,
+            RecoveryOutcome::Open(_) if stored_verdict(inspection).is_some() => Self::Refused,
+            RecoveryOutcome::Open(forecast) if forecast.report.degraded => Self::Degraded,
+            RecoveryOutcome::Open(_) if !inspection.is_sound() => Self::Damaged,
+            RecoveryOutcome::Open(forecast) if forecast.report.torn_bytes > 0 => Self::Torn,
+            RecoveryOutcome::Open(_) => Self::Sound,
             _ => return None,
         })
     }
@@ -120,8 +123,8 @@ impl Verdict {
 
 /// The reason for which a marker stops the node as soon as it has opened the log.
 fn stored_verdict(inspection: &Inspection) -> Option<&'static str> {
-    let Start::Open(opening) = &inspection.start else { return None };
-    let log = inspection.identity.as_ref()?.identity.incarnation;
+    let RecoveryOutcome::Open(forecast) = &inspection.start else { return None };
+    let log = inspection.identity.as_ref()?.identity.directory_id;
     let has = |kind: MarkerKind| {
         let prefix = kind.prefix(log);
         inspection.files.iter().any(|file| file.name.starts_with(&prefix))
@@ -132,7 +135,7 @@ fn stored_verdict(inspection: &Inspection) -> Option<&'static str> {
              acknowledged scores; do not remove the marker. The node's log says how to save them",
         );
     }
-    (has(MarkerKind::Superseded) && !opening.report.joined).then_some(
+    (has(MarkerKind::Superseded) && !forecast.report.joined).then_some(
         "this node has bootstrapped a second cluster, and then met a member of the first. The node's \
          log says what to do",
     )
@@ -142,7 +145,7 @@ struct Findings<'a> {
     inspection: &'a Inspection,
     verdict: Verdict,
     /// The outcome of a start with `--accept-data-loss`, if only that one would succeed.
-    accepted: Option<&'a Opening>,
+    accepted: Option<&'a RecoveryForecast>,
 }
 
 impl Findings<'_> {
@@ -153,7 +156,7 @@ impl Findings<'_> {
             let members = inspection.members.as_ref();
             let members = members.map(|members| format!(", members {members}")).unwrap_or_default();
             out.print_line(&format!("cluster {:?}, node {}{members}", owner.cluster, owner.node))?;
-            out.print_line(&format!("format {version}, directory {:032x}", owner.incarnation))?;
+            out.print_line(&format!("format {version}, directory {:032x}", owner.directory_id))?;
             out.print_line("")?;
         }
         out.print_line(&table::header_row())?;
@@ -162,7 +165,7 @@ impl Findings<'_> {
         }
         out.print_line("")?;
         let refusal = match &inspection.start {
-            Start::Refuse(error) => error.to_string(),
+            RecoveryOutcome::Refuse(error) => error.to_string(),
             _ => String::new(),
         };
         let damages = inspection.damages.iter().map(ToString::to_string);
@@ -179,27 +182,28 @@ impl Findings<'_> {
     fn summary_lines(&self) -> Vec<(&'static str, String)> {
         let mut words = vec![("verdict", self.verdict.text().to_owned())];
         match &self.inspection.start {
-            Start::Open(opening) => {
-                words.push(("start", describe_recovery(opening)));
+            RecoveryOutcome::Open(forecast) => {
+                words.push(("start", describe_recovery(forecast)));
                 words.extend(
                     stored_verdict(self.inspection).map(|why| ("", format!("and stops: {why}"))),
                 );
-                for (fate, told) in
-                    [(Fate::PutAside, "sets aside, as .broken:"), (Fate::Removed, "removes")]
-                {
-                    let files = self.inspection.files.iter().filter(|file| file.fate == fate);
+                for (action, told) in [
+                    (RecoveryAction::Quarantined, "sets aside, as .broken:"),
+                    (RecoveryAction::Removed, "removes"),
+                ] {
+                    let files = self.inspection.files.iter().filter(|file| file.action == action);
                     let names: Vec<_> = files.map(|file| file.name.as_str()).collect();
                     if !names.is_empty() {
                         words.push(("", format!("{told} {}", names.join(", "))));
                     }
                 }
             }
-            Start::Refuse(error) => words.push(("start", format!("is refused: {error}"))),
+            RecoveryOutcome::Refuse(error) => words.push(("start", format!("is refused: {error}"))),
             // Without a log there is no verdict.
             _ => {}
         }
-        if let Some(opening) = self.accepted {
-            let what = describe_recovery(opening);
+        if let Some(forecast) = self.accepted {
+            let what = describe_recovery(forecast);
             words.push(("", format!("with --accept-data-loss it {what}")));
         }
         words.push(("to do", self.verdict.advice().to_owned()));
@@ -209,11 +213,11 @@ impl Findings<'_> {
     fn json_report(&self) -> Report<'_> {
         let inspection = self.inspection;
         let start = match &inspection.start {
-            Start::Open(opening) => match stored_verdict(inspection) {
+            RecoveryOutcome::Open(forecast) => match stored_verdict(inspection) {
                 Some(why) => StartField::Refused { message: why.to_owned() },
-                None => StartField::Opens(OpeningField::from_opening(opening)),
+                None => StartField::Opens(ForecastField::from_forecast(forecast)),
             },
-            Start::Refuse(error) => StartField::Refused { message: error.to_string() },
+            RecoveryOutcome::Refuse(error) => StartField::Refused { message: error.to_string() },
             _ => StartField::Begins,
         };
         Report {
@@ -222,14 +226,14 @@ impl Findings<'_> {
             exit_code: self.verdict.exit_code(),
             advice: self.verdict.advice(),
             start,
-            with_accept_data_loss: self.accepted.map(OpeningField::from_opening),
+            with_accept_data_loss: self.accepted.map(ForecastField::from_forecast),
             damages: inspection.damages.iter().map(DamageField::from_damage).collect(),
             cluster: inspection.identity.as_ref().map(|it| it.identity.cluster.as_str()),
             node: inspection.identity.as_ref().map(|it| it.identity.node.get()),
             directory: inspection
                 .identity
                 .as_ref()
-                .map(|it| format!("{:032x}", it.identity.incarnation)),
+                .map(|it| format!("{:032x}", it.identity.directory_id)),
             format_version: inspection.identity.as_ref().map(|it| it.format_version),
             members: inspection.members.as_ref().map(MembersField::from_membership),
             files: inspection.files.iter().map(FileField::from_summary).collect(),
@@ -238,8 +242,8 @@ impl Findings<'_> {
 }
 
 /// A sentence that follows on "a start".
-fn describe_recovery(opening: &Opening) -> String {
-    let Opening { report, hard_state, lost, base, last, snapshot, .. } = opening;
+fn describe_recovery(forecast: &RecoveryForecast) -> String {
+    let RecoveryForecast { report, hard_state, lost, base, last, snapshot, .. } = forecast;
     let vote = Record::HardState(*hard_state);
     if report.created {
         return "goes on with the first start, which was cut short: the log begins anew, and nothing had \
@@ -258,14 +262,14 @@ fn describe_recovery(opening: &Opening) -> String {
     let kept = format!("{vote} and {entries} after index {} up to {last}", base.index);
     let from = |snapshot: &Snapshot| format!(", with the snapshot {}", snapshot.id());
     let snapshot_told = snapshot.as_ref().map(from).unwrap_or_default();
-    if report.limping && *lost == LogPosition::ZERO {
+    if report.degraded && *lost == LogPosition::ZERO {
         clauses.push(format!("keeps {kept}{snapshot_told}, and drops what followed"));
-    } else if report.limping {
+    } else if report.degraded {
         clauses.push(format!(
             "comes back limping with {kept}{snapshot_told}; what it had up to {lost} may be \
              lost, so until a leader has sent these entries, it cannot lead, and votes only for nodes that have them"
         ));
-    } else if opening.begins_behind_snapshot {
+    } else if forecast.begins_behind_snapshot {
         clauses.push(format!("continues after the snapshot, which replaces the log, with {kept}"));
     } else {
         clauses.push(format!("opens the log with {kept}{snapshot_told}"));
@@ -287,7 +291,7 @@ struct Report<'a> {
     exit_code: u8,
     advice: &'static str,
     start: StartField,
-    with_accept_data_loss: Option<OpeningField>,
+    with_accept_data_loss: Option<ForecastField>,
     damages: Vec<DamageField<'a>>,
     cluster: Option<&'a str>,
     node: Option<u64>,
@@ -302,12 +306,12 @@ struct Report<'a> {
 #[serde(tag = "does", rename_all = "snake_case")]
 enum StartField {
     Begins,
-    Opens(OpeningField),
+    Opens(ForecastField),
     Refused { message: String },
 }
 
 #[derive(Serialize)]
-struct OpeningField {
+struct ForecastField {
     #[serde(rename = "limping")]
     degraded: bool,
     begins_behind_snapshot: bool,
@@ -324,22 +328,22 @@ struct OpeningField {
     snapshot_index: Option<u64>,
 }
 
-impl OpeningField {
-    fn from_opening(opening: &Opening) -> Self {
+impl ForecastField {
+    fn from_forecast(forecast: &RecoveryForecast) -> Self {
         Self {
-            degraded: opening.report.limping,
-            begins_behind_snapshot: opening.begins_behind_snapshot,
-            torn_bytes: opening.report.torn_bytes,
-            entries: opening.report.entries,
-            term: opening.hard_state.term.0,
-            voted_for: opening.hard_state.voted_for.map(NodeId::get),
-            base_index: opening.base.index.0,
-            base_term: opening.base.term.0,
-            last_index: opening.last.index.0,
-            last_term: opening.last.term.0,
-            lost_index: opening.lost.index.0,
-            lost_term: opening.lost.term.0,
-            snapshot_index: opening.snapshot.as_ref().map(|snapshot| snapshot.index().0),
+            degraded: forecast.report.degraded,
+            begins_behind_snapshot: forecast.begins_behind_snapshot,
+            torn_bytes: forecast.report.torn_bytes,
+            entries: forecast.report.entries,
+            term: forecast.hard_state.term.0,
+            voted_for: forecast.hard_state.voted_for.map(NodeId::get),
+            base_index: forecast.base.index.0,
+            base_term: forecast.base.term.0,
+            last_index: forecast.last.index.0,
+            last_term: forecast.last.term.0,
+            lost_index: forecast.lost.index.0,
+            lost_term: forecast.lost.term.0,
+            snapshot_index: forecast.snapshot.as_ref().map(|snapshot| snapshot.index().0),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use raft_wal::sim::Damage;
+use raft_wal::sim::Corruption;
 
 use super::{Drill, FOR_EVER, SETTLING_TIME};
 use crate::clients::History;
@@ -130,7 +130,7 @@ impl Drill<'_> {
         let disk = node.machine.disk();
         for name in disk.names().iter().filter(|it| it.starts_with("snapshot-")) {
             let bytes = disk.read(name).map_or(1, |it| it.len() as u64);
-            disk.damage(name, &Damage::FlipBit { at: site.random_in(0..=bytes - 1), bit: 0 });
+            disk.corrupt(name, &Corruption::FlipBit { at: site.random_in(0..=bytes - 1), bit: 0 });
         }
     }
 
@@ -143,7 +143,7 @@ impl Drill<'_> {
         let end = disk.read(&name).and_then(|it| it.iter().rposition(|byte| *byte != 0));
         let at = self.site.random_in(0..=end.unwrap_or(0) as u64);
         tracing::info!("loss: {name} of {node} is damaged at {at} of {end:?}");
-        disk.damage(&name, &Damage::FlipBit { at, bit: 0 });
+        disk.corrupt(&name, &Corruption::FlipBit { at, bit: 0 });
     }
 
     async fn meet_stranger(&self, member: &Rc<Server>) -> Result<(), Violation> {

@@ -145,7 +145,7 @@ impl World {
     fn start(&mut self, options: Options) -> Option<()> {
         let directory = (*lock(&self.mounted))?;
         let (disks, mounted) =
-            (self.disks.each_ref().map(SimDisk::for_this_life), self.mounted.clone());
+            (self.disks.each_ref().map(SimDisk::for_this_boot), self.mounted.clone());
         let recorded =
             source(&self.disks[directory].fork(1)).map_or(0, |it| it.manifest.retention.keep_ms);
         let default = if recorded == 0 { 7 * 86_400 } else { recorded / 1000 };

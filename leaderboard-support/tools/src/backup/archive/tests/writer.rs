@@ -130,7 +130,7 @@ fn expired_file_stays_listed_until_it_is_gone() {
     assert!(saved(&disk).leftovers.contains_key(&base_name(1)));
 
     disk.clear_faults();
-    assert!(disk.take(&base_name(5)), "an operator deletes one by hand");
+    assert!(disk.delete(&base_name(5)), "an operator deletes one by hand");
     [20_000, 22_000].into_iter().for_each(|now_ms| store_idle(&mut writer, now_ms));
     assert!(!disk.names().contains(&base_name(1)));
     assert!(saved(&disk).leftovers.is_empty());
