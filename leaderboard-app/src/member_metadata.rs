@@ -42,6 +42,11 @@ pub(crate) fn with_command_version(metadata: &str) -> String {
     format!("{metadata} {COMMANDS}{}", Version::NEWEST.get()).trim_start().to_owned()
 }
 
+/// The announcements of releases that cannot read the oldest version that this one writes.
+pub(crate) fn incompatible() -> Vec<String> {
+    (1..Version::OLDEST_WRITTEN.get()).map(|version| format!("{COMMANDS}{version}")).collect()
+}
+
 /// The newest version of commands that the node with this metadata knows, if it has spoken.
 pub(crate) fn command_version(metadata: &str) -> Option<Version> {
     let version = metadata.split(' ').find_map(|word| word.strip_prefix(COMMANDS));

@@ -7,7 +7,7 @@
 //! | member | it has announced | holds the version back |
 //! |---|---|---|
 //! | any | that version, or a later one | no |
-//! | any | a version before the oldest written one | no: it cannot run beside this node |
+//! | any | a version before the oldest written one | no: the handshake refuses it |
 //! | a voter, or connected | another older version | yes: going back stays possible |
 //! | a learner that is not connected | another older version | for [`GRACE`]: it may be restarting |
 //! | connected, or not yet called | nothing | for [`GRACE`]: it is about to speak |

@@ -64,6 +64,8 @@ pub(crate) struct LocalNode {
     pub(crate) security: Security,
     /// If this node is a host of many groups: how often it tells other hosts that it is alive.
     pub(crate) keepalive: Option<Duration>,
+    /// See [`NodeConfig::incompatible_metadata`](crate::NodeConfig::incompatible_metadata).
+    incompatible_metadata: Vec<String>,
     /// The processes that are connected.
     pub(crate) sessions: Sessions,
     /// The members in the logs of this node, which decide who is accepted.
@@ -107,6 +109,10 @@ impl LocalNode {
         Self { keepalive, ..self }
     }
 
+    pub(crate) fn with_incompatible_metadata(self, incompatible_metadata: Vec<String>) -> Self {
+        Self { incompatible_metadata, ..self }
+    }
+
     pub(crate) const fn is_host(&self) -> bool {
         self.keepalive.is_some()
     }
@@ -130,6 +136,7 @@ impl LocalNode {
             network: None,
             security,
             keepalive: None,
+            incompatible_metadata: Vec::new(),
             sessions: Sessions::default(),
             admission: Mutex::new(members::Versioned::new(Admission::with_directory(
                 id,
@@ -234,6 +241,7 @@ impl LocalNode {
         check_versions(hello.oldest_protocol_version, hello.protocol_version)?;
         self.check_callee(&hello.cluster, hello.to)?;
         let id = decode_node_id(hello.from, "Hello.from")?;
+        self.check_metadata(id, &hello.members)?;
         let first = wire::GroupMembers {
             group: 0,
             membership: hello.membership.clone(),
@@ -266,6 +274,23 @@ impl LocalNode {
             return Err(RefusalReason::ClusterName.with(text));
         }
         check_target(decode_node_id(to, "Hello.to")?, self.id)
+    }
+
+    /// Only what the peer says about itself counts: its word on other members may be outdated.
+    fn check_metadata(
+        &self,
+        peer: NodeId,
+        members: &[wire::Member],
+    ) -> Result<(), HandshakeRefusal> {
+        let metadata = members.iter().find(|it| it.node == peer.get()).map_or("", |it| &it.note);
+        let is_announced = |word: &&String| metadata.split(' ').any(|it| it == *word);
+        let Some(word) = self.incompatible_metadata.iter().find(is_announced) else {
+            return Ok(());
+        };
+        Err(RefusalReason::Version.with(format!(
+            "{peer} runs a release with `{word}`, which cannot run beside that of {}; upgrade {peer}",
+            self.id
+        )))
     }
 
     /// Converts what the other node said about itself.
@@ -411,6 +436,7 @@ impl LocalNode {
         check_versions(0, welcome.protocol_version.max(1))?;
         let this = decode_node_id(welcome.node, "Welcome.node")?;
         check_target(meant, this)?;
+        self.check_metadata(this, &welcome.members)?;
         let peer =
             self.decode_peer(this, &welcome.incarnation, welcome.life, welcome.groups.into_iter())?;
         self.check_admission(&peer, Direction::Outbound)?;

@@ -78,6 +78,7 @@ impl GroupConfig {
             ("join", config.join == host.join),
             ("advertise", config.advertise == host.advertise),
             ("metadata", config.metadata == host.metadata),
+            ("incompatible_metadata", config.incompatible_metadata == host.incompatible_metadata),
             ("security", config.security == host.security),
             ("log_bytes_max", config.log_bytes_max == host.log_bytes_max),
             ("labelled_groups_max", config.labelled_groups_max == host.labelled_groups_max),

@@ -308,3 +308,21 @@ fn refusal_without_reason_is_from_an_outdated_release() {
     let status = Status::failed_precondition("refused: n2 is not one of the other members");
     assert_eq!(HandshakeRefusal::from_status(&status).unwrap().reason, RefusalReason::Version);
 }
+
+#[test]
+fn peer_with_incompatible_metadata_is_refused_in_both_directions() {
+    let here = identity("c", 1).with_incompatible_metadata(vec!["v=1".into()]);
+    let peer = identity("c", 2);
+    for (node, metadata, verdict) in [
+        (2, "http=a v=1", Err(RefusalReason::Version)),
+        (2, "http=a v=10", Ok(())),
+        (3, "v=1", Ok(())),
+    ] {
+        let address = "there:1".to_owned();
+        let members = vec![wire::Member { node, address, note: metadata.into(), version: 1 }];
+        let hello = wire::Hello { members: members.clone(), ..peer.hello_message(here.id) };
+        assert_eq!(here.check_hello(&hello).map(drop).map_err(|it| it.reason), verdict);
+        let welcome = Some(wire::Welcome { members, ..peer.welcome_message(here.id) });
+        assert_eq!(here.check_welcome(welcome, peer.id).map(drop).map_err(|it| it.reason), verdict);
+    }
+}

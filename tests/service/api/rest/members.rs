@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use http::StatusCode;
 use leaderboard_app::leaderboard::{Action, Command, Leaderboard, Score, Submission, Version};
 use leaderboard_app::node::{Node, NodeError, NodeSettings};
-use raft_grpc::{NodeId, RaftHandle};
+use raft_grpc::{NodeId, PeerLink, RaftHandle};
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
 use service_tests::cluster::free_address_array;
@@ -127,12 +127,26 @@ async fn version_rises_once_old_voter_is_upgraded() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
-async fn voter_before_oldest_written_version_holds_back_none() {
-    let plan = Plan::new(2);
-    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 6));
-    wait_for(ready_client(&first).await, "/command_version", json!(8)).await;
+async fn voter_before_oldest_written_version_is_refused() {
+    let plan = Plan::new(3);
+    let (first, second, third) =
+        tokio::join!(plan.start(1, LARGE), plan.start(2, LARGE), plan.start(3, LARGE));
+    let client = ready_client(&first).await;
+    ready_client(&third).await;
+    third.stop().await.unwrap();
+    let old = plan.start_old(3, 6).await;
+    let is_refused =
+        |peer: &PeerLink| peer.error.as_ref().is_some_and(|it| it.contains("upgrade n3"));
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while !first.raft().status().peers.iter().any(is_refused) {
+        assert!(Instant::now() < deadline, "{:?}", first.raft().status().peers);
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    wait_for(client, "/command_version", json!(8)).await;
+    assert_eq!(client.send("PUT", "/v1/bans/a", &[], "").await.status, StatusCode::OK);
     old.shutdown().await;
     first.stop().await.unwrap();
+    second.stop().await.unwrap();
 }
 
 /// The leader raises no version, as one of 0.1.6 or 0.1.7 whose voter has last announced version 5.
