@@ -133,7 +133,7 @@ pub struct Node {
     /// The membership change that was accepted here and whose fate is not known yet.
     change: Option<PendingChange>,
     reads_taken: u64,
-    patient_reads: VecDeque<MinIndexRead>,
+    min_index_reads: VecDeque<MinIndexRead>,
     snapshots: Snapshots,
 
     // What the next poll hands out.
@@ -211,7 +211,7 @@ impl Node {
             proposals: VecDeque::new(),
             change: None,
             reads_taken: 0,
-            patient_reads: VecDeque::new(),
+            min_index_reads: VecDeque::new(),
             snapshots: Snapshots::new(snapshot),
             read_outcomes: Vec::new(),
             proposal_outcomes: Vec::new(),

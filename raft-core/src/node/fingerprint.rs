@@ -46,7 +46,7 @@ impl Node {
             proposals,
             change,
             reads_taken,
-            patient_reads,
+            min_index_reads,
             snapshots,
             outbox,
             read_outcomes,
@@ -61,7 +61,7 @@ impl Node {
         (disk_epoch, disks, voted_directory, cluster, lost, losses, questions).hash(hasher);
         (backoff, commit_time, former_commit_time, commit_time_expiry, overtaken).hash(hasher);
         (peer_commit, compacted_terms).hash(hasher);
-        (proposals, change, reads_taken, patient_reads, snapshots).hash(hasher);
+        (proposals, change, reads_taken, min_index_reads, snapshots).hash(hasher);
         outbox.fingerprint(hasher);
         (read_outcomes, proposal_outcomes, change_outcomes, events).hash(hasher);
     }

@@ -42,7 +42,7 @@ impl Node {
     pub fn is_idle(&self, since: Instant, is_down: impl Fn(NodeId) -> bool) -> bool {
         let is_settled = self.commit_index == self.log.last().index
             && self.membership().contains(self.config.id)
-            && self.patient_reads.is_empty()
+            && self.min_index_reads.is_empty()
             && self.snapshots.next_request_at() == Instant::FAR_FUTURE;
         is_settled
             && match &self.role {

@@ -71,9 +71,9 @@ impl Node {
     fn start_min_index_read(&mut self, id: ReadId, index: LogIndex) -> Result<(), ReadRefused> {
         if index <= self.commit_index {
             self.answer_read(Requester::Here(id), Ok(index));
-        } else if self.patient_reads.len() < self.config.waiting_reads_max {
+        } else if self.min_index_reads.len() < self.config.waiting_reads_max {
             let until = self.now.after(self.config.election_timeout);
-            self.patient_reads.push_back(MinIndexRead { id, index, until });
+            self.min_index_reads.push_back(MinIndexRead { id, index, until });
         } else {
             return Err(ReadRefused::Busy);
         }
@@ -82,14 +82,14 @@ impl Node {
 
     /// When the oldest waiting read gives up. All wait equally long.
     pub(super) fn min_index_read_deadline(&self) -> Instant {
-        self.patient_reads.front().map_or(Instant::FAR_FUTURE, |read| read.until)
+        self.min_index_reads.front().map_or(Instant::FAR_FUTURE, |read| read.until)
     }
 
     /// Ends the reads whose index is committed now, or whose time is over.
     pub(super) fn resolve_min_index_reads(&mut self) {
         let (commit, now) = (self.commit_index, self.now);
-        let Self { patient_reads, read_outcomes, .. } = self;
-        patient_reads.retain(|&MinIndexRead { id, index, until }| {
+        let Self { min_index_reads, read_outcomes, .. } = self;
+        min_index_reads.retain(|&MinIndexRead { id, index, until }| {
             let outcome = if index <= commit {
                 Ok(index)
             } else if until <= now {

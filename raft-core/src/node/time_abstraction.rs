@@ -33,7 +33,7 @@ impl Node {
         forgetting.normalize_deadline(&mut self.sticky_until, Alarm::Stickiness);
         forgetting.normalize_deadline(&mut self.election_deadline, Alarm::Election);
         forgetting.normalize_deadline(&mut self.campaigns_from, Alarm::Election);
-        self.patient_reads.iter_mut().for_each(|read| read.normalize_time(forgetting));
+        self.min_index_reads.iter_mut().for_each(|read| read.normalize_time(forgetting));
         self.snapshots.normalize_time(forgetting, timeout);
         self.outbox.normalize_time(forgetting, timeout);
         // A latency only moves a deadline, and the caller tries each deadline at every step.

@@ -41,7 +41,7 @@ impl Call {
 }
 
 /// Node 1 leads, and goes on for twenty seconds without a majority. Leases are on, and must not help it.
-fn cluster_with_patient_leader(size: usize) -> Cluster {
+fn cluster_with_long_leader_timeout(size: usize) -> Cluster {
     let mut cluster = Cluster::new(size).with_config(|it| it.lease_clock_drift_ppm = Some(10_000));
     cluster.configs[0].election_timeout = Duration::from_secs(10);
     let cluster = cluster.start_all();
@@ -53,7 +53,7 @@ fn cluster_with_patient_leader(size: usize) -> Cluster {
 
 /// Node 1 still has the voters 1 to 4. Its successor has removed node 4, and added the learner 5.
 fn cluster_with_replaced_leader() -> Cluster {
-    let mut cluster = cluster_with_patient_leader(4);
+    let mut cluster = cluster_with_long_leader_timeout(4);
     cluster.add_joining(5);
     cluster.isolate(1);
     let new = cluster.node(cluster.wait_for_new_leader(1));
@@ -120,7 +120,7 @@ fn call_at_replaced_leader_goes_to_successor_after_partition() {
 #[test]
 fn transfer_at_replaced_leader_is_not_completed_by_late_message() {
     simulate(|| {
-        let cluster = cluster_with_patient_leader(3);
+        let cluster = cluster_with_long_leader_timeout(3);
         cluster.isolate(1);
         cluster.set_links(Link::delayed(Duration::from_millis(1500)), |_, to| to == 1);
         let second = cluster.wait_for_new_leader(1);
@@ -148,7 +148,7 @@ fn needless_call_at_single_node_succeeds() {
 #[test]
 fn leader_without_majority_removes_dead_second_voter() {
     simulate(|| {
-        let mut cluster = cluster_with_patient_leader(2);
+        let mut cluster = cluster_with_long_leader_timeout(2);
         cluster.kill(2);
         assert_eq!(cluster.node(1).with_timeout(SOON).remove_member(id(9)), Err(NO_LEADER));
         assert_eq!(cluster.node(1).remove_member(id(2)), Ok(()));
@@ -159,7 +159,7 @@ fn leader_without_majority_removes_dead_second_voter() {
 #[test]
 fn calls_waiting_for_majority_are_bounded_and_end_at_shutdown() {
     simulate(|| {
-        let cluster = cluster_with_patient_leader(3);
+        let cluster = cluster_with_long_leader_timeout(3);
         cluster.isolate(1);
         let old = cluster.node(1);
         let begin = |_| Call::Remove(9).begin(&old, TEST_TIMEOUT);

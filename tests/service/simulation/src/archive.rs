@@ -16,7 +16,7 @@ use raft_wal::sim::Fault;
 use crate::cluster::{Cluster, endpoints};
 use crate::credentials::BACKUP_KEY;
 use crate::kinds::Kind;
-use crate::oracles::PATIENCE;
+use crate::oracles::LONG_TIMEOUT;
 use crate::site::{RunContext, Violation};
 
 /// How many mistakes the operator tries to undo, before the faults of the archive's machine begin.
@@ -190,7 +190,7 @@ impl<'a> Archive<'a> {
 
     /// Without faults the backup catches up, and then keeps up.
     pub(crate) async fn check_after_faults(&self) -> Result<(), Violation> {
-        let (site, deadline) = (self.site, self.site.world.now() + PATIENCE);
+        let (site, deadline) = (self.site, self.site.world.now() + LONG_TIMEOUT);
         let leader = site.last_leader(&self.cluster.nodes());
         let goal = leader.and_then(|it| site.replicas.borrow().commit_of(it.machine.name()));
         loop {

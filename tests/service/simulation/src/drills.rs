@@ -19,7 +19,7 @@ use crate::cluster::{Cluster, Servers, endpoints};
 use crate::kinds::Kind;
 use crate::leadership::hasten_handover;
 use crate::operator::Operator;
-use crate::oracles::{PATIENCE, check_status};
+use crate::oracles::{LONG_TIMEOUT, check_status};
 use crate::pauses::{OUTAGE_MAX, pause_max};
 use crate::server::Server;
 use crate::site::{RunContext, Violation};
@@ -66,7 +66,7 @@ pub(crate) async fn run_drills(
         let Some(drill) = Drill::new(site, cluster, operator) else { break };
         tracing::info!("drill: {kind:?}");
         site.count_event(kind);
-        let ended = site.world.timeout(3 * PATIENCE, drill.run(kind)).await;
+        let ended = site.world.timeout(3 * LONG_TIMEOUT, drill.run(kind)).await;
         let ended = ended.unwrap_or_else(|| Err("liveness: the repair does not end".to_owned()));
         ended.map_err(|why| format!("{why}, in the drill {kind:?}"))?;
         drill.heal();

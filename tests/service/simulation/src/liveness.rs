@@ -8,7 +8,7 @@ use raft_testkit::Pauses;
 use crate::cluster::{Cluster, Servers, is_majority};
 use crate::kinds::Kind;
 use crate::nemesis::Nemesis;
-use crate::oracles::{OUTAGE, PATIENCE, can_write_with_timeouts, can_write_within};
+use crate::oracles::{OUTAGE, LONG_TIMEOUT, can_write_with_timeouts, can_write_within};
 use crate::pauses::{Caller, Callers, LOOK_INTERVAL, can_keep, pause_max, promise_with};
 use crate::server::Server;
 use crate::site::{RunContext, Violation};
@@ -162,12 +162,12 @@ impl Check<'_> {
     ) -> Result<(), Violation> {
         let Self { site, cluster, .. } = self;
         tracing::info!("liveness: the links of the leader are too slow for the promise");
-        if !can_write_within(site, cluster, &[nodes, balancers].concat(), PATIENCE).await {
+        if !can_write_within(site, cluster, &[nodes, balancers].concat(), LONG_TIMEOUT).await {
             return Err("liveness: no write succeeds".to_owned());
         }
         let has_try_timeout = balancers.iter().any(|it| it.try_timeout.get().is_some());
         let timeout = if has_try_timeout { QUICK_WRITE } else { SLOW_WRITE };
-        if !can_write_within(site, cluster, balancers, PATIENCE).await
+        if !can_write_within(site, cluster, balancers, LONG_TIMEOUT).await
             && can_write_with_timeouts(site, cluster, nodes, OUTAGE, &[timeout]).await
         {
             return Err(format!("liveness: no write succeeds at {balancers:?}"));

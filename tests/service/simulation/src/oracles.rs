@@ -24,7 +24,7 @@ use crate::server::Server;
 use crate::site::{RunContext, Violation};
 
 /// How long a run waits for something whose time is not promised.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(45);
+pub(crate) const LONG_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// For how long writes must have failed before `status` has to say so.
 pub(crate) const OUTAGE: Duration = Duration::from_secs(14);
@@ -142,7 +142,7 @@ pub(crate) async fn check_final_state(
     site: &RunContext,
     cluster: &Cluster,
 ) -> Result<(), Violation> {
-    let stopped = site.world.timeout(3 * PATIENCE, cluster.stop_clients()).await;
+    let stopped = site.world.timeout(3 * LONG_TIMEOUT, cluster.stop_clients()).await;
     stopped.ok_or("liveness: without faults, a client gets no certain answer")?;
     let members = cluster.members.borrow().clone();
     check_status(site, &members).await?;

@@ -22,7 +22,7 @@ use crate::liveness::check_liveness;
 use crate::nemesis::Nemesis;
 use crate::operator::Operator;
 use crate::oracles::{
-    PATIENCE, can_write_within, check_commands, check_final_state, check_minority, check_refusals,
+    LONG_TIMEOUT, can_write_within, check_commands, check_final_state, check_minority, check_refusals,
     check_status, check_status_shows_faults,
 };
 use crate::site::{RunContext, Violation};
@@ -141,7 +141,7 @@ async fn run_scenario(site: &Rc<RunContext>, history: &History) -> Result<(), Vi
                 false => probe_quorums(site, &cluster, &mut nemesis, &operator).await,
             }
         };
-        let ended = site.world.timeout(6 * PATIENCE, change).await;
+        let ended = site.world.timeout(6 * LONG_TIMEOUT, change).await;
         ended.ok_or("liveness: with a majority, a change of the members does not end")??;
         time /= 2;
     }
@@ -172,7 +172,7 @@ async fn launch(site: &RunContext, cluster: &Rc<Cluster>) -> Result<(), Violatio
     }
     if cluster.has_little_memory {
         // A small probe needs no more memory once its board and its player exist.
-        can_write_within(site, cluster, &cluster.directly_queryable_members(), PATIENCE).await;
+        can_write_within(site, cluster, &cluster.directly_queryable_members(), LONG_TIMEOUT).await;
     }
     cluster.start_clients();
     if cluster.directly_queryable_members().len() == cluster.nodes().len() {
@@ -230,7 +230,7 @@ async fn run_faults(
     let backup = OptionFuture::from(archive.as_ref().map(|it| it.run_with_faults(until)))
         .map(Option::transpose);
     let all = try_join4(faults, operator.run_procedures(cluster, until), errands, backup);
-    let ended = site.world.timeout(time + 6 * PATIENCE, all).await;
+    let ended = site.world.timeout(time + 6 * LONG_TIMEOUT, all).await;
     ended.ok_or("liveness: without faults, a procedure of the manual does not end")??;
     OptionFuture::from(archive.as_ref().map(Archive::check_after_faults)).await.unwrap_or(Ok(()))
 }

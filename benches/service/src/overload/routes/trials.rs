@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::data::CHEAP_BOARD;
 use super::list::{Ask, Row, Size};
 use super::requests::Requests;
-use super::watch::{Harm, PATIENCE, Waits, Watch};
+use super::watch::{Harm, CALLER_TIMEOUT, Waits, Watch};
 use crate::load::Failure;
 use crate::overload::cluster::Cluster;
 use crate::overload::connection::Proxy;
@@ -90,17 +90,17 @@ impl Trials {
     pub async fn at_ease(&mut self) -> Result<Ease, Failure> {
         // A node with this memory runs one import at a time.
         let connections = if self.row.ask == Ask::File { 1 } else { FEW_CONNECTIONS };
-        let callers = self.callers(connections, PATIENCE);
+        let callers = self.callers(connections, CALLER_TIMEOUT);
         let (nodes, servers) = (self.cluster.nodes.len(), &self.cluster.servers);
         let used = || servers.processor_times().iter().take(nodes).sum::<Duration>();
         let ledger = mem::take(&mut self.ledger);
         let load = Load::start(&self.cluster.proxies, callers, Pace::ClosedLoop, ledger)?;
         // The balancer must first find its nodes.
         let begin = Instant::now();
-        while load.measure(SECOND / 20).await == 0.0 && begin.elapsed() < 2 * PATIENCE {}
+        while load.measure(SECOND / 20).await == 0.0 && begin.elapsed() < 2 * CALLER_TIMEOUT {}
         let (begin, before, used_before) = (Instant::now(), load.successes(), used());
         load.measure(self.length / 8).await;
-        while load.successes() < before + FEW_SUCCESSES && begin.elapsed() < PATIENCE {
+        while load.successes() < before + FEW_SUCCESSES && begin.elapsed() < CALLER_TIMEOUT {
             load.measure(SECOND / 20).await;
         }
         let (successes, time) = ((load.successes() - before) as f64, begin.elapsed());
@@ -115,8 +115,8 @@ impl Trials {
     /// Measures the capacity, and offers three times as much, and then a third.
     pub async fn overload(&mut self, ease: Ease) -> Result<Overload, Failure> {
         let (length, proxies) = (self.length, self.cluster.proxies.clone());
-        let steady = self.callers(CAPACITY_CONNECTIONS, PATIENCE);
-        let flood = self.callers(CONNECTIONS_MAX, (length / 2).min(PATIENCE));
+        let steady = self.callers(CAPACITY_CONNECTIONS, CALLER_TIMEOUT);
+        let flood = self.callers(CONNECTIONS_MAX, (length / 2).min(CALLER_TIMEOUT));
         let mut watch = Watch::start(&mut self.cluster).await?;
 
         let load = Load::start(&proxies, steady, Pace::ClosedLoop, mem::take(&mut self.ledger))?;
@@ -163,7 +163,7 @@ impl Trials {
         let slow_proxies: Vec<_> = proxies.iter().map(with_http1).collect();
         let work = Arc::new(Requests::of_slow_readers(self.row));
         let slow = Callers { work, connections, attempt_timeout: 60 * SECOND, reconnect: true };
-        let quick = self.callers(QUICK_CONNECTIONS, PATIENCE);
+        let quick = self.callers(QUICK_CONNECTIONS, CALLER_TIMEOUT);
         let pace =
             |share: f64| Pace::PerSecond(share * ease.per_second.min(2.0 * SLOW_PER_SECOND_MAX));
 

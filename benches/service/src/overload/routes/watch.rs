@@ -17,7 +17,7 @@ use crate::overload::credentials::Sender;
 use crate::overload::ledger::Ledger;
 use crate::overload::load::{Callers, Counts, Load, Pace};
 
-pub const PATIENCE: Duration = Duration::from_secs(6);
+pub const CALLER_TIMEOUT: Duration = Duration::from_secs(6);
 
 const CHEAP_PER_SECOND: f64 = 50.0;
 const CHEAP_CONNECTIONS: usize = 300;
@@ -81,7 +81,7 @@ impl<'a> Watch<'a> {
         let callers = Callers {
             work: Arc::new(Play { board: CHEAP_BOARD }),
             connections: CHEAP_CONNECTIONS,
-            attempt_timeout: PATIENCE,
+            attempt_timeout: CALLER_TIMEOUT,
             reconnect: false,
         };
         self.cheap = Some(Load::start(at, callers, Pace::PerSecond(CHEAP_PER_SECOND), ledger)?);

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use super::connection::Connection;
 use super::{BoardId, Endpoints, History};
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const LONG_TIMEOUT: Duration = Duration::from_secs(2);
 const PAGES_MAX: usize = 4;
 const BACKUP: &str = "/v1/backup";
 
@@ -257,7 +257,7 @@ impl History {
             self.increment_stat("with_cookies");
         }
         let request = request.body(body.into()).expect("names need no escaping");
-        Connection::for_endpoint(endpoint).send(request, PATIENCE).await.ok()
+        Connection::for_endpoint(endpoint).send(request, LONG_TIMEOUT).await.ok()
     }
 
     /// Reads all routes at once at a node that no majority hears. It must answer none of them,

@@ -27,7 +27,7 @@ pub(crate) const MIDNIGHT: Duration = Duration::from_secs(1_780_272_000);
 
 const SEAL_AFTER_SECONDS_MAX: u64 = 40;
 const ATTEMPTS_MAX: u32 = 8;
-const PATIENCE: Duration = Duration::from_secs(6);
+const LONG_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A balancer sends a longer body over a separate connection.
 const MULTIPLEXED_BYTES_MAX: usize = 16 << 10;
@@ -304,7 +304,7 @@ async fn send(
     request: Builder,
     body: String,
 ) -> Result<Response<Bytes>, Failure> {
-    connection.send(request.body(body.into()).map_err(|_| Failure::NotSent)?, PATIENCE).await
+    connection.send(request.body(body.into()).map_err(|_| Failure::NotSent)?, LONG_TIMEOUT).await
 }
 
 fn parse_json(response: &Response<Bytes>) -> Value {

@@ -13,7 +13,7 @@ use crate::liveness::check_liveness;
 use crate::nemesis::Nemesis;
 use crate::operator::Operator;
 use crate::oracles::{
-    PATIENCE, can_write_within, check_final_state, check_history, check_replicas,
+    LONG_TIMEOUT, can_write_within, check_final_state, check_history, check_replicas,
     check_status_shows_faults,
 };
 use crate::replicas::Moment;
@@ -27,7 +27,7 @@ pub(super) async fn restore_backup(
     operator: &Operator,
 ) -> Result<Rc<Cluster>, Violation> {
     let first = ("first", save_backup(site, old, "first").await?);
-    can_write_within(site, old, &old.directly_queryable_members(), PATIENCE).await;
+    can_write_within(site, old, &old.directly_queryable_members(), LONG_TIMEOUT).await;
     site.sleep_random(100..=2000).await;
     let second = ("second", save_backup(site, old, "second").await?);
     let ((mut right, mut taken), (wrong, _)) =
@@ -81,7 +81,7 @@ pub(super) async fn restore_backup(
     check_history(&old.history).map_err(|why| format!("after the restore: {why}"))?;
     if let Some(odd) = odd {
         check_status_shows_faults(site, &new, nemesis).await?;
-        let replaced = site.world.timeout(3 * PATIENCE, operator.replace_node(&new, &odd)).await;
+        let replaced = site.world.timeout(3 * LONG_TIMEOUT, operator.replace_node(&new, &odd)).await;
         replaced.ok_or("liveness: a node that was restored wrongly cannot be replaced")?;
     }
     Ok(new)
@@ -94,7 +94,7 @@ async fn save_backup(
     name: &str,
 ) -> Result<(u64, u64), Violation> {
     let line = format!("backup save $FILES/{name} --endpoints {}", endpoints(&cluster.servers()));
-    let deadline = site.world.now() + PATIENCE;
+    let deadline = site.world.now() + LONG_TIMEOUT;
     while site.world.now() < deadline {
         let begin = cluster.history.tick();
         if site.run_command(&site.observer, &line).await.exit_code == 0 {
