@@ -294,10 +294,10 @@ impl<S: StateMachine> SimCluster<S> {
         &self,
         id: NodeId,
         consistency: Consistency,
-        question: impl FnOnce(&S) -> T + 'static,
+        view: impl FnOnce(&S) -> T + 'static,
     ) -> Result<T, ReadError> {
         let query = async move |node: RaftHandle<Observed<S>>| {
-            node.query(consistency, |state| question(state)).await
+            node.query(consistency, |state| view(state)).await
         };
         self.call(id, query).await.unwrap_or(Err(ReadError::ShuttingDown))
     }

@@ -284,9 +284,9 @@ impl<S: StateMachine> SimHosts<S> {
         id: NodeId,
         group: GroupId,
         consistency: Consistency,
-        question: impl FnOnce(&S) -> T + 'static,
+        view: impl FnOnce(&S) -> T + 'static,
     ) -> Result<T, ReadError> {
-        self.sample(id, group, consistency, question).await.map(|sample| sample.view)
+        self.sample(id, group, consistency, view).await.map(|sample| sample.view)
     }
 
     async fn sample<T: 'static>(
@@ -294,11 +294,11 @@ impl<S: StateMachine> SimHosts<S> {
         id: NodeId,
         group: GroupId,
         consistency: Consistency,
-        question: impl FnOnce(&S) -> T + 'static,
+        view: impl FnOnce(&S) -> T + 'static,
     ) -> Result<StateSample<T>, ReadError> {
         let acknowledged = self.journal(group).lock_records().acknowledged;
         let read = async move |node: RaftHandle<Observed<S>>| {
-            node.read(consistency).await.map(|state| (state.applied(), question(&state)))
+            node.read(consistency).await.map(|state| (state.applied(), view(&state)))
         };
         let read = self.call_group(id, group, read).await;
         let (applied, view) = read.unwrap_or(Err(ReadError::ShuttingDown))?;

@@ -42,7 +42,7 @@ impl Node {
             peer_commit,
             compacted_terms,
             contradicted_by: _,
-            request_count: questions,
+            request_count,
             proposals,
             change,
             reads_taken,
@@ -58,7 +58,7 @@ impl Node {
         log.fingerprint(hasher);
         (commit_index, handed_out, applied).hash(hasher);
         (election_deadline, campaigns_from, gave_way, sticky_until).hash(hasher);
-        (disk_epoch, disks, voted_directory, cluster, lost, losses, questions).hash(hasher);
+        (disk_epoch, disks, voted_directory, cluster, lost, losses, request_count).hash(hasher);
         (backoff, commit_time, former_commit_time, commit_time_expiry, overtaken).hash(hasher);
         (peer_commit, compacted_terms).hash(hasher);
         (proposals, change, reads_taken, min_index_reads, snapshots).hash(hasher);

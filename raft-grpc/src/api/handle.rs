@@ -242,9 +242,9 @@ impl<S: StateMachine> RaftHandle<S> {
     pub async fn query<T>(
         &self,
         consistency: Consistency,
-        question: impl FnOnce(&S) -> T,
+        view: impl FnOnce(&S) -> T,
     ) -> Result<T, ReadError> {
-        self.read(consistency).await.map(|state| question(&state))
+        self.read(consistency).await.map(|state| view(&state))
     }
 
     /// Proposes a batch: replicates several commands at once, and returns the result of each, in

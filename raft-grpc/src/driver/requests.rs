@@ -111,8 +111,8 @@ impl Driver {
                 }
             }
         }
-        let questions = [(Consistency::Lease, lease), (Consistency::Linearizable, linearizable)];
-        for (consistency, waiters) in questions {
+        let requests = [(Consistency::Lease, lease), (Consistency::Linearizable, linearizable)];
+        for (consistency, waiters) in requests {
             if waiters.is_empty() {
                 continue;
             }

@@ -226,7 +226,7 @@ impl From<RequestId> for wire::QuestionId {
 
 fn decode_request_id(id: Option<wire::QuestionId>) -> Result<RequestId, Malformed> {
     let wire::QuestionId { life: boot_id, number } =
-        id.ok_or(Malformed::Missing("a question's number"))?;
+        id.ok_or(Malformed::Missing("a request's number"))?;
     Ok(RequestId { boot_id, number })
 }
 

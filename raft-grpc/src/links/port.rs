@@ -32,7 +32,7 @@ use crate::links::transport::Remote;
 use crate::links::wire::raft_server::RaftServer;
 
 /// The largest request to the health or reflection service: names are short.
-const QUESTION_BYTES_MAX: usize = 4 << 10;
+const REQUEST_BYTES_MAX: usize = 4 << 10;
 
 /// The services with a health status: the whole server, which has no name, and the Raft service.
 /// Both have the same status.
@@ -60,7 +60,7 @@ pub(crate) async fn port_services(
     tasks.spawn(report_shutdown(reporter, draining, stop.clone()));
     PortServices {
         raft: RaftServer::new(raft).max_decoding_message_size(MESSAGE_BYTES_MAX),
-        health: health.max_decoding_message_size(QUESTION_BYTES_MAX),
+        health: health.max_decoding_message_size(REQUEST_BYTES_MAX),
         stop,
     }
 }
@@ -80,12 +80,12 @@ fn serve_reflection(
     const VALID: &str = "the descriptors were made by the compiler that made the services";
     static V1: LazyLock<ReflectionHandler> = LazyLock::new(|| {
         let server = reflection_builder().build_v1().expect(VALID);
-        let server = server.max_decoding_message_size(QUESTION_BYTES_MAX);
+        let server = server.max_decoding_message_size(REQUEST_BYTES_MAX);
         Box::new(move |request| server.clone().call(request))
     });
     static V1ALPHA: LazyLock<ReflectionHandler> = LazyLock::new(|| {
         let server = reflection_builder().build_v1alpha().expect(VALID);
-        let server = server.max_decoding_message_size(QUESTION_BYTES_MAX);
+        let server = server.max_decoding_message_size(REQUEST_BYTES_MAX);
         Box::new(move |request| server.clone().call(request))
     });
     if name == REFLECTION { V1(request) } else { V1ALPHA(request) }

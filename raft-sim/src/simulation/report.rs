@@ -103,7 +103,7 @@ Report {
     unwinnable,
     /// Reads by lease at a node that takes itself to lead, just after another node committed something.
     asked_old_leaders,
-    /// Commands and questions that clients began.
+    /// Commands and queries that clients began.
     operations,
     /// Times that a client retried.
     retries,

@@ -65,9 +65,9 @@ impl<S: StateMachine> Client<'_, S> {
     pub async fn query<T: 'static>(
         &self,
         consistency: Consistency,
-        question: impl FnOnce(&S) -> T + 'static,
+        view: impl FnOnce(&S) -> T + 'static,
     ) -> Result<T, ReadError> {
-        let query = async |id| self.cluster.query(id, consistency, question).await;
+        let query = async |id| self.cluster.query(id, consistency, view).await;
         self.request(query).await.unwrap_or(Err(ReadError::Timeout))
     }
 

@@ -67,10 +67,10 @@ impl<S: StateMachine> GroupClient<'_, S> {
     pub async fn query<T: 'static>(
         &self,
         consistency: Consistency,
-        question: impl FnOnce(&S) -> T + 'static,
+        view: impl FnOnce(&S) -> T + 'static,
     ) -> Result<T, ReadError> {
         let id = self.next_host().await.ok_or(ReadError::ShuttingDown)?;
-        let query = self.hosts.query(id, self.group, consistency, question);
+        let query = self.hosts.query(id, self.group, consistency, view);
         self.hosts.world.timeout(CLIENT_TIMEOUT, query).await.unwrap_or(Err(ReadError::Timeout))
     }
 

@@ -171,7 +171,7 @@ fn follower_read_requests_read_index_from_leader() {
     assert_eq!(stand.take_sent(), ["n1@1 → n2 ReadIndex #1"]);
     stand.read(Linearizable).unwrap();
     stand.read(Linearizable).unwrap();
-    assert_eq!(stand.take_sent(), [""; 0], "one question at a time");
+    assert_eq!(stand.take_sent(), [""; 0], "one request at a time");
     let answer = |number, index| Message::ReadIndexReply {
         ticket: RequestId { boot_id: 1, number },
         index: Some(LogIndex(index)),
@@ -323,7 +323,7 @@ fn follower_lease_read_requires_opt_in() {
         let at_once = stand.take_sent_to(3).contains(&format!("ReadIndexReply #{number} index=1"));
         assert_eq!(at_once, lease);
     }
-    for (reads, question) in [(&[Lease, Lease][..], " lease"), (&[Lease, Linearizable], "")] {
+    for (reads, request) in [(&[Lease, Lease][..], " lease"), (&[Lease, Linearizable], "")] {
         let mut stand = follower();
         // This request is already on its way, so the other reads share the next one.
         stand.read(Linearizable).unwrap();
@@ -333,7 +333,7 @@ fn follower_lease_read_requires_opt_in() {
         stand.clear_output();
         let (ticket, index) = (RequestId { boot_id: 1, number: 1 }, Some(LogIndex(0)));
         stand.receive(2, 1, Message::ReadIndexReply { ticket, index });
-        assert_eq!(stand.take_sent(), [format!("n1@1 → n2 ReadIndex #2{question}")]);
+        assert_eq!(stand.take_sent(), [format!("n1@1 → n2 ReadIndex #2{request}")]);
     }
 }
 

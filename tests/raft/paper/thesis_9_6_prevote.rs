@@ -40,11 +40,11 @@ fn pre_vote_majority_starts_election() {
 fn pre_votes_do_not_count_as_votes() {
     let mut stand = TestNode::new(&[1, 2, 3]);
     stand.fire_timer();
-    let question = stand.ballot();
+    let request = stand.ballot();
     stand.receive_vote(2, true);
     assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 1));
     for id in [2, 3] {
-        let ballot = question;
+        let ballot = request;
         stand.receive(id, 1, Message::RequestVoteReply { ballot, granted: true });
     }
     assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 1));

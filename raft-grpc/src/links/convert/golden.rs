@@ -29,8 +29,8 @@ fn entry(index: u64, payload: Payload) -> Entry {
 
 /// One message of each kind and variant.
 fn sample_messages() -> Vec<(&'static str, Message)> {
-    let question = RequestId { boot_id: 0x1122_3344_5566_7788, number: 9 };
-    let ballot = |kind| Ballot { kind, campaign: question };
+    let request = RequestId { boot_id: 0x1122_3344_5566_7788, number: 9 };
+    let ballot = |kind| Ballot { kind, campaign: request };
     let (prev, commit, round) = (position(6, 40), LogIndex(39), Round(3));
     let append = |entries: Vec<Entry>| Message::AppendEntries {
         prev,
@@ -81,13 +81,13 @@ fn sample_messages() -> Vec<(&'static str, Message)> {
             "entries refused",
             reply(AppendOutcome::Refused { prev: LogIndex(40), hint: position(5, 38) }),
         ),
-        ("read index", Message::ReadIndex { ticket: question, lease: false }),
-        ("lease read index", Message::ReadIndex { ticket: question, lease: true }),
+        ("read index", Message::ReadIndex { ticket: request, lease: false }),
+        ("lease read index", Message::ReadIndex { ticket: request, lease: true }),
         (
             "read index known",
-            Message::ReadIndexReply { ticket: question, index: Some(LogIndex(0)) },
+            Message::ReadIndexReply { ticket: request, index: Some(LogIndex(0)) },
         ),
-        ("read index unknown", Message::ReadIndexReply { ticket: question, index: None }),
+        ("read index unknown", Message::ReadIndexReply { ticket: request, index: None }),
         (
             "snapshot offered",
             Message::InstallSnapshot {

@@ -8,7 +8,7 @@ use raft_core::{
 };
 
 /// Parses `n2@1 → n1 RequestVote last=0@0`. Fields that the notation omits can be added anywhere:
-/// `group=N` and `incarnation=N` (0 by default); `life=N` and `campaign=N` of the question in votes
+/// `group=N` and `incarnation=N` (0 by default); `life=N` and `campaign=N` of the request in votes
 /// and read indexes (1 by default); `digest=N` and `membership_index=N` of a snapshot (0 by
 /// default).
 pub fn parse_envelope(text: &str) -> Result<Envelope, String> {

@@ -64,8 +64,8 @@ fn shut_down_beside_watchers() -> Duration {
         let first = watched.message().await.expect("it goes on").expect("a status");
         assert_eq!(first.status(), ServingStatus::Serving);
         // A client that keeps its stream open without further requests.
-        let (questions, asked) = tokio::sync::mpsc::channel(1);
-        questions
+        let (requests, asked) = tokio::sync::mpsc::channel(1);
+        requests
             .send(reflection_request(MessageRequest::ListServices(String::new())))
             .await
             .expect("room");
@@ -89,13 +89,13 @@ fn shut_down_beside_watchers() -> Duration {
 fn stranger_that_sends_megabytes_and_reads_nothing_is_disconnected() {
     let cluster = Cluster::start_new(1);
     let sent = cluster.block_on(async {
-        let question = reflection_request(MessageRequest::ListServices("x".repeat(4000)));
-        let (questions, asked) = tokio::sync::mpsc::channel(1);
+        let request = reflection_request(MessageRequest::ListServices("x".repeat(4000)));
+        let (requests, asked) = tokio::sync::mpsc::channel(1);
         let mut client = ServerReflectionClient::new(connect(&cluster).await);
         let asked = tokio_stream::wrappers::ReceiverStream::new(asked);
         let _unread = client.server_reflection_info(asked).await.expect("it is there");
         let mut sent = 0;
-        while sent < 24 << 20 && questions.send(question.clone()).await.is_ok() {
+        while sent < 24 << 20 && requests.send(request.clone()).await.is_ok() {
             sent += 4000;
         }
         sent

@@ -66,7 +66,7 @@ impl fmt::Display for Delivery {
     }
 }
 
-/// An answer of term 0 to no question. Its only effect is that the node then knows on which of its
+/// An answer of term 0 to no request. Its only effect is that the node then knows on which of its
 /// disks the sender runs.
 pub fn disk_epoch_announcement(from: NodeId, to: NodeId) -> Envelope {
     let outcome = AppendOutcome::Accepted { durable: LogIndex(0), received: LogIndex(0) };
@@ -77,7 +77,7 @@ pub fn disk_epoch_announcement(from: NodeId, to: NodeId) -> Envelope {
 
 /// Whether an answer can never have an effect at a receiver in this role, whose disk is in `term`.
 /// The receiver already knows its term, even after a crash, so only the content can matter. And
-/// questions never return: a campaign that has ended, a leadership of a term, a read. But a
+/// requests never return: a campaign that has ended, a leadership of a term, a read. But a
 /// candidate may still become the leader of its current term, and then answers to that leader
 /// matter.
 pub fn is_obsolete(envelope: &Envelope, role: RoleKind, term: Term) -> bool {

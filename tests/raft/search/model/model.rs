@@ -258,7 +258,7 @@ impl Model {
                 let by = Move::Mail { carried: Delivery::Duplicated, mail };
                 let before = rows.count;
                 self.push_successors(row, node, outcome, None, spent, by, rows, moves)?;
-                // The message may answer a question that this step has ended.
+                // The message may answer a request that this step has ended.
                 if rows.count > before && self.scratch[size + 3..].contains(&mail) {
                     self.seen |= Coverage::Duplicated.bit();
                 }

@@ -28,7 +28,7 @@ pub struct Site {
     /// The unfinished writes, in order. Any prefix of them may survive a crash.
     pub pending: Vec<PendingWrite>,
     config: Config,
-    /// The node has asked other nodes a question in this boot.
+    /// The node has asked other nodes a request in this boot.
     asked: bool,
     /// The disk finishes writes at once.
     quick: bool,
@@ -148,8 +148,8 @@ impl Site {
             apply_torn_write(&mut self.disk, &write, atoms.min(all));
             atoms -= atoms.min(all);
         }
-        // The seed distinguishes answers to questions of an earlier boot. If there were no
-        // questions, the seed can stay, so that otherwise equal boots are the same state.
+        // The seed distinguishes answers to requests of an earlier boot. If there were no
+        // requests, the seed can stay, so that otherwise equal boots are the same state.
         self.config.seed += u64::from(self.asked);
         self.asked = false;
         self.node = boot_node(&self.config, &self.disk);

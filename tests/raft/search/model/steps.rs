@@ -21,7 +21,7 @@ impl Model {
     }
 
     /// Describes the messages that are lost at once in the move from `row` to `next`: there was no
-    /// room for them, or they answer a question that has ended.
+    /// room for them, or they answer a request that has ended.
     pub fn describe_lost_messages(&mut self, row: &Row, by: Move, next: &Row) -> Vec<String> {
         let (_, outcome) = self.script_line_and_outcome(row, by);
         let step = outcome.and_then(|it| self.outcomes[it as usize].as_ref().ok());

@@ -149,7 +149,7 @@ fn spec_rejects_term_increase_without_message() {
     watched.check_step_against_spec(&Cause::Timer);
 }
 
-/// What another node answers to a question of this one.
+/// What another node answers to a request of this one.
 fn grant_vote(asked: &Output) -> Envelope {
     let Message::RequestVote { ballot, .. } = asked.messages[0].message else {
         panic!("it asks for votes");

@@ -100,9 +100,9 @@ impl Node {
     pub fn query<T: 'static>(
         &self,
         how: Consistency,
-        question: fn(&ReadGuard<'_, Counter>) -> T,
+        view: fn(&ReadGuard<'_, Counter>) -> T,
     ) -> Result<T, ReadError> {
-        self.call(async move |node, timeout| Ok(question(&node.read_within(how, timeout).await?)))
+        self.call(async move |node, timeout| Ok(view(&node.read_within(how, timeout).await?)))
     }
 
     /// Reads the sum.

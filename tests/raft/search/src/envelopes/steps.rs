@@ -145,13 +145,13 @@ fn any_consistency() -> impl Strategy<Value = Consistency> {
 }
 
 fn any_message() -> impl Strategy<Value = Message> {
-    let question = || {
+    let request = || {
         (prop_oneof![3 => Just(SEED), 1 => any_number()], 0..8u64)
             .prop_map(|(boot_id, number)| RequestId { boot_id, number })
     };
     let ballot = move || {
         let kind = select(vec![BallotKind::PreVote, BallotKind::Vote, BallotKind::Transfer]);
-        (kind, question()).prop_map(|(kind, campaign)| Ballot { kind, campaign })
+        (kind, request()).prop_map(|(kind, campaign)| Ballot { kind, campaign })
     };
     let accepted = (any_number(), proptest::option::of(any_number()));
     let accepted = accepted.prop_map(|(durable, received)| AppendOutcome::Accepted {
@@ -178,7 +178,7 @@ fn any_message() -> impl Strategy<Value = Message> {
         6 => append,
         4 => (any_number().prop_map(Round), prop_oneof![accepted, refused])
             .prop_map(|(round, outcome)| Message::AppendEntriesReply { round, outcome }),
-        1 => (question(), any::<bool>())
+        1 => (request(), any::<bool>())
             .prop_map(|(ticket, lease)| Message::ReadIndex { ticket, lease }),
         2 => common_or_any_snapshot().prop_map(|snapshot| Message::InstallSnapshot { snapshot }),
         1 => (common_or_any_snapshot(), any_number()).prop_map(|(snapshot, offset)| {
@@ -188,7 +188,7 @@ fn any_message() -> impl Strategy<Value = Message> {
             Message::SnapshotChunk { snapshot: snapshot.id(), offset, bytes }
         }),
         1 => Just(Message::TimeoutNow),
-        1 => (question(), proptest::option::of(any_number())).prop_map(|(ticket, index)| {
+        1 => (request(), proptest::option::of(any_number())).prop_map(|(ticket, index)| {
             Message::ReadIndexReply { ticket, index: index.map(LogIndex) }
         }),
     ]
