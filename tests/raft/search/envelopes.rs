@@ -18,8 +18,8 @@ fn arbitrary_inputs_keep_node_invariants() {
             source_file: Some(file!()),
             ..Config::default()
         };
-        let outcome = TestRunner::new(config).run(&any_scenario(), |life| {
-            life.run();
+        let outcome = TestRunner::new(config).run(&any_scenario(), |scenario| {
+            scenario.run();
             Ok(())
         });
         outcome.unwrap_or_else(|error| panic!("{error}"));

@@ -2,10 +2,10 @@
 //! service use them too.
 #![allow(missing_docs, reason = "only tests use it")]
 
-/// Arbitrary lives of one node.
+/// Arbitrary runs of one node.
 pub mod envelopes {
     pub mod driven;
-    pub mod life;
+    pub mod scenario;
     pub mod steps;
 }
 pub mod registers;

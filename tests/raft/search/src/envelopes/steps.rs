@@ -11,9 +11,9 @@ use raft_core::{
 };
 
 use super::driven::{SEED, Step, n};
-use super::life::Scenario;
+use super::scenario::Scenario;
 
-/// A whole life.
+/// A whole run.
 pub fn any_scenario() -> impl Strategy<Value = Scenario> {
     let steps = proptest::collection::vec(any_step(), 1..30);
     (any_restored_state(), steps, any::<(bool, bool, bool, bool)>()).prop_map(

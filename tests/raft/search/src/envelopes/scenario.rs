@@ -1,4 +1,4 @@
-//! The whole life of a node, from its restored state to its last input.
+//! The whole run of a node, from its restored state to its last input.
 
 use raft_core::{Config, LogPosition, Promotion, Restored, RoleKind};
 
@@ -21,7 +21,7 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    /// Runs the life. Panics on any error.
+    /// Runs the scenario. Panics on any error.
     pub fn run(self) {
         let Self { restored, steps, tight, leads, lease, promotes } = self;
         let mut config = Config::new(n(1), SEED);
@@ -38,7 +38,7 @@ impl Scenario {
         config.lease_clock_drift_ppm = lease.then_some(1000);
         // Tight limits are for reads that wait for their round.
         config.read_requests_confirm = !tight;
-        config.snapshot_window_bytes = if lease { 4 } else { 0 }; // In half of all lives.
+        config.snapshot_window_bytes = if lease { 4 } else { 0 }; // In half of all runs.
         config.promotion = if promotes { Promotion::WhenCaughtUp } else { Promotion::Manual };
         let leads = leads && restored.lost == LogPosition::ZERO;
         let mut driven = TestNode::new(config, &restored);
