@@ -9,7 +9,7 @@
 use libfuzzer_sys::fuzz_target;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
-use search_tests::envelopes::life::Scenario;
+use search_tests::envelopes::scenario::Scenario;
 use search_tests::envelopes::steps::{any_scenario, any_step};
 
 /// So many things happen at the most.

@@ -5,15 +5,15 @@ use std::time::Duration;
 use node_tests::simulated::{Cluster, id, simulate, wait_for, wait_until, world};
 use raft_grpc::{Consistency, NotApplied, ProposeError, ReadError};
 
-/// With their own election timeouts the other nodes would wait for `PATIENT`.
+/// With their own election timeouts the other nodes would wait for `LONG_ELECTION_TIMEOUT`.
 #[test]
 fn leader_process_exit_triggers_election_before_timeout() {
     simulate(|| {
-        const PATIENT: Duration = Duration::from_secs(8);
+        const LONG_ELECTION_TIMEOUT: Duration = Duration::from_secs(8);
         let mut cluster = Cluster::new(3);
         cluster.configs[0].election_timeout = Duration::from_secs(2);
         for config in &mut cluster.configs[1..] {
-            config.election_timeout = PATIENT;
+            config.election_timeout = LONG_ELECTION_TIMEOUT;
         }
         for number in 1..=3 {
             cluster.start(number);
@@ -24,7 +24,7 @@ fn leader_process_exit_triggers_election_before_timeout() {
         let killed = world().now();
         cluster.kill(1);
         cluster.leader();
-        assert!(world().now() - killed < PATIENT, "they have waited");
+        assert!(world().now() - killed < LONG_ELECTION_TIMEOUT, "they have waited");
         assert_eq!(cluster.propose(3, 2), Ok(3));
     });
 }
