@@ -201,7 +201,7 @@ fn add_one(nonce: u64) -> Bytes {
     encode(&Add { id: CommandId::new(LogIndex(0), nonce), step: 1 })
 }
 
-/// The steps of `docs/upgrade.md`, by a user who has first upgraded without them.
+/// The steps of `CHANGELOG.md`, by a user who has first upgraded without them.
 #[tokio::test]
 async fn junk_in_log_stops_mended_release_until_old_one_has_purged_it() {
     let dir = tempfile::tempdir().unwrap();
