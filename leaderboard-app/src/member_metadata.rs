@@ -18,6 +18,17 @@ const MEMORY: &str = "memory=";
 /// The longest metadata that [`NodeConfig::metadata`] allows.
 const BYTES_MAX: usize = 256;
 
+/// Has a node announce its HTTP address and its version of commands, and refuse peers that cannot
+/// read the oldest version that it writes.
+pub(crate) fn configure(raft: &mut NodeConfig, http_address: Option<&str>) {
+    if raft.metadata.is_empty() {
+        raft.metadata = http_address.map(from_http_address).unwrap_or_default();
+    }
+    raft.metadata = with_command_version(&raft.metadata);
+    let too_old = 1..Version::OLDEST_WRITTEN.get();
+    raft.incompatible_metadata.extend(too_old.map(|version| format!("{COMMANDS}{version}")));
+}
+
 /// The metadata of a node with this HTTP address.
 pub(crate) fn from_http_address(address: &str) -> String {
     format!("{HTTP}{address}")
@@ -38,13 +49,8 @@ pub(crate) fn http_address(metadata: &str) -> Option<&str> {
 }
 
 /// Adds to the metadata of this node the newest version of commands that it knows.
-pub(crate) fn with_command_version(metadata: &str) -> String {
+fn with_command_version(metadata: &str) -> String {
     format!("{metadata} {COMMANDS}{}", Version::NEWEST.get()).trim_start().to_owned()
-}
-
-/// The announcements of releases that cannot read the oldest version that this one writes.
-pub(crate) fn incompatible() -> Vec<String> {
-    (1..Version::OLDEST_WRITTEN.get()).map(|version| format!("{COMMANDS}{version}")).collect()
 }
 
 /// The newest version of commands that the node with this metadata knows, if it has spoken.
