@@ -80,6 +80,7 @@ pub(crate) fn slow_trials() -> Vec<Trial> {
         }),
     ];
     trials.extend(stored_data_trials());
+    trials.extend(last_release_trials());
     if clocks::find_libfaketime().is_some() || must_not_skip() {
         trials.push(crate::trial(GROUP, "one_fast_clock_does_not_advance_cluster_date", |keep| {
             Box::pin(clocks::one_fast_clock_does_not_advance_cluster_date(keep))
@@ -153,6 +154,24 @@ fn stored_data_trials() -> Vec<Trial> {
         }),
         trial("release_0_1_3_interrupted_undo_finishes", |cluster, _| {
             Box::pin(released::interrupted_undo_finishes(cluster, "0.1.3"))
+        }),
+    ]
+}
+
+/// The data that the last release has stored.
+fn last_release_trials() -> Vec<Trial> {
+    vec![
+        trial("release_0_1_7_directories_open_whole", |cluster, _| {
+            Box::pin(released::directories_open_whole(cluster, "0.1.7"))
+        }),
+        trial("release_0_1_7_directories_take_writes_with_a_voter_down", |cluster, _| {
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.7", 8))
+        }),
+        trial("release_0_1_7_backup_restores_whole", |cluster, _| {
+            Box::pin(released::backup_restores_whole(cluster, "0.1.7"))
+        }),
+        trial("release_0_1_7_archive_restores_whole", |cluster, _| {
+            Box::pin(released::archive_restores_whole(cluster, "0.1.7"))
         }),
     ]
 }

@@ -23,6 +23,9 @@
 //! lifting those bans, and the rankings afterwards. Only log entries record what an undo has undone.
 //! `archive` has two bases, and was begun with `--keep 6mo`. In `restoring/`, a ban that keeps the scores
 //! came before the first step and another after it, and an earlier ban and hiding were lifted meanwhile.
+//!
+//! **0.1.7** (commit ad55d24b, commands of version 8) has the writes of 0.1.3 without imports and undos.
+//! Snapshot and log each have the renames of two banned players: one is refused, which version 7 allowed.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -60,6 +63,7 @@ pub(crate) async fn directories_take_writes_with_a_voter_down(
     cluster
         .wait_for_view(1, "outdated voter", |it| {
             it["outdated_members"].as_array().is_some_and(|ids| ids.contains(&json!(3)))
+                || release == "0.1.7" // It knows the newest version.
         })
         .await?;
     let client = Client::new();

@@ -9,6 +9,7 @@ mod guide;
 mod leases;
 mod operations;
 mod released;
+mod released_typed;
 mod typed;
 #[path = "../../src/upgrade_test.rs"]
 mod upgrade_test;

@@ -83,10 +83,7 @@ fn sample_messages() -> Vec<(&'static str, Message)> {
         ),
         ("read index", Message::ReadIndex { ticket: request, lease: false }),
         ("lease read index", Message::ReadIndex { ticket: request, lease: true }),
-        (
-            "read index known",
-            Message::ReadIndexReply { ticket: request, index: Some(LogIndex(0)) },
-        ),
+        ("read index known", Message::ReadIndexReply { ticket: request, index: Some(LogIndex(0)) }),
         ("read index unknown", Message::ReadIndexReply { ticket: request, index: None }),
         (
             "snapshot offered",

@@ -8,7 +8,7 @@ use raft_testkit::Pauses;
 use crate::cluster::{Cluster, Servers, is_majority};
 use crate::kinds::Kind;
 use crate::nemesis::Nemesis;
-use crate::oracles::{OUTAGE, LONG_TIMEOUT, can_write_with_timeouts, can_write_within};
+use crate::oracles::{LONG_TIMEOUT, OUTAGE, can_write_with_timeouts, can_write_within};
 use crate::pauses::{Caller, Callers, LOOK_INTERVAL, can_keep, pause_max, promise_with};
 use crate::server::Server;
 use crate::site::{RunContext, Violation};

@@ -22,8 +22,8 @@ use crate::liveness::check_liveness;
 use crate::nemesis::Nemesis;
 use crate::operator::Operator;
 use crate::oracles::{
-    LONG_TIMEOUT, can_write_within, check_commands, check_final_state, check_minority, check_refusals,
-    check_status, check_status_shows_faults,
+    LONG_TIMEOUT, can_write_within, check_commands, check_final_state, check_minority,
+    check_refusals, check_status, check_status_shows_faults,
 };
 use crate::site::{RunContext, Violation};
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::data::CHEAP_BOARD;
 use super::list::{Ask, Row, Size};
 use super::requests::Requests;
-use super::watch::{Harm, CALLER_TIMEOUT, Waits, Watch};
+use super::watch::{CALLER_TIMEOUT, Harm, Waits, Watch};
 use crate::load::Failure;
 use crate::overload::cluster::Cluster;
 use crate::overload::connection::Proxy;

@@ -81,7 +81,8 @@ pub(super) async fn restore_backup(
     check_history(&old.history).map_err(|why| format!("after the restore: {why}"))?;
     if let Some(odd) = odd {
         check_status_shows_faults(site, &new, nemesis).await?;
-        let replaced = site.world.timeout(3 * LONG_TIMEOUT, operator.replace_node(&new, &odd)).await;
+        let replaced =
+            site.world.timeout(3 * LONG_TIMEOUT, operator.replace_node(&new, &odd)).await;
         replaced.ok_or("liveness: a node that was restored wrongly cannot be replaced")?;
     }
     Ok(new)
