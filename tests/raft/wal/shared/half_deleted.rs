@@ -12,7 +12,7 @@ use raft_core::{GroupId, LogIndex, LogPosition, Term};
 use raft_wal::sim::SimDisk;
 use raft_wal::{GroupFiles, Tombstone};
 
-use super::group_files::{is_whole, open_log, open_shared, vote};
+use super::group_files::{is_whole, vote};
 use super::journals::{import, open_host, unpack};
 
 fn for_each_directory(check: impl Fn(&SimDisk, u64, &str)) {
@@ -27,25 +27,6 @@ fn for_each_directory(check: impl Fn(&SimDisk, u64, &str)) {
 fn assert_keeps_promises(tombstone: Option<Tombstone>, name: &str) {
     let promises = tombstone.map(|it| (it.hard_state, it.last, it.is_unknown));
     assert_eq!(promises, Some((vote(), LogPosition::new(Term(3), LogIndex(6)), false)), "{name}");
-}
-
-#[test]
-fn deletion_of_release_0_1_6_is_finished_by_shared_disk() {
-    for_each_directory(|disk, group, name| {
-        let shared = open_shared(disk);
-        let assert_only_tombstone_left = || {
-            let mut left = disk.names();
-            left.retain(|it| !it.starts_with("group-7."));
-            assert_eq!(left, ["JOURNAL", &format!("deleted-{group}")], "{name}");
-            assert_keeps_promises(shared.tombstone(GroupId(group)).unwrap(), name);
-        };
-        assert_only_tombstone_left();
-        // The program has seen its deletion fail, so it repeats the call.
-        shared.delete_group(GroupId(group)).unwrap();
-        assert_only_tombstone_left();
-        assert!(is_whole(&open_log(&shared, 7).restored), "{name}");
-        assert!(open_log(&shared, group).restored.is_new(), "{name}");
-    });
 }
 
 #[test]

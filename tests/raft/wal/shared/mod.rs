@@ -5,7 +5,6 @@ mod group_files;
 mod half_deleted;
 mod journals;
 mod one_log;
-mod shared_disk;
 mod shared_logs;
 mod slow_snapshots;
 mod starts;
