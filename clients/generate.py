@@ -223,8 +223,7 @@ def python_method(method: Method, types: Types, is_async: bool) -> str:
     call += (
         ["rules"] if "rules" in places else [f"without_none({fields('body')})"] if "body" in places else []
     )
-    options = ", ".join(f"{it.name}={it.name}" for it in method.arguments if it.place == "options")
-    call += [f"**given({options})"] if options else []
+    call += [f"{it.name}={it.name}" for it in method.arguments if it.place == "options"]
     call += {"create_board": ["if_none_match='*'"], "board": ["with_etag=True"]}.get(method.name, [])
     result = types.spell(method.result)
     return f'''
@@ -306,7 +305,7 @@ def write_python(package: Path, methods: list[Method], types: Types) -> None:
 from collections.abc import Awaitable, Callable
 from typing import Any, Literal, cast
 
-from ._routes import given, without_none
+from ._routes import without_none
 from ._schema import {", ".join(types.definitions)}
 
 {classes}''')

@@ -217,11 +217,8 @@ groups:
           summary: The memory of {{ $labels.instance }} is nearly full
           action: Delete a board, or raise --memory-max on all nodes.
 
-      # An older program has no leaderboard_build_info.
       - alert: LeaderboardVersionsMixed
-        expr: >
-          count(count by (version, commit) (leaderboard_build_info{job="leaderboard-node"})) > 1
-          or count(leaderboard_build_info{job="leaderboard-node"}) < count(raft_is_leader{job="leaderboard-node"})
+        expr: count(count by (version, commit) (leaderboard_build_info{job="leaderboard-node"})) > 1
         for: 1h
         labels: { severity: ticket }
         annotations:

@@ -131,11 +131,6 @@ impl Committed {
         self.runs.last().and_then(|run| run.last())
     }
 
-    /// Removes and returns the runs; the buffer keeps its capacity.
-    pub fn drain_runs(&mut self) -> impl Iterator<Item = Entries> {
-        self.runs.drain(..)
-    }
-
     /// Removes and returns the entries one by one; the buffer keeps its capacity.
     pub fn drain_entries(&mut self) -> impl Iterator<Item = Entry> {
         self.runs.drain(..).flat_map(|run| (0..run.len()).map(move |place| run[place].clone()))
@@ -219,7 +214,6 @@ mod tests {
         assert!(!committed.is_empty());
         assert!(committed.iter().eq([&long[0], &long[1], &long[2], &short[0]]));
         assert_eq!(committed.last(), Some(&short[0]));
-        assert_eq!(committed.clone().drain_runs().collect::<Vec<_>>(), vec![long, short]);
         assert_eq!(committed.clone().drain_entries().count(), 4);
         committed.clear();
         assert_eq!(committed, Committed::default());

@@ -85,17 +85,6 @@ test("page_of_other_origin_with_expired_since_renews_it", async (t) => {
   assert.deepEqual(sinces(seen).map((it) => it === 1e9), [true, false]);
 });
 
-test("page_of_other_origin_with_unanswered_readyz_sends_since", async (t) => {
-  const { cluster, page, origin } = await setUp(t, { size: 1, isOpen: true });
-  await page.goto(`${origin}/blank`);
-  for (const fail of [hang, (route) => route.abort()]) {
-    const { url, seen } = await proxy(t, cluster.balancer, pass);
-    await page.route(`${url}/readyz?*`, fail);
-    await submitAfterRead(page, url);
-    assert.deepEqual(sinces(seen).map((it) => it > 0), [true]);
-  }
-});
-
 test("built_in_page_since_is_renewed_only_without_doubt", async (t) => {
   const { cluster, page } = await setUp(t, { size: 1, isOpen: true });
   const json = { title: "Expired", code: "idempotency_key_expired", outcome: "unknown", retry: "never" };

@@ -27,7 +27,7 @@ from ._events import apply_event, read_events
 from ._fork import PerProcess
 from ._methods import Methods
 from ._pool import Pool
-from ._routes import Params, expand_route, given, matches_request, without_none
+from ._routes import Params, expand_route, matches_request, without_none
 from ._schema import BatchResult, Consistency, Page, Receipt
 from ._token import TokenSource
 from ._types import LeaderboardError, LiveList, Score
@@ -137,8 +137,9 @@ class Leaderboard(Methods):
             {"metadata": metadata, "season": season, "season_ranks": season_ranks or None}
         )
         body = {"player": player, "score": score, **optional}
-        options = given(since=since, if_match=if_match)
-        answer = self.request("POST", "/v1/boards/{board}/scores", {"board": board}, body, key, **options)
+        answer = self.request(
+            "POST", "/v1/boards/{board}/scores", {"board": board}, body, key, since, if_match=if_match
+        )
         return cast(Receipt, answer)
 
     def submit_many(
@@ -155,8 +156,9 @@ class Leaderboard(Methods):
         """Submits up to 1,000 scores. Each gets a receipt or an `error`, in the same order."""
         optional = without_none({"season": season, "season_ranks": season_ranks or None})
         body = {"scores": [dict(score) for score in scores], **optional}
-        options = given(since=since, if_match=if_match)
-        answer = self.request("POST", "/v1/boards/{board}/scores", {"board": board}, body, key, **options)
+        answer = self.request(
+            "POST", "/v1/boards/{board}/scores", {"board": board}, body, key, since, if_match=if_match
+        )
         return list(answer["results"])
 
     def pages(

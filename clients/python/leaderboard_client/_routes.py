@@ -14,11 +14,6 @@ def without_none(fields: Mapping[str, object]) -> dict[str, object]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def given(**options: object) -> dict[str, Any]:
-    """The options that are set. A subclass may override `request` without knowing the others."""
-    return without_none(options)
-
-
 def expand_route(route: str, params: Params) -> str:
     if not re.fullmatch(r"/[!-~]*", route):
         raise ValueError("A route begins with a slash, and names belong in `params`.")

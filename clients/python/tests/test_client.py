@@ -72,17 +72,6 @@ class ClientTest(unittest.TestCase):
         self.assertEqual({name: getattr(raised.exception, name) for name in expected}, expected)
         return raised.exception
 
-    def test_request_overridden_with_released_signature_serves_released_methods(self) -> None:
-        def request(method: str, route: str, params: Any = None, body: Any = None, key: Any = None) -> Any:
-            return ADMIN.request(method, route, params, body, key)
-
-        client = connect(closed_url())
-        with mock.patch.object(client, "request", request):
-            client.submit("default", "overridden", 1)
-            client.submit_many("default", [{"player": "overridden", "score": 2}])
-            self.assertEqual(client.player("default", "overridden")["score"], 3)
-            self.assertEqual(len(client.top("default", n=1)["rows"]), 1)
-
     def test_submit_answer_lost_counts_once_with_one_key_at_all_endpoints(self) -> None:
         first = self.proxy(Exchange.lose_answer)
         second = self.proxy(lambda it: it.answer(502, body=b"<html>"), Exchange.hang, Exchange.relay)
@@ -322,11 +311,6 @@ class ClientTest(unittest.TestCase):
             ADMIN.submit("default", "a", 1)
             self.assertTrue(next(lists)["live"])
         self.assertEqual(["Last-Event-ID" in it for it in proxy.seen[:3]], [False, True, False])
-
-    def test_follow_without_metadata_omits_parameter_that_earlier_releases_refuse(self) -> None:
-        proxy = self.proxy(lambda it: it.answer(400) if "metadata" in it.path else it.relay())
-        with closing(connect(proxy.url).follow("default")) as lists:
-            self.assertTrue(next(lists)["live"])
 
     def test_follow_without_first_list_fails_at_deadline(self) -> None:
         self.fails(lambda: next(connect(closed_url(), timeout=0.2).follow("default")), code="no_answer")

@@ -96,17 +96,6 @@ tests:
         eval_time: 70m
         exp_samples:
           - { labels: '{alertname="LeaderboardVersionsMixed"}', value: 1 }
-  - name: a node tells no version
-    interval: 15s
-    input_series:
-      - { series: 'raft_is_leader{job="leaderboard-node",instance="a"}', values: 1x300 }
-      - { series: 'raft_is_leader{job="leaderboard-node",instance="b"}', values: 0x300 }
-      - { series: 'leaderboard_build_info{job="leaderboard-node",instance="a",commit="a"}', values: 1x300 }
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 70m
-        exp_samples:
-          - { labels: '{alertname="LeaderboardVersionsMixed"}', value: 1 }
   - name: the backup moves to another node after 10 minutes, and stops after 30
     interval: 15s
     input_series:

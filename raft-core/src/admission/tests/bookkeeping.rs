@@ -47,7 +47,6 @@ fn overwritten_removal_is_not_reported() {
 fn membership_besides_group_counts_only_other_groups() {
     let mut one = Peer::new(1, &[(2, with_directories(&[1, 2, 3], &[], &[]))]).admission;
     one.on_members(GroupId(5), LogIndex(2), &with_directories(&[1, 2], &[], &[]));
-    assert_eq!([2, 3].map(|it| one.is_member_besides(GROUP, id(it))), [true, false]);
     assert_eq!([2, 3].map(|it| one.is_named_besides(GROUP, id(it))), [true, false]);
 }
 
