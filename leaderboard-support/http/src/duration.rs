@@ -17,7 +17,7 @@ const UNITS: [(&str, u64); 8] = [
     ("y", 366 * DAY),
 ];
 
-/// About 8,000 years, which no clock overflows with.
+/// About 8,000 years, which no clock overflows with. Longer ones mean for ever too.
 const LONGEST: Duration = Duration::from_secs(60 * u32::MAX as u64);
 
 /// Reads a whole number below 2^32 and its unit, with nothing before, between or after.
@@ -26,7 +26,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let parse = || {
         let (_, milliseconds) = UNITS.into_iter().find(|(name, _)| *name == unit)?;
         let duration = Duration::from_millis(milliseconds).checked_mul(number.parse().ok()?)?;
-        (duration <= LONGEST).then_some(duration)
+        Some(duration.min(LONGEST))
     };
     parse().ok_or_else(|| {
         "a duration is a whole number of ms, s, m (minutes), h, d, w, mo (months) or y, as in 30s or 7d"
@@ -73,23 +73,13 @@ mod tests {
         assert_eq!(parse_duration("10s"), Ok(Duration::from_secs(10)));
         assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
         assert_eq!(parse_duration("0s"), Ok(Duration::ZERO));
-        for text in [
-            "",
-            "10",
-            "ms",
-            "-1s",
-            "+1s",
-            "1.5s",
-            "10 s",
-            "4294967296ms",
-            "6M",
-            "1d2h",
-            "9000y",
-            "٣s",
-        ] {
+        for text in
+            ["", "10", "ms", "-1s", "+1s", "1.5s", "10 s", "4294967296ms", "6M", "1d2h", "٣s"]
+        {
             assert!(parse_duration(text).is_err(), "{text}");
         }
         assert!(parse_nonzero_duration("0ms").is_err());
+        assert_eq!(parse_duration("9999y"), Ok(LONGEST));
     }
 
     #[test]
