@@ -118,6 +118,7 @@ pub enum Message {
 /// an earlier request, or to one from before a restart, for the reply to this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename = "QuestionId"))]
 pub struct RequestId {
     /// Boot id of the node: its seed, new at every start.
     #[cfg_attr(feature = "serde", serde(rename = "life"))]

@@ -76,6 +76,7 @@ impl fmt::Display for GroupId {
 /// node acknowledged in an earlier one no longer counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename = "Incarnation"))]
 pub struct DiskEpoch(pub u64);
 
 impl fmt::Display for DiskEpoch {
