@@ -348,8 +348,8 @@ impl Driver {
 
         self.propose_queued(now, proposals);
         self.start_reads(now, reads);
-        for order in admin_requests.drain(..) {
-            self.handle_admin(now, order);
+        for request in admin_requests.drain(..) {
+            self.handle_admin(now, request);
         }
         Ok(())
     }

@@ -38,7 +38,7 @@ pub(super) struct ObservedState {
     /// The index ranges that a snapshot replaced before the node handed their entries out. The node
     /// cannot know the fate of its proposals there.
     pub(super) hidden: Vec<(LogIndex, LogIndex)>,
-    /// The proposals and membership changes that the node took in this boot and whose fate it has
+    /// The proposals and membership changes that the node took in this boot and whose outcome it has
     /// not reported.
     pub(super) open: BTreeSet<LogPosition>,
 }

@@ -41,18 +41,18 @@ impl Nondeterminism {
         let ((_, one), (_, other)) = (run_with_trace(run, plan), run_with_trace(run, plan));
         let same = one.iter().zip(&other).take_while(|(one, other)| one == other).count();
         let parts = same < one.len() || same < other.len();
-        let parting = parts.then(|| Divergence {
+        let divergence = parts.then(|| Divergence {
             common: one[same.saturating_sub(COMMON_LINES)..same].to_vec(),
             one: one.get(same).cloned(),
             other: other.get(same).cloned(),
         });
-        Self { seed: plan.seed, endings, divergence: parting }
+        Self { seed: plan.seed, endings, divergence }
     }
 }
 
 impl fmt::Display for Nondeterminism {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, endings, divergence: parting } = self;
+        let Self { seed, endings, divergence } = self;
         writeln!(f, "seed {seed} is NOT DETERMINISTIC: it does not end the same each time.\n")?;
         for (number, ending) in (1..).zip(endings) {
             match ending {
@@ -63,7 +63,7 @@ impl fmt::Display for Nondeterminism {
                 None => writeln!(f, "  run {number}: does not fail")?,
             }
         }
-        if let Some(Divergence { common, one, other }) = parting {
+        if let Some(Divergence { common, one, other }) = divergence {
             let end = || "(its story ends here)".to_owned();
             let (one, other) = (one.clone(), other.clone());
             writeln!(f, "\nTwo more runs were the same until here:\n")?;

@@ -28,7 +28,7 @@ pub struct Site {
     /// The unfinished writes, in order. Any prefix of them may survive a crash.
     pub pending: Vec<PendingWrite>,
     config: Config,
-    /// The node has asked other nodes a request in this boot.
+    /// The node has sent other nodes a request in this boot.
     asked: bool,
     /// The disk finishes writes at once.
     quick: bool,

@@ -93,7 +93,7 @@ fn different_failure_on_rerun_is_reported_as_nondeterministic() {
     let said = |ending: &Option<Broken>| ending.as_ref().map(|it| it.message.clone());
     let said: Vec<_> = unstable.endings.iter().filter_map(said).collect();
     assert_eq!(said, ["always the same", "another reason, in run 0"]);
-    let parting = unstable.divergence.as_ref().expect("each run tells its own number");
-    assert_eq!(parting.one.as_deref(), Some("run 1"));
-    assert_eq!(parting.other.as_deref(), Some("run 2"));
+    let divergence = unstable.divergence.as_ref().expect("each run tells its own number");
+    assert_eq!(divergence.one.as_deref(), Some("run 1"));
+    assert_eq!(divergence.other.as_deref(), Some("run 2"));
 }

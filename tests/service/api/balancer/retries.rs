@@ -340,8 +340,7 @@ async fn short_request_timeout_leaves_time_for_second_node(way: Transport) {
     let hanging = Node::start(|_| Action::Hang).await;
     let good = Node::replying_with_name("a").await;
     let mut config = test_config(&[&hanging, &good]);
-    config.request_timeout = Duration::from_secs(2);
-    config.try_timeout = Some(2 * config.request_timeout);
+    (config.request_timeout, config.try_timeout) = (Duration::from_secs(2), None);
     let front = way.start_with_config(config, &[&hanging, &good]).await;
     assert_eq!(front.post("/add_vote", "{}").await.text(), "a");
     assert_eq!(hanging.requests().len(), 1);
