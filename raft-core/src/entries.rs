@@ -158,7 +158,6 @@ mod tests {
     use super::*;
     use crate::entry::Payload;
     use crate::types::{LogIndex, Term, Timestamp};
-    use alloc::vec;
 
     fn entries_of_terms(terms: &[u64]) -> Entries {
         let entry = |(index, &term)| Entry {
