@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 from typing import Any, Literal, cast
 
-from ._routes import given, without_none
+from ._routes import without_none
 from ._schema import (
     Around,
     Banned,
@@ -53,7 +53,8 @@ class Methods:
             "GET",
             "/v1/boards/{board}/top",
             {"board": board, "season": season, "n": n, "cursor": cursor},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Page, answer)
 
@@ -75,7 +76,8 @@ class Methods:
             "GET",
             "/v1/boards/{board}/ranks",
             {"board": board, "season": season, "from": from_, "to": to, "by": by, "n": n, "cursor": cursor},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Page, answer)
 
@@ -93,7 +95,8 @@ class Methods:
             "GET",
             "/v1/boards/{board}/players/{player}",
             {"board": board, "player": player, "season": season},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Standing, answer)
 
@@ -113,7 +116,8 @@ class Methods:
             "GET",
             "/v1/boards/{board}/players/{player}/around",
             {"board": board, "player": player, "season": season, "above": above, "below": below},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Around, answer)
 
@@ -132,7 +136,8 @@ class Methods:
             "/v1/boards/{board}/players:batchGet",
             {"board": board, "season": season},
             without_none({"players": players}),
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Group, answer)
 
@@ -151,7 +156,8 @@ class Methods:
             "GET",
             "/v1/boards/{board}/players",
             {"board": board, "name": name, "n": n, "season": season},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(FoundRows, answer)
 
@@ -169,7 +175,8 @@ class Methods:
             "GET",
             "/v1/boards/{board}/distribution",
             {"board": board, "season": season, "buckets": buckets},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Distribution, answer)
 
@@ -183,10 +190,7 @@ class Methods:
     ) -> Boards:
         """Lists the boards."""
         answer = self.request(
-            "GET",
-            "/v1/boards",
-            {"n": n, "cursor": cursor},
-            **given(consistency=consistency, min_index=min_index),
+            "GET", "/v1/boards", {"n": n, "cursor": cursor}, consistency=consistency, min_index=min_index
         )
         return cast(Boards, answer)
 
@@ -198,7 +202,8 @@ class Methods:
             "GET",
             "/v1/boards/{board}",
             {"board": board},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
             with_etag=True,
         )
         return cast(TaggedBoard, answer)
@@ -208,12 +213,7 @@ class Methods:
     ) -> BoardSet:
         """Creates a board, or fails with `board_exists`."""
         answer = self.request(
-            "PUT",
-            "/v1/boards/{board}",
-            {"board": board},
-            rules,
-            **given(key=key, since=since),
-            if_none_match="*",
+            "PUT", "/v1/boards/{board}", {"board": board}, rules, key=key, since=since, if_none_match="*"
         )
         return cast(BoardSet, answer)
 
@@ -228,11 +228,7 @@ class Methods:
     ) -> BoardSet:
         """Changes the given rules, and keeps the others."""
         answer = self.request(
-            "PATCH",
-            "/v1/boards/{board}",
-            {"board": board},
-            rules,
-            **given(key=key, since=since, if_match=if_match),
+            "PATCH", "/v1/boards/{board}", {"board": board}, rules, key=key, since=since, if_match=if_match
         )
         return cast(BoardSet, answer)
 
@@ -241,7 +237,7 @@ class Methods:
     ) -> BoardDeleted:
         """Deletes a board and its scores."""
         answer = self.request(
-            "DELETE", "/v1/boards/{board}", {"board": board}, **given(key=key, since=since, if_match=if_match)
+            "DELETE", "/v1/boards/{board}", {"board": board}, key=key, since=since, if_match=if_match
         )
         return cast(BoardDeleted, answer)
 
@@ -253,7 +249,8 @@ class Methods:
             "GET",
             "/v1/boards/{board}/seasons",
             {"board": board},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Seasons, answer)
 
@@ -271,7 +268,9 @@ class Methods:
             "POST",
             "/v1/boards/{board}/seasons/{season}:end",
             {"board": board, "season": season},
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(SeasonChanged, answer)
 
@@ -289,7 +288,9 @@ class Methods:
             "POST",
             "/v1/boards/{board}/seasons/{season}:reopen",
             {"board": board, "season": season},
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(SeasonChanged, answer)
 
@@ -307,7 +308,9 @@ class Methods:
             "POST",
             "/v1/boards/{board}/seasons/{season}:seal",
             {"board": board, "season": season},
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(SeasonChanged, answer)
 
@@ -325,7 +328,8 @@ class Methods:
             "GET",
             "/v1/boards/{board}/review",
             {"board": board, "season": season, "n": n},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Review, answer)
 
@@ -344,7 +348,9 @@ class Methods:
             "/v1/players/{player}/name",
             {"player": player},
             without_none({"display_name": display_name}),
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(NamedPlayer, answer)
 
@@ -353,10 +359,7 @@ class Methods:
     ) -> NamedPlayer:
         """Removes a player's display name."""
         answer = self.request(
-            "DELETE",
-            "/v1/players/{player}/name",
-            {"player": player},
-            **given(key=key, since=since, if_match=if_match),
+            "DELETE", "/v1/players/{player}/name", {"player": player}, key=key, since=since, if_match=if_match
         )
         return cast(NamedPlayer, answer)
 
@@ -370,10 +373,7 @@ class Methods:
     ) -> FoundPlayers:
         """Finds players of all boards by id or display name."""
         answer = self.request(
-            "GET",
-            "/v1/players",
-            {"name": name, "n": n},
-            **given(consistency=consistency, min_index=min_index),
+            "GET", "/v1/players", {"name": name, "n": n}, consistency=consistency, min_index=min_index
         )
         return cast(FoundPlayers, answer)
 
@@ -390,7 +390,8 @@ class Methods:
             "GET",
             "/v1/players/{player}",
             {"player": player, "cursor": cursor},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Profile, answer)
 
@@ -413,7 +414,9 @@ class Methods:
             "/v1/boards/{board}/players/{player}",
             {"board": board, "player": player, "season": season},
             without_none({"if_score": if_score, "metadata": metadata, "score": score}),
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(Receipt, answer)
 
@@ -432,7 +435,9 @@ class Methods:
             "DELETE",
             "/v1/boards/{board}/players/{player}",
             {"board": board, "player": player, "season": season},
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(RemovedPlayer, answer)
 
@@ -453,7 +458,9 @@ class Methods:
             "/v1/boards/{board}/hidden/{player}",
             {"board": board, "player": player, "season": season},
             without_none({"reason": reason}),
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(ScoresHidden, answer)
 
@@ -472,7 +479,9 @@ class Methods:
             "DELETE",
             "/v1/boards/{board}/hidden/{player}",
             {"board": board, "player": player, "season": season},
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(ScoresHidden, answer)
 
@@ -491,7 +500,9 @@ class Methods:
             "/v1/hidden/{player}",
             {"player": player},
             without_none({"reason": reason}),
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(PlayerHidden, answer)
 
@@ -500,10 +511,7 @@ class Methods:
     ) -> PlayerHidden:
         """Shows a hidden player again."""
         answer = self.request(
-            "DELETE",
-            "/v1/hidden/{player}",
-            {"player": player},
-            **given(key=key, since=since, if_match=if_match),
+            "DELETE", "/v1/hidden/{player}", {"player": player}, key=key, since=since, if_match=if_match
         )
         return cast(PlayerHidden, answer)
 
@@ -516,7 +524,7 @@ class Methods:
     ) -> HiddenPlayers:
         """Lists the hidden players."""
         answer = self.request(
-            "GET", "/v1/hidden", {"cursor": cursor}, **given(consistency=consistency, min_index=min_index)
+            "GET", "/v1/hidden", {"cursor": cursor}, consistency=consistency, min_index=min_index
         )
         return cast(HiddenPlayers, answer)
 
@@ -536,7 +544,9 @@ class Methods:
             "/v1/bans/{player}",
             {"player": player},
             without_none({"keep_scores": keep_scores, "reason": reason}),
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(Banned, answer)
 
@@ -545,10 +555,7 @@ class Methods:
     ) -> Unbanned:
         """Lifts a ban."""
         answer = self.request(
-            "DELETE",
-            "/v1/bans/{player}",
-            {"player": player},
-            **given(key=key, since=since, if_match=if_match),
+            "DELETE", "/v1/bans/{player}", {"player": player}, key=key, since=since, if_match=if_match
         )
         return cast(Unbanned, answer)
 
@@ -561,7 +568,7 @@ class Methods:
     ) -> Bans:
         """Lists the banned players."""
         answer = self.request(
-            "GET", "/v1/bans", {"cursor": cursor}, **given(consistency=consistency, min_index=min_index)
+            "GET", "/v1/bans", {"cursor": cursor}, consistency=consistency, min_index=min_index
         )
         return cast(Bans, answer)
 
@@ -580,7 +587,9 @@ class Methods:
             "/v1/players/{player}",
             {"player": player},
             without_none({"player": new_player}),
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(RenamedPlayer, answer)
 
@@ -589,10 +598,7 @@ class Methods:
     ) -> RemovedPlayer:
         """Removes a player from all boards and seasons."""
         answer = self.request(
-            "DELETE",
-            "/v1/players/{player}",
-            {"player": player},
-            **given(key=key, since=since, if_match=if_match),
+            "DELETE", "/v1/players/{player}", {"player": player}, key=key, since=since, if_match=if_match
         )
         return cast(RemovedPlayer, answer)
 
@@ -615,7 +621,8 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/top",
             {"board": board, "season": season, "n": n, "cursor": cursor},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Page, answer)
 
@@ -637,7 +644,8 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/ranks",
             {"board": board, "season": season, "from": from_, "to": to, "by": by, "n": n, "cursor": cursor},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Page, answer)
 
@@ -655,7 +663,8 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/players/{player}",
             {"board": board, "player": player, "season": season},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Standing, answer)
 
@@ -675,7 +684,8 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/players/{player}/around",
             {"board": board, "player": player, "season": season, "above": above, "below": below},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Around, answer)
 
@@ -694,7 +704,8 @@ class AsyncMethods:
             "/v1/boards/{board}/players:batchGet",
             {"board": board, "season": season},
             without_none({"players": players}),
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Group, answer)
 
@@ -713,7 +724,8 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/players",
             {"board": board, "name": name, "n": n, "season": season},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(FoundRows, answer)
 
@@ -731,7 +743,8 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/distribution",
             {"board": board, "season": season, "buckets": buckets},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Distribution, answer)
 
@@ -745,10 +758,7 @@ class AsyncMethods:
     ) -> Boards:
         """Lists the boards."""
         answer = await self.request(
-            "GET",
-            "/v1/boards",
-            {"n": n, "cursor": cursor},
-            **given(consistency=consistency, min_index=min_index),
+            "GET", "/v1/boards", {"n": n, "cursor": cursor}, consistency=consistency, min_index=min_index
         )
         return cast(Boards, answer)
 
@@ -760,7 +770,8 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}",
             {"board": board},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
             with_etag=True,
         )
         return cast(TaggedBoard, answer)
@@ -770,12 +781,7 @@ class AsyncMethods:
     ) -> BoardSet:
         """Creates a board, or fails with `board_exists`."""
         answer = await self.request(
-            "PUT",
-            "/v1/boards/{board}",
-            {"board": board},
-            rules,
-            **given(key=key, since=since),
-            if_none_match="*",
+            "PUT", "/v1/boards/{board}", {"board": board}, rules, key=key, since=since, if_none_match="*"
         )
         return cast(BoardSet, answer)
 
@@ -790,11 +796,7 @@ class AsyncMethods:
     ) -> BoardSet:
         """Changes the given rules, and keeps the others."""
         answer = await self.request(
-            "PATCH",
-            "/v1/boards/{board}",
-            {"board": board},
-            rules,
-            **given(key=key, since=since, if_match=if_match),
+            "PATCH", "/v1/boards/{board}", {"board": board}, rules, key=key, since=since, if_match=if_match
         )
         return cast(BoardSet, answer)
 
@@ -803,7 +805,7 @@ class AsyncMethods:
     ) -> BoardDeleted:
         """Deletes a board and its scores."""
         answer = await self.request(
-            "DELETE", "/v1/boards/{board}", {"board": board}, **given(key=key, since=since, if_match=if_match)
+            "DELETE", "/v1/boards/{board}", {"board": board}, key=key, since=since, if_match=if_match
         )
         return cast(BoardDeleted, answer)
 
@@ -815,7 +817,8 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/seasons",
             {"board": board},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Seasons, answer)
 
@@ -833,7 +836,9 @@ class AsyncMethods:
             "POST",
             "/v1/boards/{board}/seasons/{season}:end",
             {"board": board, "season": season},
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(SeasonChanged, answer)
 
@@ -851,7 +856,9 @@ class AsyncMethods:
             "POST",
             "/v1/boards/{board}/seasons/{season}:reopen",
             {"board": board, "season": season},
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(SeasonChanged, answer)
 
@@ -869,7 +876,9 @@ class AsyncMethods:
             "POST",
             "/v1/boards/{board}/seasons/{season}:seal",
             {"board": board, "season": season},
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(SeasonChanged, answer)
 
@@ -887,7 +896,8 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/review",
             {"board": board, "season": season, "n": n},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Review, answer)
 
@@ -906,7 +916,9 @@ class AsyncMethods:
             "/v1/players/{player}/name",
             {"player": player},
             without_none({"display_name": display_name}),
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(NamedPlayer, answer)
 
@@ -915,10 +927,7 @@ class AsyncMethods:
     ) -> NamedPlayer:
         """Removes a player's display name."""
         answer = await self.request(
-            "DELETE",
-            "/v1/players/{player}/name",
-            {"player": player},
-            **given(key=key, since=since, if_match=if_match),
+            "DELETE", "/v1/players/{player}/name", {"player": player}, key=key, since=since, if_match=if_match
         )
         return cast(NamedPlayer, answer)
 
@@ -932,10 +941,7 @@ class AsyncMethods:
     ) -> FoundPlayers:
         """Finds players of all boards by id or display name."""
         answer = await self.request(
-            "GET",
-            "/v1/players",
-            {"name": name, "n": n},
-            **given(consistency=consistency, min_index=min_index),
+            "GET", "/v1/players", {"name": name, "n": n}, consistency=consistency, min_index=min_index
         )
         return cast(FoundPlayers, answer)
 
@@ -952,7 +958,8 @@ class AsyncMethods:
             "GET",
             "/v1/players/{player}",
             {"player": player, "cursor": cursor},
-            **given(consistency=consistency, min_index=min_index),
+            consistency=consistency,
+            min_index=min_index,
         )
         return cast(Profile, answer)
 
@@ -975,7 +982,9 @@ class AsyncMethods:
             "/v1/boards/{board}/players/{player}",
             {"board": board, "player": player, "season": season},
             without_none({"if_score": if_score, "metadata": metadata, "score": score}),
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(Receipt, answer)
 
@@ -994,7 +1003,9 @@ class AsyncMethods:
             "DELETE",
             "/v1/boards/{board}/players/{player}",
             {"board": board, "player": player, "season": season},
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(RemovedPlayer, answer)
 
@@ -1015,7 +1026,9 @@ class AsyncMethods:
             "/v1/boards/{board}/hidden/{player}",
             {"board": board, "player": player, "season": season},
             without_none({"reason": reason}),
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(ScoresHidden, answer)
 
@@ -1034,7 +1047,9 @@ class AsyncMethods:
             "DELETE",
             "/v1/boards/{board}/hidden/{player}",
             {"board": board, "player": player, "season": season},
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(ScoresHidden, answer)
 
@@ -1053,7 +1068,9 @@ class AsyncMethods:
             "/v1/hidden/{player}",
             {"player": player},
             without_none({"reason": reason}),
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(PlayerHidden, answer)
 
@@ -1062,10 +1079,7 @@ class AsyncMethods:
     ) -> PlayerHidden:
         """Shows a hidden player again."""
         answer = await self.request(
-            "DELETE",
-            "/v1/hidden/{player}",
-            {"player": player},
-            **given(key=key, since=since, if_match=if_match),
+            "DELETE", "/v1/hidden/{player}", {"player": player}, key=key, since=since, if_match=if_match
         )
         return cast(PlayerHidden, answer)
 
@@ -1078,7 +1092,7 @@ class AsyncMethods:
     ) -> HiddenPlayers:
         """Lists the hidden players."""
         answer = await self.request(
-            "GET", "/v1/hidden", {"cursor": cursor}, **given(consistency=consistency, min_index=min_index)
+            "GET", "/v1/hidden", {"cursor": cursor}, consistency=consistency, min_index=min_index
         )
         return cast(HiddenPlayers, answer)
 
@@ -1098,7 +1112,9 @@ class AsyncMethods:
             "/v1/bans/{player}",
             {"player": player},
             without_none({"keep_scores": keep_scores, "reason": reason}),
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(Banned, answer)
 
@@ -1107,10 +1123,7 @@ class AsyncMethods:
     ) -> Unbanned:
         """Lifts a ban."""
         answer = await self.request(
-            "DELETE",
-            "/v1/bans/{player}",
-            {"player": player},
-            **given(key=key, since=since, if_match=if_match),
+            "DELETE", "/v1/bans/{player}", {"player": player}, key=key, since=since, if_match=if_match
         )
         return cast(Unbanned, answer)
 
@@ -1123,7 +1136,7 @@ class AsyncMethods:
     ) -> Bans:
         """Lists the banned players."""
         answer = await self.request(
-            "GET", "/v1/bans", {"cursor": cursor}, **given(consistency=consistency, min_index=min_index)
+            "GET", "/v1/bans", {"cursor": cursor}, consistency=consistency, min_index=min_index
         )
         return cast(Bans, answer)
 
@@ -1142,7 +1155,9 @@ class AsyncMethods:
             "/v1/players/{player}",
             {"player": player},
             without_none({"player": new_player}),
-            **given(key=key, since=since, if_match=if_match),
+            key=key,
+            since=since,
+            if_match=if_match,
         )
         return cast(RenamedPlayer, answer)
 
@@ -1151,9 +1166,6 @@ class AsyncMethods:
     ) -> RemovedPlayer:
         """Removes a player from all boards and seasons."""
         answer = await self.request(
-            "DELETE",
-            "/v1/players/{player}",
-            {"player": player},
-            **given(key=key, since=since, if_match=if_match),
+            "DELETE", "/v1/players/{player}", {"player": player}, key=key, since=since, if_match=if_match
         )
         return cast(RemovedPlayer, answer)
