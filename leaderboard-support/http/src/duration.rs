@@ -29,7 +29,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
         Some(duration.min(LONGEST))
     };
     parse().ok_or_else(|| {
-        "a duration is a whole number of ms, s, m (minutes), h, d, w, mo (months) or y, as in 30s or 7d"
+        "a duration is a whole number, below 2^32, of ms, s, m (minutes), h, d, w, mo (months) or y, as in 30s or 7d"
             .to_owned()
     })
 }

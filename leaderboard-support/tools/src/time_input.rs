@@ -16,10 +16,15 @@ pub(crate) fn parse_time(text: &str) -> Option<u64> {
     }
     // `date` prints a space before the offset, and `UTC` for `Z`.
     let (date, clock) = text.split_once(['T', 't', ' '])?;
-    let text = format!("{date}T{}", clock.replace(' ', "").replace("UTC", "Z"));
-    let pieces = Pieces::parse(&text).ok()?;
+    let (clock, offset) = clock.split_at(clock.find(['+', '-', 'Z', 'z', 'U'])?);
+    let text = format!("{date}T{}{}", clock.trim(), offset.replace("UTC", "Z"));
+    // A zone in brackets could contradict the offset.
+    let pieces = Pieces::parse(&text).ok().filter(|it| it.time_zone_annotation().is_none())?;
     let local = pieces.date().to_datetime(pieces.time()?).duration_since(EPOCH);
     let ahead = pieces.to_numeric_offset()?.duration_since(Offset::UTC);
+    if ahead.as_hours().abs() >= 24 {
+        return None;
+    }
     u64::try_from((local - ahead).as_millis()).ok()
 }
 
@@ -70,9 +75,17 @@ mod tests {
         }
         assert_eq!(parse_time("9999-12-31 23:59:59Z"), Some(253_402_300_799_000));
         assert_eq!(parse_time("@1.5"), Some(1500));
-        for text in
-            ["1924938000", "2030-12-31", "2030-12-31 09:00", "1969-01-01 00:00Z", "@", "@-1"]
-        {
+        for text in [
+            "1924938000",
+            "2030-12-31",
+            "2030-12-31 09:00",
+            "2030-12-31 1 8:00Z",
+            "2030-12-31 09:00+25:00",
+            "2030-12-31 09:00+01:00[Asia/Tokyo]",
+            "1969-01-01 00:00Z",
+            "@",
+            "@-1",
+        ] {
             assert_eq!(parse_time(text), None, "{text}");
         }
     }
