@@ -141,7 +141,7 @@ class LinkTest(unittest.TestCase):
     def test_link_after_sanction_is_refused(self) -> None:
         for number, sanction in enumerate(
             [
-                lambda: ADMIN.ban(self.guest),
+                lambda: ADMIN.ban(self.guest, keep_scores=False),
                 lambda: ADMIN.ban(self.guest, keep_scores=True, reason="cheat"),
                 lambda: ADMIN.hide_player(self.guest, "cheat"),
                 lambda: ADMIN.hide_score(self.board, self.guest, "cheat", season="spring"),

@@ -97,8 +97,8 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
         ),
         R::RenameOfBanned => (
             Code::PlayerBanned,
-            "The player is banned, and this ban would not follow to a new id. Only a ban with \
-             `keep_scores` does.",
+            "The player is banned, and this ban would not follow to a new id. Only a ban that \
+             keeps the scores does.",
         ),
         R::PlayerBanned => (Code::PlayerBanned, "The player is banned."),
         R::NotBanned => (Code::UnknownPlayer, "The player is not banned."),
