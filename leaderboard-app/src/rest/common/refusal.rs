@@ -73,7 +73,8 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
         ),
         R::InvalidRules => (
             Code::InvalidRules,
-            "`season_until_ms` needs a `season`, and a future time in milliseconds.",
+            "`season_until_ms` needs a `season`, and a future time in milliseconds. A PUT must \
+             name each rule whose default would end or discard a season.",
         ),
         R::TooManyEvictions => (
             Code::TooManyPlayers,
