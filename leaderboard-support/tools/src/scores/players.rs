@@ -293,7 +293,7 @@ async fn set_score(
     let mut body = json!({ "metadata": new.metadata });
     for (field, score) in [("score", Some(&new.score)), ("if_score", if_score)] {
         let Some(score) = score else { continue };
-        body[field] = score.resolve(style)?.into();
+        body[field] = score.resolve_unambiguous(style)?.into();
         if output == Output::Text {
             score.explain_unit(style);
         }
