@@ -8,15 +8,22 @@ use leaderboard_app_state::rules::{Rules, RulesChange};
 use crate::rest::common::problem::{Code, Problem};
 use crate::rest::common::write::Veto;
 
-/// A rule that is left out, and whose default can cost a board with these rules a season.
-pub(super) struct Omission {
-    rule: &'static str,
-    /// Whether it does, with the seasons and scores that the board has now.
-    pub(super) is_harmful: bool,
+/// The refusal of a request that has `named` only these rules, if the others would cost a season.
+pub(super) fn veto(board: Board<'_>, named: &RulesChange) -> Option<Veto> {
+    let rules: Vec<_> =
+        harmful_omissions(board, named).iter().map(|it| format!("`{it}`")).collect();
+    (!rules.is_empty()).then(|| {
+        let detail = format!(
+            "PUT gives each missing rule its default, and that could end or discard seasons of \
+             this board. Name {}, or use PATCH to change only some rules.",
+            rules.join(" and ")
+        );
+        let problem = Problem::client_error(Code::InvalidRules, detail);
+        Veto { refusal: Refusal::InvalidRules, problem }
+    })
 }
 
-/// The omissions of a request that has `named` some rules of the board.
-pub(super) fn find(board: Board<'_>, named: &RulesChange) -> Vec<Omission> {
+fn harmful_omissions(board: Board<'_>, named: &RulesChange) -> Vec<&'static str> {
     let (old, new) = (board.rules(), &named.applied_to(&Rules::default()));
     let has_players = |window| {
         let is_current =
@@ -32,7 +39,7 @@ pub(super) fn find(board: Board<'_>, named: &RulesChange) -> Vec<Omission> {
     let omits_offset = named.utc_offset_minutes.is_none();
 
     let mut found = Vec::new();
-    let mut add = |rule, is_harmful| found.push(Omission { rule, is_harmful });
+    let mut add = |rule, is_harmful: bool| found.extend(is_harmful.then_some(rule));
     if named.season.is_none() && old.season.is_some() {
         add("season", true);
     }
@@ -73,18 +80,4 @@ fn discarded(board: Board<'_>, rules: &Rules) -> usize {
         board.seasons().filter(counts).count().saturating_sub(rules.seasons_kept.into())
     };
     Window::ALL.into_iter().map(SeasonKind::Calendar).chain([SeasonKind::Named]).map(excess).sum()
-}
-
-/// The refusal of a request with these omissions, if there are any.
-pub(super) fn veto(omissions: &[Omission]) -> Option<Veto> {
-    let rules: Vec<_> = omissions.iter().map(|it| format!("`{}`", it.rule)).collect();
-    (!rules.is_empty()).then(|| {
-        let detail = format!(
-            "PUT gives each missing rule its default, and that could end or discard seasons of \
-             this board. Name {}, or use PATCH to change only some rules.",
-            rules.join(" and ")
-        );
-        let problem = Problem::client_error(Code::InvalidRules, detail);
-        Veto { refusal: Refusal::InvalidRules, problem }
-    })
 }

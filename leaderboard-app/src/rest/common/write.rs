@@ -125,19 +125,10 @@ impl WriteOptions {
         action: Action<'_>,
         earlier: &[LogIndex],
     ) -> Result<WriteResult, Problem> {
-        let mut part = self.for_step(api, earlier).await?;
-        if !earlier.is_empty() {
-            part.condition = Condition::Always;
-        }
-        part.propose(api, action).await
-    }
-
-    /// The options for the request's next log entry, after those at the `earlier` indexes.
-    pub(crate) async fn for_step(&self, api: &Api, earlier: &[LogIndex]) -> Result<Self, Problem> {
-        let mut later = self.clone();
         let (Some(&first), Some(&previous)) = (earlier.first(), earlier.last()) else {
-            return Ok(later);
+            return self.propose(api, action).await;
         };
+        let mut later = Self { condition: Condition::Always, ..self.clone() };
         // No copy proposes this part before the previous one is decided. So the keys that the earlier
         // parts have pushed out do not expire it.
         later.since.iter_mut().for_each(|it| it.index = it.index.max(previous));
@@ -149,7 +140,7 @@ impl WriteOptions {
             let hash = xxh3_128_with_seed(text.as_bytes(), earlier.len() as u64);
             *key = IdempotencyKey::new(&format!("import-{hash:032x}")).expect("letters and digits");
         }
-        Ok(later)
+        later.propose(api, action).await
     }
 
     /// Whether a short idempotency key is padded to [`SEEDED_BYTES_MIN`] before the keys of the later

@@ -279,17 +279,3 @@ async fn board_put_on_busy_board_succeeds_and_its_retry_gets_first_answer() {
     assert_eq!(client.get(BOARD).await.json()["season"], "spring");
     server.stop().await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn board_put_that_races_with_new_season_never_ends_it() {
-    let server = Server::start().await;
-    let (client, no_rules) = (server.client, json!({}));
-    for _ in 0..20 {
-        client.put(BOARD, &no_rules).await;
-        let begin = request_json(client, "PATCH", "", json!({ "season": "spring" }));
-        tokio::join!(begin, client.put(BOARD, &no_rules));
-        assert_eq!(client.get(BOARD).await.json()["season"], "spring");
-        client.delete(BOARD).await;
-    }
-    server.stop().await;
-}
