@@ -80,7 +80,7 @@ impl Synchronous {
 impl Side for Synchronous {
     fn run(&mut self, batches: usize, records: usize) -> Cost {
         // In a `Wal` a separate thread does this.
-        if let Some(job) = self.log.preallocated_wanted() {
+        if let Some(job) = self.log.preallocation_wanted() {
             self.log.offer_preallocated(job.run().expect("there is room"));
         }
         let batches: Vec<_> = (0..batches).map(|_| self.entries.one_write(records)).collect();
