@@ -44,7 +44,7 @@ METHODS = [
     ("hide_player", "PUT /v1/hidden/{player}", "Hides a player on all boards."),
     ("unhide_player", "DELETE /v1/hidden/{player}", "Shows a hidden player again."),
     ("hidden_players", "GET /v1/hidden", "Lists the hidden players."),
-    ("ban", "PUT /v1/bans/{player}", "Refuses new scores. Deletes those in open rankings, or keeps them."),
+    ("ban", "PUT /v1/bans/{player}", "Refuses new scores. Hides the present ones, or deletes them."),
     ("unban", "DELETE /v1/bans/{player}", "Lifts a ban."),
     ("bans", "GET /v1/bans", "Lists the banned players."),
     ("rename_player", f"PATCH {PLAYER}", "Gives a player another id on all boards."),
@@ -76,6 +76,11 @@ class Argument:
     schema: Schema
     place: str
     is_required: bool = False
+
+    @property
+    def default(self) -> Any:
+        """A default in the body is always sent, because a node of another release may have another."""
+        return self.schema.get("default") if self.place == "body" else None
 
 
 @dataclass
@@ -216,7 +221,9 @@ def python_method(method: Method, types: Types, is_async: bool) -> str:
 
     required = [f"{name(it)}: {types.spell(it.schema)}" for it in method.arguments if it.is_required]
     optional = [
-        f"{name(it)}: {types.spell(it.schema)} | None = None" for it in method.arguments if not it.is_required
+        f"{name(it)}: {types.spell(it.schema)}{' | None' * (it.default is None)} = {it.default!r}"
+        for it in method.arguments
+        if not it.is_required
     ]
     places = {it.place for it in method.arguments}
     call = [repr(method.verb), repr(method.route), fields("params")]
@@ -263,7 +270,11 @@ def javascript_method(method: Method, types: Types) -> str:
         f"@param {{{' & '.join(options)}}} [options]",
         f"@returns {{Promise<{types.spell(method.result)}>}}",
     ]
-    taken = "".join(f"{camel(it.name)}, " for it in optional if it.place == "body")
+    taken = "".join(
+        camel(it.name) + (", " if it.default is None else f" = {json.dumps(it.default)}, ")
+        for it in optional
+        if it.place == "body"
+    )
     signature = [
         *(camel(it.name) for it in required),
         f"{{ {taken}...options }} = {{}}" if taken else "options = {}",

@@ -361,7 +361,7 @@ export class Leaderboard {
         cursor?: string;
     }): Promise<HiddenPlayers>;
     /**
-     * Refuses new scores. Deletes those in open rankings, or keeps them.
+     * Refuses new scores. Hides the present ones, or deletes them.
      * @param {string} player
      * @param {WriteOptions & Condition & { keepScores?: boolean, reason?: string }} [options]
      * @returns {Promise<Banned>}

@@ -812,12 +812,12 @@ export class Leaderboard {
   }
 
   /**
-   * Refuses new scores. Deletes those in open rankings, or keeps them.
+   * Refuses new scores. Hides the present ones, or deletes them.
    * @param {string} player
    * @param {WriteOptions & Condition & { keepScores?: boolean, reason?: string }} [options]
    * @returns {Promise<Banned>}
    */
-  async ban(player, { keepScores, reason, ...options } = {}) {
+  async ban(player, { keepScores = true, reason, ...options } = {}) {
     return this.#call("PUT", "/v1/bans/{player}", { ...options, player, body: { keep_scores: keepScores, reason } });
   }
 

@@ -81,15 +81,15 @@ function banAndDelete(profile) {
     verb: deleted.length > 0 ? `Ban and delete ${count}` : "Ban",
     grave: true,
     async run(write) {
-      // Without a reason, it also works while a node runs a release that knows none.
-      const body = reason.isEmpty() && !also.input.checked ? undefined : reason.body();
+      const terms = { keep_scores: false };
+      const body = reason.isEmpty() && !also.input.checked ? JSON.stringify(terms) : reason.body(terms);
       const fresh = await readProfile(player);
       if (!fresh.banned && extentOf(fresh) !== extentOf(profile)) {
         pose(banAndDelete(fresh));
         throw new Failure("Not banned: the player’s rankings have changed meanwhile. Read the list again.");
       }
       // Reversible steps come first, in case the rest fails.
-      for (const it of also.input.checked ? staying : []) await write({ method: "PUT", path: hidingPath(profile, it), body });
+      for (const it of also.input.checked ? staying : []) await write({ method: "PUT", path: hidingPath(profile, it), body: reason.body() });
       const { still_ranked_in: left } = await write({ method: "PUT", path: route(["bans", "-"], { player }), body });
       return phrase`${who(profile)} is banned${
         left && `, but still ranked in ${plural(left.length, "ended season", "ended seasons")}`}.`;

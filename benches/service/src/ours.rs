@@ -123,7 +123,7 @@ impl Connection {
 
     /// Reads the document at a path.
     pub async fn get(&mut self, path: &str) -> Result<String, Failure> {
-        let request = format!("GET {path} HTTP/1.1\r\nhost: bench\r\n\r\n");
+        let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n");
         let status = self.exchange(request.as_bytes()).await?;
         if status != 200 {
             return Err(format!("{path} is answered with {status}").into());
@@ -191,7 +191,7 @@ pub async fn connect(to: SocketAddr) -> Result<TcpStream, Failure> {
 
 fn post(path: &str, json: &str) -> String {
     format!(
-        "POST {path} HTTP/1.1\r\nhost: bench\r\ncontent-type: application/json\r\n\
+        "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
          content-length: {}\r\n\r\n{json}",
         json.len()
     )
@@ -215,11 +215,13 @@ impl Client for Connection {
             Work::Write => vote(name, 1),
             Work::Lift => vote(name, LIFT),
             Work::Top => {
-                format!("GET /v1/boards/default/top?n={TOP_ROWS} HTTP/1.1\r\nhost: bench\r\n\r\n")
+                format!(
+                    "GET /v1/boards/default/top?n={TOP_ROWS} HTTP/1.1\r\nhost: localhost\r\n\r\n"
+                )
             }
             Work::Batch => post("/v1/boards/default/scores", &batch()),
             Work::Read => {
-                format!("GET /player_rankings?player={name} HTTP/1.1\r\nhost: bench\r\n\r\n")
+                format!("GET /player_rankings?player={name} HTTP/1.1\r\nhost: localhost\r\n\r\n")
             }
         };
         let status = match self.exchange(request.as_bytes()).await {

@@ -371,7 +371,7 @@ test("typed_methods_through_a_season_reach_their_routes", async () => {
   assert.equal(players(await admin.review("cup", { season: "spring" })), "z");
   await admin.unhidePlayer("x");
   await admin.unhideScore("cup", "y");
-  await admin.ban("z");
+  await admin.ban("z", { keepScores: false });
   assert.ok((await admin.bans()).players.includes("z"));
   await admin.unban("z");
   for (const step of ["endSeason", "reopenSeason", "endSeason", "sealSeason"]) await admin[step]("cup", "spring");

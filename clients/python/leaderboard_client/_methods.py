@@ -532,13 +532,13 @@ class Methods:
         self,
         player: str,
         *,
-        keep_scores: bool | None = None,
+        keep_scores: bool = True,
         reason: str | None = None,
         key: str | None = None,
         since: int | None = None,
         if_match: str | None = None,
     ) -> Banned:
-        """Refuses new scores. Deletes those in open rankings, or keeps them."""
+        """Refuses new scores. Hides the present ones, or deletes them."""
         answer = self.request(
             "PUT",
             "/v1/bans/{player}",
@@ -1100,13 +1100,13 @@ class AsyncMethods:
         self,
         player: str,
         *,
-        keep_scores: bool | None = None,
+        keep_scores: bool = True,
         reason: str | None = None,
         key: str | None = None,
         since: int | None = None,
         if_match: str | None = None,
     ) -> Banned:
-        """Refuses new scores. Deletes those in open rankings, or keeps them."""
+        """Refuses new scores. Hides the present ones, or deletes them."""
         answer = await self.request(
             "PUT",
             "/v1/bans/{player}",

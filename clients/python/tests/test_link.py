@@ -1,11 +1,13 @@
 """The recipe "Link a guest to an account" of docs/support.md."""
 
+import json
 import secrets
+import sqlite3
 import tempfile
 import unittest
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -141,7 +143,7 @@ class LinkTest(unittest.TestCase):
     def test_link_after_sanction_is_refused(self) -> None:
         for number, sanction in enumerate(
             [
-                lambda: ADMIN.ban(self.guest),
+                lambda: ADMIN.ban(self.guest, keep_scores=False),
                 lambda: ADMIN.ban(self.guest, keep_scores=True, reason="cheat"),
                 lambda: ADMIN.hide_player(self.guest, "cheat"),
                 lambda: ADMIN.hide_score(self.board, self.guest, "cheat", season="spring"),
@@ -207,6 +209,25 @@ class LinkTest(unittest.TestCase):
                 self.rename_board(name)
                 self.assertEqual(self.link(), [])
                 self.assert_account_has(905)
+
+    def test_link_repeated_after_board_takes_name_of_unfinished_one_adds_nothing(self) -> None:
+        name = secrets.token_hex(16)
+        CLUSTER.create_board(name, bounds={"max": 100})
+        for player in (self.guest, self.account):
+            ADMIN.submit(name, player, 60)
+        self.assertEqual(len(self.link()), 1)
+        ADMIN.delete_board(name)
+        self.rename_board(name)
+        self.link()
+        self.assert_account_has(905)
+
+    def test_link_begun_with_names_alone_is_finished(self) -> None:
+        self.crash_at(2)
+        with closing(sqlite3.connect(self.database, isolation_level=None)) as db:
+            rankings = [[self.board, "all"], [self.board, "spring"]]
+            db.execute("UPDATE links SET rankings = ?", (json.dumps(rankings),))
+        self.link()
+        self.assert_account_has(905)
 
     def rename_board(self, name: str) -> None:
         backup = str(self.database.with_name(name))

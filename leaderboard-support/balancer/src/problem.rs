@@ -12,14 +12,13 @@ use leaderboard_app_http::protection::QuotaExceeded;
 /// The refusal of a request that the guard denied.
 pub(crate) fn denied_response(why: Denial) -> Response<Bytes> {
     let mut response = Problem::new(why.code(), why.detail()).response();
-    let (name, value) = why.header();
-    response.headers_mut().insert(name, value);
+    response.headers_mut().extend(why.header());
     response
 }
 
 pub(crate) fn over_quota(why: &QuotaExceeded) -> Response<Bytes> {
     let mut response = Problem::new(Code::TooManyRequests, why.to_string()).response();
-    response.headers_mut().extend([Denial::RateLimited(1).header()]);
+    response.headers_mut().extend(Denial::RateLimited(1).header());
     response
 }
 

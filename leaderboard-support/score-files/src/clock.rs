@@ -49,6 +49,11 @@ impl<'a> ClockTime<'a> {
         })
     }
 
+    /// Whether four parts can be days, hours, minutes and seconds, as in `1:00:36:02`.
+    pub(crate) fn may_have_days(self) -> bool {
+        self.hours.is_some() && !self.is_dotted && self.first < "24" && is_sexagesimal(self.last)
+    }
+
     /// The usual spelling if the last part is seconds.
     pub(crate) fn with_seconds_last(self) -> String {
         format!("{}:{}:{}", self.first, self.second, self.last)

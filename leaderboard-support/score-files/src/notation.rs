@@ -13,6 +13,10 @@ pub(crate) use evidence::ColumnShapes;
 /// A time in the wrong unit is off by a factor of 60. The times of one race differ by far less.
 const TIMES_RATIO_MAX: i128 = 10;
 
+/// On a board of times with decimals, a whole number up to this may well be meant as seconds: twelve
+/// hours. Taken for a stored score, it would be a record that nobody can beat.
+pub const PLAUSIBLE_SECONDS_MAX: u32 = 12 * 60 * 60;
+
 /// Turns the cells of a column into the spelling that `number` reads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Notation {
@@ -40,6 +44,13 @@ impl Notation {
     /// Respells the score, so that it means the same alone, as in a list of refused rows.
     pub(crate) fn respell(&mut self, cells: &mut Cells) -> Result<(), &'static str> {
         let (is_gap, text) = split_plus(&cells.row.score);
+        if self.times != Some(Times::MinutesSecondsFraction)
+            && ClockTime::parse(text).is_some_and(ClockTime::may_have_days)
+        {
+            return Err(
+                "the time may begin with days or end in hundredths: write it as in 24:36:02 or 1:00:36.02",
+            );
+        }
         let usual = match (self.times, two_parts(text, ':')) {
             (Some(Times::MinutesSecondsFraction), Some((seconds, hundredths))) => {
                 let fits =

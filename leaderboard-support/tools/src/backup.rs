@@ -268,6 +268,7 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
     let from = async |client: &Client, stale: bool| {
         let path = if stale { "/v1/backup?consistency=stale" } else { "/v1/backup" };
         if file == Path::new("-") {
+            console::make_private(&io::stdout());
             download_to_stdout(client, path, false, BUFFER_BYTES).await
         } else {
             let check = if stale { verify_backup_of_one_node } else { verify };

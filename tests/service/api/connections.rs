@@ -139,7 +139,7 @@ both_roles![simulate:
     idle_connections_are_evicted_but_streams_stay,
 ];
 
-const VOTE: &str = "POST /add_vote?player=a HTTP/1.1\r\nhost: a\r\n";
+const VOTE: &str = "POST /add_vote?player=a HTTP/1.1\r\nhost: localhost\r\n";
 
 async fn malformed_http_is_rejected_and_server_keeps_serving(role: Role) {
     let front = role.start(GENEROUS).await;
@@ -172,16 +172,16 @@ async fn malformed_http_is_rejected_and_server_keeps_serving(role: Role) {
 
 async fn http_edge_cases_get_expected_status(role: Role) {
     let front = role.start(GENEROUS).await;
-    let many = format!("GET /livez HTTP/1.1\r\nhost: a\r\n{}\r\n", "a: b\r\n".repeat(100));
-    let extended = "POST /add_vote HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\
+    let many = format!("GET /livez HTTP/1.1\r\nhost: localhost\r\n{}\r\n", "a: b\r\n".repeat(100));
+    let extended = "POST /add_vote HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
                     content-type: application/json\r\ntransfer-encoding: chunked\r\n\r\n\
                     e ;a=b\r\n{\"player\":\"a\"}\r\n0\r\n\r\n";
     for (request, status, part) in [
         (many.as_str(), 431, "more than 100 headers"),
         (extended, 200, r#""score":1"#),
-        ("OPTIONS * HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n", 204, ""),
+        ("OPTIONS * HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n", 204, ""),
         (
-            "PATCH /v1/boards/b HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\
+            "PATCH /v1/boards/b HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\
              content-type: text/plain\r\ncontent-length: 2\r\n\r\n{}",
             415,
             "accept-patch: application/json",
@@ -197,7 +197,7 @@ async fn http_edge_cases_get_expected_status(role: Role) {
 async fn non_reading_client_frees_connection_slot(role: Role) {
     let front = role.start(Limits { connections: 1, head_timeout: SOON, ..GENEROUS }).await;
     // The answers are some ten MiB, more than the system buffers for a client.
-    let requests = "GET /docs/errors.md HTTP/1.1\r\nhost: a\r\n\r\n".repeat(1000);
+    let requests = "GET /docs/errors.md HTTP/1.1\r\nhost: localhost\r\n\r\n".repeat(1000);
     let mut client = front.send(requests).await;
     client.wait_for_reply().await;
     front.assert_serves_no_scores().await;
@@ -211,7 +211,7 @@ async fn per_client_connection_limit_is_enforced(role: Role) {
     let served_connection = async || {
         let mut stream = connect(front.address).await.unwrap();
         // A connection beyond the limit is closed, or reset if the client has sent something.
-        let _ = stream.write_all(b"GET /livez HTTP/1.1\r\nhost: a\r\n\r\n").await;
+        let _ = stream.write_all(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n").await;
         let answer = with_timeout("an answer", stream.read(&mut [0; 4096])).await;
         matches!(answer, Ok(1..)).then_some(stream)
     };
@@ -277,7 +277,8 @@ async fn stalled_request_head_frees_connection_slot(role: Role) {
 
 async fn idle_connections_are_evicted_but_streams_stay(role: Role) {
     let front = role.start(Limits { connections: 20, ..GENEROUS }).await;
-    let mut events = front.send("GET /v1/boards/default/stream HTTP/1.1\r\nhost: a\r\n\r\n").await;
+    let mut events =
+        front.send("GET /v1/boards/default/stream HTTP/1.1\r\nhost: localhost\r\n\r\n").await;
     events.read_until("snapshot").await;
     let silent = open_idle_connections(front.address, 100).await;
     // This request waits behind the silent connections, and gets its turn.

@@ -222,7 +222,7 @@ async fn erase_and_search(world: World, seed: u64) {
     studio.marked_answers(reads(&[first])).await; // Fills the caches.
     studio.send(format!("DELETE /v1/players/{id}"), json!(null)).await; // There may be no row.
     if seed % 2 == 1 {
-        studio.send(format!("PUT /v1/bans/{id}"), json!({})).await.unwrap();
+        studio.send(format!("PUT /v1/bans/{id}"), json!({ "keep_scores": false })).await.unwrap();
         studio.send(format!("DELETE /v1/bans/{id}"), json!(null)).await.unwrap();
     }
     if rng.u8(..3) == 0 {

@@ -9,14 +9,14 @@ use tokio::net::TcpStream;
 
 /// The hidden request, which is valid by itself.
 pub(crate) const HIDDEN: &str =
-    "POST /add_vote?player=hidden HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n";
+    "POST /add_vote?player=hidden HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n";
 
 /// The last request on each connection that is still open.
-const LAST: &str = "GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
+const LAST: &str = "GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
 
 /// The first request, up to its headers. It must not count as a vote either.
 const VOTE: &str =
-    "POST /add_vote?player=first HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n";
+    "POST /add_vote?player=first HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n";
 
 /// The expected handling of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,15 +87,15 @@ const HEADERS: &[&str] = &[
 /// Malformed request lines, with the headers after them.
 const HEADS: &[&str] = &[
     "POST /add_vote?player=first HTTP/1.1\r\n\r\n",
-    "POST  /add_vote?player=first HTTP/1.1\r\nHost: a\r\n\r\n",
-    "POST /add_vote?player=first HTTP/1.1 \r\nHost: a\r\n\r\n",
-    "POST /add_vote?player=first HTTP/1.2\r\nHost: a\r\n\r\n",
-    "POST /add_vote?player=first HTTP/2.0\r\nHost: a\r\n\r\n",
-    "POST /add_vote?player=first\r\nHost: a\r\n\r\n",
-    "POST /add_vote?player=first HTTP/1.1\n\nHost: a\r\n\r\n",
-    "POST /add_vote?player=first HTTP/1.1\r\n Host: a\r\n\r\n",
-    "POST /add_vote?player=first HTTP/1.0\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
-    "POST /add_vote?player=first HTTP/1.0\r\nHost: a\r\nHost: b\r\n\r\n",
+    "POST  /add_vote?player=first HTTP/1.1\r\nHost: localhost\r\n\r\n",
+    "POST /add_vote?player=first HTTP/1.1 \r\nHost: localhost\r\n\r\n",
+    "POST /add_vote?player=first HTTP/1.2\r\nHost: localhost\r\n\r\n",
+    "POST /add_vote?player=first HTTP/2.0\r\nHost: localhost\r\n\r\n",
+    "POST /add_vote?player=first\r\nHost: localhost\r\n\r\n",
+    "POST /add_vote?player=first HTTP/1.1\n\nHost: localhost\r\n\r\n",
+    "POST /add_vote?player=first HTTP/1.1\r\n Host: localhost\r\n\r\n",
+    "POST /add_vote?player=first HTTP/1.0\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+    "POST /add_vote?player=first HTTP/1.0\r\nHost: localhost\r\nHost: b\r\n\r\n",
 ];
 
 /// Chunked bodies with malformed sizes, line ends or trailers. `HIDDEN` has 0x45 bytes.

@@ -172,7 +172,7 @@ async fn ban_names_its_effects_before_it_has_them(page: &Page, studio: &Studio) 
     assert_eq!(studio.winners("monza").await?, ["u2", "u3", "u4"]);
     assert_eq!(studio.winners("spa").await?, ["u2"]);
 
-    studio.send("PUT", "bans/u2", &json!({})).await?;
+    studio.send("PUT", "bans/u2", &json!({ "keep_scores": false })).await?;
     page.click("[data-board=spa] [data-season=Spring] a").await?;
     page.wait_for("#view:has(#warning) #ranked > [data-player=u2][data-banned]").await?;
     page.click("#views [href$=banned]").await?;

@@ -395,7 +395,7 @@ fn disk_failure_at_runtime_exits_4() {
     let limited = Command::new("prlimit").args(["--pid", &pid, "--fsize=1024"]).status().unwrap();
     assert!(limited.success());
     // A write in the background may end the node first, but it must not report success.
-    let vote = "POST /add_vote?player=a HTTP/1.1\r\nhost: a\r\ncontent-length: 0\r\n\r\n";
+    let vote = "POST /add_vote?player=a HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n";
     let _ = stream.write_all(vote.as_bytes());
     assert_eq!(running.exit_code(), Some(4));
     let mut answer = String::new();

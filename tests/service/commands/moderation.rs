@@ -141,10 +141,16 @@ fn display_name_in_place_of_id_is_refused_with_ids() {
         let told = desk.refused(&format!("players {words}"));
         assert_in_order(&told, &["display name of", "u1", "u3"]);
     }
-    assert_eq!(desk.moderator("players ban Ken"), "Ken is banned, and removed from 0 boards\n");
+    assert_eq!(
+        desk.moderator("players ban --delete-scores Ken"),
+        "Ken is banned, and removed from 0 boards\n"
+    );
     assert_eq!(desk.moderator("players bans"), "Ken\n");
-    desk.moderator("players ban Kenji --exact-id");
-    assert_in_order(&desk.moderator("players ban Kenji"), &["0 boards", "warning", "u1"]);
+    desk.moderator("players ban --delete-scores Kenji --exact-id");
+    assert_in_order(
+        &desk.moderator("players ban --delete-scores Kenji"),
+        &["0 boards", "warning", "u1"],
+    );
 }
 
 #[test]
@@ -188,12 +194,12 @@ fn ban_on_terminal_lists_losses_and_asks() {
         return;
     }
     let desk = Desk::start();
-    let screen = desk.on_terminal("players ban u1", "y\n", 1);
+    let screen = desk.on_terminal("players ban --delete-scores u1", "y\n", 1);
     assert_in_order(&screen, &["u1 (Kenji)", "Only a backup", "0:09.000", "players hide", "stays"]);
     assert_eq!(desk.moderator("players bans"), "");
-    desk.on_terminal("players ban u1", "u1\n", 0);
-    desk.on_terminal("players ban newcomer", "newcomer\n", 0);
-    desk.on_terminal("players ban u2 --yes", "", 0);
+    desk.on_terminal("players ban --delete-scores u1", "u1\n", 0);
+    desk.on_terminal("players ban --delete-scores newcomer", "newcomer\n", 0);
+    desk.on_terminal("players ban --delete-scores u2 --yes", "", 0);
     assert_eq!(desk.moderator("players bans"), "newcomer\nu1\nu2\n");
 }
 
@@ -202,7 +208,7 @@ fn ban_in_grace_period_reports_hidden_rows() {
     let desk = Desk::start();
     desk.admin("boards set laps --seal-after 1h --season summer");
     assert_in_order(
-        &desk.moderator("players ban u1"),
+        &desk.moderator("players ban --delete-scores u1"),
         &["hidden in season spring of laps", "rank 1"],
     );
     let review = desk.moderator("seasons review laps previous");
@@ -220,7 +226,7 @@ fn ban_that_leaves_rank_suggests_working_command() {
     let quoted = r#"-- "-o'b \$HOME\\""#;
     desk.on_terminal(&format!("submit laps {quoted} 1.0"), "", 0);
     desk.admin("seasons end laps spring");
-    let told = desk.on_terminal(&format!("players ban --yes {quoted}"), "", 0);
+    let told = desk.on_terminal(&format!("players ban --delete-scores --yes {quoted}"), "", 0);
     assert_in_order(&told, &["warning", "still has rank 1", "spring"]);
     desk.on_terminal(told.split_once("  leaderboard ").unwrap().1.trim(), "", 0);
     assert_eq!(desk.admin("seasons seal laps spring"), "season spring is sealed\n");
@@ -233,7 +239,7 @@ fn seal_with_banned_winner_warns_with_and_without_terminal() {
     }
     let desk = Desk::start();
     desk.admin("seasons end laps spring");
-    desk.moderator("players ban u1");
+    desk.moderator("players ban --delete-scores u1");
     let warning = "warning: u1 (Kenji) is banned, and has rank 1";
     assert_in_order(&desk.moderator("seasons review laps spring"), &["banned, ranked", warning]);
     let screen = desk.on_terminal("seasons seal laps spring", "\n", 1);
@@ -425,5 +431,16 @@ fn key_sign_with_decomposed_player_warns() {
         let done = leaderboard_command(&words).output().unwrap();
         assert!(done.status.success() && done.stdout.starts_with(b"ey"), "{done:?}");
         assert_eq!(String::from_utf8_lossy(&done.stderr).contains("NFC"), warns, "{done:?}");
+    }
+}
+
+#[test]
+fn ban_without_options_keeps_scores() {
+    let desk = Desk::start();
+    let before = desk.moderator("top laps");
+    for options in ["", " --keep-scores"] {
+        assert_in_order(&desk.moderator(&format!("players ban u1{options}")), &["hidden on 1"]);
+        desk.moderator("players unban u1");
+        assert_eq!(desk.moderator("top laps"), before);
     }
 }

@@ -236,7 +236,7 @@ fn season_and_ban_commands_report_their_effects() {
         ("seasons end cup current", "season a has ended\n"),
         ("seasons end cup a", "season a had ended already\n"),
         ("seasons seal cup a --yes", "season a is sealed\n"),
-        ("players ban ann", "ann is banned, and removed from 1 board\n"),
+        ("players ban ann --delete-scores", "ann is banned, and removed from 1 board\n"),
         ("players bans", "ann\n"),
         ("players unban ann", "ann may submit scores again\n"),
         ("players bans -o json", "{\"players\":[]}\n"),

@@ -228,3 +228,29 @@ impl Site {
         assert_eq!(assert_discreet(&mut self.command("certs --nodes 2 --out .")), Some(1));
     }
 }
+
+#[test]
+fn redirected_secret_or_backup_makes_only_new_file_private() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let directory = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(&directory.path().join("data"));
+    let path = directory.path().join("output");
+    for (words, before, modes) in [
+        ("key new-secret --name a", "", [0o600, 0o644]),
+        ("key new-secret --name a", "# shared\n", [0o644, 0o644]),
+        ("key new --name a --scope read", "", [0o644, 0o600]),
+        (&format!("backup save - --endpoints {at}"), "", [0o600, 0o644]),
+    ] {
+        let [stdout, stderr] = ["1", "2"].map(|stream| {
+            fs::write(path.with_extension(stream), before).unwrap();
+            let file = fs::File::options().append(true).open(path.with_extension(stream)).unwrap();
+            file.set_permissions(fs::Permissions::from_mode(0o644)).unwrap();
+            file
+        });
+        let mut command = leaderboard_command(&Vec::from_iter(words.split(' ')));
+        command.stdout(stdout.try_clone().unwrap()).stderr(stderr.try_clone().unwrap());
+        assert!(command.status().unwrap().success(), "{words}");
+        let mode = |file: fs::File| file.metadata().unwrap().permissions().mode() & 0o777;
+        assert_eq!([stdout, stderr].map(mode), modes, "{words}");
+    }
+}

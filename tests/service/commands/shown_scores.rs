@@ -14,7 +14,9 @@ fn score_with_point_or_colon_is_read_as_shown() {
         ("83.0", 83_000),
         ("1:02:03", 3_723_000),
         ("-0.5", -500),
-        ("83", 83),
+        ("83e0", 83),
+        ("83456", 83_456),
+        ("0", 0),
         ("1.25E7", 12_500_000),
     ] {
         for command in ["submit", "players set"] {
@@ -45,11 +47,11 @@ fn whole_number_on_board_with_decimals_is_explained() {
     let (_node, at) = start_single_node(data.path());
     run_cli_ok("boards create laps --format time --decimals 3", &at);
     for (words, code, is_explained) in [
-        ("submit laps ann 72", 0, true),
-        ("players set laps ann 72", 0, true),
+        ("submit laps ann 72e0", 0, true),
+        ("players set laps ann 72e0", 0, true),
         ("boards set laps --bounds 72..", 0, true),
         ("boards set laps --submission-bounds 1:00..", 0, false),
-        ("submit laps bob 72", 1, true),
+        ("submit laps bob 72e0", 1, true),
         ("submit laps bob 72.0", 0, false),
         ("submit default bob 72", 0, false),
     ] {
@@ -92,4 +94,27 @@ fn import_with_zero_fractions_is_read_as_shown() {
         run_cli_ok("top b", &at),
         "RANK  SCORE  PLAYER\n1     41.00  ann\n2     40.00  bob\n"
     );
+}
+
+#[test]
+fn number_that_may_be_seconds_is_refused_only_on_board_of_times() {
+    let data = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(&data.path().join("data"));
+    run_cli_ok("boards create laps --format time --decimals 3", &at);
+    run_cli_ok("boards create points --decimals 3", &at);
+    let file = data.path().join("a.csv");
+    for (board, score, is_taken) in
+        [("laps", 83, false), ("laps", 69_000, true), ("points", 83, true)]
+    {
+        std::fs::write(&file, format!("player,score\nann,{score}\n")).unwrap();
+        for (words, advice) in [
+            (format!("submit {board} ann {score}"), "83.0"),
+            (format!("players set {board} ann {score}"), "83.0"),
+            (format!("import {board} {}", file.display()), "--scale 1000"),
+        ] {
+            let (code, _, stderr) = run_cli(&words, std::slice::from_ref(&at));
+            assert_eq!(code == Some(0), is_taken, "{words}: {stderr}");
+            assert!(is_taken || stderr.contains(advice), "{words}: {stderr}");
+        }
+    }
 }

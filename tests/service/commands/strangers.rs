@@ -107,3 +107,32 @@ fn write_after_read_that_went_on_to_another_cluster_does_not_follow() {
     assert!(!is_done, "{said}");
     assert!(!run_at("boards list", &other).1.contains("monza"));
 }
+
+#[test]
+fn api_key_reaches_node_but_no_stranger() {
+    let directory = tempfile::tempdir().unwrap();
+    let made = leaderboard_command(&["key", "new", "--name=a", "--scope=admin"]).output().unwrap();
+    let (keys, told) = (directory.path().join("keys"), String::from_utf8(made.stderr).unwrap());
+    std::fs::write(&keys, made.stdout).unwrap();
+    let mut node = node_command(&directory.path().join("data"));
+    node.arg("--api-keys").arg(&keys);
+    let mut node = ChildProcess::start(node);
+    let at = node.http_address();
+    wait_until_ready(&at);
+
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (stranger, (heard, lines)) = (listener.local_addr().unwrap(), std::sync::mpsc::channel());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let head = BufReader::new(&stream).lines().map_while(Result::ok);
+            head.take_while(|it| !it.is_empty()).for_each(|it| drop(heard.send(it)));
+            let _ = stream.write_all(ANSWERS[2].as_bytes());
+        }
+    });
+    let key = told.split_whitespace().last().unwrap();
+    let (is_done, said) =
+        run_at(&format!("boards set b --api-key {key}"), &format!("{stranger},{at}"));
+    let heard = String::from_iter(lines.try_iter());
+    assert!(is_done, "{said}");
+    assert!(!heard.is_empty() && !heard.contains(key), "{heard}");
+}

@@ -159,7 +159,7 @@ fn undone_import_keeps_later_scores_that_only_the_cluster_has() {
 #[ignore = "slow: left to the gate"]
 fn undo_is_in_history_and_stays_undone_until_it_is_undone_itself() {
     let studio = Studio::open();
-    studio.ok("players ban cat; import b wrong.csv");
+    studio.ok("players ban --delete-scores cat; import b wrong.csv");
     let [ban, import] = ["banned cat, who was on 1 board", "imported 2501 scores"]
         .map(|it| studio.change(it)["index"].take());
     let undo = |index: &Value| format!("backup restore-board archive b --undo {index} --replace");
@@ -399,7 +399,7 @@ fn undone_rule_brings_back_evicted_players() {
 fn banned_and_erased_players_do_not_come_back() {
     let studio = Studio::open();
     let index = &studio.change("sealed the season spring")["index"];
-    studio.ok("players rename ann anna; boards delete b; players ban bea");
+    studio.ok("players rename ann anna; boards delete b; players ban --delete-scores bea");
     studio.fails("players remove anna", 0, 1, "erased all the same");
     studio.ok(&format!("backup restore-board archive b --at {index}"));
     assert_eq!(studio.ok("export b"), "player,score\ncat,5\n");
@@ -464,7 +464,7 @@ fn import_repeated_after_restore_counts_once() {
 fn undone_ban_stays_undone_in_reopened_season() {
     let studio = Studio::open();
     let before = studio.ok("export b; export b --season summer");
-    studio.ok("players ban ann; seasons end b summer; seasons reopen b summer; players unban ann");
+    studio.ok("players ban --delete-scores ann; seasons end b summer; seasons reopen b summer; players unban ann");
     let index = &studio.change("banned ann, who was on 1 board")["index"];
     studio.ok(&format!("backup restore-board archive b --undo {index} --replace"));
     assert_eq!(studio.ok("export b; export b --season summer"), before);
@@ -626,7 +626,7 @@ fn ban_advice_with_hostile_name_names_that_player() {
     let name = HOSTILE_NAMES[1..7].iter().fold("-".to_owned(), |all, it| all + it);
     said("submit b --", &[&name, "7"]);
     studio.ok("seasons end b summer");
-    let banned = said("players ban --", &[&name]);
+    let banned = said("players ban --delete-scores --", &[&name]);
     let hide = banned.lines().find(|line| line.starts_with("  leaderboard")).expect(&banned);
     assert_eq!(parsed_value(hide, "player"), name);
     let ban = studio.change(&format!("banned {name:?}, who was on 1 board"))["index"].take();

@@ -53,7 +53,7 @@ test("board_with_every_rule_takes_scores_and_is_read", async () => {
 
   const imported = client.POST("/v1/boards/{board}/import", {
     params,
-    body: "player,score\nbob,7\n",
+    body: "player,score\nbob,70000\n",
     bodySerializer: (file) => file,
     headers: { "Content-Type": "text/csv" },
   });

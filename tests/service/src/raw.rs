@@ -90,7 +90,7 @@ pub async fn send_slowly(address: SocketAddr, begin: &str) -> String {
 
 /// A request without its body, which allows the server to wait for a minute.
 const HALF: &[u8] =
-    b"POST /add_vote HTTP/1.1\r\nhost: a\r\nrequest-timeout: 60s\r\ncontent-length: 1\r\n\r\n";
+    b"POST /add_vote HTTP/1.1\r\nhost: localhost\r\nrequest-timeout: 60s\r\ncontent-length: 1\r\n\r\n";
 
 /// Opens connections and leaves them silent, half of them in the middle of a request.
 pub async fn open_idle_connections(address: SocketAddr, count: usize) -> Vec<Stream> {

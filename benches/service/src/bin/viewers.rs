@@ -190,7 +190,9 @@ async fn open_stream(
         });
         return Ok(head.status.is_success().then(|| Events::with_capacity(2048, Box::new(events))));
     }
-    socket.write_all(format!("GET {TARGET} HTTP/1.1\r\nhost: bench\r\n\r\n").as_bytes()).await?;
+    socket
+        .write_all(format!("GET {TARGET} HTTP/1.1\r\nhost: localhost\r\n\r\n").as_bytes())
+        .await?;
     let (mut stream, mut status) = (Events::with_capacity(2048, Box::new(socket)), String::new());
     stream.read_line(&mut status).await?;
     Ok(status.starts_with("HTTP/1.1 200").then_some(stream))

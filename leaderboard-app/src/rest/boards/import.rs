@@ -18,7 +18,7 @@ use leaderboard_app_state::rules::ScoreFormat;
 use leaderboard_app_state::types::{BoardId, Player};
 use raft_env::sim;
 use raft_env::task::spawn_blocking;
-use raft_grpc::Consistency;
+use raft_grpc::{Consistency, LogIndex};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
@@ -158,11 +158,11 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         let (name, season) = (board.as_str(), season.as_deref());
         let action = Action::Submit { board: name, season, scores: scores.collect() };
         let decided = writing.propose_part(&api, action, &indexes).await;
-        let decided =
-            decided.map_err(|problem| partial_import_problem(problem, counted, has_key))?;
+        let first = indexes.first().copied().filter(|_| has_key);
+        let decided = decided.map_err(|problem| partial_import_problem(problem, counted, first))?;
         // The same request would be refused again, or count twice.
         let outcomes = decided.per_score(&board).map_err(|problem| {
-            decided.add_position_to_problem(partial_import_problem(problem, counted, false))
+            decided.add_position_to_problem(partial_import_problem(problem, counted, None))
         })?;
         for (row, outcome) in rows.iter().zip(outcomes) {
             match outcome {
@@ -184,7 +184,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         )));
     };
     refused.check(counted, is_strict).map_err(|problem| {
-        last.add_position_to_problem(partial_import_problem(problem, counted, false))
+        last.add_position_to_problem(partial_import_problem(problem, counted, None))
     })?;
     Ok(last.respond(&refused.into_result(counted, survey, None)))
 }
@@ -258,8 +258,8 @@ async fn normalize_player_names(
 }
 
 /// The problem that stopped an import after `counted` scores. They stay, so only the same key keeps
-/// them from counting twice.
-fn partial_import_problem(problem: Problem, counted: usize, has_key: bool) -> Problem {
+/// them from counting twice. `first` is the index of the first part, if a retry may go on.
+fn partial_import_problem(problem: Problem, counted: usize, first: Option<LogIndex>) -> Problem {
     if counted == 0 && problem.code_and_detail().0 == Code::IdempotencyKeyReused {
         return problem.with_detail(
             "The Idempotency-Key was used for other rows. Use a new key only for another file: \
@@ -275,7 +275,15 @@ fn partial_import_problem(problem: Problem, counted: usize, has_key: bool) -> Pr
     let why = detail.split(". ").next().unwrap_or_default().trim_end_matches('.');
     let why = why.strip_prefix("Nothing was added: ").unwrap_or(why);
     let why = format!("Part of the file has counted. The rest was stopped: {why}");
-    Problem::unknown_outcome(code, &why, has_key)
+    let Some(first) = first.filter(|_| code != Code::IdempotencyKeyExpired) else {
+        return Problem::unknown_outcome(code, &why, false);
+    };
+    // The load that stops an import also pushes out its keys. With this index, a node notices that.
+    let since = first.0.saturating_sub(1);
+    Problem::unknown_outcome(code, &why, true).with_detail(&format!(
+        "{why}. To go on, send it again with the same Idempotency-Key, and with \
+         `Idempotency-Since: {since}`, so that no row counts twice."
+    ))
 }
 
 /// The good rows and the bad ones.
@@ -469,17 +477,25 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn partial_import_advises_no_retry_that_counts_twice() {
+        let stopped = |problem| partial_import_problem(problem, 5, Some(LogIndex(7)));
+        assert_eq!(problem_json(&stopped(Problem::key_expired())).await["retry"], "never");
+        let busy = stopped(Problem::from_write_error(&NotApplied::Busy.into(), true));
+        assert!(busy.code_and_detail().1.contains("`Idempotency-Since: 6`"));
+    }
+
+    #[tokio::test]
     async fn partial_import_is_retryable_only_with_same_key() {
         let no_leader = ProposeError::NotApplied(NotApplied::NoLeader);
         for problem in [
             Problem::from_write_error(&no_leader, true),
             refusal_to_problem(Refusal::UnknownBoard, &BoardId::new("b").unwrap()),
         ] {
-            let first = problem_json(&partial_import_problem(problem.clone(), 0, true)).await;
+            let first = problem_json(&partial_import_problem(problem.clone(), 0, None)).await;
             assert_eq!(first["outcome"], "not_applied");
-            for (has_key, retry) in [(true, "same_key_only"), (false, "never")] {
+            for (part, retry) in [(Some(LogIndex(7)), "same_key_only"), (None, "never")] {
                 let later =
-                    problem_json(&partial_import_problem(problem.clone(), 1000, has_key)).await;
+                    problem_json(&partial_import_problem(problem.clone(), 1000, part)).await;
                 assert_eq!(later["code"], first["code"]);
                 assert_eq!(
                     (&later["outcome"], &later["retry"]),

@@ -10,11 +10,13 @@ use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, IMPORT_ID, IMPORT_OFFSET};
 use leaderboard_app_http::routes;
 use leaderboard_app_state::log::command::{Action, Command, Provenance};
 use leaderboard_app_state::version::Version;
+use raft_grpc::{NotApplied, ProposeError};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::api::Api;
 use super::request::Deadline;
 use crate::audit::LOG_TARGET;
+use crate::tasks::erasure::retry;
 
 /// How long the answer to a change waits for its note.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -64,9 +66,8 @@ impl Audit {
         command.provenance = self.provenance();
         let (version, within) =
             (api.command_version.at_least(), NOTE_TIMEOUT.min(deadline.remaining() / 2));
-        if version < Version::OLDEST_WRITTEN
-            || api.raft.propose_within(command.encode(version), within).await.is_err()
-        {
+        let propose = |left| api.raft.propose_within(command.encode(version), left);
+        if version < Version::OLDEST_WRITTEN || retry(within, propose, may_repeat).await.is_err() {
             let index = api.raft.watch_applied().borrow().0;
             tracing::info!(target: LOG_TARGET, key = self.key_name.as_deref(), index, "{text}");
         }
@@ -77,6 +78,32 @@ impl Audit {
             key_name: self.key_name.as_deref(),
             import: self.import,
             import_offset: self.import_offset,
+        }
+    }
+}
+
+/// Whether the cause passes soon, and the note is not in the log: it has no idempotency key.
+const fn may_repeat(error: &ProposeError) -> bool {
+    matches!(error, ProposeError::NotApplied(NotApplied::Busy | NotApplied::Superseded))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use raft_grpc::Unknown;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn note_is_repeated_after_busy_but_not_after_unknown_outcome() {
+        for (error, is_logged) in [
+            (ProposeError::NotApplied(NotApplied::Busy), true),
+            (ProposeError::Unknown(Unknown::ConnectionLost), false),
+        ] {
+            let first = Cell::new(Some(error));
+            let propose = |_| std::future::ready(first.take().map_or(Ok(()), Err));
+            assert_eq!(retry(NOTE_TIMEOUT, propose, may_repeat).await.is_ok(), is_logged);
         }
     }
 }

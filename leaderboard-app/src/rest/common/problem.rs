@@ -227,7 +227,7 @@ impl Problem {
     pub(crate) fn render(&self, leader: Option<NodeId>) -> Response {
         let (advice, leader) = ((self.outcome, self.retry), leader.map(NodeId::get));
         let mut response = self.code.response(&self.detail, advice, leader);
-        if let Some((name, value)) = self.denied.map(Denial::header) {
+        if let Some((name, value)) = self.denied.and_then(Denial::header) {
             response.headers_mut().insert(name, value);
         }
         if let Some(position) = self.position {

@@ -73,7 +73,8 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
         ),
         R::InvalidRules => (
             Code::InvalidRules,
-            "`season_until_ms` needs a `season`, and a future time in milliseconds.",
+            "`season_until_ms` needs a `season`, and a future time in milliseconds. A PUT must \
+             name each rule whose default would end or discard a season.",
         ),
         R::TooManyEvictions => (
             Code::TooManyPlayers,
@@ -97,8 +98,8 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
         ),
         R::RenameOfBanned => (
             Code::PlayerBanned,
-            "The player is banned, and this ban would not follow to a new id. Only a ban with \
-             `keep_scores` does.",
+            "The player is banned, and this ban would not follow to a new id. Only a ban that \
+             keeps the scores does.",
         ),
         R::PlayerBanned => (Code::PlayerBanned, "The player is banned."),
         R::NotBanned => (Code::UnknownPlayer, "The player is not banned."),

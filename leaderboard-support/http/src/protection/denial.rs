@@ -26,6 +26,10 @@ pub enum Denial {
     InvalidToken(&'static str),
     /// The player token does not allow the request. The text completes the same sentence.
     TokenForbids(&'static str),
+    /// The server has no keys, and the request is for another host than this machine.
+    ForeignHost,
+    /// The server has no keys, and the request is from a page of a site that is not allowed.
+    ForeignOrigin,
     /// The client has sent too many requests, and may send the next one after this many seconds.
     RateLimited(u32),
 }
@@ -42,14 +46,16 @@ impl Denial {
                 Code::KeyRequired
             }
             Self::NeedsScope(_) | Self::TokenForbids(_) => Code::ScopeRequired,
+            Self::ForeignHost | Self::ForeignOrigin => Code::CrossOrigin,
             Self::RateLimited(_) => Code::TooManyRequests,
         }
     }
 
     /// The header for programs: how to authenticate (RFC 6750 §3), or when to try again.
-    pub fn header(self) -> (HeaderName, HeaderValue) {
+    pub fn header(self) -> Option<(HeaderName, HeaderValue)> {
         let error = match self {
-            Self::RateLimited(seconds) => return (RETRY_AFTER, seconds.into()),
+            Self::RateLimited(seconds) => return Some((RETRY_AFTER, seconds.into())),
+            Self::ForeignHost | Self::ForeignOrigin => return None,
             Self::NoKey | Self::Preflight => "",
             Self::UnknownKey | Self::InvalidToken(_) => r#", error="invalid_token""#,
             Self::NeedsScope(_) | Self::TokenForbids(_) => r#", error="insufficient_scope""#,
@@ -58,7 +64,7 @@ impl Denial {
         let least = if let Self::NeedsScope(scopes) = self { scopes.least().next() } else { None };
         let scope = least.map(|it| format!(r#", scope="{it}""#)).unwrap_or_default();
         let challenge = format!(r#"Bearer realm="leaderboard"{error}{scope}"#);
-        (WWW_AUTHENTICATE, challenge.try_into().expect("it is printable ASCII"))
+        Some((WWW_AUTHENTICATE, challenge.try_into().expect("it is printable ASCII")))
     }
 
     /// The reason, as a sentence for people.
@@ -66,6 +72,15 @@ impl Denial {
         match self {
             Self::NoKey => "Send an API key, as `Authorization: Bearer KEY`.".to_owned(),
             Self::Preflight => PREFLIGHT_REFUSED.to_owned(),
+            Self::ForeignOrigin => format!(
+                "{PREFLIGHT_REFUSED} If this is the service's own page, a proxy must pass on Host: \
+                 see \"Behind a proxy\" in docs/deploy.md."
+            ),
+            Self::ForeignHost => "Without API keys, this server answers only requests for localhost, \
+                a loopback address, or a name in its --http, --advertise-http or --listen. Use one of \
+                these, or start it with --api-keys FILE. With --no-api-keys, everybody who reaches \
+                it may do everything."
+                .to_owned(),
             Self::UnknownKey => {
                 "The API key in the header Authorization is not valid; send `Bearer KEY`, once."
                     .to_owned()

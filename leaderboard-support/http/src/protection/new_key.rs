@@ -22,6 +22,13 @@ pub struct KeyArgs {
     what: KeyCommand,
 }
 
+impl KeyArgs {
+    /// Whether the secret goes to standard output, and not to standard error.
+    pub const fn prints_secret_to_stdout(&self) -> bool {
+        !matches!(self.what, KeyCommand::New { .. })
+    }
+}
+
 #[derive(Clone, Debug, Subcommand)]
 enum KeyCommand {
     /// Create a key: prints the key once, and its line for the --api-keys file

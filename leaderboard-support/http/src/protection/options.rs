@@ -12,8 +12,8 @@ pub struct ProtectionOptions {
     /// changes
     #[arg(long, env = "LEADERBOARD_API_KEYS", value_name = "FILE")]
     pub api_keys: Option<PathBuf>,
-    /// Start without API keys even if other machines can reach this address. Anyone who can connect
-    /// may then read, submit and administer the cluster
+    /// Serve other machines without API keys, also through a proxy. Anyone who can connect may
+    /// then read, submit and administer the cluster
     #[arg(long, env = "LEADERBOARD_NO_API_KEYS")]
     pub no_api_keys: bool,
     /// Maximum rate of requests per client, by API key or else by address (e.g. 100/s, 30/m) [default: no

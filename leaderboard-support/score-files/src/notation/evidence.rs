@@ -1,6 +1,6 @@
 //! The shapes of all cells of a column, and the notation or the question that follows from them.
 
-use super::{Notation, TIMES_RATIO_MAX, split_plus, two_parts};
+use super::{Notation, PLAUSIBLE_SECONDS_MAX, TIMES_RATIO_MAX, split_plus, two_parts};
 use crate::clock::{ClockTime, is_sexagesimal};
 use crate::number::{self, DecimalMark, NumberError, ONE, Scale};
 use crate::options::{Gaps, Options, Times};
@@ -336,6 +336,9 @@ impl ColumnShapes {
         let Some(board) = options.board_scale else { return Ok(options.scale) };
         let (shown, whole) = (&self.shown, &self.whole);
         let ratio_max = if is_export { 0 } else { (10_i128.pow(board.0.into()) / 2).min(30) };
+        let may_be_seconds = options.expects_times
+            && (1..=i128::from(PLAUSIBLE_SECONDS_MAX) * ONE).contains(&whole.max);
+        let is_stored = is_export && !may_be_seconds;
         match options.scale {
             Some(given) if given == board || given.0 == 0 && !self.has_times() => {
                 return Ok(Some(given));
@@ -343,7 +346,7 @@ impl ColumnShapes {
             None if board.0 == 0 || shown.occurs() && whole.max <= ratio_max * shown.max => {
                 return Ok(Some(board));
             }
-            None if !shown.occurs() && (is_export || !whole.occurs()) => return Ok(None),
+            None if !shown.occurs() && (is_stored || !whole.occurs()) => return Ok(None),
             _ => {}
         }
         let stored = format!(", or --scale 1 if they are whole numbers in which {board} means 1");

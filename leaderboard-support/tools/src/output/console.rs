@@ -2,6 +2,9 @@
 
 use std::cell::RefCell;
 use std::io::{self, IsTerminal, Write as _};
+use std::os::fd::AsFd;
+
+use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 tokio::task_local! {
     static CAPTURED: RefCell<Vec<u8>>;
@@ -27,6 +30,17 @@ pub fn write(mut to: impl io::Write, bytes: &[u8]) -> io::Result<()> {
 /// Whether a person reads the stream.
 pub fn is_terminal(stream: &impl IsTerminal) -> bool {
     !is_captured() && stream.is_terminal()
+}
+
+/// Makes a stream private before it gets a secret, if the shell has redirected it to a new file. A
+/// file with content keeps the readers that its owner has chosen, such as the group of a service.
+pub fn make_private(stream: &impl AsFd) {
+    let is_new =
+        |it: rustix::fs::Stat| FileType::from_raw_mode(it.st_mode).is_file() && it.st_size == 0;
+    if !is_captured() && fstat(stream).is_ok_and(is_new) {
+        // It fails for the file of another user, and on a file system without modes.
+        let _ = fchmod(stream, Mode::RUSR | Mode::WUSR);
+    }
 }
 
 /// Resolves when the user presses Ctrl-C.

@@ -43,12 +43,12 @@ Examples:
       --season 2026-W51";
 
 const BAN_HELP: &str = "\
-Deletes the player's scores of all time and of open seasons; `players hide` deletes
-nothing. In ended seasons that wait for an automatic seal, the scores are hidden. Other
-ended seasons keep the player, and the command warns of those that are not sealed.
+Hides the player's scores in all rankings that are not sealed, until `players unban`.
 
-Only a backup brings deleted scores back; --keep-scores hides them instead. The command
-asks before it deletes, if standard input is a terminal.";
+--delete-scores deletes those of all time and of open seasons, and only a backup brings
+them back. The command asks first, if standard input is a terminal. In ended seasons
+that wait for an automatic seal, the scores are then hidden. Other ended seasons keep
+the player, and the command warns of those that are not sealed.";
 
 const SET_HELP: &str = "\
 The board's rules don't matter: the player has exactly this score afterwards. Only one
@@ -63,8 +63,8 @@ Examples:
 
 const RENAME_HELP: &str = "\
 Scores and places stay, also among equal scores and in seasons that have ended. No
-other player may have the new id. A banned player keeps the old id, unless the ban has
---keep-scores. `players name` changes only the display name.
+other player may have the new id. A player who was banned with --delete-scores keeps
+the old id. `players name` changes only the display name.
 
 Example:
   leaderboard players rename alice alicia";
@@ -181,7 +181,7 @@ enum PlayersCommand {
     Unhide(TargetArgs),
     /// List the hidden players. `seasons review` also lists single hidden scores
     Hidden,
-    /// Refuse a player's new scores, and delete or hide those in open rankings
+    /// Refuse a player's new scores, and hide or delete the present ones
     #[command(after_help = BAN_HELP)]
     Ban {
         /// Id of the player
@@ -293,7 +293,7 @@ async fn set_score(
     let mut body = json!({ "metadata": new.metadata });
     for (field, score) in [("score", Some(&new.score)), ("if_score", if_score)] {
         let Some(score) = score else { continue };
-        body[field] = score.resolve(style)?.into();
+        body[field] = score.resolve_unambiguous(style)?.into();
         if output == Output::Text {
             score.explain_unit(style);
         }

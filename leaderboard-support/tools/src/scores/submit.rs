@@ -28,7 +28,8 @@ a lower one. The command returns when a majority of nodes has the score on disk.
 lost response is retried, and the score still counts once.
 
 SCORE is as the board shows it, such as 1:11.255 or 71.255. A number without a decimal
-point is in stored units: with --decimals 3, 71255 is 71.255, and 71 is 0.071.
+point is in stored units: with --decimals 3, 71255 is 71.255. A board of times with
+decimals refuses such a number up to 43200, which may be seconds: write 71.0 or 0.071.
 
 Examples:
   leaderboard submit default alice 10
@@ -205,12 +206,12 @@ struct PlayerRank {
 pub(crate) async fn submit(args: &SubmitArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
     let ScoreArgs { board, player, score, .. } = &args.new;
-    // A stored score needs no read before its write.
-    let style = match score.needs_style() {
+    let style = match score.needs_style(board) {
         true => Some(ScoreStyle::try_fetch(&client, board).await?),
         false => None,
     };
-    let mut body = json!({ "player": player, "score": score.resolve(style.unwrap_or_default())? });
+    let stored = score.resolve_unambiguous(style.unwrap_or_default())?;
+    let mut body = json!({ "player": player, "score": stored });
     if args.season_ranks {
         body["season_ranks"] = json!(true);
     }

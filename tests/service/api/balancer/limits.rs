@@ -43,10 +43,13 @@ async fn lingering_close_keeps_error_response_readable() {
     let front = TestBalancer::with_config(config).await;
     let length = "Content-Length: 2097152\r\n\r\n";
     for (head, status) in [
-        (format!("TRACE / HTTP/1.1\r\nHost: a\r\n{length}"), "405"),
-        (format!("POST /lb/status HTTP/1.1\r\nHost: a\r\n{length}"), "405"),
-        (format!("GET /lb/status HTTP/1.1\r\nHost: a\r\n{length}"), "200"),
-        ("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1048576\r\n\r\nx".to_owned(), "503"),
+        (format!("TRACE / HTTP/1.1\r\nHost: localhost\r\n{length}"), "405"),
+        (format!("POST /lb/status HTTP/1.1\r\nHost: localhost\r\n{length}"), "405"),
+        (format!("GET /lb/status HTTP/1.1\r\nHost: localhost\r\n{length}"), "200"),
+        (
+            "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1048576\r\n\r\nx".to_owned(),
+            "503",
+        ),
     ] {
         let mut raw = RawClient::connect(front.address).await;
         raw.send(&head).await;
@@ -103,10 +106,10 @@ fn connection_over_limit_waits_while_others_are_busy() {
         config.connections_max = 1;
         let front = TestBalancer::with_config(config).await;
         let mut first = RawClient::connect(front.address).await;
-        first.send("GET /first HTTP/1.1\r\nHost: a\r\n\r\n").await;
+        first.send("GET /first HTTP/1.1\r\nHost: localhost\r\n\r\n").await;
         wait_until("the first to be at the node", || !node.requests().is_empty()).await;
         let mut second = RawClient::connect(front.address).await;
-        second.send("GET /second HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").await;
+        second.send("GET /second HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").await;
         // If the first connection were idle, the balancer would close it earlier.
         let waiting =
             tokio::time::timeout(Duration::from_millis(1500), second.wait_for_reply()).await;
@@ -127,7 +130,7 @@ async fn shutdown_drains_in_flight_requests(way: Transport) {
     let mut front = way.start_with_config(config, &[&node]).await;
     let idle = connect(front.address).await.unwrap();
     let mut raw = RawClient::connect(front.address).await;
-    raw.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
+    raw.send("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await;
     feed.send(Bytes::from("first")).await.unwrap();
     raw.read_until("first").await;
 
@@ -148,7 +151,7 @@ async fn shutdown_is_bounded_by_drain_timeout(way: Transport) {
     config.drain_timeout = Duration::from_millis(100);
     let mut front = way.start_with_config(config, &[&node]).await;
     let mut stream = RawClient::connect(front.address).await;
-    stream.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n").await;
+    stream.send("GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await;
     wait_until("the request to be at the node", || !node.requests().is_empty()).await;
     front.stop();
     let started = Instant::now();
@@ -162,8 +165,10 @@ async fn disconnected_client_releases_in_flight_count(way: Transport) {
     let node = Node::start(|_| Action::Hang).await;
     let front = way.start_balancer(&[&node]).await;
     let mut raw = RawClient::connect(front.address).await;
-    raw.send("POST / HTTP/1.1\r\nHost: a\r\nRequest-Timeout: 1s\r\nContent-Length: 0\r\n\r\n")
-        .await;
+    raw.send(
+        "POST / HTTP/1.1\r\nHost: localhost\r\nRequest-Timeout: 1s\r\nContent-Length: 0\r\n\r\n",
+    )
+    .await;
     wait_until("the request to be at the node", || !node.requests().is_empty()).await;
     drop(raw);
     let forgotten = async {

@@ -7,7 +7,7 @@ use super::harness::TestBalancer;
 use super::mux::{Transport, both_ways};
 use crate::hostile::{ExpectedHandling, HIDDEN, smuggling_cases};
 
-const SMUGGLED: &str = "GET /smuggled HTTP/1.1\r\nHost: a\r\n\r\n";
+const SMUGGLED: &str = "GET /smuggled HTTP/1.1\r\nHost: localhost\r\n\r\n";
 
 both_ways![run: smuggled_requests_never_reach_node];
 
@@ -38,11 +38,11 @@ async fn ambiguous_or_missing_target_never_reaches_node() {
     let front = TestBalancer::start(&[&node]).await;
     for (head, status) in [
         ("GET / HTTP/1.1\r\n\r\n", 400),
-        ("GET / HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n", 400),
-        ("GET nowhere:80 HTTP/1.1\r\nHost: a\r\n\r\n", 400),
-        ("GET  / HTTP/1.1\r\nHost: a\r\n\r\n", 400),
+        ("GET / HTTP/1.1\r\nHost: localhost\r\nHost: b\r\n\r\n", 400),
+        ("GET nowhere:80 HTTP/1.1\r\nHost: localhost\r\n\r\n", 400),
+        ("GET  / HTTP/1.1\r\nHost: localhost\r\n\r\n", 400),
         // This asks the server itself, not a resource (RFC 9110 §9.3.7).
-        ("OPTIONS * HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n", 204),
+        ("OPTIONS * HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", 204),
     ] {
         let mut raw = RawClient::connect(front.address).await;
         raw.send(head).await;
@@ -57,10 +57,11 @@ async fn pipelined_requests_before_malformed_one_are_answered() {
     let node = Node::replying_with_name("fine").await;
     let front = TestBalancer::start(&[&node]).await;
     let mut raw = RawClient::connect(front.address).await;
-    let good = "POST /one HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\nabc\
-                POST /two HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n\
+    let good = "POST /one HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\nabc\
+                POST /two HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n\
                 3\r\nabc\r\n0\r\n\r\n";
-    let bad = "POST /bad HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nx";
+    let bad =
+        "POST /bad HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nx";
     raw.send(&format!("{good}{bad}{SMUGGLED}")).await;
     let reply = raw.read_to_close().await;
     let statuses: Vec<_> =
@@ -78,7 +79,7 @@ async fn connect_and_trace_are_rejected() {
     let front = TestBalancer::start(&[&node]).await;
     for method in ["CONNECT a:80", "TRACE /"] {
         let mut raw = RawClient::connect(front.address).await;
-        raw.send(&format!("{method} HTTP/1.1\r\nHost: a\r\n\r\n")).await;
+        raw.send(&format!("{method} HTTP/1.1\r\nHost: localhost\r\n\r\n")).await;
         let reply = raw.read_to_close().await;
         assert!(reply.starts_with("HTTP/1.1 405 "), "{reply}");
         assert!(reply.contains("allow: GET"), "{reply}");

@@ -13,7 +13,8 @@ use super::{Front, GENEROUS, Limits, Role, both_roles};
 const LATE_BYTES: usize = 2 << 20;
 static PIECE: [u8; 1 << 16] = [b' '; 1 << 16];
 
-const VOTE: &str = "POST /add_vote HTTP/1.1\r\nhost: a\r\ncontent-type: application/json\r\n";
+const VOTE: &str =
+    "POST /add_vote HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n";
 
 both_roles![run:
     error_response_stays_readable_while_client_sends,
@@ -65,7 +66,7 @@ async fn early_response_of_node_stays_readable_while_client_sends() {
         ("POST /nowhere HTTP/1.1\r\nconnection: close", "404"),
         ("POST /nowhere HTTP/1.1\r\nconnection: upgrade\r\nupgrade: h2c", "404"),
     ] {
-        let head = format!("{head}\r\nhost: a\r\ncontent-length: {LATE_BYTES}\r\n\r\n");
+        let head = format!("{head}\r\nhost: localhost\r\ncontent-length: {LATE_BYTES}\r\n\r\n");
         assert_readable_while_sending(&front, &head, status).await;
     }
     front.assert_serves_no_scores().await;
@@ -116,7 +117,7 @@ async fn lingering_close_times_out_slow_and_idle_clients(role: Role) {
     };
     with_timeout("the server to close", trickling).await;
     // Both connections are free again, at the same time.
-    let mut first = front.send("GET /livez HTTP/1.1\r\nhost: a\r\n\r\n").await;
+    let mut first = front.send("GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n").await;
     first.wait_for_reply().await;
     front.assert_serves_no_scores().await;
     drop(first);

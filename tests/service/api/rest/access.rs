@@ -108,7 +108,7 @@ async fn revoked_key_ends_only_its_own_streams() {
     let listen = async |target: &str, key: &str| {
         let mut stream = TcpStream::connect(server.client.0).await.unwrap();
         let head = format!(
-            "GET {target} HTTP/1.1\r\nhost: a\r\nauthorization: Bearer {key}\r\nconnection: close\r\n\r\n"
+            "GET {target} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {key}\r\nconnection: close\r\n\r\n"
         );
         stream.write_all(head.as_bytes()).await.unwrap();
         let mut heard = Vec::new();
@@ -156,7 +156,8 @@ async fn mux_requests_each_require_api_key() {
     // A key with the scope `read` may open a trunk. Each request on it needs its own key.
     let (mut trunk, status) = open_mux(&server, "authorization: Bearer look\r\n").await;
     assert_eq!(status, "101");
-    let vote = |key: &str| format!("POST /add_vote?player=a HTTP/1.1\r\nhost: a\r\n{key}\r\n");
+    let vote =
+        |key: &str| format!("POST /add_vote?player=a HTTP/1.1\r\nhost: localhost\r\n{key}\r\n");
     let asking = async {
         assert_eq!(request_on_mux(&mut trunk, 1, &vote("")).await, "401");
         let read = "authorization: Bearer look\r\n";
@@ -171,7 +172,7 @@ async fn mux_requests_each_require_api_key() {
 async fn open_mux(server: &Server, key: &str) -> (TcpStream, String) {
     let mut stream = TcpStream::connect(server.client.0).await.unwrap();
     let request = format!(
-        "GET /v1/trunk HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\n\
+        "GET /v1/trunk HTTP/1.1\r\nhost: localhost\r\nconnection: upgrade\r\n\
          upgrade: leaderboard-trunk/1\r\n{key}\r\n"
     );
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -196,7 +197,7 @@ async fn rate_limit_covers_mux_and_exempts_probes() {
     .await;
     let (mut trunk, status) = open_mux(&server, "").await;
     assert_eq!(status, "101");
-    let request = "GET /v1/boards HTTP/1.1\r\nhost: a\r\nx-forwarded-for: 10.1.1.1\r\n\r\n";
+    let request = "GET /v1/boards HTTP/1.1\r\nhost: localhost\r\nx-forwarded-for: 10.1.1.1\r\n\r\n";
     let asking = async {
         let mut number = 1;
         while request_on_mux(&mut trunk, number, request).await != "429" {
@@ -282,4 +283,36 @@ async fn refusal_without_key_suits_browser() {
         assert_eq!(server.client.send("GET", "/v1/cluster", headers, "").await.status, status);
     }
     server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_without_keys_serves_only_its_machine_unless_opened() {
+    for (access, foreign) in [(Access::OpenOnLoopback, 403), (Access::Open, 200)] {
+        let server = Server::start_in(tempfile::tempdir().unwrap(), |settings| {
+            settings.protection.access = access;
+            settings.protection.cors_origins = vec!["https://game.example".parse().unwrap()];
+            settings.advertise_http = Some("scores.test:80".to_owned());
+        })
+        .await;
+        let other_site = ("origin", "https://other.example");
+        for (headers, status) in [
+            (&[("host", "game.example")][..], foreign),
+            (&[("host", "192.0.2.7")], foreign),
+            (&[("host", "game.example"), ("x-forwarded-host", "localhost")], foreign),
+            (&[other_site], foreign),
+            (&[("origin", "null")], foreign),
+            (&[("host", "scores.test")], 200),
+            (&[("host", "localhost:1"), ("origin", "http://localhost:1")], 200),
+            (&[("origin", "https://game.example")], 200),
+            // From a balancer, which has checked both.
+            (&[other_site, ("x-forwarded-host", "game.example")], 200),
+        ] {
+            for (method, target) in [("POST", "/add_vote?player=a"), ("GET", "/v1/boards")] {
+                let answer = server.client.send(method, target, headers, "").await;
+                assert_eq!(answer.status, status, "{headers:?}: {answer:?}");
+            }
+            assert_eq!(server.client.send("GET", "/readyz", headers, "").await.status, 200);
+        }
+        server.stop().await;
+    }
 }

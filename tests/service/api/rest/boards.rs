@@ -676,14 +676,14 @@ async fn rename_of_banned_player_keeps_ban_and_retry_gets_first_answer() {
         "{advice}"
     );
 
-    client.put("/v1/bans/ann", &json!({})).await;
+    client.put("/v1/bans/ann", &json!({ "keep_scores": false })).await;
     assert_rejected(&rename("ann", "anna", "first").await, 403, "player_banned");
     client.put("/v1/bans/ann", &json!({ "keep_scores": true })).await;
     assert_rejected(&rename("ann", "anna", "first").await, 403, "player_banned");
     assert_eq!(rename("ann", "anna", "second").await.status, 200);
     assert_eq!(client.get("/v1/bans").await.json()["players"], json!(["anna"]));
 
-    client.put("/v1/bans/ann", &json!({})).await;
+    client.put("/v1/bans/ann", &json!({ "keep_scores": false })).await;
     let retry = rename("ann", "anna", "second").await;
     assert_eq!((retry.status.as_u16(), retry.header("idempotency-replayed")), (200, Some("true")));
     server.stop().await;

@@ -20,7 +20,8 @@ struct EventSubscriber {
 impl EventSubscriber {
     async fn start(client: Endpoint, headers: &str) -> Self {
         let mut stream = TcpStream::connect(client.0).await.unwrap();
-        let request = format!("GET /v1/cluster/events HTTP/1.1\r\nhost: a\r\n{headers}\r\n");
+        let request =
+            format!("GET /v1/cluster/events HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
         Self { stream, heard: String::new() }
     }

@@ -151,7 +151,7 @@ async fn season_ended_by_board_put_is_reported_and_reopenable() {
         request_json(client, "PATCH", "", json!({ "season": "w1" })).await["code"],
         "season_over"
     );
-    let again = request_json(client, "PUT", "", json!({ "seasons_kept": 2 })).await;
+    let again = request_json(client, "PUT", "", json!({ "seasons_kept": 2, "season": null })).await;
     assert_eq!((&again["ended"], &again["discarded"]), (&json!(["w3"]), &json!(["w1"])));
     request_json(client, "POST", "seasons/w3:reopen", Value::Null).await;
     let late = json!({ "player": "bea", "score": 2, "season": "w3" });
@@ -203,5 +203,79 @@ async fn create_only_correction_overwrites_no_score() {
             server.client.send("PUT", "/v1/boards/default/players/ann", &headers, r#"{"score":1}"#);
         assert_eq!(put.await.status.as_u16(), status);
     }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn board_put_that_omits_rule_of_season_is_refused_until_it_names_it() {
+    let server = Server::start().await;
+    let client = server.client;
+    let weekly = json!({ "windows": ["week"] });
+    for (rule, value, others) in [
+        ("season", json!("spring"), &json!({})),
+        ("windows", json!(["week"]), &json!({})),
+        ("time_zone", json!("Asia/Tokyo"), &weekly),
+        ("utc_offset_minutes", json!(540), &weekly),
+        ("week_start", json!("sunday"), &weekly),
+    ] {
+        let mut all = others.clone();
+        all[rule] = value;
+        client.put(BOARD, &all).await;
+        submit_lap_time(client, "ann", 1).await;
+        let refused = client.put(BOARD, others).await;
+        refused.assert_problem(422, "invalid_rules", "not_applied", "never");
+        assert!(refused.text().contains(&format!("Name `{rule}`,")), "{refused:?}");
+        assert_eq!(client.put(BOARD, &all).await.status, 200, "{rule}");
+        client.delete(BOARD).await;
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn board_put_that_omits_retention_is_refused_only_if_seasons_would_go() {
+    let server = Server::start().await;
+    let client = server.client;
+    for rules in [json!({ "seasons_kept": 52 }), json!({ "seal_after_seconds": 3600 })] {
+        for (seasons, status, left) in [(10, 200, 10), (11, 422, 11)] {
+            client.put(BOARD, &rules).await;
+            for season in (0..seasons).map(|it| json!(format!("s{it}"))).chain([Value::Null]) {
+                submit_lap_time(client, "ann", 1).await;
+                request_json(client, "PATCH", "", json!({ "season": season })).await;
+            }
+            assert_eq!(client.put(BOARD, &json!({})).await.status, status, "{rules}");
+            let listed = request_json(client, "GET", "seasons", Value::Null).await;
+            let listed = listed["seasons"].as_array().unwrap();
+            assert_eq!(listed.iter().filter(|it| it["kind"] == "named").count(), left);
+            client.delete(BOARD).await;
+        }
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn board_put_on_busy_board_succeeds_and_its_retry_gets_first_answer() {
+    let server = Server::start().await;
+    let client = server.client;
+    client.put(BOARD, &json!({ "operator": "sum" })).await;
+    let put = async |key: usize| {
+        let headers = [("content-type", "application/json"), ("idempotency-key", &key.to_string())];
+        let answer = client.send("PUT", BOARD, &headers, r#"{"operator":"sum"}"#).await;
+        (answer.status.as_u16(), answer.raft_index())
+    };
+    let play = async || loop {
+        submit_lap_time(client, "ann", 1).await;
+    };
+    let mut answers = Vec::new();
+    let replace = async {
+        for key in 0..10 {
+            answers.push(put(key).await);
+        }
+    };
+    tokio::select! { () = replace => {}, () = play() => {}, () = play() => {} }
+    request_json(client, "PATCH", "", json!({ "season": "spring" })).await;
+    for (key, (status, index)) in answers.into_iter().enumerate() {
+        assert_eq!((status, put(key).await), (200, (200, index)));
+    }
+    assert_eq!(client.get(BOARD).await.json()["season"], "spring");
     server.stop().await;
 }

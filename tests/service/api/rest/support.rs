@@ -74,7 +74,7 @@ async fn banned_winner_is_hidden_or_warned_of() {
         [(Some(3600), "hidden_in", Value::Null), (None, "still_ranked_in", json!(["u9"]))]
     {
         let (server, client) = start(grace).await;
-        let ban = client.put("/v1/bans/u9", &json!({})).await.json();
+        let ban = client.put("/v1/bans/u9", &json!({ "keep_scores": false })).await.json();
         assert_eq!(
             ban,
             json!({ "player": "u9", "boards": 1, list: [{ "board": "b", "season": "w1", "rank": 1 }] })
@@ -203,5 +203,32 @@ async fn conditional_ban_takes_etag_of_any_read_of_all_boards_until_one_changes(
         assert_eq!(ban(&before_ban).await, 200, "{read}");
         assert_eq!(ban(&before_ban).await, 412, "{read}");
     }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ban_deletes_scores_only_on_request() {
+    let (server, client) = start(None).await;
+    for (body, left) in [("", 3), ("{}", 3), (r#"{"keep_scores":false}"#, 2)] {
+        let headers = [("content-type", "application/json")];
+        assert_eq!(client.send("PUT", "/v1/bans/ann", &headers, body).await.status, 200);
+        client.delete("/v1/bans/ann").await;
+        assert_eq!(client.get("/v1/boards/b/top").await.json()["of"], left, "{body}");
+    }
+    server.stop().await;
+}
+
+/// A node of 0.1.7 logs a request without a body as the first one here.
+#[tokio::test(flavor = "multi_thread")]
+async fn ban_retried_across_upgrade_gets_first_answer_and_does_not_act_again() {
+    let (server, client) = start(None).await;
+    let headers = [("content-type", "application/json"), ("idempotency-key", "k")];
+    client.send("PUT", "/v1/bans/ann", &headers, r#"{"keep_scores":false}"#).await;
+    client.delete("/v1/bans/ann").await;
+    let retry = client.send("PUT", "/v1/bans/ann", &headers, "").await;
+    assert_eq!((retry.status.as_u16(), retry.header("idempotency-replayed")), (200, Some("true")));
+    let other = client.send("PUT", "/v1/bans/bea", &headers, "").await;
+    assert_eq!(other.json()["code"], "idempotency_key_reused");
+    assert_eq!(client.get("/v1/bans").await.json()["players"], json!([]));
     server.stop().await;
 }

@@ -42,7 +42,8 @@ async fn tls_node_rejects_plaintext_and_reloads_certificate() {
             tokio::time::timeout(TEST_TIMEOUT, stream.read_to_end(&mut answer)).await.unwrap();
         read.map(|_| String::from_utf8_lossy(&answer).into_owned())
     };
-    let plaintext = b"POST /add_vote?player=a HTTP/1.1\r\nhost: a\r\ncontent-length: 0\r\n\r\n";
+    let plaintext =
+        b"POST /add_vote?player=a HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n";
     let answer = exchange(plaintext).await.unwrap();
     assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
     assert!(answer.contains(r#""code":"tls_required""#), "{answer}");

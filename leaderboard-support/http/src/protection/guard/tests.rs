@@ -64,7 +64,7 @@ async fn admission_requires_one_valid_key_with_scope() {
     assert_eq!(asked(look, twice), Err(Denial::UnknownKey));
     let denied = asked(votes, &["Bearer look"]).unwrap_err();
     assert_eq!(denied, Denial::NeedsScope(Scope::Submit.and_above()));
-    let (name, value) = denied.header();
+    let (name, value) = denied.header().unwrap();
     assert_eq!(name, WWW_AUTHENTICATE);
     assert!(value.to_str().unwrap().contains(r#"scope="submit""#));
 }

@@ -29,11 +29,11 @@ impl Kind {
             ),
             Self::Harm(Harm::SealUnreviewed) => (
                 "these seasons would be sealed at once, with ranks that nobody could review",
-                "--dry-run shows their top. Keep those out who must not win with `players ban --keep-scores`, and then add --force.",
+                "--dry-run shows their top. Keep those out who must not win with `players ban`, and then add --force.",
             ),
             Self::Harm(Harm::Shown) => (
                 "these hidden or banned players would be ranked",
-                "Ban them with --keep-scores, or hide them on all boards with `players hide`, after `players name` if the cluster does not know them; --force ranks them.",
+                "Ban them, or hide them on all boards with `players hide`, after `players name` if the cluster does not know them; --force ranks them.",
             ),
             Self::Harm(Harm::Refused) => (
                 "the restored board refuses these later scores or changes",

@@ -24,9 +24,12 @@ const LISTED_MAX: usize = 15;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct Terms {
-    /// Only hide the scores, so that `players unban` brings them back
+    /// Only hide the scores, so that `players unban` brings them back. This is the default
     #[arg(long)]
     keep_scores: bool,
+    /// Delete the scores of all time and of open seasons
+    #[arg(long, conflicts_with = "keep_scores")]
+    delete_scores: bool,
     /// Why, in one line that only staff see
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
@@ -55,10 +58,11 @@ struct Bans {
 pub(super) async fn ban(
     client: &Client,
     player: &str,
-    Terms { keep_scores, reason }: &Terms,
+    Terms { keep_scores, delete_scores, reason }: &Terms,
     yes: bool,
     output: Output,
 ) -> Result<(), Failure> {
+    let keep_scores = *keep_scores || !delete_scores;
     if !yes && !keep_scores && is_interactive() {
         confirm_ban(client, player).await?;
     }
@@ -69,7 +73,7 @@ pub(super) async fn ban(
     let answer = send(client, Method::PUT, &ban_path(player), Some(body), player).await?;
     let BanEffects { boards, hidden_in, still_ranked_in } = from_json(answer.clone())?;
     let boards = pluralize(boards, "board");
-    let effect = if *keep_scores { "hidden on" } else { "removed from" };
+    let effect = if keep_scores { "hidden on" } else { "removed from" };
     report(output, &answer, &format!("{player} is banned, and {effect} {boards}"));
     if output == Output::Text && !keep_scores {
         for Place { board, season, rank } in hidden_in {
@@ -105,7 +109,7 @@ async fn confirm_ban(client: &Client, player: &str) -> Result<(), Failure> {
         }
     }
     print_progress(
-        "With --keep-scores, a ban deletes nothing, and can be undone. So can `leaderboard players hide`.",
+        "Without --delete-scores, a ban deletes nothing, and can be undone. So can `leaderboard players hide`.",
     );
     ask_to_type(player, "Type the player's id to go on:")
 }

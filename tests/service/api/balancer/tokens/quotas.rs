@@ -37,7 +37,7 @@ async fn unfinished_upload_counts_for_its_player_only() {
     for at in service.endpoints() {
         let (mut upload, bearer) = (RawClient::connect(at.0).await, token("ann"));
         let head = format!(
-            "POST {SCORES} HTTP/1.1\r\nhost: a\r\nauthorization: Bearer {bearer}\r\nrequest-timeout: 60s\r\n\
+            "POST {SCORES} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {bearer}\r\nrequest-timeout: 60s\r\n\
              content-type: application/json\r\ncontent-length: 250000\r\nexpect: 100-continue\r\n\r\n"
         );
         upload.send(head).await;
@@ -58,7 +58,7 @@ async fn connection_beyond_quota_of_player_is_closed_after_answer() {
             let mut client = RawClient::connect(at.0).await;
             client
                 .send(format!(
-                    "GET {TOP} HTTP/1.1\r\nhost: a\r\nauthorization: Bearer {}\r\n\r\n",
+                    "GET {TOP} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {}\r\n\r\n",
                     token(player)
                 ))
                 .await;

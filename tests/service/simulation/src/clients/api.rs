@@ -233,6 +233,7 @@ pub(super) fn method_path_and_body(
     let season = |season: Option<Season>| season.map(|number| format!("s-{number}"));
     let query = |it| season(it).map(|name| format!("?season={name}")).unwrap_or_default();
     let row = |it, number| format!("{board}/players/{}{}", player(number), query(it));
+    let ban = |number| format!("/v1/bans/{}", player(number));
     let score = |number, score: i64| {
         let mut body = json!({ "player": player(number), "score": score });
         if call.padding > 0 {
@@ -264,8 +265,8 @@ pub(super) fn method_path_and_body(
         Action::End(it) => ("POST", format!("{board}/seasons/s-{it}:end"), none),
         Action::Seal(it) => ("POST", format!("{board}/seasons/s-{it}:seal"), none),
         Action::Reopen(it) => ("POST", format!("{board}/seasons/s-{it}:reopen"), none),
-        Action::Ban(it) => ("PUT", format!("/v1/bans/{}", player(it)), none),
-        Action::Unban(it) => ("DELETE", format!("/v1/bans/{}", player(it)), none),
+        Action::Ban(it) => ("PUT", ban(it), json!({ "keep_scores": false })),
+        Action::Unban(it) => ("DELETE", ban(it), none),
         Action::Correct(it, number, value) => ("PUT", row(it, number), correction(call, value)),
         Action::Remove(it, number) => ("DELETE", row(it, number), none),
         Action::RemoveEverywhere(it) => ("DELETE", format!("/v1/players/{}", player(it)), none),
@@ -343,6 +344,7 @@ fn rules_body(rules: Rules, board: BoardId) -> Value {
         "bounds": rules.bounded.then(|| json!({ "min": -BOUND, "max": BOUND })),
         "metadata_bytes_max": 4096,
         "capacity": rules.capacity,
+        "season": null,
     });
     if board != BoardId::Probe {
         // Needs version 5. With an older one, the board would forget its empty seasons.
