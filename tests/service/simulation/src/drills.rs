@@ -33,6 +33,9 @@ const STREAM_TIME: Duration = Duration::from_secs(12);
 /// Nodes measure their memory, and tell each other their clocks, once a second.
 const SETTLING_TIME: Duration = Duration::from_secs(3);
 
+/// How often a run repeats a drill for whose outage the manual has a figure.
+const TIMED_ROUNDS: usize = 3;
+
 const FOR_EVER: Duration = Duration::from_secs(1 << 20);
 
 pub(crate) struct Drill<'a> {
@@ -62,7 +65,9 @@ pub(crate) async fn run_drills(
     operator: &Operator,
 ) -> Result<(), Violation> {
     hasten_handover(site, cluster).await?;
-    for &kind in &site.drills {
+    // The slow failovers of a campaign must not be one split vote.
+    let rounds = |kind| if usual_outage_max(kind) < OUTAGE_MAX { TIMED_ROUNDS } else { 1 };
+    for kind in site.drills.iter().flat_map(|&kind| std::iter::repeat_n(kind, rounds(kind))) {
         let Some(drill) = Drill::new(site, cluster, operator) else { break };
         tracing::info!("drill: {kind:?}");
         site.count_event(kind);
