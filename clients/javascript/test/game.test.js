@@ -131,13 +131,23 @@ test("guest_plays_only_as_itself_and_within_bounds", async () => {
   assert.deepEqual([await submit(idOf(newSecret()), 1), await submit(player, 101), await submit(player, 0)], [403, 422, 200]);
 });
 
-test("nginx_serves_proofs_of_certbot_and_lets_staff_moderate", async () => {
+test("nginx_serves_proofs_of_certbot_and_passes_paths_unchanged", async () => {
   mkdirSync(`${machine.root}/var/www/html/.well-known/acme-challenge`, { recursive: true });
   writeFileSync(`${machine.root}/var/www/html/.well-known/acme-challenge/name`, "proof");
   assert.equal((await machine.ask("GET", "/.well-known/acme-challenge/name")).text, "proof");
-  assert.equal((await machine.ask("GET", "/support")).statusCode, 200);
-  const headers = { ...bearer(machine.adminKey), Origin: "https://game.example" };
-  assert.equal(JSON.parse((await machine.ask("PUT", "/v1/bans/a%2Fb", { headers })).text).player, "a/b");
+  assert.equal(JSON.parse((await machine.ask("PUT", "/v1/bans/a%2Fb", { headers: bearer(machine.adminKey) })).text).player, "a/b");
+});
+
+test("pages_for_staff_share_no_origin_and_no_file_with_game", async () => {
+  writeFileSync(`${machine.root}/var/www/html/words.js`, "// of the game");
+  for (const path of ["/support", "/cluster", "/docs", "/key.js", "/v1/../support", "/support/../v1/../support"]) {
+    assert.equal((await machine.ask("GET", path)).statusCode, 404, path);
+  }
+  const tunnel = `http://127.0.0.1:${machine.ports[8081]}`;
+  assert.equal((await fetch(`${tunnel}/support`)).status, 200);
+  assert.notEqual(await (await fetch(`${tunnel}/words.js`)).text(), (await machine.ask("GET", "/words.js")).text);
+  const headers = { ...bearer(machine.adminKey), Origin: tunnel };
+  assert.equal((await fetch(`${tunnel}/v1/bans/cheat`, { method: "PUT", headers })).status, 200);
 });
 
 test("nginx_admits_classroom_and_limits_each_address", async (t) => {
