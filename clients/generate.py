@@ -220,8 +220,12 @@ def python_method(method: Method, types: Types, is_async: bool) -> str:
         )
 
     required = [f"{name(it)}: {types.spell(it.schema)}" for it in method.arguments if it.is_required]
+    # None removes the metadata of a corrected score, so another default must stand for keeping it.
+    keeps = "metadata" if method.name == "set_score" else None
     optional = [
-        f"{name(it)}: {types.spell(it.schema)}{' | None' * (it.default is None)} = {it.default!r}"
+        f"{keeps}: Any = ..."
+        if it.name == keeps
+        else f"{name(it)}: {types.spell(it.schema)}{' | None' * (it.default is None)} = {it.default!r}"
         for it in method.arguments
         if not it.is_required
     ]
@@ -230,6 +234,9 @@ def python_method(method: Method, types: Types, is_async: bool) -> str:
     call += (
         ["rules"] if "rules" in places else [f"without_none({fields('body')})"] if "body" in places else []
     )
+    if keeps:
+        call[-1] = call[-1].replace(f"{keeps!r}: {keeps}, ", "")
+        call[-1] += f" | ({{}} if {keeps} is ... else {{{keeps!r}: {keeps}}})"
     call += [f"{it.name}={it.name}" for it in method.arguments if it.place == "options"]
     call += {"create_board": ["if_none_match='*'"], "board": ["with_etag=True"]}.get(method.name, [])
     result = types.spell(method.result)

@@ -36,6 +36,8 @@ x-node: &node
   env_file: secrets/node.env
   environment:
     LEADERBOARD_ENDPOINTS: leaderboard-0:8081,leaderboard-1:8081,leaderboard-2:8081
+    # The network of the containers does not leave this machine.
+    LEADERBOARD_INSECURE_CLIENTS: "true"
   # Raise the backup's limit with it.
   mem_limit: 1g
 
@@ -70,6 +72,9 @@ services:
       - --nodes=leaderboard-0:8081,leaderboard-1:8081,leaderboard-2:8081
       - --api-keys=/run/secrets/leaderboard/keys
     env_file: secrets/balancer.env
+    environment:
+      # Only while the port is published on loopback.
+      LEADERBOARD_INSECURE_CLIENTS: "true"
     volumes:
       - balancer-secrets:/run/secrets/leaderboard:ro
     depends_on:

@@ -10,7 +10,7 @@ spec:
   selector: {app.kubernetes.io/name: leaderboard, app.kubernetes.io/component: node}
   ports:
     - {name: raft, port: 7081}
-    - {name: http, port: 8081}
+    - {name: https, port: 8081}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -63,6 +63,8 @@ spec:
             - --http=0.0.0.0:8081
             - --data-dir=/var/lib/leaderboard/data
             - --api-keys=/run/secrets/leaderboard/keys
+            - --http-tls-cert=/run/secrets/leaderboard/http.pem
+            - --http-tls-key=/run/secrets/leaderboard/http.key
             - --tls-ca=/run/secrets/leaderboard/ca.pem
             - --tls-cert=/run/secrets/leaderboard/n{id}.pem
             - --tls-key=/run/secrets/leaderboard/n{id}.key
@@ -71,15 +73,16 @@ spec:
           workingDir: /tmp
           env:
             - name: LEADERBOARD_ENDPOINTS
-              value: "leaderboard-0.leaderboard-nodes:8081,\
-                leaderboard-1.leaderboard-nodes:8081,\
-                leaderboard-2.leaderboard-nodes:8081"
+              value: "https://leaderboard-0.leaderboard-nodes:8081,\
+                https://leaderboard-1.leaderboard-nodes:8081,\
+                https://leaderboard-2.leaderboard-nodes:8081"
+            - {name: LEADERBOARD_CA, value: /run/secrets/leaderboard/ca.pem}
             - name: LEADERBOARD_API_KEY
               valueFrom:
                 secretKeyRef: {name: leaderboard, key: admin-key}
           ports:
             - {name: raft, containerPort: 7081}
-            - {name: http, containerPort: 8081}
+            - {name: https, containerPort: 8081}
           # Unlike httpGet, the probes pass with and without TLS for clients.
           startupProbe:
             exec: &livez
@@ -151,7 +154,7 @@ metadata:
 spec:
   selector: {app.kubernetes.io/name: leaderboard, app.kubernetes.io/component: balancer}
   ports:
-    - {name: http, port: 8080}
+    - {name: https, port: 8080}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -178,17 +181,20 @@ spec:
           args:
             - balancer
             - --listen=0.0.0.0:8080
-            - "--nodes=leaderboard-0.leaderboard-nodes:8081,\
-              leaderboard-1.leaderboard-nodes:8081,\
-              leaderboard-2.leaderboard-nodes:8081"
+            - "--nodes=https://leaderboard-0.leaderboard-nodes:8081,\
+              https://leaderboard-1.leaderboard-nodes:8081,\
+              https://leaderboard-2.leaderboard-nodes:8081"
+            - --nodes-ca=/run/secrets/leaderboard/ca.pem
             - --api-keys=/run/secrets/leaderboard/keys
+            - --http-tls-cert=/run/secrets/leaderboard/http.pem
+            - --http-tls-key=/run/secrets/leaderboard/http.key
             - --log-format=json
           env:
             - name: LEADERBOARD_NODES_KEY
               valueFrom:
                 secretKeyRef: {name: leaderboard, key: balancer-key}
           ports:
-            - {name: http, containerPort: 8080}
+            - {name: https, containerPort: 8080}
           # No liveness or readiness probe: they would queue with the clients of a busy balancer, and
           # Kubernetes would then restart or withdraw all replicas together.
           # A new pod gets clients once it reaches a node, and may wait an hour for that.

@@ -119,6 +119,15 @@ groups:
           summary: The balancer {{ $labels.instance }} refuses writes, because too few of its nodes answer
           action: Start them, or take outdated addresses out of its --nodes.
 
+      - alert: LeaderboardClusterReplaced
+        expr: leaderboard_finding{cause="cluster_replaced"} > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          causes: cluster_replaced
+          summary: The nodes of the balancer {{ $labels.instance }} belong to another cluster now
+          action: If you have restored the cluster, restart the balancer. Otherwise stop those nodes, and give them their data directories back.
+
       - alert: LeaderboardCertificateInvalid
         expr: leaderboard_finding{cause="certificate_invalid"} > 0
         for: 1m

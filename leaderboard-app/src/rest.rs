@@ -15,8 +15,8 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::budget::AnswerKind;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::headers::{
-    COALESCE_BY, COALESCE_BY_VALUE, IDEMPOTENCY_REPLAYED, JOIN, RAFT_ADDRESS, RAFT_CLUSTER,
-    RAFT_LEADER, RAFT_NODE, REQUEST_ID, SHARED_STREAM,
+    COALESCE_BY, COALESCE_BY_VALUE, IDEMPOTENCY_REPLAYED, JOIN, RAFT_CLUSTER, RAFT_LEADER,
+    RAFT_NODE, REQUEST_ID, SHARED_STREAM,
 };
 use leaderboard_app_http::protection::{
     Caller, Guard, PlayerToken, QuotaKind, QuotaShare, Requirement, Scope, Scopes,
@@ -191,7 +191,6 @@ impl Rest {
             && let Some(id) = self.api.cluster_id()
         {
             headers.insert(RAFT_CLUSTER, id.clone());
-            headers.extend(self.api.http_address.clone().map(|own| (RAFT_ADDRESS, own)));
             if !self.guard.has_rate_limit() {
                 headers.insert(COALESCE_BY, COALESCE_BY_VALUE.clone());
             }

@@ -64,8 +64,10 @@ const CLIENT_ACCESS: Section = Section {
     names: "api-keys no-api-keys token-keys public-rankings cors-origin trusted-proxies",
 };
 
-const CLIENT_TLS: Section =
-    Section { heading: "TLS with clients", names: "http-tls-cert http-tls-key no-tls12" };
+const CLIENT_TLS: Section = Section {
+    heading: "TLS with clients",
+    names: "http-tls-cert http-tls-key insecure-clients no-tls12",
+};
 
 const CLIENT_LIMITS: Section = Section {
     heading: "Limits of clients",
@@ -75,7 +77,7 @@ const CLIENT_LIMITS: Section = Section {
 
 const CLUSTER: &[Section] = &[Section {
     heading: CLIENT_ACCESS.heading,
-    names: "api-keys no-api-keys api-key token-keys public-rankings cors-origin",
+    names: "api-keys no-api-keys insecure-clients api-key token-keys public-rankings cors-origin",
 }];
 
 const NODE: &[Section] = &[

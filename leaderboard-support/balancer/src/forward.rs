@@ -270,7 +270,7 @@ impl Forwarder {
                     answer.headers_mut().remove(IDEMPOTENCY_SINCE);
                     return answer;
                 }
-                (RetryStep::RefuseCluster, AttemptResult::Misdirected(ClusterClaim::Id(id, _))) => {
+                (RetryStep::RefuseCluster, AttemptResult::Misdirected(ClusterClaim::Id(id))) => {
                     return wrong_cluster(id).map(ReplyBody::from);
                 }
                 (RetryStep::SameNode, AttemptResult::Answered(answer))
@@ -298,6 +298,7 @@ impl Forwarder {
         if failures.lacked_only_a_place() && !state.is_in_doubt() {
             return self.lane_limits.drop_request(lane).response().map(ReplyBody::from);
         }
+        failures.is_cluster_replaced = self.nodes.is_cluster_replaced();
         failures.into_response(request, state, limit)
     }
 
@@ -337,12 +338,12 @@ impl Forwarder {
                     if is_shed { Cause::Shed } else { refused.cause() },
                 )
             }
-            AttemptResult::Misdirected(ClusterClaim::Id(id, _))
+            AttemptResult::Misdirected(ClusterClaim::Id(id))
                 if request.names_cluster && self.nodes.cluster_id().as_ref() == Some(id) =>
             {
                 AttemptEnd::WrongCluster
             }
-            AttemptResult::Misdirected(ClusterClaim::Id(id, _))
+            AttemptResult::Misdirected(ClusterClaim::Id(id))
                 if self.nodes.served_cluster().is_some_and(|it| it.is_confirmed && it.id == id) =>
             {
                 AttemptEnd::OutdatedCluster

@@ -13,7 +13,8 @@ use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Method, Request, Response};
 use leaderboard_app_http::health::view::{ClusterView, most_authoritative_view};
 use leaderboard_app_http::health::{
-    CredentialTrouble, Finding, HealthCheck, report_outdated_nodes, report_unconfirmed_balancer,
+    CredentialTrouble, Finding, HealthCheck, report_outdated_nodes, report_replaced_cluster,
+    report_unconfirmed_balancer,
 };
 use leaderboard_app_http::protection::{Authorities, Guard};
 use leaderboard_app_http::recorder;
@@ -80,6 +81,9 @@ struct BalancerStatus {
     cluster_id: Option<String>,
     /// Whether enough nodes belong to it, so that it gets writes.
     cluster_confirmed: bool,
+    /// Whether more nodes answer for other clusters, which the balancer serves only after a restart.
+    #[serde(skip_serializing_if = "is_false")]
+    cluster_replaced: bool,
     /// The outdated addresses in `--nodes`, if they would keep the next start from confirming it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     outdated_nodes: Vec<String>,
@@ -102,6 +106,7 @@ impl BalancerStatus {
     fn findings(&self) -> Vec<Finding> {
         let is_unconfirmed = self.cluster_id.is_some() && !self.cluster_confirmed;
         let mut found = Vec::from_iter(is_unconfirmed.then(report_unconfirmed_balancer));
+        found.extend(self.cluster_replaced.then(|| report_replaced_cluster("the balancer")));
         found.extend(self.credential_troubles.iter().map(|it| it.to_finding("the balancer")));
         found.extend(report_outdated_nodes("the balancer", &self.outdated_nodes));
         found
@@ -297,6 +302,7 @@ impl StatusHandler {
             credential_troubles,
             cluster_id: forwarder.nodes().cluster_id().as_ref().map(cluster::display_id),
             cluster_confirmed: forwarder.nodes().served_cluster().is_some_and(|it| it.is_confirmed),
+            cluster_replaced: forwarder.nodes().is_cluster_replaced(),
             outdated_nodes: forwarder.nodes().outdated_addresses(),
             uptime_ms: saturating_millis(self.counters.started.elapsed()),
             connections: self.counters.connections.load(Ordering::Relaxed),

@@ -5,6 +5,10 @@ use std::fmt::Display;
 use http::header::IF_NONE_MATCH;
 use http::{HeaderMap, HeaderValue};
 
+/// The part of a tag before the digest. Raise it when the JSON of an unchanged state changes:
+/// otherwise clients keep the old form.
+pub const FORM: &str = "3-";
+
 /// A strong tag with these letters and digits.
 pub fn strong_etag(text: &(impl Display + ?Sized)) -> HeaderValue {
     HeaderValue::try_from(format!("\"{text}\"")).expect("letters and digits make a header")

@@ -14,7 +14,6 @@ pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key
 pub const IDEMPOTENCY_RECORDED: HeaderName = HeaderName::from_static("idempotency-recorded");
 pub const IDEMPOTENCY_REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
 pub const IDEMPOTENCY_SINCE: HeaderName = HeaderName::from_static("idempotency-since");
-pub const RAFT_ADDRESS: HeaderName = HeaderName::from_static("raft-address");
 pub const RAFT_CLUSTER: HeaderName = HeaderName::from_static("raft-cluster");
 pub const RAFT_INDEX: HeaderName = HeaderName::from_static("raft-index");
 pub const RAFT_LEADER: HeaderName = HeaderName::from_static("raft-leader");

@@ -14,7 +14,9 @@ use std::time::Duration;
 pub use backup::{BACKUP_TROUBLE_TIME, BackupTrouble};
 pub use credentials::{Credential, CredentialTrouble};
 pub use finding::{Cause, Finding, Severity, append_finding_metric};
-pub use problems::{diagnose, report_outdated_nodes, report_unconfirmed_balancer};
+pub use problems::{
+    diagnose, report_outdated_nodes, report_replaced_cluster, report_unconfirmed_balancer,
+};
 use tokio::time::Instant;
 use view::ClusterView;
 

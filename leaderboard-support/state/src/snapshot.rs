@@ -98,6 +98,12 @@
 //! | 1 | *restore*, before its board: 1 if it began in version 7 of commands or later, and the next row follows |
 //! | 8, bans, hidden players | *restore*: its reserved bytes; the bans and the hidden players at its first step, as above |
 //!
+//! Version 9 is version 8 with the following. A node writes it once the log has raised the version of commands to 9.
+//!
+//! | bytes | version 9 |
+//! |---|---|
+//! | 8, 8 | after the timeline: index and time of the [`ErasureMark`] |
+//!
 //! Version 1 had no rules, no seasons and no metadata: a board had its name and one ranking.
 //!
 //! No bytes follow. The digest covers the records; the hash at the end also covers the limits, the
@@ -118,6 +124,7 @@ use crate::board_time::BoardTime;
 use crate::calendar::Window;
 use crate::encoding::codec::{self, DecodeError};
 use crate::encoding::digest::Digest;
+use crate::erasure_mark::ErasureMark;
 use crate::hiding::HiddenPlayers;
 use crate::idempotency::{BatchRecords, Limits, Records, Timeline, Watermark};
 use crate::leaderboard::Leaderboard;
@@ -148,6 +155,8 @@ const VERSION_6: u8 = 6;
 const VERSION_7: u8 = 7;
 /// The version with the terms of bans and of restores.
 const VERSION_8: u8 = 8;
+/// The version with the mark of the last erasure.
+const VERSION_9: u8 = 9;
 /// The first version, which is still readable.
 const VERSION_1: u8 = 1;
 const HASH_BYTES: usize = size_of::<u128>();
@@ -175,6 +184,7 @@ pub struct Captured {
     raised_at: LogIndex,
     watermarks: [Watermark; 3],
     timeline: Timeline,
+    erasure_mark: Option<ErasureMark>,
     stagings: Stagings,
     digest: Digest,
 }
@@ -198,6 +208,7 @@ impl Leaderboard {
             raised_at: self.raised_at(),
             watermarks: self.keys().watermarks().map(Watermark::clone),
             timeline: self.keys().timeline().clone(),
+            erasure_mark: self.erasure_mark(),
             stagings: self.stagings.clone(),
             digest: self.digest(),
         }
@@ -273,6 +284,9 @@ impl Captured {
             tail.put_u64_le(self.raised_at.0);
             self.watermarks.iter().for_each(|watermark| watermark.encode_into(tail));
             self.timeline.encode_into(tail);
+            if let Some(mark) = self.erasure_mark {
+                mark.encode_into(tail);
+            }
             self.write_players(&mut out)?;
         }
         if version >= VERSION_7 {
@@ -284,7 +298,9 @@ impl Captured {
 
     /// The oldest version that can hold the state, so that older releases read it if they can.
     fn min_format_version(&self) -> u8 {
-        if self.commands.records_undos_and_bans() {
+        if self.commands.marks_erasures() {
+            VERSION_9
+        } else if self.commands.records_undos_and_bans() {
             VERSION_8
         } else if !self.stagings.is_empty() {
             VERSION_7

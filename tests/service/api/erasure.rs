@@ -86,15 +86,35 @@ impl Studio {
         serve(&self.nodes[at], &line);
     }
 
-    async fn run(&self, line: &str) -> String {
+    /// Returns the output of a command that fails.
+    async fn try_run(&self, line: &str) -> Result<(), String> {
         let words = line.split(' ').map(str::to_owned).collect();
         let ended = self.vault.spawn(run_embedded(words, std::future::pending())).await.unwrap();
-        assert_eq!(ended.exit_code, 0, "{line}: {}", ended.output);
-        ended.output
+        if ended.exit_code == 0 { Ok(()) } else { Err(ended.output) }
+    }
+
+    /// Whether the node says that its disk is free of erased players.
+    async fn purge(&self, node: &Machine) -> bool {
+        let to = Endpoint(SocketAddr::new(node.ip(), 80));
+        let send = async move {
+            to.send("POST", "/v1/snapshots", &[("request-timeout", "60s")], "").await.json()
+        };
+        self.front.spawn(send).await.unwrap()["erased"].as_bool().unwrap()
+    }
+
+    /// Runs the commands of the manual for the person.
+    async fn erase_as_manual_says(&self, endpoint: &Machine) -> Result<(), String> {
+        let page = include_str!("../../../docs/protection.md");
+        let section = page.split("\n## ").find(|it| it.starts_with("Erase a person")).unwrap();
+        for line in section.lines().filter_map(|it| it.strip_prefix("$ leaderboard ")) {
+            let line = line.replace("alice", MARK);
+            self.try_run(&format!("{line} --endpoints {}:80", endpoint.ip())).await?;
+        }
+        Ok(())
     }
 
     async fn command(&self, line: &str) {
-        self.run(&format!("{line} --endpoints {}", self.endpoints())).await;
+        self.try_run(&format!("{line} --endpoints {}", self.endpoints())).await.unwrap();
     }
 
     /// Returns the index of a write that has succeeded.
@@ -252,12 +272,18 @@ fn erased_name_leaves_every_disk_and_answer_in_its_time() {
     run_seeds(6, |seed| World::run(seed, async |world| erase_and_search(world, seed).await));
 }
 
-/// A cluster that has just erased a person.
-async fn studio_with_erasure(world: World) -> Studio {
+async fn studio_with_person(world: World) -> Studio {
     let studio = Studio::new(world);
     studio.command("status --wait 30s").await;
     studio.world.sleep(Duration::from_secs(2)).await;
     studio.send("POST /add_vote".to_owned(), json!({ "player": MARK })).await.unwrap();
+    studio.command("status --wait 30s").await;
+    studio
+}
+
+/// A cluster that has just erased a person.
+async fn studio_with_erasure(world: World) -> Studio {
+    let studio = studio_with_person(world).await;
     studio.send(format!("DELETE /v1/players/{MARK}"), json!(null)).await.unwrap();
     studio.command("status --wait 30s").await;
     studio
@@ -273,7 +299,7 @@ async fn vote_at(node: IpAddr, times: u32) {
 
 async fn assert_purges(studio: &Studio, node: &Machine) {
     assert!(!marked_files(node).is_empty(), "the search sees into the log");
-    studio.run(&format!("snapshot --endpoints {}:80", node.ip())).await;
+    assert!(studio.purge(node).await);
     assert_eq!(marked_files(node), [] as [String; 0]);
 }
 
@@ -302,5 +328,66 @@ fn purge_during_overload_succeeds() {
         }
         futures_util::future::join_all(studio.nodes.iter().map(|it| assert_purges(&studio, it)))
             .await;
+    });
+}
+
+#[test]
+fn steps_of_manual_through_balancer_or_one_node_purge_every_member() {
+    for is_balancer in [true, false] {
+        World::run(1, async |world| {
+            let studio = studio_with_person(world).await;
+            let endpoint = if is_balancer { &studio.vault } else { &studio.nodes[1] };
+            studio.erase_as_manual_says(endpoint).await.unwrap();
+            assert_eq!(Vec::from_iter(studio.nodes.iter().flat_map(marked_files)), [""; 0]);
+        });
+    }
+}
+
+#[test]
+fn steps_of_manual_name_member_that_lacks_erasure() {
+    World::run(1, async |world| {
+        let studio = studio_with_person(world).await;
+        let [first, second, lagging] = &studio.nodes;
+        studio.command("transfer 1").await;
+        [first, second].into_iter().for_each(|it| studio.world.cut(it, lagging));
+        let output = studio.erase_as_manual_says(first).await.unwrap_err();
+        assert!(output.contains("on the disk of node 3. "), "{output}");
+        assert!(!studio.purge(lagging).await && !marked_files(lagging).is_empty());
+    });
+}
+
+#[test]
+fn purge_after_restart_is_due_twelve_hours_after_erasure() {
+    const HOUR_MS: i64 = 3_600_000;
+    World::run(1, async |world| {
+        let studio = studio_with_erasure(world).await;
+        studio.world.sleep(Duration::from_secs(11)).await;
+        for (hours, is_purged) in [(11, false), (13, true)] {
+            for (at, node) in studio.nodes.iter().enumerate() {
+                node.power_off();
+                node.set_clock_offset_ms(hours * HOUR_MS);
+                studio.start_node(at);
+            }
+            studio.world.sleep(Duration::from_secs(12)).await;
+            let purged = studio.nodes.each_ref().map(|it| marked_files(it).is_empty());
+            assert_eq!(purged, [is_purged; 3], "after {hours} hours");
+        }
+    });
+}
+
+#[test]
+fn stopped_backup_is_reported_also_after_restart_of_nodes() {
+    World::run(1, async |world| {
+        let studio = studio_with_person(world).await;
+        studio.vault.power_off();
+        for (at, node) in studio.nodes.iter().enumerate() {
+            node.power_off();
+            studio.start_node(at);
+        }
+        studio.command("status --wait 20s").await;
+        studio.world.sleep(Duration::from_secs(32)).await;
+        let status = format!("status --endpoints {}", studio.endpoints());
+        let output = studio.try_run(&status).await.unwrap_err();
+        assert!(output.contains("the continuous backup has stopped"), "{output}");
     });
 }

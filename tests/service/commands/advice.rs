@@ -97,8 +97,9 @@ fn certs_advice_in_hostile_directory_names_its_files() {
 fn import_offer_with_hostile_name_selects_it() {
     let dir = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(&dir.path().join("data"));
+    assert_eq!(run(leaderboard_command(&["boards", "set", "best", "--endpoints", &at])).0, Some(0));
     let import = |options: &[String]| {
-        let mut import = leaderboard_command(&["import", "default", "file", "--endpoints", &at]);
+        let mut import = leaderboard_command(&["import", "best", "file", "--endpoints", &at]);
         import.args(options).current_dir(&dir);
         run(import)
     };

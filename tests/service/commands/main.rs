@@ -9,11 +9,13 @@ mod archive;
 mod closed_output;
 mod data_dir;
 mod durable_files;
+mod edited_copies;
 mod embedded;
 mod help;
 mod import_export;
 mod log;
 mod moderation;
+mod omissions;
 mod scores;
 mod secrets;
 mod shown_scores;
@@ -171,10 +173,20 @@ fn public_http_port_requires_api_keys_or_opt_out() {
     let (code, stderr) =
         run(leaderboard_command(&["balancer", "--listen", "0.0.0.0:0", "--nodes", "a:1"]));
     assert_eq!((code, stderr.contains("--no-api-keys")), (Some(2), true), "{stderr}");
-    let (code, stderr) = run(open(&["--api-keys", "/no/such/file"]));
+    let (code, stderr) = run(open(&["--api-keys", "/no/such/file", "--insecure-clients"]));
     assert_eq!((code, stderr.contains("/no/such/file")), (Some(1), true), "{stderr}");
 
-    let mut running = ChildProcess::start(open(&["--api-keys", file]));
+    let balancer = ["balancer", "--listen", "0.0.0.0:0", "--nodes", "a:1", "--api-keys", file];
+    for in_plaintext in [open(&["--api-keys", file]), leaderboard_command(&balancer)] {
+        let (code, stderr) = run(in_plaintext);
+        assert_eq!(code, Some(2), "{stderr}");
+        assert!(
+            stderr.contains("--http-tls-cert") && stderr.contains("--insecure-clients"),
+            "{stderr}"
+        );
+    }
+
+    let mut running = ChildProcess::start(open(&["--api-keys", file, "--insecure-clients"]));
     let address = running.http_address().replace("0.0.0.0", "127.0.0.1");
     wait_until_ready(&address);
     let operate = |words: &[&str], key: Option<&str>| {

@@ -126,6 +126,7 @@ tests:
     input_series:
       - { series: 'raft_is_leader{job="leaderboard-node",instance="a"}', values: 1x300 }
       - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="balancer_unconfirmed"}', values: 1x300 }
+      - { series: 'leaderboard_finding{job="leaderboard-balancer",instance="b",cause="cluster_replaced"}', values: 1x300 }
       - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="files_refused"}', values: 1x300 }
       - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="certificate_invalid"}', values: 1x300 }
       - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="authority_expiring"}', values: 1x300 }
@@ -141,6 +142,7 @@ tests:
         eval_time: 10m
         exp_samples:
           - { labels: '{alertname="LeaderboardBalancerRefusesWrites"}', value: 1 }
+          - { labels: '{alertname="LeaderboardClusterReplaced"}', value: 1 }
           - { labels: '{alertname="LeaderboardCertificateInvalid"}', value: 1 }
           - { labels: '{alertname="LeaderboardFilesRefused"}', value: 1 }
           - { labels: '{alertname="LeaderboardAuthorityExpires"}', value: 1 }

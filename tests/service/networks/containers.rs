@@ -2,7 +2,6 @@
 //! with the commands of `docs/containers.md`. The test plays the orchestrator.
 
 use std::cell::Cell;
-use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -13,12 +12,13 @@ use serde_json::{Value, json};
 pub(super) use engine::skip_reason;
 use engine::{Engine, on_host, prepare_host};
 use files::{HOST, Manifests, Spec};
+use server::Server;
 use service_tests::Result;
-use service_tests::client::Client;
 use service_tests::polling::Polling;
 
 mod engine;
 mod files;
+mod server;
 
 /// The position of the balancer, after five nodes.
 const BALANCER_POD: usize = 5;
@@ -36,7 +36,7 @@ pub(super) async fn statefulset_life_keeps_exact_sums(keep: &Path) -> Result<()>
     let specs = specs.chain([manifests.balancer()]).collect::<Result<_>>()?;
     let mut pods = Engine::new(specs, keep)?;
     start_all(&mut pods, &[0, 1, 2, BALANCER_POD]).await?;
-    let load = Load::new((pods.ip(BALANCER_POD), 8080).into())?;
+    let load = Load::new(Server::Tls((pods.ip(BALANCER_POD), 8080).into()))?;
     load.during(async {
         grow(&mut pods, &load).await?;
         reconcile(&pods, 0, 3, &load).await?;
@@ -76,7 +76,7 @@ pub(super) async fn compose_lost_volume_keeps_exact_sums(keep: &Path) -> Result<
     let mut containers = Engine::new(specs, keep)?;
     start_all(&mut containers, &[BALANCER_SECRETS]).await?;
     start_all(&mut containers, &[0, 1, 2, BALANCER, BACKUP, BALANCER_SECRETS + 1]).await?;
-    let load = Load::new((containers.ip(BALANCER), 8080).into())?;
+    let load = Load::new(Server::Plaintext((containers.ip(BALANCER), 8080).into()))?;
     load.during(async {
         load.wait_for_progress().await?;
         replace_volume(&mut containers, 2, 3, &load).await?;
@@ -87,7 +87,6 @@ pub(super) async fn compose_lost_volume_keeps_exact_sums(keep: &Path) -> Result<
 
 pub(super) async fn compose_with_tls_follows_replaced_keys(keep: &Path) -> Result<()> {
     prepare_host().await?;
-    add_http_certificate("balancer,leaderboard-0,leaderboard-1,leaderboard-2").await?;
     let specs = files::compose_services(Path::new(HOST))?;
     let mut containers = Engine::new(specs.into_iter().map(with_tls).collect(), keep)?;
     start_all(&mut containers, &[BALANCER_SECRETS]).await?;
@@ -118,11 +117,9 @@ pub(super) async fn compose_with_tls_follows_replaced_keys(keep: &Path) -> Resul
 
 pub(super) async fn statefulset_with_tls_passes_probes_and_imports(keep: &Path) -> Result<()> {
     prepare_host().await?;
-    let hosts = [0, 1, 2].map(|ordinal| format!("leaderboard-{ordinal}.leaderboard-nodes"));
-    add_http_certificate(&hosts.join(",")).await?;
     let manifests = Manifests::read(Path::new(HOST).join("secrets/mounted"))?;
     let specs = (0..3).map(|ordinal| manifests.node(ordinal)).chain([manifests.balancer()]);
-    let mut pods = Engine::new(specs.map(|it| it.map(with_tls)).collect::<Result<_>>()?, keep)?;
+    let mut pods = Engine::new(specs.collect::<Result<_>>()?, keep)?;
     pods.start(0)?;
     pods.wait_until_alive(0).await?;
     assert!(pods.check_ready(0).await.is_err(), "a lone pod is ready");
@@ -132,12 +129,7 @@ pub(super) async fn statefulset_with_tls_passes_probes_and_imports(keep: &Path) 
     export_beyond_memory_buffer(&mut pods).await
 }
 
-async fn add_http_certificate(hosts: &str) -> Result<()> {
-    on_host(&format!("leaderboard certs --out secrets/authority --http {hosts}")).await?;
-    on_host("install -m 644 secrets/authority/http.* secrets/mounted/").await.map(drop)
-}
-
-/// Turns on TLS for clients as the manual says, which changes no probe.
+/// Turns on TLS for clients in Compose as the manual says, which changes no probe.
 fn with_tls(mut spec: Spec) -> Spec {
     let nodes = spec.command.iter_mut().filter(|it| it.starts_with("--nodes="));
     let endpoints = spec.env.iter_mut().filter(|(name, _)| name == "LEADERBOARD_ENDPOINTS");
@@ -256,22 +248,22 @@ async fn reconcile(engine: &Engine, at: usize, count: u64, load: &Load) -> Resul
 async fn cluster_view(engine: &Engine, at: usize) -> Result<Value> {
     let key = std::fs::read_to_string(format!("{HOST}/secrets/mounted/admin-key"))?;
     let request = Request::get("/v1/cluster").header("Authorization", format!("Bearer {key}"));
-    let (status, view) =
-        Client::new().json((engine.ip(at), 8081).into(), request.body(Full::default())?).await?;
+    let node = Server::Tls((engine.ip(at), 8081).into());
+    let (status, view) = node.json(request.body(Full::default())?).await?;
     assert_eq!(status, StatusCode::OK, "{view}");
     Ok(view)
 }
 
 /// Players that each add 1 again and again, so every answer must be the number of their votes.
 struct Load {
-    balancer: SocketAddr,
+    balancer: Server,
     key: String,
     acknowledged: Cell<u64>,
     enough: Cell<bool>,
 }
 
 impl Load {
-    fn new(balancer: SocketAddr) -> Result<Self> {
+    fn new(balancer: Server) -> Result<Self> {
         let key = std::fs::read_to_string(format!("{HOST}/secrets/game-key"))?;
         Ok(Self { balancer, key, acknowledged: Cell::new(0), enough: Cell::new(false) })
     }
@@ -284,11 +276,10 @@ impl Load {
     }
 
     async fn play(&self, player: &str) -> Result<()> {
-        let client = Client::new();
         for votes in 1.. {
             // The last vote begins after the last change.
             let is_last = self.enough.get();
-            let sum = self.vote(&client, player, votes).await?;
+            let sum = self.vote(player, votes).await?;
             assert_eq!(sum, votes, "the sum of {player}");
             self.acknowledged.set(self.acknowledged.get() + 1);
             if is_last {
@@ -300,7 +291,7 @@ impl Load {
     }
 
     /// Repeats a vote until it is acknowledged, and returns the player's sum.
-    async fn vote(&self, client: &Client, player: &str, number: u64) -> Result<Value> {
+    async fn vote(&self, player: &str, number: u64) -> Result<Value> {
         let polling = Polling::start();
         loop {
             let request = Request::post("/add_vote")
@@ -308,7 +299,7 @@ impl Load {
                 .header("Content-Type", "application/json")
                 .header("Idempotency-Key", format!("{player}-{number}"));
             let body = json!({ "player": player, "score": 1 }).to_string();
-            match client.json(self.balancer, request.body(Full::from(body))?).await? {
+            match self.balancer.json(request.body(Full::from(body))?).await? {
                 (StatusCode::OK, mut answer) => return Ok(answer["score"].take()),
                 (status, answer) => polling.sleep_or_fail(format!("{status}: {answer}")).await?,
             }

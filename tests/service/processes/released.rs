@@ -63,7 +63,6 @@ pub(crate) async fn directories_take_writes_with_a_voter_down(
     cluster
         .wait_for_view(1, "outdated voter", |it| {
             it["outdated_members"].as_array().is_some_and(|ids| ids.contains(&json!(3)))
-                || release == "0.1.7" // It knows the newest version.
         })
         .await?;
     let client = Client::new();

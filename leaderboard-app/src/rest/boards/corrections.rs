@@ -35,6 +35,7 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
     let only_new = request.headers().get_all(IF_NONE_MATCH).iter().any(|tags| tags == "*");
     let (season, mut params, mut writing) =
         WriteOptions::parse_with_season(request, allowed, api.request_timeout).await?;
+    let mut keeps_metadata = !params.has("metadata");
     let sent = ParsedScore::from_params_for_player(player, &mut params)?
         .normalize_player_name(&api, writing.deadline)
         .await?;
@@ -60,9 +61,28 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
             Ok(_) => {}
         }
     }
-    let action = Action::SetScore { board: board.as_str(), season, score: sent.to_submission() };
+    if keeps_metadata && let Some(too_old) = veto_if_metadata_cannot_stay(&api, &writing).await? {
+        (veto, keeps_metadata) = (Some(too_old), false);
+    }
+    let score = sent.to_submission();
+    let action = Action::SetScore { board: board.as_str(), season, score, keeps_metadata };
     let decided = writing.propose_with_veto(&api, action, veto).await?;
     Ok(decided.respond(&sent.receipt_or_problem(&decided, &board)?))
+}
+
+/// A veto, because an older node may have accepted a copy of the request.
+async fn veto_if_metadata_cannot_stay(
+    api: &Api,
+    writing: &WriteOptions,
+) -> Result<Option<Veto>, Problem> {
+    let version = api.command_version.current(writing.deadline.remaining()).await;
+    if version.map_err(Problem::from_read_before_write)?.has_omissions() {
+        return Ok(None);
+    }
+    let detail = "Until all nodes are upgraded, a correction cannot keep the metadata by itself. \
+        Send `metadata` with it: that of the score, or null for none.";
+    let problem = Problem::client_error(Code::NodesDiffer, detail);
+    Ok(Some(Veto { refusal: Refusal::ConditionFailed, problem }))
 }
 
 /// The digest of the player's score in this ranking, if that is the `expected` one, or none as expected.
@@ -188,7 +208,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
                 "type": "integer", "minimum": Score::MIN, "maximum": Score::MAX,
                 "description": "Only replace this score. `If-Match` with the `etag` of the score also covers its metadata.",
             },
-            "metadata": { "description": "Any JSON value; `null` for none. The board limits its length." },
+            "metadata": { "description": "Any JSON value; `null` for none. The board limits its length. If it is missing, the metadata stays." },
         },
         "required": ["score"],
         "additionalProperties": false,

@@ -27,6 +27,9 @@ use crate::rest::common::write::WriteOptions;
 struct RestoreStepDone {
     /// The log index of the step. That of `begin` is the `id` of the later ones.
     index: u64,
+    /// After `begin`: the last entry that may have erased a person, or 0. Missing if that is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_erasure: Option<u64>,
 }
 
 pub(super) async fn restore_step(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
@@ -57,7 +60,12 @@ pub(super) async fn restore_step(api: Arc<Api>, request: Request) -> Result<Resp
     let action = Action::Restore { board: board.as_str(), step };
     let decided = writing.propose_with_veto(&api, action, veto).await?;
     decided.applied(&board, Some)?;
-    Ok(decided.respond(&RestoreStepDone { index: decided.position().index.0 }))
+    let mut done = RestoreStepDone { index: decided.position().index.0, last_erasure: None };
+    if matches!(step, RestoreStep::Begin { .. }) {
+        let state = writing.read_after(&api, &decided).await;
+        done.last_erasure = state.and_then(|it| it.erasure_mark()).map(|it| it.index.0);
+    }
+    Ok(decided.respond(&done))
 }
 
 fn parse_step<'a>(params: &mut Params, bytes: &'a [u8]) -> Result<RestoreStep<'a>, Problem> {
@@ -111,6 +119,6 @@ pub(super) fn add_to_openapi(document: &mut Document) {
             Code::InvalidName,
             Code::NodesDiffer,
         ])
-        .json_response(StatusCode::OK, "Done", &RestoreStepDone { index: 8 })
+        .json_response(StatusCode::OK, "Done", &RestoreStepDone { index: 8, last_erasure: None })
         .finish();
 }

@@ -28,8 +28,6 @@ use crate::turns::Turns;
 pub(crate) struct Api {
     pub(crate) raft: RaftHandle<Leaderboard>,
     pub(crate) node: NodeId,
-    /// The HTTP address that this node advertises.
-    pub(crate) http_address: Option<HeaderValue>,
     /// HTTP addresses of members that do not report their own, from this node's configuration.
     pub(crate) http_peers: BTreeMap<NodeId, String>,
     /// The maximum number of boards that clients may create.

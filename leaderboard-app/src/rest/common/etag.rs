@@ -2,6 +2,7 @@
 
 use http::header::IF_MATCH;
 use http::{HeaderMap, HeaderValue};
+use leaderboard_app_http::etag::FORM;
 use leaderboard_app_http::hex;
 use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::encoding::digest::Digest;
@@ -10,10 +11,6 @@ use leaderboard_app_state::log::condition::{Condition, DIGESTS_MAX};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::problem::{Code, Problem};
-
-/// The part of a tag before the digest. Raise it when the JSON of an unchanged state changes:
-/// otherwise clients keep the old form.
-const FORM: &str = "3-";
 
 /// All that a response depends on besides its request. It is the same on all nodes, and both the
 /// `ETag` and the version of a cached page.

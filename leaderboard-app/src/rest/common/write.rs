@@ -14,6 +14,7 @@ use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::command::{Action, Command};
 use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::log::response::{self, Outcomes};
+use leaderboard_app_state::omissions::OmittedRules;
 use leaderboard_app_state::outcome::{Applied, Outcome, Refusal};
 use leaderboard_app_state::types::{self, BoardId};
 use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard};
@@ -38,6 +39,7 @@ pub(crate) struct WriteOptions {
     pub(crate) key: Option<IdempotencyKey>,
     since: Option<Since>,
     pub(crate) condition: Condition,
+    pub(crate) omitted: OmittedRules,
     pub(crate) deadline: Deadline,
     token: Option<Arc<PlayerToken>>,
     pub(crate) audit: Audit,
@@ -109,7 +111,8 @@ impl WriteOptions {
             .filter(|_| key.is_some())
             .map(|index| Since::new(index, 1));
         let audit = head.extensions.get().cloned().unwrap_or_default();
-        Ok(Self { key, since, condition: etag::parse_if_match(headers)?, deadline, token, audit })
+        let (condition, omitted) = (etag::parse_if_match(headers)?, OmittedRules::default());
+        Ok(Self { key, since, condition, omitted, deadline, token, audit })
     }
 
     /// The options for a request with up to so many scores.
@@ -207,7 +210,7 @@ impl WriteOptions {
         (command.key, command.since) = (self.key.as_ref().map(IdempotencyKey::as_str), self.since);
         (command.condition, command.veto) =
             (self.condition.clone(), veto.as_ref().map(|it| it.refusal));
-        command.provenance = self.audit.provenance();
+        (command.provenance, command.omitted) = (self.audit.provenance(), self.omitted);
         command.claimed_name = claimed_name.as_deref();
         let _reservation = match (&veto, self.key.as_ref()) {
             (Some(_), None) => None,

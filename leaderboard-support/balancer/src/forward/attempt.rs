@@ -3,9 +3,7 @@
 use http::{Method, Response, StatusCode, Version};
 use http_body_util::{BodyExt, Limited};
 use leaderboard_app_http::body::Body;
-use leaderboard_app_http::headers::{
-    COALESCE_BY, IDEMPOTENCY_RECORDED, RAFT_ADDRESS, RAFT_CLUSTER,
-};
+use leaderboard_app_http::headers::{COALESCE_BY, IDEMPOTENCY_RECORDED, RAFT_CLUSTER};
 use leaderboard_app_http::node_answer::{REFUSAL_BYTES_MAX, RetryAdvice, is_problem_json};
 
 use crate::forward::failover::Successor;
@@ -128,7 +126,6 @@ pub(crate) async fn classify_response(
     remove_hop_by_hop(headers);
     // Nodes send these two only with their cluster's id, which most answers lack.
     if headers.contains_key(RAFT_CLUSTER) {
-        headers.remove(RAFT_ADDRESS);
         headers.remove(COALESCE_BY);
     }
     *answer.version_mut() = Version::HTTP_11;

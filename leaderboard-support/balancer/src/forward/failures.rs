@@ -9,7 +9,7 @@ use crate::forward::attempt::{AttemptResult, Rejection};
 use crate::forward::poison::StalledNodes;
 use crate::forward::reply::ReplyBody;
 use crate::forward::retry::RetryState;
-use crate::nodes::cluster::UNCONFIRMED;
+use crate::nodes::cluster::{REPLACED, UNCONFIRMED};
 use crate::nodes::health::LATE;
 use crate::nodes::node::{Node, TimedOutAttempt};
 use crate::problem::{Code, Outcome, Problem};
@@ -33,6 +33,7 @@ pub(crate) struct Failures {
     pub(crate) late: Vec<TimedOutAttempt>,
     /// Whether the cluster of the last attempt was confirmed; `None` if none was known.
     pub(crate) is_cluster_confirmed: Option<bool>,
+    pub(crate) is_cluster_replaced: bool,
     pub(crate) stalled: StalledNodes,
     /// The request has waited in vain for a separate connection.
     pub(crate) had_no_place: bool,
@@ -66,9 +67,10 @@ impl Failures {
             AttemptResult::Answered(answer) => {
                 format!("one was refused with {}, but an earlier one may count", answer.status())
             }
-            AttemptResult::Misdirected(_) => self.last_error.take().unwrap_or_else(|| {
-                "the node does not belong to the cluster that most nodes name".to_owned()
-            }),
+            AttemptResult::Misdirected(_) => self
+                .last_error
+                .take()
+                .unwrap_or_else(|| "the node does not belong to the balancer's cluster".to_owned()),
             AttemptResult::Unreachable(error)
             | AttemptResult::Broken(error)
             | AttemptResult::Abandoned(error) => error,
@@ -107,6 +109,7 @@ impl Failures {
             return refused.response;
         }
         let error = match self.is_cluster_confirmed {
+            _ if self.is_cluster_replaced => REPLACED,
             Some(false) => UNCONFIRMED,
             _ => self.last_error.as_deref().unwrap_or("no node gave an answer"),
         };

@@ -79,7 +79,7 @@ pub(super) fn report(views: &[&ClusterView], reference: &ClusterView) -> Option<
     let knows_all = reference.members.iter().all(|it| views.iter().any(|view| view.node == it.id));
     (knows_all && age > AGE_MAX_SECONDS).then(|| {
         format!(
-            "the continuous backup has stopped, or is behind, since {}: start `leaderboard backup follow ARCHIVE`, or read its log",
+            "the continuous backup has stopped, or is behind, since {}: start `leaderboard backup follow ARCHIVE`, or read its log. If you have ended it for good, delete the file `backup-seen-…` in each data directory, and restart the nodes",
             format_duration(Duration::from_secs(age))
         )
     })

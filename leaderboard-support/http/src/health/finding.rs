@@ -62,6 +62,7 @@ causes! {
     NoAnswer: "no_answer" Lasting;
     RequestRefused: "request_refused" Lasting;
     BalancerUnconfirmed: "balancer_unconfirmed" Temporary;
+    ClusterReplaced: "cluster_replaced" Lasting;
     FilesRefused: "files_refused" Lasting;
     CertificateInvalid: "certificate_invalid" Lasting;
     AuthorityExpiring: "authority_expiring" Note;
@@ -94,6 +95,7 @@ impl Cause {
     /// The causes that a process finds by itself, and that no other metric shows.
     pub const EXPORTED: &[Self] = &[
         Self::BalancerUnconfirmed,
+        Self::ClusterReplaced,
         Self::FilesRefused,
         Self::CertificateInvalid,
         Self::AuthorityExpiring,

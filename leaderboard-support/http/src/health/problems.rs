@@ -79,6 +79,15 @@ pub fn report_unconfirmed_balancer() -> Finding {
     Cause::BalancerUnconfirmed.to_finding(text.to_owned())
 }
 
+/// For a balancer whose nodes have left the cluster that it has confirmed.
+pub fn report_replaced_cluster(balancer: &str) -> Finding {
+    Cause::ClusterReplaced.to_finding(format!(
+        "{balancer} keeps to its cluster, but its nodes belong to another one now. If you have \
+         restored the cluster, restart the balancer. Otherwise leave it running, stop those nodes, \
+         and give them their data directories back"
+    ))
+}
+
 /// For a balancer whose `--nodes` has these outdated addresses, if any, and too few others.
 pub fn report_outdated_nodes(balancer: &str, addresses: &[String]) -> Option<Finding> {
     (!addresses.is_empty()).then(|| {

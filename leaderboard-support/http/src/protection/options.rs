@@ -54,6 +54,10 @@ pub struct ProtectionOptions {
     /// Private key of --http-tls-cert, in PEM
     #[arg(long, env = "LEADERBOARD_HTTP_TLS_KEY", value_name = "FILE")]
     pub http_tls_key: Option<PathBuf>,
+    /// Allow API keys without TLS when other machines can reach the HTTP address. Anyone on that network
+    /// can then read the keys and the tokens
+    #[arg(long, env = "LEADERBOARD_INSECURE_CLIENTS")]
+    pub insecure_clients: bool,
     /// Refuse clients that have only TLS 1.2, such as games made with Godot before 4.4
     #[arg(long, env = "LEADERBOARD_NO_TLS12")]
     pub no_tls12: bool,
@@ -116,6 +120,7 @@ impl ProtectionOptions {
             rate_limit,
             connections_per_client: self.connections_per_client,
             tls,
+            allows_plaintext_keys: self.insecure_clients,
             refuses_tls12: self.no_tls12,
             trusted_proxies: self.trusted_proxies.clone(),
             cors_origins: self.cors_origins.clone(),

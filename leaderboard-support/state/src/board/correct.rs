@@ -8,7 +8,7 @@ use super::{
 use crate::bans::Bans;
 use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::names::Names;
-use crate::ranking::standings::{Standings, erased_player_name};
+use crate::ranking::standings::{Scores, Standings, erased_player_name};
 use crate::rules::{Operator, Rules};
 
 impl BoardState {
@@ -21,10 +21,43 @@ impl BoardState {
         submission: &Submission<'_>,
         by: ApplyContext,
     ) -> Outcome {
-        let Submission { player, score, metadata } = *submission;
-        if metadata.is_some_and(|it| it.len() > usize::from(self.rules.metadata_bytes_max)) {
+        let bytes_max = usize::from(self.rules.metadata_bytes_max);
+        if submission.metadata.is_some_and(|it| it.len() > bytes_max) {
             return Err(Refusal::MetadataTooLong);
         }
+        self.write_score(names, season, submission, by)
+    }
+
+    /// The same, but the row keeps its metadata, even if the board no longer takes so much.
+    pub(crate) fn set_score_keeping_metadata(
+        &mut self,
+        names: &mut Names,
+        season: Option<&str>,
+        submission: &Submission<'_>,
+        by: ApplyContext,
+    ) -> Outcome {
+        let standings = match season {
+            None => &self.all_time,
+            Some(name) => &self.unsealed_season_mut(name)?.standings,
+        };
+        let row = Scores::new(standings, names).any_row_of(submission.player);
+        let kept = row.and_then(|it| it.metadata).map(str::to_owned);
+        self.write_score(
+            names,
+            season,
+            &Submission { metadata: kept.as_deref(), ..*submission },
+            by,
+        )
+    }
+
+    fn write_score(
+        &mut self,
+        names: &mut Names,
+        season: Option<&str>,
+        submission: &Submission<'_>,
+        by: ApplyContext,
+    ) -> Outcome {
+        let Submission { player, score, .. } = *submission;
         let mut rules = Rules { operator: Operator::Latest, ..self.rules.clone() };
         let (standings, is_open) = match season {
             None => (&mut self.all_time, true),
@@ -184,7 +217,6 @@ mod tests {
 
     use super::*;
     use crate::calendar::Window;
-    use crate::ranking::standings::Scores;
     use crate::rules::{ORDERS, RANKINGS, Ranking, RulesChange};
     use crate::types::{BoardId, Score};
     use crate::version::Version;

@@ -154,7 +154,12 @@ fn sealed_season_is_immutable_except_for_player_erasure() {
         assert_eq!(seal.unwrap().index, LogIndex(game.index));
         let score = submission("new", 99);
         assert_eq!(
-            game.run(Action::SetScore { board: "b", season: Some(season), score }),
+            game.run(Action::SetScore {
+                board: "b",
+                season: Some(season),
+                score,
+                keeps_metadata: false
+            }),
             Err(Refusal::SeasonSealed)
         );
         assert_eq!(
@@ -384,7 +389,7 @@ fn banned_player_is_removed_and_rejected_until_unbanned() {
         let score = submission("cheat", 9);
         assert_eq!(game.submit("cheat", 9), Err(Refusal::PlayerBanned));
         assert_eq!(
-            game.run(Action::SetScore { board: "b", season: None, score }),
+            game.run(Action::SetScore { board: "b", season: None, score, keeps_metadata: false }),
             Err(Refusal::PlayerBanned)
         );
         assert!(game.run(Action::RenamePlayer { player: "ann", to: "cheat" }).is_err());
@@ -427,7 +432,10 @@ fn apply_random_change(game: &mut Game, kind: u8, pick: u8) {
         2 => _ = game.set_rules(if pick < 200 { extra } else { until }),
         3 => _ = game.set_rules(RulesChange { capacity, ..RulesChange::default() }),
         4..7 => _ = game.apply_season_action(SeasonAction::ALL[usize::from(kind - 4)], season),
-        7 => _ = game.run(Action::SetScore { board, season: Some(season), score }),
+        7 => {
+            let keeps_metadata = false;
+            _ = game.run(Action::SetScore { board, season: Some(season), score, keeps_metadata });
+        }
         8 => _ = game.run(Action::RemoveFromSeason { board, season, player }),
         9 => _ = game.run(Action::RemovePlayer { board: None, player }),
         10 => _ = game.run(Action::RenamePlayer { player, to: "eve" }),

@@ -7,6 +7,7 @@ use crate::bans::Bans;
 use crate::board::{ApplyContext, BoardState, SeasonAction, Submission};
 use crate::discard::drop_in_background;
 use crate::encoding::digest::Mark;
+use crate::erasure_mark::ErasureMark;
 use crate::hiding::HiddenPlayers;
 use crate::log::command::{ALL_TIME_ONLY, Action, Presence};
 use crate::log::response::Outcomes;
@@ -62,8 +63,8 @@ impl Leaderboard {
             Action::ChangeSeason { board, season, action } => {
                 self.change_season(board, season, action, by)
             }
-            Action::SetScore { board, season, ref score } => {
-                self.set_score(board, season, score, by)
+            Action::SetScore { board, season, ref score, keeps_metadata } => {
+                self.set_score((board, season), score, keeps_metadata, by)
             }
             Action::RemovePlayer { board, player } => self.remove_player(board, player, by),
             Action::RemoveFromSeason { board, season, player } => {
@@ -111,8 +112,15 @@ impl Leaderboard {
         // Also without a row: the log has the name, be it only in this entry.
         if let Action::RemovePlayer { board: None, .. } = action {
             (self.last_removal, self.last_erasure) = (by.index, by.index);
+            self.mark_erasure(by);
         }
         Outcomes::Single(outcome)
+    }
+
+    fn mark_erasure(&mut self, by: ApplyContext) {
+        if self.version.marks_erasures() {
+            self.erasure_mark = ErasureMark { index: by.index, time: by.now };
+        }
     }
 
     /// The board, ready for the changes of this entry, the names of all players, and their sanctions.
@@ -286,14 +294,17 @@ impl Leaderboard {
 
     fn set_score(
         &mut self,
-        board: &str,
-        season: Option<&str>,
+        (board, season): (&str, Option<&str>),
         score: &Submission<'_>,
+        keeps_metadata: bool,
         by: ApplyContext,
     ) -> Outcome {
         let (board, names, sanctions) = self.board_for_write(board, by)?;
         let by = sanctions.admit(score.player, by)?;
-        board.set_score(names, season, score, by)
+        if !keeps_metadata {
+            return board.set_score(names, season, score, by);
+        }
+        board.set_score_keeping_metadata(names, season, score, by)
     }
 
     fn remove_player(&mut self, board: Option<&str>, player: &str, by: ApplyContext) -> Outcome {
@@ -353,13 +364,17 @@ impl Leaderboard {
     }
 
     fn raise_version(&mut self, version: Version, by: ApplyContext) -> Outcome {
+        let is_new = self.digest() == Self { version: self.version, ..Self::default() }.digest();
         if !self.version.has_watermarks() {
             // A new cluster has dropped no key, and its first requests may be under way.
-            let is_new = self.digest() == Self::default().digest();
             self.raised_at = if is_new { LogIndex(0) } else { by.index };
             self.keys.derive_history(self.raised_at);
         }
+        let may_have_unmarked_erasures = !is_new && !self.version.marks_erasures();
         self.version = self.version.max(version);
+        if may_have_unmarked_erasures {
+            self.mark_erasure(by);
+        }
         Ok(Applied::Done)
     }
 }

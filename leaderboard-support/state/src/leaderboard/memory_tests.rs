@@ -42,8 +42,12 @@ fn score_grows_by_a_new_player_a_new_row_or_longer_metadata() {
     cluster.apply(set_season("autumn")).unwrap();
     assert_eq!(cluster.growth(submit_with("ann", "1")), Update);
 
-    let correct =
-        |season, player| Action::SetScore { board: "b", season, score: score(player, "1") };
+    let correct = |season, player| Action::SetScore {
+        board: "b",
+        season,
+        score: score(player, "1"),
+        keeps_metadata: false,
+    };
     assert_eq!(cluster.growth(correct(None, "ann")), Growth::None);
     assert_eq!(cluster.growth(correct(None, "dan")), New);
     assert_eq!(cluster.growth(correct(Some("autumn"), "ann")), Update);

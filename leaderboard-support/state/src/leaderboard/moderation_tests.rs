@@ -51,7 +51,7 @@ fn patch(change: impl FnOnce(&mut RulesChange)) -> Action<'static> {
 
 fn correct<'a>(season: &'a str, player: &'a str) -> Action<'a> {
     let score = Submission { player, score: Score::new(1).unwrap(), metadata: None };
-    Action::SetScore { board: "b", season: Some(season), score }
+    Action::SetScore { board: "b", season: Some(season), score, keeps_metadata: false }
 }
 
 #[test]

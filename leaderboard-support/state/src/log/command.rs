@@ -11,6 +11,7 @@ use super::undo::UndoRecord;
 use crate::board::{SeasonAction, Submission};
 use crate::encoding::digest::Mark;
 use crate::idempotency::watermarks::Since;
+use crate::omissions::OmittedRules;
 use crate::outcome::Refusal;
 use crate::rules::RulesChange;
 use crate::types::Score;
@@ -43,6 +44,8 @@ pub struct Command<'a> {
     /// The display name in the token that has submitted a score. It is no part of the request: a retry
     /// may have a newer token. Versions before 6 lack this.
     pub claimed_name: Option<&'a str>,
+    /// The rules that the request to set a board has left out. Versions before 9 lack this.
+    pub omitted: OmittedRules,
 }
 
 /// Where an administrator's change or an import comes from. It has no effect on the state.
@@ -68,6 +71,7 @@ impl<'a> From<Action<'a>> for Command<'a> {
             veto: None,
             provenance,
             claimed_name: None,
+            omitted: OmittedRules::default(),
         }
     }
 }
@@ -87,8 +91,14 @@ pub enum Action<'a> {
     DeleteBoard { board: &'a str },
     /// Ends, seals or reopens a season.
     ChangeSeason { board: &'a str, season: &'a str, action: SeasonAction },
-    /// Sets a player's score in one season or of all time, whatever the board's operator is.
-    SetScore { board: &'a str, season: Option<&'a str>, score: Submission<'a> },
+    /// Sets a player's score in one season or of all time, whatever the board's operator is. If it
+    /// keeps the metadata, `score` has none.
+    SetScore {
+        board: &'a str,
+        season: Option<&'a str>,
+        score: Submission<'a>,
+        keeps_metadata: bool,
+    },
     /// Removes a player from one board or from all.
     RemovePlayer { board: Option<&'a str>, player: &'a str },
     /// Removes a player from one season only.
@@ -218,6 +228,7 @@ impl<'a> Action<'a> {
     /// The oldest version of a cluster that can take the action.
     pub(crate) fn version_needed(&self) -> Version {
         match self {
+            Self::SetScore { keeps_metadata: true, .. } => Version::V9,
             Self::Restore { step: RestoreStep::Finish { undo: Some(_), .. }, .. }
             | Self::Ban { reason: Some(_), .. }
             | Self::Ban { keeps_scores: true, .. } => Version::V7,

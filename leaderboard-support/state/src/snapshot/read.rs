@@ -8,7 +8,9 @@ use std::time::Duration;
 use raft_state_machine::{LogIndex, LogPosition, Term, Timestamp};
 
 use super::source::Source;
-use super::{VERSION_1, VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8};
+use super::{
+    VERSION_1, VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9,
+};
 use crate::bans::{Ban, Bans};
 use crate::board::{ApplyContext, BoardState, Effects, Seal, SeasonEnd, SeasonKind, SeasonState};
 use crate::board_time::BoardTime;
@@ -16,6 +18,7 @@ use crate::boards::Boards;
 use crate::calendar::Window;
 use crate::encoding::codec::{DecodeError, Reader};
 use crate::encoding::digest::Digest;
+use crate::erasure_mark::ErasureMark;
 use crate::hiding::{HiddenPlayers, Hiding};
 use crate::idempotency::{
     Asked, Batch, Decision, IdempotencyKey, IdempotencyTable, Limits, Timeline, Watermark,
@@ -122,7 +125,7 @@ impl<'a> Decoder<'a> {
     /// Reads the state before the digest.
     pub(super) fn decode_state(&mut self) -> Result<Leaderboard, DecodeError> {
         self.version = match self.source.read_record(Reader::u8)? {
-            version @ VERSION_1..=VERSION_8 => version,
+            version @ VERSION_1..=VERSION_9 => version,
             version => return Err(DecodeError::UnknownVersion(version)),
         };
         let has_time = self.version >= VERSION_3;
@@ -157,12 +160,16 @@ impl<'a> Decoder<'a> {
             }
         }
         let commands = self.decode_key_history(&mut keys)?;
+        let erasure_mark = match self.version {
+            VERSION_9.. => self.source.read_record(ErasureMark::read)?,
+            _ => ErasureMark::default(),
+        };
         let hidden = self.decode_players()?;
         let stagings = self.decode_stagings()?;
         let names = std::mem::take(&mut self.names);
         let mut state =
             Leaderboard::from_parts(names, boards, keys, BoardTime { behind_ms }, bans, commands);
-        (state.stagings, state.hidden) = (stagings, hidden);
+        (state.stagings, state.hidden, state.erasure_mark) = (stagings, hidden, erasure_mark);
         Ok(state)
     }
 
@@ -274,8 +281,11 @@ impl<'a> Decoder<'a> {
             keys.derive_history(LogIndex(0)); // For the timeline; the watermarks do not count yet.
             return Ok((Version::BASE, LogIndex(0)));
         }
-        let expected: &[Version] =
-            if self.version >= VERSION_8 { &[Version::V7, Version::V8] } else { &[Version::V6] };
+        let expected: &[Version] = match self.version {
+            VERSION_9 => &[Version::V9],
+            VERSION_8 => &[Version::V7, Version::V8],
+            _ => &[Version::V6],
+        };
         self.source.read_record(|reader| {
             let commands = Version::new(reader.u8()?);
             if !expected.contains(&commands) {

@@ -7,7 +7,8 @@ use futures_util::future::join_all;
 use http::Method;
 pub(crate) use leaderboard_app_http::health::view::most_authoritative_view;
 use leaderboard_app_http::health::{
-    CredentialTrouble, Finding, report_outdated_nodes, report_unconfirmed_balancer,
+    CredentialTrouble, Finding, report_outdated_nodes, report_replaced_cluster,
+    report_unconfirmed_balancer,
 };
 use serde_json::Value;
 
@@ -43,13 +44,11 @@ pub(crate) async fn collect_views(
         let overviews = join_all(answered.iter().map(|at| fetch_balancer_views(client, at))).await;
         add_member_views(&mut views, overviews.into_iter().flatten());
     }
-    // A user who has chosen TLS must not have the API key sent in plain text.
-    let is_tls = |address: &&str| address.starts_with("https://");
     let addresses =
         members_without_view(&views).into_iter().filter_map(|member| member.http.as_deref());
     let addresses = addresses
         .filter(|address| !silent.contains(address))
-        .filter(|address| is_tls(address) || !answered.iter().all(is_tls));
+        .filter(|address| may_get_key(address, answered));
     let limit = client.timeout.min(MEMBER_TIMEOUT);
     let ask = async |address: String| {
         client.fetch_view(&address, limit).await.map_err(|why| (address, why))
@@ -58,6 +57,12 @@ pub(crate) async fn collect_views(
     let errors = answers.iter().filter_map(|answer| answer.as_ref().err().cloned()).collect();
     add_member_views(&mut views, answers.into_iter().flatten().map(|(view, _)| view));
     (views, errors)
+}
+
+/// A user who has `chosen` only addresses with TLS must not have the API key sent in plaintext.
+pub(super) fn may_get_key(address: &str, chosen: &[&str]) -> bool {
+    let is_tls = |address: &&str| address.starts_with("https://");
+    is_tls(&address) || chosen.is_empty() || !chosen.iter().all(is_tls)
 }
 
 /// The views that a balancer has of its nodes; none if a node answers at this address.
@@ -87,6 +92,7 @@ pub(crate) async fn check_balancer(
     let troubles: Vec<CredentialTrouble> =
         serde_json::from_value(balancer["credential_troubles"].clone()).unwrap_or_default();
     let name = format!("the balancer at {at}");
+    found.extend((balancer["cluster_replaced"] == true).then(|| report_replaced_cluster(&name)));
     found.extend(troubles.iter().map(|it| it.to_finding(&name)));
     let outdated = balancer["outdated_nodes"].as_array().into_iter().flatten();
     let outdated = Vec::from_iter(outdated.filter_map(Value::as_str).map(sanitize));

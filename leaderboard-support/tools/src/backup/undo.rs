@@ -9,12 +9,14 @@
 //! | [`rebuild`], [`mistake`] | the second run, and what its mistake names |
 //! | [`shown`] | the hidden rows that the second run has ranked on its way |
 //! | [`plan`], [`compare`], [`conflicts`] | the outcome against the live board |
+//! | [`erasures`] | the erasures that the source may lack |
 //! | [`upload`], [`cluster`] | the steps that commit it |
 //! | [`shortage`] | the memory that the nodes lack for it |
 
 mod cluster;
 mod compare;
 mod conflicts;
+mod erasures;
 mod mistake;
 mod plan;
 mod rebuild;

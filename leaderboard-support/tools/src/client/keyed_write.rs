@@ -43,6 +43,13 @@ impl<'a> KeyedWrite<'a> {
         Self { key, import: None, since: AtomicU64::new(0), is_in_doubt: AtomicBool::new(false) }
     }
 
+    /// A write that only fetches the record of its key. No log has reached its `Idempotency-Since`, so
+    /// an unknown key gets `idempotency_key_expired`, which is not recorded.
+    pub(crate) fn only_if_known(key: &'a str) -> Self {
+        let since = AtomicU64::new(i64::MAX.unsigned_abs());
+        Self { key, import: None, since, is_in_doubt: AtomicBool::new(true) }
+    }
+
     /// The same write, as the part of this import that follows `offset` counted scores.
     pub(crate) fn of_import(self, id: &'a str, offset: u64) -> Self {
         Self { import: Some((id, offset)), ..self }

@@ -1,16 +1,18 @@
 //! `leaderboard boards`: lists, creates, changes and deletes boards.
 
+mod delete;
+
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use http::Method;
-use leaderboard_app_http::advice::{self, Argument::Positional};
 use leaderboard_app_http::duration::format_duration;
 use leaderboard_app_http::routes;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::input::{confirm, parse_name};
+use super::input::parse_name;
 use super::requests::{board_path, from_json, new_idempotency_key};
 use super::rules::{RulesArgs, inherit_rules, rules_table};
 use super::seasons::{Effects, list_seasons};
@@ -20,7 +22,7 @@ use crate::client::args::EndpointArgs;
 use crate::exit::Failure;
 use crate::output::escape::sanitize;
 use crate::output::table::{format_table, or_dash};
-use crate::output::{Output, print_json, print_line, print_progress};
+use crate::output::{Output, print_json, print_line};
 
 const SET_HELP: &str = "\
 Creates the board, or changes only the given rules of an existing one. --operator,
@@ -106,6 +108,9 @@ enum BoardsCommand {
         /// The board
         #[arg(value_name = "BOARD", value_parser = parse_name)]
         board: String,
+        /// Refuse if the board differs from the one in this backup file, from which you have made a copy
+        #[arg(long, value_name = "FILE")]
+        unchanged_since: Option<PathBuf>,
         /// Don't ask for confirmation
         #[arg(short, long)]
         yes: bool,
@@ -159,24 +164,8 @@ pub(crate) async fn boards(args: &BoardsArgs) -> Result<(), Failure> {
         BoardsCommand::Set { board, like, rules } => {
             set(&client, board, like.as_deref(), rules).await?;
         }
-        BoardsCommand::Delete { board, yes } => {
-            if !yes {
-                confirm(
-                    board,
-                    &format!(
-                        "This deletes {board} and all of its scores. Only a backup can undo that."
-                    ),
-                )?;
-            }
-            client
-                .request(&Method::DELETE, &board_path(board), None, Some(&new_idempotency_key()))
-                .await?;
-            print_line(&format!("{board} is deleted"));
-            let undo = advice::command(
-                "leaderboard backup restore-board",
-                &[Positional(&"ARCHIVE"), Positional(board)],
-            );
-            print_progress(&format!("To undo that from a continuous backup, run `{undo}`."));
+        BoardsCommand::Delete { board, unchanged_since, yes } => {
+            delete::delete(&client, board, unchanged_since.as_deref(), *yes).await?;
         }
         BoardsCommand::ResetTime => reset_time(&client).await?,
     }

@@ -53,7 +53,7 @@ the player, and the command warns of those that are not sealed.";
 const SET_HELP: &str = "\
 The board's rules don't matter: the player has exactly this score afterwards. Only one
 ranking changes: that of all time, or with --season that of a season, which may have
-ended. A changed score loses its metadata, unless you give --metadata again.
+ended. The score keeps its metadata, unless you give --metadata; `null` removes it.
 
 Examples:
   leaderboard players set race alice 71250
@@ -290,7 +290,7 @@ async fn set_score(
     output: Output,
 ) -> Result<(), Failure> {
     let style = ScoreStyle::try_fetch(client, &new.board).await?;
-    let mut body = json!({ "metadata": new.metadata });
+    let mut body = new.metadata.as_ref().map_or_else(|| json!({}), |it| json!({ "metadata": it }));
     for (field, score) in [("score", Some(&new.score)), ("if_score", if_score)] {
         let Some(score) = score else { continue };
         body[field] = score.resolve_unambiguous(style)?.into();

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use leaderboard_app::balancer::{BalancerConfig, NodeAddress};
+use leaderboard_app::cli::run_embedded;
 use leaderboard_app::node::Node;
 use leaderboard_app_http::health::view::ClusterView;
 use raft_grpc::{NodeConfig, NodeId};
@@ -115,7 +116,7 @@ async fn wrong_cluster_node_is_flagged_and_gets_no_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn balancer_switches_cluster_only_if_most_nodes_did() {
+async fn balancer_whose_nodes_change_cluster_refuses_until_its_restart() {
     let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
     let addresses =
         [TcpProxy::start(&own).await, TcpProxy::start(&own).await, TcpProxy::start(&own).await];
@@ -136,8 +137,24 @@ async fn balancer_switches_cluster_only_if_most_nodes_did() {
     assert_eq!(front.get("/v1/boards/default/stream").await.status, 503);
 
     addresses[1].retarget(Some(&other));
-    front.wait_for_health(&[true, true, false]).await;
-    assert_eq!((post_vote(&front).await, other.applied_votes()), (200, 1));
+    addresses[2].retarget(Some(&other));
+    let noticing = async {
+        while foreign_status_per_node(&front).await != [true; 3] {
+            assert_eq!(post_vote(&front).await, 503);
+        }
+    };
+    with_timeout("all strangers to be noticed", noticing).await;
+    let refused = front.post("/add_vote?player=a", "").await;
+    assert!(refused.text().contains("restart the balancer"), "{refused:?}");
+    assert!(front.get("/lb/cluster").await.text().contains("restart the balancer"));
+    assert!(front.get("/lb/metrics").await.text().contains("{cause=\"cluster_replaced\"} 1"));
+    let status = ["status", "--endpoints", &front.address.to_string()].map(str::to_owned);
+    let ended = run_embedded(status.into(), std::future::pending()).await;
+    assert!(ended.exit_code == 1 && ended.output.contains("restart the balancer"), "{ended:?}");
+    assert_eq!(other.applied_votes(), 0);
+
+    let restarted = start_balancer(&addresses).await;
+    assert_eq!((post_vote(&restarted).await, other.applied_votes()), (200, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -257,7 +274,7 @@ async fn unknown_outcome_write_is_not_retried_across_clusters() {
     .await;
     let front = TestBalancer::start(&[&node]).await;
     assert_eq!(front.post("/add_vote", "{}").await.json()["outcome"], "unknown");
-    assert_eq!(front.post("/add_vote", "{}").await.text(), "counted by the second");
+    assert_eq!(front.post("/add_vote", "{}").await.json()["outcome"], "not_applied");
 }
 
 /// A shorter list would let a stranger be half of it.

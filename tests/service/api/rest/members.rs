@@ -97,7 +97,7 @@ async fn silent_members_hold_back_no_version() {
     first.stop().await.unwrap();
     let first = plan.start(1, LARGE).await;
     let client = ready_client(&first).await;
-    assert_eq!(client.get("/v1/cluster").await.json()["command_version"], 8);
+    assert_eq!(client.get("/v1/cluster").await.json()["command_version"], 9);
     assert_eq!(client.send("PUT", "/v1/bans/a", &[], "").await.status, StatusCode::OK);
     first.stop().await.unwrap();
 }
@@ -119,8 +119,36 @@ async fn version_rises_once_old_voter_is_upgraded() {
     assert_eq!(client.get("/v1/cluster").await.json()["outdated_members"], json!([2]));
     let second = plan.start(2, LARGE).await;
     for client in [client, Endpoint(second.http_address())] {
-        wait_for(client, "/command_version", json!(8)).await;
+        wait_for(client, "/command_version", json!(9)).await;
     }
+    first.stop().await.unwrap();
+    second.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
+async fn correction_beside_old_voter_must_name_metadata_and_keeps_its_first_answer() {
+    let plan = Plan::new(2);
+    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 8));
+    let client = ready_client(&first).await;
+    let correct = async |key, body: &str| {
+        let headers = [("content-type", "application/json"), ("idempotency-key", key)];
+        client.send("PUT", "/v1/boards/default/players/a", &headers, body.to_owned()).await
+    };
+    // A node of the last release logs both of these bodies alike.
+    let accepted = correct("one", r#"{"score":1,"metadata":null}"#).await.raft_index();
+    assert_eq!(correct("one", r#"{"score":1}"#).await.raft_index(), accepted);
+    assert_eq!(correct("two", r#"{"score":2,"metadata":"kept"}"#).await.status, StatusCode::OK);
+    let refused = correct("three", r#"{"score":3}"#).await;
+    refused.assert_problem(501, "nodes_differ", "not_applied", "never");
+
+    old.shutdown().await;
+    let second = plan.start(2, LARGE).await;
+    wait_for(client, "/command_version", json!(9)).await;
+    assert_eq!(correct("one", r#"{"score":1}"#).await.raft_index(), accepted);
+    assert_eq!(correct("four", r#"{"score":4}"#).await.status, StatusCode::OK);
+    let row = client.get("/v1/boards/default/players/a").await.json();
+    assert_eq!((&row["score"], &row["metadata"]), (&json!(4), &json!("kept")));
     first.stop().await.unwrap();
     second.stop().await.unwrap();
 }
@@ -142,7 +170,7 @@ async fn voter_before_oldest_written_version_is_refused() {
         assert!(Instant::now() < deadline, "{:?}", first.raft().status().peers);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    wait_for(client, "/command_version", json!(8)).await;
+    wait_for(client, "/command_version", json!(9)).await;
     assert_eq!(client.send("PUT", "/v1/bans/a", &[], "").await.status, StatusCode::OK);
     old.shutdown().await;
     first.stop().await.unwrap();
@@ -192,7 +220,7 @@ async fn import_repeated_after_upgrade_counts_once() {
     let reused = import(&unpadded_key(2), 1).await;
     assert_eq!(reused["code"], "idempotency_key_reused");
     assert!(reused["detail"].as_str().unwrap().contains("may have counted"), "{reused}");
-    wait_for(client, "/command_version", json!(8)).await;
+    wait_for(client, "/command_version", json!(9)).await;
     assert_eq!(import("k", 3000).await["counted"], 3000);
     assert_eq!(client.get("/v1/boards/default/players/a").await.json()["score"], 3000);
     first.stop().await.unwrap();

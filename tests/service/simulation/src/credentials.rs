@@ -14,7 +14,8 @@ pub(crate) const VISITOR_KEY: &str = "lbk_visitor";
 pub(crate) const BACKUP_KEY: &str = "lbk_backup";
 
 /// The options of nodes and balancers for these files.
-pub(crate) const OPTIONS: &str = "--api-keys $FILES/keys --token-keys $FILES/token-keys";
+pub(crate) const OPTIONS: &str =
+    "--api-keys $FILES/keys --insecure-clients --token-keys $FILES/token-keys";
 
 /// `visitors` are further keys with the scope `read`.
 pub(crate) fn write_files(folder: &Path, visitors: &[&str]) {

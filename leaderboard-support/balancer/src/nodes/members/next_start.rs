@@ -39,13 +39,13 @@ impl<'a> NextStart<'a> {
             let is_twin = node.is_none() && self.twins.iter().any(|(twin, _)| twin == address);
             match node.map(|node| node.lock_reported_cluster().clone()) {
                 Some(claim @ ClusterClaim::Id(..)) => claim,
-                _ if is_twin || told.has_member_at(address) => ClusterClaim::Id(id.clone(), None),
+                _ if is_twin || told.has_member_at(address) => ClusterClaim::Id(id.clone()),
                 _ => ClusterClaim::Nothing,
             }
         };
         let claims: Vec<_> = self.listed.iter().map(claim).collect();
         let confirmed = ServedCluster { id: id.clone(), is_confirmed: true };
-        let would_fail = choose_cluster(&claims, true) != Some(confirmed);
+        let would_fail = choose_cluster(&claims) != Some(confirmed);
         let outdated =
             self.listed.iter().zip(&claims).filter(|(_, it)| would_fail && it.id() != Some(id));
         nodes.set_outdated_addresses(outdated.map(|(address, _)| address.to_string()).collect());

@@ -294,7 +294,7 @@ fn each_exported_cause_is_raised_by_one_view_alone() {
     let authority = |state| json!({ "credential_troubles": [{ "credential": "node_authority", "state": state, "seconds": 9 }] });
     for &cause in Cause::EXPORTED {
         let (node, fields) = match cause {
-            Cause::BalancerUnconfirmed => continue,
+            Cause::BalancerUnconfirmed | Cause::ClusterReplaced => continue,
             Cause::FilesRefused => (2, authority("refused")),
             Cause::CertificateInvalid => (2, authority("not_yet_valid")),
             Cause::AuthorityExpiring => (2, authority("expiring")),

@@ -33,7 +33,7 @@ async fn admission_requires_one_valid_key_with_scope() {
     let lines =
         [format_key_line("r", Scope::Read, "look"), format_key_line("s", Scope::Submit, "play")];
     std::fs::write(&file, lines.join("\n")).unwrap();
-    let guard = build_access_guard("0.0.0.0:1", Access::Keys(file)).unwrap();
+    let guard = build_access_guard("127.0.0.1:1", Access::Keys(file)).unwrap();
     let asked = |scopes, keys: &[&str]| {
         let mut headers = HeaderMap::new();
         for key in keys {
@@ -79,7 +79,7 @@ async fn rate_limit_is_per_key_or_else_per_address() {
     let mut protection = Protection { access: Access::Keys(file), ..Protection::default() };
     protection.rate_limit = Some("2/m".parse().unwrap());
     protection.trusted_proxies = vec!["10.0.0.1".parse().unwrap()];
-    let guard = Guard::open(&protection, "0.0.0.0:1".parse().unwrap()).unwrap();
+    let guard = Guard::open(&protection, "127.0.0.1:1".parse().unwrap()).unwrap();
     assert!(guard.has_rate_limit() && !guard.accepts_tokens());
     let ask = |peer: [u8; 4], named: &str, key: &str| {
         let mut headers = HeaderMap::new();

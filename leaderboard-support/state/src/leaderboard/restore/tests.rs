@@ -130,7 +130,9 @@ fn correction_during_upload_ends_restore() {
     let mut cluster = Cluster::new();
     let finish = cluster.stage("b", &cluster.parts("b"), true).unwrap();
     let score = submit("ann", 7, None).scores()[0];
-    cluster.apply(Action::SetScore { board: "b", season: None, score }).unwrap();
+    cluster
+        .apply(Action::SetScore { board: "b", season: None, score, keeps_metadata: false })
+        .unwrap();
     assert_eq!(cluster.step("b", finish), Err(Refusal::RestoreEnded));
 }
 

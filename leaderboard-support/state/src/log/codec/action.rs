@@ -15,6 +15,8 @@ use crate::types;
 use crate::version::Version;
 use crate::zone::Zone;
 
+const KEEPS_METADATA: u8 = 1;
+
 impl<'a> Action<'a> {
     pub(super) const fn kind(&self) -> u8 {
         match self {
@@ -76,9 +78,10 @@ impl<'a> Action<'a> {
                 bytes.put_u64_le(now.0);
                 bytes.put_u8(back.into());
             }
-            Self::SetScore { board, season, ref score } => {
+            Self::SetScore { board, season, ref score, keeps_metadata } => {
                 put_names(bytes, [board, season.unwrap_or_default()]);
                 put_submission(bytes, score);
+                bytes.extend(keeps_metadata.then_some(KEEPS_METADATA));
             }
             Self::RenamePlayer { player, to } => put_names(bytes, [player, to]),
             Self::RemoveFromSeason { board, season, player } => {
@@ -143,11 +146,7 @@ impl<'a> Action<'a> {
             kind::SET_TIME => {
                 Self::SetTime { now: Timestamp(reader.u64()?), back: reader.read_bool()? }
             }
-            kind::SET_SCORE => Self::SetScore {
-                board: read_name(reader)?,
-                season: read_optional_name(reader)?,
-                score: read_submission(reader)?,
-            },
+            kind::SET_SCORE => read_set_score(reader, version)?,
             kind::RENAME_PLAYER => {
                 Self::RenamePlayer { player: read_name(reader)?, to: read_name(reader)? }
             }
@@ -222,6 +221,20 @@ fn read_submit<'a>(reader: &mut Reader<'a>) -> Result<Action<'a>, DecodeError> {
     let count = count.ok_or(DecodeError::Damaged("too few scores, or too many"))?;
     let scores = (0..count).map(|_| read_submission(reader)).collect::<Result<_, _>>()?;
     Ok(Action::Submit { board, season, scores })
+}
+
+fn read_set_score<'a>(
+    reader: &mut Reader<'a>,
+    version: Version,
+) -> Result<Action<'a>, DecodeError> {
+    let (board, season) = (read_name(reader)?, read_optional_name(reader)?);
+    let score = read_submission(reader)?;
+    let keeps_metadata =
+        version.has_omissions() && score.metadata.is_none() && reader.0 == [KEEPS_METADATA];
+    if keeps_metadata {
+        reader.u8()?;
+    }
+    Ok(Action::SetScore { board, season, score, keeps_metadata })
 }
 
 fn put_rules(bytes: &mut Vec<u8>, rules: &RulesChange) {

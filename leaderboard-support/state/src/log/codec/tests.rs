@@ -80,9 +80,12 @@ impl OwnedAction {
                 Action::Compare { before: Some(Mark { index, digest }) }
             }
             Self::SetTime(now, back) => Action::SetTime { now: Timestamp(*now), back: *back },
-            Self::SetScore { board, season, score } => {
-                Action::SetScore { board, season: season.as_deref(), score: submission(score) }
-            }
+            Self::SetScore { board, season, score } => Action::SetScore {
+                board,
+                season: season.as_deref(),
+                score: submission(score),
+                keeps_metadata: false,
+            },
             Self::RenamePlayer { player, to } => Action::RenamePlayer { player, to },
             Self::RemoveFromSeason { board, season, player } => {
                 Action::RemoveFromSeason { board, season, player }
@@ -234,7 +237,7 @@ fn v1_vote_stays_readable() {
 
 #[test]
 fn kind_is_known_only_in_its_versions() {
-    assert_eq!(Logged::decode(b"\x09\x01").unwrap_err(), DecodeError::UnknownVersion(9));
+    assert_eq!(Logged::decode(b"\x0a\x01").unwrap_err(), DecodeError::UnknownVersion(10));
     assert_eq!(Logged::decode(b"\x02\x01").unwrap_err(), DecodeError::UnknownKind(1));
     assert_eq!(Logged::decode(b"\x01\x0c").unwrap_err(), DecodeError::UnknownKind(12));
     for (command, known) in [
@@ -291,7 +294,7 @@ fn v1_to_v3_encoding_is_stable() {
     assert_eq!(&in_v2(Action::DeleteBoard { board: "b" }, &condition)[..], bytes);
     let (always, exists) = (Condition::Always, Condition::Exists);
     let score = Submission { player: "a", score: Score::new(2).unwrap(), metadata: None };
-    let set = Action::SetScore { board: "b", season: Some("s"), score };
+    let set = Action::SetScore { board: "b", season: Some("s"), score, keeps_metadata: false };
     let bytes = b"\x02\x09\x00\x00\x01b\x01s\x01a\x02\0\0\0\0\0\0\0\0";
     assert_eq!(&in_v2(set, &always)[..], bytes);
     let vetoed = Command {

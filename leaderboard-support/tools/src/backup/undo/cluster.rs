@@ -43,6 +43,8 @@ pub(super) struct Cluster<'a> {
     name: &'a BoardId,
     /// Its id, if the source is of this cluster.
     own: Option<u128>,
+    /// The index of the last erasure in the downloaded state. No log tells the command of a later one.
+    last_erasure: Option<u64>,
 }
 
 impl<'a> Cluster<'a> {
@@ -71,7 +73,15 @@ impl<'a> Cluster<'a> {
             source = Source::open(path)?;
         }
         let reader = LogReader::new(&client, source.manifest.directories.clone());
-        Ok(Self { client, reader, source: path, opened: Some(source), name, own })
+        Ok(Self {
+            client,
+            reader,
+            source: path,
+            opened: Some(source),
+            name,
+            own,
+            last_erasure: None,
+        })
     }
 
     pub(super) async fn has_board(&self) -> Result<bool, Failure> {
@@ -114,6 +124,18 @@ impl<'a> Cluster<'a> {
         }
     }
 
+    /// From the first step on, whose answer this is, the nodes apply each erasure to the restored board.
+    async fn check_no_erasure_since_download(&self, id: u64, begun: &Value) -> Result<(), Failure> {
+        if self.last_erasure.is_none_or(|known| begun["last_erasure"] == known) {
+            return Ok(());
+        }
+        let cancel = json!({ "step": "cancel", "id": id }).to_string().into();
+        // If this fails, the nodes drop the restore after a while.
+        let _ = self.request(&Method::POST, "/restore", Some(cancel), self.client.timeout).await;
+        let message = "a person may have been erased just now, so nothing was restored: run the command again";
+        Err(failure(message.to_owned()))
+    }
+
     async fn fetch_backup(&self, endpoint: &str, limit: Duration) -> Result<Vec<u8>, RequestError> {
         let mut body =
             self.client.open_stream(endpoint, "/v1/backup", None, limit).await?.into_body();
@@ -130,6 +152,7 @@ impl<'a> Cluster<'a> {
 impl Site for Cluster<'_> {
     async fn source(&mut self, after: Duration) -> Result<Source, Failure> {
         sleep(after).await;
+        self.last_erasure = None;
         self.opened.take().map_or_else(|| Source::open(self.source), Ok)
     }
 
@@ -157,6 +180,7 @@ impl Site for Cluster<'_> {
             |why: String| failure(format!("cannot read the state of the cluster: {why}"));
         let head = BackupHead::read(bytes).map_err(|why| unreadable(why.to_string()))?;
         let state = Leaderboard::from_snapshot(bytes).map_err(|why| unreadable(why.to_string()))?;
+        self.last_erasure = state.erasure_mark().map(|it| it.index.0);
         Ok((state, EntryId::new(head.position, head.taken)))
     }
 
@@ -181,7 +205,13 @@ impl Site for Cluster<'_> {
             STEP_TIMEOUT
         };
         match self.request(&Method::POST, "/restore", Some(body.to_string().into()), within).await {
-            Ok(done) => Ok(done["index"].as_u64().ok_or_else(unexpected_response)?),
+            Ok(done) => {
+                let index = done["index"].as_u64().ok_or_else(unexpected_response)?;
+                if matches!(step, RestoreStep::Begin { .. }) {
+                    self.check_no_erasure_since_download(index, &done).await?;
+                }
+                Ok(index)
+            }
             Err(error) if matches!(&error, RequestError::Refused(it) if it.code == "condition_failed") => {
                 Err(StepError::Ended(failure(error.reason())))
             }

@@ -17,6 +17,8 @@ pub(super) enum Kind {
     Uncorrected,
     /// The entries that go are not quite those that the operator has seen in the history.
     Extent,
+    /// The source lacks a part of the log that may have an erasure.
+    Erased,
 }
 
 impl Kind {
@@ -74,6 +76,10 @@ impl Kind {
             Self::Extent => (
                 "the undo takes more or less than the history shows for its entries",
                 "For a whole import, give --undo its index in `backup history`. For all scores of a batch, have its index in --undo-file once for each, as `history --scores` has; --force goes on as it is.",
+            ),
+            Self::Erased => (
+                "erased players may come back",
+                "Restore from an archive without a gap, or from a newer backup. Or add --force, and repeat the erasures at once.",
             ),
         }
     }

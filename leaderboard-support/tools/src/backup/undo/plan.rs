@@ -14,6 +14,7 @@ use leaderboard_app_state::types::BoardId;
 
 use super::compare::{check_rules, is_same, preview};
 use super::conflicts::{Conflicts, Kind};
+use super::erasures;
 use super::rebuild::{Goal, Rebuild, Undos, failure};
 use crate::backup::archive::replay::{Observer as _, Replay};
 use crate::backup::archive::source::Source;
@@ -33,7 +34,7 @@ const PASSES_MAX: usize = 4;
 const RECORD_BYTES_MAX: usize = if cfg!(test) { 256 } else { 700 << 10 };
 
 /// What only the log tells. The cluster's state has the bans and the players who are hidden everywhere.
-const ONLY_IN_LOG: &str = "scores, corrections, erasures, removals, new ids (and their bans), hidden scores, rules, ends of seasons and seals";
+const ONLY_IN_LOG: &str = "scores, corrections, removals, new ids (and their bans), hidden scores, rules, ends of seasons and seals";
 
 /// The cluster that gets the board, and the source.
 pub(super) trait Site {
@@ -272,10 +273,8 @@ impl<'a> Runs<'a> {
         let Self { first, rebuild, .. } = self;
         let RestoreRequest { board, name, goal } = self.request;
         let at = EntryId { time_ms: self.now_ms.max(first.last.time_ms), ..first.last };
-        let (cluster, now) = match &self.downloaded {
-            Some((state, last)) => (state, *last),
-            None => (&first.state, at),
-        };
+        let (cluster, now) =
+            self.downloaded.as_ref().map_or((&first.state, at), |it| (&it.0, it.1));
         let mut restored = rebuild.settle(first, at)?;
         if self.downloaded.is_some() {
             restored.move_to(cluster, now);
@@ -328,6 +327,7 @@ impl<'a> Runs<'a> {
             }
         }
 
+        conflicts.update(erasures::check(&first.state, rebuild.gap_after, cluster, self.is_own));
         notes.extend(rebuild.notes());
         notes.extend(self.unknown_changes());
         let merges = is_live && !matches!(goal, Goal::At { .. });

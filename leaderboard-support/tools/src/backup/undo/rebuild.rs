@@ -116,6 +116,8 @@ pub(super) struct Rebuild {
 
     // The parts of the log that the source lacks.
     pub(super) gaps: Vec<String>,
+    /// The last entry before the first of them.
+    pub(super) gap_after: Option<u64>,
     last_gap_end: u64,
     /// Whether the second run has yet to learn the bans and hidings of the last gap.
     is_behind_gap: bool,
@@ -168,6 +170,7 @@ impl Rebuild {
             conflicts: Conflicts::default(),
             obstacle: None,
             gaps: Vec::new(),
+            gap_after: None,
             last_gap_end: replay.last.index,
             is_behind_gap: false,
             unhidden: BTreeSet::new(),

@@ -100,6 +100,8 @@ pub(super) enum CommandField {
         season: Option<String>,
         #[serde(flatten)]
         score: ScoreField,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        keeps_metadata: bool,
         key: Option<String>,
     },
     RenamePlayer {
@@ -164,10 +166,11 @@ impl CommandField {
                 };
                 Self::Season { action, board: board.into(), season: season.into(), key }
             }
-            Action::SetScore { board, season, score } => Self::SetScore {
+            Action::SetScore { board, season, score, keeps_metadata } => Self::SetScore {
                 board: board.into(),
                 season: season.map(Into::into),
                 score: score.into(),
+                keeps_metadata,
                 key,
             },
             Action::RemovePlayer { board, player } => {
@@ -288,7 +291,9 @@ impl CommandField {
                 let back = if *back { " back" } else { "" };
                 (format!("set the time{back} to {}", format_timestamp(*now_ms)), &None)
             }
-            Self::SetScore { board, season, score: ScoreField { player, score, .. }, key } => {
+            Self::SetScore {
+                board, season, score: ScoreField { player, score, .. }, key, ..
+            } => {
                 let (board, season) = (quote_if_needed(board), season_suffix(season.as_deref()));
                 (format!("set_score {board} {} {score}{season}", quote_if_needed(player)), key)
             }

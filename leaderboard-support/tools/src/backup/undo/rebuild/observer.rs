@@ -87,6 +87,7 @@ impl Observer for Rebuild {
         // A gap counts once, and only if the second run has to cross it.
         if self.last_gap_end < to.index && self.start < to.index {
             self.gaps.push(format_gap(from, to));
+            self.gap_after.get_or_insert(from.index);
             self.last_gap_end = to.index;
             self.is_behind_gap = true;
         }

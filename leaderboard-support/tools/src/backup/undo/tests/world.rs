@@ -344,7 +344,7 @@ impl World {
                     .unwrap();
                 Action::ChangeSeason { board, season: name, action }
             }
-            10 => Action::SetScore { board, season: some_season, score },
+            10 => Action::SetScore { board, season: some_season, score, keeps_metadata: false },
             11 => Action::RemovePlayer { board: rng.bool().then_some(board), player },
             12 => Action::RemoveFromSeason { board, season, player },
             13 => Action::RenamePlayer { player, to },

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::Import;
+use super::{Import, Probe};
 use crate::exit::{FAILED, Failure};
 use crate::scores::import::batch::Batch;
 use crate::scores::import::checkpoint::Checkpoint;
@@ -22,8 +22,7 @@ impl Import<'_> {
         let mut is_known = false;
         for request in requests {
             let older = Checkpoint::default().advanced_by(&[], &request, &self.done.target[..32]);
-            is_known |=
-                self.probe_idempotency_key_conflict(&older.idempotency_key(), &older.hash).await?;
+            is_known |= self.probe(&older.idempotency_key(), &older.hash, Probe::Claim).await?;
         }
         if !is_known {
             return Ok(());

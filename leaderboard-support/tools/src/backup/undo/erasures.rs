@@ -1,0 +1,87 @@
+//! Whether a source lacks an erasure. The state keeps no erased id, so only the log could tell whom
+//! a restore must leave out.
+
+use leaderboard_app_state::erasure_mark::ErasureMark;
+use leaderboard_app_state::leaderboard::Leaderboard;
+
+use super::conflicts::{Conflicts, Kind};
+
+/// Compares the last state of the source, and the entry before its first gap, with the cluster.
+pub(super) fn check(
+    source: &Leaderboard,
+    first_gap_after: Option<u64>,
+    cluster: &Leaderboard,
+    is_own: bool,
+) -> Conflicts {
+    // A gap of this cluster's own source may lie after that state.
+    let after_gaps = if is_own { cluster } else { source }.erasure_mark();
+    if first_gap_after.is_some_and(|known| after_gaps.is_none_or(|it| it.index.0 > known)) {
+        return conflict(after_gaps);
+    }
+    let last = cluster.erasure_mark();
+    let is_known = |mark| mark == ErasureMark::default() || Some(mark) == source.erasure_mark();
+    if is_own || last.is_some_and(is_known) { Conflicts::default() } else { conflict(last) }
+}
+
+fn conflict(missed: Option<ErasureMark>) -> Conflicts {
+    let mut conflicts = Conflicts::default();
+    conflicts.add(Kind::Erased, || describe(missed));
+    conflicts
+}
+
+fn describe(missed: Option<ErasureMark>) -> String {
+    match missed {
+        Some(ErasureMark { index, .. }) => format!(
+            "the source lacks a part of the log, and entry {} is an erasure, or an upgrade that may hide one",
+            index.0
+        ),
+        None => "the source lacks a part of the log, and a cluster tells of erasures only once all its nodes are upgraded".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use leaderboard_app_state::log::command::{Action, Command};
+    use leaderboard_app_state::version::Version;
+    use raft_grpc::{AppliedEntry, LogIndex, LogPosition, Term, Timestamp};
+
+    use super::*;
+
+    fn with_erasure_at(index: u64) -> Leaderboard {
+        let mut state = Leaderboard::default().in_newest_version();
+        let erase = Command::from(Action::RemovePlayer { board: None, player: "a" });
+        let position = LogPosition::new(Term(1), LogIndex(index));
+        state.apply_entry(&AppliedEntry::new(
+            position,
+            Timestamp(1),
+            erase.encode(Version::NEWEST),
+        ));
+        state
+    }
+
+    #[test]
+    fn source_conflicts_only_if_it_may_lack_erasure() {
+        let (old, never) = (&Leaderboard::default(), &Leaderboard::default().in_newest_version());
+        let (at_5, at_9) = (&with_erasure_at(5), &with_erasure_at(9));
+        for (case, (source, gap_after, cluster, is_own, conflicts)) in [
+            (at_9, None, at_9, true, false),
+            (old, None, old, true, false),
+            (at_5, Some(5), at_5, true, false),
+            (at_5, Some(8), at_9, true, true),
+            (old, Some(8), old, true, true),
+            (at_5, None, at_5, false, false),
+            (at_5, None, never, false, false),
+            (old, None, never, false, false),
+            (at_5, None, at_9, false, true),
+            (never, None, at_5, false, true),
+            (old, None, old, false, true),
+            (at_9, Some(8), never, false, true),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            let found = check(source, gap_after, cluster, is_own);
+            assert_eq!(!found.is_empty(), conflicts, "case {case}");
+        }
+    }
+}

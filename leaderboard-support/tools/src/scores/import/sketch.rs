@@ -1,0 +1,200 @@
+//! The sketch of a file: a few hashes, of which an edited copy shares one, and another file none.
+//!
+//! Each is the hash of a set of rows, and one match is enough. So no set is small, unless it is
+//! nearly the whole file: two weeks' results have some equal rows by chance.
+//!
+//! | hash of | survives |
+//! |---|---|
+//! | all rows | sorting, and saving in another format |
+//! | all rows but one, in a short file | a change, addition or deletion of one row |
+//! | the first rows; the last rows | any edit elsewhere, also many new rows |
+//! | each band of a `MinHash` | sorting, together with edits of up to about one row in twenty |
+
+use std::collections::{BTreeSet, VecDeque};
+
+use leaderboard_app_score_files::Row;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// The number of the first rows, and of the last.
+const RUN: usize = 16;
+
+/// A file with more rows has one of both runs left after any single edit.
+const SHORT_MAX: usize = 2 * RUN;
+
+/// The fewest equal rows that make a copy of a longer file, or of a shorter one.
+const EQUAL_MIN: usize = 2;
+
+/// The fewest rows of a file that is recognised as the beginning of a longer one.
+const PREFIX_MIN: usize = 3;
+
+/// A band matches with the probability of the files' Jaccard similarity to the power of its width.
+const BANDS: usize = 12;
+const BAND_WIDTH: usize = 12;
+
+pub(super) struct Sketch {
+    count: usize,
+    sum: u64,
+    first: Vec<u64>,
+    last: VecDeque<u64>,
+    minima: [u64; BANDS * BAND_WIDTH],
+}
+
+impl Sketch {
+    pub(super) fn new() -> Self {
+        let minima = [u64::MAX; BANDS * BAND_WIDTH];
+        Self { count: 0, sum: 0, first: Vec::new(), last: VecDeque::new(), minima }
+    }
+
+    pub(super) fn add(&mut self, row: &Row) {
+        let metadata = row.metadata.as_deref().unwrap_or_default();
+        let parts = [row.player.as_bytes(), &row.score.get().to_le_bytes(), metadata.as_bytes()];
+        let hash = parts.iter().fold(row.other_cells, |seed, it| xxh3_64_with_seed(it, seed));
+        self.count += 1;
+        self.sum = self.sum.wrapping_add(hash);
+        if self.first.len() < SHORT_MAX {
+            self.first.push(hash);
+        }
+        if self.last.len() == RUN {
+            self.last.pop_front();
+        }
+        self.last.push_back(hash);
+        // One-permutation hashing: a row competes for only one of the minima.
+        let minimum = &mut self.minima[(hash % (BANDS * BAND_WIDTH) as u64) as usize];
+        *minimum = hash.min(*minimum);
+    }
+
+    pub(super) const fn row_count(&self) -> usize {
+        self.count
+    }
+
+    /// The hashes that the cluster remembers of this file.
+    pub(super) fn hashes(&self) -> BTreeSet<u64> {
+        let mut hashes = BTreeSet::from_iter((self.count > 0).then_some(self.sum));
+        if (EQUAL_MIN + 1..=SHORT_MAX).contains(&self.count) {
+            hashes.extend(self.first.iter().map(|row| self.sum.wrapping_sub(*row)));
+        }
+        if self.count > RUN {
+            hashes.extend([sum(&self.first[..RUN]), sum(&self.last)]);
+            hashes.extend(self.bands());
+        }
+        hashes
+    }
+
+    /// The hashes that an earlier import has left, if this file is an edited copy of its file.
+    pub(super) fn hashes_of_originals(&self) -> BTreeSet<u64> {
+        let prefixes = (PREFIX_MIN..self.count.min(RUN)).map(|count| sum(&self.first[..count]));
+        // The other one may have been refused, and is corrected now.
+        let one_of_two = self.first.iter().copied().filter(|_| self.count == 2);
+        self.hashes().into_iter().chain(prefixes).chain(one_of_two).collect()
+    }
+
+    /// Without those that have too few rows to tell files apart.
+    fn bands(&self) -> impl Iterator<Item = u64> {
+        let rows_of =
+            |band: &[u64]| Vec::from_iter(band.iter().copied().filter(|it| *it != u64::MAX));
+        let bands = self.minima.chunks(BAND_WIDTH).map(rows_of);
+        bands.filter(|rows| 3 * rows.len() >= 2 * BAND_WIDTH).map(|rows| sum(&rows))
+    }
+}
+
+fn sum<'a>(rows: impl IntoIterator<Item = &'a u64>) -> u64 {
+    rows.into_iter().copied().fold(0, u64::wrapping_add)
+}
+
+#[cfg(test)]
+mod tests {
+    use fastrand::Rng;
+    use leaderboard_app_state::types::Score;
+
+    use super::*;
+
+    /// The number of a player, a score, and the other cells.
+    type File = Vec<(usize, i64, u64)>;
+
+    fn sketch(file: &File) -> Sketch {
+        let mut sketch = Sketch::new();
+        for &(player, score, other_cells) in file {
+            let (player, score) = (format!("p{player}"), Score::new(score).unwrap());
+            sketch.add(&Row {
+                line: 1,
+                player,
+                score,
+                unscaled: None,
+                metadata: None,
+                other_cells,
+            });
+        }
+        sketch
+    }
+
+    fn is_copy(file: &File, original: &File) -> bool {
+        !sketch(file).hashes_of_originals().is_disjoint(&sketch(original).hashes())
+    }
+
+    fn results(rng: &mut Rng, count: usize, scores: i64) -> File {
+        (0..count).map(|player| (player, rng.i64(..scores).rem_euclid(scores), 0)).collect()
+    }
+
+    #[test]
+    fn file_with_any_single_edit_is_copy() {
+        for count in (3..40).chain([100]) {
+            let original = results(&mut Rng::with_seed(1), count, 10);
+            for at in 0..count {
+                let [mut changed, mut longer, mut shorter] = [(); 3].map(|()| original.clone());
+                changed[at].1 = 99;
+                longer.insert(at, (999, 1, 0));
+                shorter.remove(at);
+                for copy in [changed, longer, shorter] {
+                    assert!(is_copy(&copy, &original), "row {at} of {count}: {copy:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn two_rows_are_copy_of_one_but_not_of_two_with_one_equal() {
+        let file = vec![(1, 1, 0), (2, 2, 0)];
+        assert!(is_copy(&file, &vec![(2, 2, 0)]) && !is_copy(&file, &vec![(1, 1, 0), (2, 3, 0)]));
+    }
+
+    #[test]
+    fn grown_file_is_copy_but_its_new_rows_are_not() {
+        let grown = results(&mut Rng::with_seed(1), 1000, 10);
+        for count in [3, 15, 16, 17, 500] {
+            let (original, new) = (grown[..count].to_vec(), grown[count..].to_vec());
+            assert!(is_copy(&grown, &original) && !is_copy(&new, &original), "{count}");
+        }
+    }
+
+    #[test]
+    fn sorted_file_with_scattered_edits_is_copy() {
+        for seed in 0..20 {
+            let rng = &mut Rng::with_seed(seed);
+            let original = results(rng, 1000, 100);
+            let mut copy = original.clone();
+            copy.iter_mut().step_by(40).for_each(|row| row.1 = -1);
+            rng.shuffle(&mut copy);
+            assert!(is_copy(&copy, &original), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn weekly_results_of_same_players_are_no_copies() {
+        for count in [1, 2, 20, 60, 300] {
+            let rng = &mut Rng::with_seed(count as u64);
+            let mut known = BTreeSet::new();
+            for week in 0..52 {
+                let scores = if count > 2 { 4 } else { 100_000 };
+                let sketch = sketch(&results(rng, count, scores));
+                assert!(sketch.hashes_of_originals().is_disjoint(&known), "{count}, week {week}");
+                known.extend(sketch.hashes());
+            }
+        }
+    }
+
+    #[test]
+    fn equal_scores_of_other_events_are_no_copy() {
+        let on = |day| Vec::from_iter((0..20).map(|player| (player, 1, day)));
+        assert!(is_copy(&on(1), &on(1)) && !is_copy(&on(2), &on(1)));
+    }
+}
