@@ -57,6 +57,24 @@ impl<'a> Draft<'a> {
         Ok(Self(FileLocation::Disk { file, end: 0, disk, names: [temporary, name] }))
     }
 
+    /// Syncs and closes the file, which keeps its temporary name. Do this before you read it back:
+    /// some shares upload a file only when it is closed, and report a failure only then.
+    ///
+    /// # Errors
+    /// The errors of the operating system, also that of the close. The draft is then dropped.
+    pub fn close(mut self) -> io::Result<Self> {
+        match &mut self.0 {
+            FileLocation::Path { file, .. } => {
+                if let Some(file) = file.take() {
+                    sync_file(&file)?;
+                    nix::unistd::close(file)?;
+                }
+            }
+            FileLocation::Disk { file, .. } => file.sync()?,
+        }
+        Ok(self)
+    }
+
     /// Writes these bytes, and [publishes](publish) the file.
     ///
     /// # Errors
@@ -70,9 +88,8 @@ impl<'a> Draft<'a> {
 impl Write for Draft<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &mut self.0 {
-            FileLocation::Path { file, .. } => {
-                file.as_mut().expect("only `publish` closes it").write(bytes)
-            }
+            FileLocation::Path { file: Some(file), .. } => file.write(bytes),
+            FileLocation::Path { file: None, .. } => Err(io::Error::other("the draft is closed")),
             FileLocation::Disk { file, end, .. } => {
                 file.write_at(bytes, *end).inspect(|&count| *end += count as u64)
             }
@@ -93,20 +110,14 @@ impl Drop for Draft<'_> {
     }
 }
 
-/// Gives the drafts their names, durably. After a crash, each name has its old content or the whole
-/// new one. No sync of a path lies between the renames, so a crash rarely parts a key from its
-/// certificate.
+/// [Closes](Draft::close) the drafts, and gives them their names, durably. After a crash, each name
+/// has its old content or the whole new one.
+/// No sync of a path lies between the renames, so a crash rarely parts a key from its certificate.
 ///
 /// # Errors
 /// The errors of the operating system. Some files may have their new content then.
 pub fn publish<'a>(drafts: impl IntoIterator<Item = Draft<'a>>) -> io::Result<()> {
-    let mut drafts = Vec::from_iter(drafts);
-    for draft in &mut drafts {
-        match &mut draft.0 {
-            FileLocation::Path { file, .. } => file.take().iter().try_for_each(sync_file)?,
-            FileLocation::Disk { file, .. } => file.sync()?,
-        }
-    }
+    let mut drafts = drafts.into_iter().map(Draft::close).collect::<io::Result<Vec<_>>>()?;
     let mut directories = BTreeSet::new();
     for draft in &mut drafts {
         match &mut draft.0 {
@@ -206,4 +217,23 @@ fn is_not_offered(error: &io::Error) -> bool {
 
 fn parent_of(path: &Path) -> &Path {
     path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn closed_draft_can_be_read_back_and_published_but_not_written() {
+        let dir = tempfile::tempdir().unwrap();
+        let (temporary, path) = (dir.path().join("a.incomplete"), dir.path().join("a"));
+        let mut draft = Draft::create(&temporary, &path, 0o600).unwrap();
+        draft.write_all(b"whole").unwrap();
+        let mut draft = draft.close().unwrap();
+        assert!(draft.write_all(b"more").is_err());
+        assert_eq!(fs::read(&temporary).unwrap(), b"whole");
+        assert!(!path.exists());
+        publish([draft]).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"whole");
+    }
 }
