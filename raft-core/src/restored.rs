@@ -99,6 +99,16 @@ impl Restored {
     }
 }
 
+/// What a node may store of its commit index, for [`Node::restore_commit`](crate::Node::restore_commit).
+/// Storing it is optional, and nothing has to wait for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DurableCommit {
+    /// A committed entry that is durable in the node's own log.
+    pub position: LogPosition,
+    /// The node's durable term. Leaders from this term on have the entry; earlier ones may lack it.
+    pub term: Term,
+}
+
 /// The reason why a node cannot start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -51,6 +51,7 @@ mod requests;
 mod rollback;
 mod shutdown;
 pub(crate) mod snapshots;
+mod stored_commit;
 mod stored_verdict;
 
 pub(crate) use bootstrap::Bootstrap;
@@ -61,6 +62,7 @@ pub(crate) use founding::Founder;
 pub(crate) use intake::Intake;
 pub(crate) use leadership::Policy;
 pub(crate) use quiescence::{BusyGroups, Quiescence};
+pub(crate) use stored_commit::StoredCommit;
 pub(crate) use stored_verdict::StoredVerdict;
 
 /// While the log's write backlog has this many bytes, the driver takes no proposals.
@@ -105,6 +107,7 @@ pub(crate) struct Driver {
     pub(crate) node: Node,
     pub(crate) clock: ProtocolClock,
     pub(crate) wal: Wal,
+    pub(crate) stored_commit: StoredCommit,
     pub(crate) apply: ApplyQueue,
     pub(crate) applied: watch::Receiver<LogIndex>,
     pub(crate) snapshots: SnapshotWorkers,
@@ -197,6 +200,7 @@ impl Driver {
             self.advance_snapshots(now);
             self.poll_node(now);
         }
+        self.store_commit();
         let has_ended = is_stopping && self.is_drained(now);
         if has_ended || self.publisher.is_urgent {
             self.publish(&round.links);

@@ -236,6 +236,19 @@ pub enum StartError {
          repeat the restore", .0.0
     )]
     GroupDeleted(GroupId),
+    /// A group cannot be [restored](crate::Host::restore_group) under this number: both groups
+    /// would take writes.
+    #[error(
+        "the host {host} has another group with the number {}, or another backup of it; choose another number, or \
+         first delete that group on all its hosts", .group.0
+    )]
+    #[non_exhaustive]
+    GroupNumberTaken {
+        /// The number.
+        group: GroupId,
+        /// A host that has the other group, running or not.
+        host: NodeId,
+    },
     /// The log of the group was damaged when it was [deleted](crate::Host::delete_group), so this
     /// host does not know what it has promised in that group.
     #[error("this host has lost its votes in the group {}; call `remove_member` for it on another member, also if it is a learner, and then join again while a majority of the others runs", .0.0)]
@@ -280,6 +293,7 @@ impl StartError {
             Self::InvalidLog(_)
             | Self::State(_)
             | Self::GroupDeleted(_)
+            | Self::GroupNumberTaken { .. }
             | Self::GroupVotesLost(_) => true,
             Self::Snapshot(why) => matches!(why, Fatal::Restore { .. }),
             Self::Config(_)
@@ -305,6 +319,7 @@ impl StartError {
             | Self::InvalidLog(_)
             | Self::State(_)
             | Self::GroupDeleted(_)
+            | Self::GroupNumberTaken { .. }
             | Self::GroupVotesLost(_)
             | Self::Listen { .. }
             | Self::Backup(_)
@@ -430,12 +445,12 @@ pub enum Fatal {
     ///
     /// A node cannot see the difference in these cases:
     ///
-    /// - It has restarted since it committed the entries, and its last snapshot lacks them. The
-    ///   leader's entries then replace them.
+    /// - It has crashed before it had stored that the entries are committed, which takes about a
+    ///   second, or that record is damaged. The leader's entries then replace them.
     /// - The leader has restarted, or installed a snapshot, since it compacted its log beyond those
     ///   entries. The leader's snapshot then replaces them.
     /// - Both histories have used the same term for different entries, so that only their
-    ///   timestamps tell them apart, and that comparison fails. It fails if the node has restarted,
+    ///   timestamps tell them apart, and that comparison fails. It fails
     ///   if the node or the leader has compacted the entries, if the timestamps are equal, or if
     ///   the leader's message about them is lost. The node then goes on with a state that differs
     ///   from the others', or the leader's snapshot replaces it.

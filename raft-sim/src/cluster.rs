@@ -51,6 +51,8 @@ pub struct Cluster<D = MemoryDisk, M = DigestMachine> {
     pub checker: Checker,
     /// The members that the cluster started with.
     pub membership: Membership,
+    /// Whether nodes store their commit index.
+    stores_commits: bool,
     /// How many directories there have been.
     directories: u128,
     /// How many boots each destroyed member had: its number may come back.
@@ -88,6 +90,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
             reference: Reference::new(new_machine()),
             checker: Checker::new(),
             membership,
+            stores_commits: false,
             directories: 0,
             saved: BTreeMap::new(),
             past_boots: BTreeMap::new(),
@@ -104,6 +107,11 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
             cluster.add(id);
         }
         cluster
+    }
+
+    /// The same cluster, whose nodes store their commit index.
+    pub(crate) fn with_stored_commits(self) -> Self {
+        Self { stores_commits: true, ..self }
     }
 
     /// Starts a node that has never run. If it is not one of the first members, it waits until it
@@ -220,6 +228,12 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         }
         let mut node =
             Node::with_losses(config, restored, losses, now).expect("a disk of ours restores");
+        if let Some(commit) = member.commit {
+            node.restore_commit(commit);
+            let is_kept = found.holds(commit.position) && found.hard_state.term >= commit.term;
+            let knows = node.status().commit >= commit.position.index;
+            assert!(knows || !is_kept, "{id} forgets that {} is committed", commit.position);
+        }
         if joins_later {
             node.mark_joined();
         }
@@ -236,7 +250,16 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     /// Stops a node at once.
     pub fn stop(&mut self, id: NodeId) {
         let member = self.members.get_mut(&id).unwrap_or_else(|| panic!("there is no {id}"));
-        member.node = None;
+        // Every third crash comes before the record is written, which leaves an older one.
+        let is_stored = self.stores_commits && !member.boots.is_multiple_of(3);
+        if let Some(commit) = member.node.take().and_then(|it| it.durable_commit())
+            && is_stored
+        {
+            let disk = member.disk.durable();
+            let is_durable = disk.holds(commit.position) && disk.hard_state.term >= commit.term;
+            assert!(is_durable, "{id} stores {commit:?}, which is ahead of its disk");
+            member.commit = Some(commit);
+        }
         if let Some(saved) = self.replicas.remove(&id).and_then(Replica::crash) {
             self.saved.insert(id, saved);
         }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use raft_core::transport::Clocks;
 use raft_core::{
-    ChangeOutcome, ChunkOrder, DirectoryId, Entry, Envelope, Event, Incoming, Instant, LogPosition,
-    Membership, Node, NodeId, Output, ProposalOutcome, ReadOutcome, Snapshot,
+    ChangeOutcome, ChunkOrder, DirectoryId, DurableCommit, Entry, Envelope, Event, Incoming,
+    Instant, LogPosition, Membership, Node, NodeId, Output, ProposalOutcome, ReadOutcome, Snapshot,
 };
 use raft_wal::Repair;
 
@@ -35,6 +35,8 @@ pub struct Member<D> {
     pub joined: bool,
     /// The last entries of logs that it has deleted, for [`Node::with_losses`] at each start.
     pub losses: Vec<(DirectoryId, LogPosition)>,
+    /// Its stored commit index.
+    pub(crate) commit: Option<DurableCommit>,
     /// The wall clocks of the other members, as far as this one knows them.
     pub clocks: Clocks,
     /// Clock skew: how far its wall clock has jumped ahead.
@@ -58,6 +60,7 @@ impl<D> Member<D> {
             directory: None,
             joined: false,
             losses: Vec::new(),
+            commit: None,
             clocks: Clocks::default(),
             clock_skew: Duration::ZERO,
             clock: DriftingClock::default(),

@@ -175,7 +175,7 @@ impl<W: Workload> Simulation<W> {
         let new_machine = Rc::clone(&workload);
         let new_machine = move || new_machine.machine();
         let (config, disk) = (options.config_factory(seed), options.disk_factory(seed));
-        let cluster = Cluster::new(options.size, config, disk, new_machine);
+        let cluster = Cluster::new(options.size, config, disk, new_machine).with_stored_commits();
         let next_id = options.size + 1;
         let mut simulation = Self {
             cluster,

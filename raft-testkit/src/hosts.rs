@@ -82,7 +82,7 @@ impl<S: StateMachine> SimHosts<S> {
         let start_host = |id: NodeId| {
             let peers = ids().map(|id| (id, address_of(id))).collect();
             let mut config = NodeConfig::new("sim", id, "data", ([0; 4], PORT).into(), peers);
-            (config.security, config.bootstrap_timeout) = (PeerSecurity::Plaintext, TRY_TIME / 4);
+            config.security = PeerSecurity::Plaintext;
             (config.segment_bytes, config.trailing_bytes_max) = (128 << 10, 256);
             (config.snapshot_after_bytes, config.snapshot_after_bytes_max) = (1 << 10, 1 << 10);
             let defaults = timeouts(&config);

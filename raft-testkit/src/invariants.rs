@@ -6,16 +6,20 @@
 //! | a node starts | its term, its vote and what it has acknowledged in that term have not gone back |
 //! | a vote leaves | it is the only one of this directory in its term, whatever restarts lie between |
 //! | a message leaves | after a power cut, the disk has its term, its vote, and the entries that it acknowledges |
+//! | a node campaigns with an empty log | each initial member has had a log without a commit since this log began |
+//! | a node stores its commit index | after a power cut, the disk has that entry and that term |
 //! | a leader commits | a majority has acknowledged the entry; the leader counts only if its disk has it |
 //! | a node leads | its log has all that the leaders of earlier terms have committed |
 //! | a node commits | no node of its cluster has committed another entry at that index |
 //! | a proposal is superseded | the node has committed its index, or an entry of a later term |
 //! | an entry is applied, or a proposal is not | a command is in the log at most as often as it was proposed without the answer "not applied" |
 
+mod bootstraps;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use raft_core::{Entry, HardState, Payload, Restored};
+use raft_core::{DurableCommit, Entry, HardState, Payload, Restored};
 use raft_env::sync::lock;
 use raft_grpc::{
     DirectoryId, Fact, GroupId, Inspector, LogIndex, LogPosition, Membership, NodeId, RoleKind,
@@ -25,6 +29,7 @@ use raft_wal::sim::SimDisk;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::disk::DiskControl;
+use bootstraps::Bootstraps;
 
 /// The record of all nodes of a world. It is kept from the beginning, so that checks can begin later.
 #[derive(Default)]
@@ -46,6 +51,7 @@ impl Invariants {
 #[derive(Default)]
 struct GroupRecord {
     is_enabled: bool,
+    bootstraps: Bootstraps,
     /// By the id of a directory.
     promises: BTreeMap<u128, Promises>,
     /// The highest acknowledgement by a follower to a leader in a term, and the follower's cluster.
@@ -79,14 +85,25 @@ impl GroupRecord {
                 kept.map_err(|why| format!("durability: {from} sends {to} {promise:?}, but {why}"))
             }
             &Fact::Recovered { directory, log, joined, hard_state, last, .. } => {
-                disk.begin_log(directory);
+                disk.begin_log(directory, log);
+                self.bootstraps.on_start(log);
                 let tamperings = count_tamperings(&disk.disk);
                 let promises = self.promises.entry(directory).or_default();
                 promises.check_start((log, joined), tamperings, hard_state, last)
             }
             Fact::Polled { status, commit_term, cluster } => {
                 let leadership = self.check_leader(status, *commit_term, *cluster);
-                self.check_commit(status, *commit_term, *cluster, disk).and(leadership)
+                let bootstrap = self.bootstraps.check_turn(disk.log, status);
+                self.check_commit(status, *commit_term, *cluster, disk)
+                    .and(leadership)
+                    .and(bootstrap)
+            }
+            &Fact::StoresCommit(DurableCommit { position, term }) if self.is_enabled => {
+                let entry = Some((position.index, Some(position.term)));
+                let kept = disk.keeps(DurabilityPromise { term, vote: None, entry });
+                kept.map_err(|why| {
+                    format!("durability: it stores the commit {position}, but {why}")
+                })
             }
             &Fact::Started { lost } if self.is_enabled => disk.remembers_loss(lost),
             &Fact::Superseded(proposal) => match disk.commit {
@@ -302,6 +319,7 @@ pub(crate) struct NodeDisk {
     /// The group, if the process is a host.
     group: Option<GroupId>,
     directory: Option<u128>,
+    log: u128,
     disk: SimDisk,
     control: Arc<Mutex<DiskControl>>,
     /// How often the test had destroyed synced data when the process started.
@@ -319,6 +337,7 @@ impl NodeDisk {
         Self {
             group: None,
             directory: None,
+            log: 0,
             tamperings: count_tamperings(&disk),
             disk,
             control,
@@ -336,7 +355,8 @@ impl NodeDisk {
     }
 
     /// A process can start a node, or a group, more than once.
-    fn begin_log(&mut self, directory: u128) {
+    fn begin_log(&mut self, directory: u128, log: u128) {
+        self.log = log;
         (self.directory, self.durable) = (Some(directory), RecoverableLog::default());
         (self.last_turn, self.commit, self.cluster) = (None, None, None);
     }

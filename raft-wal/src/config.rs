@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_core::{DiskEpoch, GroupId, Membership, NodeId};
-use raft_env::sim;
 
 use crate::error::OpenError;
 use crate::format::BLOCK_BYTES;
@@ -17,9 +16,6 @@ pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 pub(crate) const SEGMENT_FILE_BYTES_MAX: u64 = 2 * SEGMENT_BYTES_MAX;
 /// The longest cluster name, in bytes.
 pub const CLUSTER_BYTES_MAX: usize = 64;
-
-/// A cloud volume writes this many zeros in a millisecond, which is about what its journal adds to a sync.
-const LONG_BATCH_BYTES: usize = 128 << 10;
 
 /// The directory, owner and sizes of a write-ahead log. [`WalConfig::new`] sets the sizes to safe
 /// defaults; assign the fields that should differ (`config.segment_bytes = 1 << 20`).
@@ -58,8 +54,9 @@ pub struct WalConfig {
     /// write; 4096 by default.
     #[doc(alias = "group commit")]
     pub batch_records: usize,
-    /// From this mean length of recent batches, segments are allocated instead of filled with zeros;
-    /// 128 KiB by default. With `u64::MAX`, all get zeros.
+    /// From this mean length of recent batches, segments are allocated instead of filled with zeros.
+    /// With `u64::MAX`, the default, all get zeros. 128 KiB suits a cloud volume; "Preallocation" in
+    /// the README has the risks.
     #[doc(alias = "fallocate")]
     pub long_batch_bytes: u64,
     /// The largest single write in bytes, at most [`SEGMENT_BYTES_MAX`]; 256 MiB by default. A
@@ -104,8 +101,7 @@ impl WalConfig {
             metrics_label: None,
             batch_bytes: 1 << 20,
             batch_records: 4096,
-            long_batch_bytes: sim::knob("bytes of a long batch of the log", LONG_BATCH_BYTES, 128)
-                as u64,
+            long_batch_bytes: u64::MAX,
             write_bytes_max: 256 << 20,
             sync_marker_after: Duration::from_millis(10),
             scrub_interval: Duration::from_secs(60),

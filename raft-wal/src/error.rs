@@ -17,6 +17,10 @@ pub(crate) struct DiskError {
 }
 
 impl DiskError {
+    pub(crate) fn is_not_found(&self) -> bool {
+        self.source.kind() == io::ErrorKind::NotFound
+    }
+
     pub(crate) fn is_disk_full(&self) -> bool {
         is_disk_full(&self.source)
     }

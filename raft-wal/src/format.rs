@@ -3,6 +3,7 @@
 //! `FORMAT.md` describes every field. All integers are little-endian.
 
 pub(crate) mod batch;
+pub(crate) mod commit;
 pub(crate) mod header;
 pub(crate) mod journal;
 pub(crate) mod record;

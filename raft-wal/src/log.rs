@@ -38,6 +38,8 @@ use segment::{Segment, activate_segment, rewrite_tail, segment_file_bytes, vote_
 #[doc(alias = "write-ahead log")]
 pub struct Log {
     disk: Arc<dyn Disk>,
+    /// Damaged and old files that a start on a full disk has left for the next one.
+    pub(crate) kept_files: Vec<String>,
     segment_bytes_max: u64,
     write_bytes_max: u64,
     batch_bytes: u64,
@@ -87,6 +89,7 @@ impl Log {
         let (segment, header) = rewrite_tail(&disk, bytes, tail, 0, &mut buffer)?;
         Ok(Self {
             disk,
+            kept_files: Vec::new(),
             segment_bytes_max: config.segment_bytes,
             write_bytes_max: config.write_bytes_max,
             batch_bytes: config.batch_bytes,

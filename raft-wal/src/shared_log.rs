@@ -16,16 +16,18 @@ use std::collections::BTreeSet;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, RwLock};
 
-use raft_core::GroupId;
+use raft_core::{GroupId, Membership};
 use raft_env::pool::Pool;
 use raft_env::sync::lock;
 use raft_env::thread::{self, JoinHandle};
 
+use crate::commit_file::CommitFile;
 use crate::config::WalConfig;
 use crate::disk::Disk;
 use crate::error::{DiskError, OpenError, WalError};
 use crate::file_disk::open_directory;
 use crate::meters::Meters;
+use crate::shared_disk::group::{GroupDisk, GroupNames};
 use crate::shared_disk::tombstone::Tombstone;
 use crate::shared_disk::{GroupFiles, SharedDisk, SharedDiskStats};
 
@@ -86,6 +88,9 @@ struct SharedLogOwner {
     shared: Arc<SharedLogState>,
     /// Has the snapshots, and the files of groups that an earlier release has written.
     disk: SharedDisk,
+    commits: CommitFile,
+    /// The real names of the damaged segments that the start has left in place.
+    kept_files: Vec<String>,
     /// Each import holds it, and one that lacks room holds it alone.
     imports: RwLock<()>,
     threads: Mutex<Option<SharedLogThreads>>,
@@ -132,6 +137,10 @@ impl SharedLog {
             Arc::clone(&disk.shared),
             Meters::new(None, damages),
         ));
+        let names = GroupNames::of_shared_log();
+        let kept_files = segments.damaged.names.iter().map(|it| names.physical(it)).collect();
+        let directory = GroupDisk::unclaimed(&disk.shared, GroupNames::whole_directory());
+        let commits = CommitFile::new(Arc::clone(&disk.shared.disk), Arc::new(directory));
         let weak = Arc::downgrade(&shared);
         disk.shared.on_failure(move || {
             if let Some(shared) = weak.upgrade() {
@@ -151,6 +160,8 @@ impl SharedLog {
         let log = Self(Arc::new(SharedLogOwner {
             shared: Arc::clone(&shared),
             disk,
+            commits,
+            kept_files,
             imports: RwLock::default(),
             threads,
         }));
@@ -195,6 +206,13 @@ impl SharedLog {
             Some(_) => GroupFiles::Deleted,
             None => of_files,
         }
+    }
+
+    /// The latest members in the log of a group, open or not, if that has entries or a snapshot and
+    /// is imported. Does not wait for the disk.
+    #[must_use]
+    pub fn members_of(&self, group: GroupId) -> Option<Membership> {
+        self.0.shared.groups().by_id.get(&group)?.latest_members().cloned()
     }
 
     /// Whether the group has a [tombstone](GroupLog::tombstone). Does not wait for the disk.
@@ -270,6 +288,7 @@ impl SharedLogOwner {
             drop(stop);
             drop(thread.join()); // After a panic, its message is already printed.
         }
+        self.commits.close();
         writer.join().unwrap_or(Err(WalError::WriterPanicked))
     }
 }

@@ -12,6 +12,7 @@ use raft_env::pool::{Waker, Worker};
 use raft_env::sync::{lock, wait_while};
 
 use crate::background::{Background, BackgroundResult, WalThreads};
+use crate::commit_file::{CommitFile, CommitSlot};
 use crate::config::WalConfig;
 use crate::disk::Disk;
 use crate::error::{DiskError, OpenError, WalError};
@@ -22,6 +23,8 @@ use crate::log::{Log, Repair};
 use crate::marker::{Marker, MarkerKind};
 use crate::recovery::{OpenedLog, RecoveryReport};
 use crate::room::PreallocatedRoom;
+use crate::set_aside::SetAsideFiles;
+use crate::shared_disk::group::GroupNames;
 use crate::snapshots::SnapshotStore;
 
 mod timers;
@@ -116,6 +119,8 @@ pub(crate) trait Backend: Send + Sync {
     fn wake_on_room(&self, waker: task::Waker);
     fn backlog_bytes(&self) -> u64;
     fn stats(&self) -> WalStats;
+    fn commit_slot(&self, log: u128) -> Result<CommitSlot, OpenError>;
+    fn set_aside_files(&self, own: Arc<dyn Disk>) -> SetAsideFiles;
     fn close(self: Box<Self>) -> Result<(), WalError>;
 
     fn trim_request(&self) -> Option<u64> {
@@ -135,6 +140,9 @@ pub(crate) trait Backend: Send + Sync {
 struct SingleLog {
     shared: Arc<WalShared>,
     writer: Worker,
+    commits: CommitFile,
+    /// See [`Log::kept_files`].
+    kept_files: Vec<String>,
 }
 
 /// State shared by the [`Wal`] and its threads. It is consistent after every statement, so a
@@ -267,13 +275,18 @@ impl Wal {
             stats: Mutex::new(WalStats { damages, repairs: damages, ..WalStats::default() }),
         });
         let snapshots = log.snapshots().clone();
+        let (disk, kept_files) = (snapshots.disk_and_log_id().0, log.kept_files.clone());
+        let commits = CommitFile::new(Arc::clone(disk), Arc::clone(disk));
         let to = Arc::clone(&shared);
         let helpers = Background::new(threads, move |finding| to.push_background_result(finding));
         let writer = Writer::new(&shared, log, helpers, timers, config, on_completion);
         writer.publish_free_bytes();
         let writer = writer.spawn(&threads.writers);
         shared.waker.get_or_init(|| writer.waker().clone()).wake();
-        Self { backend: Some(Box::new(SingleLog { shared, writer })), snapshots }
+        Self {
+            backend: Some(Box::new(SingleLog { shared, writer, commits, kept_files })),
+            snapshots,
+        }
     }
 
     fn backend(&self) -> &dyn Backend {
@@ -316,6 +329,22 @@ impl Wal {
     /// ([`RecoveryReport::joined`]). That is durable before any later write.
     pub fn mark_joined(&self) {
         self.backend().enqueue(WriterJob::MarkJoined);
+    }
+
+    /// The place where this log stores its commit index. May wait for the disk. A record that is
+    /// damaged or cannot be read counts as none.
+    ///
+    /// # Errors
+    /// If the system starts no thread.
+    pub fn commit_slot(&self) -> Result<CommitSlot, OpenError> {
+        self.backend().commit_slot(self.snapshots.disk_and_log_id().1)
+    }
+
+    /// The damaged files that may still have entries of this log.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn set_aside_files(&self) -> SetAsideFiles {
+        self.backend().set_aside_files(Arc::clone(self.snapshots.disk_and_log_id().0))
     }
 
     /// The marker of a log that has its directory to itself. Waits for the disk.
@@ -468,10 +497,20 @@ impl Backend for SingleLog {
         *lock(&self.shared.stats)
     }
 
+    fn commit_slot(&self, log: u128) -> Result<CommitSlot, OpenError> {
+        self.commits.slot(GroupId::default(), log)
+    }
+
+    fn set_aside_files(&self, own: Arc<dyn Disk>) -> SetAsideFiles {
+        let (directory, kept) = (Arc::clone(&own), self.kept_files.clone());
+        SetAsideFiles { own, names: GroupNames::whole_directory(), directory, kept }
+    }
+
     fn close(self: Box<Self>) -> Result<(), WalError> {
         let mut queue = self.shared.lock_queue();
         queue.closed = true;
         self.shared.wake_writer(queue);
+        self.commits.close();
         self.writer.join();
         lock(&self.shared.outcome).take().unwrap_or(Err(WalError::WriterPanicked))
     }

@@ -6,9 +6,31 @@ use crate::entries::Committed;
 use crate::entry::Entry;
 use crate::event::Event;
 use crate::output::{Fate, ProposalOutcome};
+use crate::restored::DurableCommit;
 use crate::types::{LogIndex, LogPosition};
 
 impl Node {
+    /// The commit index, as far as it is not ahead of the durable log. `None` while the term, or a
+    /// snapshot that replaces the log, is on its way to the disk.
+    #[must_use]
+    pub fn durable_commit(&self) -> Option<DurableCommit> {
+        let index = self.commit_index.min(self.log.durable_index());
+        let position = LogPosition::new(self.log.term_at(index)?, index);
+        let term = self.hard_state.term;
+        self.outbox.is_durable(self.hard_state).then_some(DurableCommit { position, term })
+    }
+
+    /// Tells a new node what an earlier run on the same log knew to be committed. It then hands those
+    /// entries out without a leader, and lets no leader replace them. Does nothing if the log lacks
+    /// that entry or that term, as after a repair.
+    pub fn restore_commit(&mut self, DurableCommit { position, term }: DurableCommit) {
+        let is_in_log = self.log.term_at(position.index) == Some(position.term);
+        if is_in_log && term <= self.hard_state.term && position.index > self.commit_index {
+            self.set_commit_index(position.index);
+        }
+        self.debug_check_invariants();
+    }
+
     /// Commits the entries that a majority has on disk, if the last one is of the leader's own
     /// term: an entry of an earlier term is committed only along with it (§5.4.2).
     pub(super) fn advance_commit_index(&mut self) {

@@ -7,8 +7,9 @@
 //!    caller can stop it: it may have the only copy of them.
 //!
 //! The second rule raises no false alarm. This node has learned its commit index from a leader of its
-//! own term or an earlier one, and a snapshot keeps that index only once that term is durable. So a
-//! leader that this node follows has all those entries, by leader completeness.
+//! own term or an earlier one, and a snapshot or a [`DurableCommit`](crate::DurableCommit) keeps that
+//! index only once that term is durable. So a leader that this node follows has all those entries, by
+//! leader completeness.
 
 use alloc::collections::VecDeque;
 
@@ -116,8 +117,7 @@ impl Node {
 
     /// The first leader whose log has contradicted this node's committed entries, which only disks
     /// that lose synced data can cause. The node keeps its entries, but its state is no longer that of
-    /// the cluster. **Serve no more reads, and do not restart it**: it would forget what is committed,
-    /// and let the leader erase what may be the only copy.
+    /// the cluster. **Serve no more reads, and do not restart it**: it may have the only copy.
     #[doc(alias("rollback", "divergence"))]
     #[must_use]
     pub const fn contradicted_by(&self) -> Option<NodeId> {

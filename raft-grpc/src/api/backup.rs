@@ -55,7 +55,7 @@ pub fn restore_backup(
     let base = restored_base(position, timestamp, configured_members(config)?)?;
     let mut wal = wal_config(config, GroupId(0), base.membership.clone());
     let write = |wal: WalConfig, snapshot| {
-        write_initial_log(|done| Wal::open(wal, done), GroupId(0), base, snapshot)
+        write_initial_log(|done| Wal::open(wal, done), GroupId(0), base, snapshot, |_| Ok(()))
     };
     if let Some(disk) = raft_env::disk(dir) {
         wal.is_restoring = true;
@@ -82,12 +82,14 @@ pub(crate) fn restored_base(
     Ok(LogBase { position, timestamp, membership, membership_index })
 }
 
-/// Lets the empty log that `open` opens begin with this snapshot.
+/// Lets the empty log that `open` opens begin with this snapshot, unless `check_id` refuses the id of
+/// the new cluster.
 pub(crate) fn write_initial_log(
     open: impl FnOnce(OnCompletion) -> Result<Opened, OpenError>,
     group: GroupId,
     base: LogBase,
     snapshot: &mut dyn io::Read,
+    check_id: impl FnOnce(DirectoryId) -> Result<(), StartError>,
 ) -> Result<(), StartError> {
     let failed = |error: WalError| StartError::Backup(io::Error::other(error));
     let (done, completions) = mpsc::channel();
@@ -107,13 +109,16 @@ pub(crate) fn write_initial_log(
     let mut writer = wal.snapshots().create(base).map_err(failed)?;
     // First, so that the log stays empty if the backup is damaged.
     io::copy(snapshot, &mut writer).map_err(StartError::Backup)?;
-    // The new cluster has no votes yet; its terms continue after those of the old one. Recovery takes a
-    // snapshot of a later term than the log's for damage, so the term comes before the snapshot's name.
-    commit(Write::detached(Some(state), None, Vec::new()))?;
+    let mut checked = Ok(());
     writer.update_base(|base, digest| {
         let id = derive_cluster_id(&identity.cluster, group, base, digest);
         base.membership = base.membership.named(Some(id), []);
+        checked = check_id(id);
     });
+    checked?;
+    // The new cluster has no votes yet; its terms continue after those of the old one. Recovery takes a
+    // snapshot of a later term than the log's for damage, so the term comes before the snapshot's name.
+    commit(Write::detached(Some(state), None, Vec::new()))?;
     let snapshot = writer.finish().map_err(failed)?;
     commit(Write::detached_snapshot(None, snapshot, Vec::new()))?;
     wal.close().map_err(failed)

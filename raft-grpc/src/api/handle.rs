@@ -56,7 +56,8 @@ pub enum Consistency {
     /// Read-your-writes: reflects the entry at this index, such as the caller's own last write.
     #[doc(alias = "ReadYourWrites")]
     AtLeast(LogIndex),
-    /// Reflects only the entries that this node has applied, however old.
+    /// Reflects only the entries that this node has applied, however old. After a restart, that is at
+    /// least what the node had stored as committed: the read waits until that is applied again.
     Stale,
 }
 
@@ -75,6 +76,8 @@ pub(crate) struct HandleShared {
     pub(crate) time: Arc<ClusterTime>,
     pub(crate) status: watch::Receiver<NodeStatus>,
     pub(crate) applied: watch::Receiver<LogIndex>,
+    /// The commit index at the start. No read shows an earlier state.
+    pub(crate) replay_end: LogIndex,
     pub(crate) events: EventReader,
     pub(crate) local_addr: SocketAddr,
     pub(crate) request_timeout: Duration,
@@ -208,7 +211,29 @@ impl<S: StateMachine> RaftHandle<S> {
         self.read_lock_until(deadline).await
     }
 
+    /// Waits until the node has applied what it knew to be committed at its start, so that
+    /// [`read_stale`](Self::read_stale) has it too. The wait is bounded, because the state machine
+    /// may wait for the program.
+    pub(crate) async fn wait_for_replay(&self) {
+        let _ = self.read(Consistency::Stale).await;
+    }
+
     async fn read_lock_until(&self, deadline: Instant) -> Result<ReadGuard<'_, S>, ReadError> {
+        let end = self.shared.replay_end;
+        {
+            let state = self.lock_state_until(deadline).await?;
+            if state.applied().index >= end {
+                return Ok(state);
+            }
+        }
+        let mut applied = self.shared.applied.clone();
+        let replayed = async { applied.wait_for(|index| *index >= end).await.map(drop) };
+        let replayed = until(deadline, replayed).await?;
+        replayed.map_err(|_ended| ReadError::ShuttingDown)?;
+        self.lock_state_until(deadline).await
+    }
+
+    async fn lock_state_until(&self, deadline: Instant) -> Result<ReadGuard<'_, S>, ReadError> {
         let is_contradicted = || self.shared.requests.is_contradicted.load(Ordering::Acquire);
         let intact = |guard| match guard {
             ReadGuard { is_intact: true, .. } if !is_contradicted() => Ok(guard),
@@ -217,10 +242,7 @@ impl<S: StateMachine> RaftHandle<S> {
         if let Some(guard) = self.machine.try_guard() {
             return intact(guard);
         }
-        if tokio::runtime::Handle::try_current().is_err() {
-            return intact(self.machine.guard().await); // Other executors have no timer for this.
-        }
-        intact(timeout_at(deadline, self.machine.guard()).await.map_err(|_| ReadError::Timeout)?)
+        intact(until(deadline, self.machine.guard()).await?)
     }
 
     /// An id for a command that is to act [exactly once](crate::ExactlyOnce). It is valid at every
@@ -538,14 +560,13 @@ impl<S: StateMachine> RaftHandle<S> {
     /// Purges the log: deletes it up to the older of this node's two snapshots from its disk, and
     /// returns when that is done. Without it, these entries stay until the log has grown. To erase
     /// a secret, remove it from the state machine, take two [snapshots](Self::snapshot) at
-    /// different indexes, and then call this. Files that a start has quarantined as `.broken` stay:
-    /// delete them yourself. On a [`Host`](crate::Host) this writes the entries of all groups again,
-    /// and a damaged segment stays too while a group lacks entries of it.
+    /// different indexes, and then call this. It also deletes the damaged files that a start has
+    /// set aside as `.broken`. On a [`Host`](crate::Host) this writes the entries of all groups again.
     ///
     /// # Errors
     /// [`OrderError::NoSnapshot`] if there is only one, and [`OrderError::Timeout`] if the disk had
-    /// no room in time to write the later entries again. After any error, the log may still have
-    /// the entries.
+    /// no room in time to write the later entries again. [`OrderError::DamagedFilesRemain`] names
+    /// the files that are not safe to delete. After any error, the disk may still have the entries.
     #[doc(alias = "purge_log")]
     pub async fn forget(&self, timeout: Duration) -> Result<(), OrderError> {
         self.shared.admin_requests.purge_log(deadline_in(timeout)).await
@@ -600,6 +621,14 @@ impl<S: StateMachine> RaftHandle<S> {
         let taken = raft_env::task::spawn_blocking(take).await;
         taken.unwrap_or_else(|error| resume_unwind(error.try_into_panic().ok()?))
     }
+}
+
+/// Limits the wait of a read.
+async fn until<T>(deadline: Instant, wait: impl Future<Output = T>) -> Result<T, ReadError> {
+    if tokio::runtime::Handle::try_current().is_err() {
+        return Ok(wait.await); // Other executors have no timer for this.
+    }
+    timeout_at(deadline, wait).await.map_err(|_| ReadError::Timeout)
 }
 
 /// The deadline after `timeout`, which is capped at a year so that the sum cannot overflow.

@@ -68,7 +68,15 @@ impl Driver {
         let first = older.index().max(self.node.status().base.index).next();
         let entry = |index| self.node.entry(LogIndex(index)).cloned();
         let entries = (first.0..).map_while(entry).collect();
-        self.wal.rewrite_then(entries, |done| drop(answer.send(Ok(done.is_ok()))));
+        let (set_aside, lacks_entries) =
+            (self.wal.set_aside_files(), self.node.last() < self.node.lost());
+        self.wal.rewrite_then(entries, move |rewritten| {
+            let outcome = match rewritten.and_then(|()| set_aside.remove(lacks_entries)) {
+                Ok(files) if !files.is_empty() => Err(OrderError::DamagedFilesRemain(files)),
+                removed => Ok(removed.is_ok()),
+            };
+            drop(answer.send(outcome));
+        });
     }
 
     /// Takes a round even if a lease holds, so that no admin answer depends on clocks.

@@ -32,7 +32,7 @@ use answers::{Bound, bound_after_removal};
 pub(crate) use answers::{GroupState, HostAnswer, Witness};
 
 /// The answer of a host about one group.
-type GroupAnswer = (GroupState, Option<Bound>);
+type GroupAnswer = (GroupState, Option<Bound>, Option<Membership>);
 
 /// The most groups in one request.
 const GROUPS_MAX: usize = 4096;
@@ -175,7 +175,7 @@ impl Inquiries {
             None => match log?.files_of(group) {
                 GroupFiles::Never => None,
                 GroupFiles::Deleted => Some((WireState::Deleted, None)),
-                _ => Some((WireState::Stopped, None)),
+                _ => Some((WireState::Stopped, log?.members_of(group))),
             },
         }
     }
@@ -202,6 +202,25 @@ impl Inquiries {
             }
             tokio::time::sleep(PAUSES.0).await;
         }
+    }
+
+    /// The other hosts that have entries of a group, each with the id of its cluster if its log names
+    /// one. Those that have not answered within the timeout are left out.
+    pub(crate) async fn find_holders(
+        self: &Arc<Self>,
+        group: GroupId,
+        own: Membership,
+        timeout: Duration,
+    ) -> BTreeMap<NodeId, Option<DirectoryId>> {
+        let inquiry = self.begin(group, own);
+        let all_answered = async {
+            while inquiry.answers().values().any(|it| it.state == GroupState::Pending) {
+                tokio::time::sleep(PAUSES.0).await;
+            }
+        };
+        let _ = tokio::time::timeout(timeout, all_answered).await;
+        let answers = inquiry.answers().into_iter();
+        answers.filter_map(|(host, it)| Some((host, it.members?.cluster()))).collect()
     }
 
     /// A host that asks about a group is founding it, which may be news.
@@ -273,7 +292,7 @@ impl Inquiries {
         asked: &[(GroupId, u64)],
         reply: Result<wire::InquiryReply, LinkError>,
     ) {
-        let (witness, mut states, unlisted) = match reply.map(|reply| self.decode(host, reply)) {
+        let (witness, mut states, unlisted) = match reply.map(|reply| self.decode(reply)) {
             Ok(Some((witness, states))) => (Some(witness), states, GroupState::Never),
             Err(LinkError::Status(it)) if it.code() == Code::Unimplemented => {
                 (None, BTreeMap::new(), GroupState::Outdated)
@@ -285,10 +304,11 @@ impl Inquiries {
             let Some(open) = state.open.get_mut(&group).filter(|it| it.number == number) else {
                 continue;
             };
-            let (told, bound) = states.remove(&group).unwrap_or_else(|| (unlisted.clone(), None));
+            let (told, bound, members) =
+                states.remove(&group).unwrap_or_else(|| (unlisted.clone(), None, None));
             let before = open.answers.get(&host);
             let answer = before.cloned().unwrap_or_default().updated(told, witness, &open.founders);
-            let answer = HostAnswer { bound, ..answer };
+            let answer = HostAnswer { bound, members, ..answer };
             if before != Some(&answer) {
                 open.answers.insert(host, answer);
                 drop(state);
@@ -300,28 +320,28 @@ impl Inquiries {
     /// `None` if the reply is malformed.
     fn decode(
         &self,
-        host: NodeId,
         reply: wire::InquiryReply,
     ) -> Option<(Witness, BTreeMap<GroupId, GroupAnswer>)> {
         let directory = |bytes: &[u8]| DirectoryId::new(decode_raw_directory_id(bytes).ok()?);
         let (own, theirs) = (self.identity.directory_id(), directory(&reply.directory)?);
-        let was_other = self.identity.book.directory(host).is_some_and(|met| met != theirs);
         let witness = Witness {
             directory: theirs,
-            may_be_replacement: reply.has_joined || was_other,
             knows_predecessor: directory(&reply.caller_directory).is_some_and(|it| Some(it) != own),
         };
         let state = |told: wire::inquiry_reply::Group| {
-            let (kind, members) = (told.state(), told.membership.map(Membership::try_from));
+            let kind = told.state();
+            let members = told.membership.and_then(|it| Membership::try_from(it).ok());
             let state = match kind {
-                WireState::Founding => GroupState::Founding(members?.ok()?),
-                WireState::Exists => GroupState::Exists(members?.ok()?),
+                WireState::Founding => GroupState::Founding(members.clone()?),
+                WireState::Exists => GroupState::Exists(members.clone()?),
                 WireState::Deleted => GroupState::Deleted,
                 // A state of a later release forbids a founding too.
                 WireState::Stopped | WireState::Unspecified => GroupState::Stopped,
             };
             let last = LogPosition::new(Term(told.last_term), LogIndex(told.last_index));
-            Some((GroupId(told.group), (state, (told.term > 0).then_some((Term(told.term), last)))))
+            let bound = (told.term > 0).then_some((Term(told.term), last));
+            let members = members.filter(|_| kind != WireState::Founding);
+            Some((GroupId(told.group), (state, bound, members)))
         };
         Some((witness, reply.groups.into_iter().map(state).collect::<Option<_>>()?))
     }

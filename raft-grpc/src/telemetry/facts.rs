@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use raft_core::{
-    AppendOutcome, DirectoryId, Entry, Envelope, GroupId, HardState, LogIndex, LogPosition,
-    Message, Node, NodeId, Status, Term, Timestamp,
+    AppendOutcome, DirectoryId, DurableCommit, Entry, Envelope, GroupId, HardState, LogIndex,
+    LogPosition, Message, Node, NodeId, Status, Term, Timestamp,
 };
 use raft_env::sim::observe;
 
@@ -32,6 +32,8 @@ pub enum Fact {
     },
     /// A turn of the driver ends. `commit_term` is that of the entry at the commit index.
     Polled { status: Status, commit_term: Option<Term>, cluster: Option<DirectoryId> },
+    /// The node has its commit index stored. The entry and the term must be durable.
+    StoresCommit(DurableCommit),
     /// The node gives up its own proposals from this one on, because of what the last turn has committed.
     Superseded(LogPosition),
     /// A caller proposes this command.

@@ -16,12 +16,6 @@ use crate::kinds::Kind;
 use crate::machine::Workload;
 use crate::storage::Storage;
 
-/// Bootstrap timeout: how long initial members wait for each other, in election timeouts.
-const FOUNDING: u32 = 2;
-/// Bootstrap timeout of a node that was started without `join` beside a live cluster. It is longer
-/// than anything that could keep the node from finding that cluster.
-const FOUNDING_BESIDE: u32 = 10_000;
-
 /// A node's side of its connections.
 pub(super) struct Endpoint {
     admission: Admission,
@@ -39,8 +33,6 @@ pub(super) struct Endpoint {
 #[derive(Clone, Debug, Default)]
 pub(super) struct NodeSetup {
     pub(super) address: String,
-    /// Whether it is configured to bootstrap a cluster beside one that exists.
-    pub(super) founds_beside: bool,
     /// Its file of addresses.
     pub(super) remembered: BTreeMap<NodeId, Contact>,
 }
@@ -89,9 +81,7 @@ impl<W: Workload> Simulation<W> {
         let now = self.cluster.now.as_nanos() / 1_000_000;
         let remembered = place.remembered.clone();
         let contacts = Contacts::new(id, contact, configured, remembered, Some(now));
-        let timeout = if place.founds_beside { FOUNDING_BESIDE } else { FOUNDING };
-        let founding = BootstrapWait::new(self.max_election_timeout() * timeout);
-        let (callers, founders, failures) = Default::default();
+        let (founding, callers, founders, failures) = Default::default();
         let door = Endpoint { admission, contacts, founding, callers, founders, failures };
         self.doors.insert(id, door);
         self.dial_peers(id, boot);
@@ -313,13 +303,11 @@ impl<W: Workload> Simulation<W> {
 
     /// Makes an initial member wait for the others at bootstrap, before it campaigns.
     fn await_bootstrap_peers(&mut self, id: NodeId, members: &Membership) {
-        let now = self.cluster.clock(id);
-        let from = if self.doors[&id].is_founder() {
-            let Endpoint { founding, founders, .. } = self.endpoint(id);
-            founding.poll(now, id, members, |other| founders.contains(&other))
-        } else {
-            Instant::default()
-        };
+        let is_founder = self.doors[&id].is_founder();
+        let Endpoint { founding, founders, .. } = self.endpoint(id);
+        let waits =
+            is_founder && !founding.poll(id, members, |other| founders.contains(&other)).is_empty();
+        let from = if waits { Instant::FAR_FUTURE } else { Instant::default() };
         self.cluster.campaign_from(id, from);
     }
 
@@ -419,8 +407,7 @@ impl<W: Workload> Simulation<W> {
         for id in new {
             self.trace(|| format!("{id} is to found a cluster with {list}"));
             let address = format!("{id}:1");
-            self.places
-                .insert(id, NodeSetup { address, founds_beside: true, ..NodeSetup::default() });
+            self.places.insert(id, NodeSetup { address, ..NodeSetup::default() });
             let drift = self.random_drift();
             self.cluster.add_with_members(id, &list, drift);
             self.open_endpoint(id);

@@ -327,6 +327,9 @@ impl<W: Workload> Simulation<W> {
     /// Chooses a node whose disk may be damaged. This happens to one node at a time, and only if
     /// others have all its committed entries: no protocol could survive more.
     pub(super) fn pick_disk_victim(&mut self) -> Option<NodeId> {
+        if self.cluster.checker.committed.is_empty() {
+            return None; // The bootstrap needs all initial members.
+        }
         if self.has_unrepaired_data_loss() {
             return None;
         }

@@ -83,6 +83,18 @@ impl Spec {
         }
     }
 
+    /// Checks the commit index with which a node has started.
+    ///
+    /// # Panics
+    /// If its entry there is not committed.
+    pub fn restore_commit(&mut self, id: NodeId, index: LogIndex) {
+        let server = self.servers.get_mut(&id).expect("it has started");
+        let is_committed =
+            server.log.position_at(index).is_some_and(|it| self.committed.contains(it));
+        assert!(is_committed, "{id} starts with the commit index {index}, which is not committed");
+        server.commit_index = server.commit_index.max(index);
+    }
+
     /// Records that a node is gone for good.
     pub fn end(&mut self, id: NodeId) {
         self.servers.remove(&id);

@@ -137,7 +137,7 @@ impl WalStore {
         config.segment_bytes = segment_bytes;
         config.batch_bytes = [1, 2_000, 1 << 20][random.usize(..3)];
         // Segments are allocated always, at times, or hardly ever.
-        config.long_batch_bytes = [0, 600, config.long_batch_bytes][(seed % 3) as usize];
+        config.long_batch_bytes = [0, 600, 128 << 10][(seed % 3) as usize];
         Self {
             sim: SimDisk::new(seed),
             config,

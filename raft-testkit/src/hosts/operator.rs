@@ -19,7 +19,7 @@ impl<S: StateMachine> SimHosts<S> {
         self.voters.borrow_mut().insert(group, founders.to_vec());
         for &id in founders {
             self.host(id).assign(group, GroupConfig::found(founders.iter().copied()));
-            // Sometimes a majority does not wait for the last one.
+            // Sometimes the others have to wait for the next one.
             self.sleep_ms(if self.random_in(0..6) == 0 { 0..1500 } else { 0..20 }).await;
         }
         self.await_service(group).await;

@@ -127,7 +127,16 @@ impl<S: StateMachine> SimHosts<S> {
         };
         let attempt = async || {
             self.host(id).introduce(voters).await;
-            self.call(id, restore.clone()).await
+            // Another backup is refused while the hosts with the right one can be asked.
+            let is_stray = self.host(id).troubles().strays.borrow().contains(&group);
+            if is_stray {
+                self.inject(id, HostFault::CutOff);
+            }
+            let outcome = self.call(id, restore.clone()).await;
+            if is_stray {
+                self.world.heal();
+            }
+            outcome
         };
         self.retry(&format!("restore {group} on {id}"), attempt).await;
         self.host(id).assign(group, GroupConfig::join());

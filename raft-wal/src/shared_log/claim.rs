@@ -12,6 +12,7 @@ use super::group::{GroupLogState, is_sole_voter};
 use super::queue::{OpenGroup, SharedLogState, WriterTask};
 use super::start::is_replaced;
 use super::writer::write_bytes;
+use crate::commit_file::CommitSlot;
 use crate::config::{SEGMENT_BYTES_MIN, WalConfig};
 use crate::disk::{Disk, random_u128, remove, sync_directory};
 use crate::error::{DiskError, IMPORT, OpenError, WalError, is_disk_full};
@@ -23,6 +24,7 @@ use crate::recovery::group::{GroupPlan, LogHead, StoredLog};
 use crate::recovery::{OpenedLog, is_quarantined, log_recovery, remove_and_quarantine};
 use crate::report::RecoveryReport;
 use crate::room::PreallocatedRoom;
+use crate::set_aside::SetAsideFiles;
 use crate::shared_disk::GroupFiles;
 use crate::shared_disk::group::{GroupDisk, GroupNames};
 use crate::shared_disk::tombstone::{Tombstone, deleted_file_name, is_of_log};
@@ -360,6 +362,15 @@ impl Backend for OpenGroupLog {
 
     fn stats(&self) -> WalStats {
         *lock(&self.open.stats)
+    }
+
+    fn commit_slot(&self, log: u128) -> Result<CommitSlot, OpenError> {
+        self.log.0.commits.slot(self.open.id, log)
+    }
+
+    fn set_aside_files(&self, own: Arc<dyn Disk>) -> SetAsideFiles {
+        let (names, kept) = (GroupNames::of(self.open.id), self.log.0.kept_files.clone());
+        SetAsideFiles { own, names, directory: Arc::clone(&self.log.0.disk.shared.disk), kept }
     }
 
     fn close(self: Box<Self>) -> Result<(), WalError> {

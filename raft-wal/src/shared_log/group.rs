@@ -94,6 +94,13 @@ impl GroupLogState {
         self.tombstone = sector[..used.next_multiple_of(8)].into();
     }
 
+    /// `None` for a log without any entry.
+    pub(super) fn latest_members(&self) -> Option<&Membership> {
+        let head = self.head.as_ref().filter(|it| it.last > LogPosition::ZERO)?;
+        let changed = self.slots.iter().rev().find_map(|it| members_in(&it.entry));
+        Some(changed.unwrap_or(&head.base.membership))
+    }
+
     pub(super) fn has_gap(&self) -> bool {
         let length = |it: &LogHead| it.last.index.0 - it.base.position.index.0;
         self.head.as_ref().map_or(0, length) != self.slots.len() as u64

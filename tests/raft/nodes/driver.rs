@@ -5,6 +5,7 @@ mod checkpoints;
 mod damage;
 mod failed_snapshots;
 mod failover;
+mod forget;
 mod forwarding;
 mod group_lifecycle;
 mod groups;

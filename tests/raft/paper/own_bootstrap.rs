@@ -1,9 +1,7 @@
 //! How a cluster begins: who waits for whom, when its id is certain, and what a joining node may do.
 
-use std::time::Duration;
-
 use raft_core::transport::BootstrapWait;
-use raft_core::{Config, DirectoryId, Instant, LogBase, LogIndex, Origin, Restored, RoleKind};
+use raft_core::{Config, DirectoryId, LogBase, LogIndex, Origin, Restored, RoleKind};
 
 use crate::builders::{
     append, at, config_entry, entries, joint_membership, n, snapshot, vote_request, voters,
@@ -20,11 +18,10 @@ fn start(disk: Restored, joined: bool) -> TestNode {
 
 #[test]
 fn founder_waits_until_it_has_met_each_other_founder() {
-    let (now, timeout) = (Instant::default(), Duration::from_secs(5));
-    let mut barrier = BootstrapWait::new(timeout);
-    let mut meet = |peer| barrier.poll(now, n(1), &voters(&[1, 2, 3]), |id| id == n(peer));
-    assert_eq!(meet(2), now.after(timeout));
-    assert_eq!(meet(3), now);
+    let mut barrier = BootstrapWait::default();
+    let mut meet = |peer| barrier.poll(n(1), &voters(&[1, 2, 3]), |id| id == n(peer));
+    assert_eq!(meet(2), [n(3)]);
+    assert_eq!(meet(3), []);
 }
 
 #[test]

@@ -245,3 +245,28 @@ fn entry_that_installed_snapshot_has_skipped_is_no_contradiction() {
     stand.receive(2, 5, heartbeat(at(7, 4), 7));
     assert_eq!((stand.commit_index(), stand.node.contradicted_by()), (9, None));
 }
+
+#[test]
+fn commit_is_stored_only_behind_durable_log_and_term() {
+    let mut stand = TestNode::with_log(&[1, 2, 3], 1, &[1, 1]);
+    stand.receive(2, 1, append(at(2, 1), Vec::new(), 1));
+    stand.stall_disk();
+    stand.receive(2, 1, append(at(2, 1), entries(3, &[1]), 3));
+    let durable = raft_core::DurableCommit { position: at(2, 1), term: raft_core::Term(1) };
+    assert_eq!((stand.commit_index(), stand.node.durable_commit()), (3, Some(durable)));
+    stand.receive(3, 2, append(at(3, 1), Vec::new(), 3));
+    assert_eq!(stand.node.durable_commit(), None);
+}
+
+#[test]
+fn stored_commit_counts_only_if_log_has_its_entry_and_term() {
+    for (position, term, commit) in
+        [(at(2, 1), 2, 2), (at(2, 2), 2, 0), (at(4, 2), 2, 0), (at(2, 1), 3, 0)]
+    {
+        let mut stand = TestNode::with_log(&[1, 2, 3], 2, &[1, 1, 2]);
+        stand
+            .node
+            .restore_commit(raft_core::DurableCommit { position, term: raft_core::Term(term) });
+        assert_eq!(stand.commit_index(), commit, "{position} in term {term}");
+    }
+}

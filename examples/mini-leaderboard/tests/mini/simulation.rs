@@ -138,16 +138,15 @@ fn vote_whose_answers_are_all_lost_can_be_repeated_with_its_id() {
 fn vote_too_old_at_balancers_retry_is_told_as_perhaps_counted() {
     World::run(1, async |world| {
         let site = Site::start_with(&world, forgetful_board).await;
-        // The vote outlasts the balancer's first attempt.
-        for id in site.cluster.members() {
-            site.cluster.machine(id).stall_threads(Some("apply"));
-        }
+        world.sleep(Duration::from_millis(200)).await; // Until the first entries are applied.
+        // A reader keeps the leader from applying, so the vote outlasts the balancer's attempt.
+        let reader = site.cluster.with_handle(site.cluster.leader().await, async |node| {
+            let _state = node.read(raft_grpc::Consistency::Stale).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(1500)).await;
+        });
         let mut once = vote("player=ann&score=1");
         once.headers_mut().insert(IDEMPOTENCY_KEY, "0-0000000000000001".parse().unwrap());
-        let ((status, said), ()) = tokio::join!(site.ask(once), async {
-            world.sleep(Duration::from_millis(1500)).await;
-            site.cluster.heal();
-        });
+        let (_, (status, said)) = tokio::join!(reader, site.ask(once));
         assert!(status == 409 && said.to_string().contains("the vote may have counted"), "{said}");
         assert_eq!(site.ask(http::get("/player_rankings?player=ann")).await.1["score"], 1);
     });

@@ -37,10 +37,8 @@ impl GroupConfig {
     /// [`NodeStatus::founding`](crate::NodeStatus::founding) or
     /// [`joining`](crate::NodeStatus::joining).
     ///
-    /// All founders must start it. A majority is enough after [`NodeConfig::bootstrap_timeout`],
-    /// but only of hosts that have never joined or deleted a group: any other may have replaced a
-    /// disk that had this group. A lone founder waits until its host has run for 2.5 s, so that hosts
-    /// which have the group can call.
+    /// All founders must start it, because a missing one may have the group's only data. A lone
+    /// founder waits until its host has run for 2.5 s, so that hosts which have the group can call.
     #[doc(alias = "initial_members")]
     #[must_use]
     pub fn found(founders: impl IntoIterator<Item = NodeId>) -> Self {
@@ -55,8 +53,8 @@ impl GroupConfig {
     }
 
     /// Changes the host's settings for this group: timeouts, priority, leases, sizes and limits. Those that
-    /// say who and where the host is cannot differ, from `cluster` to `security`, except for
-    /// `bootstrap_timeout`; nor can `log_bytes_max`. The groups share the host's log, so their own
+    /// say who and where the host is cannot differ, from `cluster` to `security`;
+    /// nor can `log_bytes_max`. The groups share the host's log, so their own
     /// `segment_bytes` and `scrub_interval` have no effect. While the group is idle, the loss of its leader is noticed after the
     /// host's election timeout.
     #[must_use]

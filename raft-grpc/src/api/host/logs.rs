@@ -13,7 +13,7 @@
 
 use std::io;
 
-use raft_core::{DiskEpoch, GroupId, HardState, LogBase, Restored, Write};
+use raft_core::{DirectoryId, DiskEpoch, GroupId, HardState, LogBase, Restored, Write};
 use raft_wal::{GroupFiles, OpenError, Opened, RecoveryReport, Tombstone, WalConfig};
 
 use crate::api::backup::{has_log_error, write_initial_log};
@@ -86,6 +86,7 @@ impl LogClaim {
         config: &WalConfig,
         base: LogBase,
         snapshot: &mut dyn io::Read,
+        check_id: impl FnOnce(DirectoryId) -> Result<(), StartError>,
     ) -> Result<(), StartError> {
         // Without a tombstone, the empty log of an interrupted restore would found an empty group.
         let tombstone = self.tombstone()?.ok_or_else(|| has_log_error(self.group))?;
@@ -101,8 +102,8 @@ impl LogClaim {
             }
         }
         let has_no_log = self.files() == GroupFiles::Deleted;
-        let written =
-            write_initial_log(|done| self.claim.open(config, done), self.group, base, snapshot);
+        let open = |done| self.claim.open(config, done);
+        let written = write_initial_log(open, self.group, base, snapshot, check_id);
         if written.is_err() && has_no_log {
             // If this fails too, the caller has the first error, and the log never starts.
             let _ = self.claim.delete();

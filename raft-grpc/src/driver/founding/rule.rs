@@ -9,13 +9,13 @@
 //! | 4 | it has deleted or stopped the group, cannot tell, or its first answer is pending | wait |
 //! | 5 | it founds the group with others, who have a majority without the cofounders | wait |
 //! | 6 | all founders are cofounders | found |
-//! | 7 | after the timeout: a majority are cofounders that cannot have replaced a directory | found |
+//! | 7 | anything else | wait |
 //!
 //! A log that has voted already is exempt from row 2, and follows.
 //!
-//! A host that cannot be reached blocks nothing by itself, because retired hosts stay known. So a
-//! second history needs a majority of founders that have never had the group, or have lost it with
-//! their disks, while no host that has it or had it can be reached.
+//! A host that is no founder and cannot be reached blocks nothing, because retired hosts stay known.
+//! So a second history needs founders that all have never had the group, or have lost it with their
+//! disks, while no host that has it or had it can be reached.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ pub(super) struct Founding<'a> {
 }
 
 impl Founding<'_> {
-    pub(super) fn verdict(&self, has_timed_out: bool) -> FoundingVerdict {
+    pub(super) fn verdict(&self) -> FoundingVerdict {
         let answers = || self.answers.iter().map(|(&host, answer)| (host, answer));
         if let Some(why) = answers().find_map(|(_, answer)| self.reason_to_join(answer)) {
             return FoundingVerdict::Join(why);
@@ -67,14 +67,25 @@ impl Founding<'_> {
         if let Some(why) = exists.or_else(objection) {
             return FoundingVerdict::Wait(why);
         }
-        let is_witness = |id| self.is_cofounder(id) && !self.may_be_replacement(id);
-        match self.founders.nodes().find(|&id| !self.is_cofounder(id)) {
-            Some(_) if has_timed_out && self.founders.is_quorum(is_witness) => {
-                FoundingVerdict::Found
-            }
+        match self.missing_founders().next() {
             Some(missing) => FoundingVerdict::Wait(FoundingWait::MissingFounder(missing)),
             None => FoundingVerdict::Found,
         }
+    }
+
+    pub(super) fn missing_founders(&self) -> impl Iterator<Item = NodeId> {
+        self.founders.nodes().filter(|&id| !self.is_cofounder(id))
+    }
+
+    /// Whether only a new inquiry can end the wait. A founder's earlier directory may have voted since
+    /// the others have answered, so its new one is no cofounder in this inquiry. No trace of the group
+    /// may be forgotten with it.
+    pub(super) fn waits_for_replaced_founder(&self) -> bool {
+        let is_replaced = |id| self.answers.get(&id).is_some_and(|it| it.is_replaced);
+        let has_trace = |it: &HostAnswer| {
+            matches!(it.state, GroupState::Exists(_) | GroupState::Stopped | GroupState::Deleted)
+        };
+        self.missing_founders().any(is_replaced) && !self.answers.values().any(has_trace)
     }
 
     /// The host whose answer has led to [`FoundingVerdict::Join`].
@@ -92,7 +103,7 @@ impl Founding<'_> {
         }
         let has_changed = members.voters() != self.founders.voters() || members.is_joint();
         let has_taken_part = answer.is_cofounder || self.has_voted;
-        let is_unproven = named.is_none() && !has_taken_part && self.may_be_replacement(self.id);
+        let is_unproven = named.is_none() && !has_taken_part && self.may_be_replacement();
         (has_changed || is_unproven).then_some(Joining::NewMember)
     }
 
@@ -117,12 +128,9 @@ impl Founding<'_> {
         id == self.id || self.answers.get(&id).is_some_and(|it| it.is_cofounder)
     }
 
-    fn may_be_replacement(&self, id: NodeId) -> bool {
-        if id == self.id {
-            let mut witnesses = self.answers.values().filter_map(|it| it.witness);
-            return self.has_joined || witnesses.any(|it| it.knows_predecessor);
-        }
-        self.answers.get(&id).and_then(|it| it.witness).is_none_or(|it| it.may_be_replacement)
+    fn may_be_replacement(&self) -> bool {
+        let mut witnesses = self.answers.values().filter_map(|it| it.witness);
+        self.has_joined || witnesses.any(|it| it.knows_predecessor)
     }
 }
 

@@ -28,8 +28,6 @@ pub(crate) enum GroupState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Witness {
     pub(crate) directory: DirectoryId,
-    /// An earlier directory with its number may have had the group.
-    pub(crate) may_be_replacement: bool,
     /// It has met the asking host with another directory.
     pub(crate) knows_predecessor: bool,
 }
@@ -46,6 +44,9 @@ pub(crate) struct HostAnswer {
     pub(crate) is_replaced: bool,
     /// From its last answer, if it knew that the members in that are committed.
     pub(crate) bound: Option<Bound>,
+    /// From its last answer: the latest members in its log, running or not, if that has entries.
+    /// Release 0.1.7 tells them only for a group that runs.
+    pub(crate) members: Option<Membership>,
 }
 
 impl HostAnswer {
@@ -75,13 +76,12 @@ impl HostAnswer {
         };
         let witness = both.map_or(witness.or(self.witness), |(before, now)| {
             Some(Witness {
-                may_be_replacement: before.may_be_replacement || now.may_be_replacement,
                 knows_predecessor: before.knows_predecessor || now.knows_predecessor,
                 ..now
             })
         });
         let state = if is_kept { self.state } else { told };
-        Self { state, witness, is_cofounder, is_replaced, bound: None }
+        Self { state, witness, is_cofounder, is_replaced, bound: None, members: None }
     }
 }
 

@@ -42,7 +42,7 @@ fn node_without_quorum_serves_only_stale_reads() {
         assert_eq!(read.err(), Some(ReadError::NoLeader));
         let read = handle.with_timeout(short).read(Consistency::Stale);
         assert_eq!(read.expect("the local state is there"), 0);
-        cluster.start(2);
+        (2..=3).for_each(|number| cluster.start(number));
         assert_eq!(cluster.propose(1, 1), Ok(1), "the write that was not applied never is");
     });
 }

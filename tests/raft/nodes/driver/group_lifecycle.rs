@@ -111,6 +111,10 @@ fn uncommitted_entries_on_any_host_block_founding() {
         let hosts = start_hosts::<3>(&cluster);
         let _first = hosts[0].found(GROUP, &[1, 2, 3]);
         let second = found_without_campaigning(&hosts[1], &[1, 2, 3]);
+        // The third founder meets the others, and stops before the election.
+        let third = found_without_campaigning(&hosts[2], &[1, 2, 3]);
+        advance_time(Duration::from_millis(100));
+        third.shutdown();
         world().set_link(cluster.machine(1), cluster.machine(2), Link::delayed(LONG / 100));
         wait_until("an entry", || second.status().raft.last > LogPosition::ZERO);
         assert_eq!(second.status().raft.commit, LogIndex(0));
@@ -152,16 +156,32 @@ fn two_lists_of_founders_wait_until_they_agree() {
 }
 
 #[test]
-fn late_founder_catches_up_and_votes() {
+fn founding_waits_for_late_founder_which_then_votes() {
     simulate(|| {
         let cluster = Cluster::new(3);
         let hosts = start_hosts::<3>(&cluster);
         let early = [0, 1].map(|place| hosts[place].found(GROUP, &[1, 2, 3]));
-        assert_eq!(early[0].propose(5), Ok(5));
+        assert_no_leader(&early[0]);
+        assert_eq!(early[0].status().missing_members, [id(3)]);
         let late = hosts[2].found(GROUP, &[1, 2, 3]);
+        assert_eq!(early[0].propose(5), Ok(5));
+        assert_eq!(early[0].status().missing_members, []);
         assert_eq!(late.read(Consistency::Linearizable), Ok(5));
         cluster.machine(late.handle.leader().unwrap().get() as usize).power_off();
         wait_until("a write", || late.propose(0) == Ok(5));
+    });
+}
+
+#[test]
+fn founder_whose_disk_is_replaced_during_the_wait_blocks_no_founding() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let hosts = start_hosts::<3>(&cluster);
+        let early = [0, 1].map(|place| hosts[place].found(GROUP, &[1, 2, 3]));
+        assert_no_leader(&early[0]);
+        let replaced = wipe(&cluster, 2);
+        let _late = [&replaced, &hosts[2]].map(|host| host.found(GROUP, &[1, 2, 3]));
+        assert_eq!(early[0].propose(5), Ok(5));
     });
 }
 
@@ -182,25 +202,6 @@ fn new_group_names_current_disk_of_slow_founder() {
         cluster.set_links(Link::delayed(LONG / 100), |from, to| from == 3 || to == 3);
         let late = replaced.found(GROUP, &[1, 2, 3]);
         assert_eq!(late.with_timeout(LONG).read(Consistency::Linearizable), Ok(0));
-    });
-}
-
-/// Each of the two has a log that does not name the other, and so waits to reach it first.
-#[test]
-#[ignore = "slow: left to the gate"]
-fn late_founders_of_each_others_groups_connect() {
-    simulate(|| {
-        let cluster = Cluster::new(3);
-        let hosts = start_hosts::<3>(&cluster);
-        world().cut(cluster.machine(1), cluster.machine(2));
-        for group in [1, 2] {
-            let early = [group - 1, 2].map(|place| hosts[place].found(group as u64, &[1, 2, 3]));
-            wait_until("it to lead", || early[0].transfer_leadership(id(group)) == Ok(id(group)));
-        }
-        advance_time(LONG);
-        let late = [hosts[0].found(2, &[1, 2, 3]), hosts[1].found(1, &[1, 2, 3])];
-        world().heal();
-        assert_eq!(late.each_ref().map(|node| node.propose(1)), [Ok(1), Ok(1)]);
     });
 }
 

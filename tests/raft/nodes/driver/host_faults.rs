@@ -217,7 +217,7 @@ fn learner_catches_up_although_leader_changes_meanwhile() {
         let nodes = [0, 1, 2].map(|place| hosts[place].found(GROUP, &ALL));
         wait_for("the cluster id", || nodes[0].status().cluster_id);
         nodes[0].transfer_leadership(id(1)).unwrap();
-        for _ in 0..20 {
+        for _ in 0..45 {
             block_on(nodes[0].submit(vec![0; 100_000].into())).unwrap();
         }
         let (learner, end) = (hosts[3].join(GROUP), nodes[0].status().raft.last.index);
@@ -256,7 +256,9 @@ fn restore_that_lists_host_does_not_stop_its_lone_group() {
         let hosts = start_hosts::<6>(&cluster);
         let ([backup, _], lone) = (two_backups(&hosts), hosts[0].found(GROUP, &[1]));
         assert_eq!(lone.propose(1), Ok(1));
+        cluster.isolate(1);
         hosts[1..3].iter().for_each(|host| restore(host, backup.clone()));
+        world().heal();
         let _restored = [hosts[1].join(GROUP), hosts[2].join(GROUP)];
         advance_time(Duration::from_secs(10));
         assert_eq!(lone.propose(1), Ok(2));
@@ -271,9 +273,11 @@ fn voter_with_other_backup_joins_and_votes() {
             let cluster = Cluster::new(6);
             let hosts = start_hosts::<6>(&cluster);
             let backups = two_backups(&hosts);
+            cluster.isolate(3);
             for (host, backup) in hosts.iter().zip([meant, meant, 1 - meant]) {
                 restore(host, backups[backup].clone());
             }
+            world().heal();
             let mut nodes = [0, 1, 2].map(|place| hosts[place].join(GROUP));
             wait_until("a read", || nodes[0].read(Consistency::Linearizable) == Ok(sum));
             hosts[2].delete_group(GROUP);

@@ -188,6 +188,7 @@ fn lowest_priority_beside_absent_initial_member_campaigns_late() {
     World::run(1, async |world| {
         let configure = |config: &mut NodeConfig| config.leader_priority = 0;
         let cluster = SimCluster::start_with(&world, 3, |_| Counter::default(), configure);
+        world.sleep(SECOND / 10).await; // All have met, and none has campaigned.
         cluster.crash(n(3));
         let leader = cluster.leader().await;
         world.sleep(SECOND).await;

@@ -10,7 +10,9 @@ use raft_testkit::Link;
 #[test]
 fn black_hole_peer_does_not_delay_cluster() {
     simulate(|| {
-        let mut cluster = Cluster::new(3);
+        let mut cluster = Cluster::start_new(3);
+        cluster.wait_for_cluster_id();
+        (1..=3).for_each(|number| cluster.kill(number));
         // The system completes the connections, but no process reads from them.
         let port = raft_env::net::Listener::bind(cluster.configs[2].listen);
         let black_hole = async {

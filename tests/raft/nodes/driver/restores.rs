@@ -1,4 +1,4 @@
-//! Restores that a power cut interrupts, at each change to the disk.
+//! Restores that a power cut interrupts, at each change to the disk, and those under a number in use.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -119,4 +119,54 @@ fn group_restore_cut_at_any_change_never_starts_empty_and_can_be_repeated() {
             }
         }
     });
+}
+
+fn restore_on(host: &RunningHost, position: LogPosition) -> Result<(), StartError> {
+    host.call(async move |host| {
+        host.restore_group(GroupId(GROUP), [id(1), id(2)], position, Timestamp(0), backup()).await
+    })
+}
+
+#[track_caller]
+fn assert_taken_by(number: usize, outcome: &Result<(), StartError>) {
+    let by = id(number);
+    assert!(
+        matches!(outcome, Err(StartError::GroupNumberTaken { host, .. }) if *host == by),
+        "{outcome:?}"
+    );
+}
+
+#[test]
+fn restore_under_number_in_use_is_refused_until_that_group_is_deleted() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let [one, two, three] = [1, 2, 3].map(|number| RunningHost::start(&cluster, number));
+        let old = three.found(GROUP, &[3]);
+        old.propose(1).unwrap();
+        assert_taken_by(3, &restore_on(&one, POSITION));
+        old.shutdown();
+        assert_taken_by(3, &restore_on(&one, POSITION));
+        three.delete_group(GROUP);
+        restore_on(&one, POSITION).unwrap();
+        restore_on(&two, POSITION).unwrap();
+        let nodes = [one.join(GROUP), two.join(GROUP)];
+        assert_eq!(nodes[0].propose(1), Ok(6));
+    });
+}
+
+#[test]
+fn restore_is_blocked_by_other_backup_but_not_by_same_one_or_unreachable_host() {
+    for is_running in [false, true] {
+        simulate(move || {
+            let cluster = Cluster::new(3);
+            cluster.machine(3).power_off();
+            let [one, two] = [1, 2].map(|number| RunningHost::start(&cluster, number));
+            restore_on(&one, POSITION).unwrap();
+            let _first = is_running.then(|| one.join(GROUP));
+            assert_taken_by(1, &restore_on(&two, LogPosition { index: LogIndex(8), ..POSITION }));
+            restore_on(&two, POSITION).unwrap();
+            let _first = (!is_running).then(|| one.join(GROUP));
+            assert_eq!(two.join(GROUP).propose(1), Ok(6));
+        });
+    }
 }

@@ -7,6 +7,7 @@ mod links;
 mod replacement;
 mod restarts;
 mod rollback;
+mod stored_commit;
 
 use node_tests::simulated::{Cluster, count_lines_with, id, machine_name, wait_until};
 use raft_grpc::{Consistency, NodeConfig, OrderError};

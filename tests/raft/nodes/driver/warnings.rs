@@ -30,7 +30,7 @@ fn peer_that_stays_away_is_warned_of() {
         cluster.start(1);
         advance_time(45 * SECOND);
         assert_eq!(count_lines_with(&["WARN", "no connection to n2"]), 1);
-        assert!(count_lines_with(&["WARN", "still finds no leader"]) > 0);
+        assert!(count_lines_with(&["WARN", "waits for the initial members n2 n3"]) > 0);
     });
 }
 

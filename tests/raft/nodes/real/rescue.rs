@@ -17,6 +17,7 @@ fn offline_backup_includes_entries_beyond_known_commit() {
     }
     let digest = old.handle(survivor).read_stale().digest;
     (1..=3).for_each(|number| old.kill(number));
+    let _ = std::fs::remove_file(old.configs[survivor - 1].data_dir.join("COMMITTED"));
     old.start(survivor);
     assert_eq!(old.handle(survivor).read_stale().sum, 10, "it does not know what is committed");
     old.kill(survivor);

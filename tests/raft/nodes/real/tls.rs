@@ -52,6 +52,14 @@ fn start_tls_cluster(size: usize, authority: &Authority) -> Cluster {
     cluster
 }
 
+/// Three stopped nodes that have bootstrapped, so that two of them can go on.
+fn stopped_tls_cluster(authority: &Authority) -> Cluster {
+    let mut cluster = start_tls_cluster(3, authority);
+    cluster.wait_for_convergence();
+    (1..=3).for_each(|number| cluster.kill(number));
+    cluster
+}
+
 fn wait_for_links(cluster: &Cluster, number: usize) {
     wait_for("the links", || {
         let links = cluster.handle(number).status().peers;
@@ -91,7 +99,7 @@ fn start_with_certificate_of_another_node_fails() {
 #[test]
 fn certificate_of_untrusted_ca_is_refused_in_both_directions() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
-    let mut cluster = tls_cluster(3, &ours);
+    let mut cluster = stopped_tls_cluster(&ours);
     // Node 2 accepts its own certificate, and those of the others.
     issue_certificate(&mut cluster, 2, &theirs, "n2.test.raft.internal", VALID);
     std::fs::write(tls_files(&cluster, 2).ca, ours.pem() + &theirs.pem()).expect("a file");
@@ -108,7 +116,7 @@ fn certificate_of_untrusted_ca_is_refused_in_both_directions() {
 
 #[test]
 fn dialer_rejects_certificate_of_another_node() {
-    let mut cluster = tls_cluster(3, &Authority::new("ours"));
+    let mut cluster = stopped_tls_cluster(&Authority::new("ours"));
     // Node 1 expects node 2 at the address of node 3.
     let three = cluster.configs[2].listen.to_string();
     cluster.configs[0].peers.insert(id(2), three.clone());
@@ -122,9 +130,10 @@ fn dialer_rejects_certificate_of_another_node() {
 #[test]
 fn certificate_of_another_cluster_with_same_ca_is_refused() {
     let ours = Authority::new("ours");
-    let mut cluster = tls_cluster(3, &ours);
+    let mut cluster = stopped_tls_cluster(&ours);
     issue_certificate(&mut cluster, 2, &ours, "n2.another.raft.internal", VALID);
     cluster.configs[1].cluster = "another".into();
+    cluster.configs[1].data_dir = cluster.dir.path().join("another");
     for number in 1..=3 {
         cluster.start(number);
     }
@@ -139,7 +148,7 @@ fn certificate_of_another_cluster_with_same_ca_is_refused() {
 #[ignore = "slow: left to the gate"]
 fn expired_certificate_is_refused_until_replaced() {
     let authority = Authority::new("ours");
-    let mut cluster = tls_cluster(3, &authority);
+    let mut cluster = stopped_tls_cluster(&authority);
     let name = "n2.test.raft.internal";
     issue_certificate(&mut cluster, 2, &authority, name, -30 * DAY..-2 * DAY);
     for number in 1..=3 {
@@ -219,7 +228,7 @@ fn certificate_and_ca_rotation_interrupts_no_writes() {
 
 #[test]
 fn tls_and_plaintext_mismatch_is_logged_on_both_sides() {
-    let mut cluster = tls_cluster(3, &Authority::new("ours"));
+    let mut cluster = stopped_tls_cluster(&Authority::new("ours"));
     cluster.configs[1].security = PeerSecurity::PlaintextOnLoopback;
     for number in 1..=3 {
         cluster.start(number);

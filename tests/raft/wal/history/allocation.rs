@@ -40,7 +40,7 @@ struct Writer {
 impl Writer {
     fn open(disk: &SimDisk, kind: Kind) -> Self {
         let mut config = WalConfig::new("simulated", "tests", node(1), members(&[1, 2, 3]));
-        config.segment_bytes = SEGMENT_BYTES;
+        (config.segment_bytes, config.long_batch_bytes) = (SEGMENT_BYTES, 128 << 10);
         let (tell, completions) = channel();
         let tell = move |completion| drop(tell.send(completion));
         let disk = Arc::new(disk.for_this_boot());

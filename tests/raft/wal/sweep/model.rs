@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use raft_core::{
-    Entry, HardState, LogIndex, LogPosition, Membership, Payload, Snapshot, Term, Timestamp,
+    DurableCommit, Entry, HardState, LogIndex, LogPosition, Membership, Payload, Snapshot, Term,
+    Timestamp,
 };
 use raft_wal::Opened;
 
@@ -81,6 +82,8 @@ pub(super) struct Model {
     pub(super) acknowledged: LogState,
     /// The results of what was begun since, the latest last.
     unacknowledged: Vec<LogState>,
+    /// Each commit index that was to be stored, with the id of its log.
+    pub(super) commits: Vec<(u128, DurableCommit)>,
     /// Whether the scenario has damaged entries. The log must then report their loss.
     pub(super) may_lose_entries: bool,
 }

@@ -6,7 +6,8 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use raft_core::{
-    GroupId, HardState, Incoming, LogBase, LogIndex, LogPosition, Snapshot, Term, Write,
+    DurableCommit, GroupId, HardState, Incoming, LogBase, LogIndex, LogPosition, Snapshot, Term,
+    Write,
 };
 use raft_env::sync::recv;
 use raft_wal::internal::{Marker, MarkerKind, SharedDisk};
@@ -46,6 +47,8 @@ pub(super) enum Step {
     Purge,
     Install,
     StoreMarker,
+    /// Checks the stored commit index, and stores that of the last entry.
+    StoreCommit,
     MarkJoined,
     /// Comes before the log is open. The process goes on after a failure, as a caller may.
     Delete,
@@ -222,6 +225,7 @@ impl OpenLog {
         let write = match step {
             Open | Delete => return Ok(()),
             Compact | Purge => return self.compact(step == Purge, &mut model.acknowledged),
+            StoreCommit => return self.store_commit(model),
             StoreMarker => {
                 self.marker.store(node(2))?;
                 model.acknowledged.is_marked = true;
@@ -253,6 +257,19 @@ impl OpenLog {
             Some(Completion::Durable(_)) => model.acknowledge(),
             other => return Err(Stop::Failed(format!("{other:?}"))),
         }
+        Ok(())
+    }
+
+    fn store_commit(&self, model: &mut Model) -> Result<(), Stop> {
+        let slot = self.wal.commit_slot()?;
+        if let Some(found) = slot.stored().filter(|it| !model.commits.contains(&(self.id, *it))) {
+            return Err(Stop::Wrong(format!("this log has never stored {found:?}")));
+        }
+        let LogState { last, vote, .. } = model.acknowledged;
+        let commit = DurableCommit { position: last, term: vote.term };
+        model.commits.push((self.id, commit));
+        slot.store(commit);
+        raft_env::thread::sleep(Duration::from_millis(1200)); // Until it is written and synced.
         Ok(())
     }
 

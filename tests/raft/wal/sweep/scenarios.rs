@@ -46,6 +46,7 @@ pub(super) static ALL: LazyLock<Vec<Scenario>> = LazyLock::new(|| {
         start_after_failed_deletion(),
     ]);
     all.extend([false, true].map(start_after_failed_first_starts));
+    all.extend([Single, Shared].map(commit_index));
     all
 });
 
@@ -84,6 +85,12 @@ fn writes(layout: Layout) -> [Scenario; 8] {
         Scenario::new("damaged snapshot", &bad_snapshot, script(layout, &[Append])),
         Scenario::new("damaged segment", &bad_segment, script(layout, &[Append])),
     ]
+}
+
+/// The first record makes the file, and the second overwrites it.
+fn commit_index(layout: Layout) -> Scenario {
+    let steps = [StoreCommit, Append, StoreCommit, Vote];
+    Scenario::new("commit index", &used(layout), script(layout, &steps))
 }
 
 /// Flips a bit in the file of this kind that has so many newer ones.

@@ -4,11 +4,14 @@
 use std::time::Duration;
 
 use node_tests::simulated::{
-    Cluster, Counter, advance_time, block_on, id, simulate, wait_for, wait_until, world,
+    Cluster, Counter, advance_time, block_on, count_lines_with, id, send_few_heartbeats, simulate,
+    unused_address, wait_for, wait_until, world,
 };
 use raft_grpc::{
-    Fatal, Joining, LogIndex, LogPosition, RoleKind, StateMachine as _, Term, Timestamp,
+    Consistency, Fatal, Joining, LogIndex, LogPosition, RoleKind, StateMachine as _, Term,
+    Timestamp,
 };
+use raft_testkit::Link;
 
 use super::{add_voter, make_leader, read_sum, was_refused};
 
@@ -18,21 +21,75 @@ fn two_clusters() -> [Cluster; 2] {
         .map(|size| Cluster::new(size).with_config(|it| it.advertise = Some(it.listen.to_string())))
 }
 
-/// Two nodes of the old cluster run, and its third has not started yet. By mistake, node 3 of the
+/// Node 3 meets the others, and stops before the first election.
+fn bootstrap_and_lose_node_3(cluster: &mut Cluster) {
+    (1..=3).for_each(|number| cluster.start(number));
+    advance_time(Duration::from_millis(100));
+    assert!((1..=2).all(|number| cluster.node(number).status().missing_members.is_empty()));
+    cluster.kill(3);
+}
+
+#[test]
+fn bootstrap_waits_for_late_member_and_names_it() {
+    simulate(|| {
+        let mut cluster = Cluster::new(3).with_config(send_few_heartbeats);
+        (1..=2).for_each(|number| cluster.start(number));
+        assert_waits_for(&cluster, 3);
+        assert_eq!(count_lines_with(&["WARN", "initial members n3", "has run before"]), 2);
+        cluster.start(3);
+        assert_eq!(cluster.propose(1, 1), Ok(1));
+        assert_eq!(cluster.node(1).status().missing_members, []);
+    });
+}
+
+fn assert_waits_for(cluster: &Cluster, missing: usize) {
+    advance_time(Duration::from_secs(40));
+    for number in cluster.running_nodes() {
+        let status = cluster.node(number).status();
+        assert_eq!((status.raft.term, status.missing_members), (Term(0), vec![id(missing)]));
+    }
+}
+
+#[test]
+fn bootstrap_with_dead_member_ends_with_shorter_list() {
+    simulate(|| {
+        let mut cluster = Cluster::new(3).with_config(send_few_heartbeats);
+        (1..=2).for_each(|number| cluster.start(number));
+        assert_waits_for(&cluster, 3);
+        (1..=2).for_each(|number| cluster.kill(number));
+        cluster = cluster.with_config(|it| drop(it.peers.remove(&id(3))));
+        (1..=2).for_each(|number| cluster.start(number));
+        assert_eq!(cluster.propose(1, 1), Ok(1));
+    });
+}
+
+#[test]
+fn bootstrap_that_restarts_interrupt_at_any_moment_completes() {
+    for pause in (0..600).step_by(test_size::quick_or_full(100, 10)) {
+        simulate(move || {
+            let mut cluster = Cluster::new(3);
+            cluster.set_links(Link::delayed(Duration::from_millis(20)), |from, to| from != to);
+            cluster = cluster.start_all();
+            advance_time(Duration::from_millis(pause));
+            (2..=3).for_each(|number| cluster.machine(number).power_off());
+            (2..=3).for_each(|number| cluster.start(number));
+            assert_eq!(cluster.wait_for_convergence().0, 0);
+        });
+    }
+}
+
+/// Two nodes of the old cluster run, and its third has never had an entry. By mistake, node 3 of the
 /// new cluster has the address of a node of the old one, and looks like the missing node there.
 #[test]
 fn wrong_address_does_not_merge_new_cluster_with_old() {
     simulate(|| {
         let [mut old, mut new] = two_clusters();
-        old.start(1);
-        old.start(2);
+        bootstrap_and_lose_node_3(&mut old);
         old.node(1).increment(10);
         old.wait_for_cluster_id();
         new.configs[2].peers.insert(id(2), old.configs[1].listen.to_string());
-        new.start(1);
-        new.start(3);
+        (1..=3).for_each(|number| new.start(number));
         new.node(1).increment(5);
-        new.start(2);
         new.node(2).increment(5);
         assert_eq!([read_sum(&old, 1), read_sum(&old, 2), read_sum(&new, 3)], [10; 3]);
         old.start(3);
@@ -45,8 +102,7 @@ fn wrong_address_does_not_merge_new_cluster_with_old() {
 fn wrong_address_does_not_merge_existing_clusters() {
     simulate(|| {
         let [mut old, mut other] = two_clusters();
-        old.start(1);
-        old.start(2);
+        bootstrap_and_lose_node_3(&mut old);
         old.node(1).increment(10);
         old.wait_for_cluster_id();
         (1..=3).for_each(|number| other.start(number));
@@ -129,7 +185,6 @@ fn empty_nodes_wait_to_join_existing_cluster() {
     simulate(|| {
         let mut cluster = Cluster::new(5);
         for config in &mut cluster.configs {
-            config.bootstrap_timeout = Duration::ZERO;
             if config.id <= id(2) {
                 config.peers.retain(|&peer, _| peer <= id(2));
             }
@@ -165,23 +220,22 @@ fn rebootstrapped_node_stops_when_old_peers_return() {
 }
 
 #[test]
-fn rebootstrapped_majority_stops_when_survivor_returns() {
+fn wiped_majority_begins_no_second_cluster() {
     simulate(|| {
-        let mut cluster = Cluster::start_new(3);
+        let mut cluster = Cluster::new(3).with_config(send_few_heartbeats).start_all();
         cluster.node(1).increment(10);
         cluster.wait_for_cluster_id();
+        advance_time(Duration::from_secs(2));
         (1..=3).for_each(|number| cluster.kill(number));
         for number in 2..=3 {
             cluster.machine(number).wipe();
             cluster.start(number);
         }
-        cluster.node(2).increment(30);
+        assert_waits_for(&cluster, 1);
         cluster.start(1);
-        for number in 2..=3 {
-            assert_stops(&mut cluster, number, |end| matches!(end, Fatal::LostDirectory { .. }));
-        }
-        assert!(cluster.node(1).status().raft.last.index < LogIndex(30), "it has taken nothing");
-        (2..=3).for_each(|number| assert_stays_stopped(&mut cluster, number));
+        (2..=3).for_each(|number| cluster.wait_until_joining(number, Joining::Replacement));
+        assert_eq!(cluster.node(2).status().missing_members, []);
+        assert_eq!(cluster.node(1).read(Consistency::Stale), Ok(10));
     });
 }
 
@@ -212,25 +266,25 @@ fn node_stopped_by_leftover_cluster_runs_again_without_its_marker() {
     });
 }
 
-/// Node 3 of another cluster answers at the address of the third initial member, which has not run yet.
+/// Node 3 of another cluster answers at the address of the third initial member, which has never had an entry.
 #[test]
-fn nodes_stopped_by_stranger_during_bootstrap_run_after_restart() {
+fn stranger_at_address_of_absent_initial_member_stops_no_node() {
     simulate(|| {
         let [mut old, mut new] = two_clusters();
         (1..=3).for_each(|number| old.start(number));
         old.node(1).increment(10);
         old.wait_for_cluster_id();
         (1..=3).for_each(|number| old.kill(number));
-        let taken = old.address(3);
-        new.configs.iter_mut().for_each(|it| drop(it.peers.insert(id(3), taken.clone())));
-        (1..=2).for_each(|number| new.start(number));
+        bootstrap_and_lose_node_3(&mut new);
+        old.machine(3).power_off();
+        let taken = new.configs[2].listen;
+        new.machine(3).move_to(unused_address().ip());
+        old.machine(3).move_to(taken.ip());
+        (old.configs[2].listen, old.configs[2].advertise) = (taken, None);
         new.node(1).increment(5);
         old.start(3);
-        for number in 1..=2 {
-            assert_stops(&mut new, number, |end| matches!(end, Fatal::LostDirectory { .. }));
-        }
-        old.kill(3);
-        (1..=2).for_each(|number| new.start(number));
+        advance_time(Duration::from_secs(5));
+        assert!((1..=2).all(|number| new.node(number).exit_result().is_none()));
         assert_eq!(read_sum(&new, 1), 5);
     });
 }

@@ -1,7 +1,7 @@
 //! Hosts whose ports are open before their groups have read their logs.
 
 use node_tests::simulated::{
-    Cluster, Node, RunningHost, count_lines_with, id, simulate, wait_until,
+    Cluster, Node, RunningHost, count_lines_with, id, simulate, wait_until, world,
 };
 use raft_grpc::Consistency;
 
@@ -36,19 +36,22 @@ fn start_host_delaying_group(cluster: &Cluster) -> (RunningHost, Node) {
     (host, group)
 }
 
-/// Two hosts lose their disks and bootstrap again. The third has the only copy of the old log.
+/// All hosts bootstrap again on empty disks. Then one returns with the only copy of the old log.
 #[test]
 fn late_starting_group_rejects_entries_of_other_cluster() {
     simulate(|| {
         let (cluster, hosts, groups) = three_hosts();
         let last = groups[0].status().raft.last;
         hosts.into_iter().for_each(RunningHost::kill);
-        let anew = [2, 3].map(|number| {
+        let old = world().machine("old");
+        super::copy_disk(cluster.machine(1), &old);
+        let anew = [1, 2, 3].map(|number| {
             cluster.machine(number).wipe();
             RunningHost::start(&cluster, number)
         });
         let groups = anew.each_ref().map(|host| host.start_group(0));
-        groups[0].increment(40);
+        groups[1].increment(40);
+        super::copy_disk(&old, cluster.machine(1));
         let (_survivor, group) = start_host_delaying_group(&cluster);
         let status = group.status().raft;
         assert!(status.last.index.0 < last.index.0 + 20, "the logs are spliced: {status:?}");

@@ -1,0 +1,38 @@
+//! The stored commit index. **A restarted node knows what it knew to be committed**, except for the
+//! last moments before a crash. It applies those entries by itself, and lets no leader replace them.
+
+use raft_core::{LogIndex, Node};
+use raft_wal::CommitSlot;
+
+use super::Driver;
+use crate::telemetry::facts::{self, Fact};
+
+pub(crate) struct StoredCommit {
+    slot: CommitSlot,
+    /// A restart would find at least this commit index, once the slot is written.
+    index: LogIndex,
+}
+
+impl StoredCommit {
+    /// Gives a new node the commit index of its last run.
+    pub(crate) fn restore(slot: CommitSlot, node: &mut Node) -> Self {
+        if let Some(commit) = slot.stored() {
+            node.restore_commit(commit);
+        }
+        Self { slot, index: node.status().commit }
+    }
+}
+
+impl Driver {
+    pub(super) fn store_commit(&mut self) {
+        let stored = &mut self.stored_commit;
+        if let Some(commit) = self.node.durable_commit()
+            && commit.position.index > stored.index
+        {
+            let group = self.quiescence.is_some().then_some(self.group);
+            facts::report_in(group, || Fact::StoresCommit(commit));
+            stored.index = commit.position.index;
+            stored.slot.store(commit);
+        }
+    }
+}
