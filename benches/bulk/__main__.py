@@ -34,7 +34,7 @@ def main() -> int:
         # First, because cargo may need the machine's network.
         program = options.program or build_node()
         check_machine()
-        return asyncio.run(run(program, options.rows, options.slower))
+        return asyncio.run(run(program, options.rows, options.slower, options.allocate))
     except (CannotRun, OSError) as error:
         print(error, file=sys.stderr)
         return 2
@@ -53,6 +53,7 @@ def parse() -> argparse.Namespace:
     add("--rows", metavar="A,B", type=some_of(ROWS), default=list(ROWS), help="default: all")
     add("--program", help="a build of benches/bulk/node (default: build it with cargo)")
     add("--slower", metavar="N", type=at_least(1), default=1, help="on a busy machine: slow all rows at least N times")
+    add("--allocate", action="store_true", help="turn on NodeConfig::allocate_segments")
     return parser.parse_args()
 
 
@@ -66,7 +67,7 @@ def build_node() -> str:
     return next(str(message["executable"]) for message in messages if message.get("executable"))
 
 
-async def run(program: str, names: list[str], slower: int) -> int:
+async def run(program: str, names: list[str], slower: int, allocates: bool) -> int:
     cancel_on_signals()
     os.umask(0o022)  # The machines' users read our files.
     network = Network()
@@ -78,7 +79,7 @@ async def run(program: str, names: list[str], slower: int) -> int:
         for name in names:
             row = ROWS[name]
             try:
-                result = await measure(Rig(network, programs, max(slower, row.slower)), row)
+                result = await measure(Rig(network, programs, max(slower, row.slower), allocates), row)
             except CannotRun as error:
                 print(f"{name}: {error}", file=sys.stderr)
                 code = code or 2

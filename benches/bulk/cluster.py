@@ -43,7 +43,7 @@ class Cluster:
         os.chown(volume.directory, user(node), user(node))
         self._processes[node] = await asyncio.create_subprocess_exec(
             self._rig.programs.node,
-            *map(str, [node, row.groups, state_bytes, self._rig.slower]),
+            *map(str, [node, row.groups, state_bytes, self._rig.slower, str(self._rig.allocates).lower()]),
             *(f"{ip(peer)}:{PEER_PORT}" for peer in NODES),
             cwd=volume.directory,
             env=volume.environment if row.has_volumes else {},

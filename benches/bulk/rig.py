@@ -60,6 +60,7 @@ class Rig:
     network: Network
     programs: Programs
     slower: int
+    allocates: bool = False
 
     def now(self) -> float:
         return time.monotonic() / self.slower

@@ -16,11 +16,12 @@ type Error = Box<dyn std::error::Error>;
 #[tokio::main(worker_threads = 2)]
 async fn main() -> Result<(), Error> {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let [id, group_count, state_bytes, slower, addresses @ ..] = &arguments[..] else {
-        return Err("Usage: bulk-node ID GROUPS STATE_BYTES SLOWER ADDRESS...".into());
+    let [id, group_count, state_bytes, slower, allocates, addresses @ ..] = &arguments[..] else {
+        return Err("Usage: bulk-node ID GROUPS STATE_BYTES SLOWER ALLOCATES ADDRESS...".into());
     };
     let (id, slower) = (id.parse()?, slower.parse()?);
-    let config = configure(id, addresses, slower)?;
+    let mut config = configure(id, addresses, slower)?;
+    config.allocate_segments = allocates.parse()?;
     let snapshot_cap = config.snapshot_bytes_per_second_max * u64::from(slower);
     let state = Tally { applied_bytes: 0, padding_bytes: state_bytes.parse()? };
     let (groups, _host) = start(config, group_count.parse()?, state).await?;
