@@ -22,7 +22,7 @@ impl DataDir {
     }
 
     /// Removes a file durably.
-    pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
+    fn remove(&self, name: &str) -> io::Result<()> {
         let path = self.0.join(name);
         let removed = match raft_env::disk(&self.0) {
             Some(disk) => disk.remove(name).and_then(|()| disk.sync_directory()),

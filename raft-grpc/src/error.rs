@@ -432,8 +432,7 @@ pub enum Fatal {
     /// **The cluster goes on without the later writes** if:
     ///
     /// - the survivor is down, cut off, or answers only after the copies have elected each other;
-    /// - the survivor has not applied the writes. After a restart, it has applied only its last
-    ///   snapshot;
+    /// - the survivor has not applied the writes;
     /// - the survivor is a learner, which takes no part in elections;
     /// - the old copy is the only voter. The same happens if an only voter starts with
     ///   `accept_data_loss`, so rescue its learners first.

@@ -1,5 +1,5 @@
-//! The stored commit indexes of a directory. **Nothing waits for this file, and nothing fails with
-//! it**: it has a thread of its own, and a node without its record only knows less after a restart.
+//! The stored commit indexes of a directory. **No write waits for this
+//! file**: it has a thread of its own, and a node without its record only knows less after a restart.
 //!
 //! It is no part of the log, so that releases which do not know it still open the directory.
 

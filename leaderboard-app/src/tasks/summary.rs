@@ -7,7 +7,7 @@ use leaderboard_app_state::agreement::Difference;
 use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::version::Version;
-use raft_grpc::{Consistency, LogPosition, RaftHandle};
+use raft_grpc::{Consistency, LogIndex, LogPosition, RaftHandle};
 use tokio::sync::watch;
 
 /// How long a report waits for the state.
@@ -48,7 +48,10 @@ impl SummaryCache {
 
     /// Of the current state, or else the last one.
     pub(crate) async fn current_or_cached(&self) -> StateSummary {
-        if let Ok(state) = self.raft.read_within(Consistency::Stale, READ_TIMEOUT).await {
+        // A stale read would wait for the whole replay after a start.
+        if let Ok(state) =
+            self.raft.read_within(Consistency::AtLeast(LogIndex(0)), READ_TIMEOUT).await
+        {
             self.last.send_replace(StateSummary {
                 applied: state.applied(),
                 digest: state.digest(),

@@ -198,17 +198,17 @@ impl<S: StateMachine> RaftHandle<S> {
             }
             Consistency::AtLeast(index) => {
                 {
-                    let state = self.read_lock_until(deadline).await?;
+                    let state = self.lock_state_until(deadline).await?;
                     if state.applied().index >= index {
                         return Ok(state);
                     }
                 }
                 requests.read_at_least(index, deadline).await
             }
-            Consistency::Stale => Ok(()),
+            Consistency::Stale => return self.lock_replayed_state(deadline).await,
         };
         fresh.map_err(|error| requests.refine_read_error(error))?;
-        self.read_lock_until(deadline).await
+        self.lock_state_until(deadline).await
     }
 
     /// Waits until the node has applied what it knew to be committed at its start, so that
@@ -218,11 +218,12 @@ impl<S: StateMachine> RaftHandle<S> {
         let _ = self.read(Consistency::Stale).await;
     }
 
-    async fn read_lock_until(&self, deadline: Instant) -> Result<ReadGuard<'_, S>, ReadError> {
+    async fn lock_replayed_state(&self, deadline: Instant) -> Result<ReadGuard<'_, S>, ReadError> {
         let end = self.shared.replay_end;
         {
             let state = self.lock_state_until(deadline).await?;
-            if state.applied().index >= end {
+            // Without its log, the node replays no more, and its memory may be the last copy.
+            if state.applied().index >= end || self.missing_log().is_some() {
                 return Ok(state);
             }
         }

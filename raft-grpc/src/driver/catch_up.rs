@@ -39,17 +39,20 @@ pub(crate) struct CatchUpThrottle {
     downloads: u32,
     /// Whether it has refused entries since then, because its state machine is behind.
     has_refused: bool,
+    /// The commit index at the start.
+    replay_end: LogIndex,
     warnings: Throttle,
 }
 
 impl CatchUpThrottle {
-    pub(crate) fn new(config: &NodeConfig) -> Self {
+    pub(crate) fn new(config: &NodeConfig, replay_end: LogIndex) -> Self {
         let backlog =
             sim::knob("bytes that a follower has not applied", BACKLOG_BYTES_MAX, 16 << 10);
         Self {
             id: config.id,
             backlog_bytes_max: backlog as u64,
             restore_backlog_bytes_max: config.restore_backlog_bytes_max,
+            replay_end,
             leader_commit: LogIndex(0),
             restoring: None,
             goal: None,
@@ -78,6 +81,8 @@ impl CatchUpThrottle {
                 }
                 true
             }
+            // Only by what it has applied can its leader see that the two have different histories.
+            Message::InstallSnapshot { .. } if node.status().applied < self.replay_end => false,
             // It would empty the log, but not the queue of the state machine, which would grow with each one.
             Message::InstallSnapshot { .. } => {
                 !self.is_full(node) && queued_bytes < BACKLOG_BYTES_MAX as u64 / 2
@@ -187,7 +192,7 @@ mod tests {
         let empty = Restored::empty(Membership::new(ids).unwrap());
         let node = Node::new(Config::new(ids[1], 1), empty, Instant::default()).unwrap();
         let config = NodeConfig::new("test", ids[1], "unused", ([0; 4], 0).into(), [].into());
-        (CatchUpThrottle::new(&config), node)
+        (CatchUpThrottle::new(&config, LogIndex(0)), node)
     }
 
     #[test]
@@ -251,6 +256,8 @@ mod tests {
         node.step(Instant::default(), Input::Applied(LogIndex(1)));
         assert!(limits.admit(&node, 0, &mut snapshot));
         assert!(!limits.admit(&node, 32 << 20, &mut snapshot));
+        limits.replay_end = LogIndex(2);
+        assert!(!limits.admit(&node, 0, &mut snapshot), "the replay has not ended");
         assert_eq!(offer(&mut limits, &mut node, &[command]), 1);
     }
 }

@@ -1,6 +1,6 @@
 //! Disks that were rolled back. The core has the rules; the driver carries the reports that they need,
 //! and keeps this promise: **a node whose committed entries a leader contradicts serves no more, keeps
-//! them, and stays stopped.** They may be the only copy, and a restart would let the leader erase them.
+//! them, and stays stopped.** They may be the only copy.
 
 use std::sync::atomic::Ordering;
 

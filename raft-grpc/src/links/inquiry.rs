@@ -307,6 +307,11 @@ impl Inquiries {
             let (told, bound, members) =
                 states.remove(&group).unwrap_or_else(|| (unlisted.clone(), None, None));
             let before = open.answers.get(&host);
+            // A failed call takes nothing back.
+            let kept = before
+                .filter(|_| told == GroupState::Unreachable)
+                .and_then(|it| it.members.clone());
+            let members = members.or(kept);
             let answer = before.cloned().unwrap_or_default().updated(told, witness, &open.founders);
             let answer = HostAnswer { bound, members, ..answer };
             if before != Some(&answer) {

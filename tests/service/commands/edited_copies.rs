@@ -87,3 +87,22 @@ fn list_of_refused_rows_passes_as_it_shrinks_but_not_when_edited() {
     assert!(!site.import("default", name, &list().replace(",c,1", ",c,2")));
     assert_eq!(site.export().matches(",1\n").count(), 5);
 }
+
+#[test]
+fn short_file_with_several_refused_rows_corrected_in_place_is_stopped() {
+    let site = Site::start();
+    let file = |a, b, c| format!("player,score\na,{a}\nd,5\nb,{b}\ne,6\nc,{c}\n");
+    assert!(site.import("default", "a.csv", &file("x", "y", "z")));
+    assert!(!site.import("default", "a.csv", &file("1", "2", "3")));
+}
+
+#[test]
+fn corrected_file_of_which_no_row_has_counted_passes() {
+    let site = Site::start();
+    run_cli_ok("boards set b --operator sum --submission-bounds 0..9", &site.at);
+    let file = "player,score\na,10\nb,11\nc,12\n";
+    fs::write(site.path("a.csv"), file).unwrap();
+    let line = format!("import b {}", site.path("a.csv"));
+    assert_eq!(run_cli(&line, std::slice::from_ref(&site.at)).0, Some(1));
+    assert!(site.import("b", "a.csv", &file.replace("12", "2")));
+}

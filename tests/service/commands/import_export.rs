@@ -257,19 +257,24 @@ fn import_piped(input: &str, options: &[&str], at: &str) -> (Option<i32>, String
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn piped_input_counts_in_full_if_changed_and_not_at_all_if_repeated() {
+fn piped_input_counts_once_if_repeated_and_in_full_if_grown_and_forced() {
     let directory = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(directory.path());
     run_cli_ok("boards set sums --operator sum", &at);
     let ones = |rows: u32| (0..rows).map(|n| format!("p{n};1\n")).collect::<String>();
-    for (rows, told) in [(1500, "1500 counted"), (1600, "1600 counted"), (1600, ": 0 counted")] {
-        let (code, said) = import_piped(&format!("player;score\n{}", ones(rows)), &[], &at);
-        assert!(code == Some(0) && said.contains(told), "{said}");
+    for (rows, options, exit_code, told) in [
+        (1500, &[][..], 0, "1500 counted"),
+        (1500, &[], 0, ": 0 counted"),
+        (1600, &[], 1, "edited copy"),
+        (1600, &["--again"], 0, "1600 counted"),
+    ] {
+        let (code, said) = import_piped(&format!("player;score\n{}", ones(rows)), options, &at);
+        assert!(code == Some(exit_code) && said.contains(told), "{said}");
     }
     for player in ["p0", "p1200"] {
         assert!(run_cli_ok(&format!("rank sums {player}"), &at).contains(" has 2,"), "{player}");
     }
-    let ambiguous = format!("Name;Points\n{}x;1.500\ny;10\n", ones(1000));
+    let ambiguous = format!("Name;Points\n{}x;1.500\ny;10\n", ones(1000).replace('p', "q"));
     let with_mark = |mark| import_piped(&ambiguous, &["--scale=1", "--decimal-mark", mark], &at);
     assert_eq!(with_mark(".").0, Some(0));
     assert!(with_mark(",").1.contains("with other options"));

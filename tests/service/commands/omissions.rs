@@ -41,7 +41,7 @@ fn rename_of_board_with_late_score_is_refused_until_copy_has_it() {
 }
 
 #[test]
-fn restore_of_board_from_file_before_erasure_needs_force() {
+fn restore_of_board_from_file_before_erasure_needs_consent() {
     let directory = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(&directory.path().join("data"));
     let [before, after] =
@@ -54,6 +54,6 @@ fn restore_of_board_from_file_before_erasure_needs_force() {
         |file: &str, name: &str| format!("backup restore-board {file} default --as {name}");
     assert_refused(&restore(&before, "a"), &at, "erased players may come back");
     run_cli_ok(&restore(&after, "a"), &at);
-    run_cli_ok(&(restore(&before, "b") + " --force"), &at);
+    run_cli_ok(&(restore(&before, "b") + " --with-erased"), &at);
     assert_eq!(run_cli_ok("export b", &at), "player,score\nann,1\n");
 }

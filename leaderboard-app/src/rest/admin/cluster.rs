@@ -169,6 +169,7 @@ pub(super) fn describe_cluster(api: &Api, summary: StateSummary) -> ClusterView 
         directory_id: format_id(status.directory_id),
         cluster_id: status.cluster_id.map(|id| format_id(id.get())),
         bootstrapping: is_bootstrapping(&status),
+        missing_members: status.missing_members.iter().map(|id| id.get()).collect(),
         joining: status.joining.map(|why| match why {
             Joining::Replacement => "replacement".to_owned(),
             _ => "new_member".to_owned(),

@@ -61,28 +61,14 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
             Ok(_) => {}
         }
     }
-    if keeps_metadata && let Some(too_old) = veto_if_metadata_cannot_stay(&api, &writing).await? {
-        (veto, keeps_metadata) = (Some(too_old), false);
+    if keeps_metadata && !writing.can_keep_omitted(&api).await? {
+        let advice = "Send `metadata` with the correction: that of the score, or null for none.";
+        (veto, keeps_metadata) = (Some(Veto::omission_before_upgrade(advice)), false);
     }
     let score = sent.to_submission();
     let action = Action::SetScore { board: board.as_str(), season, score, keeps_metadata };
     let decided = writing.propose_with_veto(&api, action, veto).await?;
     Ok(decided.respond(&sent.receipt_or_problem(&decided, &board)?))
-}
-
-/// A veto, because an older node may have accepted a copy of the request.
-async fn veto_if_metadata_cannot_stay(
-    api: &Api,
-    writing: &WriteOptions,
-) -> Result<Option<Veto>, Problem> {
-    let version = api.command_version.current(writing.deadline.remaining()).await;
-    if version.map_err(Problem::from_read_before_write)?.has_omissions() {
-        return Ok(None);
-    }
-    let detail = "Until all nodes are upgraded, a correction cannot keep the metadata by itself. \
-        Send `metadata` with it: that of the score, or null for none.";
-    let problem = Problem::client_error(Code::NodesDiffer, detail);
-    Ok(Some(Veto { refusal: Refusal::ConditionFailed, problem }))
 }
 
 /// The digest of the player's score in this ranking, if that is the `expected` one, or none as expected.

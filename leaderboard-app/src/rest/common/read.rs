@@ -137,6 +137,14 @@ impl ReadOptions {
         }
     }
 
+    /// The same, for a request that needs an entry which this node has, and so no other node.
+    pub(crate) fn with_applied(self, index: LogIndex) -> Self {
+        match self.least {
+            Some(least) if least.index >= index => self,
+            _ => Self { least: Some(MinIndex { index, seen: false }), ..self },
+        }
+    }
+
     /// The same, for a response that depends on more than the digests of the boards cover. Its tag
     /// is known only after it is rendered, so it is not cached.
     pub(crate) fn with_body_in_etag(self) -> Self {

@@ -156,6 +156,12 @@ impl WriteOptions {
         Ok(state.await.map_err(Problem::from_read_before_write)?.was_raised_before(first))
     }
 
+    /// Whether the cluster's version of commands keeps what a request leaves out.
+    pub(crate) async fn can_keep_omitted(&self, api: &Api) -> Result<bool, Problem> {
+        let version = api.command_version.current(self.deadline.remaining()).await;
+        Ok(version.map_err(Problem::from_read_before_write)?.has_omissions())
+    }
+
     /// This node's state, however old, for a check before the change is proposed.
     pub(crate) async fn read_stale<'a>(
         &self,
@@ -247,6 +253,16 @@ pub(crate) struct Veto {
     pub(crate) refusal: Refusal,
     /// The answer to the client.
     pub(crate) problem: Problem,
+}
+
+impl Veto {
+    /// For a request whose omission the cluster's version of commands would take for a deletion.
+    pub(crate) fn omission_before_upgrade(advice: &str) -> Self {
+        let detail =
+            format!("Until all nodes are upgraded, what you leave out cannot stay. {advice}");
+        let problem = Problem::client_error(Code::NodesDiffer, detail);
+        Self { refusal: Refusal::ConditionFailed, problem }
+    }
 }
 
 /// Adds the JSON object in the body to `params`.

@@ -126,7 +126,9 @@ fn report_replication_faults(
         found.extend(faults);
     }
     let is_led = views.iter().any(|view| view.leader.is_some());
-    if !is_led {
+    if let Some(text) = report_missing_members(views).filter(|_| !is_led) {
+        found.push(Cause::NoLeader.to_finding(text));
+    } else if !is_led {
         let text = "there is no leader: an election is in progress, or no majority is running and \
                     connected. If most nodes are lost for good, delete nothing, and follow \
                     docs/recovery.md in the manual";
@@ -157,6 +159,22 @@ fn report_replication_faults(
         }
     }
     found
+}
+
+/// The initial members without which the empty nodes begin no cluster.
+fn report_missing_members(views: &[&ClusterView]) -> Option<String> {
+    let missing = BTreeSet::from_iter(views.iter().flat_map(|it| &it.missing_members));
+    let waiting = views.iter().filter(|it| !it.missing_members.is_empty());
+    let waiting = BTreeSet::from_iter(waiting.map(|it| &it.node));
+    (!missing.is_empty()).then(|| {
+        let (missing, waiting) = (name_nodes(missing), name_nodes(waiting));
+        format!(
+            "there is no leader: a new cluster needs all initial members, so start {missing}. If this \
+             cluster has run before, the data is missing at {waiting}: check --data-dir and its \
+             mount, delete nothing, and follow docs/recovery.md in the manual. Only if it is new, you \
+             may take a node out of --peers"
+        )
+    })
 }
 
 /// A node that makes no progress, by its own verdict.

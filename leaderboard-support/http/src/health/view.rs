@@ -20,6 +20,9 @@ pub struct ClusterView {
     /// The log does not name the data directories of all voters yet.
     #[serde(default)]
     pub bootstrapping: bool,
+    /// The initial members for which this empty node waits, before it bootstraps a cluster.
+    #[serde(default)]
+    pub missing_members: Vec<u64>,
     /// Set while this node is empty and waits to be added: `new_member`, or `replacement` if the
     /// member with its number must be removed first.
     pub joining: Option<String>,

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use http::HeaderMap;
-use http::header::{ACCESS_CONTROL_REQUEST_METHOD, HOST, ORIGIN};
+use http::header::{ACCESS_CONTROL_REQUEST_METHOD, FORWARDED, HOST, ORIGIN};
 
 use super::cors::Cors;
 use super::csrf::is_same_host;
@@ -27,7 +27,11 @@ impl LocalOnly {
     }
 
     pub(super) fn check(&self, headers: &HeaderMap, cors: Option<&Cors>) -> Result<(), Denial> {
-        let host = headers.get(HOST);
+        // A balancer sends both headers, and has judged the request itself. A proxy that rewrites
+        // `Host` usually sends only the first.
+        let visited = headers.get(FORWARDED_HOST);
+        let is_from_balancer = visited.is_some() && headers.contains_key(FORWARDED);
+        let host = visited.filter(|_| !is_from_balancer).or(headers.get(HOST));
         if host.is_some_and(|host| !host.to_str().is_ok_and(|it| self.is_own(without_port(it)))) {
             return Err(Denial::ForeignHost);
         }
@@ -35,10 +39,8 @@ impl LocalOnly {
         let page = origin.to_str().ok().and_then(|it| it.split_once("://"));
         let is_own_page =
             page.zip(host).is_some_and(|((scheme, site), host)| is_same_host(scheme, site, host));
-        // No page can set these headers. A balancer has judged the page by its own list, and a
-        // preflight has no effect.
-        let is_exempt = headers.contains_key(FORWARDED_HOST)
-            || headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD);
+        // No page can set these headers, and a preflight has no effect.
+        let is_exempt = is_from_balancer || headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD);
         let is_allowed = is_own_page || is_exempt || cors.is_some_and(|it| it.allows(origin));
         if is_allowed { Ok(()) } else { Err(Denial::ForeignOrigin) }
     }
@@ -70,6 +72,17 @@ mod tests {
     use http::HeaderValue;
 
     use super::*;
+
+    #[test]
+    fn forwarded_host_counts_unless_balancer_has_sent_it() {
+        let pairs = [(HOST, "localhost"), (FORWARDED_HOST, "game.example"), (FORWARDED, "for=a")];
+        let check = |count| {
+            let headers = pairs.iter().take(count).cloned();
+            let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
+            LocalOnly::new(&[]).check(&headers.collect(), None)
+        };
+        assert_eq!([1, 2, 3].map(check), [Ok(()), Err(Denial::ForeignHost), Ok(())]);
+    }
 
     #[test]
     fn host_passes_only_if_it_is_loopback_or_own_name() {

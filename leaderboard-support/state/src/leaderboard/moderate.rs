@@ -16,7 +16,9 @@ impl Leaderboard {
         by: ApplyContext,
     ) -> Outcome {
         let time = Some(by.now).filter(|now| by.cluster.records_undos_and_bans() && now.0 > 0);
-        if !self.bans.insert(player, Ban { keeps_scores, reason: reason.map(Into::into), time }) {
+        let earlier = self.bans.get(player).filter(|_| by.cluster.has_omissions());
+        let reason = reason.map(Into::into).or_else(|| earlier?.reason.clone());
+        if !self.bans.insert(player, Ban { keeps_scores, reason, time }) {
             return Err(Refusal::TooManyBans);
         }
         let (number, mut boards) = (self.names.number_of(player), 0);

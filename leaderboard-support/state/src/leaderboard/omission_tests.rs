@@ -111,3 +111,15 @@ fn erasure_mark_of_upgraded_cluster_is_its_first_raise() {
         assert_eq!(cluster.state.erasure_mark().unwrap().index.0, raise);
     }
 }
+
+#[test]
+fn repeated_ban_keeps_reason_from_version_9_on() {
+    for (version, kept) in [(Version::V8, None), (Version::V9, Some("why"))] {
+        let mut cluster = Cluster::in_version(version);
+        for reason in [Some("why"), None] {
+            let ban = Action::Ban { player: "ann", reason, keeps_scores: reason.is_some() };
+            cluster.apply_in(version, ban).unwrap();
+        }
+        assert_eq!(cluster.state.ban_of("ann").unwrap().reason.as_deref(), kept);
+    }
+}

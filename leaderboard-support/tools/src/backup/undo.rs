@@ -90,6 +90,10 @@ pub(super) struct RestoreBoardArgs {
     /// name up to ten conflicts of each kind, and all that arise during the upload
     #[arg(long)]
     force: bool,
+    /// Go on although the source may have players whom this cluster has erased. Unlike --force, it
+    /// accepts no other conflict
+    #[arg(long)]
+    with_erased: bool,
     /// Show what would change, and the conflicts; change nothing. The exit code is 0 also with conflicts
     #[arg(long)]
     dry_run: bool,
@@ -115,7 +119,12 @@ impl RestoreBoardArgs {
             None => Goal::Undo(selection),
         };
         let name = self.name.as_ref().unwrap_or(&self.board).clone();
-        Ok(RestoreRequest { board: self.board.clone(), name, goal })
+        Ok(RestoreRequest {
+            board: self.board.clone(),
+            name,
+            goal,
+            accepts_erased: self.with_erased,
+        })
     }
 }
 
@@ -214,7 +223,7 @@ fn check_replacement(
     request: &RestoreRequest,
     is_own: bool,
 ) -> Result<(), Failure> {
-    let RestoreRequest { board, name, goal } = request;
+    let RestoreRequest { board, name, goal, .. } = request;
     let (exit_code, message) = match goal {
         Goal::Last if is_own && name == board => (
             FAILED,

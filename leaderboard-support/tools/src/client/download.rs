@@ -70,6 +70,8 @@ impl<'a> PartialFile<'a> {
     ) -> Result<(), Failure> {
         let file = self.file;
         let draft = written.into_inner().map_err(|it| self.write_failure(it.error()))?;
+        // Some shares have the file only once it is closed.
+        let draft = draft.close().map_err(|error| self.write_failure(&error))?;
         let about = check(&self.incomplete)?;
         durable::publish([draft]).map_err(|error| file_failure(file, &error))?;
         print_line(&format!("{}: {about}", file.display()));

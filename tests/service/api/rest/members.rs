@@ -127,7 +127,7 @@ async fn version_rises_once_old_voter_is_upgraded() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
-async fn correction_beside_old_voter_must_name_metadata_and_keeps_its_first_answer() {
+async fn omission_beside_old_voter_is_refused_and_retry_keeps_its_first_answer() {
     let plan = Plan::new(2);
     let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 8));
     let client = ready_client(&first).await;
@@ -141,6 +141,10 @@ async fn correction_beside_old_voter_must_name_metadata_and_keeps_its_first_answ
     assert_eq!(correct("two", r#"{"score":2,"metadata":"kept"}"#).await.status, StatusCode::OK);
     let refused = correct("three", r#"{"score":3}"#).await;
     refused.assert_problem(501, "nodes_differ", "not_applied", "never");
+    for (body, status) in [("{}", 200), (r#"{"reason":"why"}"#, 200), ("{}", 501)] {
+        let headers = [("content-type", "application/json")];
+        assert_eq!(client.send("PUT", "/v1/bans/b", &headers, body).await.status, status, "{body}");
+    }
 
     old.shutdown().await;
     let second = plan.start(2, LARGE).await;
@@ -317,4 +321,27 @@ async fn snapshot_beyond_memory_limit_prevents_start() {
     let Err(error @ NodeError::Start(_)) = Node::start(small).await else { panic!("it starts") };
     assert!(error.to_string().contains("raise --memory-max"), "{error}");
     Server::start_in(directory, |_| {}).await.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stale_backup_of_restarted_survivor_has_committed_votes_or_is_refused() {
+    let plan = Plan::new(2);
+    let (first, second) = tokio::join!(plan.start(1, LARGE), plan.start(2, LARGE));
+    let client = ready_client(&first).await;
+    assert_eq!(client.send("POST", "/v1/snapshots", &[], "").await.status, StatusCode::OK);
+    let index = client.post_json("/add_vote", r#"{"player":"ann"}"#).await.raft_index();
+    assert_eq!(client.get("/player_rankings?player=ann").await.status, StatusCode::OK);
+    first.stop().await.unwrap();
+    second.stop().await.unwrap();
+    for has_commit_index in [true, false] {
+        let first = plan.start(1, LARGE).await;
+        let backup = Endpoint(first.http_address()).get("/v1/backup?consistency=stale").await;
+        if has_commit_index {
+            assert!(backup.status == StatusCode::OK && backup.raft_index() >= index, "{backup:?}");
+        } else {
+            assert!(backup.text().contains("--data-dir"), "{backup:?}");
+        }
+        first.stop().await.unwrap();
+        let _ = std::fs::remove_file(plan.settings(1).raft.data_dir.join("COMMITTED"));
+    }
 }

@@ -315,3 +315,12 @@ fn each_exported_cause_is_raised_by_one_view_alone() {
         assert_eq!(raised, [format!("leaderboard_finding{{cause=\"{}\"}} 1", cause.name())]);
     }
 }
+
+#[test]
+fn empty_nodes_name_missing_member_and_what_to_do_after_earlier_run() {
+    let waiting = json!({ "leader": null, "role": "follower", "missing_members": [3] });
+    let found = diagnose(&[&view(1, &waiting), &view(2, &waiting)], &[]);
+    let text = String::from_iter(found.into_iter().map(|it| it.text));
+    assert!(text.contains("start node 3. If this cluster has run before"), "{text}");
+    assert!(text.contains("missing at node 1 and node 2") && !text.contains("majority"), "{text}");
+}

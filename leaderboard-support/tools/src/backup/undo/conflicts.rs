@@ -79,7 +79,7 @@ impl Kind {
             ),
             Self::Erased => (
                 "erased players may come back",
-                "Restore from an archive without a gap, or from a newer backup. Or add --force, and repeat the erasures at once.",
+                "Restore from this cluster's archive or a newer backup of it. Or add --with-erased, and repeat the erasures that the source lacks.",
             ),
         }
     }

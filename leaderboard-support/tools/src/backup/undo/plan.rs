@@ -68,6 +68,7 @@ pub(super) struct RestoreRequest {
     /// The name of the restored board.
     pub(super) name: BoardId,
     pub(super) goal: Goal,
+    pub(super) accepts_erased: bool,
 }
 
 /// What a restore would do now.
@@ -258,6 +259,12 @@ impl<'a> Runs<'a> {
         gaps.chain(end).map(|it| format!("{it} {ONLY_IN_LOG}: repeat them after the restore."))
     }
 
+    fn check_erasures(&self, cluster: &Leaderboard, to: &mut Conflicts, notes: &mut Vec<String>) {
+        let found =
+            erasures::check(&self.first.state, self.rebuild.gap_after, cluster, self.is_own);
+        if self.request.accepts_erased { notes.extend(found.lines()) } else { to.update(found) }
+    }
+
     /// The record for the log, if the cluster takes one.
     fn record(&self) -> Result<Option<Vec<u8>>, Failure> {
         match self.rebuild.record() {
@@ -271,7 +278,7 @@ impl<'a> Runs<'a> {
 
     pub(super) fn plan(&self) -> Result<RestorePlan<'_>, Failure> {
         let Self { first, rebuild, .. } = self;
-        let RestoreRequest { board, name, goal } = self.request;
+        let RestoreRequest { board, name, goal, .. } = self.request;
         let at = EntryId { time_ms: self.now_ms.max(first.last.time_ms), ..first.last };
         let (cluster, now) =
             self.downloaded.as_ref().map_or((&first.state, at), |it| (&it.0, it.1));
@@ -327,7 +334,7 @@ impl<'a> Runs<'a> {
             }
         }
 
-        conflicts.update(erasures::check(&first.state, rebuild.gap_after, cluster, self.is_own));
+        self.check_erasures(cluster, &mut conflicts, &mut notes);
         notes.extend(rebuild.notes());
         notes.extend(self.unknown_changes());
         let merges = is_live && !matches!(goal, Goal::At { .. });

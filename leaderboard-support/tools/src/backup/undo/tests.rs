@@ -75,7 +75,7 @@ fn run_with_output(
     goal: Goal,
     forces: bool,
 ) -> (Result<Ending, Failure>, String) {
-    let request = RestoreRequest { board: board(), name: board(), goal };
+    let request = RestoreRequest { board: board(), name: board(), goal, accepts_erased: false };
     let consent = Consent { replaces: world.state.board(&board()).is_some(), forces };
     world.archive();
     let command = async {

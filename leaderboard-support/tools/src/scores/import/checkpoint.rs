@@ -1,7 +1,8 @@
 //! How far an import has come: a small file beside the imported one, until all of it has counted.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 
 use leaderboard_app_score_files::{BadRow, Scale, bad_rows_header};
@@ -10,6 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::download::ORDINARY;
 use crate::exit::{FAILED, Failure};
+
+/// Nobody corrects more rows by hand.
+const LISTED_LINES_MAX: usize = 100_000;
 
 /// The place of an import in its file. The file is not needed if it is still the same up to here.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,6 +108,13 @@ pub(super) struct BadRowsFile {
 impl BadRowsFile {
     pub(super) const fn new(path: PathBuf) -> Self {
         Self { path, scale: None, file: None, has_unsynced_rows: false, earlier: None }
+    }
+
+    /// The first lines that an earlier import has listed here, if there is such a file.
+    pub(super) fn listed_lines(&self) -> BTreeSet<u64> {
+        let rows = File::open(&self.path).into_iter().flat_map(|it| BufReader::new(it).lines());
+        let rows = rows.map_while(Result::ok).take(LISTED_LINES_MAX);
+        rows.filter_map(|row| row.split([',', ';']).next()?.parse().ok()).collect()
     }
 
     /// Adds a row, after the ones that `so_far` knows of.

@@ -46,6 +46,10 @@ impl Sketch {
     }
 
     pub(super) fn add(&mut self, row: &Row) {
+        // It cannot count twice, and each week's results may end with the same idle players.
+        if row.score.get() == 0 {
+            return;
+        }
         let metadata = row.metadata.as_deref().unwrap_or_default();
         let parts = [row.player.as_bytes(), &row.score.get().to_le_bytes(), metadata.as_bytes()];
         let hash = parts.iter().fold(row.other_cells, |seed, it| xxh3_64_with_seed(it, seed));
@@ -63,13 +67,13 @@ impl Sketch {
         *minimum = hash.min(*minimum);
     }
 
-    pub(super) const fn row_count(&self) -> usize {
-        self.count
+    pub(super) fn hash_of_all(&self) -> Option<u64> {
+        (self.count > 0).then_some(self.sum)
     }
 
     /// The hashes that the cluster remembers of this file.
     pub(super) fn hashes(&self) -> BTreeSet<u64> {
-        let mut hashes = BTreeSet::from_iter((self.count > 0).then_some(self.sum));
+        let mut hashes = BTreeSet::from_iter(self.hash_of_all());
         if (EQUAL_MIN + 1..=SHORT_MAX).contains(&self.count) {
             hashes.extend(self.first.iter().map(|row| self.sum.wrapping_sub(*row)));
         }
@@ -132,7 +136,7 @@ mod tests {
     }
 
     fn results(rng: &mut Rng, count: usize, scores: i64) -> File {
-        (0..count).map(|player| (player, rng.i64(..scores).rem_euclid(scores), 0)).collect()
+        (0..count).map(|player| (player, rng.i64(1..=scores), 0)).collect()
     }
 
     #[test]
@@ -190,6 +194,13 @@ mod tests {
                 known.extend(sketch.hashes());
             }
         }
+    }
+
+    #[test]
+    fn results_with_same_idle_players_are_no_copy() {
+        let week =
+            |score| Vec::from_iter((0..50).map(|it| (it, if it < 5 { score } else { 0 }, 0)));
+        assert!(!is_copy(&week(1), &week(2)));
     }
 
     #[test]

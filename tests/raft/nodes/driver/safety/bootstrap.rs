@@ -42,6 +42,23 @@ fn bootstrap_waits_for_late_member_and_names_it() {
     });
 }
 
+/// Node 3 may have been on a wrong directory, and be stopped to get the right one.
+#[test]
+fn bootstrap_gets_no_vote_of_member_that_has_not_met_all() {
+    simulate(|| {
+        let mut cluster = Cluster::new(3).with_config(send_few_heartbeats);
+        [1, 3].into_iter().for_each(|number| cluster.start(number));
+        advance_time(Duration::from_secs(1));
+        cluster.kill(3);
+        cluster.start(2);
+        advance_time(Duration::from_secs(40));
+        assert!((1..=2).all(|number| cluster.node(number).status().raft.last == LogPosition::ZERO));
+        assert_eq!(cluster.node(2).status().missing_members, [id(3)]);
+        cluster.start(3);
+        assert_eq!(cluster.propose(1, 1), Ok(1));
+    });
+}
+
 fn assert_waits_for(cluster: &Cluster, missing: usize) {
     advance_time(Duration::from_secs(40));
     for number in cluster.running_nodes() {

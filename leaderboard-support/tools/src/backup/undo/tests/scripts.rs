@@ -311,7 +311,12 @@ fn plan_with_too_many_indexes_is_refused() {
     let entries = Vec::from_iter((0..200).map(|it| append(&mut world, submit("ann", it))));
     world.archive();
     for (entries, is_refused) in [(&entries[100..], false), (&entries[..], true)] {
-        let request = RestoreRequest { board: board(), name: board(), goal: undo(entries) };
+        let request = RestoreRequest {
+            board: board(),
+            name: board(),
+            goal: undo(entries),
+            accepts_erased: false,
+        };
         let runs = Runs::start(&request, &mut world).now_or_never().unwrap().unwrap();
         let failure = runs.plan().err();
         assert_eq!(failure.is_some_and(|it| it.message.contains("too many indexes")), is_refused);
