@@ -97,12 +97,11 @@ fn short_file_with_several_refused_rows_corrected_in_place_is_stopped() {
 }
 
 #[test]
-fn corrected_file_of_which_no_row_has_counted_passes() {
+fn copy_of_file_whose_rows_the_board_has_refused_in_part_is_stopped() {
     let site = Site::start();
     run_cli_ok("boards set b --operator sum --submission-bounds 0..9", &site.at);
-    let file = "player,score\na,10\nb,11\nc,12\n";
-    fs::write(site.path("a.csv"), file).unwrap();
-    let line = format!("import b {}", site.path("a.csv"));
-    assert_eq!(run_cli(&line, std::slice::from_ref(&site.at)).0, Some(1));
-    assert!(site.import("b", "a.csv", &file.replace("12", "2")));
+    let file = "player,score\na,1\nb,11\nc,12\nd,4\ne,5\n";
+    assert!(site.import("b", "a.csv", file));
+    assert!(!site.import("b", "a.csv", &file.replace("11", "2").replace("12", "3")));
+    assert!(!site.import("b", "b.csv", &file.replace("e,5", "e,6").replace('\n', "\r\n")));
 }

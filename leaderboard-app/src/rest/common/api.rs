@@ -11,7 +11,7 @@ use leaderboard_app_http::page_cache::PageCache;
 use leaderboard_app_http::protection::Guard;
 use leaderboard_app_http::weight::AnswerSizes;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use raft_grpc::{DirectoryId, NodeId, RaftHandle};
+use raft_grpc::{DirectoryId, LogIndex, NodeId, RaftHandle};
 use tokio::sync::watch;
 
 use super::backup_monitor::BackupMonitor;
@@ -40,6 +40,7 @@ pub(crate) struct Api {
     pub(crate) listeners: Arc<Slots>,
     /// Slots for clients that take backups.
     pub(crate) backups: Arc<Slots>,
+    pub(crate) commit_at_start: LogIndex,
     pub(crate) backup_monitor: BackupMonitor,
     /// Slots for clients that export boards.
     pub(crate) exports: Arc<Slots>,

@@ -42,7 +42,7 @@ pub(crate) fn check_cluster_header(
         None if meant == UNKNOWN_CLUSTER && is_stale_or_session_read(request) => Ok(()),
         None => {
             let detail = "This node needs a leader to learn which cluster it belongs to; \
-                check that a majority of the nodes is running.";
+                check that a majority of the nodes is running, or all of them if the cluster is new.";
             Err(Problem::retryable(Code::NoLeader, detail))
         }
     }

@@ -163,7 +163,10 @@ fn report_replication_faults(
 
 /// The initial members without which the empty nodes begin no cluster.
 fn report_missing_members(views: &[&ClusterView]) -> Option<String> {
-    let missing = BTreeSet::from_iter(views.iter().flat_map(|it| &it.missing_members));
+    // One that runs has a finding for its links.
+    let is_silent = |id: &&u64| views.iter().all(|it| it.node != **id);
+    let missing = views.iter().flat_map(|it| &it.missing_members).filter(is_silent);
+    let missing = BTreeSet::from_iter(missing);
     let waiting = views.iter().filter(|it| !it.missing_members.is_empty());
     let waiting = BTreeSet::from_iter(waiting.map(|it| &it.node));
     (!missing.is_empty()).then(|| {

@@ -29,16 +29,18 @@ impl LocalOnly {
     pub(super) fn check(&self, headers: &HeaderMap, cors: Option<&Cors>) -> Result<(), Denial> {
         // A balancer sends both headers, and has judged the request itself. A proxy that rewrites
         // `Host` usually sends only the first.
-        let visited = headers.get(FORWARDED_HOST);
-        let is_from_balancer = visited.is_some() && headers.contains_key(FORWARDED);
-        let host = visited.filter(|_| !is_from_balancer).or(headers.get(HOST));
-        if host.is_some_and(|host| !host.to_str().is_ok_and(|it| self.is_own(without_port(it)))) {
+        let is_from_balancer =
+            headers.contains_key(FORWARDED_HOST) && headers.contains_key(FORWARDED);
+        let visited = || headers.get_all(FORWARDED_HOST).into_iter().filter(|_| !is_from_balancer);
+        let hosts = || headers.get(HOST).into_iter().chain(visited());
+        let are_own = |list: &str| list.split(',').all(|it| self.is_own(without_port(it.trim())));
+        if !hosts().all(|list| list.to_str().is_ok_and(are_own)) {
             return Err(Denial::ForeignHost);
         }
         let Some(origin) = headers.get(ORIGIN) else { return Ok(()) };
         let page = origin.to_str().ok().and_then(|it| it.split_once("://"));
         let is_own_page =
-            page.zip(host).is_some_and(|((scheme, site), host)| is_same_host(scheme, site, host));
+            page.is_some_and(|(scheme, site)| hosts().any(|it| is_same_host(scheme, site, it)));
         // No page can set these headers, and a preflight has no effect.
         let is_exempt = is_from_balancer || headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD);
         let is_allowed = is_own_page || is_exempt || cors.is_some_and(|it| it.allows(origin));
@@ -75,7 +77,11 @@ mod tests {
 
     #[test]
     fn forwarded_host_counts_unless_balancer_has_sent_it() {
-        let pairs = [(HOST, "localhost"), (FORWARDED_HOST, "game.example"), (FORWARDED, "for=a")];
+        let pairs = [
+            (HOST, "localhost"),
+            (FORWARDED_HOST, "localhost:1, game.example"),
+            (FORWARDED, "for=a"),
+        ];
         let check = |count| {
             let headers = pairs.iter().take(count).cloned();
             let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));

@@ -299,13 +299,14 @@ async fn node_without_keys_serves_only_its_machine_unless_opened() {
             (&[("host", "game.example")][..], foreign),
             (&[("host", "192.0.2.7")], foreign),
             (&[("host", "game.example"), ("x-forwarded-host", "localhost")], foreign),
+            (&[("x-forwarded-host", "game.example")], foreign),
             (&[other_site], foreign),
             (&[("origin", "null")], foreign),
             (&[("host", "scores.test")], 200),
             (&[("host", "localhost:1"), ("origin", "http://localhost:1")], 200),
             (&[("origin", "https://game.example")], 200),
             // From a balancer, which has checked both.
-            (&[other_site, ("x-forwarded-host", "game.example")], 200),
+            (&[other_site, ("x-forwarded-host", "game.example"), ("forwarded", "for=a")], 200),
         ] {
             for (method, target) in [("POST", "/add_vote?player=a"), ("GET", "/v1/boards")] {
                 let answer = server.client.send(method, target, headers, "").await;

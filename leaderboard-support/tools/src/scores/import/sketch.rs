@@ -31,25 +31,30 @@ const PREFIX_MIN: usize = 3;
 const BANDS: usize = 12;
 const BAND_WIDTH: usize = 12;
 
-pub(super) struct Sketch {
+pub(crate) struct Sketch {
     count: usize,
     sum: u64,
     first: Vec<u64>,
-    last: VecDeque<u64>,
+    /// The runs and the bands lack scores of 0: each week's results may have the same idle players.
+    first_run: Vec<u64>,
+    last_run: VecDeque<u64>,
     minima: [u64; BANDS * BAND_WIDTH],
 }
 
 impl Sketch {
     pub(super) fn new() -> Self {
         let minima = [u64::MAX; BANDS * BAND_WIDTH];
-        Self { count: 0, sum: 0, first: Vec::new(), last: VecDeque::new(), minima }
+        Self {
+            count: 0,
+            sum: 0,
+            first: Vec::new(),
+            first_run: Vec::new(),
+            last_run: VecDeque::new(),
+            minima,
+        }
     }
 
     pub(super) fn add(&mut self, row: &Row) {
-        // It cannot count twice, and each week's results may end with the same idle players.
-        if row.score.get() == 0 {
-            return;
-        }
         let metadata = row.metadata.as_deref().unwrap_or_default();
         let parts = [row.player.as_bytes(), &row.score.get().to_le_bytes(), metadata.as_bytes()];
         let hash = parts.iter().fold(row.other_cells, |seed, it| xxh3_64_with_seed(it, seed));
@@ -58,10 +63,15 @@ impl Sketch {
         if self.first.len() < SHORT_MAX {
             self.first.push(hash);
         }
-        if self.last.len() == RUN {
-            self.last.pop_front();
+        if row.score.get() == 0 {
+            return;
         }
-        self.last.push_back(hash);
+        if self.last_run.len() == RUN {
+            self.last_run.pop_front();
+        } else {
+            self.first_run.push(hash);
+        }
+        self.last_run.push_back(hash);
         // One-permutation hashing: a row competes for only one of the minima.
         let minimum = &mut self.minima[(hash % (BANDS * BAND_WIDTH) as u64) as usize];
         *minimum = hash.min(*minimum);
@@ -77,8 +87,8 @@ impl Sketch {
         if (EQUAL_MIN + 1..=SHORT_MAX).contains(&self.count) {
             hashes.extend(self.first.iter().map(|row| self.sum.wrapping_sub(*row)));
         }
-        if self.count > RUN {
-            hashes.extend([sum(&self.first[..RUN]), sum(&self.last)]);
+        if self.first_run.len() == RUN {
+            hashes.extend([sum(&self.first_run), sum(&self.last_run)]);
             hashes.extend(self.bands());
         }
         hashes
@@ -201,6 +211,7 @@ mod tests {
         let week =
             |score| Vec::from_iter((0..50).map(|it| (it, if it < 5 { score } else { 0 }, 0)));
         assert!(!is_copy(&week(1), &week(2)));
+        assert!(!is_copy(&vec![(1, 1, 0), (2, 0, 0)], &vec![(1, 1, 0), (3, 0, 0)]));
     }
 
     #[test]
