@@ -21,7 +21,9 @@ async fn disk_error_stops_node_and_answers_all_callers() {
         let disk = SimDisk::new(seed);
         let (handle, task) = start_on_disk(&disk, peers.clone()).await;
         handle.propose(Bytes::new()).await.unwrap();
-        disk.inject(Fault::Error, after);
+        // An error of this file stops no node, so the first rule keeps the second one from it.
+        disk.add_fault(FaultRule::new(Fault::Slow(Duration::ZERO)).files("COMMITTED").always());
+        disk.add_fault(FaultRule::new(Fault::Error).after(after));
         let mut callers = tokio::task::JoinSet::new();
         for _ in 0..20 {
             let handle = handle.clone();

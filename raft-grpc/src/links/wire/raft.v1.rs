@@ -133,7 +133,7 @@ pub mod inquiry_reply {
         pub group: u64,
         #[prost(enumeration = "State", tag = "2")]
         pub state: i32,
-        /// With FOUNDING and EXISTS.
+        /// With FOUNDING and EXISTS, and with STOPPED if the log has entries.
         #[prost(message, optional, tag = "3")]
         pub membership: ::core::option::Option<super::Membership>,
         /// With EXISTS, if the callee knows that these members are committed: its term, and the term and
@@ -1617,4 +1617,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 2507173973;
+pub(crate) const CHECKSUM: u32 = 1941385874;
