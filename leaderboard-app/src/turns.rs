@@ -11,12 +11,13 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use leaderboard_app_http::budget::AnswerBudget;
+use leaderboard_app_http::queue::{self, Permit, Priority, Queue};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_env::sim;
 use raft_grpc::{Consistency, RaftHandle, ReadError, ReadGuard};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 use tokio::task::yield_now;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 
 const SLICE_MICROSECONDS: usize = 4000;
 
@@ -26,7 +27,7 @@ pub(crate) enum Work {
     LightRead,
     /// A read of many rows. It also waits until there is room for a long answer.
     HeavyRead,
-    /// A search, or a read of the staff.
+    /// A search, a read of the staff, or the answer to a ban.
     Scan,
     /// Reading a list of scores, or writing its results.
     List,
@@ -34,11 +35,11 @@ pub(crate) enum Work {
     Feed,
 }
 
-/// So many requests from the front of each queue compete for the next slice.
+/// So many requests of each queue compete for the next slice.
 const CONTENDERS: [usize; 5] = [32, 4, 8, 8, 8];
 
 pub(crate) struct Turns {
-    queues: [Semaphore; CONTENDERS.len()],
+    queues: [Queue; CONTENDERS.len()],
     slice: Arc<Slice>,
     answers: AnswerBudget,
 }
@@ -62,26 +63,34 @@ impl Turns {
     pub(crate) fn new(answers: AnswerBudget) -> Self {
         let microseconds = sim::knob("microseconds of a time slice", SLICE_MICROSECONDS, 1) as u64;
         let slice = Slice { microseconds, spent: AtomicU64::new(0), renewed: Notify::new() };
-        Self { queues: CONTENDERS.map(Semaphore::new), slice: Arc::new(slice), answers }
+        Self { queues: CONTENDERS.map(Queue::new), slice: Arc::new(slice), answers }
     }
 
     /// A turn, unless the work must wait, or other work of its kind does.
     pub(crate) fn try_take(&self, work: Work) -> Option<Turn<'_>> {
-        let is_first = self.queues[work as usize].available_permits() == CONTENDERS[work as usize];
+        let is_first = self.queues[work as usize].taken() == 0;
         is_first.then(|| self.begin(work)).flatten()
     }
 
-    /// Waits for a turn at work that needs no state.
-    pub(crate) async fn take(&self, work: Work) -> Turn<'_> {
-        if let Some(turn) = self.try_take(work) {
-            return turn;
-        }
-        let _contender = self.queues[work as usize].acquire().await;
+    /// Waits for a turn at work that needs no state. `None` if there is none in time.
+    pub(crate) async fn take(&self, work: Work, time_left: Duration) -> Option<Turn<'_>> {
+        let until = queue::wait_end(Instant::now(), Instant::now() + time_left);
+        let contender = self.queues[work as usize].acquire(1, Priority::New, until).await?;
+        Some(self.compete(work, contender).await)
+    }
+
+    /// The same for the answer to a write that has run, and so must get one.
+    pub(crate) async fn take_for_answer(&self, work: Work) -> Turn<'_> {
+        let contender = self.queues[work as usize].join(1, Priority::Begun).await;
+        self.compete(work, contender.expect("begun work is not evicted")).await
+    }
+
+    async fn compete(&self, work: Work, _contender: Permit) -> Turn<'_> {
         loop {
-            self.wait_until_possible(work).await;
             if let Some(turn) = self.begin(work) {
                 return turn;
             }
+            self.wait_until_possible(work).await;
         }
     }
 
@@ -89,22 +98,22 @@ impl Turns {
     /// which would stop the node from applying entries.
     ///
     /// # Errors
-    /// [`ReadError::Busy`] after half of the `time_left`: in a long queue, each request would get its
-    /// turn too late to be answered.
+    /// [`ReadError::Busy`] if there is none in time.
     pub(crate) async fn take_with_state<'a>(
         &'a self,
         work: Work,
+        priority: Priority,
         raft: &'a RaftHandle<Leaderboard>,
         time_left: Duration,
     ) -> Result<StateInTurn<'a>, ReadError> {
-        let (wait_end, deadline) = (Instant::now() + time_left / 2, Instant::now() + time_left);
-        let left = |end: Instant| end.saturating_duration_since(Instant::now());
-        let busy = |_| ReadError::Busy;
-        let contender = timeout(left(wait_end), self.queues[work as usize].acquire());
-        let _contender = contender.await.map_err(busy)?;
+        let deadline = Instant::now() + time_left;
+        let until = queue::wait_end(Instant::now(), deadline);
+        let contender = self.queues[work as usize].acquire(1, priority, until).await;
+        let _contender = contender.ok_or(ReadError::Busy)?;
         loop {
-            timeout(left(wait_end), self.wait_until_possible(work)).await.map_err(busy)?;
-            let state = raft.read_within(Consistency::Stale, left(deadline)).await?;
+            timeout_at(until, self.wait_until_possible(work)).await.map_err(|_| ReadError::Busy)?;
+            let time_left = deadline.saturating_duration_since(Instant::now());
+            let state = raft.read_within(Consistency::Stale, time_left).await?;
             // Others may have waited for the same lock.
             if let Some(turn) = self.begin(work) {
                 return Ok((state, turn));
@@ -164,9 +173,11 @@ mod tests {
 
     use super::*;
 
+    const TIMEOUT: Duration = Duration::from_secs(10);
+
     /// Does work that takes a whole slice.
     async fn spend_slice(turns: &Turns, work: Work) {
-        let mut turn = turns.take(work).await;
+        let mut turn = turns.take(work, TIMEOUT).await.unwrap();
         turn.begun -= Duration::from_micros(SLICE_MICROSECONDS as u64);
     }
 
@@ -184,7 +195,7 @@ mod tests {
         let seen = Arc::clone(&done);
         let others = tokio::spawn(async move {
             assert_eq!(lock(&seen).len(), 1, "as for a heartbeat");
-            turns.take(Work::LightRead).await;
+            turns.take(Work::LightRead, TIMEOUT).await.unwrap();
             assert!(lock(&seen).len() <= 1 + CONTENDERS[Work::HeavyRead as usize]);
         });
         others.await.unwrap();
@@ -197,7 +208,7 @@ mod tests {
         let answers = AnswerBudget::default();
         let turns = Turns::new(answers.clone());
         let unread = answers.hold(vec![0; 16 << 20].into(), usize::MAX, AnswerKind::Read);
-        let mut heavy = Box::pin(turns.take(Work::HeavyRead));
+        let mut heavy = Box::pin(turns.take(Work::HeavyRead, TIMEOUT));
         assert!(heavy.as_mut().now_or_never().is_none());
         assert!(turns.try_take(Work::LightRead).is_some() && turns.try_take(Work::List).is_some());
         drop(unread);

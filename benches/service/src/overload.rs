@@ -3,7 +3,7 @@
 //! Each pass starts a `cluster` of each system, measures its capacity, and runs the `trials` in
 //! turn. The `load` is an open loop of `call`s, each over a `connection` of its own. At the end, the
 //! `ledger` checks how often each write has counted. `routes` has a second table, with a row for
-//! each route.
+//! each route, and the scenarios that mix them.
 
 use std::path::PathBuf;
 
@@ -40,6 +40,9 @@ pub struct Options {
     #[arg(long, value_name = "NAME,…", value_delimiter = ',', num_args = 0..=1, conflicts_with = "rows")]
     #[arg(value_parser = routes::names())]
     routes: Option<Vec<String>>,
+    /// These scenarios instead
+    #[arg(long, value_delimiter = ',', conflicts_with_all = ["rows", "routes"])]
+    scenarios: Vec<routes::scenarios::Scenario>,
     /// With --routes, only these loads [default: all]
     #[arg(long, value_delimiter = ',', requires = "routes")]
     loads: Vec<routes::Trial>,
@@ -84,6 +87,8 @@ enum System {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Variant {
+    /// Callers say in `Request-Timeout` when they give up, as our clients do
+    RequestTimeout,
     /// Callers use TLS, with a full handshake for each connection
     Tls,
     /// Callers use TLS and HTTP/2, and eight of them share a connection
@@ -127,6 +132,9 @@ pub async fn compare(options: &crate::Options) -> Result<(), Failure> {
     }
     if options.trials.routes.is_some() {
         return routes::compare(options).await;
+    }
+    if !options.trials.scenarios.is_empty() {
+        return routes::scenarios::compare(options, &options.trials.scenarios).await;
     }
     let systems = options.trials.systems();
     for &threads in &options.trials.threads {

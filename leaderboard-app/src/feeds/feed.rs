@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use leaderboard_app_http::queue::Priority;
 use leaderboard_app_http::stream::{Bookmark, ResyncReason};
 use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -224,7 +225,7 @@ impl Feed {
             };
             let leader = if is_due { confirmed_leader(&self.raft).await } else { None };
             let published = turns
-                .take_with_state(Work::Feed, &self.raft, READ_TIMEOUT)
+                .take_with_state(Work::Feed, Priority::Begun, &self.raft, READ_TIMEOUT)
                 .await
                 .map(|(state, _turn)| self.publish_if_changed(state, &mut digest));
             let told = match published {

@@ -11,6 +11,7 @@ pub(crate) mod etag;
 pub(crate) mod facts;
 pub(crate) mod memory;
 pub(crate) mod memory_monitor;
+pub(crate) mod pacing;
 pub(crate) mod page;
 pub(crate) mod params;
 pub(crate) mod path;

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
-use leaderboard_app_http::budget::AnswerBudget;
+use leaderboard_app_http::budget::{AnswerBudget, BodyBudget};
 use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, RAFT_CLUSTER, REQUEST_ID};
 use leaderboard_app_http::weight::AnswerSizes;
 use raft_env::sim;
@@ -100,6 +100,7 @@ pub(crate) struct Forwarder {
     is_try_timeout_exact: bool,
     writes: WritesTo,
     lane_limits: LaneLimits,
+    bodies: Arc<BodyBudget>,
     answers: AnswerBudget,
     sizes: AnswerSizes,
     retries: RetryCounters,
@@ -111,6 +112,7 @@ pub(crate) struct Forwarder {
 
 impl Forwarder {
     pub(crate) fn new(nodes: Arc<Nodes>, prober: Prober, config: &BalancerConfig) -> Self {
+        let bodies = BodyBudget::new(config.bodies_bytes_max);
         let answers = AnswerBudget::default();
         answers.resize((config.connections_max as usize).saturating_mul(ANSWER_BYTES_PER_CLIENT));
         Self {
@@ -120,7 +122,8 @@ impl Forwarder {
             try_timeout: config.try_timeout.unwrap_or(TRY_TIMEOUT).min(config.request_timeout / 2),
             is_try_timeout_exact: config.try_timeout.is_some(),
             writes: config.writes,
-            lane_limits: LaneLimits::new(config.connections_max as usize),
+            lane_limits: LaneLimits::new(config.connections_max as usize, Arc::clone(&bodies)),
+            bodies,
             answers,
             sizes: AnswerSizes::default(),
             retries: RetryCounters::default(),
@@ -145,6 +148,10 @@ impl Forwarder {
 
     pub(crate) fn lane_limits(&self) -> &LaneLimits {
         &self.lane_limits
+    }
+
+    pub(crate) fn bodies(&self) -> &Arc<BodyBudget> {
+        &self.bodies
     }
 
     pub(crate) fn answers(&self) -> &AnswerBudget {

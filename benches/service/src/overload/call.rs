@@ -76,11 +76,11 @@ impl Call {
         self.write.map_or(self.choice % PLAYERS, Write::player)
     }
 
-    pub fn request(&self, work: &dyn Work, attempt_timeout: Duration) -> Request {
+    pub fn request(&self, work: &dyn Work, announced_timeout: Option<Duration>) -> Request {
         let mut request = work.request(self);
         // The service gets less time, so that its verdict arrives while the caller waits.
-        let timeout = format!("{}ms", attempt_timeout.as_millis() * 4 / 5);
-        request.headers.push(("request-timeout", timeout));
+        let timeout = announced_timeout.map(|it| format!("{}ms", it.as_millis() * 4 / 5));
+        request.headers.extend(timeout.map(|it| ("request-timeout", it)));
         request
     }
 

@@ -25,6 +25,7 @@ pub struct Cluster {
     pub proxies: Vec<Proxy>,
     program: PathBuf,
     credentials: Option<Credentials>,
+    gets_request_timeout: bool,
     dir: TempDir,
 }
 
@@ -43,6 +44,7 @@ impl Cluster {
             proxies: Vec::new(),
             program: baseline.unwrap_or(&options.leaderboard[0]).clone(),
             credentials: None,
+            gets_request_timeout: trials.has(Variant::RequestTimeout),
             dir: tempfile::tempdir_in(&options.dir)?,
         };
         if trials.keep_logs {
@@ -83,7 +85,9 @@ impl Cluster {
 
     /// How callers reach a node.
     pub fn directly(&self, address: SocketAddr) -> Proxy {
-        Proxy { address, tls: None, is_http2: false, credentials: self.credentials.clone() }
+        let (credentials, gets_request_timeout) =
+            (self.credentials.clone(), self.gets_request_timeout);
+        Proxy { address, tls: None, is_http2: false, gets_request_timeout, credentials }
     }
 
     /// Restarts all processes. The proxies come last, so that they know no node as down.

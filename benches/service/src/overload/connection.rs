@@ -86,6 +86,7 @@ pub struct Proxy {
     pub address: SocketAddr,
     pub tls: Option<TlsConnector>,
     pub is_http2: bool,
+    pub gets_request_timeout: bool,
     pub credentials: Option<Credentials>,
 }
 

@@ -212,8 +212,9 @@ impl Shared {
     async fn attempt(self: Arc<Self>, call: Call, mut connection: Connection) {
         let Callers { attempt_timeout, reconnect, .. } = self.callers;
         self.lock().record(&call, Outcome::Unknown);
-        let request = call.request(&*self.callers.work, attempt_timeout);
-        let sending = connection.send(&self.proxies[call.proxy], request);
+        let proxy = &self.proxies[call.proxy];
+        let announced = proxy.gets_request_timeout.then_some(attempt_timeout);
+        let sending = connection.send(proxy, call.request(&*self.callers.work, announced));
         let result = timeout(attempt_timeout, sending).await;
         if reconnect {
             connection = Connection::default();

@@ -19,6 +19,7 @@ use watch::{Harm, Waits};
 mod data;
 mod list;
 mod requests;
+pub mod scenarios;
 mod trials;
 mod watch;
 

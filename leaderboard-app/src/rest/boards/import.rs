@@ -3,6 +3,7 @@
 use std::io::Cursor;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, StatusCode};
 use leaderboard_app_http::body::{Request, Response};
@@ -22,6 +23,7 @@ use raft_grpc::{Consistency, LogIndex};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::yield_now;
 
 use super::export::enum_param;
@@ -33,8 +35,11 @@ use crate::rest::common::problem::{Code, Problem};
 use crate::rest::common::refusal::refusal_to_problem;
 use crate::rest::common::request::Deadline;
 use crate::rest::common::response::json as json_response;
-use crate::rest::common::write::{WriteOptions, mark_idempotency_unrecorded};
+use crate::rest::common::write::{WriteOptions, WriteResult, mark_idempotency_unrecorded};
 use crate::rest::common::{path, request};
+
+mod packed_rows;
+use packed_rows::PackedRows;
 
 /// The media types of files. A page of another site cannot send any of them unasked.
 const MEDIA_TYPES: [&str; 8] = [
@@ -73,7 +78,7 @@ const PARAMETERS: &[&str] = &[
 const LISTED_MAX: usize = 1000;
 
 /// How many names are checked before other tasks get their turn, heartbeats among them.
-const NAMES_AT_ONCE: usize = 10_000;
+const NAMES_AT_ONCE: usize = 5000;
 
 /// The result of an import.
 #[derive(Serialize, JsonSchema)]
@@ -129,26 +134,23 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let season = target_season(params.text("season")?, params.flag("all_time_only")?)?;
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
     add_board_rules(&api, &board, writing.deadline, &mut options).await?;
-    let slot = api.memory.acquire_import_slot()?;
-    // The slot goes along, because the parser runs on if the client leaves.
-    let parsed = spawn_blocking(move || (parse_rows(&file, options), slot)).await;
-    let (parsed, _slot) = parsed.map_err(|error| {
-        Problem::client_error(Code::Internal, format!("The file could not be parsed: {error}."))
-    })?;
-    let (mut rows, bad, survey) = parsed?;
-    let refused = normalize_player_names(&api, writing.deadline, &mut rows).await?;
+    let ((rows, bad, survey), _slot) = parse_in_slot(&api, file, options).await?;
+    let (rows, refused) = normalize_player_names(&api, writing.deadline, rows).await?;
     let bad = bad.merge(refused);
     bad.check(rows.len(), is_strict)?;
     if is_dry_run {
-        let first = rows.iter().take(PREVIEW_ROWS).map(|row| (row.player.clone(), row.score.get()));
+        let first =
+            rows.chunks(PREVIEW_ROWS).take(1).flatten().map(|it| (it.player, it.score.get()));
         let imported = bad.into_result(rows.len(), survey, Some(first.collect()));
         return Ok(json_response(&imported));
     }
     let has_key = request::idempotency_key(&head.headers)?.is_some();
     let mut refused = RefusedRows::default();
     let mut counted = 0;
-    let (mut last, mut indexes) = (None, Vec::new());
+    let (mut last, mut indexes) = (None::<WriteResult>, Vec::new());
+    let _importing = api.pacing.begin_import();
     let part_rows = sim::cluster_knob("rows in a part of an import", SCORES_MAX, 2);
+    let part_count = rows.len().div_ceil(part_rows);
     for rows in rows.chunks(part_rows) {
         let scores = rows.iter().map(|row| Submission {
             player: &row.player,
@@ -157,7 +159,10 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         });
         let (name, season) = (board.as_str(), season.as_deref());
         let action = Action::Submit { board: name, season, scores: scores.collect() };
-        let decided = writing.propose_part(&api, action, &indexes).await;
+        // The last part may be short, and then its key is dropped by other rules than the first one's.
+        let may_skip =
+            last.as_ref().is_some_and(|it| it.response.replayed) && indexes.len() + 1 < part_count;
+        let decided = decide_part(&api, &writing, action, &indexes, may_skip).await;
         let first = indexes.first().copied().filter(|_| has_key);
         let decided = decided.map_err(|problem| partial_import_problem(problem, counted, first))?;
         // The same request would be refused again, or count twice.
@@ -187,6 +192,38 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         last.add_position_to_problem(partial_import_problem(problem, counted, None))
     })?;
     Ok(last.respond(&refused.into_result(counted, survey, None)))
+}
+
+/// Keep the slot for as long as the rows.
+async fn parse_in_slot(
+    api: &Api,
+    file: Bytes,
+    options: Options,
+) -> Result<((PackedRows, RefusedRows, Survey), OwnedSemaphorePermit), Problem> {
+    let slot = api.memory.acquire_import_slot()?;
+    // The slot goes along, because the parser runs on if the client leaves.
+    let parsed = spawn_blocking(move || (parse_rows(&file, options), slot)).await;
+    let (parsed, slot) = parsed.map_err(|error| {
+        Problem::client_error(Code::Internal, format!("The file could not be parsed: {error}."))
+    })?;
+    Ok((parsed?, slot))
+}
+
+/// A retry skips the parts that have counted, or under load it might never get beyond them.
+async fn decide_part(
+    api: &Api,
+    writing: &WriteOptions,
+    action: Action<'_>,
+    earlier: &[LogIndex],
+    may_skip: bool,
+) -> Result<WriteResult, Problem> {
+    let part = writing.for_part(api, earlier).await?;
+    if may_skip && let Some(recorded) = part.recall(api, action.clone()).await {
+        sim::probe("the retry of an import skips a part");
+        yield_now().await;
+        return Ok(recorded);
+    }
+    part.propose(api, action).await
 }
 
 async fn add_board_rules(
@@ -228,33 +265,27 @@ fn reading_options(params: &mut Params, charset: Option<String>) -> Result<Optio
 }
 
 /// Gives each row the player that its sender means, and takes out those whose names are refused.
-/// It works in place, because the rows take many times the memory of their file.
 async fn normalize_player_names(
     api: &Api,
     deadline: Deadline,
-    rows: &mut Vec<Row>,
-) -> Result<RefusedRows, Problem> {
-    let (mut kept, mut refused) = (0, RefusedRows::default());
-    for first in (0..rows.len()).step_by(NAMES_AT_ONCE) {
+    rows: PackedRows,
+) -> Result<(PackedRows, RefusedRows), Problem> {
+    let (mut kept, mut refused) = (PackedRows::default(), RefusedRows::default());
+    for rows in rows.chunks(NAMES_AT_ONCE) {
         let player = |row: &Row| Player::new(&row.player).expect("the reader has checked it");
-        let players = rows[first..].iter().take(NAMES_AT_ONCE).map(player).collect();
-        let players = names::normalize_names(api, deadline, players).await?;
-        for (at, player) in (first..).zip(players) {
+        let players = names::normalize_names(api, deadline, rows.iter().map(player).collect());
+        for (player, mut row) in players.await?.into_iter().zip(rows) {
             match player {
                 Ok(player) => {
-                    player.as_str().clone_into(&mut rows[at].player);
-                    rows.swap(kept, at);
-                    kept += 1;
+                    player.as_str().clone_into(&mut row.player);
+                    kept.push(&row);
                 }
-                Err(problem) => {
-                    refused.add(rows[at].refuse(problem.code_and_detail().1));
-                }
+                Err(problem) => refused.add(row.refuse(problem.code_and_detail().1)),
             }
         }
         yield_now().await;
     }
-    rows.truncate(kept);
-    Ok(refused)
+    Ok((kept, refused))
 }
 
 /// The problem that stopped an import after `counted` scores. They stay, so only the same key keeps
@@ -287,11 +318,11 @@ fn partial_import_problem(problem: Problem, counted: usize, first: Option<LogInd
 }
 
 /// The good rows and the bad ones.
-fn parse_rows(file: &[u8], options: Options) -> Result<(Vec<Row>, RefusedRows, Survey), Problem> {
-    let (mut rows, mut bad) = (Vec::new(), RefusedRows::default());
+fn parse_rows(file: &[u8], options: Options) -> Result<(PackedRows, RefusedRows, Survey), Problem> {
+    let (mut rows, mut bad) = (PackedRows::default(), RefusedRows::default());
     let survey = Survey::read(Input::Text(Cursor::new(file)), options, |row| match row {
         Ok(row) => match row.metadata.as_deref().map_or(Ok(None), metadata::validate_and_compact) {
-            Ok(metadata) => rows.push(Row { metadata, ..row }),
+            Ok(metadata) => rows.push(&Row { metadata, ..row }),
             Err(error) => bad.add(row.refuse(&format!("the metadata {error}"))),
         },
         Err(row) => bad.add(row),
@@ -535,10 +566,43 @@ mod tests {
         assert_eq!((rows.len(), bad.count, bad.listed.len()), (1, 2 * LISTED_MAX, LISTED_MAX));
         // The cluster refuses a row between them.
         let mut refused = RefusedRows::default();
-        refused.add(Row { line: 2, ..rows[0].clone() }.refuse("why"));
+        refused.add(Row { line: 2, ..rows.chunks(1).next().unwrap().remove(0) }.refuse("why"));
         let all = bad.merge(refused);
         assert_eq!((all.count, all.listed.len()), (2 * LISTED_MAX + 1, LISTED_MAX));
         assert_eq!((all.listed[1].player.as_str(), all.listed[2].line), ("a", 3));
+    }
+
+    #[test]
+    fn costly_file_takes_a_small_multiple_of_its_bytes() {
+        const FILE_BYTES: usize = 1 << 20;
+        let numbered = |row: &dyn Fn(usize) -> String| {
+            let mut file = String::new();
+            for at in 0.. {
+                if file.len() >= FILE_BYTES {
+                    break;
+                }
+                file += &row(at);
+            }
+            file
+        };
+        let wide = ",0".repeat(30_000);
+        let files = [
+            numbered(&|_| "a,1\n".to_owned()),
+            numbered(&|_| "a,\n".to_owned()),
+            numbered(&|at| format!("p{at:x},1\n")),
+            "player,score,bib\n".to_owned() + &numbered(&|at| format!("p{:x},1,{at}\n", at / 2)),
+            numbered(&|at| format!("p{at},1{wide}\n")),
+            numbered(&|at| format!("[\"p{at}\",1{wide}]\n")),
+            numbered(&|at| {
+                format!("{{\"player\":\"p{at}\",\"score\":1,\"metadata\":[0{wide}]}}\n")
+            }),
+            "{".to_owned() + &numbered(&|at| format!("\"p{at:x}\":1,")) + "\"a\":1}",
+        ];
+        for file in files {
+            let parse = || drop(parse_rows(file.as_bytes(), Options::default()));
+            let peak = allocation_counter::measure(parse).bytes_max;
+            assert!(peak <= 12 * FILE_BYTES as u64, "{peak} bytes for {}", &file[..40]);
+        }
     }
 
     #[test]
@@ -548,6 +612,7 @@ mod tests {
         let file = ["[1, 2]", &wide, "1e999", r#""\ud83d""#, &deep]
             .map(|metadata| format!(r#"{{"player":"a","score":1,"metadata":{metadata}}}"#));
         let (rows, bad, _) = parse_rows(file.join("\n").as_bytes(), Options::default()).unwrap();
+        let rows = rows.chunks(9).next().unwrap();
         let kept: Vec<_> = rows.iter().map(|row| row.metadata.as_deref()).collect();
         assert_eq!((kept, bad.count), (vec![Some("[1,2]"); 2], 3));
     }

@@ -27,7 +27,7 @@ use crate::rest::common::refusal::{not_understood, refusal_to_problem};
 use crate::rest::common::request::Deadline;
 use crate::rest::common::response::json;
 use crate::rest::common::write::{WriteOptions, WriteResult, mark_idempotency_unrecorded};
-use crate::turns::Work;
+use crate::turns::{Turn, Work};
 
 /// The result of a submitted score.
 #[derive(Serialize, JsonSchema)]
@@ -133,9 +133,14 @@ struct InvalidScore {
 impl InvalidScore {
     /// `item` is the JSON of the score.
     fn new(problem: Problem, item: &str) -> Self {
-        let members: Option<Value> = serde_json::from_str(item).ok();
-        let player = members.and_then(|members| Some(members.get("player")?.as_str()?.to_owned()));
-        Self { player, problem }
+        /// The other members are skipped: as a tree, they could take a hundred times their bytes.
+        #[derive(Deserialize)]
+        struct Named {
+            player: String,
+        }
+        // serde would take an array too.
+        let named = serde_json::from_str::<Named>(item).ok().filter(|_| item.starts_with('{'));
+        Self { player: named.map(|it| it.player), problem }
     }
 
     fn to_batch_result(&self) -> Settled<'_> {
@@ -257,7 +262,10 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
     let season =
         target_season(params.text("season")?, params.boolean("all_time_only")?.unwrap_or(false))?;
     let wants_ranks = params.boolean("season_ranks")?.unwrap_or(false);
-    let turn = if params.has("scores") { Some(api.turns.take(Work::List).await) } else { None };
+    let turn = match params.has("scores") {
+        true => Some(take_turn_for_list(&api, writing.deadline).await?),
+        false => None,
+    };
     let rows = read_batch(&mut params)?;
     drop(turn);
     if let Some(rows) = rows {
@@ -282,6 +290,12 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
     let after = state.as_ref().and_then(|it| it.board(&board));
     let receipt = sent.receipt_or_problem(&decided, &board)?.with_season_ranks(after);
     Ok(decided.respond(&Told::One(receipt)))
+}
+
+async fn take_turn_for_list(api: &Api, deadline: Deadline) -> Result<Turn<'_>, Problem> {
+    let detail = "Too many lists of scores are waiting at this node; try again in a second.";
+    let turn = Box::pin(api.turns.take(Work::List, deadline.remaining())).await;
+    turn.ok_or_else(|| Problem::retryable(Code::Overloaded, detail))
 }
 
 /// The scores that can be read, each for the player that its sender means.
@@ -324,18 +338,17 @@ async fn submit_batch(
             results: results.collect(),
         }))));
     }
+    let beside_import = api.pacing.make_way_for_imports(scores.len(), writing.deadline).await;
     let decided =
         writing.propose(api, Action::Submit { board: board.as_str(), season, scores }).await?;
-    if wants_ranks && Box::pin(writing.read_after(api, &decided)).await.is_some() {
-        let time_left = writing.deadline.remaining() / 2; // The rest is for the answer.
-        if let Ok((state, _turn)) =
-            Box::pin(api.turns.take_with_state(Work::List, &api.raft, time_left)).await
-        {
-            return batch_response(rows, &decided, board, state.board(board));
-        }
+    drop(beside_import);
+    if wants_ranks
+        && let Some((state, _turn)) =
+            Box::pin(writing.read_after_in_turn(api, &decided, Work::List)).await
+    {
+        return batch_response(rows, &decided, board, state.board(board));
     }
-    // This wait has no time limit: the write has run, and must get its answer.
-    let _turn = api.turns.take(Work::List).await;
+    let _turn = api.turns.take_for_answer(Work::List).await;
     batch_response(rows, &decided, board, None)
 }
 

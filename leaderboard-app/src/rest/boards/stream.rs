@@ -9,6 +9,7 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::headers::{JOIN, RAFT_INDEX, RAFT_TERM, SHARED_STREAM};
 use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::queue::Priority;
 use leaderboard_app_http::routes;
 use leaderboard_app_http::weight::ROWS_PER_WEIGHT;
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -85,7 +86,8 @@ pub(crate) async fn stream_ranking(api: Arc<Api>, request: Request) -> Result<Re
     let is_heavy = wanted.weight() > ROWS_PER_WEIGHT;
     let work = if is_heavy { Work::HeavyRead } else { Work::LightRead };
     let in_turn = async {
-        let taken = api.turns.take_with_state(work, &api.raft, deadline.remaining()).await;
+        let taken =
+            api.turns.take_with_state(work, Priority::New, &api.raft, deadline.remaining()).await;
         taken.map_err(Problem::from_read_error)
     };
     let body = if let Some(place) = place {

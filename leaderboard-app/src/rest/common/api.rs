@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use super::backup_monitor::BackupMonitor;
 use super::memory;
+use super::pacing::Pacing;
 use super::slots::Slots;
 use crate::feeds::streams::Streams;
 use crate::tasks::command_version::CommandVersion;
@@ -61,6 +62,7 @@ pub(crate) struct Api {
     pub(crate) answers: AnswerBudget,
     pub(crate) sizes: AnswerSizes,
     pub(crate) turns: Arc<Turns>,
+    pub(crate) pacing: Pacing,
     pub(crate) summaries: summary::SummaryCache,
 }
 

@@ -44,7 +44,7 @@ const BACKLOG_SHARE: u64 = 16;
 const BACKLOG_WITHOUT_SCORES_BYTES: u64 = 1 << 20;
 /// The memory of a ban, a hiding or a name, with the longest text.
 const DECISION_BYTES: usize = 500;
-/// An import keeps the rows of its file until all are decided, about 20 MiB at most. A node runs one
+/// An import takes up to 12 MiB while it parses its file. A node runs one
 /// for each so many bytes of its limit, up to a maximum.
 const LIMIT_PER_IMPORT: u64 = 256 << 20;
 const IMPORTS_MAX: u64 = 8;
@@ -360,12 +360,9 @@ impl MemoryBudget {
         if usage.full {
             sim::probe("a write meets a full memory");
         }
-        let fits = usage.has_room_for(
-            &command.action,
-            growth,
-            (bytes, self.pending.load(Relaxed)),
-            footprint,
-        );
+        let fits_beside =
+            |pending| usage.has_room_for(&command.action, growth, (bytes, pending), footprint);
+        let fits = fits_beside(0);
         let (what, advice) = if !fits && begins_restore(&command.action) {
             NO_ROOM_FOR_RESTORE
         } else if !fits
@@ -377,6 +374,10 @@ impl MemoryBudget {
             ("idempotency keys", "Send at most 20 scores at once")
         } else if lacks_room_for_key() || !fits {
             ("idempotency keys", TRY_LATER)
+        } else if !fits_beside(self.pending.load(Relaxed)) {
+            // Each reserves as if all its players were new, so most of that comes back.
+            let detail = "Writes in progress have reserved the free memory; try again in a second.";
+            return Err(Problem::retryable(Code::Overloaded, detail));
         } else {
             return admitted(if growth == Growth::None { 0 } else { bytes });
         };
@@ -486,8 +487,12 @@ fn max_growth_bytes(Command { action, claimed_name, .. }: &Command<'_>) -> usize
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::time::Duration;
 
-    use raft_grpc::NodeId;
+    use http::HeaderMap;
+    use leaderboard_app_state::board::Submission;
+    use leaderboard_app_state::types::Score;
+    use raft_grpc::{LocalCluster, NodeId};
 
     use super::*;
 
@@ -505,6 +510,29 @@ mod tests {
         let mut raft = NodeConfig::new("c", id, "unused", listen, BTreeMap::new());
         let memory = MemoryBudget::configure(Some(256 << 20), &mut raft);
         assert_eq!(raft.restore_backlog_bytes_max, memory.log_bytes);
+    }
+
+    #[tokio::test]
+    async fn room_reserved_by_writes_in_progress_is_overload_not_full_memory() {
+        let directory = tempfile::tempdir().unwrap();
+        let cluster = LocalCluster::start(directory.path(), 1, |_| Leaderboard::default());
+        let cluster = cluster.await.unwrap();
+        let (raft, memory) = (cluster.node(NodeId::new(1).unwrap()), budget_with_limit(8 << 20));
+        let score = Submission { player: "new", score: Score::default(), metadata: None };
+        let scores = vec![score; 1000];
+        let list = Command::from(Action::Submit { board: "default", season: None, scores });
+        let deadline = Deadline::from_headers(&HeaderMap::new(), Duration::from_secs(60)).unwrap();
+        let mut in_progress = Vec::new();
+        let refusal = loop {
+            match memory.reserve_for_write(&raft, &list, None, deadline).await {
+                Ok(reservation) => in_progress.push(reservation),
+                Err(refusal) => break refusal,
+            }
+        };
+        assert_eq!(refusal.code_and_detail().0, Code::Overloaded);
+        in_progress.pop().unwrap();
+        assert!(memory.reserve_for_write(&raft, &list, None, deadline).await.is_ok());
+        cluster.shutdown().await.unwrap();
     }
 
     #[test]

@@ -9,6 +9,7 @@ use leaderboard_app_http::body::{Body, Request, Response};
 use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::etag::IfNoneMatch;
 use leaderboard_app_http::headers::{CONSISTENCY, RAFT_MIN_INDEX};
+use leaderboard_app_http::queue::Priority;
 use leaderboard_app_http::routes;
 use leaderboard_app_http::weight::{Cost, ROWS_PER_WEIGHT};
 use leaderboard_app_state::board::{Board, Season};
@@ -298,8 +299,12 @@ impl ReadOptions {
             (work, level)
         };
         // A later state is as fresh. Boxed, so that the future of a read that need not wait stays small.
-        let waiting =
-            Box::pin(api.turns.take_with_state(work, &api.raft, self.deadline.remaining()));
+        let waiting = Box::pin(api.turns.take_with_state(
+            work,
+            Priority::New,
+            &api.raft,
+            self.deadline.remaining(),
+        ));
         let (state, _turn) = waiting.await.map_err(|error| match (error, work) {
             (ReadError::Busy, Work::HeavyRead) if !api.answers.long_answers().has_room() => {
                 cost::no_room()

@@ -8,6 +8,7 @@ use http::{HeaderMap, HeaderValue};
 use leaderboard_app_http::body::{Body, Request, Response};
 use leaderboard_app_http::headers::IDEMPOTENCY_RECORDED;
 use leaderboard_app_http::protection::PlayerToken;
+use leaderboard_app_http::queue::Priority;
 use leaderboard_app_state::idempotency::IdempotencyKey;
 use leaderboard_app_state::idempotency::watermarks::Since;
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -23,12 +24,14 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::api::Api;
 use super::audit::Audit;
+use super::pacing::VisitPass;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::refusal::{not_understood, refusal_to_problem};
 use super::request::{Deadline, MediaType};
 use super::response::{json, mark_replayed, set_position_headers};
 use super::{etag, request, spelling};
+use crate::turns::{StateInTurn, Work};
 
 /// XXH3 folds its seed into a shorter input, so that other inputs give the same hash with other seeds.
 const SEEDED_BYTES_MIN: usize = 17;
@@ -120,16 +123,11 @@ impl WriteOptions {
         Self { since: self.since.map(|since| Since::new(since.index, scores)), ..self }
     }
 
-    /// Proposes one of several changes that a request makes, after those at the `earlier` indexes.
+    /// The options for one of several changes that a request makes, after those at the `earlier` indexes.
     /// Each has a key of its own. The condition is for the first only, because that changes the board.
-    pub(crate) async fn propose_part(
-        &self,
-        api: &Api,
-        action: Action<'_>,
-        earlier: &[LogIndex],
-    ) -> Result<WriteResult, Problem> {
+    pub(crate) async fn for_part(&self, api: &Api, earlier: &[LogIndex]) -> Result<Self, Problem> {
         let (Some(&first), Some(&previous)) = (earlier.first(), earlier.last()) else {
-            return self.propose(api, action).await;
+            return Ok(self.clone());
         };
         let mut later = Self { condition: Condition::Always, ..self.clone() };
         // No copy proposes this part before the previous one is decided. So the keys that the earlier
@@ -143,7 +141,26 @@ impl WriteOptions {
             let hash = xxh3_128_with_seed(text.as_bytes(), earlier.len() as u64);
             *key = IdempotencyKey::new(&format!("import-{hash:032x}")).expect("letters and digits");
         }
-        later.propose(api, action).await
+        Ok(later)
+    }
+
+    /// The result that this node has recorded for an earlier copy of the action, if any.
+    ///
+    /// The log does not see this copy, so it cannot refuse a further one when the key is dropped. An
+    /// older key of the same request, which is dropped first, must have gone through the log for that.
+    pub(crate) async fn recall(&self, api: &Api, action: Action<'_>) -> Option<WriteResult> {
+        let version = api.command_version.for_write(self.deadline.remaining()).await.ok()?;
+        let command = self.command(action).encode(version);
+        let response = self.read_stale(api).await.ok()?.recorded_response(&command)?;
+        Some(WriteResult { response, has_key: true, _pass: None })
+    }
+
+    fn command<'a>(&'a self, action: Action<'a>) -> Command<'a> {
+        let mut command = Command::from(action);
+        (command.key, command.since) = (self.key.as_ref().map(IdempotencyKey::as_str), self.since);
+        command.condition = self.condition.clone();
+        (command.provenance, command.omitted) = (self.audit.provenance(), self.omitted);
+        command
     }
 
     /// Whether a short idempotency key is padded to [`SEEDED_BYTES_MIN`] before the keys of the later
@@ -187,6 +204,18 @@ impl WriteOptions {
             .ok()
     }
 
+    /// The same, and a turn to render many details.
+    pub(crate) async fn read_after_in_turn<'a>(
+        &self,
+        api: &'a Api,
+        change: &WriteResult,
+        work: Work,
+    ) -> Option<StateInTurn<'a>> {
+        drop(self.read_after(api, change).await?);
+        let time_left = self.deadline.remaining() / 2; // The rest is for the answer.
+        api.turns.take_with_state(work, Priority::Begun, &api.raft, time_left).await.ok()
+    }
+
     /// Proposes the action, and waits until it is committed and applied.
     pub(crate) async fn propose(
         &self,
@@ -212,12 +241,13 @@ impl WriteOptions {
         }
         let claimed_name =
             self.token.as_ref().and_then(|it| spelling::display_name(it.display_name()?).ok());
-        let mut command = Command::from(action);
-        (command.key, command.since) = (self.key.as_ref().map(IdempotencyKey::as_str), self.since);
-        (command.condition, command.veto) =
-            (self.condition.clone(), veto.as_ref().map(|it| it.refusal));
-        (command.provenance, command.omitted) = (self.audit.provenance(), self.omitted);
+        let mut command = self.command(action);
+        command.veto = veto.as_ref().map(|it| it.refusal);
         command.claimed_name = claimed_name.as_deref();
+        let pass = match command.visits_all_boards() {
+            true => Some(Box::pin(api.pacing.admit_visit(self.deadline)).await?),
+            false => None,
+        };
         let _reservation = match (&veto, self.key.as_ref()) {
             (Some(_), None) => None,
             (Some(_), Some(key)) => {
@@ -227,14 +257,19 @@ impl WriteOptions {
                 Some(api.memory.reserve_for_write(&api.raft, &command, key, self.deadline).await?)
             }
         };
-        let decided = self.commit(api, &command).await?;
+        let decided = self.commit(api, &command, pass).await?;
         match veto.filter(|veto| decided.response.outcome() == Err(veto.refusal)) {
             Some(veto) => Err(decided.add_position_to_problem(veto.problem)),
             None => Ok(decided),
         }
     }
 
-    async fn commit(&self, api: &Api, command: &Command<'_>) -> Result<WriteResult, Problem> {
+    async fn commit(
+        &self,
+        api: &Api,
+        command: &Command<'_>,
+        pass: Option<VisitPass>,
+    ) -> Result<WriteResult, Problem> {
         let version = api.command_version.for_write(self.deadline.remaining()).await;
         let version = version.map_err(Problem::from_read_before_write)?;
         let bytes = command.encode(version);
@@ -243,7 +278,9 @@ impl WriteOptions {
         let applied = applied.map_err(|error| Problem::from_write_error(&error, has_key))?;
         let response = response::Response::decode(&applied.response, &bytes, &command.action);
         let response = response.map_err(|error| Problem::unreadable_reply(error, has_key))?;
-        Ok(WriteResult { response, has_key })
+        // After a refusal, the handler may propose something else.
+        let pass = pass.filter(|_| response.outcome().is_ok());
+        Ok(WriteResult { response, has_key, _pass: pass })
     }
 }
 
@@ -293,6 +330,8 @@ pub(crate) struct WriteResult {
     pub(crate) response: response::Response,
     /// Whether the result is recorded under an idempotency key, even if it is a refusal.
     has_key: bool,
+    /// The time to make the answer counts as that of the command.
+    _pass: Option<VisitPass>,
 }
 
 impl WriteResult {

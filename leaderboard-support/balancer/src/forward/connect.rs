@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leaderboard_app_http::mux::ANSWER_BYTES_MAX;
+use leaderboard_app_http::queue::Priority;
 use raft_env::sim;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -65,7 +66,7 @@ impl Forwarder {
         may_share: bool,
         had_no_place: bool,
     ) -> Result<Channel, AttemptResult> {
-        // Half, as for a place in the lane, and not again at each node.
+        // Half, to leave time for another node, and not again at each.
         let wait = if had_no_place { Duration::ZERO } else { request.time_left() / 2 };
         let wait_end = Instant::now() + wait;
         if may_share {
@@ -84,8 +85,12 @@ impl Forwarder {
             }
         }
         let separate = async {
-            let permit = timeout_at(wait_end, node.connection_permit(lane)).await;
-            let permit = permit.map_err(|_| AttemptResult::NoPlace)?;
+            let connections = node.connections(lane);
+            if connections.taken() == lane.connections_per_node() {
+                sim::probe("a request waits for a separate connection");
+            }
+            let permit = connections.acquire(1, Priority::New, wait_end).await;
+            let permit = permit.ok_or(AttemptResult::NoPlace)?;
             let overdue = self.wait_connect_overdue(node);
             tokio::select! {
                 biased;

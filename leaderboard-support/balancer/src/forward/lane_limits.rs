@@ -1,8 +1,7 @@
 //! Admission control: a request is forwarded only while it has a **place** in its lane.
 //!
-//! The others wait in order of arrival. A refusal would cost almost as much as a read, and come back
-//! as a retry. A request waits for at most half of its time, or in a long queue each would get its
-//! place with no time left.
+//! The others wait in a [`Queue`]. A refusal would cost almost as much as a read, and come back as a
+//! retry.
 //!
 //! A heavy request takes as many places as it weighs. Heavy requests share only a part of the lane,
 //! and wait for that part first, so light ones never queue behind a crowd of them.
@@ -11,10 +10,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use leaderboard_app_http::budget::BodyBudget;
+use leaderboard_app_http::queue::{self, Permit, Priority, Queue};
 use raft_env::sim;
 use serde::Serialize;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
 
 use crate::counters::GaugeGuard;
 use crate::lane::Lane;
@@ -34,7 +35,8 @@ const HEAVIEST_SHARE: usize = 8;
 
 #[derive(Debug)]
 pub(crate) struct LaneLimits {
-    queues: [Queue; Lane::ALL.len()],
+    lanes: [LaneQueues; Lane::ALL.len()],
+    bodies: Arc<BodyBudget>,
     /// Requests in all lanes, and reads that wait to share the answer to one of them.
     requests: AtomicUsize,
     viewers: Arc<Semaphore>,
@@ -44,18 +46,17 @@ pub(crate) struct LaneLimits {
 }
 
 #[derive(Debug)]
-struct Queue {
+struct LaneQueues {
     places: usize,
-    free: Semaphore,
-    free_for_heavy: Semaphore,
-    waiting: AtomicUsize,
+    all: Queue,
+    heavy: Queue,
     dropped: AtomicU64,
 }
 
 /// The places of a request, until this is dropped.
-pub(crate) struct Places<'a> {
-    _in_lane: SemaphorePermit<'a>,
-    _among_heavy: Option<SemaphorePermit<'a>>,
+pub(crate) struct Places {
+    _in_lane: Permit,
+    _among_heavy: Option<Permit>,
 }
 
 /// A lane at one moment.
@@ -69,18 +70,18 @@ pub(crate) struct LaneSnapshot {
 }
 
 impl LaneLimits {
-    pub(crate) fn new(connections_max: usize) -> Self {
-        let queues = Lane::ALL.map(|lane| Queue {
+    pub(crate) fn new(connections_max: usize, bodies: Arc<BodyBudget>) -> Self {
+        let lanes = Lane::ALL.map(|lane| LaneQueues {
             places: lane.places(),
-            free: Semaphore::new(lane.places()),
-            free_for_heavy: Semaphore::new(lane.places() - lane.places() / LIGHT_SHARE),
-            waiting: AtomicUsize::new(0),
+            all: Queue::new(lane.places()),
+            heavy: Queue::new(lane.places() - lane.places() / LIGHT_SHARE),
             dropped: AtomicU64::new(0),
         });
         let viewers_max = connections_max - VIEWERS_RESERVE_MAX.min(connections_max / 4);
         let viewers_max = viewers_max.min(Semaphore::MAX_PERMITS);
         Self {
-            queues,
+            lanes,
+            bodies,
             requests: AtomicUsize::new(0),
             viewers: Arc::new(Semaphore::new(viewers_max)),
             viewers_max,
@@ -104,47 +105,44 @@ impl LaneLimits {
         weight: usize,
         arrived: Instant,
         deadline: Instant,
-    ) -> Option<Places<'_>> {
-        let queue = &self.queues[lane as usize];
-        let count = weight.min(queue.places / HEAVIEST_SHARE).max(1) as u32;
-        let until = arrived + (deadline - arrived) / 2;
-        let among_heavy = match weight > 1 {
-            true => Some(self.acquire(queue, &queue.free_for_heavy, count, until).await?),
-            false => None,
+    ) -> Option<Places> {
+        let LaneQueues { places, all, heavy, .. } = &self.lanes[lane as usize];
+        let count = weight.min(places / HEAVIEST_SHARE).max(1);
+        let first = if weight > 1 { heavy } else { all };
+        let until = || queue::wait_end(arrived, deadline);
+        let permit = match first.try_acquire(count) {
+            Some(permit) => permit,
+            None if !self.make_room_to_wait(first, count) => return None,
+            None => first.acquire(count, Priority::New, until()).await?,
         };
-        let in_lane = self.acquire(queue, &queue.free, count, until).await?;
-        Some(Places { _in_lane: in_lane, _among_heavy: among_heavy })
+        if weight <= 1 {
+            return Some(Places { _in_lane: permit, _among_heavy: None });
+        }
+        // Behind a crowd of light requests, it would keep its permit from all other heavy ones.
+        let in_lane = all.acquire(count, Priority::Begun, until()).await?;
+        Some(Places { _in_lane: in_lane, _among_heavy: Some(permit) })
     }
 
-    async fn acquire<'a>(
-        &self,
-        queue: &Queue,
-        free: &'a Semaphore,
-        count: u32,
-        until: Instant,
-    ) -> Option<SemaphorePermit<'a>> {
-        if let Ok(places) = free.try_acquire_many(count) {
-            return Some(places);
-        }
-        if self.busy_connections() > self.requests_max {
-            return None;
-        }
+    /// Waiting requests hold connections and bodies, which newer ones need more. Returns whether
+    /// another may wait.
+    fn make_room_to_wait(&self, queue: &Queue, count: usize) -> bool {
         sim::probe("a request waits for a place");
-        let _waiting = GaugeGuard::new(&queue.waiting);
-        timeout_at(until, free.acquire_many(count)).await.ok()?.ok()
+        let lacks_connections = self.busy_connections() > self.requests_max;
+        let has_evicted = (lacks_connections || self.bodies.is_nearly_full()) && queue.evict(count);
+        has_evicted || !lacks_connections
     }
 
     fn busy_connections(&self) -> usize {
         let viewers = self.viewers_max - self.viewers.available_permits();
         // These viewers are among the requests.
-        let joining = self.queues[Lane::Stream as usize].waiting();
+        let joining = self.lanes[Lane::Stream as usize].waiting();
         self.requests.load(Ordering::Relaxed) + viewers.saturating_sub(joining)
     }
 
     /// Counts and refuses a request that has got no place or no connection, and has had no effect.
     pub(crate) fn drop_request(&self, lane: Lane) -> Problem {
         sim::probe("a request gets no place");
-        self.queues[lane as usize].dropped.fetch_add(1, Ordering::Relaxed);
+        self.lanes[lane as usize].dropped.fetch_add(1, Ordering::Relaxed);
         let detail =
             "too many requests of this kind are waiting at the balancer; try again in a second";
         Problem::new(Code::Overloaded, detail)
@@ -152,27 +150,23 @@ impl LaneLimits {
 
     /// All lanes, by name.
     pub(crate) fn status_report(&self) -> BTreeMap<&'static str, LaneSnapshot> {
-        let report = |(lane, queue): (Lane, &Queue)| {
+        let report = |(lane, queue): (Lane, &LaneQueues)| {
             let snapshot = LaneSnapshot {
                 places: queue.places,
                 connections_per_node: lane.connections_per_node(),
-                in_progress: queue.in_progress(),
+                in_progress: queue.all.taken(),
                 waiting: queue.waiting(),
                 dropped: queue.dropped.load(Ordering::Relaxed),
             };
             (lane.name(), snapshot)
         };
-        Lane::ALL.into_iter().zip(&self.queues).map(report).collect()
+        Lane::ALL.into_iter().zip(&self.lanes).map(report).collect()
     }
 }
 
-impl Queue {
-    fn in_progress(&self) -> usize {
-        self.places - self.free.available_permits()
-    }
-
+impl LaneQueues {
     fn waiting(&self) -> usize {
-        self.waiting.load(Ordering::Relaxed)
+        self.all.waiting() + self.heavy.waiting()
     }
 }
 
@@ -187,34 +181,38 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(10);
 
-    async fn enter(lane_limits: &LaneLimits, lane: Lane) -> Option<Places<'_>> {
+    fn with_connections_max(count: usize) -> LaneLimits {
+        LaneLimits::new(count, BodyBudget::new(1 << 20))
+    }
+
+    async fn enter(lane_limits: &LaneLimits, lane: Lane) -> Option<Places> {
         enter_with(lane_limits, lane, 1).await
     }
 
-    async fn enter_with(lane_limits: &LaneLimits, lane: Lane, weight: usize) -> Option<Places<'_>> {
+    async fn enter_with(lane_limits: &LaneLimits, lane: Lane, weight: usize) -> Option<Places> {
         let _request = lane_limits.track_request();
         lane_limits.enter(lane, weight, Instant::now(), Instant::now() + TIMEOUT).await
     }
 
-    async fn fill(lane_limits: &LaneLimits, lane: Lane) -> Vec<Option<Places<'_>>> {
+    async fn fill(lane_limits: &LaneLimits, lane: Lane) -> Vec<Option<Places>> {
         join_all((0..lane.places()).map(|_| enter(lane_limits, lane))).await
     }
 
     #[tokio::test(start_paused = true)]
-    async fn full_lane_drops_after_half_of_the_time_and_blocks_no_other() {
-        let lane_limits = LaneLimits::new(60_000);
+    async fn full_lane_drops_before_the_deadline_and_blocks_no_other() {
+        let lane_limits = with_connections_max(60_000);
         for full in Lane::ALL {
             let (_places, begun) = (fill(&lane_limits, full).await, Instant::now());
             for lane in Lane::ALL {
                 assert_eq!(enter(&lane_limits, lane).await.is_some(), lane != full);
             }
-            assert_eq!(begun.elapsed(), TIMEOUT / 2);
+            assert_eq!(begun.elapsed(), TIMEOUT - Duration::from_secs(1));
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn heaviest_request_gets_its_turn_among_light_ones_in_every_lane() {
-        let lane_limits = LaneLimits::new(60_000);
+        let lane_limits = with_connections_max(60_000);
         for lane in Lane::ALL {
             let light = fill(&lane_limits, lane).await;
             let mut heavy = Box::pin(enter_with(&lane_limits, lane, usize::MAX));
@@ -229,7 +227,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn queue_leaves_connections_to_other_lanes_and_drains() {
-        let lane_limits = LaneLimits::new(32);
+        let lane_limits = with_connections_max(32);
         let places = fill(&lane_limits, Lane::Operation).await;
         let in_progress: Vec<_> = places.iter().map(|_| lane_limits.track_request()).collect();
         let viewers = [(); 5].map(|()| lane_limits.try_admit_viewer().unwrap());

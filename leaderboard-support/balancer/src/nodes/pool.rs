@@ -15,8 +15,9 @@ use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::http1;
 use leaderboard_app_http::body::{Body, Response};
 use leaderboard_app_http::node_answer::{self, Stranger};
+use leaderboard_app_http::queue::Permit;
 use raft_env::sync::lock;
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use crate::config::OPEN_TIMEOUT;
@@ -50,7 +51,7 @@ pub(crate) struct Connection {
     sender: Option<Sender>,
     dialer: Arc<Dialer>,
     home: Weak<Idle>,
-    permit: Option<OwnedSemaphorePermit>,
+    permit: Option<Permit>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -73,7 +74,7 @@ impl ConnectionPool {
     /// Takes an idle connection, or opens one.
     pub(crate) async fn checkout(
         &self,
-        permit: Option<OwnedSemaphorePermit>,
+        permit: Option<Permit>,
     ) -> Result<Connection, ConnectError> {
         let (sender, home) = {
             let idle = lock(&self.idle);

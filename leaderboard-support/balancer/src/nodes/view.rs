@@ -8,6 +8,7 @@ use http::{HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use leaderboard_app_http::body::Body;
 use leaderboard_app_http::headers::RAFT_CLUSTER;
+use leaderboard_app_http::queue::Priority;
 use leaderboard_app_http::routes;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -41,8 +42,9 @@ pub(crate) async fn fetch_cluster_view(
     // A far node needs up to three round trips for a new connection.
     let limit = limit + 3 * node.lock_round_trips().latest();
     let late = |_| ViewError::Failed(format!("no answer within {limit:.0?}"));
-    let connecting =
-        async { node.pool().checkout(Some(node.connection_permit(Lane::Health).await)).await };
+    let connecting = async {
+        node.pool().checkout(node.connections(Lane::Health).join(1, Priority::Begun).await).await
+    };
     let connection = timeout(limit, connecting).await.map_err(late)?;
     let connection = connection.map_err(|error| ViewError::Failed(error.root_cause))?;
     let asking = async {

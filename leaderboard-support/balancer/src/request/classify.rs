@@ -1,5 +1,6 @@
 //! The lane of a request. A node refuses a malformed request at once, so any lane will do for that.
 
+use http::Method;
 use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::headers::{CONSISTENCY, RAFT_MIN_INDEX};
 use leaderboard_app_http::routes::{self, Kind, Route};
@@ -24,6 +25,7 @@ impl ClientRequest {
     /// `committed` is a log index that the cluster is known to have reached.
     pub(crate) fn lane(&self, committed: u64) -> Lane {
         let strict = match self.kind {
+            Kind::Write if self.visits_all_boards() => return Lane::Moderation,
             Kind::Write | Kind::Upload => return Lane::Write,
             Kind::AdminRequest => return Lane::Operation,
             Kind::Read => Lane::Read,
@@ -53,6 +55,12 @@ impl ClientRequest {
                 Some(_) => Lane::Future,
             },
         }
+    }
+
+    fn visits_all_boards(&self) -> bool {
+        // The method spares each score the search for its route.
+        self.method != Method::POST
+            && routes::find(self.target.path()).visits_all_boards(&self.method)
     }
 
     /// Whether this is `/readyz?level=stale`, by which games learn an index before they send a score.
@@ -88,6 +96,9 @@ mod tests {
     fn lane_follows_what_the_request_waits_for() {
         for (line, header, lane) in [
             ("POST /add_vote?consistency=stale", None, Lane::Write),
+            ("PUT /v1/players/p/name", None, Lane::Write),
+            ("PUT /v1/bans/p", None, Lane::Moderation),
+            ("PATCH /v1/players/p", None, Lane::Moderation),
             ("DELETE /v1/cluster/members/2", None, Lane::Operation),
             ("GET /v1/backup", None, Lane::Operation),
             ("POST /v1/boards/b/players:batchGet", None, Lane::Read),
@@ -112,7 +123,8 @@ mod tests {
                 HeaderMap::from_iter(header.map(|(name, it)| (name, it.parse().unwrap())));
             let mut request =
                 ClientRequest::for_stream(target.parse().unwrap(), headers, Duration::ZERO);
-            request.kind = routes::find(request.target.path()).kind(&method.parse().unwrap());
+            request.method = method.parse().unwrap();
+            request.kind = routes::find(request.target.path()).kind(&request.method);
             assert_eq!(request.lane(7), lane, "{line}");
         }
     }

@@ -38,6 +38,16 @@ impl BodyBudget {
         Arc::new(Self { held: AtomicUsize::new(0), bytes_max })
     }
 
+    /// Whether the room for large bodies is about to run out.
+    pub fn is_nearly_full(&self) -> bool {
+        self.held.load(Ordering::Relaxed) > self.large_bytes_max() / 8 * 7
+    }
+
+    /// Uploads cannot take the room of ordinary writes.
+    const fn large_bytes_max(&self) -> usize {
+        self.bytes_max - self.bytes_max / 4
+    }
+
     /// Lets a large body count as it is read, and fail with [`NoRoomForBody`]. Its bytes count for
     /// as long as the result is kept.
     pub fn meter(self: &Arc<Self>, body: &mut Body) -> Option<impl Send + use<>> {
@@ -82,9 +92,8 @@ impl BodyLease {
         let Some(added @ 1..) = needed.checked_sub(self.bytes) else { return Ok(()) };
         self.bytes = needed;
         let BodyBudget { held, bytes_max } = &*self.bodies;
-        // Uploads cannot take the room of ordinary writes.
-        let reserve = if is_large { bytes_max / 4 } else { 0 };
-        let fits = held.fetch_add(added, Ordering::Relaxed) + added <= bytes_max - reserve;
+        let limit = if is_large { self.bodies.large_bytes_max() } else { *bytes_max };
+        let fits = held.fetch_add(added, Ordering::Relaxed) + added <= limit;
         fits.then_some(()).ok_or(NoRoomForBody)
     }
 

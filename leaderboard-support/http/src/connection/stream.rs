@@ -116,6 +116,17 @@ impl<S: AsyncRead + Unpin> ClientStream<S> {
         Poll::Ready(Ok(read.filled().len()))
     }
 
+    /// Looks for the end of the stream behind a request, which the parser does not do. The start of a
+    /// further request stays in the buffer, and ends the watch.
+    fn watch_for_departure(&mut self, cx: &mut Context<'_>) {
+        if self.exchange.departure().is_awaited()
+            && !self.exchange.expects_more_bytes()
+            && let Poll::Ready(Ok(0) | Err(_)) = self.poll_fill_buffer(cx)
+        {
+            self.exchange.departure().announce(cx);
+        }
+    }
+
     /// HTTP/2 queues frames for as long as it can read, and limits that queue. So the handlers get turns to empty it.
     fn poll_read_in_turns(
         &mut self,
@@ -219,6 +230,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ClientStream<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // Hyper flushes whenever it has polled the handler.
+        self.watch_for_departure(cx);
         // TLS buffers data until it is flushed.
         let flushed = Pin::new(&mut self.stream).poll_flush(cx);
         self.check_write_timeout(cx, flushed)

@@ -63,14 +63,14 @@ pub(super) async fn serve<H: Handler>(
         );
         let ended = tokio::select! {
             biased; // A request that has arrived is answered, even if the server stops now.
-            ended = connection.as_mut() => Some(ended),
+            ended = exchange.departure().scope(connection.as_mut()) => Some(ended),
             _ = stopping.wait_for(|stopping| *stopping) => None,
         };
         match ended {
             Some(ended) => ended,
             None => {
                 connection.as_mut().graceful_shutdown();
-                connection.await
+                exchange.departure().scope(connection).await
             }
         }
     };

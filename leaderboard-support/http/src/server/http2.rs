@@ -1,8 +1,10 @@
 //! One connection with HTTP/2. Handlers get its requests in the form of HTTP/1.1, and with the same
 //! limits.
 
+use std::convert::Infallible;
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,6 +23,7 @@ use crate::connection::exchange::expects_continue;
 use crate::connection::framing::{FramingError, HEADERS_MAX, is_valid_host};
 use crate::connection::slots::{BusyGuard, ConnectionSlot};
 use crate::connection::stream::ClientStream;
+use crate::departure::Departure;
 use crate::protection::Stream;
 
 mod request_body;
@@ -208,9 +211,17 @@ impl<H: Handler> Connection<H> {
             *interim.status_mut() = StatusCode::CONTINUE;
             respond.send_informational(interim)?;
         }
+        let departure = Departure::default();
+        let watch_for_departure = poll_fn(|cx| {
+            if departure.is_awaited() && respond.poll_reset(cx).is_ready() {
+                departure.announce(cx);
+            }
+            Poll::<Infallible>::Pending
+        });
         tokio::select! {
             biased;
-            response = self.handler.answer(request, refusal) => Ok((response, permit.ok())),
+            response = departure.scope(self.handler.answer(request, refusal)) => Ok((response, permit.ok())),
+            never = watch_for_departure => match never {},
             () = cut.notified() => Err(Reason::CANCEL.into()), // Nothing acts before it has the whole body.
         }
     }

@@ -60,6 +60,24 @@ pub struct Provenance<'a> {
     pub import_offset: Option<u64>,
 }
 
+impl Command<'_> {
+    /// Whether a client's command takes longer to apply with each board.
+    #[must_use]
+    pub fn visits_all_boards(&self) -> bool {
+        match self.action {
+            Action::Ban { .. }
+            | Action::Unban { .. }
+            | Action::HidePlayer { .. }
+            | Action::UnhidePlayer { .. }
+            | Action::RenamePlayer { .. }
+            | Action::RemovePlayer { .. } => true,
+            // Its condition is about the digests of all boards.
+            Action::SetDisplayName { .. } => self.condition != Condition::Always,
+            _ => false,
+        }
+    }
+}
+
 impl<'a> From<Action<'a>> for Command<'a> {
     fn from(action: Action<'a>) -> Self {
         let (condition, provenance) = (Condition::Always, Provenance::default());

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use http::StatusCode;
 use service_tests::response::TestResponse;
 use service_tests::worlds::simulate;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::fake::{Action, Node, WRONG_KEY};
 use super::harness::TestBalancer;
@@ -194,5 +194,46 @@ fn probes_before_scores_pass_a_full_lane_of_monitors_and_share_answers() {
             assert!(begun.elapsed() < MOMENT && count_seen(&node, PROBE) < BURST / 2);
         };
         tokio::join!(send_burst(&front, "/v1/cluster"), probes);
+    });
+}
+
+#[test]
+fn callers_who_leave_give_up_their_wait_and_cause_no_work() {
+    const BLOCKED: &str = "/v1/cluster";
+    simulate(async {
+        let node = Node::replying_with_name("a").await;
+        let front = Transport::Mux.start_balancer(&[&node]).await;
+        let before = count_seen(&node, BLOCKED);
+        node.set_delay(10 * MOMENT);
+        let burst = join_all((0..BURST).map(|_| front.get(BLOCKED)));
+        assert!(timeout(5 * MOMENT, burst).await.is_err());
+        sleep(MOMENT).await;
+        let lane = front.get("/lb/status").await.json()["lanes"]["health"].take();
+        assert_eq!([&lane["waiting"], &lane["dropped"]], [0, BURST - 24]);
+        sleep(20 * MOMENT).await;
+        assert_eq!(count_seen(&node, BLOCKED) - before, 24);
+    });
+}
+
+#[test]
+fn wave_of_bans_leaves_all_places_to_scores() {
+    simulate(async {
+        let is_ban = |target: &str| target.starts_with("/v1/bans/");
+        let node = Node::start(move |seen| match is_ban(&seen.target) {
+            true => Action::Hang,
+            false => Action::ok("a"),
+        })
+        .await;
+        let front = Transport::Mux.start_balancer(&[&node]).await;
+        let bans = (0..100).map(|_| front.request("PUT", "/v1/bans/cheat", &[], ""));
+        let others = async {
+            sleep(MOMENT).await;
+            let lanes = front.get("/lb/status").await.json()["lanes"].take();
+            assert_eq!([&lanes["moderation"]["waiting"], &lanes["write"]["in_progress"]], [36, 0]);
+        };
+        tokio::select! {
+            _ = join_all(bans) => panic!("the bans hang"),
+            () = others => {}
+        }
     });
 }

@@ -116,6 +116,28 @@ impl Client {
     }
 }
 
+#[tokio::test]
+async fn reset_stream_gives_up_its_wait_for_a_place() {
+    let front = TlsFront::start(Role::Balancer, GENEROUS).await;
+    let (client, mut observer) = (front.connect().await, front.connect().await);
+    let mut wait_for_queue = async |length: u64| loop {
+        let status = TestResponse::read(observer.open("GET /lb/status").await).await.unwrap();
+        if status.json()["lanes"]["future"]["waiting"] == length {
+            return;
+        }
+    };
+    // The lane has places for 24 long pages, and this index does not come.
+    let headers = [("raft-min-index", "999999"), ("request-timeout", "60s")];
+    let read = |rows| {
+        let line = format!("GET /top_n_scores?consistency=stale&n={rows}");
+        client.sender.clone().send_request(request(&line, &headers, Body::default()))
+    };
+    let reads = Vec::from_iter((970..1000).map(read));
+    with_timeout("a queue", wait_for_queue(6)).await;
+    drop(reads);
+    with_timeout("an empty queue", wait_for_queue(0)).await;
+}
+
 async fn read_until(body: &mut Incoming, wanted: &str) {
     let mut text = String::new();
     while !text.contains(wanted) {

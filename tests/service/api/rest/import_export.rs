@@ -117,3 +117,23 @@ async fn imports_with_similar_short_keys_both_count() {
     assert_eq!(server.client.get("/v1/boards/default/players/a").await.json()["score"], 6000);
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_import_skips_the_parts_that_have_counted() {
+    const PARTS: u64 = 20;
+    let server = Server::start().await;
+    let file = format!("player,score\n{}", "a,1\n".repeat(PARTS as usize * 1000));
+    let import = async || {
+        let headers = [CSV, ("idempotency-key", "the-one-import")];
+        let answer =
+            server.client.send("POST", "/v1/boards/default/import", &headers, file.clone());
+        assert_eq!(answer.await.json()["counted"], PARTS * 1000);
+        let vote = server.client.post_json("/add_vote", r#"{"player":"b"}"#).await;
+        vote.json()["index"].as_u64().unwrap()
+    };
+    let (first, second) = (import().await, import().await);
+    assert!(second - first < PARTS / 2, "{first}, {second}");
+    let row = server.client.get("/v1/boards/default/players/a").await;
+    assert_eq!(row.json()["score"], PARTS * 1000);
+    server.stop().await;
+}

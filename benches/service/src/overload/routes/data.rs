@@ -51,19 +51,26 @@ impl Data {
     }
 
     pub async fn fill(self, node: &Proxy) -> Result<(), Failure> {
-        let plain = |player| format!(r#"{{"player":"p{player}","score":{player}}}"#);
         let zero = |player| format!(r#"{{"player":"p{player}","score":0}}"#);
-        fill_board(node, CHEAP_BOARD, r#"{"operator":"sum"}"#, PLAYERS, zero).await?;
+        create_board(node, CHEAP_BOARD, r#"{"operator":"sum"}"#, PLAYERS, zero).await?;
+        self.fill_board(node, BOARD).await
+    }
+
+    pub async fn fill_board(self, node: &Proxy, board: &str) -> Result<(), Failure> {
+        let plain = |player| format!(r#"{{"player":"p{player}","score":{player}}}"#);
         match self {
             Self::Nothing => Ok(()),
-            Self::Board(rules) => fill_board(node, BOARD, rules, 0, plain).await,
-            Self::Texts(bytes) => fill_long(node, &format!(r#""{}""#, "x".repeat(bytes))).await,
-            Self::Longest => {
-                fill_long(node, &format!("[{}10]", "0,".repeat(METADATA_BYTES_MAX / 2 - 2))).await
+            Self::Board(rules) => create_board(node, board, rules, 0, plain).await,
+            Self::Texts(bytes) => {
+                fill_long(node, board, &format!(r#""{}""#, "x".repeat(bytes))).await
             }
-            Self::Crowd => fill_board(node, BOARD, "{}", CROWD, plain).await,
+            Self::Longest => {
+                fill_long(node, board, &format!("[{}10]", "0,".repeat(METADATA_BYTES_MAX / 2 - 2)))
+                    .await
+            }
+            Self::Crowd => create_board(node, board, "{}", CROWD, plain).await,
             Self::Names(script) => {
-                fill_board(node, BOARD, "{}", PLAYERS, plain).await?;
+                create_board(node, board, "{}", PLAYERS, plain).await?;
                 let name = |player| {
                     let body = format!(r#"{{"display_name":"{}"}}"#, script.display_name(player));
                     (format!("/v1/players/p{player}/name"), body)
@@ -72,10 +79,10 @@ impl Data {
             }
             Self::Seasons => {
                 let rules = format!(r#"{{"seasons_kept":{SEASONS_MAX},"seal_after_seconds":0}}"#);
-                fill_board(node, BOARD, &rules, 0, plain).await?;
+                create_board(node, board, &rules, 0, plain).await?;
                 let season = |number| {
                     (
-                        format!("/v1/boards/{BOARD}"),
+                        format!("/v1/boards/{board}"),
                         format!(r#"{{"season":"{}"}}"#, long_name(number)),
                     )
                 };
@@ -89,15 +96,32 @@ impl Data {
     }
 }
 
-async fn fill_long(node: &Proxy, metadata: &str) -> Result<(), Failure> {
+/// Boards with a day, a week and a month, and ten players each.
+pub async fn fill_leagues(node: &Proxy, count: usize) -> Result<(), Failure> {
+    let rules = r#"{"windows":["day","week","month"]}"#;
+    send_all(node, "PUT", count, |league| (format!("/v1/boards/league{league}"), rules.into()))
+        .await?;
+    let members = |league| {
+        let score = |at| format!(r#"{{"player":"{}","score":{at}}}"#, league_player(league, at));
+        let scores = Vec::from_iter((0..10).map(score)).join(",");
+        (format!("/v1/boards/league{league}/scores"), format!(r#"{{"scores":[{scores}]}}"#))
+    };
+    send_all(node, "POST", count, members).await
+}
+
+pub fn league_player(league: usize, at: usize) -> String {
+    format!("l{league}-{at}")
+}
+
+async fn fill_long(node: &Proxy, board: &str, metadata: &str) -> Result<(), Failure> {
     let rules = format!(r#"{{"metadata_bytes_max":{METADATA_BYTES_MAX}}}"#);
     let score = |number| {
         format!(r#"{{"player":"{}","score":{number},"metadata":{metadata}}}"#, long_name(number))
     };
-    fill_board(node, BOARD, &rules, LONG_PLAYERS, score).await
+    create_board(node, board, &rules, LONG_PLAYERS, score).await
 }
 
-async fn fill_board(
+async fn create_board(
     node: &Proxy,
     board: &str,
     rules: &str,

@@ -19,6 +19,7 @@ const SPELLINGS: usize = 128;
 
 pub struct Requests {
     row: &'static Row,
+    board: &'static str,
     /// The bodies, without the counted score at their beginning.
     bodies: Vec<Bytes>,
     /// Whether half of the callers stall, and the others trickle.
@@ -33,7 +34,11 @@ impl Requests {
             _ => 1,
         };
         let bodies = (0..count).map(|_| shared_body(row.ask).into()).collect();
-        Self { row, bodies, is_slow: false }
+        Self { row, board: BOARD, bodies, is_slow: false }
+    }
+
+    pub fn on_board(self, board: &'static str) -> Self {
+        Self { board, ..self }
     }
 
     pub fn of_slow_readers(row: &'static Row) -> Self {
@@ -42,11 +47,11 @@ impl Requests {
 
     /// The board on which the ledger counts the writes.
     pub fn board(&self) -> &'static str {
-        if self.row.route.contains("{board}") { BOARD } else { "default" }
+        if self.row.route.contains("{board}") { self.board } else { "default" }
     }
 
     fn target(&self, pattern: &str, call: &Call, random: &mut fastrand::Rng) -> String {
-        let mut target = pattern.replace("{board}", BOARD);
+        let mut target = pattern.replace("{board}", self.board);
         if pattern.contains("{player}") {
             let player = match self.row.data {
                 // These have all their neighbours.

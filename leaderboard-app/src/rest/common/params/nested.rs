@@ -1,9 +1,11 @@
 //! Nested parameters: objects, lists, and JSON that is only stored.
 
+use std::fmt;
 use std::ops::RangeInclusive;
 
 use leaderboard_app_score_files::metadata;
 use leaderboard_app_score_files::metadata::MetadataError;
+use serde::de::{Deserializer as _, SeqAccess, Visitor};
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
@@ -103,12 +105,13 @@ impl Params {
             }
         };
         let name = format!("{}{name}", self.within);
-        let items: Vec<&RawValue> = serde_json::from_str(&text).map_err(|error| {
+        let mut json = serde_json::Deserializer::from_str(&text);
+        let (items, count) = json.deserialize_seq(FirstItems(*length.end())).map_err(|error| {
             Problem::client_error(Code::MalformedJson, format!("`{name}`: {error}."))
         })?;
-        if !length.contains(&items.len()) {
+        if !length.contains(&count) {
             let (start, end) = (length.start(), length.end());
-            let detail = format!("`{name}` must have {start} to {end} items, not {}.", items.len());
+            let detail = format!("`{name}` must have {start} to {end} items, not {count}.");
             return Err(Problem::client_error(Code::OutOfRange, detail));
         }
         let item = |(at, item): (usize, &&RawValue)| {
@@ -119,6 +122,28 @@ impl Params {
             read(Value::from_json(item.get()).ok_or_else(|| invalid_json_string(&name))?, name)
         };
         items.iter().enumerate().map(item).collect::<Result<_, _>>().map(Some)
+    }
+}
+
+/// Reads so many items of an array, and counts all. Short items take less room in a body than in a list.
+struct FirstItems(usize);
+
+impl<'de> Visitor<'de> for FirstItems {
+    type Value = (Vec<&'de RawValue>, usize);
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an array")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<Self::Value, A::Error> {
+        let (mut items, mut count) = (Vec::new(), 0);
+        while let Some(item) = array.next_element()? {
+            count += 1;
+            if count <= self.0 {
+                items.push(item);
+            }
+        }
+        Ok((items, count))
     }
 }
 

@@ -1,0 +1,254 @@
+//! The queue in which requests wait, wherever that is: a semaphore that serves them **in order while
+//! it drains, and the newest first while it stands** (adaptive LIFO).
+//!
+//! In a standing queue, each request would get its places in order just when its caller gives up.
+//! No caller has to say when that is. [`discipline`] decides whether a queue stands.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use raft_env::sim;
+use raft_env::sync::lock;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use self::discipline::{Discipline, End, OVERDUE};
+use crate::departure;
+
+mod discipline;
+#[cfg(test)]
+mod tests;
+
+/// The most time that a waiting request keeps for its work.
+const WORK_TIME: Duration = Duration::from_secs(1);
+
+/// When a request stops waiting: with less time left, its work would be for nobody.
+pub fn wait_end(arrived: Instant, deadline: Instant) -> Instant {
+    deadline - WORK_TIME.min(deadline.saturating_duration_since(arrived) / 2)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Priority {
+    /// Nothing has been spent on the request.
+    New,
+    /// It goes before all new ones, in order. Something else must bound how many there are.
+    Begun,
+}
+
+/// A fixed number of places, and the requests that wait for them. Clones share both.
+#[derive(Clone, Debug)]
+pub struct Queue(Arc<Mutex<State>>);
+
+#[derive(Debug)]
+struct State {
+    places: usize,
+    free: usize,
+    arrivals: u64,
+    /// It is served next, and keeps freed places from lighter requests until it has enough.
+    chosen: Option<(u64, Waiter)>,
+    begun: BTreeMap<u64, Waiter>,
+    new: BTreeMap<u64, Waiter>,
+    discipline: Discipline,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    since: Instant,
+    count: usize,
+    grant: oneshot::Sender<Permit>,
+}
+
+/// Places, until this is dropped.
+#[derive(Debug)]
+pub struct Permit {
+    queue: Queue,
+    count: usize,
+}
+
+/// A request in the queue, until this is dropped. It resolves to `None` if it is evicted.
+#[derive(Debug)]
+pub struct Ticket {
+    queue: Queue,
+    number: u64,
+    grant: oneshot::Receiver<Permit>,
+}
+
+impl Queue {
+    pub fn new(places: usize) -> Self {
+        Self(Arc::new(Mutex::new(State {
+            places,
+            free: places,
+            arrivals: 0,
+            chosen: None,
+            begun: BTreeMap::new(),
+            new: BTreeMap::new(),
+            discipline: Discipline::default(),
+        })))
+    }
+
+    /// Takes so many places, or all that there are, if they are free and no request waits.
+    pub fn try_acquire(&self, count: usize) -> Option<Permit> {
+        let mut state = lock(&self.0);
+        let count = count.min(state.places);
+        // While a request waits, a place is free only if it is kept for the chosen one.
+        state.free = state.free.checked_sub(count).filter(|_| state.chosen.is_none())?;
+        Some(Permit { queue: self.clone(), count })
+    }
+
+    /// Waits for places. `None` if there are none in time, or the request is overdue and its caller
+    /// has left.
+    pub async fn acquire(
+        &self,
+        count: usize,
+        priority: Priority,
+        until: Instant,
+    ) -> Option<Permit> {
+        if let Some(permit) = self.try_acquire(count) {
+            return Some(permit);
+        }
+        let ticket = self.join(count, priority);
+        // Boxed, so that the future of a request that need not wait stays small.
+        Box::pin(async {
+            let has_left = async {
+                sleep_until(Instant::now() + OVERDUE).await;
+                departure::wait().await;
+                sim::probe("the caller of a waiting request has left");
+            };
+            tokio::select! {
+                biased;
+                () = has_left => None,
+                granted = timeout_at(until, ticket) => granted.ok()?,
+            }
+        })
+        .await
+    }
+
+    /// Waits for places without a limit.
+    pub fn join(&self, count: usize, priority: Priority) -> Ticket {
+        let (sender, grant) = oneshot::channel();
+        let mut state = lock(&self.0);
+        state.arrivals += 1;
+        let (number, count) = (state.arrivals, count.min(state.places));
+        let waiter = Waiter { since: Instant::now(), count, grant: sender };
+        if priority == Priority::Begun {
+            state.begun.insert(number, waiter);
+        } else {
+            state.new.insert(number, waiter);
+            state.discipline.record_arrival();
+        }
+        state.serve(self);
+        Ticket { queue: self.clone(), number, grant }
+    }
+
+    /// If the queue stands, ends the wait of its oldest requests, until these have wanted so many
+    /// places. They are the least likely to be served, and hold connections and bodies meanwhile.
+    /// Returns whether any has gone.
+    pub fn evict(&self, count: usize) -> bool {
+        let (mut state, mut evicted) = (lock(&self.0), 0);
+        while evicted < count
+            && state.discipline.stands()
+            && let Some(oldest) = state.new.first_entry()
+            && oldest.get().since.elapsed() > OVERDUE
+        {
+            sim::probe("a request is evicted from a standing queue");
+            evicted += oldest.remove().count;
+            state.discipline.record_loss();
+        }
+        evicted > 0
+    }
+
+    /// Gives back places whose permits were [forgotten](Permit::forget).
+    pub fn release(&self, count: usize) {
+        let mut state = lock(&self.0);
+        state.free += count;
+        state.serve(self);
+    }
+
+    /// The number of places in use.
+    pub fn taken(&self) -> usize {
+        let state = lock(&self.0);
+        state.places - state.free
+    }
+
+    /// The number of requests that wait.
+    pub fn waiting(&self) -> usize {
+        let state = lock(&self.0);
+        usize::from(state.chosen.is_some()) + state.begun.len() + state.new.len()
+    }
+
+    /// How long the oldest new request has waited.
+    pub fn delay(&self) -> Duration {
+        lock(&self.0).delay()
+    }
+}
+
+impl State {
+    fn delay(&self) -> Duration {
+        self.new.values().next().map_or(Duration::ZERO, |oldest| oldest.since.elapsed())
+    }
+
+    fn serve(&mut self, queue: &Queue) {
+        while self.free > 0 {
+            let Some((number, waiter)) = self.chosen.take().or_else(|| self.choose()) else {
+                return;
+            };
+            if waiter.count > self.free {
+                self.chosen = Some((number, waiter));
+                return;
+            }
+            self.free -= waiter.count;
+            // This cannot fail: a ticket needs the lock to leave, and closes its channel afterwards.
+            let _ = waiter.grant.send(Permit { queue: queue.clone(), count: waiter.count });
+        }
+    }
+
+    fn choose(&mut self) -> Option<(u64, Waiter)> {
+        if let Some(begun) = self.begun.pop_first() {
+            return Some(begun);
+        }
+        let delay = self.delay();
+        match self.discipline.choose(delay) {
+            End::Oldest => self.new.pop_first(),
+            End::Newest => self.new.pop_last(),
+        }
+    }
+}
+
+impl Permit {
+    /// Keeps the places taken, until they are [released](Queue::release).
+    pub fn forget(mut self) {
+        self.count = 0;
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        if self.count > 0 {
+            self.queue.release(self.count);
+        }
+    }
+}
+
+impl Future for Ticket {
+    type Output = Option<Permit>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.grant).poll(cx).map(Result::ok)
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        let mut state = lock(&self.queue.0);
+        state.begun.remove(&self.number);
+        if state.new.remove(&self.number).is_some() {
+            state.discipline.record_loss();
+        }
+        if state.chosen.take_if(|(number, _)| *number == self.number).is_some() {
+            state.serve(&self.queue);
+        }
+    }
+}
