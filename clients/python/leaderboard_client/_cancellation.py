@@ -8,6 +8,11 @@ from contextvars import ContextVar
 cancelled: ContextVar[threading.Event | None] = ContextVar("cancelled", default=None)
 
 
+def raise_if_cancelled() -> None:
+    if (event := cancelled.get()) is not None and event.is_set():
+        raise CancelledError
+
+
 def pause(seconds: float) -> None:
     """Sleeps, and raises as soon as the call is cancelled."""
     if (event := cancelled.get()) is None:

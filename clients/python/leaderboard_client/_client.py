@@ -22,7 +22,7 @@ from http.client import HTTPException, HTTPMessage, HTTPResponse
 from typing import Any, Literal, TypeVar, cast
 from urllib.parse import SplitResult, urlsplit
 
-from ._cancellation import pause
+from ._cancellation import pause, raise_if_cancelled
 from ._events import apply_event, read_events
 from ._fork import PerProcess
 from ._methods import Methods
@@ -45,6 +45,9 @@ _INDEX_AGE_MAX = 60
 _INDEX_REFRESH_TIMEOUT = 1.0
 # One is enough, unless the cluster drops keys within a round trip.
 _RENEWALS_MAX = 3
+
+_ENCODER = json.JSONEncoder(allow_nan=False, ensure_ascii=False)
+_INDEX = re.compile(r"[0-9]{1,19}")
 
 _T = TypeVar("_T")
 
@@ -215,7 +218,7 @@ class Leaderboard(Methods):
                 request.headers[name] = etag
         if body is not None:
             request.headers["Content-Type"] = "application/json"
-            request.body = json.dumps(body, allow_nan=False, ensure_ascii=False).encode()
+            request.body = _ENCODER.encode(body).encode()
         if request.method != "GET" and not route.endswith(":batchGet"):
             request.key = request.headers["Idempotency-Key"] = key or secrets.token_hex(16)
             # The caller may have used its own key before.
@@ -261,7 +264,7 @@ class Leaderboard(Methods):
                 # An idle node may have no event for a resumed stream, but always a snapshot for a new one.
                 request.headers.pop("Last-Event-ID", None)
                 for event, data in read_events(response):
-                    pause(0)
+                    raise_if_cancelled()
                     # A node without a leader may be cut off from the others, which go on.
                     if event == "bookmark" and data["leader"] is None:
                         break
@@ -363,14 +366,15 @@ class Leaderboard(Methods):
         try:
             if connection.sock is None:
                 connection.connect()
-            pause(0)  # A call that was cancelled meanwhile sends nothing.
+            raise_if_cancelled()  # A call that was cancelled meanwhile sends nothing.
             outcome = "unknown"
             connection.request(request.method, url.path + request.target, request.body, headers)
             socket = connection.sock
             response = connection.getresponse()
             self._record_answer(response.headers)
             if 200 <= response.status < 300 or (response.status == 304 and "If-None-Match" in headers):
-                socket.settimeout(body_timeout or limit)
+                if is_stream:
+                    socket.settimeout(body_timeout)
                 result = read(response)
                 is_reusable = not is_stream
                 return result
@@ -439,7 +443,7 @@ def _parse_endpoint(endpoint: str) -> SplitResult:
 
 
 def _parse_index(text: str | None) -> int | None:
-    return int(text) if text and re.fullmatch(r"[0-9]{1,19}", text) else None
+    return int(text) if text and _INDEX.fullmatch(text) else None
 
 
 def _parse_json(text: bytes) -> Any:

@@ -4,8 +4,9 @@ import json
 import re
 import unicodedata
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Any
-from urllib.parse import parse_qs, quote, urlencode
+from urllib.parse import parse_qs, quote
 
 Params = Mapping[str, str | int | bool | None]
 
@@ -15,31 +16,44 @@ def without_none(fields: Mapping[str, object]) -> dict[str, object]:
 
 
 def expand_route(route: str, params: Params) -> str:
-    if not re.fullmatch(r"/[!-~]*", route):
-        raise ValueError("A route begins with a slash, and names belong in `params`.")
-    query = {
-        name: json.dumps(it) if isinstance(it, bool) else it for name, it in without_none(params).items()
-    }
+    query = {name: _spell(value) for name, value in params.items() if value is not None}
     # The `next` of a page is a URL. Only its cursor is used, so that no answer chooses the route.
-    if isinstance(cursor := query.get("cursor"), str):
+    if cursor := query.get("cursor"):
         query["cursor"] = parse_qs(cursor.partition("?")[2]).get("cursor", [cursor])[0]
-
-    def fill(placeholder: re.Match[str]) -> str:
-        name = placeholder[1]
-        value = str(query.get(name, ""))
-        if not value:
+    target = route
+    for name in _placeholders(route):
+        if not query.get(name):
             raise ValueError(f"The {name} cannot be empty.")
         # Proxies decode `%2F` and resolve `..`, so a name in the path could choose another route.
-        if name == "player":
-            return "-"
-        if {".", ".."} & set(re.split(r"[/\\]", value)):
-            why = 'a path treats "." and ".." as steps. Choose another name'
-            raise ValueError(f'The {name} cannot be "{value}": {why}.')
-        del query[name]
-        return quote(value, safe="")
+        step = "-" if name == "player" else _quote_step(name, query.pop(name))
+        target = target.replace(f"{{{name}}}", step, 1)
+    for name, value in query.items():
+        target += f"{'&' if '?' in target else '?'}{_quote(name)}={_quote(value)}"
+    return target
 
-    path = re.sub(r"\{(\w+)\}", fill, route)
-    return f"{path}{'&' if '?' in path else '?'}{urlencode(query, quote_via=quote)}" if query else path
+
+def _spell(value: str | int | bool) -> str:
+    return json.dumps(value) if isinstance(value, bool) else str(value)
+
+
+@lru_cache
+def _placeholders(route: str) -> tuple[str, ...]:
+    if not re.fullmatch(r"/[!-~]*", route):
+        raise ValueError("A route begins with a slash, and names belong in `params`.")
+    return tuple(re.findall(r"\{(\w+)\}", route))
+
+
+@lru_cache
+def _quote_step(name: str, value: str) -> str:
+    if {".", ".."} & set(re.split(r"[/\\]", value)):
+        why = 'a path treats "." and ".." as steps. Choose another name'
+        raise ValueError(f'The {name} cannot be "{value}": {why}.')
+    return _quote(value)
+
+
+def _quote(text: str) -> str:
+    # `quote` is slow even for a text that it leaves as it is.
+    return text if text.isascii() and text.isalnum() else quote(text, safe="")
 
 
 def matches_request(answer: Any, route: str, params: Params, body: object) -> bool:
@@ -55,7 +69,9 @@ def matches_request(answer: Any, route: str, params: Params, body: object) -> bo
         return True
     # A renamed player has the name in the body, and the service composes names.
     asked = body["player"] if isinstance(body, dict) and "player" in body else params["player"]
-    rows = fields["rows"] if isinstance(fields.get("rows"), list) else [fields]
-    names = (row.get("player") for row in rows if isinstance(row, dict))
-    composed = (unicodedata.normalize("NFC", name) for name in names if isinstance(name, str))
-    return unicodedata.normalize("NFC", str(asked)) in composed
+    composed = unicodedata.normalize("NFC", str(asked))
+    for row in fields["rows"] if isinstance(fields.get("rows"), list) else [fields]:
+        name = row.get("player") if isinstance(row, dict) else None
+        if isinstance(name, str) and unicodedata.normalize("NFC", name) == composed:
+            return True
+    return False

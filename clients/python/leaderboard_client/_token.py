@@ -39,9 +39,11 @@ class TokenSource:
 
     def get(self, deadline: float) -> str | None:
         """Returns the token, or raises `no_token` by `deadline`, which is a monotonic time."""
+        if self._function is None:
+            return self._token
         fetch = self._fetch.get()
         with fetch.lock:
-            if self._token is not None or self._function is None:
+            if self._token is not None:
                 return self._token
             is_new = False
             if fetch.result is None or fetch.result.done() or time.monotonic() >= fetch.expires_at:
