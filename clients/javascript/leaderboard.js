@@ -204,9 +204,10 @@ export class Leaderboard {
     // Requests for operators ignore keys.
     const isKeyed = isWrite && !/^\/v1\/(cluster|snapshots)/.test(route);
     // The caller may have used its own key before.
-    const write = { key: key ?? randomKey(), isInDoubt: key !== undefined, isKeyed, since, mayMoveSince: isKeyed && since === undefined };
+    const isInDoubt = key !== undefined;
+    const write = isWrite ? { key: key ?? randomKey(), isInDoubt, isKeyed, since, mayMoveSince: isKeyed && since === undefined } : undefined;
     const headers = {
-      ...(isWrite && { "Idempotency-Key": write.key }),
+      ...(write && { "Idempotency-Key": write.key }),
       ...(body !== undefined && { "Content-Type": "application/json" }),
       ...(minIndex !== undefined && { "Raft-Min-Index": `${minIndex};seen` }),
       ...(ifMatch !== undefined && { "If-Match": checkEtag(ifMatch) }),
@@ -214,8 +215,8 @@ export class Leaderboard {
     };
     const init = { method, headers, body: JSON.stringify(body) };
     const deadline = performance.now() + this.#timeoutMs;
-    if (write.mayMoveSince) await this.#refreshOldIndex(signal);
-    return this.#retry(target, init, { write: isWrite ? write : undefined, signal, deadline }, async (response) => {
+    if (write?.mayMoveSince) await this.#refreshOldIndex(signal);
+    return this.#retry(target, init, { write, signal, deadline }, async (response) => {
       if (response.status === 304) return null;
       const text = await response.text();
       const answer = parseJson(text);
@@ -224,7 +225,7 @@ export class Leaderboard {
         const detail = "The answer is about another board or player. A proxy must pass on path and query unchanged.";
         throw new LeaderboardError("unexpected_response", detail, { outcome: "unknown", retry: "never" });
       }
-      if (isWrite && write.isInDoubt && response.headers.get("Idempotency-Recorded") === "false") {
+      if (write?.isInDoubt && response.headers.get("Idempotency-Recorded") === "false") {
         throw new LeaderboardError("unexpected_response", `All scores were refused this time: ${text}`, { retry: "never" });
       }
       return withEtag ? { ...answer, etag: response.headers.get("ETag") } : answer;
@@ -1105,8 +1106,10 @@ function parseIndex(text) {
 function parseJson(text) {
   /** @param {string} token */
   const quote = (token) => (/^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${token}"` : token);
+  // Only where a number can begin, because the cursor of a page has long runs of digits too.
+  const mayRound = /(?:^|[\s:,[-])\d{16}/.test(text);
   try {
-    return JSON.parse(/\d{16}/.test(text) ? text.replace(/"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g, quote) : text);
+    return JSON.parse(mayRound ? text.replace(/"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g, quote) : text);
   } catch {
     return undefined;
   }

@@ -251,6 +251,15 @@ test("large_integers_are_exact_or_refused", async () => {
   assert.deepEqual((await admin.player("default", "id")).metadata, ["9007199254740993", '"9007199254740993', 0.12345678901234568]);
 });
 
+test("large_integer_alone_at_any_place_of_an_answer_is_exact", async (t) => {
+  for (const text of ["N", "[N]", "[1,N]", '{"a":N}', '{"a": N}', "[\nN]"]) {
+    for (const integer of ["9007199254740993", "-9007199254740993"]) {
+      const client = connect((await proxy(t, balancer, answer(200, text.replace("N", integer)))).url);
+      assert.deepEqual(await client.request("GET", "/v1/boards"), JSON.parse(text.replace("N", `"${integer}"`)));
+    }
+  }
+});
+
 test("arguments_invalid_are_refused_before_sending", async () => {
   for (const endpoints of [[], "localhost:8080", "http://user:secret@localhost"]) assert.throws(() => connect(endpoints), TypeError);
   for (const endpoint of ["http://user:hunter2", "http://user:hunter2/x@localhost"]) {
