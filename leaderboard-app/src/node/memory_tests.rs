@@ -8,29 +8,31 @@ use leaderboard_app_http::routes::{self, Route};
 
 use super::*;
 
-const BODY_BYTES: usize = 1 << 18;
+fn body_bytes() -> usize {
+    test_size::quick_or_full(16 << 10, 256 << 10)
+}
 
 /// The copies of a value on its way into a parameter, each in a vector that may have just doubled.
 const BODY_MULTIPLE_MAX: usize = 8;
 
-/// The results of a list's thousand scores, whose size does not depend on the body.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// The handler, the answer, and the node's other tasks.
+const FIXED_BYTES_MAX: usize = 256 << 10;
 
 /// `item` as often as it fits into a body, with commas in between.
 fn repeated(item: &str) -> String {
-    vec![item; BODY_BYTES / (item.len() + 1)].join(",")
+    vec![item; body_bytes() / (item.len() + 1)].join(",")
 }
 
 /// JSON whose tree is far larger than its text.
 fn costly_values() -> [String; 6] {
-    let members = Vec::from_iter((0..BODY_BYTES / 10).map(|at| format!("\"{at}\":0")));
+    let members = Vec::from_iter((0..body_bytes() / 11).map(|at| format!("\"{at}\":0")));
     [
         format!("[{}]", repeated("0")),
         format!("[{}]", repeated("\"\"")),
         format!("[{}]", repeated(r#"{"t":1}"#)),
         format!("{{{}}}", members.join(",")),
         format!("\"{}\"", repeated("\u{fdfa}")),
-        "[".repeat(BODY_BYTES / 2) + &"]".repeat(BODY_BYTES / 2),
+        "[".repeat(body_bytes() / 2) + &"]".repeat(body_bytes() / 2),
     ]
 }
 
@@ -92,7 +94,7 @@ fn costly_body_takes_a_small_multiple_of_its_bytes_on_every_route() {
                     let (start, request) =
                         (String::from_iter(body.chars().take(70)), request(route, body));
                     let peak = allocation_counter::measure(|| drop(answer(request))).bytes_max;
-                    let bound = BODY_MULTIPLE_MAX * BODY_BYTES + ANSWER_BYTES_MAX;
+                    let bound = BODY_MULTIPLE_MAX * body_bytes() + FIXED_BYTES_MAX;
                     assert!(peak <= bound as u64, "{peak} bytes for {route:?} with {start}");
                 }
             }

@@ -47,6 +47,9 @@ impl Census {
         self.cells.resize_with(width, Vec::new);
         for (column, cell) in self.cells.iter_mut().zip(&record.cells) {
             let text = cell.as_name().trim();
+            if text.is_empty() {
+                continue;
+            }
             let composed = to_nfc(text);
             let text = composed.as_ref().map_or(text, |it| it.as_str());
             column.resize(self.rows, 0);

@@ -7,6 +7,9 @@ use super::record::{Cell, CellKind, LOOK_AT, Record};
 use super::text::{ITEM_BYTES_MAX, TextReader, decode_utf8};
 use super::{Format, RowError, fatal_error};
 
+/// As in a spreadsheet. A cell takes far more memory than its separator.
+const COLUMNS_MAX: usize = 1 << 14;
+
 pub(crate) fn format_name(separator: u8) -> String {
     match separator {
         b',' => "CSV".to_owned(),
@@ -65,8 +68,8 @@ pub(crate) fn next_record<R: Read>(
     }
     if let Some(whole) = text.take_line_without(b'"') {
         let cell = |text: &str| Cell { text: trim_bare(text).to_owned(), ..Cell::default() };
-        let cells = whole.split(char::from(separator)).map(cell).collect();
-        return Ok(Some(Record { line, cells, ..Record::default() }));
+        let cells = whole.split(char::from(separator)).map(cell).take(COLUMNS_MAX + 1).collect();
+        return to_record(line, cells);
     }
     let mut cells = Vec::new();
     let mut bytes = Vec::new();
@@ -113,12 +116,19 @@ pub(crate) fn next_record<R: Read>(
                 if end == Some(b'\r') && text.peek()? == Some(b'\n') {
                     text.next_byte()?;
                 }
-                if end != Some(separator) {
-                    return Ok(Some(Record { line, cells, ..Record::default() }));
+                if end != Some(separator) || cells.len() > COLUMNS_MAX {
+                    return to_record(line, cells);
                 }
             }
         }
     }
+}
+
+fn to_record(line: u64, cells: Vec<Cell>) -> Result<Option<Record>, RowError> {
+    if cells.len() > COLUMNS_MAX {
+        return fatal_error(line, format!("it has more than {COLUMNS_MAX} columns"));
+    }
+    Ok(Some(Record { line, cells, ..Record::default() }))
 }
 
 /// Some programs fill cells up with NUL.

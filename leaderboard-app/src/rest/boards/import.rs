@@ -586,22 +586,24 @@ mod tests {
             file
         };
         let wide = ",0".repeat(30_000);
+        let row = |rest: String| numbered(&|at| format!("p{at},1{rest}\n"));
         let files = [
-            numbered(&|_| "a,1\n".to_owned()),
-            numbered(&|_| "a,\n".to_owned()),
-            numbered(&|at| format!("p{at:x},1\n")),
-            "player,score,bib\n".to_owned() + &numbered(&|at| format!("p{:x},1,{at}\n", at / 2)),
-            numbered(&|at| format!("p{at},1{wide}\n")),
-            numbered(&|at| format!("[\"p{at}\",1{wide}]\n")),
-            numbered(&|at| {
-                format!("{{\"player\":\"p{at}\",\"score\":1,\"metadata\":[0{wide}]}}\n")
-            }),
-            "{".to_owned() + &numbered(&|at| format!("\"p{at:x}\":1,")) + "\"a\":1}",
+            (4, numbered(&|_| "a,1\n".to_owned())),
+            (4, row(wide.clone())),
+            (4, numbered(&|_| "a,\n".to_owned())),
+            (8, row(String::new())),
+            (8, "player,score,bib\n".to_owned() + &numbered(&|at| format!("p{},1,{at}\n", at / 2))),
+            (8, numbered(&|at| format!("[\"p{at}\",1{wide}]\n"))),
+            (8, numbered(&|at| format!(r#"{{"player":"p{at}","score":1,"metadata":[0{wide}]}}"#))),
+            (8, "{".to_owned() + &numbered(&|at| format!(r#""p{at:x}":1,"#)) + r#""a":1}"#),
+            // The first rows are kept as cells, to find the header.
+            (20, row(",0".repeat(16_000))),
+            (20, row(",".repeat(16_000))),
         ];
-        for file in files {
+        for (multiple, file) in files.iter().take(test_size::quick_or_full(2, usize::MAX)) {
             let parse = || drop(parse_rows(file.as_bytes(), Options::default()));
             let peak = allocation_counter::measure(parse).bytes_max;
-            assert!(peak <= 12 * FILE_BYTES as u64, "{peak} bytes for {}", &file[..40]);
+            assert!(peak <= multiple * FILE_BYTES as u64, "{peak} bytes for {}", &file[..40]);
         }
     }
 

@@ -44,7 +44,7 @@ const BACKLOG_SHARE: u64 = 16;
 const BACKLOG_WITHOUT_SCORES_BYTES: u64 = 1 << 20;
 /// The memory of a ban, a hiding or a name, with the longest text.
 const DECISION_BYTES: usize = 500;
-/// An import takes up to 12 MiB while it parses its file. A node runs one
+/// An import takes up to about 20 MiB while it parses its file. A node runs one
 /// for each so many bytes of its limit, up to a maximum.
 const LIMIT_PER_IMPORT: u64 = 256 << 20;
 const IMPORTS_MAX: u64 = 8;

@@ -201,17 +201,16 @@ fn probes_before_scores_pass_a_full_lane_of_monitors_and_share_answers() {
 fn callers_who_leave_give_up_their_wait_and_cause_no_work() {
     const BLOCKED: &str = "/v1/cluster";
     simulate(async {
-        let node = Node::replying_with_name("a").await;
+        let node =
+            Node::start(|seen| if seen.target == BLOCKED { Action::Hang } else { Action::ok("a") })
+                .await;
         let front = Transport::Mux.start_balancer(&[&node]).await;
-        let before = count_seen(&node, BLOCKED);
-        node.set_delay(10 * MOMENT);
         let burst = join_all((0..BURST).map(|_| front.get(BLOCKED)));
         assert!(timeout(5 * MOMENT, burst).await.is_err());
         sleep(MOMENT).await;
         let lane = front.get("/lb/status").await.json()["lanes"]["health"].take();
         assert_eq!([&lane["waiting"], &lane["dropped"]], [0, BURST - 24]);
-        sleep(20 * MOMENT).await;
-        assert_eq!(count_seen(&node, BLOCKED) - before, 24);
+        assert_eq!(count_seen(&node, BLOCKED), 24);
     });
 }
 

@@ -328,6 +328,15 @@ async fn stale_backup_of_restarted_survivor_has_committed_votes_or_is_refused() 
     let plan = Plan::new(2);
     let (first, second) = tokio::join!(plan.start(1, LARGE), plan.start(2, LARGE));
     let client = ready_client(&first).await;
+    // A leader that stops hands over, and may then have an entry of which it knows nothing.
+    let transfer = client.post_json("/v1/cluster/leader:transfer", r#"{"to":2}"#).await;
+    assert_eq!(transfer.status, StatusCode::OK, "{transfer:?}");
+    wait_for(
+        client,
+        "/command_version",
+        json!(leaderboard_app_state::version::Version::NEWEST.get()),
+    )
+    .await;
     assert_eq!(client.send("POST", "/v1/snapshots", &[], "").await.status, StatusCode::OK);
     let index = client.post_json("/add_vote", r#"{"player":"ann"}"#).await.raft_index();
     assert_eq!(client.get("/player_rankings?player=ann").await.status, StatusCode::OK);
