@@ -155,7 +155,6 @@ impl Queue {
         {
             sim::probe("a request is evicted from a standing queue");
             evicted += oldest.remove().count;
-            state.discipline.record_loss();
         }
         evicted > 0
     }
@@ -244,9 +243,7 @@ impl Drop for Ticket {
     fn drop(&mut self) {
         let mut state = lock(&self.queue.0);
         state.begun.remove(&self.number);
-        if state.new.remove(&self.number).is_some() {
-            state.discipline.record_loss();
-        }
+        state.new.remove(&self.number);
         if state.chosen.take_if(|(number, _)| *number == self.number).is_some() {
             state.serve(&self.queue);
         }

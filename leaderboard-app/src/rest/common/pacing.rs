@@ -2,7 +2,7 @@
 //! one request puts there holds up all later ones.
 //!
 //! - A command that **visits all boards** pays for their rankings, and is followed by a pause as long
-//!   as it took. So such commands get at most half of the time, however many wait.
+//!   as it took. So those of one node get at most half of the time, however many wait.
 //! - An **import** proposes one part after the other. While it runs, lists of scores may have only a few
 //!   parts' worth in the log, or each part would wait behind hundreds of them.
 
@@ -25,8 +25,11 @@ use super::request::Deadline;
 /// visits more runs alone.
 const VISITED_RANKINGS_MAX: usize = 20_000;
 
-/// A command that took longer has waited for something else, such as an election.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// A command that took longer for each ranking has waited for something else, such as a slow disk.
+const RANKING_TIME_MAX: Duration = Duration::from_micros(3);
+
+/// How long a command of unknown outcome keeps its places while the node has no leader.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The scores of lists that may be in progress beside an import.
 const SCORES_BESIDE_IMPORT: usize = 8 * SCORES_MAX;
@@ -49,6 +52,8 @@ pub(crate) struct VisitPass(Box<Visit>);
 struct Visit {
     raft: RaftHandle<Leaderboard>,
     begun: Instant,
+    pause_max: Duration,
+    is_decided: bool,
     permit: Option<Permit>,
 }
 
@@ -57,7 +62,7 @@ impl Pacing {
         let rankings_max = sim::knob("rankings visited at once", VISITED_RANKINGS_MAX, 1);
         Self {
             raft,
-            ranking_count: AtomicUsize::new(usize::MAX),
+            ranking_count: AtomicUsize::new(VISITED_RANKINGS_MAX),
             visits: Queue::new(rankings_max),
             imports: Arc::default(),
             lists: Queue::new(SCORES_BESIDE_IMPORT),
@@ -76,7 +81,14 @@ impl Pacing {
                 send fewer at once, and try again in a second.";
             return Err(Problem::retryable(Code::Overloaded, detail));
         }
-        Ok(VisitPass(Box::new(Visit { raft: self.raft.clone(), begun: Instant::now(), permit })))
+        let (raft, pause_max) = (self.raft.clone(), RANKING_TIME_MAX.mul_f64(rankings as f64));
+        Ok(VisitPass(Box::new(Visit {
+            raft,
+            begun: Instant::now(),
+            pause_max,
+            is_decided: false,
+            permit,
+        })))
     }
 
     /// Counts an import as running, until the result is dropped.
@@ -98,13 +110,22 @@ impl Pacing {
     }
 }
 
+impl VisitPass {
+    pub(crate) const fn mark_decided(&mut self) {
+        self.0.is_decided = true;
+    }
+}
+
 impl Drop for VisitPass {
     fn drop(&mut self) {
-        let (raft, begun, permit) = (self.0.raft.clone(), self.0.begun, self.0.permit.take());
+        let Visit { begun, pause_max, is_decided, .. } = *self.0;
+        let (raft, permit) = (self.0.raft.clone(), self.0.permit.take());
         tokio::spawn(async move {
-            // A request that has timed out may have left its command in the log.
-            drop(raft.read_within(Consistency::Linearizable, PAUSE_MAX).await);
-            sleep(begun.elapsed().min(PAUSE_MAX)).await;
+            if !is_decided {
+                // Its request has ended, but it may still be in the log.
+                drop(raft.read_within(Consistency::Linearizable, BARRIER_TIMEOUT).await);
+            }
+            sleep(begun.elapsed().min(pause_max)).await;
             drop(permit);
         });
     }

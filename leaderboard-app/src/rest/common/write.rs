@@ -268,7 +268,7 @@ impl WriteOptions {
         &self,
         api: &Api,
         command: &Command<'_>,
-        pass: Option<VisitPass>,
+        mut pass: Option<VisitPass>,
     ) -> Result<WriteResult, Problem> {
         let version = api.command_version.for_write(self.deadline.remaining()).await;
         let version = version.map_err(Problem::from_read_before_write)?;
@@ -278,6 +278,7 @@ impl WriteOptions {
         let applied = applied.map_err(|error| Problem::from_write_error(&error, has_key))?;
         let response = response::Response::decode(&applied.response, &bytes, &command.action);
         let response = response.map_err(|error| Problem::unreadable_reply(error, has_key))?;
+        pass.iter_mut().for_each(VisitPass::mark_decided);
         // After a refusal, the handler may propose something else.
         let pass = pass.filter(|_| response.outcome().is_ok());
         Ok(WriteResult { response, has_key, _pass: pass })

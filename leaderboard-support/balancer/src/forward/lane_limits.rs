@@ -109,10 +109,11 @@ impl LaneLimits {
         let LaneQueues { places, all, heavy, .. } = &self.lanes[lane as usize];
         let count = weight.min(places / HEAVIEST_SHARE).max(1);
         let first = if weight > 1 { heavy } else { all };
+        let has_long_body = lane == Lane::Write && weight > 1;
         let until = || queue::wait_end(arrived, deadline);
         let permit = match first.try_acquire(count) {
             Some(permit) => permit,
-            None if !self.make_room_to_wait(first, count) => return None,
+            None if !self.make_room_to_wait(first, count, has_long_body) => return None,
             None => first.acquire(count, Priority::New, until()).await?,
         };
         if weight <= 1 {
@@ -125,10 +126,11 @@ impl LaneLimits {
 
     /// Waiting requests hold connections and bodies, which newer ones need more. Returns whether
     /// another may wait.
-    fn make_room_to_wait(&self, queue: &Queue, count: usize) -> bool {
+    fn make_room_to_wait(&self, queue: &Queue, count: usize, has_long_body: bool) -> bool {
         sim::probe("a request waits for a place");
         let lacks_connections = self.busy_connections() > self.requests_max;
-        let has_evicted = (lacks_connections || self.bodies.is_nearly_full()) && queue.evict(count);
+        let lacks_room = has_long_body && self.bodies.is_nearly_full();
+        let has_evicted = (lacks_connections || lacks_room) && queue.evict(count);
         has_evicted || !lacks_connections
     }
 

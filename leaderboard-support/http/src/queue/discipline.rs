@@ -2,7 +2,7 @@
 //!
 //! A queue **stands** from when its oldest request is overdue and no more are served than arrive,
 //! until none is overdue. So a burst, or a slow queue that drains, stays in order. What is left of a
-//! standing queue gets only the places that newer requests leave.
+//! standing queue does not hold up newer requests: its callers may have gone without a sign.
 
 use std::time::Duration;
 
@@ -12,15 +12,11 @@ use tokio::time::Instant;
 /// A request that has waited longer is overdue.
 pub(super) const OVERDUE: Duration = Duration::from_millis(250);
 
-/// A queue is judged after [`OVERDUE`] and after serving so many, because fewer say little.
-pub(super) const SAMPLE_MIN: u64 = 16;
+/// A sample lasts for [`OVERDUE`], and until so many are served, because fewer say little.
+const SAMPLE_MIN: u64 = 16;
 
-/// In a standing queue the oldest request gets one of so many turns. A fixed number of callers, each
-/// of which calls again at once, also makes a queue stand, and none of them need fail.
-pub(super) const OLDEST_SHARE: u64 = 4;
-
-/// That share pauses for so long when a request gives up: the oldest are about to do the same.
-const SHARE_PAUSE: Duration = Duration::from_secs(1);
+/// A queue is flooded if the arrivals exceed those served by more than this share.
+const FLOOD_SHARE: u64 = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
@@ -30,78 +26,73 @@ pub(super) enum End {
 
 #[derive(Debug, Default)]
 pub(super) struct Discipline {
-    phase: Phase,
-    last_loss: Option<Instant>,
+    order: Order,
+    /// `None` while no request is overdue.
+    sample: Option<Sample>,
 }
 
-#[derive(Debug, Default)]
-enum Phase {
-    /// No request is overdue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Order {
     #[default]
-    Prompt,
-    Draining {
-        sampled_since: Instant,
-        arrived: u64,
-        served: u64,
-    },
-    Standing {
-        served: u64,
-    },
+    OldestFirst,
+    /// The queue stands, but could serve all who arrive: as for a fixed number of callers, each of
+    /// which calls again at once. None of them need fail.
+    Alternating,
+    NewestFirst,
+}
+
+#[derive(Debug)]
+struct Sample {
+    begun: Instant,
+    arrived: u64,
+    served: u64,
 }
 
 impl Discipline {
-    pub(super) const fn stands(&self) -> bool {
-        matches!(self.phase, Phase::Standing { .. })
+    pub(super) fn stands(&self) -> bool {
+        self.order != Order::OldestFirst
     }
 
     pub(super) const fn record_arrival(&mut self) {
-        if let Phase::Draining { arrived, .. } = &mut self.phase {
-            *arrived += 1;
+        if let Some(sample) = &mut self.sample {
+            sample.arrived += 1;
         }
-    }
-
-    /// A request has left the queue without its places.
-    pub(super) fn record_loss(&mut self) {
-        self.last_loss = Some(Instant::now());
     }
 
     /// The end that is served now, when the oldest request has waited for `delay`.
     pub(super) fn choose(&mut self, delay: Duration) -> End {
-        self.judge(delay);
-        match &mut self.phase {
-            Phase::Prompt => End::Oldest,
-            Phase::Draining { served, .. } => {
-                *served += 1;
-                End::Oldest
-            }
-            Phase::Standing { served } => {
-                *served += 1;
-                let is_losing = self.last_loss.is_some_and(|at| at.elapsed() < SHARE_PAUSE);
-                match served.is_multiple_of(OLDEST_SHARE) && !is_losing {
-                    true => End::Oldest,
-                    false => End::Newest,
-                }
-            }
+        if delay <= OVERDUE {
+            *self = Self::default();
+            return End::Oldest;
+        }
+        if let Some(sample) = self.sample.take_if(|it| it.is_complete()) {
+            self.order = self.order_after(&sample);
+        }
+        let new_sample = || Sample { begun: Instant::now(), arrived: 0, served: 0 };
+        let sample = self.sample.get_or_insert_with(new_sample);
+        sample.served += 1;
+        match self.order {
+            Order::OldestFirst => End::Oldest,
+            Order::Alternating if sample.served.is_multiple_of(2) => End::Oldest,
+            Order::Alternating | Order::NewestFirst => End::Newest,
         }
     }
 
-    fn judge(&mut self, delay: Duration) {
-        let new_sample =
-            || Phase::Draining { sampled_since: Instant::now(), arrived: 0, served: 0 };
-        self.phase = match self.phase {
-            _ if delay <= OVERDUE => Phase::Prompt,
-            Phase::Prompt => new_sample(),
-            Phase::Draining { sampled_since, arrived, served }
-                if served >= SAMPLE_MIN && sampled_since.elapsed() >= OVERDUE =>
-            {
-                if arrived < served {
-                    new_sample()
-                } else {
-                    sim::probe("a queue stands");
-                    Phase::Standing { served: 0 }
-                }
-            }
-            Phase::Draining { .. } | Phase::Standing { .. } => return,
-        };
+    fn order_after(&self, &Sample { arrived, served, .. }: &Sample) -> Order {
+        if arrived < served && !self.stands() {
+            return Order::OldestFirst;
+        }
+        sim::probe("a queue stands");
+        if arrived > served + served / FLOOD_SHARE {
+            Order::NewestFirst
+        } else {
+            Order::Alternating
+        }
+    }
+}
+
+impl Sample {
+    fn is_complete(&self) -> bool {
+        self.served >= SAMPLE_MIN && self.begun.elapsed() >= OVERDUE
     }
 }

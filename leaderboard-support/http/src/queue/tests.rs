@@ -6,7 +6,6 @@ use proptest::prelude::*;
 use tokio::task::JoinSet;
 use tokio::time::{advance, sleep};
 
-use super::discipline::{OLDEST_SHARE, SAMPLE_MIN};
 use super::*;
 use crate::departure::Departure;
 
@@ -53,16 +52,16 @@ async fn standing_queue() -> (Queue, Permit, Vec<Ticket>) {
         tickets.extend([(); 2].map(|()| queue.join(1, Priority::New)));
         advance(OVERDUE * 2).await;
         drop(permit);
-        permit = take_granted(&mut tickets).1;
+        permit = take_granted(&mut tickets);
     }
     (queue, permit, tickets)
 }
 
-fn take_granted(tickets: &mut Vec<Ticket>) -> (usize, Permit) {
+fn take_granted(tickets: &mut Vec<Ticket>) -> Permit {
     let granted = |(at, it): (usize, &mut Ticket)| Some((at, it.grant.try_recv().ok()?));
     let (at, permit) = tickets.iter_mut().enumerate().find_map(granted).unwrap();
     tickets.remove(at);
-    (at, permit)
+    permit
 }
 
 #[tokio::test(start_paused = true)]
@@ -90,7 +89,7 @@ async fn slow_queue_that_drains_stays_in_order() {
 async fn fixed_number_of_callers_all_succeed() {
     let (queue, mut callers) = (Queue::new(4), JoinSet::new());
     let (end, failures) = (Instant::now() + 3 * TIMEOUT, Arc::new(AtomicUsize::new(0)));
-    for _ in 0..200 {
+    for _ in 0..400 {
         let (queue, failures) = (queue.clone(), Arc::clone(&failures));
         callers.spawn(async move {
             while Instant::now() < end {
@@ -100,26 +99,6 @@ async fn fixed_number_of_callers_all_succeed() {
     }
     callers.join_all().await;
     assert_eq!(failures.load(Relaxed), 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn standing_queue_gives_the_oldest_a_share_unless_requests_give_up() {
-    for (gives_up, expected) in [(false, 2), (true, 0)] {
-        let (_queue, mut permit, mut tickets) = standing_queue().await;
-        assert!(tickets.len() as u64 >= SAMPLE_MIN);
-        if gives_up {
-            tickets.remove(0);
-        }
-        let mut oldest = 0;
-        for _ in 0..2 * OLDEST_SHARE {
-            drop(permit);
-            let at;
-            (at, permit) = take_granted(&mut tickets);
-            assert!(at == 0 || at == tickets.len());
-            oldest += usize::from(at == 0);
-        }
-        assert_eq!(oldest, expected);
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -61,20 +61,18 @@ pub struct Provenance<'a> {
 }
 
 impl Command<'_> {
-    /// Whether a client's command takes longer to apply with each board.
+    /// Whether it looks for a player in every ranking of every board.
     #[must_use]
-    pub fn visits_all_boards(&self) -> bool {
-        match self.action {
+    pub const fn visits_all_boards(&self) -> bool {
+        matches!(
+            self.action,
             Action::Ban { .. }
-            | Action::Unban { .. }
-            | Action::HidePlayer { .. }
-            | Action::UnhidePlayer { .. }
-            | Action::RenamePlayer { .. }
-            | Action::RemovePlayer { .. } => true,
-            // Its condition is about the digests of all boards.
-            Action::SetDisplayName { .. } => self.condition != Condition::Always,
-            _ => false,
-        }
+                | Action::Unban { .. }
+                | Action::HidePlayer { .. }
+                | Action::UnhidePlayer { .. }
+                | Action::RenamePlayer { .. }
+                | Action::RemovePlayer { board: None, .. }
+        )
     }
 }
 
