@@ -4,7 +4,8 @@
 //! retry.
 //!
 //! A heavy request takes as many places as it weighs. Heavy requests share only a part of the lane,
-//! and wait for that part first, so light ones never queue behind a crowd of them.
+//! and wait for that part first, so light ones never queue behind a crowd of them. That part shrinks
+//! while light ones wait too: each heavy request in progress slows down all the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +30,10 @@ const QUEUES_RESERVE_MAX: usize = 512;
 
 /// Heavy requests leave this share of a lane to light ones.
 const LIGHT_SHARE: usize = 4;
+
+/// While light requests wait, a heavy one counts so many times in its part, which leaves them three
+/// quarters of the lane.
+const CONTENDED_FACTOR: usize = 3;
 
 /// No request takes more than this share of a lane: an import keeps its places for seconds.
 const HEAVIEST_SHARE: usize = 8;
@@ -108,13 +113,17 @@ impl LaneLimits {
     ) -> Option<Places> {
         let LaneQueues { places, all, heavy, .. } = &self.lanes[lane as usize];
         let count = weight.min(places / HEAVIEST_SHARE).max(1);
-        let first = if weight > 1 { heavy } else { all };
+        let (first, first_count) = match weight > 1 {
+            true if all.delay().is_zero() => (heavy, count),
+            true => (heavy, count * CONTENDED_FACTOR),
+            false => (all, count),
+        };
         let has_long_body = lane == Lane::Write && weight > 1;
         let until = || queue::wait_end(arrived, deadline);
-        let permit = match first.try_acquire(count) {
+        let permit = match first.try_acquire(first_count) {
             Some(permit) => permit,
-            None if !self.make_room_to_wait(first, count, has_long_body) => return None,
-            None => first.acquire(count, Priority::New, until()).await?,
+            None if !self.make_room_to_wait(first, first_count, has_long_body) => return None,
+            None => first.acquire(first_count, Priority::New, until()).await?,
         };
         if weight <= 1 {
             return Some(Places { _in_lane: permit, _among_heavy: None });
@@ -178,6 +187,7 @@ mod tests {
 
     use futures_util::FutureExt as _;
     use futures_util::future::join_all;
+    use tokio::task::unconstrained;
 
     use super::*;
 
@@ -223,8 +233,26 @@ mod tests {
                 Vec::from_iter(light.iter().map(|_| Box::pin(enter(&lane_limits, lane))));
             later.retain_mut(|request| request.now_or_never().is_none());
             drop(light);
-            assert!(tokio::task::unconstrained(heavy).now_or_never().unwrap().is_some());
+            assert!(unconstrained(heavy).now_or_never().unwrap().is_some());
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn heavy_requests_get_a_quarter_of_the_lane_while_light_ones_wait() {
+        let (lane_limits, lane) = (with_connections_max(60_000), Lane::Stale);
+        let running = fill(&lane_limits, lane).await;
+        let waiting = |weight| {
+            let enter = |_| Box::pin(enter_with(&lane_limits, lane, weight));
+            let mut requests = Vec::from_iter((0..lane.places()).map(enter));
+            requests.retain_mut(|it| unconstrained(it).now_or_never().is_none());
+            requests
+        };
+        let _light = waiting(1);
+        tokio::time::advance(Duration::from_millis(1)).await;
+        let mut heavy = waiting(4);
+        drop(running);
+        let entered = heavy.iter_mut().filter_map(|it| unconstrained(it).now_or_never());
+        assert_eq!(4 * Vec::from_iter(entered).len(), lane.places() / 4);
     }
 
     #[tokio::test(start_paused = true)]
