@@ -19,6 +19,7 @@ use crate::common::clock::ProtocolClock;
 use crate::common::workers::Workers;
 use crate::driver::apply::ApplyQueue;
 use crate::driver::compaction::CompactionTriggers;
+use crate::driver::final_snapshot::FinalSnapshot;
 use crate::driver::full_disk::LogSpace;
 use crate::driver::snapshots::SnapshotWorkers;
 use crate::error::Fatal;
@@ -40,6 +41,7 @@ mod catch_up;
 mod cluster_history;
 mod compaction;
 mod event_log;
+mod final_snapshot;
 mod founding;
 pub(crate) mod full_disk;
 mod intake;
@@ -149,6 +151,8 @@ pub(crate) struct DriverState {
     give_up_at: Option<Moment>,
     /// Whether a stopping node has started to hand over its leadership.
     handing_over: bool,
+    /// Set when a stopping node has drained.
+    final_snapshot: Option<FinalSnapshot>,
     /// The data that the log needs again to repair damage.
     repair: Repair,
     compaction: CompactionTriggers,
@@ -201,7 +205,7 @@ impl Driver {
             self.poll_node(now);
         }
         self.store_commit();
-        let has_ended = is_stopping && self.is_drained(now);
+        let has_ended = is_stopping && self.poll_stop(now);
         if has_ended || self.publisher.is_urgent {
             self.publish(&round.links);
         }

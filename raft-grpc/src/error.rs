@@ -76,7 +76,8 @@ pub enum NotApplied {
         max: u64,
     },
     /// The state machine of this node, or of the leader, does not [know](crate::StateMachine::knows)
-    /// this command: it is of a newer version, or invalid.
+    /// this command: it is of a newer version, or invalid. Or it is a typed command that needs a
+    /// later [version](crate::guide::typed#versions) than the cluster has.
     #[error("a node does not know this command yet; upgrade all nodes first")]
     UnknownCommand,
     /// This node is stopping.

@@ -60,6 +60,7 @@
 //! | retry a write | [`ExactlyOnce`], [`CommandId`]; [`IdRefusal`] |
 //! | read | [`RaftHandle::read`], [`Consistency`], [`ReadGuard`]; [`ReadError`] |
 //! | change the members or the leader | [`RaftHandle`], [`Membership`]; [`OrderError`] |
+//! | decide when a cluster may use a new format | [`VersionRule`] |
 //! | watch a node | [`RaftHandle::status`], [`NodeStatus`], [`Unfit`], [`Events`], [`NodeEvent`] |
 //! | follow the log | [`RaftHandle::committed_entries`], [`CommittedEntries`] |
 //! | restore a backup, or rescue a node's data | [`restore_backup`], [`rescue_backup`], [`Inspector`] |
@@ -131,6 +132,7 @@ mod telemetry;
 #[cfg(feature = "typed")]
 pub mod typed;
 mod unfit;
+mod version_rule;
 
 pub use api::backup::{BackupReader, restore_backup};
 pub use api::group::NodeTask;
@@ -161,7 +163,7 @@ pub use raft_core::{
 };
 pub use raft_env::{Disk, DiskFile, net};
 pub use raft_state_machine::{
-    AppliedEntry, Capture, CommandId, ExactlyOnce, IdRefusal, NoRoom, ParseCommandIdError,
+    AppliedEntry, Capture, CommandId, ExactlyOnce, IdRefusal, NoRoom, NodeRef, ParseCommandIdError,
     RESPONSE_BYTES_MAX, RestoreError, StateMachine, SyncState,
 };
 pub use raft_wal::inspect::Inspector;
@@ -172,6 +174,7 @@ pub use telemetry::events::{Events, NodeEvent};
 #[doc(hidden)]
 pub use telemetry::facts::Fact;
 pub use unfit::{Unfit, VoterFitness};
+pub use version_rule::VersionRule;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

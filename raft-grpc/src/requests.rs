@@ -16,6 +16,7 @@ use tracing::Instrument as _;
 use crate::common::cluster_time::ClusterTime;
 use crate::common::missing_log::MissingLog;
 use crate::common::queue::{ByteSize as _, QueueError};
+use crate::common::state_link::StateLink;
 use crate::error::{NotApplied, ProposeError, ReadError, Unknown};
 use crate::inbox::pending::{
     Applied, CommandLimits, Proposal, ProposalFailure, ProposalResult, ReadFailure,
@@ -54,6 +55,7 @@ pub(crate) struct Requests {
     pub(crate) applied: watch::Receiver<LogIndex>,
     pub(crate) time: Arc<ClusterTime>,
     pub(crate) accepts: CommandLimits,
+    pub(crate) link: Arc<StateLink>,
     /// Cancelled when the node refuses new requests.
     pub(crate) draining: CancellationToken,
     /// Set when the driver has ended because the files of its log are missing.
@@ -128,16 +130,36 @@ impl Requests {
     }
 
     /// Sends a command to the leader and waits until it is committed and applied.
-    pub(crate) async fn propose(
+    pub(crate) fn propose(
         &self,
         command: Bytes,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Applied, ProposeError>> {
+        self.propose_with_check(command, Self::check, deadline)
+    }
+
+    fn check(&self, command: &[u8]) -> Result<(), NotApplied> {
+        self.accepts.check(command)?;
+        let is_early = self.link.layer.get().is_some_and(|layer| (layer.is_early)(command));
+        if is_early { Err(NotApplied::UnknownCommand) } else { Ok(()) }
+    }
+
+    /// [`propose`](Self::propose) with another check, for a caller that has decoded the command.
+    pub(crate) async fn propose_with_check(
+        &self,
+        command: Bytes,
+        check: fn(&Self, &[u8]) -> Result<(), NotApplied>,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
         let begin = Instant::now();
         let trail = trail::proposal_span(self.id, command.len());
         facts::report(|| Fact::Proposed(command.clone()));
-        let outcome =
-            self.propose_with_redirects(&command, deadline).instrument(trail.clone()).await;
+        let outcome = match check(self, &command) {
+            Ok(()) => {
+                self.propose_with_redirects(&command, deadline).instrument(trail.clone()).await
+            }
+            Err(why) => Err(why.into()),
+        };
         let outcome = outcome.map_err(|error| match error {
             ProposeError::NotApplied(NotApplied::ShuttingDown)
                 if self.missing_log.get().is_some() =>
@@ -164,7 +186,6 @@ impl Requests {
         command: &Bytes,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
-        self.accepts.check(command)?;
         let _in_flight = self.begin_request()?;
         let mut pause = PAUSE_MIN;
         let mut redirected = None;

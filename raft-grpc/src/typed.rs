@@ -41,10 +41,12 @@
 //! ```
 //!
 //! **The log is dropped only for a snapshot that reads back. A node that cannot read a command or a
-//! snapshot whole stops, with its data intact. Nodes whose states differ say so.**
+//! snapshot whole stops, with its data intact. Nodes whose states differ say so. An upgrade keeps
+//! what was acknowledged, or a node stops or raises an alarm that lasts.**
 //!
-//! One rule is left to you: **a released command never changes its effect.** The
-//! [guide](crate::guide::typed) has the types that work, upgrades, alarms and the format.
+//! One rule is left to you: **a released command changes its effect only with a new
+//! [version](Replicated::VERSION).** The [guide](crate::guide::typed) has the types that work,
+//! deadlines, events, upgrades, alarms and the format.
 
 mod alarms;
 mod budget;
@@ -54,30 +56,38 @@ mod cbor;
 mod codec;
 mod comparison;
 mod convert;
+mod deadlines;
 mod debug_text;
 mod digest;
+mod events;
 mod format;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
 mod local;
 mod machine;
-
 mod mailbox;
+mod notice;
 mod parts;
+mod replay;
 mod replicated;
 mod responses;
 mod rounds;
+mod subscription;
+mod tasks;
 #[doc(hidden)]
 pub mod testing;
+mod versions;
 
 pub use cache::Cache;
 pub use call::CallError;
 pub use codec::FormatError;
 pub use comparison::Comparison;
 pub use convert::convert_backup;
+pub use events::{Emits, Emitted};
 pub use format::{decode_call, encode_call};
 pub use machine::Typed;
 pub use replicated::{Context, Replicated};
+pub use subscription::{Subscription, SubscriptionEnd};
 
 #[cfg(doc)]
 use crate::RaftHandle;

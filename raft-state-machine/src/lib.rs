@@ -5,12 +5,14 @@
 
 mod command_id;
 mod exactly_once;
+mod node_ref;
 
 use std::io;
 
 use bytes::Bytes;
 pub use command_id::{CommandId, ParseCommandIdError};
 pub use exactly_once::{ExactlyOnce, IdRefusal};
+pub use node_ref::NodeRef;
 pub use raft_core::{DirectoryId, LogIndex, LogPosition, Term, Timestamp};
 
 /// The largest response that [`StateMachine::apply`] may return: 1 MiB.
@@ -75,6 +77,13 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// answered. The node stops (`Fatal::State`), unless the error is [`NoRoom`]; no entry is lost.
     fn try_apply(&mut self, entry: &AppliedEntry) -> io::Result<Bytes> {
         Ok(self.apply(entry))
+    }
+
+    /// [`knows`](StateMachine::knows) and [`try_apply`](StateMachine::try_apply) in one step, which
+    /// lets `raft_grpc::typed` decode a command once. `None` for an unknown command.
+    #[doc(hidden)]
+    fn apply_if_known(&mut self, entry: &AppliedEntry) -> io::Result<Option<Bytes>> {
+        Self::knows(&entry.command).then(|| self.try_apply(entry)).transpose()
     }
 
     /// Validation and version check: whether this release reads all of the command. Decode it as
@@ -214,10 +223,10 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// again.
     fn restore(&self, snapshot: &mut dyn io::Read) -> Result<Self, RestoreError>;
 
-    /// For `raft_grpc::typed`, which starts its comparisons here. A node calls this once, on the
-    /// runtime, before it applies an entry. A wrapper around a state machine must pass it on.
-    #[doc(hidden)]
-    fn on_node_start(&self, node: &dyn std::any::Any) {
+    /// Only for a wrapper around another state machine: pass this on. A node calls it once, before it
+    /// applies an entry, and a typed state machine starts its tasks here. Otherwise they start with
+    /// the first [`AppliedEntry`] that the wrapper passes on.
+    fn on_node_start(&self, node: &NodeRef) {
         let _ = node;
     }
 }
@@ -309,12 +318,15 @@ pub struct AppliedEntry {
     pub timestamp: Timestamp,
     /// The proposed bytes.
     pub command: Bytes,
+    /// The node that applies it.
+    #[doc(hidden)]
+    pub node: NodeRef,
 }
 
 impl AppliedEntry {
     /// Creates an entry. The library calls this; so can the tests of a state machine.
     #[must_use]
     pub const fn new(position: LogPosition, timestamp: Timestamp, command: Bytes) -> Self {
-        Self { position, timestamp, command }
+        Self { position, timestamp, command, node: NodeRef::NONE }
     }
 }

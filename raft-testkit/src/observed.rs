@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_grpc::{
-    Applied, AppliedEntry, Capture, DirectoryId, LogIndex, LogPosition, NodeId, ProposeError,
-    RaftHandle, RestoreError, StateMachine, SyncState,
+    Applied, AppliedEntry, Capture, DirectoryId, LogIndex, LogPosition, NodeId, NodeRef,
+    ProposeError, RaftHandle, RestoreError, StateMachine, SyncState,
 };
 
 use crate::lasting::ProposalAttempts;
@@ -156,6 +156,13 @@ impl<S: StateMachine> StateMachine for Observed<S> {
         Ok(record.response)
     }
 
+    fn apply_if_known(&mut self, entry: &AppliedEntry) -> io::Result<Option<Bytes>> {
+        let Some(response) = self.state.apply_if_known(entry)? else { return Ok(None) };
+        let record = CommandRecord { entry: entry.clone(), response };
+        self.journal.record_apply(self.id, &record);
+        Ok(Some(record.response))
+    }
+
     fn knows(command: &[u8]) -> bool {
         S::knows(command)
     }
@@ -216,7 +223,7 @@ impl<S: StateMachine> StateMachine for Observed<S> {
         Ok(Self::new(self.id, self.state.restore(snapshot)?, self.journal.clone()))
     }
 
-    fn on_node_start(&self, node: &dyn std::any::Any) {
+    fn on_node_start(&self, node: &NodeRef) {
         self.state.on_node_start(node);
     }
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use raft_core::{LogIndex, NodeId, SnapshotId, Timestamp};
 use raft_env::pool::Pool;
-use raft_state_machine::{CommandId, StateMachine};
+use raft_state_machine::{CommandId, NodeRef, StateMachine};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -90,13 +90,14 @@ pub(crate) struct HandleShared {
     pub(crate) extension: std::sync::OnceLock<Box<dyn std::any::Any + Send + Sync>>,
 }
 
-/// The argument of `StateMachine::on_node_start`.
+/// What a typed state machine needs to start its tasks.
 #[cfg_attr(not(feature = "typed"), expect(dead_code, reason = "only that feature reads it"))]
 pub(crate) struct StartingNode {
     pub(crate) shared: Arc<HandleShared>,
     pub(crate) label: GroupLabel,
     /// For long work in the background.
     pub(crate) pool: Pool,
+    pub(crate) runtime: tokio::runtime::Handle,
 }
 
 impl<S: StateMachine> Clone for RaftHandle<S> {
@@ -118,9 +119,13 @@ impl<S: StateMachine> RaftHandle<S> {
     }
 
     /// Shows the node to its state machine. Call this before the driver runs, while the lock is free.
-    pub(crate) fn announce_start(&self, label: GroupLabel, pool: Pool) {
-        let node = StartingNode { shared: Arc::clone(&self.shared), label, pool };
-        self.machine.blocking_guard().on_node_start(&node);
+    pub(crate) fn announce_start(&self, label: GroupLabel, pool: Pool) -> Arc<StartingNode> {
+        let (shared, runtime) = (Arc::clone(&self.shared), tokio::runtime::Handle::current());
+        let node = Arc::new(StartingNode { shared, label, pool, runtime });
+        let link = &self.shared.requests.link;
+        link.running.get_or_init(|| NodeRef::new(&node));
+        self.machine.blocking_guard().on_node_start(&NodeRef::new(link));
+        node
     }
 
     #[cfg(feature = "typed")]
@@ -303,10 +308,12 @@ impl<S: StateMachine> RaftHandle<S> {
         let deadline = deadline_in(self.shared.request_timeout);
         drop(self.read(Consistency::Linearizable).await?);
         let (lock, cluster) = (Arc::clone(&self.machine), self.status().cluster);
+        let link = Arc::clone(&self.shared.requests.link);
         let capture = move || {
             let guard = Some(lock.blocking_guard()).filter(|it| it.is_intact)?;
             let (position, timestamp) = (guard.applied(), guard.timestamp());
-            Some(Backup { cluster, position, timestamp, state: guard.snapshot(), lost: None })
+            let (state, replay_differs) = (guard.snapshot(), link.replay_differs());
+            Some(Backup { cluster, position, timestamp, state, lost: None, replay_differs })
         };
         // A runtime waits for its own threads when it ends, and the state machine may hang.
         let (done, captured) = tokio::sync::oneshot::channel();
@@ -563,13 +570,34 @@ impl<S: StateMachine> RaftHandle<S> {
     /// different indexes, and then call this. It also deletes the damaged files that a start has
     /// set aside as `.broken`. On a [`Host`](crate::Host) this writes the entries of all groups again.
     ///
+    /// A typed state machine keeps responses for retries, which may have the secret. So there this
+    /// first makes all nodes drop them, which needs a leader, and takes the two snapshots itself.
+    ///
     /// # Errors
     /// [`OrderError::NoSnapshot`] if there is only one, and [`OrderError::Timeout`] if the disk had
     /// no room in time to write the later entries again. [`OrderError::DamagedFilesRemain`] names
     /// the files that are not safe to delete. After any error, the disk may still have the entries.
     #[doc(alias = "purge_log")]
     pub async fn forget(&self, timeout: Duration) -> Result<(), OrderError> {
-        self.shared.admin_requests.purge_log(deadline_in(timeout)).await
+        let HandleShared { requests, admin_requests, .. } = &*self.shared;
+        let deadline = deadline_in(timeout);
+        if let Some(layer) = requests.link.layer.get() {
+            // Twice, because the node keeps two snapshots, and each needs an index of its own.
+            for _ in 0..2 {
+                self.apply_here(layer.drop_responses.clone(), deadline).await?;
+                admin_requests.snapshot(deadline).await?;
+            }
+        }
+        admin_requests.purge_log(deadline).await
+    }
+
+    /// Replicates a command, and waits until this node has applied it.
+    async fn apply_here(&self, command: Bytes, deadline: Instant) -> Result<(), OrderError> {
+        let requests = &self.shared.requests;
+        let applied = requests.propose(command, deadline).await;
+        let index = applied.map_err(|why| OrderError::Other(why.to_string()))?.position.index;
+        let read = requests.read_at_least(index, deadline).await;
+        read.map_err(|why| OrderError::Other(why.to_string()))
     }
 
     /// The address book: the address and the [metadata](NodeConfig::metadata) of every node that this
@@ -594,7 +622,8 @@ impl<S: StateMachine> RaftHandle<S> {
     }
 
     /// Stops the node: it refuses new requests, lets those in flight finish for
-    /// [`NodeConfig::shutdown_grace`], answers the rest, closes the log and releases the port.
+    /// [`NodeConfig::shutdown_grace`], answers the rest, closes the log and releases the port. A
+    /// typed state machine also takes a snapshot, which may take twice that time again.
     /// Returns when that is done; calling it again is harmless.
     pub async fn shutdown(&self) {
         self.shared.draining.cancel();

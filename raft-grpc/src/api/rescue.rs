@@ -2,13 +2,14 @@
 
 use std::{fmt, io};
 
-use raft_core::{GroupId, LogPosition, Restored, Timestamp};
-use raft_state_machine::{Capture, StateMachine};
+use raft_core::{GroupId, LogIndex, LogPosition, Restored, Snapshot, Timestamp};
+use raft_state_machine::{Capture, NodeRef, StateMachine};
 use raft_wal::OpenError;
 use raft_wal::inspect::{Inspector, Recovered};
 
 use crate::common::clock::wall_clock;
 use crate::common::saved_state::{check_cluster_id, saved_cluster_id};
+use crate::common::state_link::StateLink;
 use crate::driver::apply::AppliedState;
 use crate::error::{Fatal, catch_panic};
 
@@ -27,6 +28,9 @@ pub struct Backup {
     /// If the node's disk had lost later entries, the last of them. Another node may have them.
     /// If a host's log is too damaged to tell, the first entry that may be lost.
     pub lost: Option<LogPosition>,
+    /// Set if this release of a typed state machine has [replayed](crate::guide::typed#a-replay-that-differs)
+    /// the log into another state than the node had at this index. The file does not record it.
+    pub replay_differs: Option<LogIndex>,
 }
 
 impl fmt::Debug for Backup {
@@ -86,7 +90,10 @@ pub fn rescue_backup<S: StateMachine>(
     let (last, latest) =
         entries.last().map_or((base.position, base.timestamp), |it| (it.position(), it.timestamp));
     let machine = AppliedState::start(machine, &snapshots, snapshot.as_ref())?;
-    let AppliedState { state, applied: position, .. } = machine.replay(entries)?;
+    let link = StateLink::new(identity.node, &entries);
+    link.on_restore(snapshot.as_ref().map_or(LogIndex(0), Snapshot::index));
+    let AppliedState { state, applied: position, .. } =
+        machine.replay(entries, &NodeRef::new(&link))?;
     // The files of the state machine may be ahead of the log, and have no timestamps.
     let timestamp = if position > last { latest.max(wall_clock()) } else { latest };
     let capture = catch_panic("snapshot", || state.snapshot())?;
@@ -97,5 +104,6 @@ pub fn rescue_backup<S: StateMachine>(
     let lost =
         if is_end_unknown { LogPosition::new(position.term, position.index.next()) } else { lost };
     let lost = (lost > position).then_some(lost);
-    Ok(Backup { cluster: identity.cluster, position, timestamp, state, lost })
+    let replay_differs = link.replay_differs();
+    Ok(Backup { cluster: identity.cluster, position, timestamp, state, lost, replay_differs })
 }

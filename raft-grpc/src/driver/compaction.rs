@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::Driver;
 use crate::common::saved_state;
+use crate::common::state_link::Replay;
 use crate::error::Fatal;
 use crate::inbox::admin::{AdminResponder, OrderError};
 use crate::inbox::worker_result::WorkerResult;
@@ -76,7 +77,9 @@ impl Driver {
         let CompactionTriggers { is_due, retry_due, next_callers, .. } = &mut self.state.compaction;
         // A caller does not wait for the backoff: it may have mended the cause.
         *retry_due = self.snapshots.paused_until().filter(|_| *is_due && next_callers.is_empty());
-        if *is_due && retry_due.is_none() && self.snapshots.begin_snapshot(&self.apply) {
+        let is_ready =
+            *is_due && retry_due.is_none() && self.requests.link.replay() != Replay::Unchecked;
+        if is_ready && self.snapshots.begin_snapshot(&self.apply) {
             let is_trimming = self.should_trim();
             let compaction = &mut self.state.compaction;
             compaction.is_due = false;
@@ -109,7 +112,9 @@ impl Driver {
                     // Another one now would replace the copy before a peer has fetched it.
                     self.state.compaction.is_due = !self.state.compaction.next_callers.is_empty();
                 }
-                if let Some(input) = self.snapshots.finish_snapshot(cut, &self.node) {
+                if let Some(input) = self.snapshots.finish_snapshot(cut, &self.node)
+                    && !self.is_writing_final_snapshot()
+                {
                     self.node.step(now, input);
                 }
                 self.finish_trim();

@@ -255,6 +255,7 @@ impl Driver {
             is_asleep: _,
             sweep_due: _,
             handing_over: _,
+            final_snapshot: _,
             repair: _,
             changes: _,
             confirmations: _,

@@ -83,11 +83,13 @@ pub(crate) struct CommandLimits {
 }
 
 impl CommandLimits {
+    pub(crate) fn check_size(&self, length: usize) -> Result<(), NotApplied> {
+        let (bytes, max) = (length as u64, self.command_bytes_max);
+        if bytes > max { Err(NotApplied::TooLarge { bytes, max }) } else { Ok(()) }
+    }
+
     pub(crate) fn check(&self, command: &[u8]) -> Result<(), NotApplied> {
-        let (bytes, max) = (command.len() as u64, self.command_bytes_max);
-        if bytes > max {
-            return Err(NotApplied::TooLarge { bytes, max });
-        }
+        self.check_size(command.len())?;
         if !(self.knows)(command) {
             return Err(NotApplied::UnknownCommand);
         }

@@ -4,7 +4,6 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use raft_env::sync::lock;
-use rustix::time::{ClockId, clock_gettime};
 
 /// A round earns a pause of so many times its cost, which leaves a margin to the promised 2 %.
 const PAUSE_PER_COST: u32 = 80;
@@ -26,9 +25,21 @@ pub(super) fn processor_time<T>(work: impl FnOnce() -> T) -> (T, Duration) {
     if raft_env::is_simulated() {
         return (work(), Duration::ZERO);
     }
-    let now = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
-    let begin = now();
-    (work(), now().saturating_sub(begin))
+    let begin = thread_time();
+    (work(), thread_time().saturating_sub(begin))
+}
+
+#[cfg(not(any(target_os = "netbsd", target_os = "illumos", target_os = "solaris")))]
+fn thread_time() -> Duration {
+    use rustix::time::{ClockId, clock_gettime};
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
+}
+
+/// These systems offer no clock of a thread, so a busy machine compares less often.
+#[cfg(any(target_os = "netbsd", target_os = "illumos", target_os = "solaris"))]
+fn thread_time() -> Duration {
+    use rustix::time::{ClockId, clock_gettime};
+    Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default()
 }
 
 /// Charges a check to the process, and returns how long its group should wait for the next one.

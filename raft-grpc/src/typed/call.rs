@@ -7,18 +7,20 @@ use bytes::Bytes;
 use raft_core::LogIndex;
 use raft_state_machine::{CommandId, IdRefusal};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::codec::FormatError;
 use super::comparison::Comparison;
-use super::format::{AttemptOutcome, decode_outcome, encode_command, join_call};
+use super::format::{AttemptOutcome, CALL_HEAD_BYTES, decode_outcome, encode_command, join_call};
 use super::local::NodeLocal;
 use super::machine::Typed;
 use super::replicated::Replicated;
 use crate::api::handle::{Consistency, RaftHandle, deadline_in};
+use crate::common::state_link::Replay;
 #[cfg(doc)]
 use crate::config::NodeConfig;
 use crate::error::{NotApplied, ProposeError, ReadError};
+use crate::inbox::admin::OrderError;
 use crate::inbox::pending::Applied;
 
 /// A call lasts for so many request timeouts, because one attempt may wait at a leader that has died.
@@ -27,6 +29,9 @@ const TIMEOUTS_PER_CALL: u32 = 3;
 /// The bounds of the exponential backoff between two attempts.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// How long the first call of a new cluster waits for the version of its release.
+const FIRST_RAISE_WAIT: Duration = Duration::from_secs(2);
 
 /// Why a [call](RaftHandle::call) has no response. [`may_have_effect`](Self::may_have_effect) tells
 /// whether its command may have counted.
@@ -98,7 +103,8 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
     /// A repeated id has no effect, and gets the first response, whatever the command is.
     ///
     /// # Errors
-    /// Never [`CallError::NotApplied`], because an earlier call with this id may have counted.
+    /// [`CallError::NotApplied`] only for a command that is too large, or too early for the cluster's
+    /// version. After any other refusal, an earlier call with this id may have counted.
     pub async fn call_with_id(
         &self,
         id: CommandId,
@@ -120,6 +126,43 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
         NodeLocal::of(self.shared()).comparison.clone()
     }
 
+    /// Accepts this node's state although its [replay differs](Comparison::replay_differs): takes a
+    /// snapshot, which ends the alarm. The previous release then no longer brings the previous state
+    /// back. Does nothing without that alarm.
+    ///
+    /// # Errors
+    /// Those of [`snapshot`](Self::snapshot). The alarm then stays.
+    pub async fn accept_replay(&self, timeout: Duration) -> Result<(), OrderError> {
+        let (link, deadline) = (&self.shared().requests.link, deadline_in(timeout));
+        let Some(index) = link.replay_differs() else { return Ok(()) };
+        link.replay.send_replace(Replay::Accepting(index));
+        let taken = self.snapshot(timeout).await;
+        link.end_accepting(taken.is_ok());
+        taken?;
+        let mut comparison = self.watch_comparison();
+        let _ = timeout_at(deadline, comparison.wait_for(|it| it.replay_differs.is_none())).await;
+        Ok(())
+    }
+
+    /// The cluster's [version](Replicated::VERSION), as far as this node has applied the log.
+    #[must_use]
+    pub fn version(&self) -> u32 {
+        *NodeLocal::of(self.shared()).version.borrow()
+    }
+
+    /// Waits until the cluster has at least this version, however long the upgrade takes.
+    ///
+    /// # Errors
+    /// [`ReadError::ShuttingDown`] if the node stops first.
+    pub async fn wait_for_version(&self, version: u32) -> Result<(), ReadError> {
+        let mut current = NodeLocal::of(self.shared()).version.clone();
+        tokio::select! {
+            biased;
+            true = async { current.wait_for(|it| *it >= version).await.is_ok() } => Ok(()),
+            () = self.shared().stopped.cancelled() => Err(ReadError::ShuttingDown),
+        }
+    }
+
     /// `in_doubt` is the id of an earlier attempt that may have counted. While there is none, each
     /// attempt gets a new id, which is then not too old. Once there is one, all attempts keep it.
     async fn call_with_retries(
@@ -127,20 +170,31 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
         mut in_doubt: Option<CommandId>,
         command: &A::Command,
     ) -> Result<A::Response, CallError> {
+        let needed = A::version_needed(command);
         let command = encode_command::<A>(command).map_err(CallError::Unencodable)?;
+        let accepts = self.shared().requests.accepts;
+        accepts.check_size(CALL_HEAD_BYTES + command.len()).map_err(CallError::NotApplied)?;
         let deadline = deadline_in(self.shared().request_timeout.saturating_mul(TIMEOUTS_PER_CALL));
         let (mut pause, mut refused_at) = (PAUSE_MIN, LogIndex(0));
         loop {
-            let caught_up = self.catch_up_once(deadline).await;
+            let caught_up = self.catch_up(needed, deadline).await;
             let id = in_doubt.unwrap_or_else(|| self.local_id(refused_at));
             let attempt = match caught_up {
-                Ok(()) => self.attempt(join_call(id, &command), deadline).await,
+                // The version only rises, so no earlier attempt has been proposed either.
+                Ok(version) if version < needed => {
+                    return Err(CallError::NotApplied(NotApplied::UnknownCommand));
+                }
+                Ok(_) => self.attempt(join_call(id, &command), deadline).await,
                 Err(why) => Err(why.into()),
             };
             let last = match attempt {
                 Ok(Applied { position, response }) => match decode_outcome::<A>(&response) {
                     AttemptOutcome::Response(response) => return Ok(response),
                     AttemptOutcome::Lost(why) => return Err(CallError::ResponseLost(why)),
+                    AttemptOutcome::Unreadable(why) => {
+                        let own = self.own_response(id, position.index, deadline).await;
+                        return own.ok_or(CallError::ResponseLost(why));
+                    }
                     AttemptOutcome::Refused(why) if in_doubt.is_some() => {
                         return Err(CallError::IdRefused(why));
                     }
@@ -167,6 +221,21 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
         }
     }
 
+    /// A leader of another release may give a response that this one cannot read whole. But this
+    /// node applies the command too.
+    async fn own_response(
+        &self,
+        id: CommandId,
+        index: LogIndex,
+        deadline: Instant,
+    ) -> Option<A::Response> {
+        let read = self.read_within(Consistency::AtLeast(index), self.attempt_timeout(deadline));
+        match decode_outcome::<A>(read.await.ok()?.kept_response(id)?) {
+            AttemptOutcome::Response(response) => Some(response),
+            _ => None,
+        }
+    }
+
     /// An id that costs no message.
     fn local_id(&self, at_least: LogIndex) -> CommandId {
         // The applied index is 0 after a start, and the status may be a second old.
@@ -177,10 +246,12 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
 
     /// Keeps a release that cannot read the log from adding to it. The earlier release could not
     /// read those commands, so neither would start any more.
-    async fn catch_up_once(&self, deadline: Instant) -> Result<(), NotApplied> {
+    ///
+    /// Returns a version that the cluster has reached. If that is less than `needed`, it is the latest.
+    async fn catch_up(&self, needed: u32, deadline: Instant) -> Result<u32, NotApplied> {
         let has_caught_up = &NodeLocal::of(self.shared()).has_caught_up;
-        if has_caught_up.load(Ordering::Relaxed) {
-            return Ok(());
+        if has_caught_up.load(Ordering::Relaxed) && (needed <= 1 || needed <= self.version()) {
+            return Ok(needed);
         }
         let read = self.read_within(Consistency::Linearizable, self.attempt_timeout(deadline));
         read.await.map(drop).map_err(|error| match error {
@@ -191,12 +262,20 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
             ReadError::ShuttingDown => NotApplied::ShuttingDown,
             ReadError::LogMissing => NotApplied::LogMissing,
         })?;
+        let link = &self.shared().requests.link;
+        let is_new_cluster = link.changed_at().max(link.restored_at()) == LogIndex(0);
+        if is_new_cluster {
+            let until = deadline.min(Instant::now() + FIRST_RAISE_WAIT);
+            let _ = timeout_at(until, self.wait_for_version(A::VERSION)).await;
+        }
         has_caught_up.store(true, Ordering::Relaxed);
-        Ok(())
+        Ok(self.version())
     }
 
     async fn attempt(&self, call: Bytes, deadline: Instant) -> Result<Applied, ProposeError> {
-        self.propose_within(call, self.attempt_timeout(deadline)).await
+        // The call has checked the size and the version, and the encoder has read the command back.
+        let deadline = deadline_in(self.attempt_timeout(deadline));
+        self.shared().requests.propose_with_check(call, |_, _| Ok(()), deadline).await
     }
 
     fn attempt_timeout(&self, deadline: Instant) -> Duration {

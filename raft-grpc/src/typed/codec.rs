@@ -76,8 +76,9 @@ impl Codec {
         Ok(bytes)
     }
 
-    /// [`write`](Self::write) for a value that is only [read leniently](Self::read_leniently).
-    pub(super) fn write_for_lenient_reader<T: Data>(
+    /// [`write`](Self::write) for a response. Every node writes it, and only its one reader checks
+    /// that nothing is dropped.
+    pub(super) fn write_response<T: Data>(
         self,
         head: Vec<u8>,
         value: &T,
@@ -107,7 +108,7 @@ impl Codec {
     }
 
     /// Reads a value, and ignores unknown fields.
-    pub(super) fn read_leniently<T: Data>(self, bytes: &[u8]) -> Result<T, FormatError> {
+    fn read_leniently<T: Data>(self, bytes: &[u8]) -> Result<T, FormatError> {
         Nesting::new(self.depth_max).finish(bytes).map_err(FormatError::unreadable::<T>)?;
         decode(bytes)
     }
@@ -147,14 +148,23 @@ impl Codec {
 /// Decodes the encoding of `value`, which must give that value.
 fn decode_equal<T: Data>(value: &T, encoded: &[u8]) -> Result<T, FormatError> {
     let back = decode(encoded)?;
-    if is_equal(value, &back, encoded) {
+    // A hand-written `==` may ignore a field that `Debug` shows. But that text proves nothing if it
+    // differs even between two readings, as an address does.
+    let is_text_unstable = || decode::<T>(encoded).is_ok_and(|it| !debug_text::is_same(&it, &back));
+    let is_same = if *value == back {
+        debug_text::is_same(value, &back) || is_text_unstable()
+    } else {
+        is_equal(value, &back, encoded)
+    };
+    if is_same {
         return Ok(back);
     }
     let field = debug_text::differing_field(value, &back);
     let part = field.map_or("it".into(), |name| format!("the field `{name}`"));
     Err(FormatError::unreadable::<T>(format_args!(
         "{part} gets another value. Look for `Some(None)`, `Some(())`, `Some` of a JSON null, \
-         untagged variants of one shape, and a skipped field that is no `Cache`"
+         untagged variants of one shape, a skipped field that is no `Cache`, and a `Debug` that shows \
+         what is not stored"
     )))
 }
 

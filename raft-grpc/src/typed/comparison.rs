@@ -27,13 +27,17 @@ pub struct Comparison {
     pub different: BTreeSet<NodeId>,
     /// Why this node's state does not read back. While that lasts, it has no new snapshot or backup.
     pub unencodable: Option<FormatError>,
+    /// Set if the replay of the log has given another state at this index than the node had before
+    /// its start. It then takes no snapshot, and each start sets this again, until the previous release
+    /// runs or an operator [accepts](crate::RaftHandle::accept_replay) the state.
+    pub replay_differs: Option<LogIndex>,
 }
 
 impl Comparison {
-    /// Whether a member has another state, or this node's state does not read back.
+    /// Whether a member has another state, or this node's state does not read back, or its replay differs.
     #[must_use]
     pub fn is_alarm(&self) -> bool {
-        !self.different.is_empty() || self.unencodable.is_some()
+        !self.different.is_empty() || self.unencodable.is_some() || self.replay_differs.is_some()
     }
 
     pub(super) fn record(&mut self, member: NodeId, own: CborDigest, other: CborDigest) {

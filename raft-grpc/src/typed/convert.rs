@@ -2,6 +2,7 @@
 
 use raft_state_machine::RestoreError;
 
+use super::format::Contents;
 use super::machine::capture;
 use super::replicated::Replicated;
 use super::responses::Responses;
@@ -25,6 +26,7 @@ pub fn convert_backup<A: Replicated>(
 ) -> Result<Backup, RestoreError> {
     let mut snapshot = Vec::new();
     old.state.write(&mut snapshot)?;
-    let state = capture(convert(&snapshot)?, Responses::refusing_until(old.position.index));
+    let responses = Responses::refusing_until(old.position.index);
+    let state = capture(Contents { responses, ..Contents::new(convert(&snapshot)?) });
     Ok(Backup { state, ..old })
 }

@@ -1,4 +1,4 @@
-//! The bytes of commands, responses and snapshots, version 1. They are a promise: the guide describes
+//! The bytes of commands, responses and snapshots. They are a promise: the guide describes
 //! them, and `tests/raft/nodes/typed/format.rs` pins them.
 
 use std::time::Duration;
@@ -9,18 +9,29 @@ use raft_state_machine::{CommandId, IdRefusal, RESPONSE_BYTES_MAX};
 
 use super::codec::{Codec, FormatError};
 use super::digest::CborDigest;
+use super::notice::Notice;
 use super::parts::Edits;
 use super::replicated::Replicated;
 use super::responses::Responses;
+use crate::common::state_link::REPORT_HEAD;
 
 /// The first byte of a command or a snapshot. Neither JSON nor the guide's recipes begin so.
-const VERSION_1: u8 = 0xf1;
+const FORMAT_1: u8 = 0xf1;
+
+/// The same for what has a version of the state machine. Nothing has it before that version rises.
+const FORMAT_2: u8 = 0xf2;
 
 // The second byte.
 const CALL: u8 = 0;
 const MARK: u8 = 1;
 const REPORT: u8 = 2;
 const SNAPSHOT: u8 = 3;
+const RAISE: u8 = 4;
+
+const _: () = assert!(matches!(REPORT_HEAD, [FORMAT_1, REPORT]));
+
+/// The bytes of a call before its CBOR.
+pub(super) const CALL_HEAD_BYTES: usize = 18;
 
 // The first byte of a response.
 const VALUE: u8 = 0;
@@ -51,6 +62,9 @@ pub(super) enum LoggedCommand<C> {
     /// Begins a comparison: each node takes the digest of its state at this entry.
     Mark,
     Report(DigestReport),
+    Notice(NodeId, Notice),
+    /// Raises the cluster's version, unless it is there already.
+    Raise(u32),
 }
 
 /// The digest that one node has taken at a mark.
@@ -63,7 +77,7 @@ pub(super) struct DigestReport {
     pub(super) pause: Duration,
 }
 
-pub(super) const MARK_COMMAND: Bytes = Bytes::from_static(&[VERSION_1, MARK]);
+pub(super) const MARK_COMMAND: Bytes = Bytes::from_static(&[FORMAT_1, MARK]);
 
 impl DigestReport {
     const BYTES: usize = 40;
@@ -71,14 +85,19 @@ impl DigestReport {
     pub(super) fn encode(&self) -> Bytes {
         let Self { mark, node, digest, pause } = *self;
         let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
-        let mut bytes = vec![VERSION_1, REPORT];
+        let mut bytes = vec![FORMAT_1, REPORT];
         for number in [mark.0, node.get(), digest.unordered, digest.ordered, pause_ms] {
             bytes.put_u64(number);
         }
         bytes.into()
     }
 
-    fn decode(mut bytes: &[u8]) -> Option<Self> {
+    pub(super) fn notice(&self) -> Option<Notice> {
+        Notice::from_digest(self.digest).filter(|_| self.mark == LogIndex(0))
+    }
+
+    pub(super) fn decode(command: &[u8]) -> Option<Self> {
+        let mut bytes = command.strip_prefix(&REPORT_HEAD)?;
         if bytes.len() != Self::BYTES {
             return None;
         }
@@ -90,6 +109,15 @@ impl DigestReport {
             pause: Duration::from_millis(pause_ms),
         })
     }
+}
+
+pub(super) fn encode_notice(node: NodeId, notice: Notice) -> Bytes {
+    DigestReport { mark: LogIndex(0), node, digest: notice.to_digest(), pause: Duration::ZERO }
+        .encode()
+}
+
+pub(super) fn encode_raise(version: u32) -> Bytes {
+    [&[FORMAT_2, RAISE][..], &version.to_be_bytes()].concat().into()
 }
 
 /// The bytes that [`call_with_id`](crate::RaftHandle::call_with_id) proposes, for code that takes
@@ -110,11 +138,11 @@ pub(super) fn encode_command<A: Replicated>(command: &A::Command) -> Result<Vec<
 
 /// A call with this id and this CBOR.
 pub(super) fn join_call(id: CommandId, command: &[u8]) -> Bytes {
-    [&[VERSION_1, CALL][..], &id.to_bytes(), command].concat().into()
+    [&[FORMAT_1, CALL][..], &id.to_bytes(), command].concat().into()
 }
 
 /// Reads a command of the log, as a [change feed](crate::RaftHandle::committed_entries) gets it.
-/// `None` for one of the commands by which nodes compare their states.
+/// `None` for one of the library's own commands, such as those by which nodes compare their states.
 ///
 /// The log has each attempt of a call, also those that had no effect because of their id.
 ///
@@ -125,7 +153,7 @@ pub fn decode_call<A: Replicated>(
 ) -> Result<Option<(CommandId, A::Command)>, FormatError> {
     Ok(match decode_logged::<A>(bytes)? {
         LoggedCommand::Call(id, command) => Some((id, command)),
-        LoggedCommand::Mark | LoggedCommand::Report(_) => None,
+        _ => None,
     })
 }
 
@@ -136,22 +164,39 @@ pub(super) fn decode_logged<A: Replicated>(
         return Ok(LoggedCommand::Call(id, command_codec::<A>().read(command)?));
     }
     let own = match bytes {
-        [VERSION_1, MARK] => Some(LoggedCommand::Mark),
-        [VERSION_1, REPORT, report @ ..] => DigestReport::decode(report).map(LoggedCommand::Report),
-        _ => None,
+        [FORMAT_1, MARK] => Some(LoggedCommand::Mark),
+        &[FORMAT_2, RAISE, a, b, c, d] => {
+            Some(LoggedCommand::Raise(check_version::<A>(u32::from_be_bytes([a, b, c, d]))?))
+        }
+        _ => DigestReport::decode(bytes).map(|report| {
+            let notice = report.notice();
+            notice
+                .map_or(LoggedCommand::Report(report), |it| LoggedCommand::Notice(report.node, it))
+        }),
     };
     own.ok_or_else(|| foreign_bytes::<A::Command>(bytes))
 }
 
+/// An older release would apply the commands of a later version with the wrong effect.
+fn check_version<A: Replicated>(version: u32) -> Result<u32, FormatError> {
+    if version <= A::VERSION.max(1) {
+        return Ok(version);
+    }
+    Err(FormatError::unreadable::<A>(format_args!(
+        "the cluster has the version {version}, and this release only {}: start a later one",
+        A::VERSION
+    )))
+}
+
 /// The id and the CBOR of a call.
 pub(super) fn split_call(bytes: &[u8]) -> Option<(CommandId, &[u8])> {
-    let (id, command) = bytes.strip_prefix(&[VERSION_1, CALL])?.split_first_chunk()?;
+    let (id, command) = bytes.strip_prefix(&[FORMAT_1, CALL])?.split_first_chunk()?;
     Some((CommandId::from_bytes(*id), command))
 }
 
 fn foreign_bytes<T>(bytes: &[u8]) -> FormatError {
     FormatError::unreadable::<T>(match bytes.first() {
-        Some(VERSION_1..) => "the bytes are damaged, or a newer release of raft-grpc wrote them",
+        Some(FORMAT_1..) => "the bytes are damaged, or a newer release of raft-grpc wrote them",
         _ => {
             "no typed state machine wrote these bytes. To move a cluster over from another state \
              machine, see `raft_grpc::typed::convert_backup`"
@@ -164,13 +209,15 @@ pub(super) enum AttemptOutcome<R> {
     Response(R),
     /// The command has taken effect, and this is why there is no response.
     Lost(String),
+    /// The same, but another release may have written it.
+    Unreadable(String),
     Refused(IdRefusal),
 }
 
 pub(super) fn encode_response<A: Replicated>(response: &A::Response) -> Vec<u8> {
     let mut head = Vec::with_capacity(SHORT_BYTES);
     head.push(VALUE);
-    match state_codec::<A>().write_for_lenient_reader(head, response) {
+    match state_codec::<A>().write_response(head, response) {
         Ok(bytes) if bytes.len() <= RESPONSE_BYTES_MAX => bytes,
         Ok(bytes) => encode_loss(&format!(
             "it has {} bytes, and the limit is {RESPONSE_BYTES_MAX}",
@@ -195,10 +242,9 @@ pub(super) fn split_response(bytes: &[u8]) -> Option<&[u8]> {
 
 pub(super) fn decode_outcome<A: Replicated>(bytes: &[u8]) -> AttemptOutcome<A::Response> {
     match bytes {
-        // A newer leader may have added a field. No state depends on it.
-        [VALUE, value @ ..] => match state_codec::<A>().read_leniently(value) {
+        [VALUE, value @ ..] => match state_codec::<A>().read(value) {
             Ok(response) => AttemptOutcome::Response(response),
-            Err(error) => AttemptOutcome::Lost(error.to_string()),
+            Err(error) => AttemptOutcome::Unreadable(error.to_string()),
         },
         [TOO_OLD] => AttemptOutcome::Refused(IdRefusal::TooOld),
         [AHEAD_OF_LOG] => AttemptOutcome::Refused(IdRefusal::AheadOfLog),
@@ -208,22 +254,45 @@ pub(super) fn decode_outcome<A: Replicated>(bytes: &[u8]) -> AttemptOutcome<A::R
     }
 }
 
+/// All that is replicated.
+#[derive(Clone)]
+pub(super) struct Contents<A> {
+    pub(super) state: A,
+    pub(super) responses: Responses,
+    pub(super) version: u32,
+}
+
+impl<A> Contents<A> {
+    pub(super) fn new(state: A) -> Self {
+        Self { state, responses: Responses::default(), version: 1 }
+    }
+}
+
 pub(super) fn encode_snapshot<A: Replicated>(
-    state: &A,
-    responses: &Responses,
+    contents: &Contents<A>,
 ) -> Result<Vec<u8>, FormatError> {
-    let mut head = vec![VERSION_1, SNAPSHOT];
-    responses.write_to(&mut head);
-    state_codec::<A>().write(head, state)
+    let mut head = match contents.version {
+        1 => vec![FORMAT_1, SNAPSHOT],
+        version => [&[FORMAT_2, SNAPSHOT][..], &version.to_be_bytes()].concat(),
+    };
+    contents.responses.write_to(&mut head);
+    state_codec::<A>().write(head, &contents.state)
 }
 
-pub(super) fn decode_snapshot<A: Replicated>(bytes: &[u8]) -> Result<(A, Responses), FormatError> {
-    let (responses, state) = split_snapshot(bytes).ok_or_else(|| foreign_bytes::<A>(bytes))?;
-    Ok((state_codec::<A>().read(state)?, responses))
+pub(super) fn decode_snapshot<A: Replicated>(bytes: &[u8]) -> Result<Contents<A>, FormatError> {
+    let Contents { state, responses, version } =
+        split_snapshot(bytes).ok_or_else(|| foreign_bytes::<A>(bytes))?;
+    let version = check_version::<A>(version)?;
+    Ok(Contents { state: state_codec::<A>().read(state)?, responses, version })
 }
 
-/// The responses of a snapshot, and the CBOR of its state.
-pub(super) fn split_snapshot(bytes: &[u8]) -> Option<(Responses, &[u8])> {
-    let mut rest = bytes.strip_prefix(&[VERSION_1, SNAPSHOT])?;
-    Some((Responses::read_from(&mut rest)?, rest))
+/// A snapshot, with its state still in CBOR.
+pub(super) fn split_snapshot(bytes: &[u8]) -> Option<Contents<&[u8]>> {
+    let (version, mut rest) = match *bytes {
+        [FORMAT_1, SNAPSHOT, ref rest @ ..] => (1, rest),
+        [FORMAT_2, SNAPSHOT, a, b, c, d, ref rest @ ..] => (u32::from_be_bytes([a, b, c, d]), rest),
+        _ => return None,
+    };
+    let responses = Responses::read_from(&mut rest)?;
+    (version > 0).then_some(Contents { state: rest, responses, version })
 }

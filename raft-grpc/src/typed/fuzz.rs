@@ -10,9 +10,10 @@ use raft_core::{LogIndex, LogPosition, Term, Timestamp};
 use raft_state_machine::{AppliedEntry, CommandId, StateMachine};
 use serde::{Deserialize, Serialize};
 
-use super::format::{decode_outcome, encode_snapshot, join_call, split_snapshot, state_codec};
+use super::format::{
+    Contents, decode_outcome, encode_snapshot, join_call, split_snapshot, state_codec,
+};
 use super::parts::{Edits, find_missing};
-use super::responses::Responses;
 use super::{Context, Replicated, Typed};
 
 /// A value with each shape that serde has.
@@ -78,8 +79,8 @@ pub fn bytes(input: &[u8]) {
     check_command(&join_call(CommandId::new(LogIndex(0), 1), input));
     decode_outcome::<AnyShape>(input);
     check_snapshot(input);
-    let empty = encode_snapshot(&AnyShape::Unit, &Responses::default()).expect("a unit reads back");
-    let (_, unit) = split_snapshot(&empty).expect("it is a snapshot");
+    let empty = encode_snapshot(&Contents::new(AnyShape::Unit)).expect("a unit reads back");
+    let unit = split_snapshot(&empty).expect("it is a snapshot").state;
     check_snapshot(&[&empty[..empty.len() - unit.len()], input].concat());
 }
 
@@ -93,7 +94,7 @@ fn check_command(command: &[u8]) {
 
 fn check_snapshot(snapshot: &[u8]) {
     let Ok(restored) = Typed::<AnyShape>::default().restore(&mut &*snapshot) else { return };
-    let (_, stored) = split_snapshot(snapshot).expect("it was restored");
+    let stored = split_snapshot(snapshot).expect("it was restored").state;
     let kept = state_codec::<AnyShape>().encode(Vec::new(), &*restored).expect("it was no deeper");
     assert_eq!(find_missing(stored, &kept, Edits::default()), None);
 }

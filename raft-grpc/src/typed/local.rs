@@ -1,23 +1,65 @@
-//! The data that all handles of a typed node share.
+//! The data of a typed node that is not replicated.
 
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
+use raft_core::Timestamp;
 use tokio::sync::watch;
 
 use super::comparison::Comparison;
+use super::events::Journal;
+use super::mailbox::Mailbox;
+use super::notice::Announcements;
+use super::replay::ReplayCheck;
 use crate::api::handle::HandleShared;
 
+/// What the state machine tells the tasks and handles of its node. It outlives a restore.
+pub(super) struct Local<A> {
+    /// Set once the state machine has found its node.
+    pub(super) replay: OnceLock<ReplayCheck>,
+    pub(super) mailbox: Arc<Mailbox<A>>,
+    pub(super) version: watch::Sender<u32>,
+    pub(super) announcements: watch::Sender<Announcements>,
+    pub(super) deadline: watch::Sender<Option<Timestamp>>,
+    pub(super) journal: Arc<Journal>,
+}
+
+impl<A: Default> Default for Local<A> {
+    fn default() -> Self {
+        Self {
+            replay: OnceLock::new(),
+            mailbox: Arc::default(),
+            version: watch::Sender::new(1),
+            announcements: watch::Sender::default(),
+            deadline: watch::Sender::default(),
+            journal: Arc::default(),
+        }
+    }
+}
+
+/// What all handles of a typed node share.
 pub(super) struct NodeLocal {
     /// Whether this node has once applied all that was committed.
     pub(super) has_caught_up: AtomicBool,
     pub(super) comparison: watch::Receiver<Comparison>,
+    pub(super) version: watch::Receiver<u32>,
+    pub(super) journal: Arc<Journal>,
 }
 
 impl NodeLocal {
-    pub(super) fn install(node: &HandleShared, comparison: watch::Receiver<Comparison>) {
-        let local = Self { has_caught_up: AtomicBool::new(false), comparison };
-        // Of several typed states inside one wrapper, none has a handle of its own.
-        let _ = node.extension.set(Box::new(local));
+    pub(super) fn install<A>(
+        node: &HandleShared,
+        local: &Local<A>,
+        comparison: watch::Receiver<Comparison>,
+    ) {
+        node.extension.get_or_init(|| {
+            Box::new(Self {
+                has_caught_up: AtomicBool::new(false),
+                comparison,
+                version: local.version.subscribe(),
+                journal: Arc::clone(&local.journal),
+            })
+        });
     }
 
     pub(super) fn of(node: &HandleShared) -> &Self {

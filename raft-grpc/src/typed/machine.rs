@@ -1,40 +1,136 @@
 //! The state machine around a user's state.
 
-use std::any::Any;
 use std::fmt;
 use std::io::{self, Read};
 use std::ops::Deref;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raft_state_machine::{AppliedEntry, Capture, CommandId, RestoreError, StateMachine};
+use raft_core::{LogIndex, NodeId, Timestamp};
+use raft_state_machine::{AppliedEntry, Capture, CommandId, NodeRef, RestoreError, StateMachine};
 
-use super::format::{self, LoggedCommand};
-use super::mailbox::Mailbox;
+use super::codec::FormatError;
+use super::format::{self, Contents, LoggedCommand};
+use super::local::Local;
+use super::notice::{Announcements, Notice};
 use super::replicated::{Context, Replicated};
-use super::responses::Responses;
-use super::rounds;
+use super::{events, tasks};
+
+/// Far more than a group has members.
+const ANNOUNCEMENTS_MAX: usize = 1024;
 
 /// The [`StateMachine`] of a [`Replicated`] state. Start each node with `Typed::<A>::default()`.
 /// It dereferences to the state, so reads need nothing new.
-#[derive(Default)]
 #[non_exhaustive]
 pub struct Typed<A: Replicated> {
-    state: A,
-    responses: Responses,
-    /// Not replicated: it belongs to this node, and outlives a restore.
-    mailbox: Arc<Mailbox<A>>,
+    contents: Contents<A>,
+    /// What `local` was last told. Most commands do not change it, and then wake no task.
+    deadline: Option<Timestamp>,
+    local: Arc<Local<A>>,
+}
+
+impl<A: Replicated> Default for Typed<A> {
+    fn default() -> Self {
+        Self::new(Contents::new(A::default()), Arc::default())
+    }
 }
 
 impl<A: Replicated> Typed<A> {
-    fn apply_call(&mut self, id: CommandId, command: A::Command, context: Context) -> Vec<u8> {
-        self.mailbox.on_change();
-        let act = || format::encode_response::<A>(&self.state.apply(command, context));
-        match self.responses.apply(id, context.position.index, act) {
-            Ok(Some(response)) => response,
-            Ok(None) => format::encode_loss("newer responses have displaced it"),
-            Err(refusal) => format::encode_refusal(refusal),
+    fn new(contents: Contents<A>, local: Arc<Local<A>>) -> Self {
+        let deadline = contents.state.next_deadline();
+        local.deadline.send_replace(deadline);
+        local.version.send_replace(contents.version);
+        local.announcements.send_replace(Announcements::default());
+        Self { contents, deadline, local }
+    }
+
+    /// The response that this node has computed or loaded for a call.
+    pub(super) fn kept_response(&self, id: CommandId) -> Option<&[u8]> {
+        self.contents.responses.get(id)
+    }
+
+    fn decode_and_apply(&mut self, entry: &AppliedEntry) -> Result<Bytes, FormatError> {
+        if self.local.replay.get().is_none() {
+            self.on_node_start(&entry.node); // A wrapper has not passed it on.
         }
+        let (index, version) = (entry.position.index, self.contents.version);
+        let context = Context { version, ..Context::new(entry.position, entry.timestamp) };
+        match format::decode_logged::<A>(&entry.command)? {
+            LoggedCommand::Call(id, command) => {
+                return Ok(self.change(context, |it| apply_call(it, id, command, context)).into());
+            }
+            LoggedCommand::Mark => self.on_mark(index),
+            LoggedCommand::Report(report) => self.local.mailbox.on_report(report),
+            LoggedCommand::Notice(from, notice) => self.on_notice(from, notice, context),
+            LoggedCommand::Raise(raised) => {
+                self.change(context, |it| it.version = raised.max(version));
+                self.local.version.send_replace(self.contents.version);
+            }
+        }
+        Ok(Bytes::new())
+    }
+
+    /// Fires a deadline that has come, does the work, and tells the node what has followed from both.
+    fn change<T>(&mut self, context: Context, work: impl FnOnce(&mut Contents<A>) -> T) -> T {
+        let (index, is_due) = (context.position.index, self.is_due(context));
+        let (result, events) = events::collect(|| {
+            if is_due {
+                self.contents.state.on_deadline(context);
+            }
+            work(&mut self.contents)
+        });
+        self.local.journal.push(index, events);
+        self.local.mailbox.on_change();
+        if let Some(replay) = self.local.replay.get() {
+            replay.link.on_change(index);
+        }
+        let deadline = self.contents.state.next_deadline();
+        if std::mem::replace(&mut self.deadline, deadline) != deadline {
+            self.local.deadline.send_replace(deadline);
+        }
+        result
+    }
+
+    fn is_due(&self, context: Context) -> bool {
+        self.deadline.is_some_and(|deadline| deadline <= context.timestamp)
+    }
+
+    fn on_mark(&self, index: LogIndex) {
+        if let Some(replay) = self.local.replay.get() {
+            replay.on_mark(index, &self.contents.state);
+        }
+        self.local.mailbox.on_mark(index, &self.contents.state);
+    }
+
+    fn on_notice(&mut self, from: NodeId, notice: Notice, context: Context) {
+        match notice {
+            Notice::Tick if self.is_due(context) => self.change(context, |_| ()),
+            Notice::Tick | Notice::Distrust { .. } => {}
+            Notice::DropResponses => self.contents.responses.drop_kept(),
+            Notice::Poll => {
+                let poll = Some(context.position.index);
+                self.local.announcements.send_replace(Announcements { poll, ..Default::default() });
+            }
+            Notice::Announce { poll, version } => self.local.announcements.send_modify(|seen| {
+                if seen.poll == Some(poll) && seen.versions.len() < ANNOUNCEMENTS_MAX {
+                    seen.versions.insert(from, version);
+                }
+            }),
+        }
+    }
+}
+
+fn apply_call<A: Replicated>(
+    Contents { state, responses, .. }: &mut Contents<A>,
+    id: CommandId,
+    command: A::Command,
+    context: Context,
+) -> Vec<u8> {
+    let act = || format::encode_response::<A>(&state.apply(command, context));
+    match responses.apply(id, context.position.index, act) {
+        Ok(Some(response)) => response,
+        Ok(None) => format::encode_loss("newer responses have displaced it"),
+        Err(refusal) => format::encode_refusal(refusal),
     }
 }
 
@@ -44,15 +140,11 @@ impl<A: Replicated> StateMachine for Typed<A> {
     }
 
     fn try_apply(&mut self, entry: &AppliedEntry) -> io::Result<Bytes> {
-        let context = Context::new(entry.position, entry.timestamp);
-        match format::decode_logged::<A>(&entry.command).map_err(io::Error::other)? {
-            LoggedCommand::Call(id, command) => {
-                return Ok(self.apply_call(id, command, context).into());
-            }
-            LoggedCommand::Mark => self.mailbox.on_mark(entry.position.index, &self.state),
-            LoggedCommand::Report(report) => self.mailbox.on_report(report),
-        }
-        Ok(Bytes::new())
+        self.decode_and_apply(entry).map_err(io::Error::other)
+    }
+
+    fn apply_if_known(&mut self, entry: &AppliedEntry) -> io::Result<Option<Bytes>> {
+        Ok(self.decode_and_apply(entry).ok())
     }
 
     fn knows(command: &[u8]) -> bool {
@@ -64,30 +156,28 @@ impl<A: Replicated> StateMachine for Typed<A> {
     }
 
     fn snapshot(&self) -> Capture {
-        capture(self.state.clone(), self.responses.clone())
+        capture(self.contents.clone())
     }
 
     fn restore(&self, snapshot: &mut dyn Read) -> Result<Self, RestoreError> {
         let mut bytes = Vec::new();
         snapshot.read_to_end(&mut bytes)?;
-        let (state, responses) = format::decode_snapshot(&bytes)?;
+        let contents = format::decode_snapshot(&bytes)?;
         // This release may read it differently from the release that wrote it.
-        self.mailbox.on_change();
-        Ok(Self { state, responses, mailbox: Arc::clone(&self.mailbox) })
+        self.local.mailbox.on_change();
+        Ok(Self::new(contents, Arc::clone(&self.local)))
     }
 
-    fn on_node_start(&self, node: &dyn Any) {
-        if let Some(node) = node.downcast_ref() {
-            rounds::spawn(node, Arc::clone(&self.mailbox));
-        }
+    fn on_node_start(&self, node: &NodeRef) {
+        tasks::attach(node, &self.local);
     }
 }
 
 /// A capture that writes nothing unless it reads back. After its error, the node keeps its log.
-pub(super) fn capture<A: Replicated>(state: A, responses: Responses) -> Capture {
+pub(super) fn capture<A: Replicated>(contents: Contents<A>) -> Capture {
     Capture::new(move |to| {
-        let bytes = format::encode_snapshot(&state, &responses).map_err(io::Error::other)?;
-        drop((state, responses));
+        let bytes = format::encode_snapshot(&contents).map_err(io::Error::other)?;
+        drop(contents);
         // In pieces, because the node can pause or cancel a snapshot only between two writes.
         bytes.chunks(64 << 10).try_for_each(|piece| to.write_all(piece))
     })
@@ -97,12 +187,12 @@ impl<A: Replicated> Deref for Typed<A> {
     type Target = A;
 
     fn deref(&self) -> &A {
-        &self.state
+        &self.contents.state
     }
 }
 
 impl<A: Replicated> fmt::Debug for Typed<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.state.fmt(f)
+        self.contents.state.fmt(f)
     }
 }

@@ -1,6 +1,7 @@
 //! The trait that a user implements.
 
 use std::fmt::Debug;
+use std::time::Duration;
 
 use raft_core::{LogPosition, Timestamp};
 use serde::Serialize;
@@ -9,8 +10,8 @@ use serde::de::DeserializeOwned;
 /// A state in memory, and the commands that change it. [`Typed`](super::Typed) replicates it.
 ///
 /// Derive all the required traits. A new cluster begins with [`Default`]. Writes wait while
-/// [`Clone`] copies the state for a snapshot or a comparison. [`PartialEq`] tells whether a value
-/// reads back as it was written, and [`Debug`] does that for a value with a NaN, which equals nothing.
+/// [`Clone`] copies the state for a snapshot or a comparison. [`PartialEq`] and [`Debug`] tell
+/// whether a value reads back as it was written.
 pub trait Replicated:
     Clone + Debug + Default + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static
 {
@@ -19,6 +20,10 @@ pub trait Replicated:
 
     /// The answer to a command, also to one that [`apply`](Self::apply) refuses.
     type Response: Debug + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static;
+
+    /// The version of this release. Raise it by one in each release that has new commands or new
+    /// effects. A cluster begins at 1, and its version rises when all members run a later one.
+    const VERSION: u32 = 1;
 
     /// Fields and variants that earlier releases have stored under another name, as `(old, new)`.
     /// Each also needs `#[serde(alias = "old")]`. To change a name only in Rust, you need neither:
@@ -40,15 +45,35 @@ pub trait Replicated:
     /// Carries out a command. Every node calls this with the same commands in the same order, and
     /// again after a restart, so:
     ///
-    /// - **A released command never changes its effect.** Add a variant for new behaviour.
+    /// - **A released command never changes its effect**, except from a new [`Context::version`] on.
     /// - Depend only on the state and the arguments: no clock, no random numbers, and not on the
     ///   order of a `HashMap`.
     /// - Refuse a command with a response, never with a panic, which would stop every node.
     fn apply(&mut self, command: Self::Command, context: Context) -> Self::Response;
+
+    /// The first [version](Self::VERSION) that can read and apply this command. Until the cluster has
+    /// it, the command is refused as not applied, so it stops no node of an older release.
+    fn version_needed(command: &Self::Command) -> u32 {
+        let _ = command;
+        1
+    }
+
+    /// The earliest time at which [`on_deadline`](Self::on_deadline) has work. The nodes ask at each
+    /// command, so this must be quick, and depend only on the state.
+    fn next_deadline(&self) -> Option<Timestamp> {
+        None
+    }
+
+    /// Does all that is due at `context.timestamp`, so that the next deadline is later. All nodes call
+    /// this at the same entry: before the first command whose time has reached the deadline, or, if
+    /// none comes, at an entry that the leader adds. The rules of [`apply`](Self::apply) hold here too.
+    fn on_deadline(&mut self, context: Context) {
+        let _ = context;
+    }
 }
 
 /// The place and the time of a command in the log. They are the same on all nodes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Context {
     /// Its term and index. Indexes rise, though not by one, so they serve as fencing tokens and as
@@ -56,12 +81,27 @@ pub struct Context {
     pub position: LogPosition,
     /// When the leader accepted it, in milliseconds since the Unix epoch. It never decreases.
     pub timestamp: Timestamp,
+    /// The cluster's [version](Replicated::VERSION) at this entry, also when a later release replays it.
+    pub version: u32,
 }
 
 impl Context {
-    /// Creates a context, for a unit test of [`Replicated::apply`].
+    /// Creates a context of version 1, for a unit test of [`Replicated::apply`].
     #[must_use]
     pub const fn new(position: LogPosition, timestamp: Timestamp) -> Self {
-        Self { position, timestamp }
+        Self { position, timestamp, version: 1 }
+    }
+
+    /// The time so long after this entry, for a deadline.
+    #[must_use]
+    pub fn after(&self, time: Duration) -> Timestamp {
+        let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        Timestamp(self.timestamp.0.saturating_add(millis))
+    }
+}
+
+impl Default for Context {
+    fn default() -> Self {
+        Self::new(LogPosition::default(), Timestamp::default())
     }
 }

@@ -55,9 +55,18 @@ impl Responses {
             new = Some(act());
             Bytes::new()
         })?;
-        let Some(response) = new else { return Ok(self.kept.get(&id).map(|first| first.to_vec())) };
+        let Some(response) = new else { return Ok(self.get(id).map(<[u8]>::to_vec)) };
         self.keep(id, &response);
         Ok(Some(response))
+    }
+
+    pub(super) fn get(&self, id: CommandId) -> Option<&[u8]> {
+        self.kept.get(&id).map(|response| &**response)
+    }
+
+    /// Drops the responses. The ids stay, so no command acts again.
+    pub(super) fn drop_kept(&mut self) {
+        (self.kept, self.kept_bytes) = Default::default();
     }
 
     fn keep(&mut self, id: CommandId, response: &[u8]) {

@@ -20,11 +20,12 @@ use super::budget;
 use super::codec::FormatError;
 use super::comparison::Comparison;
 use super::digest::CborDigest;
-use super::format::{DigestReport, MARK_COMMAND, state_codec};
-use super::local::NodeLocal;
+use super::format::{DigestReport, MARK_COMMAND, encode_notice, state_codec};
 use super::mailbox::{Mail, Mailbox, Marked};
+use super::notice::Notice;
 use super::replicated::Replicated;
-use crate::api::handle::{HandleShared, StartingNode, deadline_in};
+use crate::api::handle::{HandleShared, deadline_in};
+use crate::common::state_link::Replay;
 use crate::error::catch_panic;
 use crate::status::NodeStatus;
 
@@ -41,14 +42,16 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// No report can switch the comparisons off.
 const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Runs the rounds of this node until it stops.
-pub(super) fn spawn<A: Replicated>(node: &StartingNode, mailbox: Arc<Mailbox<A>>) {
-    let StartingNode { shared, label, pool } = node;
-    let alarms = Alarms::new(shared.requests.id, shared.requests.group, *label);
-    NodeLocal::install(shared, alarms.subscribe());
+/// Runs the rounds of this node, for ever.
+pub(super) async fn run<A: Replicated>(
+    node: Arc<HandleShared>,
+    pool: Pool,
+    mailbox: Arc<Mailbox<A>>,
+    alarms: Alarms,
+) {
     let rounds = Rounds {
-        node: Arc::clone(shared),
-        pool: pool.clone(),
+        node,
+        pool,
         mailbox,
         alarms,
         comparison: Comparison::default(),
@@ -57,15 +60,7 @@ pub(super) fn spawn<A: Replicated>(node: &StartingNode, mailbox: Arc<Mailbox<A>>
         jitter: Duration::ZERO,
         paused_until: Instant::now(),
     };
-    let (draining, stopped) = (shared.draining.clone(), shared.stopped.clone());
-    tokio::spawn(async move {
-        tokio::select! {
-            biased;
-            () = draining.cancelled() => {}
-            () = stopped.cancelled() => {}
-            () = rounds.run() => {}
-        }
-    });
+    rounds.run().await;
 }
 
 struct Rounds<A> {
@@ -106,13 +101,20 @@ impl<A: Replicated> Rounds<A> {
 
     /// Skips the rounds from before this start, in this node's log or only in the leader's. Their
     /// reports may be of another release, and the others no longer wait for this node's.
-    async fn open_after_catching_up(&self) {
+    async fn open_after_catching_up(&mut self) {
         // A group without a state has nothing to compare, and sends nothing.
         self.mailbox.wait().await;
-        let HandleShared { requests, request_timeout, .. } = &*self.node;
-        let read =
-            || requests.read_linearizable(Consistency::Linearizable, deadline_in(*request_timeout));
-        while read().await.is_err() {
+        let node = Arc::clone(&self.node);
+        let HandleShared { requests, request_timeout, .. } = &*node;
+        let mut replay = requests.link.replay.subscribe();
+        let _ = replay.wait_for(|it| *it != Replay::Unchecked).await.map(drop);
+        loop {
+            // The alarm of a replay does not wait for a leader.
+            self.publish();
+            let until = deadline_in(*request_timeout);
+            if requests.read_linearizable(Consistency::Linearizable, until).await.is_ok() {
+                break;
+            }
             sleep(RETRY_PAUSE).await;
         }
         self.mailbox.open();
@@ -131,14 +133,21 @@ impl<A: Replicated> Rounds<A> {
         self.alarms.record_check(cost);
         (self.digest, self.comparison.index) = (digest, Some(mark));
         self.comparison.unencodable = unencodable;
-        self.alarms.publish(&self.comparison);
+        self.publish();
 
         let Some(digest) = digest else { return };
         let report = DigestReport { mark, node: self.node.requests.id, digest, pause };
-        if !self.propose(report.encode()).await {
+        if !self.report(report).await {
             // The others may not have heard of this state, so it needs another round.
             self.mailbox.on_change();
         }
+    }
+
+    async fn report(&self, report: DigestReport) -> bool {
+        // The next start must check against the digest from before the replay that differs.
+        let distrust = encode_notice(report.node, Notice::Distrust { mark: report.mark });
+        let is_trusted = self.comparison.replay_differs.is_none();
+        (is_trusted || self.propose(distrust).await) && self.propose(report.encode()).await
     }
 
     fn compare(&mut self, digests: impl IntoIterator<Item = (NodeId, CborDigest)>) {
@@ -149,18 +158,34 @@ impl<A: Replicated> Rounds<A> {
         }
         let members = self.node.status.borrow().raft.membership.clone();
         self.comparison.retain_members(|id| id != self.node.requests.id && members.contains(id));
+        self.publish();
+    }
+
+    fn publish(&mut self) {
+        self.comparison.replay_differs = self.node.requests.link.replay_differs();
         self.alarms.publish(&self.comparison);
+    }
+
+    /// Returns when there may be mail, or the replay was accepted.
+    async fn wait_for_news(&self) {
+        let mut replay = self.node.requests.link.replay.subscribe();
+        let is_alarm = self.comparison.replay_differs.is_some();
+        tokio::select! {
+            biased;
+            () = self.mailbox.wait() => {}
+            true = async { replay.wait_for(|it| *it == Replay::Trusted).await.is_ok() }, if is_alarm => {}
+        }
     }
 
     /// Waits for mail, or proposes a mark if one is due first.
     async fn wait_or_mark(&mut self) {
         let Some(changed_at) = self.changed_at else { return self.wait_while_idle().await };
         let due = self.paused_until.max(changed_at + DELAY) + self.jitter;
-        if timeout_at(due, self.mailbox.wait()).await.is_ok() {
+        if timeout_at(due, self.wait_for_news()).await.is_ok() {
             return;
         }
         let leads = self.node.status.borrow().raft.role == RoleKind::Leader;
-        if !leads && timeout_at(due + DELAY, self.mailbox.wait()).await.is_ok() {
+        if !leads && timeout_at(due + DELAY, self.wait_for_news()).await.is_ok() {
             return;
         }
         // If this node does not get to take the mark, the change waits anew.
@@ -175,7 +200,7 @@ impl<A: Replicated> Rounds<A> {
             |it: &NodeStatus| self.comparison.members().any(|id| !it.raft.membership.contains(id));
         tokio::select! {
             biased;
-            () = self.mailbox.wait() => {}
+            () = self.wait_for_news() => {}
             true = async { status.wait_for(has_lost_member).await.is_ok() } => {}
         }
     }

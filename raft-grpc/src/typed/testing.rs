@@ -1,5 +1,7 @@
-//! For the upgrade test of `raft-testkit`; no part of the stable API. Each function describes a
+//! For the upgrade test of `raft-testkit`; no part of the stable API. A comparison describes a
 //! difference, or returns `None`.
+
+use bytes::Bytes;
 
 use super::codec::{Codec, Data, FormatError, is_equal};
 use super::digest::CborDigest;
@@ -8,6 +10,11 @@ use super::parts::{Edits, find_missing};
 use super::replicated::Replicated;
 
 const UNTYPED: &str = "the recording is not of a typed state machine";
+
+/// The command that raises a new cluster to the version of this release, if that needs one.
+pub fn raise_command<A: Replicated>() -> Option<Bytes> {
+    (A::VERSION > 1).then(|| format::encode_raise(A::VERSION))
+}
 
 /// Compares two states of this release.
 pub fn state_difference<A: Replicated>(first: &A, second: &A) -> Option<String> {
@@ -31,13 +38,16 @@ pub fn state_difference<A: Replicated>(first: &A, second: &A) -> Option<String> 
 pub fn response_loss<A: Replicated>(response: &[u8]) -> Option<String> {
     match format::decode_outcome::<A>(response) {
         AttemptOutcome::Response(_) => None,
-        AttemptOutcome::Lost(why) => Some(why),
+        AttemptOutcome::Lost(why) | AttemptOutcome::Unreadable(why) => Some(why),
         AttemptOutcome::Refused(why) => Some(why.to_string()),
     }
 }
 
 /// Compares a recorded response with that of this release, which may have more fields.
 pub fn response_difference<A: Replicated>(recorded: &[u8], new: &[u8]) -> Option<String> {
+    if recorded.is_empty() && new.is_empty() {
+        return None; // The command was no call.
+    }
     let codec = state_codec::<A>();
     let values =
         [recorded, new].map(|it| format::split_response(it).filter(|it| codec.is_item(it)));
@@ -51,14 +61,18 @@ pub fn response_difference<A: Replicated>(recorded: &[u8], new: &[u8]) -> Option
 
 /// Compares a recorded command with the form in which this release writes it.
 pub fn command_form_difference<A: Replicated>(recorded: &[u8]) -> Option<String> {
-    let Some((_, command)) = format::split_call(recorded) else { return Some(UNTYPED.into()) };
+    let Some((_, command)) = format::split_call(recorded) else {
+        return format::decode_logged::<A>(recorded).err().map(|error| error.to_string());
+    };
     let difference = form_difference::<A::Command>(command_codec::<A>(), command);
     difference.unwrap_or_else(|error| Some(error.to_string()))
 }
 
 /// Compares a recorded snapshot with the form in which this release writes its state.
 pub fn snapshot_form_difference<A: Replicated>(recorded: &[u8]) -> Option<String> {
-    let Some((_, state)) = format::split_snapshot(recorded) else { return Some(UNTYPED.into()) };
+    let Some(format::Contents { state, .. }) = format::split_snapshot(recorded) else {
+        return Some(UNTYPED.into());
+    };
     form_difference::<A>(state_codec::<A>(), state).unwrap_or_else(|error| Some(error.to_string()))
 }
 

@@ -37,7 +37,7 @@ impl Backup {
     /// # Errors
     /// The errors of `to` and of the [capture](Self::state). No reader accepts what was written then.
     pub fn write_to(self, to: &mut dyn Write) -> io::Result<()> {
-        let Self { cluster, position, timestamp, state, lost } = self;
+        let Self { cluster, position, timestamp, state, lost, replay_differs: _ } = self;
         let lost = lost.unwrap_or(LogPosition::ZERO);
         let mut head = Vec::new();
         for number in [position.term.0, position.index.0, timestamp.0, lost.term.0, lost.index.0] {

@@ -6,7 +6,14 @@ const LOST: LogPosition = LogPosition { term: Term(8), index: LogIndex(1002) };
 
 fn backup_of(state: impl Into<Capture>) -> Backup {
     let (cluster, timestamp) = ("zoë".to_owned(), Timestamp(5));
-    Backup { cluster, position: POSITION, timestamp, state: state.into(), lost: Some(LOST) }
+    Backup {
+        cluster,
+        position: POSITION,
+        timestamp,
+        state: state.into(),
+        lost: Some(LOST),
+        replay_differs: None,
+    }
 }
 
 fn file_of(state: &[u8]) -> Vec<u8> {

@@ -1,0 +1,128 @@
+//! What a node and a typed state machine tell each other. It bypasses the trait, because a wrapper
+//! passes on only the methods that it knows. Any other state machine leaves it untouched.
+
+use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use bytes::Bytes;
+use raft_core::{Entry, LogIndex, NodeId, Payload};
+use raft_env::sync::lock;
+use raft_state_machine::NodeRef;
+use tokio::sync::watch;
+
+/// The first bytes of a command that has the digest of a state.
+pub(crate) const REPORT_HEAD: [u8; 2] = [0xf1, 2];
+
+pub(crate) struct StateLink {
+    pub(crate) id: NodeId,
+    /// The `StartingNode`. Never set in a rescue.
+    pub(crate) running: OnceLock<NodeRef>,
+    pub(crate) layer: OnceLock<Layer>,
+    pub(crate) replay: watch::Sender<Replay>,
+    /// Those in the log at the start, until the layer takes them.
+    reports: Mutex<Vec<Bytes>>,
+    restored_at: AtomicU64,
+    changed_at: AtomicU64,
+}
+
+/// What a typed state machine adds to the requests of its node.
+pub(crate) struct Layer {
+    pub(crate) is_early: Box<CommandTest>,
+    /// The command at which all nodes drop the responses that they keep for retries.
+    pub(crate) drop_responses: Bytes,
+}
+
+type CommandTest = dyn Fn(&[u8]) -> bool + Send + Sync;
+
+/// How the replay of the log compares with the state that was there before the start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Replay {
+    /// It has not reached the digest yet.
+    Unchecked,
+    /// It has another state at this index.
+    Differs(LogIndex),
+    /// The same, but an operator has asked for the snapshot that ends the alarm.
+    Accepting(LogIndex),
+    /// It is equal, or accepted, or the log has no digest.
+    Trusted,
+}
+
+impl StateLink {
+    pub(crate) fn new<'a>(id: NodeId, log: impl IntoIterator<Item = &'a Entry>) -> Arc<Self> {
+        let report = |entry: &Entry| match &entry.payload {
+            Payload::Command(command) if command.starts_with(&REPORT_HEAD) => Some(command.clone()),
+            _ => None,
+        };
+        Arc::new(Self {
+            id,
+            running: OnceLock::new(),
+            layer: OnceLock::new(),
+            replay: watch::Sender::new(Replay::Trusted),
+            reports: Mutex::new(log.into_iter().filter_map(report).collect()),
+            restored_at: AtomicU64::new(0),
+            changed_at: AtomicU64::new(0),
+        })
+    }
+
+    pub(crate) fn take_reports(&self) -> Vec<Bytes> {
+        std::mem::take(&mut lock(&self.reports))
+    }
+
+    /// Call this before the state of this snapshot is visible. It replaces whatever was replayed.
+    pub(crate) fn on_restore(&self, index: LogIndex) {
+        self.restored_at.store(index.0, Ordering::Release);
+        self.replay.send_replace(Replay::Trusted);
+    }
+
+    /// The index of the last snapshot that the state was loaded from, or 0.
+    pub(crate) fn restored_at(&self) -> LogIndex {
+        LogIndex(self.restored_at.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn on_change(&self, index: LogIndex) {
+        self.changed_at.store(index.0, Ordering::Release);
+    }
+
+    /// The last entry since the start that has run the user's code or raised the version, or 0.
+    pub(crate) fn changed_at(&self) -> LogIndex {
+        LogIndex(self.changed_at.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn replay(&self) -> Replay {
+        *self.replay.borrow()
+    }
+
+    pub(crate) fn replay_differs(&self) -> Option<LogIndex> {
+        match self.replay() {
+            Replay::Differs(index) | Replay::Accepting(index) => Some(index),
+            Replay::Unchecked | Replay::Trusted => None,
+        }
+    }
+
+    pub(crate) fn end_accepting(&self, has_snapshot: bool) {
+        self.replay.send_modify(|replay| {
+            if let Replay::Accepting(index) = *replay {
+                *replay = if has_snapshot { Replay::Trusted } else { Replay::Differs(index) };
+            }
+        });
+    }
+
+    /// Why the node must keep its log.
+    pub(crate) fn snapshot_refusal(&self) -> Option<&'static str> {
+        match self.replay() {
+            Replay::Unchecked => Some("the replay of the log is not checked yet"),
+            Replay::Differs(_) => Some(
+                "the replay of the log has given another state than before the start: go back to \
+                 the previous release, or call `accept_replay`",
+            ),
+            Replay::Accepting(_) | Replay::Trusted => None,
+        }
+    }
+}
+
+impl fmt::Debug for StateLink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StateLink").field("replay", &self.replay()).finish_non_exhaustive()
+    }
+}

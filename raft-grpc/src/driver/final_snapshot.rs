@@ -1,0 +1,76 @@
+//! The snapshot that a typed state machine takes at a graceful stop, **so that the next release does
+//! not apply what this one has applied.** The node does not learn of it, and so keeps its log.
+
+use raft_core::{Instant as Moment, LogIndex, SnapshotId};
+use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
+
+use super::Driver;
+use crate::common::state_link::Replay;
+use crate::inbox::admin::OrderError;
+
+/// Each stage ends after one grace period.
+#[derive(Debug)]
+pub(super) enum FinalSnapshot {
+    /// The state machine applies the log up to here. A follower learns late that the last
+    /// acknowledged entries are committed.
+    Applying(LogIndex),
+    Writing(oneshot::Receiver<Result<SnapshotId, OrderError>>),
+}
+
+impl Driver {
+    /// Returns whether the snapshot is done, given up, or not needed.
+    pub(super) fn poll_final_snapshot(&mut self, now: Moment) -> bool {
+        if self.requests.link.layer.get().is_none() {
+            return true;
+        }
+        let status = self.node.status();
+        let is_late = self.state.give_up_at.is_some_and(|at| now >= at);
+        match &mut self.state.final_snapshot {
+            None => self.begin_stage(now, FinalSnapshot::Applying(status.last.index)),
+            Some(FinalSnapshot::Applying(last)) => {
+                let end = if status.leader.is_some() { *last } else { status.commit.min(*last) };
+                let restored = self.requests.link.restored_at();
+                if self.state.applied.max(restored) < end && !is_late {
+                    return false;
+                }
+                if !self.needs_final_snapshot() {
+                    return true;
+                }
+                let (done, outcome) = oneshot::channel();
+                self.state.compaction.request_snapshot_for(done);
+                self.begin_stage(now, FinalSnapshot::Writing(outcome))
+            }
+            Some(FinalSnapshot::Writing(outcome)) => {
+                let why = match outcome.try_recv() {
+                    Ok(Ok(_)) => return true,
+                    Err(TryRecvError::Empty) if !is_late => {
+                        self.begin_snapshot_if_due();
+                        return false;
+                    }
+                    Ok(Err(error)) => error.to_string(),
+                    Err(_) => "it takes longer than `shutdown_grace`".into(),
+                };
+                tracing::warn!(node = %status.id, "no snapshot at this stop, so the next start replays the log: {why}");
+                true
+            }
+        }
+    }
+
+    pub(super) const fn is_writing_final_snapshot(&self) -> bool {
+        matches!(self.state.final_snapshot, Some(FinalSnapshot::Writing(_)))
+    }
+
+    fn begin_stage(&mut self, now: Moment, stage: FinalSnapshot) -> bool {
+        self.state.final_snapshot = Some(stage);
+        self.state.give_up_at = Some(now.after(self.shutdown_grace));
+        self.poll_final_snapshot(now)
+    }
+
+    /// A release that has changed nothing writes nothing, so the previous one can still start.
+    fn needs_final_snapshot(&self) -> bool {
+        let link = &self.requests.link;
+        let newest = self.node.status().snapshot.map_or(LogIndex(0), |it| it.position.index);
+        link.changed_at() > newest && link.replay() == Replay::Trusted
+    }
+}
