@@ -2,13 +2,15 @@
 
 mod file;
 #[cfg(feature = "typed")]
+mod meaning;
+#[cfg(feature = "typed")]
 mod typed;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
 
 use bytes::Bytes;
-use raft_grpc::{AppliedEntry, LogIndex, LogPosition, StateMachine, Term, Timestamp};
+use raft_grpc::{AppliedEntry, Capture, LogIndex, LogPosition, StateMachine, Term, Timestamp};
 
 use crate::reference::first_difference;
 
@@ -40,6 +42,9 @@ pub struct Recording {
 struct RecordedCommand {
     command: Bytes,
     response: Bytes,
+    /// The `Debug` text of a typed command, and of the state if a snapshot follows. Empty in the
+    /// recordings of release 0.1.7.
+    texts: Vec<String>,
 }
 
 /// How a release disagrees with a [`Recording`]. Commands are numbered from 1.
@@ -65,11 +70,21 @@ pub enum UpgradeError {
     /// A node that begins at the snapshot `after` this command differs from one that applies all.
     #[error(
         "a node that begins at the snapshot after command {after} differs from one that applies all \
-         commands: {difference}. An old command has a new effect, a stored field is not read, or \
-         `apply` is not deterministic. New behaviour needs a new command"
+         commands: {difference}. An old command has a new effect, a stored field is not read, `apply` is \
+         not deterministic, or later commands change a capture, as through an `Arc<Mutex>`. New \
+         behaviour needs a new command or a new version"
     )]
     #[non_exhaustive]
     Diverges { after: usize, difference: String },
+    /// This release reads the bytes of this `command`, or of the state after it, as another value:
+    /// its `Debug` text no longer has this `word`.
+    #[error(
+        "command {command}, or the state after it, no longer has `{word}`: the same bytes have another \
+         meaning. Look for a changed default, and for a variant that has moved. If you have only \
+         renamed it, or mean the change, call `Recording::accept`"
+    )]
+    #[non_exhaustive]
+    Meaning { command: usize, word: String },
     /// The response to this `command` is not the recorded one. This is reported only if all states
     /// agree, so a test can accept it for a release that changes responses on purpose.
     #[error("command {command} has another response than was recorded: {difference}")]
@@ -110,7 +125,7 @@ impl Recording {
         let mut recording = Self { steps: Vec::new(), snapshots: BTreeMap::new() };
         for (number, command) in (1..).zip(commands) {
             let response = apply(&mut machine, number, &command)?;
-            recording.steps.push(RecordedCommand { command, response });
+            recording.steps.push(RecordedCommand { command, response, texts: Vec::new() });
             if cuts.contains(&number) {
                 recording.snapshots.insert(number, take_snapshot(&machine, number)?);
             }
@@ -148,8 +163,8 @@ impl Recording {
         compare: &Comparer<'_, S>,
     ) -> Result<(), UpgradeError> {
         let (mut from_start, mut from_snapshots) = (make(), Vec::new());
-        let mut changed_response = None;
-        for (number, RecordedCommand { command, response }) in (1..).zip(&self.steps) {
+        let (mut changed_response, mut late) = (None, None::<Capture>);
+        for (number, RecordedCommand { command, response, .. }) in (1..).zip(&self.steps) {
             let restored = from_snapshots.iter_mut().map(|(_, machine)| machine);
             for machine in restored.chain([&mut from_start]) {
                 let difference = (compare.responses)(response, &apply(machine, number, command)?);
@@ -158,7 +173,18 @@ impl Recording {
                         .get_or_insert(UpgradeError::Response { command: number, difference });
                 }
             }
+            // A node writes a capture while it applies later commands.
+            if let Some(capture) = late.take() {
+                let (after, snapshot) = (number - 1, write(capture, number - 1)?);
+                let mut restored =
+                    make().restore(&mut &snapshot[..]).map_err(|why| failed(after, why))?;
+                apply(&mut restored, number, command)?;
+                if let Some(difference) = (compare.states)(&restored, &from_start) {
+                    return Err(UpgradeError::Diverges { after, difference });
+                }
+            }
             let Some(recorded) = self.snapshots.get(&number) else { continue };
+            late = Some(from_start.snapshot());
             for snapshot in [recorded, &take_snapshot(&from_start, number)?] {
                 let restored = make().restore(&mut &snapshot[..]);
                 from_snapshots.push((number, restored.map_err(|why| failed(number, why))?));
@@ -197,8 +223,12 @@ fn apply<S: StateMachine>(
 }
 
 fn take_snapshot(machine: &impl StateMachine, after: usize) -> Result<Vec<u8>, UpgradeError> {
+    write(machine.snapshot(), after)
+}
+
+fn write(capture: Capture, after: usize) -> Result<Vec<u8>, UpgradeError> {
     let mut bytes = Vec::new();
-    machine.snapshot().write(&mut bytes).map_err(|why| failed(after, why))?;
+    capture.write(&mut bytes).map_err(|why| failed(after, why))?;
     Ok(bytes)
 }
 

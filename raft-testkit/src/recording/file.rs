@@ -2,7 +2,7 @@
 //!
 //! It has [`MAGIC`], the items, and the XXH3-64 of all that. An item is a byte for its kind, its
 //! length, and its content. Numbers have eight bytes, big-endian. Each command is followed by its
-//! response, and then perhaps by a snapshot. The last item is a snapshot.
+//! response, by up to two texts, and then perhaps by a snapshot. The last item is a snapshot.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -19,6 +19,7 @@ const MAGIC: &[u8] = b"raft-testkit recording 1\0";
 
 const COMMAND: u8 = b'C';
 const RESPONSE: u8 = b'R';
+const TEXT: u8 = b'T';
 const SNAPSHOT: u8 = b'S';
 
 impl Recording {
@@ -46,9 +47,10 @@ impl Recording {
 
     fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = MAGIC.to_vec();
-        for (number, RecordedCommand { command, response }) in (1..).zip(&self.steps) {
+        for (number, RecordedCommand { command, response, texts }) in (1..).zip(&self.steps) {
             put_item(&mut bytes, COMMAND, command);
             put_item(&mut bytes, RESPONSE, response);
+            texts.iter().for_each(|text| put_item(&mut bytes, TEXT, text.as_bytes()));
             if let Some(snapshot) = self.snapshots.get(&number) {
                 put_item(&mut bytes, SNAPSHOT, snapshot);
             }
@@ -67,7 +69,11 @@ impl Recording {
         while !rest.is_empty() {
             let command = Bytes::copy_from_slice(take_item(&mut rest, COMMAND)?);
             let response = Bytes::copy_from_slice(take_item(&mut rest, RESPONSE)?);
-            steps.push(RecordedCommand { command, response });
+            let mut texts = Vec::new();
+            while rest.first() == Some(&TEXT) {
+                texts.push(str::from_utf8(take_item(&mut rest, TEXT)?).ok()?.to_owned());
+            }
+            steps.push(RecordedCommand { command, response, texts });
             if rest.first() == Some(&SNAPSHOT) {
                 snapshots.insert(steps.len(), take_item(&mut rest, SNAPSHOT)?.to_vec());
             }

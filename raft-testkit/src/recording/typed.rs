@@ -1,38 +1,46 @@
 //! The upgrade test of a typed state machine, which can also look into what it stores.
 
-use raft_grpc::typed::{Replicated, Typed, encode_call, testing};
-use raft_grpc::{CommandId, LogIndex};
+use raft_grpc::typed::{Replicated, Typed, decode_call, encode_call, testing};
+use raft_grpc::{CommandId, LogIndex, StateMachine as _};
 
-use super::{Comparer, Recording, UpgradeError};
+use super::{Comparer, Recording, UpgradeError, failed, meaning};
 
 /// With the feature `typed`.
 impl Recording {
-    /// [`record`](Self::record) for a typed state machine.
+    /// [`record`](Self::record) for a typed state machine. From its version 2 on, the first entry
+    /// raises the version, and the commands begin at the index 2.
     ///
     /// # Errors
     /// If there is no command, or a command, a response or the state does not read back.
     pub fn record_typed<A: Replicated>(
         commands: impl IntoIterator<Item = A::Command>,
     ) -> Result<Self, UpgradeError> {
-        let mut calls = Vec::new();
-        for (before, command) in commands.into_iter().enumerate() {
+        let mut entries = Vec::from_iter(testing::raise_command::<A>());
+        let raises = entries.len();
+        for command in commands {
+            let before = entries.len();
             let call = encode_call::<A>(CommandId::new(LogIndex(before as u64), 0), &command);
-            calls.push(call.map_err(|why| UpgradeError::Command {
+            entries.push(call.map_err(|why| UpgradeError::Command {
                 command: before + 1,
                 reason: why.to_string(),
             })?);
         }
-        let recording = Self::record(Typed::<A>::default(), calls)?;
-        for (command, step) in (1..).zip(&recording.steps) {
-            if let Some(reason) = testing::response_loss::<A>(&step.response) {
-                return Err(UpgradeError::ResponseLost { command, reason });
+        if entries.len() == raises {
+            return Err(UpgradeError::Empty);
+        }
+        let mut recording = Self::record(Typed::<A>::default(), entries)?;
+        for place in raises..recording.steps.len() {
+            if let Some(reason) = testing::response_loss::<A>(&recording.steps[place].response) {
+                return Err(UpgradeError::ResponseLost { command: place + 1, reason });
             }
+            recording.steps[place].texts = recording.texts::<A>(place + 1)?;
         }
         Ok(recording)
     }
 
     /// [`replay`](Self::replay) for a typed state machine. It compares whole states. A response may
-    /// have gained fields or items, and the order of its lists does not count.
+    /// have gained fields or items, and the order of its lists does not count. The `Debug` texts of
+    /// the commands and states must keep their values, and the names of their types and variants.
     ///
     /// # Errors
     /// The first disagreement.
@@ -40,7 +48,53 @@ impl Recording {
         let states =
             |first: &Typed<A>, second: &Typed<A>| testing::state_difference::<A>(first, second);
         let compare = Comparer { states: &states, responses: testing::response_difference::<A> };
-        self.replay_with(Typed::<A>::default, &compare)
+        let outcome = self.replay_with(Typed::<A>::default, &compare);
+        if matches!(outcome, Ok(()) | Err(UpgradeError::Response { .. })) {
+            self.check_meaning::<A>()?;
+        }
+        outcome
+    }
+
+    /// Accepts that the `Debug` texts have lost these words, such as the old name of a type, and the
+    /// values of the fields with these names. What `RENAMED`, `REMOVED` and `CONVERTED` name is
+    /// accepted anyway.
+    #[must_use]
+    pub fn accept(mut self, words: &[&str]) -> Self {
+        for text in self.steps.iter_mut().flat_map(|step| &mut step.texts) {
+            *text = meaning::without(text, words);
+        }
+        self
+    }
+
+    fn check_meaning<A: Replicated>(&self) -> Result<(), UpgradeError> {
+        let paths = A::REMOVED.iter().chain(A::CONVERTED);
+        let fields = paths.filter_map(|path| path.rsplit('.').find(|name| *name != "*"));
+        // A renamed field keeps its values. Only a variant loses its name.
+        let variants =
+            A::RENAMED.iter().map(|it| it.0).filter(|it| it.starts_with(char::is_uppercase));
+        let declared = Vec::from_iter(fields.chain(variants));
+        for (command, step) in (1..).zip(&self.steps) {
+            for (recorded, new) in step.texts.iter().zip(self.texts::<A>(command)?) {
+                if let Some(word) =
+                    meaning::missing_word(&meaning::without(recorded, &declared), &new)
+                {
+                    return Err(UpgradeError::Meaning { command, word: word.into() });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// How this release reads the command with this number, and the snapshot after it.
+    fn texts<A: Replicated>(&self, command: usize) -> Result<Vec<String>, UpgradeError> {
+        let call = decode_call::<A>(&self.steps[command - 1].command)
+            .map_err(|why| UpgradeError::Command { command, reason: why.to_string() })?;
+        let mut texts = Vec::from_iter(call.map(|(_, call)| meaning::text_of(&call)));
+        if let Some(snapshot) = self.snapshots.get(&command) {
+            let state = Typed::<A>::default().restore(&mut &snapshot[..]);
+            texts.push(meaning::text_of::<A>(&*state.map_err(|why| failed(command, why))?));
+        }
+        Ok(texts)
     }
 
     /// Checks that this release writes the recorded commands and states with the same fields and
