@@ -32,6 +32,7 @@ CAMPAIGNS = [
     Campaign("example-driver", "the example driver of raft-core", under(RAFT, "properties/example_driver")),
     Campaign("hosts", "hosts with many groups", under(NODES, "testkit/sim_hosts"), 3),
     Campaign("cluster", "the real driver with one group", under(NODES, "testkit/sim_cluster")),
+    Campaign("typed-upgrades", "versions, deadlines and events in upgrades", under(NODES, "typed/random_upgrades")),
     Campaign("typed", "typed state machines", under(NODES, "typed/")),
     Campaign("drills", "availability under lasting faults", under(NODES, "testkit/availability")),
     Campaign("catching-up", "followers that catch up under load", under(NODES, "testkit/catch_up")),

@@ -264,6 +264,20 @@ impl<A: Replicated> Node<A> {
         self.commands_after(index).iter().filter_map(|it| decode_call::<A>(it).unwrap()).collect()
     }
 
+    /// Stops it gracefully.
+    pub(super) fn shutdown(&self) {
+        self.run(async |node| node.shutdown().await);
+    }
+
+    pub(super) fn version(&self) -> u32 {
+        self.handle.version()
+    }
+
+    /// The error with which it has stopped.
+    pub(super) fn failure(&self) -> Option<&Fatal> {
+        self.end.get()?.as_ref().err()
+    }
+
     pub(super) fn has_stopped(&self) -> bool {
         self.end.get().is_some()
     }

@@ -136,15 +136,18 @@ fn alarm_clears_when_odd_node_is_removed_long_after_its_successor_was_added() {
 fn alarm_of_rolling_upgrade_clears_when_upgrade_ends() {
     simulate(|| {
         let cluster = Cluster::new();
-        let [first, _second, _] = cluster.start_all::<Board>();
+        let [first, second, third] = cluster.start_all::<Board>();
         first.call(Command::Nest(1)).unwrap();
         wait_for_round();
+        third.shutdown();
         let third = cluster.start::<Counting>(3);
         wait_for_round_of_follower();
         assert_eq!(numbers(&third.comparison().different), [1, 2], "it writes one more field");
 
+        second.shutdown();
         let second = cluster.start::<Counting>(2);
         second.state();
+        first.shutdown();
         let nodes = [cluster.start::<Counting>(1), second, third];
         wait_for_round_of_follower();
         assert_all_equal(&nodes);
@@ -159,6 +162,7 @@ fn upgrade_after_round(cluster: &Cluster) -> [Node<Counting>; 3] {
     nodes[0].call(Command::Nest(1)).unwrap();
     wait_for_round();
     assert_all_equal(&nodes);
+    nodes.iter().for_each(Node::shutdown);
     let nodes = cluster.start_all::<Counting>();
     wait_for_round();
     nodes
@@ -166,7 +170,7 @@ fn upgrade_after_round(cluster: &Cluster) -> [Node<Counting>; 3] {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn restart_that_replays_rounds_of_old_release_raises_no_alarm() {
+fn upgrade_after_rounds_of_old_release_raises_no_alarm() {
     simulate(|| {
         assert_all_equal(&upgrade_after_round(&Cluster::new()));
         assert_no_alarm_logged();

@@ -149,6 +149,23 @@ fn cut_snapshot_and_unknown_heads_are_refused() {
 }
 
 #[test]
+fn raise_and_snapshot_of_version_2_keep_their_bytes() {
+    let mut machine = Typed::<super::leases::New>::default();
+    machine.apply(&AppliedEntry::new(LogPosition::ZERO, Timestamp(0), bytes("f204 00000002")));
+    let mut written = Vec::new();
+    machine.snapshot().write(&mut written).unwrap();
+    assert!(written.starts_with(&bytes("f203 00000002 0100 00000000000186a0")));
+}
+
+#[test]
+fn notice_to_drop_responses_keeps_its_bytes() {
+    const NOTICE: &str = "f102 0000000000000000 0000000000000001 00000002 00000000 0000000000000000 0000000000000000";
+    let mut machine = Typed::<Shapes>::default().restore(&mut &bytes(SNAPSHOT)[..]).unwrap();
+    apply(&mut machine, 9, bytes(NOTICE));
+    assert_eq!(apply(&mut machine, 10, encode_call::<Shapes>(ID, &Shape::Unit).unwrap())[0], 1);
+}
+
+#[test]
 fn mark_and_report_keep_their_bytes() {
     World::run(1, async |world| {
         let cluster = SimCluster::start(&world, 1, |_| Typed::<Shapes>::default());

@@ -1,15 +1,17 @@
 //! Typed nodes on the kernel's sockets and files.
 
+use std::fs;
 use std::io::Cursor;
 
+use bytes::Bytes;
 use node_tests::real::{TEST_TIMEOUT, configure_for_test, free_address, id};
 use raft_grpc::typed::Typed;
 use raft_grpc::{
-    BackupReader, Consistency, GroupConfig, GroupId, Host, Inspector, LocalCluster, NodeConfig,
-    RaftHandle, StateMachine as _, rescue_backup,
+    BackupReader, Consistency, GroupConfig, GroupId, Host, Inspector, LocalCluster, LogIndex,
+    NodeConfig, Payload, RaftHandle, StateMachine as _, rescue_backup,
 };
 
-use super::board::{Board, Command};
+use super::board::{Board, Command, Counting};
 
 async fn add(node: &RaftHandle<Typed<Board>>, amount: u64) -> u64 {
     node.call(Command::Add { amount }).await.unwrap().total
@@ -62,4 +64,36 @@ async fn host_serves_calls_and_restores_backup_as_another_group() {
     assert_eq!([add(&second, 10).await, add(&first, 1).await], [15, 6]);
     assert_eq!(add(&host.group(GroupId(2)).unwrap(), 1).await, 16);
     host.shutdown().await;
+}
+
+/// Begins rounds until one has put a digest into the log.
+async fn log_digest(node: &RaftHandle<Typed<Board>>) {
+    let is_report =
+        |payload: &Payload| matches!(payload, Payload::Command(it) if it.starts_with(&[0xf1, 2]));
+    loop {
+        node.propose(Bytes::from_static(&[0xf1, 1])).await.unwrap();
+        let log = node.committed_entries(LogIndex(0), 1 << 20).await.unwrap().entries;
+        if log.iter().any(|entry| is_report(&entry.payload)) {
+            return;
+        }
+    }
+}
+
+#[tokio::test]
+async fn rescue_with_new_effect_tells_that_replay_differs() {
+    let (dir, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let start = LocalCluster::start_with(dir.path(), 1, |_| Typed::default(), configure_for_test);
+    let cluster = start.await.unwrap();
+    let node = cluster.node(id(1));
+    add(&node, 1).await;
+    tokio::time::timeout(TEST_TIMEOUT, log_digest(&node)).await.unwrap();
+    // The files as a crash would leave them.
+    for file in fs::read_dir(dir.path().join(id(1).to_string())).unwrap().flatten() {
+        let _ = fs::copy(file.path(), copy.path().join(file.file_name()));
+    }
+    cluster.shutdown().await.unwrap();
+
+    let open = || Inspector::open(copy.path()).unwrap();
+    assert_eq!(rescue_backup(open(), Typed::<Board>::default()).unwrap().replay_differs, None);
+    assert!(rescue_backup(open(), Typed::<Counting>::default()).unwrap().replay_differs.is_some());
 }

@@ -1,12 +1,16 @@
 //! The upgrade test of `raft-testkit` finds the edits that lose data or split nodes.
 
 use std::io::{ErrorKind, Read};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use raft_grpc::typed::{Context, Replicated};
 use raft_grpc::{AppliedEntry, Capture, RestoreError, StateMachine};
 use raft_testkit::{Recording, UpgradeError};
 use serde::{Deserialize, Serialize};
+
+use super::leases::{New, NewCommand, Old, OldCommand};
 
 /// A release of a counter: its fields, those of its command, and `apply`.
 macro_rules! release {
@@ -71,7 +75,8 @@ fn recording_of_version_1_keeps_its_bytes_and_replays() {
 
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("recording");
-    first_release().save(&path).unwrap();
+    // A new recording differs only by the texts, which that release did not have.
+    loaded.save(&path).unwrap();
     assert_eq!(std::fs::read(&path).unwrap(), std::fs::read(pinned).unwrap());
     assert_eq!(first_release().save(&path).unwrap_err().kind(), ErrorKind::AlreadyExists);
 }
@@ -155,6 +160,81 @@ fn declared_rename_replays_but_stops_old_nodes() {
         |it, by| add(&mut it.sum, by.step),
         const RENAMED: &[(&str, &str)] = &[("total", "sum")];);
     assert!(stops_old_nodes::<Aliased>().contains("now has `sum`"));
+}
+
+#[test]
+fn changed_default_is_found_unless_accepted() {
+    fn usual<const DAYS: u64>() -> u64 {
+        DAYS
+    }
+    fn is_usual<const DAYS: u64>(days: &u64) -> bool {
+        *days == DAYS
+    }
+    release!(Year {} KeepYear {
+        #[serde(default = "usual::<365>", skip_serializing_if = "is_usual::<365>")] days: u64
+    } (), |_, _| ());
+    release!(Month {} KeepMonth {
+        #[serde(default = "usual::<30>", skip_serializing_if = "is_usual::<30>")] days: u64
+    } (), |_, _| ());
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("recording");
+    Recording::record_typed::<Year>([KeepYear { days: 365 }]).unwrap().save(&path).unwrap();
+    let recording = Recording::load(&path).unwrap();
+    recording.replay_typed::<Year>().unwrap();
+    let changed = recording.replay_typed::<Month>();
+    assert!(
+        matches!(&changed, Err(UpgradeError::Meaning { word, .. }) if word == "365"),
+        "{changed:?}"
+    );
+    recording.accept(&["days"]).replay_typed::<Month>().unwrap();
+}
+
+#[test]
+fn capture_that_changes_later_is_found() {
+    /// Its clones share the number.
+    #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(from = "u64", into = "u64")]
+    struct Shared(Arc<AtomicU64>);
+
+    impl From<u64> for Shared {
+        fn from(total: u64) -> Self {
+            Self(Arc::new(total.into()))
+        }
+    }
+
+    impl From<Shared> for u64 {
+        fn from(shared: Shared) -> Self {
+            shared.0.load(Ordering::Relaxed)
+        }
+    }
+
+    impl PartialEq for Shared {
+        fn eq(&self, other: &Self) -> bool {
+            u64::from(self.clone()) == u64::from(other.clone())
+        }
+    }
+
+    release!(Till { total: Shared } Pay { step: u64 } (),
+        |it, by| _ = it.total.0.fetch_add(by.step, Ordering::Relaxed));
+    let recording = Recording::record_typed::<Till>((1..=8).map(|step| Pay { step })).unwrap();
+    let changed = recording.replay_typed::<Till>();
+    assert!(matches!(changed, Err(UpgradeError::Diverges { after: 2, .. })), "{changed:?}");
+}
+
+#[test]
+fn recording_replays_in_its_own_version() {
+    let old =
+        Recording::record_typed::<Old>([1, 1, 5000].map(|millis| OldCommand::Take { millis }));
+    let new =
+        Recording::record_typed::<New>([NewCommand::Take { millis: 1 }, NewCommand::Shout(1)]);
+    for recording in [old.unwrap().accept(&["OldCommand"]), new.clone().unwrap()] {
+        recording.replay_typed::<New>().unwrap();
+        recording.check_rolling_upgrade::<New>().unwrap();
+    }
+    assert!(matches!(
+        new.unwrap().replay_typed::<Old>(),
+        Err(UpgradeError::Command { command: 1, .. })
+    ));
 }
 
 /// A counter on bytes. It skips commands that do not begin with `KIND`.

@@ -1,0 +1,55 @@
+//! Deadlines fire without a caller.
+
+use node_tests::simulated::{advance_time, simulate};
+
+use super::cluster::{Cluster, Node, SECOND};
+use super::leases::{Change, Old, OldCommand};
+
+/// Looks at the log first, because a read would wake an idle group.
+#[track_caller]
+fn assert_expired_within(node: &Node<Old>, late_ms_max: u64) {
+    let last = node.last_index();
+    let history = node.state().history;
+    let [_, (index, Change::Expired { late_ms, .. })] = history[..] else { panic!("{history:?}") };
+    assert!(index <= last && late_ms <= late_ms_max, "{history:?}, in a log up to {last}");
+}
+
+#[test]
+fn deadline_of_idle_group_costs_one_entry() {
+    simulate(|| {
+        let nodes = Cluster::new().on_hosts().start_all::<Old>();
+        advance_time(2 * SECOND); // Until the leader has logged the directories of its members.
+        let taken = nodes[1].call(OldCommand::Take { millis: 5000 }).unwrap();
+        advance_time(4 * SECOND);
+        assert_eq!(nodes[0].last_index(), taken);
+        advance_time(4 * SECOND);
+        assert_eq!(nodes[0].last_index(), taken.next());
+        nodes.iter().for_each(|node| assert_expired_within(node, 200));
+    });
+}
+
+#[test]
+fn deadline_of_idle_group_fires_after_failover() {
+    simulate(|| {
+        let cluster = Cluster::new().on_hosts();
+        let nodes = cluster.start_all::<Old>();
+        nodes[1].call(OldCommand::Take { millis: 5000 }).unwrap();
+        advance_time(4 * SECOND);
+        cluster.machines.isolate(1);
+        advance_time(14 * SECOND);
+        assert_expired_within(&nodes[2], 10_000);
+    });
+}
+
+#[test]
+fn deadline_fires_after_restore_of_backup() {
+    simulate(|| {
+        let mut cluster = Cluster::new();
+        let [node, ..] = &cluster.start_all::<Old>();
+        node.call(OldCommand::Take { millis: 3000 }).unwrap();
+        cluster.restore(&node.backup().unwrap());
+        let nodes = [1, 2, 3].map(|number| cluster.start::<Old>(number));
+        advance_time(9 * SECOND);
+        assert_expired_within(&nodes[0], 5000);
+    });
+}

@@ -1,0 +1,92 @@
+//! A subscriber gets each event, or the reason why not.
+
+use node_tests::simulated::{TEST_TIMEOUT, advance_time, block_on, id, simulate, world};
+use raft_grpc::typed::{Context, Emits as _, Emitted, Replicated as _, SubscriptionEnd};
+use raft_grpc::{Consistency, LogIndex};
+use raft_testkit::Task;
+
+use super::cluster::{Cluster, Node, SECOND};
+use super::leases::{Change, New, NewCommand, take_for_long};
+
+fn next_after(node: &Node<New>, index: LogIndex) -> Task<Result<Emitted<Change>, SubscriptionEnd>> {
+    node.spawn(async move |node| node.subscribe(index).recv().await)
+}
+
+#[test]
+fn subscriber_begins_with_read_and_goes_on_at_another_node() {
+    simulate(|| {
+        let nodes = Cluster::new().start_all::<New>();
+        nodes[0].call(take_for_long()).unwrap();
+        let (seen, first, position) = nodes[1].run(async |node| {
+            let begin = node.query_and_subscribe(Consistency::Linearizable, |it| it.history.len());
+            let (seen, mut subscription) = begin.await.unwrap();
+            for bytes in [1, 2] {
+                node.call(NewCommand::Shout(bytes)).await.unwrap();
+            }
+            (seen, subscription.recv().await.unwrap(), subscription.position())
+        });
+        assert_eq!((seen, first.index), (1, position));
+        assert_eq!(first.events, [Change::Shouted("!".into())]);
+        let second = block_on(next_after(&nodes[2], position)).unwrap();
+        assert_eq!(second.events, [Change::Shouted("!!".into())]);
+    });
+}
+
+#[test]
+fn subscriber_behind_journal_or_snapshot_has_missed_events() {
+    simulate(|| {
+        let cluster = Cluster::new();
+        let nodes = cluster.start_all::<New>();
+        let [first, second, third] =
+            [1, 3 << 20, 3 << 20].map(|bytes| nodes[0].call(NewCommand::Shout(bytes)).unwrap());
+        assert_eq!(block_on(next_after(&nodes[0], first)), Err(SubscriptionEnd::Missed));
+        assert_eq!(block_on(next_after(&nodes[0], second)).unwrap().index, third);
+        nodes[1].snapshot().unwrap();
+        let restarted = cluster.start::<New>(2);
+        assert_eq!(block_on(next_after(&restarted, second)), Err(SubscriptionEnd::Missed));
+    });
+}
+
+#[test]
+fn subscription_ends_at_node_that_is_removed_or_stopped() {
+    simulate(|| {
+        let nodes = Cluster::new().start_all::<New>();
+        let index = nodes[0].call(take_for_long()).unwrap();
+        let [_, stopped, removed] = nodes.each_ref().map(|node| next_after(node, index));
+        nodes[0].run(async |node| node.remove_member(id(3), TEST_TIMEOUT).await).unwrap();
+        assert_eq!(block_on(removed), Err(SubscriptionEnd::NotAMember));
+        nodes[1].shutdown();
+        assert_eq!(block_on(stopped), Err(SubscriptionEnd::ShuttingDown));
+    });
+}
+
+fn assert_only_isolated_node_ends_subscription(cluster: &Cluster) {
+    let nodes = cluster.start_all::<New>();
+    let index = nodes[0].call(take_for_long()).unwrap();
+    let [_, quiet, isolated] = nodes.each_ref().map(|node| next_after(node, index));
+    let ahead = next_after(&nodes[1], LogIndex(1 << 50));
+    advance_time(2 * SECOND);
+    cluster.machines.isolate(3);
+    let begin = world().now();
+    assert_eq!(block_on(isolated), Err(SubscriptionEnd::NoLeader));
+    assert!(world().now() - begin < 30 * SECOND);
+    assert_eq!(block_on(ahead), Err(SubscriptionEnd::AheadOfLog));
+    let next = nodes[0].call(take_for_long()).unwrap();
+    assert_eq!(block_on(quiet).unwrap().index, next);
+}
+
+#[test]
+fn subscription_ends_at_isolated_node() {
+    simulate(|| assert_only_isolated_node_ends_subscription(&Cluster::new()));
+}
+
+#[test]
+fn subscription_ends_in_idle_group_of_isolated_host() {
+    simulate(|| assert_only_isolated_node_ends_subscription(&Cluster::new().on_hosts()));
+}
+
+#[test]
+fn unit_test_collects_events_of_apply() {
+    let apply = || New::default().apply(take_for_long(), Context::default());
+    assert_eq!(New::collect_events(apply).1, [Change::Taken { version: 1 }]);
+}

@@ -1,0 +1,202 @@
+//! A rolling upgrade under random faults, with early calls, deadlines and subscribers:
+//!
+//! - no old node stops;
+//! - each deadline fires on all nodes at one entry;
+//! - each subscriber sees the log's events, or a stated end.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use node_tests::simulated::{advance_time, simulate_seed, wait_until, world};
+use raft_grpc::typed::{SubscriptionEnd, Typed};
+use raft_grpc::{Consistency, LogIndex, RaftHandle};
+
+use super::cluster::{Cluster, Node, SECOND, assert_no_alarm_logged};
+use super::leases::{Change, Leases, New, NewCommand, Old, Release};
+
+/// What a subscriber has seen since it last read the state.
+#[derive(Default)]
+struct Stretch {
+    after: LogIndex,
+    until: LogIndex,
+    events: Vec<(LogIndex, Change)>,
+}
+
+type Subscriber = Rc<RefCell<Vec<Stretch>>>;
+
+/// Goes on where the subscriber has stopped, at whichever node that was.
+async fn follow<C: Release>(node: RaftHandle<Typed<Leases<C>>>, subscriber: Subscriber) {
+    loop {
+        let until = subscriber.borrow().last().expect("it has a stretch").until;
+        let mut subscription = node.subscribe(until);
+        let end = loop {
+            let emitted = match subscription.recv().await {
+                Ok(emitted) => emitted,
+                Err(end) => break end,
+            };
+            let mut stretches = subscriber.borrow_mut();
+            let stretch = stretches.last_mut().expect("it has a stretch");
+            stretch.until = subscription.position();
+            stretch.events.extend(emitted.events.into_iter().map(|it| (emitted.index, it)));
+        };
+        match end {
+            SubscriptionEnd::Missed => {
+                if let Ok(((), new)) = node.query_and_subscribe(Consistency::Stale, |_| ()).await {
+                    let (after, until) = (new.position(), new.position());
+                    subscriber.borrow_mut().push(Stretch { after, until, events: Vec::new() });
+                }
+            }
+            SubscriptionEnd::NoLeader => {}
+            SubscriptionEnd::ShuttingDown => return,
+            end => panic!("{end}"),
+        }
+        tokio::time::sleep(SECOND / 10).await;
+    }
+}
+
+enum Member {
+    Old(Node<Old>),
+    New(Node<New>),
+}
+
+/// Runs the same code for either release.
+macro_rules! with_node {
+    ($member:expr, $node:ident => $work:expr) => {
+        match $member {
+            Member::Old($node) => $work,
+            Member::New($node) => $work,
+        }
+    };
+}
+
+struct Run {
+    cluster: Cluster,
+    members: Vec<Member>,
+    /// One for each member.
+    subscribers: Vec<Subscriber>,
+}
+
+impl Run {
+    fn start(cluster: Cluster) -> Self {
+        let members = cluster.start_all::<Old>().map(Member::Old).into();
+        let subscribers = Vec::from_iter((0..3).map(|_| Rc::new(vec![Stretch::default()].into())));
+        let run = Self { cluster, members, subscribers };
+        (0..3).for_each(|place| run.subscribe(place));
+        run
+    }
+
+    fn subscribe(&self, place: usize) {
+        let subscriber = Rc::clone(&self.subscribers[place]);
+        with_node!(&self.members[place], it => drop(it.spawn(async |node| follow(node, subscriber).await)));
+    }
+
+    /// Starts two members again, and lets their subscribers swap. Only the first may be upgraded.
+    fn restart_two(&mut self, first: usize, second: usize, upgrades: bool) {
+        self.assert_no_failure();
+        self.cluster.kill(first + 1);
+        self.cluster.kill(second + 1);
+        self.subscribers.swap(first, second);
+        self.restart(first, upgrades);
+        self.restart(second, false);
+    }
+
+    fn restart(&mut self, place: usize, upgrades: bool) {
+        self.assert_no_failure();
+        self.members[place] = match self.members[place] {
+            Member::Old(_) if !upgrades => Member::Old(self.cluster.start(place + 1)),
+            _ => Member::New(self.cluster.start(place + 1)),
+        };
+        self.subscribe(place);
+    }
+
+    fn step(&mut self) {
+        let (place, millis) = (random(3) as usize, random(6000));
+        let member = &self.members[place];
+        match (random(16), member) {
+            (0, _) => self.restart(place, random(2) == 0),
+            (1, _) => {
+                with_node!(member, it => it.shutdown());
+                self.restart(place, random(2) == 0);
+            }
+            (2, _) => self.restart_two(place, (place + 1) % 3, random(2) == 0),
+            (3, _) => self.cluster.machines.isolate(place + 1),
+            (4 | 5, _) => world().heal(),
+            (6, _) => {
+                with_node!(member, it => drop(it.spawn(async |node| node.snapshot(SECOND).await)))
+            }
+            (7..11, Member::New(it)) => {
+                drop(it.spawn(async |node| node.call(NewCommand::Shout(0)).await))
+            }
+            _ => {
+                with_node!(member, it => drop(it.spawn(async move |node| node.call(Release::take(millis)).await)))
+            }
+        }
+        advance_time(Duration::from_millis(random(1000)));
+    }
+
+    fn assert_no_failure(&self) {
+        for member in &self.members {
+            let failure = with_node!(member, it => it.failure());
+            assert!(failure.is_none(), "a node has stopped: {failure:?}");
+        }
+        let panics = world().take_panics();
+        assert!(panics.is_empty(), "{}", panics.concat());
+    }
+
+    /// Waits for all deadlines, and returns the history, which all nodes must have.
+    fn settle(&self) -> Vec<(LogIndex, Change)> {
+        world().heal();
+        // Longer than a call and its lease, and without a request that could fire the deadline.
+        advance_time(25 * SECOND);
+        self.assert_no_failure();
+        let state = |member: &Member| with_node!(member, it => { let it = it.state(); (it.ends, it.history) });
+        let (ends, history) = state(&self.members[0]);
+        assert!(ends.is_empty(), "deadlines have not fired: {ends:?}");
+        for member in &self.members {
+            assert_eq!(state(member).1, history);
+        }
+        history
+    }
+
+    fn check_subscribers(&self, history: &[(LogIndex, Change)]) {
+        let last = history.last().map_or(LogIndex(0), |it| it.0);
+        for subscriber in &self.subscribers {
+            let has_all = || subscriber.borrow().last().is_some_and(|it| it.until >= last);
+            wait_until("a subscriber gets the last event", has_all);
+            for Stretch { after, until, events } in &*subscriber.borrow() {
+                let logged = history.iter().filter(|(index, _)| after < index && index <= until);
+                assert_eq!(*events, Vec::from_iter(logged.cloned()), "after {after}");
+            }
+        }
+    }
+}
+
+fn random(end: u64) -> u64 {
+    world().random() % end
+}
+
+fn upgrade_under_faults(cluster: Cluster) {
+    let mut run = Run::start(cluster);
+    (0..test_size::quick_or_full(30, 60)).for_each(|_| run.step());
+    run.check_subscribers(&run.settle());
+    for place in 0..3 {
+        if matches!(run.members[place], Member::Old(_)) {
+            run.restart(place, true);
+        }
+    }
+    for member in &run.members {
+        wait_until("the version rises", || with_node!(member, it => it.version()) == 2);
+    }
+    assert_no_alarm_logged();
+}
+
+#[test]
+fn upgrade_under_random_faults_keeps_nodes_deadlines_and_events() {
+    test_size::run_seeds(test_size::share(16), |seed| {
+        simulate_seed(seed, move || {
+            let cluster = Cluster::new();
+            upgrade_under_faults(if seed.is_multiple_of(2) { cluster } else { cluster.on_hosts() });
+        });
+    });
+}

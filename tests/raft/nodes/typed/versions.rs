@@ -1,0 +1,95 @@
+//! The version of a cluster rises when all members run it.
+
+use node_tests::simulated::{TEST_TIMEOUT, advance_time, id, simulate, wait_until};
+use raft_grpc::typed::{CallError, encode_call};
+use raft_grpc::{Fatal, LogIndex, NotApplied, StartError};
+
+use super::cluster::{Cluster, SECOND};
+use super::leases::{Change, New, NewCommand, Old, take_for_long};
+
+const EARLY: CallError = CallError::NotApplied(NotApplied::UnknownCommand);
+
+#[test]
+fn new_cluster_has_version_of_its_release_at_first_call() {
+    simulate(|| {
+        let cluster = Cluster::new();
+        let nodes = [1, 2, 3].map(|number| cluster.start::<New>(number));
+        let index = nodes[2].call(take_for_long()).unwrap();
+        assert_eq!(nodes[0].state().history, [(index, Change::Taken { version: 2 })]);
+    });
+}
+
+#[test]
+fn early_command_is_refused_until_last_member_is_upgraded() {
+    simulate(|| {
+        let cluster = Cluster::with_config(|it| it.trailing_bytes_max = 1 << 20).on_hosts();
+        let [_, _, old] = cluster.start_all::<Old>();
+        old.call(take_for_long()).unwrap();
+        let [first, second] = [1, 2].map(|number| cluster.start::<New>(number));
+        first.lead();
+        assert_eq!(first.call(NewCommand::Shout(0)), Err(EARLY));
+        assert_eq!(second.call_with_id(second.new_id(), NewCommand::Shout(0)), Err(EARLY));
+        let bytes = encode_call::<New>(first.new_id(), &NewCommand::Shout(0)).unwrap();
+        let proposed = first.run(async |node| node.propose(bytes).await);
+        assert_eq!(proposed, Err(NotApplied::UnknownCommand.into()));
+        first.call(take_for_long()).unwrap();
+        assert!(first.commands_after(LogIndex(0)).iter().all(|it| it[0] == 0xf1));
+        assert_eq!(old.state().history.len(), 2);
+
+        let third = cluster.start::<New>(3);
+        third.run(async |node| node.wait_for_version(2).await).unwrap();
+        third.call(take_for_long()).unwrap();
+        second.call(NewCommand::Shout(0)).unwrap();
+        let changes = Vec::from_iter(third.state().history.into_iter().take(3).map(|it| it.1));
+        assert_eq!(changes, [1, 1, 2].map(|version| Change::Taken { version }));
+    });
+}
+
+#[test]
+fn voter_that_is_down_holds_version_back_in_idle_cluster_until_it_is_removed() {
+    simulate(|| {
+        let cluster = Cluster::new();
+        cluster.start_all::<Old>();
+        cluster.kill(3);
+        let [first, _second] = [1, 2].map(|number| cluster.start::<New>(number));
+        first.lead();
+        advance_time(3 * SECOND);
+        let last = first.last_index();
+        advance_time(35 * SECOND);
+        assert_eq!((first.version(), first.last_index()), (1, last));
+        first.run(async |node| node.remove_member(id(3), TEST_TIMEOUT).await).unwrap();
+        wait_until("the version rises", || first.version() == 2);
+    });
+}
+
+#[test]
+fn member_that_has_gone_back_holds_version_back() {
+    simulate(|| {
+        let cluster = Cluster::new();
+        cluster.start_all::<Old>()[0].call(take_for_long()).unwrap();
+        let [first, second] = [1, 2].map(|number| cluster.start::<New>(number));
+        first.lead();
+        advance_time(2 * SECOND);
+        second.shutdown();
+        let second = cluster.start::<Old>(2);
+        let third = cluster.start::<New>(3);
+        advance_time(3 * SECOND);
+        assert_eq!(third.call(NewCommand::Shout(0)), Err(EARLY));
+        assert_eq!(second.state().history.len(), 1);
+    });
+}
+
+#[test]
+fn old_release_stops_at_raised_version_in_log_and_in_snapshot() {
+    simulate(|| {
+        let cluster = Cluster::new();
+        let nodes = cluster.start_all::<New>();
+        nodes[0].call(take_for_long()).unwrap();
+        nodes[1].shutdown();
+        let refused = cluster.try_start::<Old>(2).err().expect("its snapshot has the version");
+        assert!(matches!(refused, StartError::Snapshot(Fatal::Restore { .. })), "{refused}");
+        assert_eq!(cluster.start::<New>(2).version(), 2);
+        let failure = cluster.start::<Old>(3).wait_for_failure().to_string();
+        assert!(failure.contains("the cluster has the version 2"), "{failure}");
+    });
+}
