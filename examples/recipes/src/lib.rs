@@ -15,6 +15,7 @@ pub mod existing_data;
 #[allow(dead_code, reason = "its `main` needs three machines")]
 pub mod first_program;
 pub mod found_group;
+pub mod holds;
 pub mod leader_duties;
 pub mod lock;
 pub mod long_query;
@@ -25,3 +26,4 @@ pub mod own_server;
 pub mod rescue;
 pub mod scoreboard;
 pub mod versions;
+pub mod watch_holds;

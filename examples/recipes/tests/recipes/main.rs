@@ -6,6 +6,7 @@ mod exactly_once;
 mod faults;
 mod groups;
 mod guide;
+mod holds;
 mod leases;
 mod operations;
 mod released;
