@@ -123,13 +123,13 @@ impl Run {
             (3, _) => self.cluster.machines.isolate(place + 1),
             (4 | 5, _) => world().heal(),
             (6, _) => {
-                with_node!(member, it => drop(it.spawn(async |node| node.snapshot(SECOND).await)))
+                with_node!(member, it => drop(it.spawn(async |node| node.snapshot(SECOND).await)));
             }
             (7..11, Member::New(it)) => {
-                drop(it.spawn(async |node| node.call(NewCommand::Shout(0)).await))
+                drop(it.spawn(async |node| node.call(NewCommand::Shout(0)).await));
             }
             _ => {
-                with_node!(member, it => drop(it.spawn(async move |node| node.call(Release::take(millis)).await)))
+                with_node!(member, it => drop(it.spawn(async move |node| node.call(Release::take(millis)).await)));
             }
         }
         advance_time(Duration::from_millis(random(1000)));
