@@ -2,6 +2,7 @@
 //! its data. This layer wires the others together, and none of them uses it.
 
 pub(crate) mod backup;
+mod duty;
 pub(crate) mod group;
 pub(crate) mod handle;
 pub(crate) mod host;

@@ -2,17 +2,25 @@
 // link wins, so these replace the definitions at the end of each page.
 
 //! [Typed state machines]: crate::guide::typed
-//! [upgrades]: crate::guide::typed#upgrades
+//! [deadlines]: crate::guide::typed#deadlines
+//! [events]: crate::guide::typed#events
+//! [versions]: crate::guide::typed#versions
+//! [edits]: crate::guide::typed#edits
+//! [alarms]: crate::guide::typed#alarms
 //! [upgrade test]: crate::guide::typed#test-an-upgrade
+//! [State machines on bytes]: crate::guide::bytes
 //! [operations]: crate::guide::operations
+//! [security]: crate::guide::operations#security
+//! [admin requests]: crate::guide::operations#admin-routes
+//! [backup]: crate::guide::operations#backup
 //! [Replicate a database]: crate::guide::database
 //! [Many groups]: crate::guide::groups
-//! [backup]: crate::guide::operations#backup
-//! [failed snapshots]: crate::guide::operations#when-snapshots-fail
 //!
 #![doc = include_str!("../docs/guide.md")]
 
 /// [library guide]: crate::guide
+/// [deadlines example]: crate::guide#deadlines
+/// [events example]: crate::guide#events
 /// [Replicate a database]: crate::guide::database
 /// [members]: crate::guide::operations#members
 /// [backup]: crate::guide::operations#backup
@@ -21,6 +29,20 @@
 #[doc = include_str!("../docs/typed.md")]
 #[expect(clippy::test_attr_in_doctest, reason = "the tests of `examples/recipes` run it")]
 pub mod typed {}
+
+/// [library guide]: crate::guide
+/// [determinism]: crate::guide#keep-it-deterministic
+/// [reads]: crate::guide#reads
+/// [duty]: crate::guide#a-leaders-duties
+/// [fencing]: crate::guide#what-clocks-can-do-to-a-lease
+/// [upgrades]: crate::guide::typed#upgrades
+/// [upgrade test]: crate::guide::typed#test-an-upgrade
+/// [Replicate a database]: crate::guide::database
+/// [backup]: crate::guide::operations#backup
+/// [failed snapshots]: crate::guide::operations#when-snapshots-fail
+///
+#[doc = include_str!("../docs/bytes.md")]
+pub mod bytes {}
 
 /// [fencing]: crate::guide#what-clocks-can-do-to-a-lease
 /// [own server]: crate::guide#your-own-server-network-or-disk
@@ -43,9 +65,10 @@ pub mod groups {}
 
 /// [library guide]: crate::guide
 /// [backup]: crate::guide::operations#backup
-/// [exactly once]: crate::guide#commands-that-take-effect-exactly-once
-/// [upgrades]: crate::guide#prepare-for-upgrades
-/// [tick]: crate::guide#timers
+/// [exactly once]: crate::guide::bytes#commands-that-take-effect-exactly-once
+/// [upgrades]: crate::guide::bytes#prepare-for-upgrades
+/// [tick]: crate::guide::bytes#timers
+/// [State machines on bytes]: crate::guide::bytes
 /// [full log]: crate::guide::operations#shutdown-and-failures
 /// [admin routes]: crate::guide::operations#admin-routes
 ///

@@ -45,7 +45,7 @@
 //! # }
 //! ```
 //!
-//! **Continue with the [`guide`]**: it has a complete program, exactly-once commands, reads and
+//! **Continue with the [`guide`]**: it has a complete program, reads, deadlines, events and
 //! tests. Its [second part](guide::operations) has members, security, monitoring and backups.
 //!
 //! # Names by task
@@ -53,17 +53,19 @@
 //! | to | use |
 //! |---|---|
 //! | replicate a struct | the module `typed`, and its [guide](guide::typed) |
-//! | write a state machine on bytes | [`StateMachine`], [`AppliedEntry`], [`Capture`], [`RestoreError`] |
+//! | write a state machine [on bytes](guide::bytes) | [`StateMachine`], [`AppliedEntry`], [`Capture`], [`RestoreError`] |
 //! | try it on several nodes in one process | [`LocalCluster`] |
 //! | run a node | [`start`], [`NodeConfig`], [`PeerSecurity`], [`NodeTask`]; [`StartError`], [`Fatal`] |
 //! | write | [`RaftHandle::propose`], [`Applied`]; [`ProposeError`] |
 //! | retry a write | [`ExactlyOnce`], [`CommandId`]; [`IdRefusal`] |
 //! | read | [`RaftHandle::read`], [`Consistency`], [`ReadGuard`]; [`ReadError`] |
 //! | change the members or the leader | [`RaftHandle`], [`Membership`]; [`OrderError`] |
+//! | serve operators on a route of yours | `RaftHandle::admin` and `AdminRequest`, with the feature `serde` |
+//! | run work on the leader only | [`RaftHandle::while_leading`] |
 //! | decide when a cluster may use a new format | [`VersionRule`] |
 //! | watch a node | [`RaftHandle::status`], [`NodeStatus`], [`Unfit`], [`Events`], [`NodeEvent`] |
 //! | follow the log | [`RaftHandle::committed_entries`], [`CommittedEntries`] |
-//! | restore a backup, or rescue a node's data | [`restore_backup`], [`rescue_backup`], [`Inspector`] |
+//! | save or restore a backup, or rescue a node's data | [`RaftHandle::backup_to`], [`restore_from`], [`rescue_backup`], [`Inspector`] |
 //! | run [many groups](guide::groups) in one process (multi-Raft) | [`Host`], [`GroupConfig`], [`GroupId`] |
 //! | bring your own listener, server or disk | [`start_on`], [`start_with`], [`NodeIo`], [`RaftService`], [`Disk`] |
 //!
@@ -112,6 +114,8 @@
 //! each other, so a node listens only on loopback addresses unless [`PeerSecurity::Plaintext`] is
 //! set.
 
+#[cfg(feature = "serde")]
+mod admin;
 mod api;
 mod common;
 mod config;
@@ -134,6 +138,9 @@ pub mod typed;
 mod unfit;
 mod version_rule;
 
+#[cfg(feature = "serde")]
+pub use admin::{AdminFailure, AdminRequest, AdminResponse, AdminStatus};
+pub use api::backup::saved::{BackupError, restore_from};
 pub use api::backup::{BackupReader, restore_backup};
 pub use api::group::NodeTask;
 pub use api::handle::{Consistency, RaftHandle};

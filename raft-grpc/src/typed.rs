@@ -67,6 +67,7 @@ mod local;
 mod machine;
 mod mailbox;
 mod notice;
+mod operator;
 mod parts;
 mod replay;
 mod replicated;
@@ -79,7 +80,7 @@ pub mod testing;
 mod versions;
 
 pub use cache::Cache;
-pub use call::CallError;
+pub use call::{CallError, CallOptions, Called};
 pub use codec::FormatError;
 pub use comparison::Comparison;
 pub use convert::convert_backup;

@@ -6,22 +6,16 @@ use std::io::IsTerminal as _;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::routing::{get, post};
+use axum::routing::get;
 use bytes::Bytes;
 use clap::Parser;
 use metrics_exporter_prometheus::PrometheusBuilder;
-use raft_grpc::{
-    Consistency, NodeConfig, NodeId, NotApplied, OrderError, ProposeError, RaftHandle,
-};
+use raft_grpc::{Consistency, NodeConfig, NodeId, NotApplied, ProposeError, RaftHandle};
 use store::Store;
-
-/// How long a change of the members may take.
-const MINUTE: Duration = Duration::from_secs(60);
 
 /// One node of a replicated key-value store.
 #[derive(Parser)]
@@ -79,21 +73,13 @@ async fn run(options: Options) -> Result<(), Box<dyn Error + Send + Sync>> {
     config.advertise = Some(listen.to_string());
     let (node, task) = raft_grpc::start(config, Store::open(&data.join("state.redb"))?).await?;
 
-    let add = move |State(node): Node, Path(number): Path<u64>| async move {
-        let id = NodeId::new(number).ok_or_else(invalid_id_error)?;
-        let address = raft(id).map_err(|why| (StatusCode::BAD_REQUEST, why))?;
-        node.add_member(id, &address.to_string(), MINUTE).await.map_err(change_error)?;
-        // The node is a member by now, so no error may say that nothing has changed.
-        node.promote(id, MINUTE).await.map_err(in_doubt_error)?;
-        HttpResult::Ok(Vec::new())
-    };
+    let token = std::env::var("ADMIN_TOKEN").unwrap_or_default();
     let routes = Router::new()
         .route("/keys/{key}", get(read).put(write).delete(delete))
-        .route("/members/{id}", post(add).delete(remove_member))
         .route("/status", get(status))
         .route("/metrics", get(|| async move { metrics.render() }))
         .with_state(node.clone())
-        .nest("/admin", recipes::admin::admin(node.clone()));
+        .merge(recipes::admin::admin(node.clone(), token));
     let http = address_of(options.address, 9000 + options.port_offset, id)?;
     let listener = tokio::net::TcpListener::bind(http).await?;
     let stop = node.clone();
@@ -144,23 +130,6 @@ async fn propose(node: RaftHandle<Store>, command: Vec<u8>) -> HttpResult {
     Err((status, format!("{why}\n")))
 }
 
-async fn remove_member(State(node): Node, Path(id): Path<u64>) -> HttpResult {
-    let id = NodeId::new(id).ok_or_else(invalid_id_error)?;
-    node.remove_member(id, MINUTE).await.map(|()| Vec::new()).map_err(change_error)
-}
-
-fn change_error(why: OrderError) -> (StatusCode, String) {
-    if why.may_have_effect() { in_doubt_error(why) } else { unavailable_error(why) }
-}
-
-fn in_doubt_error(why: impl std::fmt::Display) -> (StatusCode, String) {
-    (StatusCode::GATEWAY_TIMEOUT, format!("{why}\n"))
-}
-
 fn unavailable_error(why: impl std::fmt::Display) -> (StatusCode, String) {
     (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"))
-}
-
-fn invalid_id_error() -> (StatusCode, String) {
-    (StatusCode::BAD_REQUEST, "ids begin at 1\n".to_owned())
 }

@@ -12,6 +12,9 @@ use std::time::{Duration, Instant};
 
 use raft_grpc::{BackupReader, NodeConfig, NodeId, StateMachine as _};
 use recipes::existing_data;
+use serde_json::{Value, json};
+
+const TOKEN: &str = "only-for-operators";
 
 /// A process that is killed with the test.
 struct Node(Child);
@@ -50,7 +53,7 @@ static PORTS: Mutex<()> = Mutex::new(());
 fn node_command(id: u64, data: &Path) -> Command {
     let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"));
     kv.args(["--id", &id.to_string(), "--address", &private_loopback_ip(), "--data"]).arg(data);
-    kv.arg(format!("--port-offset={}", *PORT_OFFSET));
+    kv.arg(format!("--port-offset={}", *PORT_OFFSET)).env("ADMIN_TOKEN", TOKEN);
     kv
 }
 
@@ -60,12 +63,16 @@ fn start(id: u64, data: &Path) -> Node {
 
 /// The status and the body of the answer, if there is one.
 fn request(id: u64, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
+    request_as(TOKEN, id, method, path, body)
+}
+
+fn request_as(token: &str, id: u64, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect(address_of(9000, id)).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
     let length = body.len();
     write!(
         stream,
-        "{method} {path} HTTP/1.1\r\nHost: kv\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
+        "{method} {path} HTTP/1.1\r\nHost: kv\r\nAuthorization: Bearer {token}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
     )
     .ok()?;
     let mut answer = String::new();
@@ -130,9 +137,9 @@ fn acknowledged_values_survive_killed_processes() {
         }
         assert!(retry_until_success(&[id], "GET", "/metrics", "").contains("raft_commit_index"));
         let status = retry_until_success(&[id], "GET", "/status", "");
-        let status: serde_json::Value = serde_json::from_str(&status).unwrap();
+        let status: Value = serde_json::from_str(&status).unwrap();
         assert_eq!(status["raft"]["id"], id);
-        assert_eq!(status["raft"]["membership"]["voters"], serde_json::json!([1, 2, 3]));
+        assert_eq!(status["raft"]["membership"]["voters"], json!([1, 2, 3]));
     }
     retry_until_success(&all, "DELETE", "/keys/color", "");
     assert_eq!(request(3, "GET", "/keys/color", "").unwrap().0, 404);
@@ -147,7 +154,7 @@ fn start_with_database_of_another_cluster_is_refused() {
         let _nodes = [1, 2, 3].map(|id| start(id, data.path()));
         let status =
             || serde_json::from_str(&retry_until_success(&[3], "GET", "/status", "")).unwrap();
-        let has_id = |status: serde_json::Value| {
+        let has_id = |status: Value| {
             let index = |name: &str| status["raft"][name].as_u64();
             !status["cluster_id"].is_null() && index("durable") >= index("commit")
         };
@@ -178,7 +185,7 @@ fn failed_write_has_status_of_its_outcome() {
     retry_until_success(&[1], "PUT", "/keys/color", "blue");
     assert_eq!(request(1, "PUT", "/keys/color", &"x".repeat(1 << 20)).unwrap().0, 413);
     let status = retry_until_success(&[1], "GET", "/status", "");
-    let status: serde_json::Value = serde_json::from_str(&status).unwrap();
+    let status: Value = serde_json::from_str(&status).unwrap();
     let leader = status["raft"]["leader"].as_u64().unwrap_or(1);
     nodes.retain(|(id, _)| *id == leader);
     // The lone leader appends commands until it notices that it has lost its majority. On a busy
@@ -201,15 +208,16 @@ fn member_change_whose_leader_dies_gets_504() {
     for id in 1..=3 {
         retry_until_success(&[id], "PUT", "/keys/color", "blue");
     }
-    let status = || -> serde_json::Value {
+    let status = || -> Value {
         serde_json::from_str(&retry_until_success(&[1], "GET", "/status", "")).unwrap()
     };
     let leader = status()["raft"]["leader"].as_u64().unwrap_or(1);
     let follower = 1 + leader % 3;
     // Node 4 does not run, so it is added and then waits for its promotion.
-    let change = std::thread::spawn(move || request(follower, "POST", "/members/4", ""));
+    let add = json!({"add_voter": {"id": 4, "address": address_of(7000, 4)}}).to_string();
+    let change = std::thread::spawn(move || request(follower, "POST", "/admin", &add));
     let deadline = Instant::now() + Duration::from_secs(60);
-    while status()["raft"]["membership"]["learners"] != serde_json::json!([4]) {
+    while status()["raft"]["membership"]["learners"] != json!([4]) {
         assert!(Instant::now() < deadline, "node 4 is not added");
     }
     nodes.retain(|(id, _)| *id == follower);
@@ -249,33 +257,30 @@ fn existing_data_reaches_member_and_backup_of_admin_routes() {
     let _nodes = [1, 2, 3].map(|id| start(id, data.path()));
     let _new =
         Node(node_command(4, data.path()).arg("--join").stderr(Stdio::null()).spawn().unwrap());
-    assert_eq!(retry_until_success(&[1], "GET", "/admin/ready", ""), "ready\n");
-    for (method, path, status) in [
-        ("PUT", "/admin/members/4", 400),
-        ("DELETE", "/admin/members/0", 400),
-        ("POST", "/admin/transfer/9", 409),
-    ] {
-        assert_eq!(request(1, method, path, "").unwrap().0, status, "{method} {path}");
-    }
-    retry_until_success(&[1], "PUT", "/admin/members/4", &address_of(7000, 4));
-    retry_until_success(&[1], "DELETE", "/admin/members/3", "");
-    while retry_until_success(&[1], "POST", "/admin/transfer/4", "") != "n4 leads\n" {}
-    assert_eq!(retry_until_success(&[4], "GET", "/keys/color", ""), "blue");
-
-    let get = |path| -> serde_json::Value {
-        serde_json::from_str(&retry_until_success(&[4], "GET", path, "")).unwrap()
+    let admin = |id, request: Value| -> Value {
+        let answer = retry_until_success(&[id], "POST", "/admin", &request.to_string());
+        serde_json::from_str(&answer).unwrap()
     };
-    assert_eq!(get("/admin/status")["id"], 4);
-    let members = get("/admin/members");
-    let voters = members.as_array().unwrap().iter().filter(|it| it["voter"] == true);
-    assert_eq!(Vec::from_iter(voters.map(|it| it["id"].as_u64().unwrap())), [1, 2, 4]);
+    admin(1, json!({"ready": {}}));
+    for (token, body, status) in [
+        ("", r#"{"status": {}}"#, 401),
+        ("a-guess", r#"{"status": {}}"#, 401),
+        (TOKEN, r#"{"remove_member": {"id": 0}}"#, 400),
+        (TOKEN, r#"{"transfer_leadership": {"to": 9}}"#, 409),
+    ] {
+        assert_eq!(request_as(token, 1, "POST", "/admin", body).unwrap().0, status, "{body}");
+    }
+    admin(1, json!({"replace_member": {"old": 3, "new": 4, "address": address_of(7000, 4)}}));
+    while admin(1, json!({"transfer_leadership": {"to": 4}}))["leader"] != 4 {}
+    assert_eq!(retry_until_success(&[4], "GET", "/keys/color", ""), "blue");
+    let status = admin(4, json!({"status": {}}));
+    assert_eq!(status["status"]["raft"]["membership"]["voters"], json!([1, 2, 4]));
 
-    let mut stream = TcpStream::connect(address_of(9000, 4)).unwrap();
-    stream.write_all(b"GET /admin/backup HTTP/1.0\r\n\r\n").unwrap();
-    let mut answer = BufReader::new(stream);
-    assert!(answer.by_ref().lines().any(|line| line.unwrap().is_empty()));
+    let path = data.path().join("state.backup");
+    admin(4, json!({"backup": {"path": path}}));
+    let mut backup = BackupReader::new(std::fs::File::open(path).unwrap()).unwrap();
     let empty = store::Store::open(&data.path().join("restored.redb")).unwrap();
-    let restored = empty.restore(&mut BackupReader::new(answer).unwrap()).unwrap();
+    let restored = empty.restore(&mut backup).unwrap();
     assert_eq!(restored.get("color").unwrap().unwrap(), b"blue");
 }
 

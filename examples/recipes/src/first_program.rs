@@ -1,9 +1,8 @@
-use std::collections::BTreeMap;
 use std::error::Error;
 use std::process::ExitCode;
 
+use raft_grpc::NodeConfig;
 use raft_grpc::typed::Typed;
-use raft_grpc::{NodeConfig, NodeId, PeerSecurity, TlsFiles};
 
 use crate::scoreboard::{Board, Command};
 
@@ -21,19 +20,7 @@ async fn main() -> ExitCode {
 }
 
 async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
-    let id = |number| NodeId::new(number).expect("ids begin at 1");
-    let peers = BTreeMap::from([
-        (id(1), "10.0.0.1:7081".to_owned()),
-        (id(2), "10.0.0.2:7081".to_owned()),
-        (id(3), "10.0.0.3:7081".to_owned()),
-    ]);
-    let mut config = NodeConfig::new("prod", id(1), "data/n1", "0.0.0.0:7081".parse()?, peers);
-    // "Security" in the guide's second part shows how to create the files.
-    config.security = PeerSecurity::Tls(TlsFiles {
-        ca: "certs/ca.pem".into(),
-        certificate: "certs/n1.pem".into(),
-        key: "certs/n1.key".into(),
-    });
+    let config: NodeConfig = toml::from_str(&std::fs::read_to_string("node.toml")?)?;
     let (node, task) = raft_grpc::start(config, Typed::<Board>::default()).await?;
 
     // Hand clones of `node` to your server. A call needs a leader, and so two nodes that run.

@@ -1,12 +1,10 @@
-//! Each module is one block of code in `docs/library.md`, `typed.md`, `library-operations.md`,
-//! `database.md` or `groups.md`, except `admin`, which the guide only names. `upgrade_test.rs` is a
-//! module of the tests.
+//! Each module is one block of code in `docs/library.md`, `typed.md`, `bytes.md`, `library-operations.md`,
+//! `database.md` or `groups.md`. `upgrade_test.rs` is a module of the tests.
 //! `cargo test --test recipes` runs them, and with `UPDATE_GOLDENFILES=1` copies them into those pages.
 #![allow(missing_docs, reason = "the guide explains them")]
 
 pub mod admin;
 pub mod async_calls;
-pub mod backup;
 pub mod change_feed;
 pub mod counter;
 pub mod exactly_once;
@@ -19,7 +17,6 @@ pub mod holds;
 pub mod leader_duties;
 pub mod lock;
 pub mod long_query;
-pub mod members;
 pub mod move_group;
 pub mod move_over;
 pub mod own_server;

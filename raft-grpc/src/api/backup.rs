@@ -14,6 +14,7 @@ use crate::config::NodeConfig;
 use crate::error::StartError;
 
 mod file;
+pub(crate) mod saved;
 mod staging;
 
 pub use file::BackupReader;
@@ -28,7 +29,7 @@ const LEFT_OUT: u64 = 1 << 32;
 /// Bootstraps from a backup: creates the data directory of a node whose cluster begins with a
 /// [snapshot](crate::StateMachine::snapshot) instead of an empty log. `position` is the last entry
 /// that the snapshot contains (dissertation §5.1: the state, and the last included index and term).
-/// A [`BackupReader`] gives the three from a file. Then start the node. A [`Host`](crate::Host) takes this as its group 0, and restores any group
+/// For a file, call [`restore_from`](crate::restore_from). Then start the node. A [`Host`](crate::Host) takes this as its group 0, and restores any group
 /// with [`restore_group`](crate::Host::restore_group).
 ///
 /// Do this for **every** initial member, each with the same snapshot, position and time, and the

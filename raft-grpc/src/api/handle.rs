@@ -128,7 +128,7 @@ impl<S: StateMachine> RaftHandle<S> {
         node
     }
 
-    #[cfg(feature = "typed")]
+    #[cfg(feature = "serde")]
     pub(crate) fn shared(&self) -> &HandleShared {
         &self.shared
     }
@@ -456,6 +456,42 @@ impl<S: StateMachine> RaftHandle<S> {
         self.change_members(MembershipEdit::Promote(id), timeout).await
     }
 
+    /// [Adds](Self::add_member) a node, and [promotes](Self::promote) it. Choose a timeout in which it
+    /// can fetch the state. Works on any node and is safe to repeat, as these are.
+    ///
+    /// # Errors
+    /// See [`OrderError`]. After [`Unfinished`](OrderError::Unfinished), the node is a member.
+    pub async fn add_voter(
+        &self,
+        id: NodeId,
+        address: &str,
+        timeout: Duration,
+    ) -> Result<(), OrderError> {
+        let deadline = deadline_in(timeout);
+        self.add_member(id, address, timeout).await?;
+        self.promote(id, time_until(deadline)).await.map_err(OrderError::unfinished)
+    }
+
+    /// Replaces a member: [makes `new` a voter](Self::add_voter), and only then removes `old`, which
+    /// may be down. Works on any node and is safe to repeat, so it also succeeds if `old` is no member.
+    ///
+    /// # Errors
+    /// See [`OrderError`]. After [`Unfinished`](OrderError::Unfinished), `new` is a member.
+    pub async fn replace_member(
+        &self,
+        old: NodeId,
+        new: NodeId,
+        address: &str,
+        timeout: Duration,
+    ) -> Result<(), OrderError> {
+        if old == new {
+            return Err(OrderError::ReplacesItself(old));
+        }
+        let deadline = deadline_in(timeout);
+        self.add_voter(new, address, timeout).await?;
+        self.remove_member(old, time_until(deadline)).await.map_err(OrderError::unfinished)
+    }
+
     /// Removes a member. If it is the leader, it hands over its leadership. Works on any node and
     /// is safe to repeat, as [`add_member`](Self::add_member) is. Returns when the change is
     /// committed. Changes nothing if the node is not a member.
@@ -507,7 +543,7 @@ impl<S: StateMachine> RaftHandle<S> {
     #[doc(alias = "rebalance")]
     pub async fn move_to(&self, voters: &[NodeId], timeout: Duration) -> Result<(), OrderError> {
         let (deadline, leader) = (deadline_in(timeout), self.leader());
-        let left = || deadline.saturating_duration_since(Instant::now());
+        let left = || time_until(deadline);
         // For a member, this only checks that it still has its directory.
         for &id in voters.iter().filter(|&&id| Some(id) != leader) {
             let known = self.shared.identity.book.get(id).ok_or(OrderError::UnknownAddress(id))?;
@@ -659,6 +695,10 @@ async fn until<T>(deadline: Instant, wait: impl Future<Output = T>) -> Result<T,
         return Ok(wait.await); // Other executors have no timer for this.
     }
     timeout_at(deadline, wait).await.map_err(|_| ReadError::Timeout)
+}
+
+fn time_until(deadline: Instant) -> Duration {
+    deadline.saturating_duration_since(Instant::now())
 }
 
 /// The deadline after `timeout`, which is capped at a year so that the sum cannot overflow.

@@ -14,7 +14,7 @@ use crate::driver::apply::AppliedState;
 use crate::error::{Fatal, catch_panic};
 
 /// A state, with what [`restore_backup`](crate::restore_backup) needs to know about it.
-/// [`write_to`](Self::write_to) saves it.
+/// [`save`](Self::save) puts it into a file.
 #[non_exhaustive]
 pub struct Backup {
     /// The name of the cluster that it comes from. Empty if a host has lost all segments that told it.

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::LogIndex;
+use raft_core::{LogIndex, LogPosition};
 use raft_state_machine::{CommandId, IdRefusal};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -16,7 +16,6 @@ use super::local::NodeLocal;
 use super::machine::Typed;
 use super::replicated::Replicated;
 use crate::api::handle::{Consistency, RaftHandle, deadline_in};
-use crate::common::state_link::Replay;
 #[cfg(doc)]
 use crate::config::NodeConfig;
 use crate::error::{NotApplied, ProposeError, ReadError};
@@ -83,6 +82,39 @@ impl CallError {
     }
 }
 
+/// The options of [`call_with`](RaftHandle::call_with). The default is what [`call`](RaftHandle::call) does.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CallOptions {
+    id: Option<CommandId>,
+    timeout: Option<Duration>,
+}
+
+impl CallOptions {
+    /// The id for all attempts, as in [`call_with_id`](RaftHandle::call_with_id). `None` leaves it to the call.
+    #[must_use]
+    pub fn id(self, id: impl Into<Option<CommandId>>) -> Self {
+        Self { id: id.into(), ..self }
+    }
+
+    /// How long all attempts together may take; three times [`NodeConfig::request_timeout`] unless set.
+    #[must_use]
+    pub const fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout: Some(timeout), ..self }
+    }
+}
+
+/// The result of [`call_with`](RaftHandle::call_with).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Called<R> {
+    /// What [`Replicated::apply`] has returned.
+    pub response: R,
+    /// The entry that gave the response. A read [`AtLeast`](Consistency::AtLeast) its index sees the
+    /// command. After a retry, it may be later than the [`Context::position`](super::Context::position)
+    /// that `apply` saw.
+    pub position: LogPosition,
+}
+
 /// The calls of a [typed state machine](crate::typed).
 impl<A: Replicated> RaftHandle<Typed<A>> {
     /// Replicates a command, and returns its response. Works on any node. Retries by itself, for up
@@ -95,7 +127,7 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
     /// # Errors
     /// See [`CallError`].
     pub async fn call(&self, command: A::Command) -> Result<A::Response, CallError> {
-        self.call_with_retries(None, &command).await
+        Ok(self.call_with_retries(CallOptions::default(), &command).await?.response)
     }
 
     /// [`call`](Self::call) for a caller that retries by itself, such as a client in another process.
@@ -110,7 +142,19 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
         id: CommandId,
         command: A::Command,
     ) -> Result<A::Response, CallError> {
-        self.call_with_retries(Some(id), &command).await
+        Ok(self.call_with_retries(CallOptions::default().id(id), &command).await?.response)
+    }
+
+    /// [`call`](Self::call) with a timeout or an id, which also tells the position in the log.
+    ///
+    /// # Errors
+    /// Those of [`call`](Self::call), or with an id those of [`call_with_id`](Self::call_with_id).
+    pub async fn call_with(
+        &self,
+        command: A::Command,
+        options: CallOptions,
+    ) -> Result<Called<A::Response>, CallError> {
+        self.call_with_retries(options, &command).await
     }
 
     /// How this node's state compares with those of the other members, and whether it reads back.
@@ -133,15 +177,7 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
     /// # Errors
     /// Those of [`snapshot`](Self::snapshot). The alarm then stays.
     pub async fn accept_replay(&self, timeout: Duration) -> Result<(), OrderError> {
-        let (link, deadline) = (&self.shared().requests.link, deadline_in(timeout));
-        let Some(index) = link.replay_differs() else { return Ok(()) };
-        link.replay.send_replace(Replay::Accepting(index));
-        let taken = self.snapshot(timeout).await;
-        link.end_accepting(taken.is_ok());
-        taken?;
-        let mut comparison = self.watch_comparison();
-        let _ = timeout_at(deadline, comparison.wait_for(|it| it.replay_differs.is_none())).await;
-        Ok(())
+        self.accept_replay_if_typed(timeout).await
     }
 
     /// The cluster's [version](Replicated::VERSION), as far as this node has applied the log.
@@ -167,14 +203,15 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
     /// attempt gets a new id, which is then not too old. Once there is one, all attempts keep it.
     async fn call_with_retries(
         &self,
-        mut in_doubt: Option<CommandId>,
+        CallOptions { id: mut in_doubt, timeout }: CallOptions,
         command: &A::Command,
-    ) -> Result<A::Response, CallError> {
+    ) -> Result<Called<A::Response>, CallError> {
         let needed = A::version_needed(command);
         let command = encode_command::<A>(command).map_err(CallError::Unencodable)?;
         let accepts = self.shared().requests.accepts;
         accepts.check_size(CALL_HEAD_BYTES + command.len()).map_err(CallError::NotApplied)?;
-        let deadline = deadline_in(self.shared().request_timeout.saturating_mul(TIMEOUTS_PER_CALL));
+        let usual = self.shared().request_timeout.saturating_mul(TIMEOUTS_PER_CALL);
+        let deadline = deadline_in(timeout.unwrap_or(usual));
         let (mut pause, mut refused_at) = (PAUSE_MIN, LogIndex(0));
         loop {
             let caught_up = self.catch_up(needed, deadline).await;
@@ -189,11 +226,12 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
             };
             let last = match attempt {
                 Ok(Applied { position, response }) => match decode_outcome::<A>(&response) {
-                    AttemptOutcome::Response(response) => return Ok(response),
+                    AttemptOutcome::Response(response) => return Ok(Called { response, position }),
                     AttemptOutcome::Lost(why) => return Err(CallError::ResponseLost(why)),
                     AttemptOutcome::Unreadable(why) => {
                         let own = self.own_response(id, position.index, deadline).await;
-                        return own.ok_or(CallError::ResponseLost(why));
+                        let response = own.ok_or(CallError::ResponseLost(why))?;
+                        return Ok(Called { response, position });
                     }
                     AttemptOutcome::Refused(why) if in_doubt.is_some() => {
                         return Err(CallError::IdRefused(why));

@@ -24,7 +24,7 @@ const UNCHECKED_BYTES_MAX: usize = 64;
 
 /// Why a value cannot be written so that it reads back, or why bytes cannot be read whole. Its text
 /// names the type.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[error("`{type_name}` {failure}: {reason}")]
 #[non_exhaustive]
 pub struct FormatError {

@@ -13,7 +13,7 @@ use super::digest::CborDigest;
 /// Comparisons follow writes, so all of this is empty from a start until 10 to 25 s after
 /// the node has applied or loaded something. The [guide](crate::guide::typed#alarms) says what to do.
 #[doc(alias = "divergence")]
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct Comparison {
     /// The index at which this node has last checked its state.

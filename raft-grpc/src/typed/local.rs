@@ -63,7 +63,10 @@ impl NodeLocal {
     }
 
     pub(super) fn of(node: &HandleShared) -> &Self {
-        let local = node.extension.get().and_then(|it| it.downcast_ref());
-        local.expect("a typed state machine installs it before the node has a handle")
+        Self::find(node).expect("a typed state machine installs it before the node has a handle")
+    }
+
+    pub(super) fn find(node: &HandleShared) -> Option<&Self> {
+        node.extension.get()?.downcast_ref()
     }
 }

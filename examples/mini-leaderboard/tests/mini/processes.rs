@@ -6,10 +6,11 @@ use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::Duration;
 
-use mini_leaderboard::http;
+use mini_leaderboard::{api, http, state::Leaderboard};
+use raft_grpc::{LocalCluster, net::Listener, typed::Typed};
 use tokio::sync::watch;
 
-use crate::support::{PORTS, Process, free_balancer_address, kill, program};
+use crate::support::{PORTS, Process, ask, free_balancer_address, kill, program};
 use crate::{assert_counted_once, vote_for};
 
 #[tokio::test]
@@ -76,4 +77,22 @@ async fn votes_while_each_node_is_killed_count_once() {
         assert_counted_once(balancer, await_votes().await).await;
     };
     tokio::time::timeout(Duration::from_secs(120), run).await.unwrap();
+}
+
+#[tokio::test]
+async fn admin_request_without_the_token_is_refused() {
+    let data = tempfile::tempdir().unwrap();
+    let cluster = LocalCluster::start(data.path(), 1, |_| Typed::<Leaderboard>::default());
+    let cluster = cluster.await.unwrap();
+    for (token, given, status) in
+        [("secret", "secret", 200), ("secret", "secre", 401), ("", "", 401)]
+    {
+        let listener = Listener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await.unwrap();
+        let address = listener.local_addr();
+        tokio::spawn(api::serve_admin(listener, cluster.nodes()[0].clone(), token.into()));
+        let request =
+            hyper::Request::post("/admin").header("authorization", format!("Bearer {given}"));
+        assert_eq!(ask(address, request.body(r#"{"status": {}}"#.into()).unwrap()).await.0, status);
+    }
+    cluster.shutdown().await.unwrap();
 }

@@ -12,7 +12,7 @@ use raft_grpc::{
 };
 use raft_testkit::{SimCluster, World};
 use recipes::exactly_once::{Add, Counter};
-use recipes::lock::Lock;
+use recipes::lock::{Command, Lock};
 use recipes::versions::{self, decode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -51,11 +51,13 @@ fn unreadable_command_is_refused_before_the_log() {
         (vec![0].into(), "version"),
         (vec![2].into(), "version"),
     ]);
-    assert_refused::<Lock>(&[
-        (versioned(r#""Reset""#), "unknown variant `Reset`"),
-        (versioned(r#"{"Acquire":{"holder":1,"millis":1,"shared":true}}"#), "shared"),
-        (Bytes::new(), "version"),
-    ]);
+    for (json, reason) in [
+        (r#""Reset""#, "unknown variant `Reset`"),
+        (r#"{"Acquire":{"holder":1,"millis":1,"shared":true}}"#, "shared"),
+    ] {
+        let error = decode::<Command>(&versioned(json)).unwrap_err();
+        assert!(error.to_string().contains(reason), "{error}");
+    }
 }
 
 #[test]
@@ -66,7 +68,7 @@ fn snapshot_of_another_shape_is_refused_with_the_parsers_error() {
         (r#"{"lease":{"holder":1,"token":7,"until":9,"shared":true}}"#, "shared"),
         (r#"{"lease":{"holder":null,"token":7,"until":9}}"#, "invalid type: null"),
     ] {
-        let error = Lock::default().restore(&mut &versioned(json)[..]).err().unwrap();
+        let error = decode::<Lock>(&versioned(json)).unwrap_err();
         assert!(error.to_string().contains(reason), "{error}");
     }
     let error = Counter::default().restore(&mut &versioned(r#"{"sum":1}"#)[..]).unwrap_err();

@@ -16,16 +16,15 @@ const OPERATIONS: &str = "../../docs/library-operations.md";
 const DATABASE: &str = "../../docs/database.md";
 const GROUPS: &str = "../../docs/groups.md";
 const TYPED: &str = "../../docs/typed.md";
-const PAGES: [&str; 5] = [GUIDE, TYPED, OPERATIONS, DATABASE, GROUPS];
+const BYTES: &str = "../../docs/bytes.md";
+const PAGES: [&str; 6] = [GUIDE, TYPED, BYTES, OPERATIONS, DATABASE, GROUPS];
 
 /// A block of Rust begins with this, and the name of its file.
 const FILE_COMMENT: &str = "// examples/recipes/src/";
 
 #[test]
 fn guide_code_equals_the_files() {
-    // The admin routes are copied whole, so the guide only names their file.
-    assert!(fs::read_to_string(OPERATIONS).unwrap().contains("`examples/recipes/src/admin.rs`"));
-    let mut shown = BTreeSet::from(["lib.rs".into(), "admin.rs".into()]);
+    let mut shown = BTreeSet::from(["lib.rs".into()]);
     for page in PAGES {
         let text = fs::read_to_string(page).unwrap();
         let mut parts = text.split("```rust");
@@ -56,6 +55,7 @@ fn guide_links_between_pages_have_targets_for_rustdoc() {
         ("library.md", "crate::guide"),
         ("library-operations.md", "crate::guide::operations"),
         ("typed.md", "crate::guide::typed"),
+        ("bytes.md", "crate::guide::bytes"),
         ("database.md", "crate::guide::database"),
         ("groups.md", "crate::guide::groups"),
     ] {

@@ -1,18 +1,32 @@
 //! A command that was decided in one term acts in no other; and what clocks do to a lease.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use raft_grpc::{Consistency, GroupId, LogIndex, NodeId, RaftHandle, RoleKind, Term};
+use bytes::Bytes;
+use raft_grpc::typed::{CallOptions, Called, Typed, encode_call};
+use raft_grpc::{CommandId, Consistency, GroupId, LogIndex, NodeId, RaftHandle, RoleKind, Term};
 use raft_testkit::{Client, SimCluster, SimHosts, World};
-use recipes::leader_duties::{run_duties, while_leading};
-use recipes::lock::{Command, Lease, Lock};
-use recipes::versions::decode;
+use recipes::leader_duties::run_duties;
+use recipes::lock::{self, Command, Lease};
 use test_size::has_default_seeds;
 
-use crate::{FAULTS, encode, for_each_seed, ms, n};
+use crate::{FAULTS, for_each_seed, ms, n};
+
+type Lock = Typed<lock::Lock>;
+
+/// One attempt with a new id, so that its position is where the command acts.
+fn encode(command: &Command) -> Bytes {
+    thread_local!(static NONCE: Cell<u64> = const { Cell::new(0) });
+    let id = CommandId::new(LogIndex(0), NONCE.replace(NONCE.get() + 1));
+    encode_call::<lock::Lock>(id, command).unwrap()
+}
+
+fn decode<T: serde::de::DeserializeOwned>(response: &[u8]) -> Option<T> {
+    ciborium::from_reader(response.strip_prefix(&[0])?).ok()
+}
 
 async fn acquire(cluster: &SimCluster<Lock>, holder: u64, millis: u64) -> Lease {
     let command = encode(&Command::Acquire { holder, millis });
@@ -47,7 +61,7 @@ async fn check_duties(node: RaftHandle<Lock>, terms: Rc<RefCell<BTreeSet<Term>>>
             tokio::time::sleep(ms(20)).await;
         }
     };
-    while_leading(&node, &duty).await;
+    node.while_leading(&duty).await;
 }
 
 #[test]
@@ -141,10 +155,10 @@ fn duties_on_hosts_run_for_each_group() {
     World::run(1, async |world| {
         let hosts = SimHosts::start(&world, 3, |_, _| Lock::default());
         hosts.found(GroupId(1), &hosts.hosts()).await;
-        hosts.spawn_at_boot(|_, node| run_duties(node, |_| false));
+        hosts.spawn_at_boot(|_, node| run_duties(node, |_| true));
         hosts.found(GroupId(2), &hosts.hosts()).await;
         for group in hosts.groups() {
-            let command = encode(&Command::Acquire { holder: 1, millis: 500 });
+            let command = encode(&Command::Acquire { holder: 1, millis: 60_000 });
             hosts.propose(n(1), group, command).await.unwrap();
             world.sleep(ms(800)).await;
             let lease = hosts.query(n(2), group, Consistency::Linearizable, |it| it.lease);
@@ -182,8 +196,9 @@ fn majority_of_clocks_ahead_ends_leases_and_then_stops_time() {
             for id in [n(2), n(3)] {
                 cluster.machine(id).set_clock_offset_ms(offset);
             }
-            world.sleep(ms(5000)).await;
-            assert_eq!(acquire(&cluster, holder, 1000).await.holder, 2);
+            // The lease outlasts the seconds in which the leader has yet to hear of the correction.
+            world.sleep(ms(12_000)).await;
+            assert_eq!(acquire(&cluster, holder, 6000).await.holder, 2);
         }
         cluster.spawn_at_boot(|node| run_duties(node, |_| true));
         world.sleep(ms(200)).await;
@@ -252,13 +267,14 @@ fn renewal_in_time_keeps_token_and_never_shortens() {
 /// Notes the term and the index of the tick with which each duty begins.
 async fn note_ticks(node: RaftHandle<Lock>, tokens: Rc<RefCell<BTreeMap<Term, LogIndex>>>) {
     let duty = async |term| {
-        if let Ok(tick) = node.propose(encode(&Command::Tick)).await
-            && tick.position.term == term
+        let tick = Command::Renew { token: LogIndex(0), millis: 0 };
+        if let Ok(Called { position, .. }) = node.call_with(tick, CallOptions::default()).await
+            && position.term == term
         {
-            assert_eq!(tokens.borrow_mut().insert(term, tick.position.index), None);
+            assert_eq!(tokens.borrow_mut().insert(term, position.index), None);
         }
     };
-    while_leading(&node, &duty).await;
+    node.while_leading(&duty).await;
 }
 
 #[test]

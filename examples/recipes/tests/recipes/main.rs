@@ -1,6 +1,8 @@
 //! The guide's code under faults, and the guide's text against that code.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
+mod admin;
+mod config;
 mod database;
 mod exactly_once;
 mod faults;

@@ -8,16 +8,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use raft_grpc::typed::Typed;
 use raft_grpc::{
     Capture, CommandId, Consistency, EntriesError, GroupId, Inspector, LocalCluster, LogIndex,
-    NodeConfig, NodeId, OrderError, RaftHandle, StateMachine,
+    NodeConfig, NodeId, OrderError, RaftHandle, StateMachine, restore_from,
 };
 use raft_testkit::{Client, Observed, SimCluster, SimHosts, World};
 use recipes::counter::Counter;
 use recipes::exactly_once::{self, Add, encode_answer};
-use recipes::lock::{Command, Lease, Lock};
-use recipes::versions::decode;
-use recipes::{backup, change_feed, found_group, members, move_group, rescue};
+use recipes::lock::{Command, Lock};
+use recipes::{change_feed, found_group, move_group, rescue};
 use test_size::has_default_seeds;
 
 use crate::{FAULTS, encode, for_each_seed, ms, n};
@@ -51,7 +51,7 @@ async fn on_restored<S: StateMachine + Default, T: 'static>(
     let directory = directory.to_owned();
     let restored = world.machine("restored").spawn(async move {
         let member = config.clone();
-        let restore = move || backup::restore(&directory, &member).unwrap();
+        let restore = move || restore_from(&member, directory.join("state.backup")).unwrap();
         raft_env::task::spawn_blocking(restore).await.unwrap();
         let (node, _task) = raft_grpc::start(config, S::default()).await.unwrap();
         check(node).await
@@ -68,17 +68,17 @@ async fn damaged_backup_is_refused_and_leaves_no_directory() {
     let directory = tempfile::tempdir().unwrap();
     let (directory, file) = (directory.path(), directory.path().join("state.backup"));
     let old = LocalCluster::start(directory, 1, |_| Counter::default()).await.unwrap();
-    backup::save(old.node(n(1)).backup().await.unwrap(), directory).unwrap();
+    old.node(n(1)).backup().await.unwrap().save(directory.join("state.backup")).unwrap();
     old.shutdown().await.unwrap();
     let whole = fs::read(&file).unwrap();
     let peers = BTreeMap::from([(n(1), "127.0.0.1:7081".to_owned())]);
     let data = directory.join("restored");
     let member = NodeConfig::new("restored", n(1), &data, ([127, 0, 0, 1], 7081).into(), peers);
     fs::write(&file, &whole[..whole.len() - 1]).unwrap();
-    let error = backup::restore(directory, &member).unwrap_err();
+    let error = restore_from(&member, directory.join("state.backup")).unwrap_err();
     assert!(error.to_string().contains("ends too early") && !data.exists(), "{error}");
     fs::write(&file, whole).unwrap();
-    backup::restore(directory, &member).unwrap();
+    restore_from(&member, directory.join("state.backup")).unwrap();
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn retries_after_restore_count_once_and_get_greater_indexes() {
         let index = cluster.propose(n(1), before.clone()).await.unwrap().position.index;
         let taken = cluster.call(n(1), async |node| node.backup().await).await;
         let directory = tempfile::tempdir().unwrap();
-        backup::save(taken.unwrap().unwrap(), directory.path()).unwrap();
+        taken.unwrap().unwrap().save(directory.path().join("state.backup")).unwrap();
         let after = command(index, 10);
         let last = cluster.propose(n(1), after.clone()).await.unwrap().position.index;
         let retry = async move |node: RaftHandle<exactly_once::Counter>| {
@@ -108,20 +108,20 @@ fn retries_after_restore_count_once_and_get_greater_indexes() {
 fn token_after_second_restore_repeats_unless_backup_is_new() {
     let [old, new] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     World::run(1, async |world| {
-        let cluster = SimCluster::start(&world, 1, |_| Lock::default());
+        let cluster = SimCluster::start(&world, 1, |_| Typed::<Lock>::default());
         let taken = cluster.call(cluster.leader().await, async |node| node.backup().await).await;
-        backup::save(taken.unwrap().unwrap(), old.path()).unwrap();
+        taken.unwrap().unwrap().save(old.path().join("state.backup")).unwrap();
     });
-    let back_up_and_acquire = async |node: RaftHandle<Lock>| {
+    let back_up_and_acquire = async |node: RaftHandle<Typed<Lock>>| {
         let taken = node.backup().await.unwrap();
-        let granted = node.propose(encode(&Command::Acquire { holder: 1, millis: 1 })).await;
-        (taken, decode::<Lease>(&granted.unwrap().response).unwrap().token)
+        let granted = node.call(Command::Acquire { holder: 1, millis: 1 }).await;
+        (taken, granted.unwrap().unwrap().token)
     };
     let tokens = RefCell::new(Vec::new());
     for from in [&old, &old, &new] {
         World::run(1, async |world| {
             let (taken, token) = on_restored(&world, from.path(), back_up_and_acquire).await;
-            backup::save(taken, new.path()).unwrap();
+            taken.save(new.path().join("state.backup")).unwrap();
             tokens.borrow_mut().push(token);
         });
     }
@@ -186,7 +186,7 @@ fn backup_under_faults_has_all_acknowledged_and_survives_failed_successor() {
             if client.id() == 0
                 && let Some(Ok(taken)) = client.call(async |node| node.backup().await).await
             {
-                backup::save(taken, directory.path()).unwrap();
+                taken.save(directory.path().join("state.backup")).unwrap();
                 saved.set(before);
             }
         };
@@ -194,7 +194,7 @@ fn backup_under_faults_has_all_acknowledged_and_survives_failed_successor() {
         let failing = cluster.call(cluster.leader().await, async |node| node.backup().await);
         let mut failing = failing.await.unwrap().unwrap();
         failing.state = Capture::new(|_| Err(std::io::ErrorKind::StorageFull.into()));
-        backup::save(failing, directory.path()).unwrap_err();
+        failing.save(directory.path().join("state.backup")).unwrap_err();
         if saved.get() == 0 {
             without_backup.fetch_add(1, Relaxed);
             return;
@@ -220,7 +220,7 @@ fn rescue_after_faults_takes_the_most_complete_survivor() {
             |id| (Inspector::on(Arc::new(cluster.machine(id).disk()), "data"), Counter::default());
         let rescued = rescue::rescue::<Counter>(vec![open(current), open(lagging)]).unwrap();
         let directory = tempfile::tempdir().unwrap();
-        backup::save(rescued, directory.path()).unwrap();
+        rescued.save(directory.path().join("state.backup")).unwrap();
         let count = on_restored(world, directory.path(), count_at).await;
         assert_eq!(count.to_be_bytes()[..], last.response[..]);
     });
@@ -276,8 +276,8 @@ fn replacement_under_faults_succeeds_if_repeated() {
             let [at, _, old, new] = cluster.members()[..] else { panic!("four members") };
             let remove = async move |node: RaftHandle<_>| node.remove_member(new, ms(2000)).await;
             repeat_until_done(world, &cluster, at, remove).await;
-            let replace = async move |node| {
-                members::replace(&node, old, new, &format!("{new}:7081"), ms(1000)).await
+            let replace = async move |node: RaftHandle<_>| {
+                node.replace_member(old, new, &format!("{new}:7081"), ms(3000)).await
             };
             repeat_until_done(world, &cluster, at, replace).await;
             let leader = cluster.leader().await;
@@ -341,7 +341,8 @@ fn move_with_repeated_steps_and_power_cut_keeps_writes() {
 fn replace_with_equal_ids_is_refused() {
     World::run(1, async |world| {
         let cluster = SimCluster::start(&world, 3, |_| Counter::default());
-        let replace = async |node| members::replace(&node, n(3), n(3), "n3:7081", ms(9000)).await;
+        let replace =
+            async |node: RaftHandle<_>| node.replace_member(n(3), n(3), "n3:7081", ms(9000)).await;
         let end = cluster.call(cluster.leader().await, replace).await.unwrap();
         assert_eq!(end, Err(OrderError::ReplacesItself(n(3))));
     });

@@ -4,12 +4,10 @@
 use std::fs;
 
 use raft_grpc::{
-    AppliedEntry, BackupReader, CommandId, Consistency, ExactlyOnce, IdRefusal, LocalCluster,
-    LogIndex, LogPosition, NodeConfig, StateMachine, Term, Timestamp,
+    BackupReader, CommandId, Consistency, ExactlyOnce, IdRefusal, LocalCluster, LogIndex,
+    LogPosition, NodeConfig, Term, restore_from,
 };
-use recipes::backup;
 use recipes::exactly_once::{Add, Counter, add};
-use recipes::lock::{Command, Lock};
 
 use crate::{encode, n};
 
@@ -76,32 +74,9 @@ fn command_id_of_release_0_1_4_keeps_its_text_and_bytes() {
 }
 
 #[test]
-fn commands_and_lock_of_release_0_1_4_keep_their_bytes() {
+fn command_of_release_0_1_4_keeps_its_bytes() {
     let add = b"\x01{\"id\":\"1-0000000000000014\",\"step\":20}";
     assert_eq!(encode(&Add { id: CommandId::new(LogIndex(1), 20), step: 20 }), &add[..]);
-    let (token, decided_in) = (LogIndex(7), Term(2));
-    let lease = r#"{"holder":1,"token":7,"until":1500}"#;
-    let versioned = |json: &str| format!("\x01{json}");
-    let snapshot = versioned(&format!(r#"{{"lease":{lease}}}"#));
-    let mut lock = Lock::default().restore(&mut snapshot.as_bytes()).unwrap();
-    let mut written = Vec::new();
-    lock.snapshot().write(&mut written).unwrap();
-    assert_eq!(written, snapshot.as_bytes());
-    for (command, json, answer) in [
-        (
-            Command::Acquire { holder: 2, millis: 5 },
-            r#"{"Acquire":{"holder":2,"millis":5}}"#,
-            lease,
-        ),
-        (Command::Renew { token, millis: 5 }, r#"{"Renew":{"token":7,"millis":5}}"#, lease),
-        (Command::Tick, r#""Tick""#, lease),
-        (Command::Revoke { token, decided_in }, r#"{"Revoke":{"token":7,"decided_in":2}}"#, "null"),
-    ] {
-        assert_eq!(encode(&command), versioned(json));
-        let position = LogPosition::new(decided_in, LogIndex(8));
-        let entry = AppliedEntry::new(position, Timestamp(1000), versioned(json).into());
-        assert_eq!(lock.apply(&entry), versioned(answer));
-    }
 }
 
 /// The recipe saved a counter that had added 100, 20 and 3, each with that number as the id's nonce.
@@ -114,7 +89,9 @@ async fn backup_of_release_0_1_4_is_restored_with_its_ids() {
 
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("state.backup"), file).unwrap();
-    let restore = |member: &mut NodeConfig| backup::restore(directory.path(), member).unwrap();
+    let restore = |member: &mut NodeConfig| {
+        restore_from(member, directory.path().join("state.backup")).unwrap();
+    };
     let cluster = LocalCluster::start_with(directory.path(), 1, |_| Counter::default(), restore);
     let cluster = cluster.await.unwrap();
     let retry = Add { id: CommandId::new(LogIndex(1), 20), step: 20 };

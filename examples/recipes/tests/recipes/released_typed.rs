@@ -8,9 +8,8 @@ use std::path::Path;
 use std::process;
 
 use raft_grpc::typed::Typed;
-use raft_grpc::{CommandId, Consistency, LocalCluster, LogIndex, NodeConfig};
+use raft_grpc::{CommandId, Consistency, LocalCluster, LogIndex, NodeConfig, restore_from};
 use raft_testkit::Recording;
-use recipes::backup;
 use recipes::scoreboard::{Board, Command};
 use tempfile::TempDir;
 
@@ -59,7 +58,8 @@ async fn directories_of_release_0_1_7_open_whole() {
 #[tokio::test]
 async fn backup_of_release_0_1_7_restores_whole() {
     let files = unpack();
-    let restore = |member: &mut NodeConfig| backup::restore(files.path(), member).unwrap();
+    let restore =
+        |member: &mut NodeConfig| restore_from(member, files.path().join("state.backup")).unwrap();
     check_whole(&files.path().join("restored"), restore).await;
 }
 

@@ -4,10 +4,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use raft_grpc::typed::{CallError, Typed};
-use raft_grpc::{CommandId, Consistency, IdRefusal, Inspector, LocalCluster, NodeConfig};
+use raft_grpc::{
+    CommandId, Consistency, IdRefusal, Inspector, LocalCluster, NodeConfig, restore_from,
+};
 use recipes::exactly_once::{Add, Counter, add};
+use recipes::move_over;
 use recipes::scoreboard::{self, Board, Command};
-use recipes::{backup, move_over};
 
 use crate::{ms, n};
 
@@ -53,9 +55,10 @@ async fn moved_cluster_has_all_writes_and_doubts_earlier_ids() {
     let inspectors = directories.map(|it| Inspector::open(it).unwrap());
     let converted = move_over::convert(inspectors.into(), to_board).unwrap();
     assert!(converted.position.index > earlier.after());
-    backup::save(converted, dir.path()).unwrap();
+    converted.save(dir.path().join("state.backup")).unwrap();
 
-    let restore = |member: &mut NodeConfig| backup::restore(dir.path(), member).unwrap();
+    let restore =
+        |member: &mut NodeConfig| restore_from(member, dir.path().join("state.backup")).unwrap();
     let cluster = LocalCluster::start_with(new, 3, |_| Typed::<Board>::default(), restore);
     let cluster = cluster.await.unwrap();
     cluster.leader(ms(60_000)).await.unwrap();

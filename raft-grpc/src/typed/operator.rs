@@ -1,0 +1,37 @@
+//! What an operator sees and does at a node whose state machine may be typed, or wrap a typed one.
+
+use std::time::Duration;
+
+use raft_state_machine::StateMachine;
+use tokio::time::timeout_at;
+
+use super::comparison::Comparison;
+use super::local::NodeLocal;
+use crate::api::handle::{RaftHandle, deadline_in};
+use crate::common::state_link::Replay;
+use crate::inbox::admin::OrderError;
+
+impl<S: StateMachine> RaftHandle<S> {
+    pub(crate) fn version_if_typed(&self) -> Option<u32> {
+        NodeLocal::find(self.shared()).map(|it| *it.version.borrow())
+    }
+
+    pub(crate) fn comparison_if_typed(&self) -> Option<Comparison> {
+        NodeLocal::find(self.shared()).map(|it| it.comparison.borrow().clone())
+    }
+
+    pub(crate) async fn accept_replay_if_typed(&self, timeout: Duration) -> Result<(), OrderError> {
+        let (link, deadline) = (&self.shared().requests.link, deadline_in(timeout));
+        let Some(index) = link.replay_differs() else { return Ok(()) };
+        link.replay.send_replace(Replay::Accepting(index));
+        let taken = self.snapshot(timeout).await;
+        link.end_accepting(taken.is_ok());
+        taken?;
+        if let Some(local) = NodeLocal::find(self.shared()) {
+            let mut comparison = local.comparison.clone();
+            let ended = comparison.wait_for(|it| it.replay_differs.is_none());
+            let _ = timeout_at(deadline, ended).await;
+        }
+        Ok(())
+    }
+}
