@@ -118,6 +118,8 @@ pub(crate) struct Driver {
     pub(crate) publisher: Publisher,
     pub(crate) requests: Arc<Requests>,
     pub(crate) shutdown_grace: Duration,
+    /// How much of the log before the [final snapshot](final_snapshot) stays. `None` once it is compacted.
+    pub(crate) bytes_kept_at_start: Option<u64>,
     pub(crate) catch_up: CatchUpThrottle,
     pub(crate) deferred: Deferred,
     pub(crate) event_logger: EventLogger,

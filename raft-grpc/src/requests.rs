@@ -140,8 +140,8 @@ impl Requests {
 
     fn check(&self, command: &[u8]) -> Result<(), NotApplied> {
         self.accepts.check(command)?;
-        let is_early = self.link.layer.get().is_some_and(|layer| (layer.is_early)(command));
-        if is_early { Err(NotApplied::UnknownCommand) } else { Ok(()) }
+        let is_refused = self.link.layer.get().is_some_and(|layer| (layer.refuses)(command));
+        if is_refused { Err(NotApplied::UnknownCommand) } else { Ok(()) }
     }
 
     /// [`propose`](Self::propose) with another check, for a caller that has decoded the command.

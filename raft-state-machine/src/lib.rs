@@ -225,7 +225,7 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
 
     /// Only for a wrapper around another state machine: pass this on. A node calls it once, before it
     /// applies an entry, and a typed state machine starts its tasks here. Otherwise they start with
-    /// the first [`AppliedEntry`] that the wrapper passes on.
+    /// the first snapshot or [`AppliedEntry`] that the wrapper passes on.
     fn on_node_start(&self, node: &NodeRef) {
         let _ = node;
     }

@@ -125,6 +125,7 @@ impl<S: StateMachine> RaftHandle<S> {
         let link = &self.shared.requests.link;
         link.running.get_or_init(|| NodeRef::new(&node));
         self.machine.blocking_guard().on_node_start(&NodeRef::new(link));
+        link.attach_restored();
         node
     }
 

@@ -89,8 +89,8 @@ pub fn rescue_backup<S: StateMachine>(
     let Restored { base, entries, snapshot, lost, .. } = restored;
     let (last, latest) =
         entries.last().map_or((base.position, base.timestamp), |it| (it.position(), it.timestamp));
-    let machine = AppliedState::start(machine, &snapshots, snapshot.as_ref())?;
     let link = StateLink::new(identity.node, &entries);
+    let machine = AppliedState::start(machine, &snapshots, snapshot.as_ref(), &link)?;
     link.on_restore(snapshot.as_ref().map_or(LogIndex(0), Snapshot::index));
     let AppliedState { state, applied: position, .. } =
         machine.replay(entries, &NodeRef::new(&link))?;

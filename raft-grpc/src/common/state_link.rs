@@ -1,6 +1,7 @@
 //! What a node and a typed state machine tell each other. It bypasses the trait, because a wrapper
 //! passes on only the methods that it knows. Any other state machine leaves it untouched.
 
+use std::cell::Cell;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -14,6 +15,19 @@ use tokio::sync::watch;
 /// The first bytes of a command that has the digest of a state.
 pub(crate) const REPORT_HEAD: [u8; 2] = [0xf1, 2];
 
+/// Connects a typed state machine with this node.
+type Attach = Box<dyn FnOnce(&NodeRef) + Send>;
+
+thread_local! {
+    /// Of the typed state machine that this thread has just restored, inside whatever wrapper.
+    static RESTORED: Cell<Option<Attach>> = const { Cell::new(None) };
+}
+
+/// Lets the node that has called `restore` find the typed state machine.
+pub(crate) fn offer_restored(attach: Attach) {
+    RESTORED.set(Some(attach));
+}
+
 pub(crate) struct StateLink {
     pub(crate) id: NodeId,
     /// The `StartingNode`. Never set in a rescue.
@@ -22,13 +36,16 @@ pub(crate) struct StateLink {
     pub(crate) replay: watch::Sender<Replay>,
     /// Those in the log at the start, until the layer takes them.
     reports: Mutex<Vec<Bytes>>,
+    /// From a restore until the node can start the tasks of that state machine.
+    restored: Mutex<Option<Attach>>,
     restored_at: AtomicU64,
     changed_at: AtomicU64,
 }
 
 /// What a typed state machine adds to the requests of its node.
 pub(crate) struct Layer {
-    pub(crate) is_early: Box<CommandTest>,
+    /// Whether a proposal must be refused although the node's state machine knows it.
+    pub(crate) refuses: Box<CommandTest>,
     /// The command at which all nodes drop the responses that they keep for retries.
     pub(crate) drop_responses: Bytes,
 }
@@ -42,7 +59,7 @@ pub(crate) enum Replay {
     Unchecked,
     /// It has another state at this index.
     Differs(LogIndex),
-    /// The same, but an operator has asked for the snapshot that ends the alarm.
+    /// The same, but the snapshot that ends the alarm is in progress.
     Accepting(LogIndex),
     /// It is equal, or accepted, or the log has no digest.
     Trusted,
@@ -60,6 +77,7 @@ impl StateLink {
             layer: OnceLock::new(),
             replay: watch::Sender::new(Replay::Trusted),
             reports: Mutex::new(log.into_iter().filter_map(report).collect()),
+            restored: Mutex::new(None),
             restored_at: AtomicU64::new(0),
             changed_at: AtomicU64::new(0),
         })
@@ -67,6 +85,22 @@ impl StateLink {
 
     pub(crate) fn take_reports(&self) -> Vec<Bytes> {
         std::mem::take(&mut lock(&self.reports))
+    }
+
+    /// Runs the `restore` of a state machine, and notes if that has a typed one.
+    pub(crate) fn watch_restore<T>(&self, restore: impl FnOnce() -> T) -> T {
+        RESTORED.set(None);
+        let restored = restore();
+        *lock(&self.restored) = RESTORED.take();
+        restored
+    }
+
+    /// No command may follow a snapshot, so a wrapper that lacks `on_node_start` needs this.
+    pub(crate) fn attach_restored(self: &Arc<Self>) {
+        let attach = lock(&self.restored).take();
+        if let Some(attach) = attach {
+            attach(&NodeRef::new(self));
+        }
     }
 
     /// Call this before the state of this snapshot is visible. It replaces whatever was replayed.
@@ -100,11 +134,19 @@ impl StateLink {
         }
     }
 
+    pub(crate) fn begin_accepting(&self) {
+        self.replay.send_if_modified(|replay| {
+            let Replay::Differs(index) = *replay else { return false };
+            *replay = Replay::Accepting(index);
+            true
+        });
+    }
+
     pub(crate) fn end_accepting(&self, has_snapshot: bool) {
-        self.replay.send_modify(|replay| {
-            if let Replay::Accepting(index) = *replay {
-                *replay = if has_snapshot { Replay::Trusted } else { Replay::Differs(index) };
-            }
+        self.replay.send_if_modified(|replay| {
+            let Replay::Accepting(index) = *replay else { return false };
+            *replay = if has_snapshot { Replay::Trusted } else { Replay::Differs(index) };
+            true
         });
     }
 

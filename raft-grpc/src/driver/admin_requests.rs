@@ -45,6 +45,7 @@ impl Driver {
                 Err(why) => drop(answer.send(Err(why))),
             },
             AdminRequest::Snapshot(answer) => self.state.compaction.request_snapshot_for(answer),
+            AdminRequest::AcceptReplay(answer) => self.state.compaction.accept_replay_for(answer),
             AdminRequest::PurgeLog(answer) => self.purge_log(now, answer),
             AdminRequest::ReadLog(after, bytes_max, answer) => {
                 drop(answer.send(Ok(CommittedEntries::read(&self.node, after, bytes_max))));

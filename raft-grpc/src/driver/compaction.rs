@@ -24,6 +24,8 @@ const TRIM_DELAY_MAX: Duration = Duration::from_millis(300);
 pub(super) struct CompactionTriggers {
     /// Whether to take a snapshot as soon as no other is in progress, and no backoff delays it.
     is_due: bool,
+    /// Whether the next snapshot accepts a replay that differs.
+    accepts_replay: bool,
     /// Whether the snapshot in progress is for the budget of the host.
     is_trimming: bool,
     /// The index of the snapshot with which the last trim ended, or 0 for none.
@@ -50,6 +52,11 @@ impl CompactionTriggers {
         // While a snapshot is in progress, requests whose callers have given up must not accumulate.
         self.next_callers.retain(|waiting| !waiting.is_closed());
         self.next_callers.push(caller);
+    }
+
+    pub(super) fn accept_replay_for(&mut self, caller: AdminResponder<SnapshotId>) {
+        self.accepts_replay = true;
+        self.request_snapshot_for(caller);
     }
 
     pub(super) fn observe_throttling(&mut self, now: Moment, is_throttled: bool) {
@@ -79,7 +86,11 @@ impl Driver {
         *retry_due = self.snapshots.paused_until().filter(|_| *is_due && next_callers.is_empty());
         let is_ready =
             *is_due && retry_due.is_none() && self.requests.link.replay() != Replay::Unchecked;
-        if is_ready && self.snapshots.begin_snapshot(&self.apply) {
+        if is_ready && self.snapshots.is_idle() {
+            if std::mem::take(&mut self.state.compaction.accepts_replay) {
+                self.requests.link.begin_accepting();
+            }
+            self.snapshots.begin_snapshot(&self.apply);
             let is_trimming = self.should_trim();
             let compaction = &mut self.state.compaction;
             compaction.is_due = false;
@@ -106,6 +117,7 @@ impl Driver {
             WorkerResult::SnapshotTaken(cut) => {
                 // First, so that a caller finds the cause in the status.
                 self.publisher.set_snapshot_failure(cut.as_ref().err());
+                self.requests.link.end_accepting(cut.is_ok());
                 let taken = cut.as_ref().map(Snapshot::id).map_err(SnapshotFailure::summary);
                 self.state.compaction.answer_callers(taken);
                 if cut.is_ok() && self.snapshots.is_copying() {
@@ -135,10 +147,12 @@ impl Driver {
     /// Continues the snapshots that waited for a capture, for the applied index or for the disk.
     pub(super) fn advance_snapshots(&mut self, now: Moment) {
         if !self.snapshots.start_writing(&self.node, &self.apply) {
+            self.requests.link.end_accepting(false);
             let newest = self.node.status().snapshot;
             self.state.compaction.answer_callers(newest.ok_or("there is nothing to keep yet"));
             self.finish_trim();
         }
+        self.compact_after_start();
         self.serve_state_copy_requests(now);
         self.exempt_entries_for_peers();
         self.state.compaction.is_due |= !self.state.compaction.is_trimming && self.should_trim();

@@ -1,5 +1,6 @@
 //! The snapshot that a typed state machine takes at a graceful stop, **so that the next release does
-//! not apply what this one has applied.** The node does not learn of it, and so keeps its log.
+//! not apply what this one has applied.** The node learns of it only at its next start, and then
+//! keeps as much of the log as it might have without it.
 
 use raft_core::{Instant as Moment, LogIndex, SnapshotId};
 use tokio::sync::oneshot;
@@ -54,6 +55,16 @@ impl Driver {
                 tracing::warn!(node = %status.id, "no snapshot at this stop, so the next start replays the log: {why}");
                 true
             }
+        }
+    }
+
+    /// The node compacts only after a snapshot that it has seen taken, and asks for one only when the
+    /// log has grown enough since the newest. With frequent restarts, neither would ever happen.
+    pub(super) fn compact_after_start(&mut self) {
+        let link = &self.requests.link;
+        let is_trusted = |_: &mut _| link.layer.get().is_some() && link.replay() == Replay::Trusted;
+        if let Some(bytes) = self.bytes_kept_at_start.take_if(is_trusted) {
+            self.node.compact_log(bytes);
         }
     }
 

@@ -145,6 +145,12 @@ pub(crate) enum AdminRequest {
     /// The new leader, or `None` for the best voter. Answered when another node leads.
     Transfer(Option<NodeId>, AdminResponder<NodeId>),
     Snapshot(AdminResponder<SnapshotId>),
+    /// A snapshot that is taken although the replay differs.
+    #[cfg_attr(
+        not(feature = "typed"),
+        expect(dead_code, reason = "only that feature checks replays")
+    )]
+    AcceptReplay(AdminResponder<SnapshotId>),
     /// Answered with whether the log was written again: not if there is no room on the disk.
     PurgeLog(AdminResponder<bool>),
     /// Reads the committed entries after this index, up to so many bytes.
@@ -408,6 +414,12 @@ impl AdminSender {
     /// Takes a snapshot.
     pub(crate) async fn snapshot(&self, deadline: Instant) -> Result<SnapshotId, OrderError> {
         self.submit(AdminRequest::Snapshot, deadline).await
+    }
+
+    /// Takes a snapshot although the replay differs. The driver ends the alarm with it.
+    #[cfg(feature = "typed")]
+    pub(crate) async fn accept_replay(&self, deadline: Instant) -> Result<SnapshotId, OrderError> {
+        self.submit(AdminRequest::AcceptReplay, deadline).await
     }
 
     /// Deletes the entries that both snapshots replace, as soon as there is room for the others.

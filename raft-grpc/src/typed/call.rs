@@ -175,7 +175,8 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
     /// back. Does nothing without that alarm.
     ///
     /// # Errors
-    /// Those of [`snapshot`](Self::snapshot). The alarm then stays.
+    /// Those of [`snapshot`](Self::snapshot). After [`OrderError::Timeout`], or if the future is
+    /// dropped, the snapshot goes on, and may yet accept the state. Otherwise the alarm stays.
     pub async fn accept_replay(&self, timeout: Duration) -> Result<(), OrderError> {
         self.accept_replay_if_typed(timeout).await
     }

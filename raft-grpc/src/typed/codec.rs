@@ -22,6 +22,14 @@ const AFTER_EDIT: &str = ". If you have edited the type, undo that, or see \"Upg
 /// its recursion.
 const UNCHECKED_BYTES_MAX: usize = 64;
 
+/// Every node checks a response while writes wait, and its `Debug` text takes far longer than its
+/// bytes. So a longer one is only compared with `==`.
+const RESPONSE_TEXT_BYTES_MAX: usize = 4 << 10;
+
+/// How often a value is read to see whether its text varies, and how many bytes that may take in all.
+const READINGS_MAX: usize = 32;
+const READINGS_BYTES_MAX: usize = 1 << 20;
+
 /// Why a value cannot be written so that it reads back, or why bytes cannot be read whole. Its text
 /// names the type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
@@ -85,7 +93,9 @@ impl Codec {
     ) -> Result<Vec<u8>, FormatError> {
         let start = head.len();
         let bytes = self.encode(head, value)?;
-        decode_equal(value, &bytes[start..]).map_err(FormatError::on_read_back)?;
+        let encoded = &bytes[start..];
+        let checks_text = encoded.len() <= RESPONSE_TEXT_BYTES_MAX;
+        decode_equal(value, encoded, checks_text).map_err(FormatError::on_read_back)?;
         Ok(bytes)
     }
 
@@ -95,7 +105,7 @@ impl Codec {
         value: &T,
         encoded: &[u8],
     ) -> Result<(), FormatError> {
-        let back = decode_equal(value, encoded);
+        let back = decode_equal(value, encoded, true);
         let checked = back.and_then(|back| self.check_nothing_dropped(&back, encoded));
         checked.map_err(FormatError::on_read_back)
     }
@@ -146,13 +156,11 @@ impl Codec {
 }
 
 /// Decodes the encoding of `value`, which must give that value.
-fn decode_equal<T: Data>(value: &T, encoded: &[u8]) -> Result<T, FormatError> {
+fn decode_equal<T: Data>(value: &T, encoded: &[u8], checks_text: bool) -> Result<T, FormatError> {
     let back = decode(encoded)?;
-    // A hand-written `==` may ignore a field that `Debug` shows. But that text proves nothing if it
-    // differs even between two readings, as an address does.
-    let is_text_unstable = || decode::<T>(encoded).is_ok_and(|it| !debug_text::is_same(&it, &back));
     let is_same = if *value == back {
-        debug_text::is_same(value, &back) || is_text_unstable()
+        // A hand-written `==` may ignore a field that `Debug` shows.
+        !checks_text || debug_text::is_same(value, &back) || is_text_unstable(&back, encoded)
     } else {
         is_equal(value, &back, encoded)
     };
@@ -166,6 +174,14 @@ fn decode_equal<T: Data>(value: &T, encoded: &[u8]) -> Result<T, FormatError> {
          untagged variants of one shape, a skipped field that is no `Cache`, and a `Debug` that shows \
          what is not stored"
     )))
+}
+
+/// Whether the text differs even between readings, as an address or a sample of a `HashSet` does.
+fn is_text_unstable<T: Data>(back: &T, encoded: &[u8]) -> bool {
+    let count = (READINGS_BYTES_MAX / encoded.len().max(1)).clamp(1, READINGS_MAX);
+    // All at once, so that no two have the same address.
+    let readings = Vec::from_iter((0..count).filter_map(|_| decode::<T>(encoded).ok()));
+    readings.iter().any(|it| !debug_text::is_same(it, back))
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {

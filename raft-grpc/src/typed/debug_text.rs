@@ -1,10 +1,14 @@
 //! Comparison by the text of `Debug`, which unlike serde shows skipped fields and untagged variants.
-//! The hashes of its pieces are summed, so that the order of a `HashMap` does not count.
+//! The hashes of its bytes are summed, so that no order counts, however a `HashSet` is shown.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug, Write as _};
+use std::sync::LazyLock;
 
 use xxhash_rust::xxh3::xxh3_64;
+
+static BYTE_HASHES: LazyLock<[u64; 256]> =
+    LazyLock::new(|| std::array::from_fn(|byte| xxh3_64(&[byte as u8])));
 
 pub(super) fn is_same(first: &impl Debug, second: &impl Debug) -> bool {
     total(first) == total(second)
@@ -12,8 +16,13 @@ pub(super) fn is_same(first: &impl Debug, second: &impl Debug) -> bool {
 
 fn total(value: &impl Debug) -> u64 {
     let mut sum = 0_u64;
-    for_each_piece(value, |piece| sum = sum.wrapping_add(xxh3_64(piece.as_bytes())));
+    for_each_piece(value, |piece| sum = add_hashes(sum, piece));
     sum
+}
+
+fn add_hashes(sum: u64, piece: &str) -> u64 {
+    let hashes = &*BYTE_HASHES;
+    piece.bytes().fold(sum, |sum, byte| sum.wrapping_add(hashes[usize::from(byte)]))
 }
 
 /// The name of a field in which the values differ. Only a hint: it knows how `Debug` is derived today.
@@ -36,7 +45,7 @@ fn totals_by_field(value: &impl Debug) -> BTreeMap<String, u64> {
             }
             (_, Some(field)) if !field.is_empty() => {
                 let sum = sums.entry(field.clone()).or_default();
-                *sum = sum.wrapping_add(xxh3_64(piece.as_bytes()));
+                *sum = add_hashes(*sum, piece);
             }
             _ => {}
         }

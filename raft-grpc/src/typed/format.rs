@@ -79,6 +79,9 @@ pub(super) struct DigestReport {
 
 pub(super) const MARK_COMMAND: Bytes = Bytes::from_static(&[FORMAT_1, MARK]);
 
+/// A call without an id, which no release reads.
+pub(super) const UNREADABLE_COMMAND: &[u8] = &[FORMAT_1, CALL];
+
 impl DigestReport {
     const BYTES: usize = 40;
 

@@ -105,7 +105,12 @@ impl<A: Replicated> Typed<A> {
     fn on_notice(&mut self, from: NodeId, notice: Notice, context: Context) {
         match notice {
             Notice::Tick if self.is_due(context) => self.change(context, |_| ()),
-            Notice::Tick | Notice::Distrust { .. } => {}
+            Notice::Tick => {
+                if let Some(replay) = self.local.replay.get() {
+                    replay.on_needless_tick();
+                }
+            }
+            Notice::Distrust { .. } => {}
             Notice::DropResponses => self.contents.responses.drop_kept(),
             Notice::Poll => {
                 let poll = Some(context.position.index);
@@ -165,6 +170,7 @@ impl<A: Replicated> StateMachine for Typed<A> {
         let contents = format::decode_snapshot(&bytes)?;
         // This release may read it differently from the release that wrote it.
         self.local.mailbox.on_change();
+        tasks::offer(&self.local);
         Ok(Self::new(contents, Arc::clone(&self.local)))
     }
 

@@ -8,7 +8,6 @@ use tokio::time::timeout_at;
 use super::comparison::Comparison;
 use super::local::NodeLocal;
 use crate::api::handle::{RaftHandle, deadline_in};
-use crate::common::state_link::Replay;
 use crate::inbox::admin::OrderError;
 
 impl<S: StateMachine> RaftHandle<S> {
@@ -22,11 +21,13 @@ impl<S: StateMachine> RaftHandle<S> {
 
     pub(crate) async fn accept_replay_if_typed(&self, timeout: Duration) -> Result<(), OrderError> {
         let (link, deadline) = (&self.shared().requests.link, deadline_in(timeout));
-        let Some(index) = link.replay_differs() else { return Ok(()) };
-        link.replay.send_replace(Replay::Accepting(index));
-        let taken = self.snapshot(timeout).await;
-        link.end_accepting(taken.is_ok());
-        taken?;
+        if link.replay_differs().is_none() {
+            return Ok(());
+        }
+        self.shared().admin_requests.accept_replay(deadline).await?;
+        if link.replay_differs().is_some() {
+            return Err(OrderError::NoSnapshot("this node cannot take one of its present state"));
+        }
         if let Some(local) = NodeLocal::find(self.shared()) {
             let mut comparison = local.comparison.clone();
             let ended = comparison.wait_for(|it| it.replay_differs.is_none());

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use raft_core::LogIndex;
 
@@ -22,6 +23,8 @@ pub(super) struct ReplayCheck {
     pub(super) link: Arc<StateLink>,
     /// All are of one mark. The replay must agree with one of them.
     expected: Vec<DigestReport>,
+    /// Whether a tick has fired no deadline. It may have fired one in the previous release.
+    has_needless_tick: AtomicBool,
 }
 
 impl ReplayCheck {
@@ -44,7 +47,11 @@ impl ReplayCheck {
         if last.is_some() {
             link.replay.send_replace(Replay::Unchecked);
         }
-        Self { link, expected }
+        Self { link, expected, has_needless_tick: AtomicBool::new(false) }
+    }
+
+    pub(super) fn on_needless_tick(&self) {
+        self.has_needless_tick.store(true, Ordering::Relaxed);
     }
 
     pub(super) fn on_mark<A: Replicated>(&self, index: LogIndex, state: &A) {
@@ -52,8 +59,10 @@ impl ReplayCheck {
         if !is_reached || self.link.replay() != Replay::Unchecked {
             return;
         }
-        // Without a command since the snapshot, only the form of the state can differ.
-        if self.link.changed_at() == LogIndex(0) || self.is_expected(state) {
+        // Without a call or a tick since the snapshot, only the form of the state can differ.
+        let is_untouched = self.link.changed_at() == LogIndex(0)
+            && !self.has_needless_tick.load(Ordering::Relaxed);
+        if is_untouched || self.is_expected(state) {
             self.link.replay.send_replace(Replay::Trusted);
             return;
         }

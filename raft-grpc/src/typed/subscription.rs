@@ -6,6 +6,7 @@ use std::fmt;
 use futures_util::Stream;
 use raft_core::LogIndex;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::events::{Dropped, Emits, Emitted};
@@ -49,7 +50,8 @@ impl<A: Emits> RaftHandle<Typed<A>> {
     #[must_use]
     pub fn subscribe(&self, after: LogIndex) -> Subscription<A> {
         let (applied, heard_at) = (self.watch_applied(), Instant::now());
-        Subscription { node: self.clone(), position: after, applied, heard_at, end: None }
+        let (node, seen, confirmation) = (self.clone(), LogIndex(0), JoinSet::new());
+        Subscription { node, position: after, applied, seen, heard_at, confirmation, end: None }
     }
 
     /// Runs a [query](Self::query), and subscribes to the events that follow the state which it saw.
@@ -71,8 +73,12 @@ pub struct Subscription<A: Emits> {
     node: RaftHandle<Typed<A>>,
     position: LogIndex,
     applied: watch::Receiver<LogIndex>,
+    /// The applied index at the last look.
+    seen: LogIndex,
     /// When the node was last known to follow the cluster.
     heard_at: Instant,
+    /// At most one task, so that it goes on while `recv` is dropped or wakes for other reasons.
+    confirmation: JoinSet<Result<(), SubscriptionEnd>>,
     end: Option<SubscriptionEnd>,
 }
 
@@ -108,23 +114,44 @@ impl<A: Emits> Subscription<A> {
         loop {
             // A subscriber that is behind must not keep its thread.
             tokio::task::coop::consume_budget().await;
-            if let Some(emitted) = self.take_next()? {
-                self.heard_at = Instant::now();
+            let next = self.take_next()?;
+            self.note_progress();
+            if let Some(emitted) = next {
                 return Ok(emitted);
             }
-            let mut leadership = self.node.shared().requests.leadership.clone();
+            let shared = self.node.shared();
+            let quiet_left = shared.request_timeout.saturating_sub(self.heard_at.elapsed());
+            if quiet_left.is_zero() && self.confirmation.is_empty() {
+                if is_idle_and_well(&self.node, self.position) {
+                    self.heard_at = Instant::now();
+                    continue;
+                }
+                self.confirmation.spawn(confirm(self.node.clone(), self.position, self.heard_at));
+            }
+            let mut leadership = shared.requests.leadership.clone();
             let is_removed = async { leadership.wait_for(|it| it.is_gone).await.is_ok() };
+            let is_confirming = !self.confirmation.is_empty();
             tokio::select! {
                 biased;
+                Some(confirmed) = self.confirmation.join_next() => {
+                    confirmed.map_err(|_| SubscriptionEnd::ShuttingDown)??;
+                    self.heard_at = Instant::now();
+                }
                 changed = self.applied.changed() => changed.map_err(|_| SubscriptionEnd::ShuttingDown)?,
-                () = self.node.shared().draining.cancelled() => return Err(SubscriptionEnd::ShuttingDown),
+                () = shared.draining.cancelled() => return Err(SubscriptionEnd::ShuttingDown),
                 true = is_removed => return Err(SubscriptionEnd::NotAMember),
-                confirmed = confirm_when_quiet(&self.node, self.position, self.heard_at) => confirmed?,
+                () = sleep_until(deadline_in(quiet_left)), if !is_confirming => {}
             }
-            // Entries before the position do not show that the log will ever reach it.
-            let restored = self.node.shared().requests.link.restored_at();
-            if restored.max(*self.applied.borrow()) >= self.position {
-                self.heard_at = Instant::now();
+        }
+    }
+
+    fn note_progress(&mut self) {
+        let applied = applied_index(&self.node);
+        // Entries before the position do not show that the log will ever reach it.
+        if std::mem::replace(&mut self.seen, applied) < applied && applied >= self.position {
+            self.heard_at = Instant::now();
+            if !self.confirmation.is_empty() {
+                self.confirmation = JoinSet::new();
             }
         }
     }
@@ -152,18 +179,13 @@ impl<A: Emits> Subscription<A> {
     }
 }
 
-/// Waits for a quiet time, and then checks that the node is not merely cut off.
-async fn confirm_when_quiet<A: Emits>(
-    node: &RaftHandle<Typed<A>>,
+/// Checks that a node is not cut off, and that the log has the position.
+async fn confirm<A: Emits>(
+    node: RaftHandle<Typed<A>>,
     position: LogIndex,
     heard_at: Instant,
 ) -> Result<(), SubscriptionEnd> {
     let timeout = node.shared().request_timeout;
-    let quiet = heard_at.elapsed();
-    sleep_until(deadline_in(timeout.saturating_sub(quiet))).await;
-    if is_idle_and_well(node, position) {
-        return Ok(());
-    }
     // A subscriber that has not asked for long still grants one whole attempt.
     let left = timeout.saturating_mul(TIMEOUTS_UNTIL_END).saturating_sub(heard_at.elapsed());
     let until = deadline_in(left.max(timeout));
@@ -185,16 +207,23 @@ async fn confirm_when_quiet<A: Emits>(
     }
 }
 
-/// A read would wake an idle group of a host. That host watches the leader's host anyway.
+/// A read would wake an idle group of a host. That host watches the leader's host anyway, and a voter
+/// then forgets its leader. A learner has no election timer, and never does.
 fn is_idle_and_well<A: Emits>(node: &RaftHandle<Typed<A>>, position: LogIndex) -> bool {
     let shared = node.shared();
-    let applied = shared.requests.link.restored_at().max(*shared.applied.borrow());
+    let applied = applied_index(node);
     let status = shared.status.borrow();
     shared.requests.may_quiesce
         && status.raft.leader.is_some()
-        && status.raft.membership.contains(status.raft.id)
+        && status.raft.membership.is_voter(status.raft.id)
         && (status.unfit, status.stall) == (None, None)
         && applied >= status.raft.last.index.max(position)
+}
+
+/// The published index is 0 until the first entry after a start.
+fn applied_index<A: Emits>(node: &RaftHandle<Typed<A>>) -> LogIndex {
+    let shared = node.shared();
+    shared.requests.link.restored_at().max(*shared.applied.borrow())
 }
 
 impl<A: Emits> fmt::Debug for Subscription<A> {

@@ -15,6 +15,7 @@ use super::local::Local;
 use super::notice::{Announcements, Notice};
 use super::replicated::Replicated;
 use crate::api::handle::{HandleShared, deadline_in};
+use crate::common::state_link::Replay;
 use crate::version_rule::VersionRule;
 
 /// How often a node looks at its role and the members, and repeats what has failed.
@@ -31,6 +32,9 @@ pub(super) fn is_early<A: Replicated>(command: &[u8], version: u32) -> bool {
 
 /// Returns when the cluster has the version of this release.
 pub(super) async fn run<A: Replicated>(node: &HandleShared, local: &Local<A>) {
+    // The cure for a replay that differs is the previous release, which a new version would lock out.
+    let mut replay = node.requests.link.replay.subscribe();
+    let _ = replay.wait_for(|it| *it == Replay::Trusted).await.map(drop);
     let mut announcements = local.announcements.subscribe();
     let mut raiser = Raiser { node, own: A::VERSION, rule: None, polled_at: None, answered: None };
     while *local.version.borrow() < A::VERSION {

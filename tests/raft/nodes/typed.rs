@@ -22,3 +22,4 @@ mod unencodable;
 mod upgrades;
 mod values;
 mod versions;
+mod wrappers;

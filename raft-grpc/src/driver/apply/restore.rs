@@ -8,6 +8,7 @@ use raft_state_machine::{NoRoom, StateMachine};
 use raft_wal::SnapshotStore;
 
 use crate::common::saved_state;
+use crate::common::state_link::StateLink;
 use crate::error::{Fatal, catch_panic, is_disk_full_error};
 use crate::telemetry::facts::{self, Fact};
 
@@ -17,18 +18,20 @@ pub(super) fn restore<S: StateMachine>(
     store: &SnapshotStore,
     snapshot: &Snapshot,
     stopping: Option<&AtomicBool>,
+    link: &StateLink,
 ) -> Result<S, Fatal> {
     let position = snapshot.base.position;
     let refuse = |error| Fatal::Restore { position, error };
     saved_state::reject_placeholder_snapshot(snapshot.id())?;
     let reader = store.open(snapshot.id())?.ok_or_else(|| refuse("it is gone".into()))?;
     let mut reader = CancellableReader { reader, stopping, failed: false };
-    let restored = match catch_panic("restore", || state.restore(&mut reader))? {
-        Err(error) if is_disk_full_error(&*error) => {
-            return Err(Fatal::State(NoRoom::default().into()));
-        }
-        restored => restored.map_err(refuse)?,
-    };
+    let restored =
+        match catch_panic("restore", || link.watch_restore(|| state.restore(&mut reader)))? {
+            Err(error) if is_disk_full_error(&*error) => {
+                return Err(Fatal::State(NoRoom::default().into()));
+            }
+            restored => restored.map_err(refuse)?,
+        };
     if reader.failed {
         // The state machine has read only a part of the snapshot and takes it for the whole.
         return Err(refuse("a read failed, and the state machine took that for the end".into()));

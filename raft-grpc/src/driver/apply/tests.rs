@@ -250,7 +250,8 @@ async fn slow_restore_does_not_block_shutdown() {
 fn partially_read_snapshot_is_not_restored() {
     let (store, snapshots) = store_with_snapshots(&[8]);
     let stopping = AtomicBool::new(true);
-    let restored = restore(&LastIndex(0), &store, &snapshots[0], Some(&stopping));
+    let link = StateLink::new(NodeId::new(1).unwrap(), []);
+    let restored = restore(&LastIndex(0), &store, &snapshots[0], Some(&stopping), &link);
     assert!(matches!(restored, Err(Fatal::Restore { .. })));
     // The node stops during the restore.
     let (queue, machine, (_, inbox)) = spawn_applier();

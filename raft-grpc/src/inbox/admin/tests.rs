@@ -95,7 +95,10 @@ async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
             AdminRequest::ConfirmLeadership(answer) => answer.send(Ok(())).unwrap(),
             AdminRequest::Change(_, answer) => changes.register(position, answer),
             AdminRequest::Transfer(_, answer) => transfer.register(answer),
-            AdminRequest::Snapshot(_) | AdminRequest::PurgeLog(_) | AdminRequest::ReadLog(..) => {
+            AdminRequest::Snapshot(_)
+            | AdminRequest::AcceptReplay(_)
+            | AdminRequest::PurgeLog(_)
+            | AdminRequest::ReadLog(..) => {
                 panic!("nobody asked for it")
             }
         }
@@ -129,6 +132,7 @@ async fn expired_retries_return_last_refusal_not_timeout() {
                 AdminRequest::Change(_, answer) => drop(answer.send(Err(why()))),
                 AdminRequest::Transfer(_, answer) => drop(answer.send(Err(why()))),
                 AdminRequest::Snapshot(_)
+                | AdminRequest::AcceptReplay(_)
                 | AdminRequest::PurgeLog(_)
                 | AdminRequest::ReadLog(..) => {
                     panic!("nobody asked for it")

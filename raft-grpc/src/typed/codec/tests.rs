@@ -301,3 +301,38 @@ fn digest_ignores_order_of_maps_and_sign_of_nan() {
     let [first, second] = [f64::NAN, -f64::NAN].map(|nan| write(&map(nan)).unwrap());
     assert_eq!(CborDigest::of(&first), CborDigest::of(&second));
 }
+
+/// Shows so many of its tags, as one piece of text.
+#[derive(PartialEq, Serialize, Deserialize)]
+struct Tags<const SHOWN: usize>(HashSet<String>);
+
+impl<const SHOWN: usize> Debug for Tags<SHOWN> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&Vec::from_iter(self.0.iter().take(SHOWN).cloned()).join("+"))
+    }
+}
+
+#[test]
+fn text_in_order_of_hash_set_is_never_refused() {
+    let tags = || HashSet::from(["red", "green"].map(String::from));
+    for _ in 0..100 {
+        write(&Tags::<2>(tags())).unwrap();
+        write(&Tags::<1>(tags())).unwrap();
+    }
+}
+
+#[test]
+fn field_that_eq_ignores_is_found_in_long_value_unless_that_is_response() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Page(String, #[serde(skip)] u8);
+
+    impl PartialEq for Page {
+        fn eq(&self, other: &Self) -> bool {
+            self.0 == other.0
+        }
+    }
+
+    let [short, long] = [1, RESPONSE_TEXT_BYTES_MAX].map(|bytes| Page("x".repeat(bytes), 1));
+    assert!(write(&long).is_err() && CODEC.write_response(Vec::new(), &short).is_err());
+    assert!(long.1 == 1 && CODEC.write_response(Vec::new(), &long).is_ok());
+}

@@ -102,10 +102,11 @@ impl Cluster {
         let _recording = metrics::set_default_local_recorder(&recorder);
         let machine = self.machines.machine(number).clone();
         let host = self.is_on_hosts.then(|| RunningHost::start(&self.machines, number));
+        let group =
+            if number <= 3 { GroupConfig::found([1, 2, 3].map(id)) } else { GroupConfig::join() };
         let (handle, task) = match &host {
             Some(host) => host.call(async |host| {
-                let founders = GroupConfig::found([1, 2, 3].map(id));
-                host.start_group_with(GroupId(1), founders, Typed::default()).await
+                host.start_group_with(GroupId(1), group, Typed::default()).await
             }),
             None => {
                 let config = self.machines.configs[number - 1].clone();
@@ -126,14 +127,19 @@ impl Cluster {
         (1..=self.machines.configs.len()).for_each(|number| self.kill(number));
     }
 
-    /// Starts a node on a new machine, and makes it a voter.
-    pub(super) fn add_voter<A: Replicated>(&mut self, at: &Node<A>) -> Node<A> {
+    /// Starts a node on a new machine, and makes it a learner.
+    pub(super) fn add_learner<A: Replicated>(&mut self, at: &Node<A>) -> Node<A> {
         let number = self.machines.add_joining(self.machines.configs.len() + 1);
         let (node, address) = (self.start(number), self.machines.address(number));
-        at.run(async move |at| {
-            at.add_member(id(number), &address, TEST_TIMEOUT).await.unwrap();
-            at.promote(id(number), TEST_TIMEOUT).await.unwrap();
-        });
+        at.run(async move |at| at.add_member(id(number), &address, TEST_TIMEOUT).await).unwrap();
+        node
+    }
+
+    /// The same, and then a voter.
+    pub(super) fn add_voter<A: Replicated>(&mut self, at: &Node<A>) -> Node<A> {
+        let node = self.add_learner(at);
+        let learner = node.id();
+        at.run(async move |at| at.promote(learner, TEST_TIMEOUT).await).unwrap();
         node
     }
 

@@ -3,7 +3,8 @@
 use node_tests::simulated::{TEST_TIMEOUT, advance_time, block_on, id, simulate, world};
 use raft_grpc::typed::{Context, Emits as _, Emitted, Replicated as _, SubscriptionEnd};
 use raft_grpc::{Consistency, LogIndex};
-use raft_testkit::Task;
+use raft_testkit::{Task, Work};
+use tokio::time::{sleep, timeout};
 
 use super::cluster::{Cluster, Node, SECOND};
 use super::leases::{Change, New, NewCommand, take_for_long};
@@ -83,6 +84,64 @@ fn subscription_ends_at_isolated_node() {
 #[test]
 fn subscription_ends_in_idle_group_of_isolated_host() {
     simulate(|| assert_only_isolated_node_ends_subscription(&Cluster::new().on_hosts()));
+}
+
+#[test]
+fn subscriber_that_drops_each_recv_gets_end_only_at_isolated_node() {
+    simulate(|| {
+        let cluster = Cluster::new();
+        let nodes = cluster.start_all::<New>();
+        let index = nodes[0].call(take_for_long()).unwrap();
+        let [_, healthy, isolated] = nodes.each_ref().map(|node| {
+            node.spawn(async move |node| {
+                let mut subscription = node.subscribe(index);
+                for _ in 0..25 {
+                    if let Ok(next) = timeout(SECOND / 1000, subscription.recv()).await {
+                        return next.err();
+                    }
+                    sleep(SECOND).await;
+                }
+                None
+            })
+        });
+        cluster.machines.isolate(3);
+        assert_eq!([isolated, healthy].map(block_on), [Some(SubscriptionEnd::NoLeader), None]);
+    });
+}
+
+#[test]
+fn subscription_ends_at_idle_learner_whose_voters_have_no_quorum() {
+    simulate(|| {
+        let mut cluster = Cluster::new().on_hosts();
+        let nodes = cluster.start_all::<New>();
+        let learner = cluster.add_learner(&nodes[0]);
+        let index = learner.call(take_for_long()).unwrap();
+        let end = learner
+            .spawn(async move |node| timeout(30 * SECOND, node.subscribe(index).recv()).await);
+        advance_time(2 * SECOND);
+        cluster.kill(2);
+        cluster.kill(3);
+        assert_eq!(block_on(end), Ok(Err(SubscriptionEnd::NoLeader)));
+    });
+}
+
+#[test]
+fn subscription_ahead_of_log_ends_under_steady_writes() {
+    simulate(|| {
+        let nodes = Cluster::with_config(|it| it.request_timeout = SECOND / 2).start_all::<New>();
+        nodes[0].call(take_for_long()).unwrap();
+        // So each read at this node waits for several batches.
+        nodes[1].machine.slow_down(Work::Apply, SECOND / 50..=SECOND / 50);
+        nodes[0].spawn(async |node| {
+            while node.call(NewCommand::Shout(0)).await.is_ok() {
+                sleep(SECOND / 100).await;
+            }
+        });
+        let ahead = LogIndex(1 << 50);
+        let end =
+            nodes[1].run(async move |node| timeout(3 * SECOND, node.subscribe(ahead).recv()).await);
+        assert_eq!(end, Ok(Err(SubscriptionEnd::AheadOfLog)));
+    });
 }
 
 #[test]

@@ -75,9 +75,18 @@ fn recording_of_version_1_keeps_its_bytes_and_replays() {
 
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("recording");
-    // A new recording differs only by the texts, which that release did not have.
     loaded.save(&path).unwrap();
     assert_eq!(std::fs::read(&path).unwrap(), std::fs::read(pinned).unwrap());
+}
+
+#[test]
+fn new_recording_has_pinned_bytes_and_replaces_no_file() {
+    let pinned = concat!(env!("CARGO_MANIFEST_DIR"), "/typed/counter-0.2.0.recording");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("recording");
+    first_release().save(&path).unwrap();
+    assert_eq!(std::fs::read(&path).unwrap(), std::fs::read(pinned).unwrap());
+    Recording::load(pinned).unwrap().replay_typed::<First>().unwrap();
     assert_eq!(first_release().save(&path).unwrap_err().kind(), ErrorKind::AlreadyExists);
 }
 

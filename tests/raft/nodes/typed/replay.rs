@@ -1,10 +1,15 @@
 //! An upgrade does not rewrite history. `Counting` gives an old command a new effect.
 
-use node_tests::simulated::{TEST_TIMEOUT, advance_time, simulate};
-use raft_grpc::{LogIndex, OrderError};
+use std::time::Duration;
 
-use super::board::{Board, Counting};
+use node_tests::simulated::{TEST_TIMEOUT, advance_time, simulate, wait_until};
+use raft_grpc::typed::{Context, Replicated};
+use raft_grpc::{AdminRequest, LogIndex, OrderError, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::board::{Board, Command, Counting};
 use super::cluster::{Cluster, Node, SECOND, wait_for_round, wait_for_round_of_follower};
+use super::leases::{Old, OldCommand};
 
 fn assert_planned_upgrade_replays_nothing(cluster: &Cluster) {
     let nodes = cluster.start_all::<Board>();
@@ -29,6 +34,23 @@ fn upgrade_after_graceful_stop_replays_nothing() {
 #[test]
 fn upgrade_after_graceful_stop_of_groups_replays_nothing() {
     simulate(|| assert_planned_upgrade_replays_nothing(&Cluster::new().on_hosts()));
+}
+
+#[test]
+fn log_stays_bounded_if_only_graceful_stops_take_snapshots() {
+    simulate(|| {
+        let cluster = Cluster::with_config(|it| it.snapshot_after_bytes = 32 << 10);
+        let [leader, _second, mut third] = cluster.start_all::<Board>();
+        let is_compacted = [(); 5].map(|()| {
+            leader.call(Command::SetTree("x".repeat(10 << 10).into())).unwrap();
+            third.state();
+            third.shutdown();
+            third = cluster.start(3);
+            advance_time(SECOND / 5); // The status is a little late.
+            third.status().raft.base.index > LogIndex(0)
+        });
+        assert_eq!(is_compacted, [false, false, false, true, true]);
+    });
 }
 
 fn upgrade_after_crash(cluster: &Cluster) -> [Node<Counting>; 3] {
@@ -78,6 +100,79 @@ fn accepted_replay_has_no_alarm_after_restart() {
             node.snapshot().unwrap();
             assert_eq!((node.state().votes, node.comparison().is_alarm()), (1, false));
         }
+    });
+}
+
+#[test]
+fn accept_replay_that_times_out_ends_alarm_with_its_snapshot() {
+    simulate(|| {
+        let [node, ..] = &upgrade_after_crash(&Cluster::new());
+        assert_alarm(node);
+        node.machine.set_sync_time(Some(SECOND / 2));
+        let accepted = node.run(async |node| node.accept_replay(Duration::from_millis(20)).await);
+        assert_eq!(accepted, Err(OrderError::Timeout));
+        advance_time(5 * SECOND);
+        assert!(node.status().raft.snapshot.is_some());
+        assert_eq!(node.comparison().replay_differs, None);
+    });
+}
+
+/// A second version of [`Old`] with a mistake: the leases of the first last an hour longer.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(transparent)]
+struct Lenient(Old);
+
+impl Replicated for Lenient {
+    type Command = OldCommand;
+    type Response = LogIndex;
+    const VERSION: u32 = 2;
+
+    fn apply(&mut self, command: OldCommand, context: Context) -> LogIndex {
+        self.0.apply(command, context)
+    }
+
+    fn next_deadline(&self) -> Option<Timestamp> {
+        self.0.next_deadline().map(|end| Timestamp(end.0 + 3_600_000))
+    }
+
+    fn on_deadline(&mut self, context: Context) {
+        self.0.on_deadline(context);
+    }
+}
+
+/// Lets a lease expire, and upgrades after a crash.
+fn upgrade_after_expiry(cluster: &Cluster, has_snapshot: bool) -> [Node<Lenient>; 3] {
+    let nodes = cluster.start_all::<Old>();
+    nodes[0].call(OldCommand::Take { millis: 3000 }).unwrap();
+    if has_snapshot {
+        nodes.iter().for_each(|node| node.snapshot().unwrap());
+    }
+    wait_for_round();
+    let nodes = cluster.start_all();
+    advance_time(3 * SECOND);
+    nodes
+}
+
+#[test]
+fn replay_of_only_tick_with_later_deadline_differs() {
+    simulate(|| {
+        let nodes = upgrade_after_expiry(&Cluster::new(), true);
+        assert!(nodes.iter().all(|node| node.comparison().replay_differs.is_some()));
+    });
+}
+
+#[test]
+fn version_rises_only_when_all_have_accepted_their_replay() {
+    simulate(|| {
+        let nodes = upgrade_after_expiry(&Cluster::new(), false);
+        for node in &nodes {
+            assert_eq!((node.version(), node.comparison().replay_differs.is_some()), (1, true));
+            let accept = AdminRequest::AcceptReplay {};
+            node.run(async |node| node.admin(accept, TEST_TIMEOUT).await).unwrap();
+            assert_eq!(node.comparison().replay_differs, None);
+            advance_time(2 * SECOND);
+        }
+        wait_until("the version rises", || nodes[0].version() == 2);
     });
 }
 

@@ -1,20 +1,12 @@
 //! Mistakes that no comparison of bytes would show.
 
-use std::io::Read;
-use std::time::Duration;
-
-use bytes::Bytes;
 use node_tests::simulated::{TEST_TIMEOUT, simulate};
-use raft_grpc::typed::{CallError, Context, Replicated, Typed, encode_call};
-use raft_grpc::{
-    AppliedEntry, Capture, CommandId, Consistency, LogIndex, NotApplied, RestoreError, StateMachine,
-};
-use raft_testkit::{SimCluster, World};
+use raft_grpc::typed::{CallError, Context, Replicated, encode_call};
+use raft_grpc::{CommandId, LogIndex, NotApplied};
 use serde::{Deserialize, Serialize};
 
 use super::board::{Board, Command};
 use super::cluster::Cluster;
-use super::leases::{Old, OldCommand};
 
 /// A lock that answers with its previous holder, in a field of this name.
 macro_rules! lock {
@@ -118,43 +110,5 @@ fn too_large_command_with_id_is_not_applied() {
         let large = Command::SetTree("x".repeat(2 << 10).into());
         let error = nodes[1].call_with_id(nodes[1].new_id(), large).unwrap_err();
         assert!(matches!(error, CallError::NotApplied(NotApplied::TooLarge { .. })), "{error}");
-    });
-}
-
-/// Passes on only what the trait requires, and `knows`.
-#[derive(Default)]
-struct Wrapper(Typed<Old>);
-
-impl StateMachine for Wrapper {
-    fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
-        self.0.apply(entry)
-    }
-
-    fn knows(command: &[u8]) -> bool {
-        Typed::<Old>::knows(command)
-    }
-
-    fn snapshot(&self) -> Capture {
-        self.0.snapshot()
-    }
-
-    fn restore(&self, snapshot: &mut dyn Read) -> Result<Self, RestoreError> {
-        self.0.restore(snapshot).map(Self)
-    }
-}
-
-#[test]
-fn wrapped_state_machine_has_deadlines_and_comparisons() {
-    World::run(1, async |world| {
-        let cluster = SimCluster::start(&world, 1, |_| Wrapper::default());
-        let run = cluster.with_handle(cluster.leader().await, async |node| {
-            let id = node.new_command_id().await.unwrap();
-            let call = encode_call::<Old>(id, &OldCommand::Take { millis: 100 }).unwrap();
-            let index = node.propose(call).await.unwrap().position.index;
-            tokio::time::sleep(Duration::from_secs(17)).await;
-            let later = node.committed_entries(index, 1 << 20).await.unwrap().entries;
-            (later.len(), node.query(Consistency::Stale, |it| it.0.ends.len()).await.unwrap())
-        });
-        assert_eq!(run.await.unwrap(), (3, 0), "a tick, a mark and a report");
     });
 }
