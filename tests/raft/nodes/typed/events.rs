@@ -3,7 +3,7 @@
 use node_tests::simulated::{TEST_TIMEOUT, advance_time, block_on, id, simulate, world};
 use raft_grpc::typed::{Context, Emits as _, Emitted, Replicated as _, SubscriptionEnd};
 use raft_grpc::{Consistency, LogIndex};
-use raft_testkit::{Task, Work};
+use raft_testkit::{Link, Task};
 use tokio::time::{sleep, timeout};
 
 use super::cluster::{Cluster, Node, SECOND};
@@ -128,19 +128,21 @@ fn subscription_ends_at_idle_learner_whose_voters_have_no_quorum() {
 #[test]
 fn subscription_ahead_of_log_ends_under_steady_writes() {
     simulate(|| {
-        let nodes = Cluster::with_config(|it| it.request_timeout = SECOND / 2).start_all::<New>();
+        let cluster = Cluster::with_config(|it| it.request_timeout = SECOND);
+        let nodes = cluster.start_all::<New>();
         nodes[0].call(take_for_long()).unwrap();
-        // So each read at this node waits for several batches.
-        nodes[1].machine.slow_down(Work::Apply, SECOND / 50..=SECOND / 50);
+        // So the node applies several batches during each read.
+        cluster.machines.set_links(Link::delayed(SECOND / 5), |from, to| (from, to) == (2, 1));
         nodes[0].spawn(async |node| {
-            while node.call(NewCommand::Shout(0)).await.is_ok() {
-                sleep(SECOND / 100).await;
+            while node.call(take_for_long()).await.is_ok() {
+                sleep(SECOND / 50).await;
             }
         });
         let ahead = LogIndex(1 << 50);
         let end =
             nodes[1].run(async move |node| timeout(3 * SECOND, node.subscribe(ahead).recv()).await);
         assert_eq!(end, Ok(Err(SubscriptionEnd::AheadOfLog)));
+        assert!(nodes[0].state().history.len() > 20, "the writes went on");
     });
 }
 
