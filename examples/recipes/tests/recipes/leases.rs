@@ -192,12 +192,12 @@ fn majority_of_clocks_ahead_ends_leases_and_then_stops_time() {
         let cluster = SimCluster::start(&world, 3, |_| Lock::default());
         make_leader(&cluster, n(1)).await;
         acquire(&cluster, 1, 60_000).await;
-        for (offset, holder) in [(3_600_000, 2), (0, 3)] {
+        for (offset, wait, holder) in [(3_600_000, 5000, 2), (0, 12_000, 3)] {
             for id in [n(2), n(3)] {
                 cluster.machine(id).set_clock_offset_ms(offset);
             }
             // The lease outlasts the seconds in which the leader has yet to hear of the correction.
-            world.sleep(ms(12_000)).await;
+            world.sleep(ms(wait)).await;
             assert_eq!(acquire(&cluster, holder, 6000).await.holder, 2);
         }
         cluster.spawn_at_boot(|node| run_duties(node, |_| true));
