@@ -156,8 +156,10 @@ impl From<ReadError> for AdminFailure {
 impl From<BackupError> for AdminFailure {
     fn from(error: BackupError) -> Self {
         match error {
-            BackupError::Read(_) => Self::Unavailable(error.to_string()),
-            BackupError::Save(_) => Self::Refused(error.to_string()),
+            BackupError::Read(_) | BackupError::Busy => Self::Unavailable(error.to_string()),
+            BackupError::ReplayDiffers(_) | BackupError::Save(_) => {
+                Self::Refused(error.to_string())
+            }
         }
     }
 }

@@ -48,6 +48,7 @@ pub mod bytes {}
 /// [own server]: crate::guide#your-own-server-network-or-disk
 /// [log budget]: crate::guide::groups#the-log-budget
 /// [restore a group]: crate::guide::groups#restore-a-group
+/// [replay]: crate::guide::typed#a-replay-that-differs
 /// [library guide]: crate::guide
 ///
 #[doc = include_str!("../docs/library-operations.md")]

@@ -262,6 +262,9 @@ fn existing_data_reaches_member_and_backup_of_admin_routes() {
         serde_json::from_str(&answer).unwrap()
     };
     admin(1, json!({"ready": {}}));
+    assert_eq!(request_as("", 1, "GET", "/ready", ""), Some((200, String::new())));
+    retry_until_success(&[4], "GET", "/metrics", "");
+    assert_eq!(request_as("", 4, "GET", "/ready", ""), Some((503, String::new())), "no member yet");
     for (token, body, status) in [
         ("", r#"{"status": {}}"#, 401),
         ("a-guess", r#"{"status": {}}"#, 401),

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use raft_core::{LogIndex, NodeId, SnapshotId, Timestamp};
 use raft_env::pool::Pool;
 use raft_state_machine::{CommandId, NodeRef, StateMachine};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -81,6 +81,8 @@ pub(crate) struct HandleShared {
     pub(crate) events: EventReader,
     pub(crate) local_addr: SocketAddr,
     pub(crate) request_timeout: Duration,
+    /// Has one permit, for [`RaftHandle::backup_to`].
+    pub(crate) backup_permit: Arc<Semaphore>,
     /// Asks the node to stop.
     pub(crate) draining: CancellationToken,
     /// Cancelled when the node has stopped.
@@ -129,7 +131,6 @@ impl<S: StateMachine> RaftHandle<S> {
         node
     }
 
-    #[cfg(feature = "serde")]
     pub(crate) fn shared(&self) -> &HandleShared {
         &self.shared
     }

@@ -1,16 +1,21 @@
 //! An operator's requests, backups in files, and the options of a call.
 
 use std::fs;
+use std::io::{ErrorKind, Read};
 use std::os::unix::fs::PermissionsExt as _;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use raft_grpc::typed::{CallError, CallOptions, Typed};
 use raft_grpc::{
-    AdminRequest, Capture, Consistency, GroupId, Host, LocalCluster, RaftHandle, StateMachine,
+    AdminRequest, AppliedEntry, BackupError, Capture, Consistency, GroupId, Host, LocalCluster,
+    RaftHandle, RestoreError, StateMachine,
 };
 use raft_testkit::{SimCluster, SimHosts, World};
 use recipes::counter::Counter;
 use recipes::scoreboard::{Board, Command};
 use serde_json::{Value, json};
+use tokio::sync::{Mutex, Notify};
 
 use crate::{ms, n};
 
@@ -67,7 +72,9 @@ fn admin_failure_tells_whether_members_may_have_changed() {
         assert_eq!(ask(&cluster, json!({"transfer_leadership": {"to": 9}})).await.0, 409);
 
         // Node 4 does not run.
-        assert_eq!(ask(&cluster, replace(4, "n4:7081")).await.0, 504);
+        let (code, answer) = ask(&cluster, replace(4, "n4:7081")).await;
+        assert_eq!(code, 504);
+        assert!(answer.to_string().contains("repeat it, or check the members"), "{answer}");
         let members = cluster.status(n(1)).unwrap().raft.membership;
         assert!(members.is_voter(n(3)) && members.learners().contains(&n(4)), "{members}");
 
@@ -88,15 +95,92 @@ async fn saved_backup_is_private_and_replaces_only_a_backup_whole() {
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o077, 0);
 
     let (whole, mut failing) = (fs::read(&path).unwrap(), node.backup().await.unwrap());
-    failing.state = Capture::new(|_| Err(std::io::ErrorKind::StorageFull.into()));
+    failing.state = Capture::new(|_| Err(ErrorKind::StorageFull.into()));
     failing.save(&path).unwrap_err();
     assert_eq!(fs::read(&path).unwrap(), whole);
     assert_eq!(fs::read_dir(&directory).unwrap().count(), 1);
 
-    fs::write(&path, "a private key").unwrap();
-    let error = node.backup_to(&path).await.unwrap_err();
-    assert!(error.to_string().contains("is no backup"), "{error}");
-    assert_eq!(fs::read(&path).unwrap(), b"a private key");
+    // A lock file is empty.
+    for content in ["a private key", ""] {
+        fs::write(&path, content).unwrap();
+        let error = node.backup_to(&path).await.unwrap_err();
+        assert!(error.to_string().contains("is no backup"), "{error}");
+        assert_eq!(fs::read_to_string(&path).unwrap(), content);
+    }
+    cluster.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn backup_of_other_cluster_is_replaced_only_if_a_name_is_unknown() {
+    let (data, directory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let cluster = LocalCluster::start(data.path(), 1, |_| Counter::default()).await.unwrap();
+    let (node, path) = (cluster.node(n(1)), directory.path().join("state.backup"));
+    let save_as = async |name: &str| {
+        let mut backup = node.backup().await.unwrap();
+        backup.cluster = name.into();
+        backup.save(&path).map_err(|error| error.kind())
+    };
+    save_as("first").await.unwrap();
+    let first = fs::read(&path).unwrap();
+    assert_eq!(save_as("second").await, Err(ErrorKind::AlreadyExists));
+    assert_eq!(fs::read(&path).unwrap(), first);
+    for name in ["", "second"] {
+        save_as(name).await.unwrap();
+    }
+    cluster.shutdown().await.unwrap();
+}
+
+/// A state whose captures are written only while `gate` is free.
+#[derive(Clone, Default)]
+struct Gated {
+    gate: Arc<Mutex<()>>,
+    writing: Arc<Notify>,
+}
+
+impl StateMachine for Gated {
+    fn apply(&mut self, _: &AppliedEntry) -> Bytes {
+        Bytes::new()
+    }
+
+    fn snapshot(&self) -> Capture {
+        let Self { gate, writing } = self.clone();
+        Capture::new(move |_| {
+            writing.notify_one();
+            drop(gate.blocking_lock());
+            Ok(())
+        })
+    }
+
+    fn restore(&self, _: &mut dyn Read) -> Result<Self, RestoreError> {
+        Ok(self.clone())
+    }
+}
+
+#[tokio::test]
+async fn backup_whose_caller_has_left_keeps_out_the_next_until_it_is_saved() {
+    let (data, directory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let state = Gated::default();
+    let cluster = LocalCluster::start(data.path(), 1, |_| state.clone()).await.unwrap();
+    let (node, path) = (cluster.node(n(1)), directory.path().join("state.backup"));
+    let closed = state.gate.lock().await;
+    tokio::select! {
+        saved = node.backup_to(&path) => panic!("it has passed the gate: {saved:?}"),
+        () = state.writing.notified() => {}
+    }
+    let second = node.admin(AdminRequest::Backup { path: path.clone() }, ms(3000));
+    let second = tokio::time::timeout(ms(10_000), second).await.unwrap();
+    assert_eq!(second.unwrap_err().http_status(), 503);
+
+    drop(closed);
+    let retry = async {
+        loop {
+            match node.backup_to(&path).await {
+                Err(BackupError::Busy) => tokio::task::yield_now().await,
+                other => return other,
+            }
+        }
+    };
+    tokio::time::timeout(ms(60_000), retry).await.unwrap().unwrap();
     cluster.shutdown().await.unwrap();
 }
 

@@ -3,8 +3,9 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use raft_core::LogPosition;
+use raft_core::{LogIndex, LogPosition};
 use raft_env::durable::{Draft, publish};
 use raft_env::task::spawn_blocking;
 use raft_state_machine::StateMachine;
@@ -25,6 +26,16 @@ pub enum BackupError {
     /// The node could not capture a current state. It is safe to try again.
     #[error("no backup was taken: {0}")]
     Read(#[from] ReadError),
+    /// This node is still saving a backup, perhaps for a caller that has given up. Try again later.
+    #[error("no backup was taken: another one is in progress")]
+    Busy,
+    /// This node's [replay differs](Backup::replay_differs) at this index, so its state must not replace
+    /// a good backup. To keep that state all the same, call [`RaftHandle::backup`] and [`Backup::save`].
+    #[error(
+        "no backup was saved: this node has replayed its log into another state than it had at index \
+         {0}; go back to the previous release, or accept the replay"
+    )]
+    ReplayDiffers(LogIndex),
     /// See [`Backup::save`].
     #[error("cannot save the backup: {0}")]
     Save(#[from] io::Error),
@@ -34,13 +45,25 @@ impl<S: StateMachine> RaftHandle<S> {
     /// Takes a [backup](Self::backup), and [saves](Backup::save) it on another thread. Returns the
     /// last entry that it reflects. [`restore_from`] restores it.
     ///
+    /// A node saves one at a time, because each may take the room of the whole state. The saving goes on
+    /// if the future is dropped.
+    ///
     /// # Errors
     /// See [`BackupError`].
     pub async fn backup_to(&self, path: impl Into<PathBuf>) -> Result<LogPosition, BackupError> {
         let path = path.into();
+        let permit = Arc::clone(&self.shared().backup_permit).try_acquire_owned();
+        let permit = permit.map_err(|_| BackupError::Busy)?;
         let backup = self.backup().await?;
+        if let Some(index) = backup.replay_differs {
+            return Err(BackupError::ReplayDiffers(index));
+        }
         let position = backup.position;
-        spawn_blocking(move || backup.save(path)).await.map_err(io::Error::other)??;
+        let save = move || {
+            let _permit = permit;
+            backup.save(path)
+        };
+        spawn_blocking(save).await.map_err(io::Error::other)??;
         Ok(position)
     }
 }
@@ -53,14 +76,14 @@ impl Backup {
     ///
     /// # Errors
     /// Those of the disk and of the [capture](Self::state), and [`ErrorKind::AlreadyExists`] if the
-    /// path has something else than a backup or an empty file.
+    /// path has something else than a backup, or the backup of a cluster with another name.
     pub fn save(self, path: impl AsRef<Path>) -> io::Result<()> {
         let path = path.as_ref();
         self.replace_file(path).map_err(|error| with_path(path, &error))
     }
 
     fn replace_file(self, path: &Path) -> io::Result<()> {
-        check_replaceable(path)?;
+        check_replaceable(path, &self.cluster)?;
         // A name of its own, because two backups may go to one path at a time.
         let mut temporary = path.as_os_str().to_owned();
         temporary.push(format!(".{:016x}.partial", raft_env::random()));
@@ -73,16 +96,23 @@ impl Backup {
     }
 }
 
-/// A mistyped path must not cost a key or a segment of the log.
-fn check_replaceable(path: &Path) -> io::Result<()> {
+/// A mistyped path must not cost a key, a file of a data directory, or another cluster's backup.
+fn check_replaceable(path: &Path, cluster: &str) -> io::Result<()> {
     let existing = match fs::metadata(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         other => other?,
     };
-    if existing.is_file() && (existing.len() == 0 || BackupReader::new(File::open(path)?).is_ok()) {
+    let no_backup = || io::Error::new(ErrorKind::AlreadyExists, "it exists, and is no backup");
+    if !existing.is_file() {
+        return Err(no_backup());
+    }
+    let owner = BackupReader::new(File::open(path)?).map_err(|_| no_backup())?.cluster;
+    // An empty name is an unknown one.
+    if owner.is_empty() || cluster.is_empty() || owner == cluster {
         return Ok(());
     }
-    Err(io::Error::new(ErrorKind::AlreadyExists, "it exists, and is no backup"))
+    let why = format!("it is a backup of the cluster {owner:?}, not of {cluster:?}");
+    Err(io::Error::new(ErrorKind::AlreadyExists, why))
 }
 
 /// Creates the data directory of one member of a new cluster from the file of a backup. Do this with
@@ -90,7 +120,8 @@ fn check_replaceable(path: &Path) -> io::Result<()> {
 /// Blocks the thread.
 ///
 /// # Errors
-/// Those of [`restore_backup`]. A file that is cut or changed leaves nothing restored.
+/// Those of [`restore_backup`]. A file that is cut or changed leaves nothing restored. The exception
+/// is a file of release 0.1.4, which has [no checksums](BackupReader::has_checksums) to show that.
 pub fn restore_from(config: &NodeConfig, path: impl AsRef<Path>) -> Result<(), StartError> {
     let mut file = open(path.as_ref())?;
     restore_backup(config, file.position, file.timestamp, &mut file)

@@ -88,6 +88,30 @@ fn replay_that_differs_keeps_alarm_and_log_until_old_release_returns() {
 }
 
 #[test]
+fn backup_to_while_replay_differs_keeps_good_backup() {
+    simulate(|| {
+        let (cluster, directory) = (Cluster::new(), tempfile::tempdir().unwrap());
+        let path = directory.path().join("state.backup");
+        let request = AdminRequest::Backup { path: path.clone() };
+        let [node, ..] = &cluster.start_all::<Board>();
+        let first = request.clone();
+        node.run(async |node| node.admin(first, TEST_TIMEOUT).await).unwrap();
+        let good = std::fs::read(&path).unwrap();
+
+        let [node, ..] = &upgrade_after_crash(&cluster);
+        assert_alarm(node);
+        let back_up = || {
+            let request = request.clone();
+            node.run(async |node| node.admin(request, TEST_TIMEOUT).await)
+        };
+        assert_eq!(back_up().unwrap_err().http_status(), 409);
+        assert_eq!(std::fs::read(&path).unwrap(), good);
+        node.run(async |node| node.accept_replay(TEST_TIMEOUT).await).unwrap();
+        back_up().unwrap();
+    });
+}
+
+#[test]
 fn accepted_replay_has_no_alarm_after_restart() {
     simulate(|| {
         let cluster = Cluster::new().on_hosts();
