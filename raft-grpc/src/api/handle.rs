@@ -12,8 +12,8 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use raft_core::{LogIndex, NodeId, SnapshotId, Timestamp};
 use raft_env::pool::Pool;
-use raft_state_machine::{CommandId, StateMachine};
-use tokio::sync::watch;
+use raft_state_machine::{CommandId, NodeRef, StateMachine};
+use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -81,6 +81,8 @@ pub(crate) struct HandleShared {
     pub(crate) events: EventReader,
     pub(crate) local_addr: SocketAddr,
     pub(crate) request_timeout: Duration,
+    /// Has one permit, for [`RaftHandle::backup_to`].
+    pub(crate) backup_permit: Arc<Semaphore>,
     /// Asks the node to stop.
     pub(crate) draining: CancellationToken,
     /// Cancelled when the node has stopped.
@@ -90,13 +92,14 @@ pub(crate) struct HandleShared {
     pub(crate) extension: std::sync::OnceLock<Box<dyn std::any::Any + Send + Sync>>,
 }
 
-/// The argument of `StateMachine::on_node_start`.
+/// What a typed state machine needs to start its tasks.
 #[cfg_attr(not(feature = "typed"), expect(dead_code, reason = "only that feature reads it"))]
 pub(crate) struct StartingNode {
     pub(crate) shared: Arc<HandleShared>,
     pub(crate) label: GroupLabel,
     /// For long work in the background.
     pub(crate) pool: Pool,
+    pub(crate) runtime: tokio::runtime::Handle,
 }
 
 impl<S: StateMachine> Clone for RaftHandle<S> {
@@ -118,12 +121,16 @@ impl<S: StateMachine> RaftHandle<S> {
     }
 
     /// Shows the node to its state machine. Call this before the driver runs, while the lock is free.
-    pub(crate) fn announce_start(&self, label: GroupLabel, pool: Pool) {
-        let node = StartingNode { shared: Arc::clone(&self.shared), label, pool };
-        self.machine.blocking_guard().on_node_start(&node);
+    pub(crate) fn announce_start(&self, label: GroupLabel, pool: Pool) -> Arc<StartingNode> {
+        let (shared, runtime) = (Arc::clone(&self.shared), tokio::runtime::Handle::current());
+        let node = Arc::new(StartingNode { shared, label, pool, runtime });
+        let link = &self.shared.requests.link;
+        link.running.get_or_init(|| NodeRef::new(&node));
+        self.machine.blocking_guard().on_node_start(&NodeRef::new(link));
+        link.attach_restored();
+        node
     }
 
-    #[cfg(feature = "typed")]
     pub(crate) fn shared(&self) -> &HandleShared {
         &self.shared
     }
@@ -304,10 +311,12 @@ impl<S: StateMachine> RaftHandle<S> {
         let deadline = deadline_in(self.shared.request_timeout);
         drop(self.read(Consistency::Linearizable).await?);
         let (lock, cluster) = (Arc::clone(&self.machine), self.status().cluster);
+        let link = Arc::clone(&self.shared.requests.link);
         let capture = move || {
             let guard = Some(lock.blocking_guard()).filter(|it| it.is_intact)?;
             let (position, timestamp) = (guard.applied(), guard.timestamp());
-            Some(Backup { cluster, position, timestamp, state: guard.snapshot(), lost: None })
+            let (state, replay_differs) = (guard.snapshot(), link.replay_differs());
+            Some(Backup { cluster, position, timestamp, state, lost: None, replay_differs })
         };
         // A runtime waits for its own threads when it ends, and the state machine may hang.
         let (done, captured) = tokio::sync::oneshot::channel();
@@ -449,6 +458,42 @@ impl<S: StateMachine> RaftHandle<S> {
         self.change_members(MembershipEdit::Promote(id), timeout).await
     }
 
+    /// [Adds](Self::add_member) a node, and [promotes](Self::promote) it. Choose a timeout in which it
+    /// can fetch the state. Works on any node and is safe to repeat, as these are.
+    ///
+    /// # Errors
+    /// See [`OrderError`]. After [`Unfinished`](OrderError::Unfinished), the node is a member.
+    pub async fn add_voter(
+        &self,
+        id: NodeId,
+        address: &str,
+        timeout: Duration,
+    ) -> Result<(), OrderError> {
+        let deadline = deadline_in(timeout);
+        self.add_member(id, address, timeout).await?;
+        self.promote(id, time_until(deadline)).await.map_err(OrderError::unfinished)
+    }
+
+    /// Replaces a member: [makes `new` a voter](Self::add_voter), and only then removes `old`, which
+    /// may be down. Works on any node and is safe to repeat, so it also succeeds if `old` is no member.
+    ///
+    /// # Errors
+    /// See [`OrderError`]. After [`Unfinished`](OrderError::Unfinished), `new` is a member.
+    pub async fn replace_member(
+        &self,
+        old: NodeId,
+        new: NodeId,
+        address: &str,
+        timeout: Duration,
+    ) -> Result<(), OrderError> {
+        if old == new {
+            return Err(OrderError::ReplacesItself(old));
+        }
+        let deadline = deadline_in(timeout);
+        self.add_voter(new, address, timeout).await?;
+        self.remove_member(old, time_until(deadline)).await.map_err(OrderError::unfinished)
+    }
+
     /// Removes a member. If it is the leader, it hands over its leadership. Works on any node and
     /// is safe to repeat, as [`add_member`](Self::add_member) is. Returns when the change is
     /// committed. Changes nothing if the node is not a member.
@@ -500,7 +545,7 @@ impl<S: StateMachine> RaftHandle<S> {
     #[doc(alias = "rebalance")]
     pub async fn move_to(&self, voters: &[NodeId], timeout: Duration) -> Result<(), OrderError> {
         let (deadline, leader) = (deadline_in(timeout), self.leader());
-        let left = || deadline.saturating_duration_since(Instant::now());
+        let left = || time_until(deadline);
         // For a member, this only checks that it still has its directory.
         for &id in voters.iter().filter(|&&id| Some(id) != leader) {
             let known = self.shared.identity.book.get(id).ok_or(OrderError::UnknownAddress(id))?;
@@ -564,13 +609,34 @@ impl<S: StateMachine> RaftHandle<S> {
     /// different indexes, and then call this. It also deletes the damaged files that a start has
     /// set aside as `.broken`. On a [`Host`](crate::Host) this writes the entries of all groups again.
     ///
+    /// A typed state machine keeps responses for retries, which may have the secret. So there this
+    /// first makes all nodes drop them, which needs a leader, and takes the two snapshots itself.
+    ///
     /// # Errors
     /// [`OrderError::NoSnapshot`] if there is only one, and [`OrderError::Timeout`] if the disk had
     /// no room in time to write the later entries again. [`OrderError::DamagedFilesRemain`] names
     /// the files that are not safe to delete. After any error, the disk may still have the entries.
     #[doc(alias = "purge_log")]
     pub async fn forget(&self, timeout: Duration) -> Result<(), OrderError> {
-        self.shared.admin_requests.purge_log(deadline_in(timeout)).await
+        let HandleShared { requests, admin_requests, .. } = &*self.shared;
+        let deadline = deadline_in(timeout);
+        if let Some(layer) = requests.link.layer.get() {
+            // Twice, because the node keeps two snapshots, and each needs an index of its own.
+            for _ in 0..2 {
+                self.apply_here(layer.drop_responses.clone(), deadline).await?;
+                admin_requests.snapshot(deadline).await?;
+            }
+        }
+        admin_requests.purge_log(deadline).await
+    }
+
+    /// Replicates a command, and waits until this node has applied it.
+    async fn apply_here(&self, command: Bytes, deadline: Instant) -> Result<(), OrderError> {
+        let requests = &self.shared.requests;
+        let applied = requests.propose(command, deadline).await;
+        let index = applied.map_err(|why| OrderError::Other(why.to_string()))?.position.index;
+        let read = requests.read_at_least(index, deadline).await;
+        read.map_err(|why| OrderError::Other(why.to_string()))
     }
 
     /// The address book: the address and the [metadata](NodeConfig::metadata) of every node that this
@@ -595,7 +661,8 @@ impl<S: StateMachine> RaftHandle<S> {
     }
 
     /// Stops the node: it refuses new requests, lets those in flight finish for
-    /// [`NodeConfig::shutdown_grace`], answers the rest, closes the log and releases the port.
+    /// [`NodeConfig::shutdown_grace`], answers the rest, closes the log and releases the port. A
+    /// typed state machine also takes a snapshot, which may take twice that time again.
     /// Returns when that is done; calling it again is harmless.
     pub async fn shutdown(&self) {
         self.shared.draining.cancel();
@@ -630,6 +697,10 @@ async fn until<T>(deadline: Instant, wait: impl Future<Output = T>) -> Result<T,
         return Ok(wait.await); // Other executors have no timer for this.
     }
     timeout_at(deadline, wait).await.map_err(|_| ReadError::Timeout)
+}
+
+fn time_until(deadline: Instant) -> Duration {
+    deadline.saturating_duration_since(Instant::now())
 }
 
 /// The deadline after `timeout`, which is capped at a year so that the sum cannot overflow.

@@ -22,9 +22,17 @@ const AFTER_EDIT: &str = ". If you have edited the type, undo that, or see \"Upg
 /// its recursion.
 const UNCHECKED_BYTES_MAX: usize = 64;
 
+/// Every node checks a response while writes wait, and its `Debug` text takes far longer than its
+/// bytes. So a longer one is only compared with `==`.
+const RESPONSE_TEXT_BYTES_MAX: usize = 4 << 10;
+
+/// How often a value is read to see whether its text varies, and how many bytes that may take in all.
+const READINGS_MAX: usize = 32;
+const READINGS_BYTES_MAX: usize = 1 << 20;
+
 /// Why a value cannot be written so that it reads back, or why bytes cannot be read whole. Its text
 /// names the type.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
 #[error("`{type_name}` {failure}: {reason}")]
 #[non_exhaustive]
 pub struct FormatError {
@@ -76,15 +84,18 @@ impl Codec {
         Ok(bytes)
     }
 
-    /// [`write`](Self::write) for a value that is only [read leniently](Self::read_leniently).
-    pub(super) fn write_for_lenient_reader<T: Data>(
+    /// [`write`](Self::write) for a response. Every node writes it, and only its one reader checks
+    /// that nothing is dropped.
+    pub(super) fn write_response<T: Data>(
         self,
         head: Vec<u8>,
         value: &T,
     ) -> Result<Vec<u8>, FormatError> {
         let start = head.len();
         let bytes = self.encode(head, value)?;
-        decode_equal(value, &bytes[start..]).map_err(FormatError::on_read_back)?;
+        let encoded = &bytes[start..];
+        let checks_text = encoded.len() <= RESPONSE_TEXT_BYTES_MAX;
+        decode_equal(value, encoded, checks_text).map_err(FormatError::on_read_back)?;
         Ok(bytes)
     }
 
@@ -94,7 +105,7 @@ impl Codec {
         value: &T,
         encoded: &[u8],
     ) -> Result<(), FormatError> {
-        let back = decode_equal(value, encoded);
+        let back = decode_equal(value, encoded, true);
         let checked = back.and_then(|back| self.check_nothing_dropped(&back, encoded));
         checked.map_err(FormatError::on_read_back)
     }
@@ -107,7 +118,7 @@ impl Codec {
     }
 
     /// Reads a value, and ignores unknown fields.
-    pub(super) fn read_leniently<T: Data>(self, bytes: &[u8]) -> Result<T, FormatError> {
+    fn read_leniently<T: Data>(self, bytes: &[u8]) -> Result<T, FormatError> {
         Nesting::new(self.depth_max).finish(bytes).map_err(FormatError::unreadable::<T>)?;
         decode(bytes)
     }
@@ -145,17 +156,32 @@ impl Codec {
 }
 
 /// Decodes the encoding of `value`, which must give that value.
-fn decode_equal<T: Data>(value: &T, encoded: &[u8]) -> Result<T, FormatError> {
+fn decode_equal<T: Data>(value: &T, encoded: &[u8], checks_text: bool) -> Result<T, FormatError> {
     let back = decode(encoded)?;
-    if is_equal(value, &back, encoded) {
+    let is_same = if *value == back {
+        // A hand-written `==` may ignore a field that `Debug` shows.
+        !checks_text || debug_text::is_same(value, &back) || is_text_unstable(&back, encoded)
+    } else {
+        is_equal(value, &back, encoded)
+    };
+    if is_same {
         return Ok(back);
     }
     let field = debug_text::differing_field(value, &back);
     let part = field.map_or("it".into(), |name| format!("the field `{name}`"));
     Err(FormatError::unreadable::<T>(format_args!(
         "{part} gets another value. Look for `Some(None)`, `Some(())`, `Some` of a JSON null, \
-         untagged variants of one shape, and a skipped field that is no `Cache`"
+         untagged variants of one shape, a skipped field that is no `Cache`, and a `Debug` that shows \
+         what is not stored"
     )))
+}
+
+/// Whether the text differs even between readings, as an address or a sample of a `HashSet` does.
+fn is_text_unstable<T: Data>(back: &T, encoded: &[u8]) -> bool {
+    let count = (READINGS_BYTES_MAX / encoded.len().max(1)).clamp(1, READINGS_MAX);
+    // All at once, so that no two have the same address.
+    let readings = Vec::from_iter((0..count).filter_map(|_| decode::<T>(encoded).ok()));
+    readings.iter().any(|it| !debug_text::is_same(it, back))
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {

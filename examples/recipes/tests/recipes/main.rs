@@ -1,11 +1,14 @@
 //! The guide's code under faults, and the guide's text against that code.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
+mod admin;
+mod config;
 mod database;
 mod exactly_once;
 mod faults;
 mod groups;
 mod guide;
+mod holds;
 mod leases;
 mod operations;
 mod released;
