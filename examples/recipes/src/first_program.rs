@@ -3,6 +3,7 @@ use std::process::ExitCode;
 
 use raft_grpc::NodeConfig;
 use raft_grpc::typed::Typed;
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::scoreboard::{Board, Command};
 
@@ -29,9 +30,13 @@ async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
         Err(error) => eprintln!("{error}"),
     }
 
-    // On Ctrl-C, hands leadership over and ends.
+    // On Ctrl-C, or the signal of systemd and Docker: hands leadership over, saves the state and ends.
+    let mut terminate = signal(SignalKind::terminate())?;
     tokio::spawn(async move {
-        let _ = tokio::signal::ctrl_c().await;
+        tokio::select! {
+            _ = tokio::signal::ctrl_c() => {}
+            _ = terminate.recv() => {}
+        }
         node.shutdown().await;
     });
     // If the node has to stop, this says why.

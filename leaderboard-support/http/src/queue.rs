@@ -73,11 +73,17 @@ pub struct Permit {
 pub struct Ticket {
     queue: Queue,
     number: u64,
+    since: Instant,
     grant: oneshot::Receiver<Permit>,
 }
 
 impl Queue {
     pub fn new(places: usize) -> Self {
+        Self::with_oldest_share(places, 2)
+    }
+
+    /// While this queue stands without growing, the oldest request gets one of so many turns.
+    pub(crate) fn with_oldest_share(places: usize, oldest_share: u64) -> Self {
         Self(Arc::new(Mutex::new(State {
             places,
             free: places,
@@ -85,7 +91,7 @@ impl Queue {
             chosen: None,
             begun: BTreeMap::new(),
             new: BTreeMap::new(),
-            discipline: Discipline::default(),
+            discipline: Discipline::new(oldest_share),
         })))
     }
 
@@ -132,7 +138,8 @@ impl Queue {
         let mut state = lock(&self.0);
         state.arrivals += 1;
         let (number, count) = (state.arrivals, count.min(state.places));
-        let waiter = Waiter { since: Instant::now(), count, grant: sender };
+        let since = Instant::now();
+        let waiter = Waiter { since, count, grant: sender };
         if priority == Priority::Begun {
             state.begun.insert(number, waiter);
         } else {
@@ -140,7 +147,7 @@ impl Queue {
             state.discipline.record_arrival();
         }
         state.serve(self);
-        Ticket { queue: self.clone(), number, grant }
+        Ticket { queue: self.clone(), number, since, grant }
     }
 
     /// If the queue stands, ends the wait of its oldest requests, until these have wanted so many
@@ -228,6 +235,12 @@ impl Drop for Permit {
         if self.count > 0 {
             self.queue.release(self.count);
         }
+    }
+}
+
+impl Ticket {
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.since.elapsed() > OVERDUE
     }
 }
 

@@ -475,7 +475,8 @@ impl<S: StateMachine> RaftHandle<S> {
     }
 
     /// Replaces a member: [makes `new` a voter](Self::add_voter), and only then removes `old`, which
-    /// may be down. Works on any node and is safe to repeat, so it also succeeds if `old` is no member.
+    /// may be down. Works on any node and is safe to repeat: if `old` is no member, it succeeds only if
+    /// `new` is a voter already.
     ///
     /// # Errors
     /// See [`OrderError`]. After [`Unfinished`](OrderError::Unfinished), `new` is a member.
@@ -490,7 +491,18 @@ impl<S: StateMachine> RaftHandle<S> {
             return Err(OrderError::ReplacesItself(old));
         }
         let deadline = deadline_in(timeout);
-        self.add_voter(new, address, timeout).await?;
+        let is_mistyped = || {
+            let members = self.status().raft.membership;
+            !members.contains(old) && !members.is_voter(new)
+        };
+        if is_mistyped() {
+            // This node may lag. If the read fails, a refusal is still harmless.
+            drop(self.read_within(Consistency::Linearizable, timeout).await);
+            if is_mistyped() {
+                return Err(OrderError::NothingToReplace(old));
+            }
+        }
+        self.add_voter(new, address, time_until(deadline)).await?;
         self.remove_member(old, time_until(deadline)).await.map_err(OrderError::unfinished)
     }
 

@@ -338,6 +338,19 @@ fn move_with_repeated_steps_and_power_cut_keeps_writes() {
 }
 
 #[test]
+fn replace_of_unknown_member_is_refused_unless_it_is_a_repetition() {
+    World::run(1, async |world| {
+        let cluster = SimCluster::start(&world, 3, |_| Counter::default());
+        for (new, expected) in [(n(4), Err(OrderError::NothingToReplace(n(33)))), (n(3), Ok(()))] {
+            let replace = async move |node: RaftHandle<_>| {
+                node.replace_member(n(33), new, &format!("{new}:7081"), ms(9000)).await
+            };
+            assert_eq!(cluster.call(cluster.leader().await, replace).await.unwrap(), expected);
+        }
+    });
+}
+
+#[test]
 fn replace_with_equal_ids_is_refused() {
     World::run(1, async |world| {
         let cluster = SimCluster::start(&world, 3, |_| Counter::default());

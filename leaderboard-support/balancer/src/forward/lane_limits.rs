@@ -114,8 +114,8 @@ impl LaneLimits {
         let LaneQueues { places, all, heavy, .. } = &self.lanes[lane as usize];
         let count = weight.min(places / HEAVIEST_SHARE).max(1);
         let (first, first_count) = match weight > 1 {
-            true if all.delay().is_zero() => (heavy, count),
-            true => (heavy, count * CONTENDED_FACTOR),
+            true if self.is_contended(lane) => (heavy, count * CONTENDED_FACTOR),
+            true => (heavy, count),
             false => (all, count),
         };
         let has_long_body = lane == Lane::Write && weight > 1;
@@ -131,6 +131,13 @@ impl LaneLimits {
         // Behind a crowd of light requests, it would keep its permit from all other heavy ones.
         let in_lane = all.acquire(count, Priority::Begun, until()).await?;
         Some(Places { _in_lane: in_lane, _among_heavy: Some(permit) })
+    }
+
+    /// Whether light requests wait that the heavy ones of this lane slow down. A linearizable read
+    /// waits until the writes before it are applied.
+    fn is_contended(&self, lane: Lane) -> bool {
+        let has_waiting = |lane| !self.lanes[lane as usize].all.delay().is_zero();
+        has_waiting(lane) || lane == Lane::Write && has_waiting(Lane::Read)
     }
 
     /// Waiting requests hold connections and bodies, which newer ones need more. Returns whether

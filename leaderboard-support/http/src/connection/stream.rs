@@ -127,6 +127,13 @@ impl<S: AsyncRead + Unpin> ClientStream<S> {
         }
     }
 
+    /// Whether the stream ends behind a short request. A long one has to wait in a lane or for a turn
+    /// anyway, where its caller is watched.
+    fn is_abandoned(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut read = || self.poll_fill_buffer(cx);
+        matches!(read(), Poll::Ready(Ok(1..))) && matches!(read(), Poll::Ready(Ok(0) | Err(_)))
+    }
+
     /// HTTP/2 queues frames for as long as it can read, and limits that queue. So the handlers get turns to empty it.
     fn poll_read_in_turns(
         &mut self,
@@ -192,6 +199,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for ClientStream<S> {
                 true => Poll::Ready(Ok(())),
                 false => this.poll_read_in_turns(cx, to),
             };
+        }
+        if this.exchange.take_overdue() && this.is_abandoned(cx) {
+            let error = io::Error::new(io::ErrorKind::ConnectionAborted, "the client has left");
+            return Poll::Ready(Err(error));
         }
         loop {
             let has_passed = this.gate.read_validated(to)?;
@@ -261,6 +272,24 @@ mod tests {
     use crate::connection::slots::testing::uncontended_slot;
 
     const HEAD: &[u8] = b"POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 100000000\r\n\r\n";
+
+    #[tokio::test]
+    async fn request_before_the_end_of_the_stream_is_dropped_only_if_overdue() {
+        for (is_overdue, has_left) in [(false, true), (true, false), (true, true)] {
+            let (mut client, stream) = tokio::io::duplex(READ_BYTES);
+            let exchange = Exchange::default();
+            let mut connection = ClientStream::new(stream, 1024, exchange.clone());
+            client.write_all(HEAD).await.unwrap();
+            if has_left {
+                client.shutdown().await.unwrap();
+            }
+            if is_overdue {
+                exchange.mark_overdue();
+            }
+            let read = connection.read_exact(&mut [0; HEAD.len()]).await;
+            assert_eq!(read.is_err(), is_overdue && has_left);
+        }
+    }
 
     /// A connection on which a head and this much of a body have come, and its client.
     async fn stream_after_head(

@@ -24,19 +24,19 @@ pub(super) enum End {
     Newest,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Discipline {
+    oldest_share: u64,
     order: Order,
     /// `None` while no request is overdue.
     sample: Option<Sample>,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Order {
-    #[default]
     OldestFirst,
     /// The queue stands, but could serve all who arrive: as for a fixed number of callers, each of
-    /// which calls again at once. None of them need fail.
+    /// which calls again at once. None of them need fail, so the oldest get a share.
     Alternating,
     NewestFirst,
 }
@@ -49,6 +49,10 @@ struct Sample {
 }
 
 impl Discipline {
+    pub(super) const fn new(oldest_share: u64) -> Self {
+        Self { oldest_share, order: Order::OldestFirst, sample: None }
+    }
+
     pub(super) fn stands(&self) -> bool {
         self.order != Order::OldestFirst
     }
@@ -62,7 +66,7 @@ impl Discipline {
     /// The end that is served now, when the oldest request has waited for `delay`.
     pub(super) fn choose(&mut self, delay: Duration) -> End {
         if delay <= OVERDUE {
-            *self = Self::default();
+            *self = Self::new(self.oldest_share);
             return End::Oldest;
         }
         if let Some(sample) = self.sample.take_if(|it| it.is_complete()) {
@@ -73,7 +77,7 @@ impl Discipline {
         sample.served += 1;
         match self.order {
             Order::OldestFirst => End::Oldest,
-            Order::Alternating if sample.served.is_multiple_of(2) => End::Oldest,
+            Order::Alternating if sample.served.is_multiple_of(self.oldest_share) => End::Oldest,
             Order::Alternating | Order::NewestFirst => End::Newest,
         }
     }

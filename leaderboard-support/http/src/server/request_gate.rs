@@ -30,6 +30,10 @@ use crate::queue::{Permit, Priority, Queue, Ticket};
 /// Fewer turns make the batches to the nodes smaller, and more let work in progress wait longer.
 const TURNS: usize = 256;
 
+/// Callers who leave stay in this queue until their turn, so a flood can look like a steady queue. The
+/// oldest requests therefore get few turns.
+const OLDEST_SHARE: u64 = 8;
+
 /// So many connections are accepted between two pauses.
 pub(super) const ACCEPT_BATCH: usize = 32;
 
@@ -55,7 +59,7 @@ impl RequestGate {
     pub(super) fn new() -> Arc<Self> {
         let turns = sim::knob("turns of the gate", TURNS, 2);
         Arc::new(Self {
-            queue: Queue::new(turns),
+            queue: Queue::with_oldest_share(turns, OLDEST_SHARE),
             spent: AtomicUsize::new(0),
             refill_at: turns / 2,
             needs_refill: Notify::new(),
@@ -97,7 +101,10 @@ impl RequestGate {
                 ticket = self.take_turn_or_ticket();
             }
             if let Some(waiting) = &mut ticket {
-                self.spend(ready!(Pin::new(waiting).poll(cx)));
+                self.spend(ready!(Pin::new(&mut *waiting).poll(cx)));
+                if waiting.is_overdue() {
+                    slot.exchange().mark_overdue();
+                }
                 ticket = None;
             }
             connection.as_mut().poll(cx)

@@ -98,8 +98,9 @@ impl HandshakeRefusal {
                  a cluster of its own; stop its process, and leave the member as it is"
             )),
             AdmissionError::OtherDirectory => RefusalReason::OtherDirectory.with(format!(
-                "{id} is a member, and came back with another data directory: what it promised is \
-                 lost; remove it from the cluster, start it to join, and add it again"
+                "{id} is a member, and came back with another data directory: check its data_dir. \
+                 After a restore, restore the same backup there. If its data is lost, remove it \
+                 from the cluster, start it to join, and add it again"
             )),
             AdmissionError::Unrelated => RefusalReason::OtherDirectory.with(format!("{id}: {why}")),
             AdmissionError::Lagging => RefusalReason::NotReady.with(format!("{id}: {why}")),

@@ -109,6 +109,7 @@ async fn mixture(mut cluster: Cluster) -> Result<(), Failure> {
         );
     }
     println!("  served {total:.2} of the capacity; elections {elections:?}");
+    cluster.restart().await?; // Abandoned exports may still hold their slots.
     for part in parts.iter().filter(|part| !part.ledger.is_empty()) {
         cluster.check(&part.ledger, part.board).await?;
     }
