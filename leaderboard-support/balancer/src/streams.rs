@@ -227,9 +227,10 @@ impl Subscription {
                 cluster: cluster.cloned(),
                 feed: Arc::clone(&feed),
             };
-            let mut tasks = JoinSet::new();
+            let (mut tasks, forwarder) = (JoinSet::new(), Arc::clone(&upstream.forwarder));
             tasks.spawn(upstream.run(is_open.then_some(source)));
-            tasks.spawn(Arc::clone(&feed).fan_out());
+            let is_overloaded = move || forwarder.lane_limits().is_overloaded();
+            tasks.spawn(Arc::clone(&feed).fan_out(is_overloaded));
             Running { feed, cluster: cluster.cloned(), _tasks: tasks }
         });
         if running.cluster.as_ref() != cluster {

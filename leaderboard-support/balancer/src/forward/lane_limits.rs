@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use leaderboard_app_http::budget::BodyBudget;
 use leaderboard_app_http::queue::{self, Permit, Priority, Queue};
@@ -34,6 +35,8 @@ const LIGHT_SHARE: usize = 4;
 /// While light requests wait, a heavy one counts so many times in its part, which leaves them three
 /// quarters of the lane.
 const CONTENDED_FACTOR: usize = 3;
+
+const OVERLOAD_DELAY: Duration = Duration::from_millis(500);
 
 /// No request takes more than this share of a lane: an import keeps its places for seconds.
 const HEAVIEST_SHARE: usize = 8;
@@ -133,6 +136,12 @@ impl LaneLimits {
         Some(Places { _in_lane: in_lane, _among_heavy: Some(permit) })
     }
 
+    /// Whether scores or ordinary reads have long been waiting for places.
+    pub(crate) fn is_overloaded(&self) -> bool {
+        let queues = [Lane::Write, Lane::Read].map(|lane| &self.lanes[lane as usize]);
+        queues.iter().any(|it| it.all.delay().max(it.heavy.delay()) > OVERLOAD_DELAY)
+    }
+
     /// Whether light requests wait that the heavy ones of this lane slow down. A linearizable read
     /// waits until the writes before it are applied.
     fn is_contended(&self, lane: Lane) -> bool {
@@ -190,8 +199,6 @@ impl LaneQueues {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use futures_util::FutureExt as _;
     use futures_util::future::join_all;
     use tokio::task::unconstrained;

@@ -11,7 +11,7 @@ use raft_env::sim;
 use raft_env::sync::lock;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::position::ListAtIndex;
 use super::step::Step;
@@ -21,6 +21,9 @@ const WAKE_BATCH: usize = 32;
 
 /// Viewers expect a message every five seconds, even if no node sends any.
 const QUIET_MAX: Duration = Duration::from_millis(4800);
+
+/// The pause between two messages while requests pile up. A message costs half as much as a request.
+const OVERLOAD_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) struct Feed {
     state: Mutex<State>,
@@ -113,9 +116,10 @@ impl Feed {
     }
 
     /// Wakes all viewers after each change. Each takes the step that is the newest at its turn.
-    pub(super) async fn fan_out(self: Arc<Self>) {
+    pub(super) async fn fan_out(self: Arc<Self>, is_overloaded: impl Fn() -> bool) {
+        let mut quiet_until = Instant::now() + QUIET_MAX;
         loop {
-            if timeout(QUIET_MAX, self.changed.notified()).await.is_err() {
+            if timeout_at(quiet_until, self.changed.notified()).await.is_err() {
                 let position = lock(&self.state).step.position.clone();
                 self.publish(&position, None, None);
                 continue;
@@ -124,6 +128,10 @@ impl Feed {
             while let Some(next) = self.wake_batch(from) {
                 from = next;
                 yield_now().await;
+            }
+            quiet_until = Instant::now() + QUIET_MAX;
+            if is_overloaded() {
+                sleep(OVERLOAD_PAUSE).await;
             }
         }
     }
@@ -159,7 +167,7 @@ impl Viewer {
     /// Waits for the next message; `None` at the end.
     pub(super) async fn next_message(&mut self) -> Option<Bytes> {
         if sim::buggify("a viewer is slow", 4) {
-            tokio::time::sleep(Duration::from_millis(500)).await;
+            sleep(Duration::from_millis(500)).await;
         }
         while !self.has_ended {
             let step = {
