@@ -24,7 +24,7 @@ mod handler;
 mod http1;
 mod http2;
 mod request_gate;
-use backlog::UnsentBytes;
+use backlog::Backlog;
 pub use handler::{Handler, Limits};
 use request_gate::{ACCEPT_BATCH, RequestGate};
 
@@ -97,7 +97,7 @@ impl Server {
         connections: &mut JoinSet<()>,
     ) {
         let limit = ConnectionLimit::new(self.limits.connections_max);
-        let mut backlog = UnsentBytes::new(listener);
+        let mut backlog = Backlog::new(listener);
         for place_in_batch in (0..ACCEPT_BATCH).cycle() {
             if place_in_batch == 0 {
                 self.gate.pause_accepting().await;

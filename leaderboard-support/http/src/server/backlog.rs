@@ -28,7 +28,7 @@ const STANDING_WINDOWS: u32 = 3;
 const DELAY: Duration = Duration::from_millis(300);
 const LENGTH_MIN: u32 = 128;
 
-pub(super) struct UnsentBytes<'a> {
+pub(super) struct Backlog<'a> {
     listener: &'a Listener,
     length: u32,
     busy_time: BusyTime,
@@ -62,7 +62,7 @@ impl Window {
     }
 }
 
-impl<'a> UnsentBytes<'a> {
+impl<'a> Backlog<'a> {
     pub(super) fn new(listener: &'a Listener) -> Self {
         let busy_time = BusyTime::new("connections");
         Self { listener, length: BACKLOG, busy_time, window: Window::new(0) }
