@@ -173,17 +173,17 @@ impl Recorder for Collector {
 
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
         let mut counters = self.counters.lock().unwrap();
-        Counter::from_arc(Arc::clone(counters.entry(key.name().to_owned()).or_default()))
+        Counter::from_arc(counters.entry(key.name().to_owned()).or_default().clone())
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
         let mut gauges = self.gauges.lock().unwrap();
-        Gauge::from_arc(Arc::clone(gauges.entry(key.name().to_owned()).or_default()))
+        Gauge::from_arc(gauges.entry(key.name().to_owned()).or_default().clone())
     }
 
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
         let mut histograms = self.histograms.lock().unwrap();
-        Histogram::from_arc(Arc::clone(histograms.entry(key.name().to_owned()).or_default()))
+        Histogram::from_arc(histograms.entry(key.name().to_owned()).or_default().clone())
     }
 }
 
