@@ -2,6 +2,10 @@
 
 `POST /login?name=Ann` takes `{"secret": "…"}`. The device has made that secret, and the player's id
 is its hash. If your game has accounts, replace `Handler.guest_secret` and `guest_id`.
+
+Browsers keep a server's cookie longer than a page's storage, so each login from the login's own origin
+copies the secret to the cookie `guest`. The cookie wins over the posted secret, and the answer then has
+its `secret`. A page that has a stored secret overrules the cookie with `{"secret": "…", "stored": true}`.
 """
 
 import argparse
@@ -17,6 +21,9 @@ from pathlib import Path
 from urllib.parse import parse_qs, urlsplit
 
 TOKEN_SECONDS = 3600
+# The longest life that browsers give a cookie.
+COOKIE_SECONDS = 400 * 86400
+SECRET = r"[0-9A-Za-z_-]{32,128}"
 BODY_BYTES_MAX = 1024
 NAME_LENGTH_MAX = 20
 # Only these, because the directory may also hold the secret.
@@ -27,6 +34,7 @@ class Server(ThreadingHTTPServer):
     request_queue_size = 128
     service: str
     board: str
+    token_keys: Path
     token_secret: str
 
 
@@ -59,33 +67,51 @@ class Handler(BaseHTTPRequestHandler):
         claims: dict[str, object] = {"sub": player, "boards": [self.server.board], "exp": expiry}
         if name := parse_qs(url.query).get("name", [""])[0][:NAME_LENGTH_MAX]:
             claims["display_name"] = name
-        token = sign(claims, self.server.token_secret)
+        token = sign(claims, self.token_secret())
         login = {"service": self.server.service, "board": self.server.board, "player": player, "token": token}
         if is_from_cookie:
             login["secret"] = str(secret)
-        self.answer(200, "application/json", json.dumps(login).encode())
+        self.answer(200, "application/json", json.dumps(login).encode(), self.cookie(str(secret)))
 
     def guest_secret(self) -> tuple[object, bool]:
         """The secret, and whether it is from the cookie `guest`, which no page can read by itself."""
         length = self.headers.get("Content-Length", "0")
         if not re.fullmatch(r"[0-9]{1,9}", length) or int(length) > BODY_BYTES_MAX:
             raise ValueError(f"The body may have up to {BODY_BYTES_MAX} bytes.")
-        body = self.rfile.read(int(length))
-        if cookie := re.search(r"(?:^|; *)guest=([0-9a-f]{32})(?:;|$)", self.headers.get("Cookie", "")):
-            return cookie[1], True
         try:
-            return json.loads(body)["secret"], False
+            body = json.loads(self.rfile.read(int(length)))
+            posted = body["secret"]
         except (ValueError, LookupError, TypeError, RecursionError):
             raise ValueError("The body must be a JSON object with a `secret`.") from None
+        cookie = re.search(rf"(?:^|; *)guest=({SECRET})(?:;|$)", self.headers.get("Cookie", ""))
+        return (cookie[1], True) if cookie and not body.get("stored") else (posted, False)
+
+    def cookie(self, secret: str) -> str | None:
+        """None for other origins, or another site's form could replace the guest with one that it knows."""
+        scheme, _, host = self.headers.get("Origin", "").partition("://")
+        if self.headers["Sec-Fetch-Site"] != "same-origin" and not (host and host == self.headers["Host"]):
+            return None
+        secure = "; Secure" if scheme == "https" else ""
+        return f"guest={secret}; Max-Age={COOKIE_SECONDS}; HttpOnly; SameSite=Strict{secure}"
+
+    def token_secret(self) -> str:
+        """Follows a rotation. While the file is unusable, the last secret stays, as it does in the nodes."""
+        try:
+            self.server.token_secret = newest_secret(self.server.token_keys)
+        except (OSError, ValueError) as error:
+            self.log_error("Signing with the previous secret: %s", error)
+        return self.server.token_secret
 
     def refuse(self, status: int, detail: str) -> None:
         self.answer(status, "application/json", json.dumps({"detail": detail}).encode())
 
-    def answer(self, status: int, kind: str, body: bytes) -> None:
+    def answer(self, status: int, kind: str, body: bytes, cookie: str | None = None) -> None:
         self.send_response(status)
         self.send_header("Content-Type", kind)
         self.send_header("Content-Length", str(len(body)))
         self.send_header("Cache-Control", "no-store")
+        if cookie:
+            self.send_header("Set-Cookie", cookie)
         # Any site may log its own guests in. With `*`, a browser hides the answer to a request with cookies.
         self.send_header("Access-Control-Allow-Origin", "*")
         self.send_header("Access-Control-Allow-Headers", "Content-Type")
@@ -95,9 +121,16 @@ class Handler(BaseHTTPRequestHandler):
 
 def guest_id(secret: object) -> str:
     """The player's id, which every ranking shows. Only the secret proves it."""
-    if not isinstance(secret, str) or not re.fullmatch(r"[0-9A-Za-z_-]{32,128}", secret):
+    if not isinstance(secret, str) or not re.fullmatch(SECRET, secret):
         raise ValueError("A secret has 32 to 128 random letters, digits, `-` or `_`.")
     return hashlib.sha256(secret.encode()).hexdigest()[:24]
+
+
+def newest_secret(token_keys: Path) -> str:
+    secrets: list[str] = re.findall(r"(?m)^[^#\s]+\s+HS256\s+(\S+)", token_keys.read_text())
+    if not secrets:
+        raise ValueError(f"{token_keys} has no HS256 secret")
+    return secrets[-1]
 
 
 def sign(claims: dict[str, object], secret: str) -> str:
@@ -118,11 +151,12 @@ def main() -> None:
     parser.add_argument("--port", type=int, default=3000)
     args = parser.parse_args()
     try:
-        secret = re.findall(r"(?m)^[^#\s]+\s+HS256\s+(\S+)", args.token_keys.read_text())[-1]
-    except (OSError, ValueError, IndexError):
-        parser.error(f"{args.token_keys} has no HS256 secret: create it with `leaderboard key new-secret`")
+        secret = newest_secret(args.token_keys)
+    except (OSError, ValueError) as error:
+        parser.error(f"{error}: create the file with `leaderboard key new-secret`")
     with Server(("127.0.0.1", args.port), Handler) as server, suppress(KeyboardInterrupt):
-        server.service, server.board, server.token_secret = args.service, args.board, secret
+        server.service, server.board = args.service, args.board
+        server.token_keys, server.token_secret = args.token_keys, secret
         print(f"Open http://localhost:{server.server_port}", flush=True)
         server.serve_forever()
 
