@@ -1,4 +1,5 @@
 //! Loop detection, for balancers that have themselves or each other among their nodes.
+//! Addresses cannot show that, because no balancer knows all names of a machine.
 //!
 //! A request that comes from a balancer is **relayed**. A balancer adds its own id to the `Via` of
 //! such a request, and refuses one that has this id already. That ends each circle, but many

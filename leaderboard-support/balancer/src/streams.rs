@@ -5,6 +5,9 @@
 //! a balancer. **From then on, a viewer only moves to lists with a higher index**, whichever node
 //! they come from: `step` is the one place that decides this.
 //!
+//! The balancer cannot admit a viewer itself: it may lack the keys, and cannot know whether its own
+//! list has every acknowledged score.
+//!
 //! `events` reads a node's stream, `list` applies and encodes events, `upstream` keeps a stream open,
 //! and `feed` has the viewers and wakes them.
 

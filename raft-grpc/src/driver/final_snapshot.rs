@@ -1,6 +1,7 @@
 //! The snapshot that a typed state machine takes at a graceful stop, **so that the next release does
 //! not apply what this one has applied.** The node learns of it only at its next start, and then
 //! keeps as much of the log as it might have without it.
+//! So the stop compacts nothing that a follower or a change feed still needs.
 
 use raft_core::{Instant as Moment, LogIndex, SnapshotId};
 use tokio::sync::oneshot;

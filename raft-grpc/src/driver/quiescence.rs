@@ -26,6 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Each busy group of a host beyond the first few stretches the election timeout of all by this
 /// much. Otherwise thousands of elections at once would time out in each other's queues.
+/// The core's backoff cannot do that, because it acts only after an answer was late.
 const SLACK_PER_GROUP: Duration = Duration::from_micros(50);
 const BUSY_GROUPS_WITHOUT_SLACK: u32 = 16;
 

@@ -3,6 +3,7 @@
 //! Serde skips unknown fields without a word, and hides that even from a deserializer if a type is
 //! flattened or internally tagged. So a node encodes again what it has read, and looks here for
 //! anything that is missing.
+//! That cannot tell an alias from a loss, so users declare their renames.
 //!
 //! A *part* is a token together with the names of the fields around it. Places in lists do not
 //! count, because a `HashSet` changes them.

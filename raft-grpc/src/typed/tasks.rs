@@ -1,4 +1,7 @@
 //! Connects a typed state machine with its node, and starts its tasks there.
+//!
+//! Each node runs its own task for comparisons. If calls started the rounds, a node without callers
+//! could not report, and the calling node would never learn that it differs.
 
 use std::sync::Arc;
 

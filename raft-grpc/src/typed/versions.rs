@@ -4,6 +4,10 @@
 //! A node whose release is ahead of the cluster *polls* when it starts, and each such node answers with
 //! its version. Any other stays silent, as release 0.1.7 and a node that is down do. Polls and answers
 //! are in the log, so each group of a host has its own, and a cluster that waits for an upgrade is idle.
+//!
+//! A member's metadata could not carry the version: it belongs to a host, whose groups may have
+//! different types. Only the answers to a recent poll count, because a node that has gone back to
+//! an older release says nothing.
 
 use std::time::Duration;
 

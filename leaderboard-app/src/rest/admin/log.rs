@@ -1,4 +1,6 @@
 //! `GET /v1/log`: committed entries, for a continuous backup.
+//!
+//! The backup polls, so a node keeps nothing for it, and any node can answer.
 
 use std::sync::Arc;
 

@@ -5,6 +5,8 @@
 //!   as it took. So those of one node get at most half of the time, however many wait.
 //! - An **import** proposes one part after the other. While it runs, lists of scores may have only a few
 //!   parts' worth in the log, or each part would wait behind hundreds of them.
+//!
+//! An index from players to boards would make bans quick, but every score would pay for it.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;

@@ -6,6 +6,8 @@
 //! A heavy request takes as many places as it weighs. Heavy requests share only a part of the lane,
 //! and wait for that part first, so light ones never queue behind a crowd of them. That part shrinks
 //! while light ones wait too: each heavy request in progress slows down all the others.
+//!
+//! The limits are fixed, because an adaptive limit would take slow disks for overload.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

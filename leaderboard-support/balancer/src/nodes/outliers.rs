@@ -7,6 +7,10 @@
 //!
 //! The leader gets the plain probe, which tests only the way to it. If it is slow itself, the others
 //! would only pass their writes on to it, and the cluster decides whether it stays.
+//!
+//! The requests of clients would be worse evidence than probes: they differ in cost, are too few
+//! under a light load, and each failed one has kept a client waiting. Hedged requests would need no
+//! evidence, but would double the load when all nodes are slow.
 
 use std::time::Duration;
 

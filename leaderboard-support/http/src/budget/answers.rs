@@ -3,6 +3,7 @@
 //! Long answers to reads, short ones, answers to writes and fixed files each have a [`BytePool`], so that
 //! no kind takes the room of another. A read is refused when its answer is known, and a write only
 //! before it runs.
+//! The balancer never waits for room, because it would have to keep the answer meanwhile.
 
 use std::sync::Arc;
 

@@ -3,6 +3,9 @@
 //! Bytes that exist always get a lease. Whoever is about to make more asks first whether the pool
 //! has room, so an answer of any size can pass, and the pool is exceeded only by those being made.
 //! When the pool is full, recipients that have stalled are cut off.
+//!
+//! The kernel takes bytes in bursts of up to a third of its buffer. With Linux's 4 MiB, a steady
+//! client below about 1.3 MB/s can therefore look stalled.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};

@@ -1,5 +1,7 @@
 //! The sizes of recent long answers. A request does not tell how long its rows are, or how many players
 //! share a rank. The last answer to a similar read does. A wrong guess costs only time.
+//!
+//! A similar read is one of the same route, board and season, for about as many rows.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,4 +1,6 @@
 //! The display names of players.
+//!
+//! A name belongs to the player, not to a row, so changing it touches no score and no seal.
 
 use bytes::BufMut;
 

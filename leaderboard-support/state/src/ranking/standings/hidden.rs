@@ -1,5 +1,7 @@
 //! The hidden rows of a ranking. They keep their places, and lack only their keys in the index,
 //! from which all ranks, pages, streams and exports come.
+//!
+//! So a hidden row goes on counting by the same rules, and returns to its place among ties.
 
 use raft_state_machine::LogIndex;
 
