@@ -346,7 +346,8 @@ async fn stale_backup_of_restarted_survivor_has_committed_votes_or_is_refused() 
         let first = plan.start(1, LARGE).await;
         let backup = Endpoint(first.http_address()).get("/v1/backup?consistency=stale").await;
         if has_commit_index {
-            assert!(backup.status == StatusCode::OK && backup.raft_index() >= index, "{backup:?}");
+            let view = Endpoint(first.http_address()).get("/v1/cluster").await.json();
+            assert!(backup.status == StatusCode::OK && backup.raft_index() >= index, "{index} {view}");
         } else {
             assert!(backup.text().contains("--data-dir"), "{backup:?}");
         }
