@@ -344,10 +344,13 @@ async fn stale_backup_of_restarted_survivor_has_committed_votes_or_is_refused() 
     second.stop().await.unwrap();
     for has_commit_index in [true, false] {
         let first = plan.start(1, LARGE).await;
-        let backup = Endpoint(first.http_address()).get("/v1/backup?consistency=stale").await;
-        if has_commit_index {
-            let view = Endpoint(first.http_address()).get("/v1/cluster").await.json();
-            assert!(backup.status == StatusCode::OK && backup.raft_index() >= index, "{index} {view}");
+        let client = Endpoint(first.http_address());
+        let view = client.get("/v1/cluster").await.json();
+        assert_eq!(view["commit_index"].as_u64() >= Some(index), has_commit_index, "{view}");
+        let backup = client.get("/v1/backup?consistency=stale").await;
+        // The leader may have sent an entry of its own just before the stop.
+        if view["commit_index"] == view["last_index"] {
+            assert!(backup.status == StatusCode::OK && backup.raft_index() >= index, "{backup:?}");
         } else {
             assert!(backup.text().contains("--data-dir"), "{backup:?}");
         }
