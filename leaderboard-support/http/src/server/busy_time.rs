@@ -54,7 +54,7 @@ mod tests {
     async fn short_busy_times_add_up_without_the_idle_ones() {
         let seconds = Arc::new(AtomicU64::new(0));
         let mut time = BusyTime::new("test");
-        time.seconds = Counter::from_arc(Arc::clone(&seconds));
+        time.seconds = Counter::from_arc(seconds.clone());
         for _ in 0..10 {
             advance(Duration::from_secs(5)).await;
             time.record_idle();
