@@ -1,10 +1,9 @@
-"""The recipe "Link a guest to an account" of docs/support.md."""
+"""The recipe "Link a guest to an account" of docs/support.md: the merge."""
 
 import json
+import re
 import secrets
 import sqlite3
-import tempfile
-import unittest
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
@@ -15,52 +14,19 @@ from unittest import mock
 
 from leaderboard_client import Leaderboard, LeaderboardError
 from link import GUESTS_PER_ACCOUNT_MAX, LinkRefused, link
+from linking import ADMIN, CLUSTER, REQUEST, LinkCase
 from server import guest_id
-from servers import Cluster, run
-
-CLUSTER = Cluster()
-ADMIN = CLUSTER.admin
-REQUEST = Leaderboard.request
-
-
-def setUpModule() -> None:
-    unittest.addModuleCleanup(CLUSTER.stop)
-    CLUSTER.start(CLUSTER.urls)
-
-
-class Crash(Exception):
-    pass
+from servers import run
 
 
 def is_correction(method: str, route: str) -> bool:
     return method == "PUT" and route == "/v1/boards/{board}/players/{player}"
 
 
-class LinkTest(unittest.TestCase):
-    def setUp(self) -> None:
-        directory = tempfile.TemporaryDirectory()
-        self.addCleanup(directory.cleanup)
-        self.database = Path(directory.name, "links.db")
-        self.new_players()
-
-    def new_players(self, own: int | None = 900, **rules: Any) -> None:
-        """The guest has 5, on a new board with a season."""
-        self.secret, self.account, self.board = (secrets.token_hex(16) for _ in range(3))
-        self.guest = guest_id(self.secret)
-        CLUSTER.create_board(self.board, season="spring", **rules)
-        if own is not None:
-            ADMIN.submit(self.board, self.account, own, metadata="own")
-        ADMIN.submit(self.board, self.guest, 5, metadata="guest")
-
-    def link(self, secret: str | None = None, account: str | None = None) -> list[Any]:
-        arguments = str(self.database), secret or self.secret, account or self.account
-        return link(CLUSTER.balancer, CLUSTER.moderator_key, *arguments)
-
-    def ranking(self, season: str = "all") -> dict[str, int]:
-        return {it["player"]: it["score"] for it in ADMIN.top(self.board, season=season)["rows"]}
-
-    def assert_account_has(self, score: int) -> None:
-        self.assertEqual([self.ranking(), self.ranking("spring")], [{self.account: score}] * 2)
+class MergeTest(LinkCase):
+    def crash_at(self, moment: int) -> None:
+        """Counts the moments from the end of the refused rename."""
+        self.assertTrue(self.crashes_at(moment + 2))
 
     def test_link_repeated_merges_once_by_operator(self) -> None:
         for rules, own, score, metadata in [
@@ -88,20 +54,6 @@ class LinkTest(unittest.TestCase):
                     ADMIN.submit(self.board, self.account, 30)
                     self.link()
                     self.assert_account_has((own or 0) + 35)
-
-    def crash_at(self, moment: int) -> None:
-        moments = iter(range(6))
-
-        def request(client: Leaderboard, method: str, *args: Any, **options: Any) -> Any:
-            if method == "PUT" and next(moments) == moment:
-                raise Crash
-            answer = REQUEST(client, method, *args, **options)
-            if method == "PUT" and next(moments) == moment:
-                raise Crash
-            return answer
-
-        with mock.patch.object(Leaderboard, "request", request), self.assertRaises(Crash):
-            self.link()
 
     def test_link_with_dropped_key_stops_without_adding(self) -> None:
         self.crash_at(3)
@@ -271,6 +223,46 @@ class LinkTest(unittest.TestCase):
                 ADMIN.submit(board, self.guest, 1)
         self.link()
         self.assert_account_has(905)
+
+    def test_link_of_more_rows_reads_no_more_profiles(self) -> None:
+        def profiles_read(boards: int) -> int:
+            self.new_players()
+            for board in [secrets.token_hex(8) for _ in range(boards)]:
+                CLUSTER.create_board(board)
+                ADMIN.submit_many(board, [{"player": it, "score": 1} for it in (self.guest, self.account)])
+            with mock.patch.object(Leaderboard, "request", autospec=True, side_effect=REQUEST) as request:
+                self.link()
+            return sum(it.args[1:3] == ("GET", "/v1/players/{player}") for it in request.call_args_list)
+
+        self.assertEqual(profiles_read(10), profiles_read(0))
+
+    def test_link_gives_guests_name_only_to_account_that_plays_without_one(self) -> None:
+        for own, own_name, name in [(900, None, "Gus"), (900, "Ann", "Ann"), (None, None, None)]:
+            with self.subTest(own=own, own_name=own_name):
+                self.new_players(own)
+                ADMIN.set_display_name(self.guest, "Gus")
+                if own_name:
+                    ADMIN.set_display_name(self.account, own_name)
+                self.link()
+                self.assertEqual(ADMIN.profile(self.account).get("display_name"), name)
+
+    def test_link_without_admin_warns(self) -> None:
+        with self.assertLogs("link") as logs:
+            self.link()
+        self.assertIn("admin", logs.output[0])
+        self.assert_account_has(905)
+
+    def test_prize_of_merged_guest_goes_to_account(self) -> None:
+        self.new_players(own=1)
+        ADMIN.submit(self.board, "rival", 3)
+        ADMIN.end_season(self.board, "spring")
+        ADMIN.seal_season(self.board, "spring")
+        self.link()
+        recipe = (Path(__file__).parents[3] / "docs/seasons.md").read_text()
+        (query,) = re.findall(r"`(SELECT .*?)`", recipe)
+        with closing(sqlite3.connect(self.database)) as db:
+            payees = [db.execute(query, {"player": it}).fetchone()[0] for it in self.ranking("spring")]
+        self.assertEqual(payees, [self.account, "rival", self.account])
 
     def test_link_beyond_accounts_guests_is_refused(self) -> None:
         for _ in range(GUESTS_PER_ACCOUNT_MAX):
