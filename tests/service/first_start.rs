@@ -13,9 +13,29 @@ use crate::browser::launcher::Launcher;
 const ABOUT_MACHINE: [&str; 3] = ["disk", "open files", "slow"];
 
 pub(crate) fn trials() -> Vec<Trial> {
-    vec![crate::trial("first_start", "launcher_names_pages_and_nodes_log_no_warning", |keep| {
-        Box::pin(launcher_names_pages_and_nodes_log_no_warning(keep))
-    })]
+    vec![
+        crate::trial("first_start", "launcher_names_pages_and_nodes_log_no_warning", |keep| {
+            Box::pin(launcher_names_pages_and_nodes_log_no_warning(keep))
+        }),
+        #[cfg(target_os = "linux")]
+        crate::trial("first_start", "launcher_under_nohup_outlasts_hangup", |keep| {
+            Box::pin(launcher_under_nohup_outlasts_hangup(keep))
+        }),
+    ]
+}
+
+#[cfg(target_os = "linux")]
+async fn launcher_under_nohup_outlasts_hangup(keep: &Path) -> Result<()> {
+    use rustix::process::{Signal, kill_process};
+
+    let launcher = Launcher::start_under(keep, &["nohup".to_owned()], &["--nodes", "1"]).await?;
+    let pid = launcher.pid()?;
+    kill_process(pid, Signal::HUP)?;
+    // The kernel discards an ignored signal, so there is no late effect to wait for.
+    let status = std::fs::read_to_string(format!("/proc/{}/status", pid.as_raw_nonzero()))?;
+    let ignored = status.lines().find_map(|it| it.strip_prefix("SigIgn:")).ok_or("no mask")?;
+    assert_eq!(u128::from_str_radix(ignored.trim(), 16)? & 1, 1, "{status}");
+    launcher.stop().await
 }
 
 async fn launcher_names_pages_and_nodes_log_no_warning(keep: &Path) -> Result<()> {

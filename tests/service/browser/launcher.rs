@@ -91,11 +91,14 @@ impl Launcher {
         format!("http://{}/", self.address)
     }
 
+    pub(crate) fn pid(&self) -> Result<Pid> {
+        let pid = self.launcher.id().ok_or("it has ended")?;
+        Ok(Pid::from_raw(i32::try_from(pid)?).ok_or("no process")?)
+    }
+
     /// Presses Ctrl-C. All processes must stop in order, whatever was done to the nodes.
     pub(crate) async fn stop(mut self) -> Result<()> {
-        let pid = self.launcher.id().ok_or("it has ended")?;
-        let pid = Pid::from_raw(i32::try_from(pid)?).ok_or("no process")?;
-        kill_process(pid, Signal::INT)?;
+        kill_process(self.pid()?, Signal::INT)?;
         let status = timeout(LAUNCHER_TIMEOUT, self.launcher.wait()).await??;
         if status.success() { Ok(()) } else { Err(format!("the launcher: {status}").into()) }
     }

@@ -73,7 +73,8 @@ fn failure(message: String) -> Failure {
 struct StopSignals {
     interrupt: unix::Signal,
     terminate: unix::Signal,
-    hangup: unix::Signal,
+    /// `None` under `nohup`: a handler would undo that.
+    hangup: Option<unix::Signal>,
 }
 
 impl StopSignals {
@@ -81,7 +82,9 @@ impl StopSignals {
         Ok(Self {
             interrupt: unix::signal(SignalKind::interrupt())?,
             terminate: unix::signal(SignalKind::terminate())?,
-            hangup: unix::signal(SignalKind::hangup())?,
+            hangup: (!is_hangup_ignored())
+                .then(|| unix::signal(SignalKind::hangup()))
+                .transpose()?,
         })
     }
 
@@ -89,9 +92,17 @@ impl StopSignals {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
-            _ = self.hangup.recv() => {}
+            Some(()) = async { self.hangup.as_mut()?.recv().await } => {}
         }
     }
+}
+
+/// Only Linux tells that without `unsafe`.
+fn is_hangup_ignored() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|it| u128::from_str_radix(it.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & 1 == 1) // SIGHUP is signal 1, the lowest bit.
 }
 
 struct Launcher<'a> {
