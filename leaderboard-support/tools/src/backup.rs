@@ -27,7 +27,7 @@ use self::archive::erasures::{apply_later_erasures, unknown_after};
 use self::archive::point::PointArgs;
 use self::archive::replay::Replay;
 use self::archive::scrub;
-use self::archive::source::Source;
+use self::archive::source::{Source, refuse_pipe};
 use self::missing_logs::BackupSource;
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
@@ -364,10 +364,7 @@ fn save_from_data_dir(dir: &Path, to: &PartialFile) -> Result<BufWriter<Draft<'s
 /// A backup that is known to be whole.
 fn open_backup(file: &Path, past: PastArgs) -> Result<Box<dyn Read>, Failure> {
     let failed = |error: io::Error| file_failure(file, &error);
-    if file == Path::new("-") {
-        let message = "restore reads the backup twice, so it must be a file".to_owned();
-        return Err(Failure { exit_code: BAD_USAGE, message });
-    }
+    refuse_pipe(file)?;
     if past.is_given() {
         let mut bytes = Vec::new();
         past.replay(file)?.write(&mut bytes).map_err(failed)?;

@@ -153,6 +153,23 @@ fn named_pipe_is_never_replaced() {
 }
 
 #[test]
+fn backup_in_pipe_is_refused_as_pipe() {
+    let site = Site::new();
+    let pipe = site.dir.join("pipe");
+    assert!(std::process::Command::new("mkfifo").arg(pipe).status().unwrap().success());
+    for file in ["pipe", "-"] {
+        for line in [
+            "restore FILE --cluster new --id 1 --data-dir new --peers 1=127.0.0.1:1",
+            "restore-board FILE default --endpoints 127.0.0.1:1",
+            "history FILE",
+        ] {
+            let (code, said) = site.run(&format!("backup {}", line.replace("FILE", file)));
+            assert!(code == Some(2) && said.contains("must be a file"), "{line}, {file}: {said}");
+        }
+    }
+}
+
+#[test]
 fn import_with_closed_output_leaves_no_note() {
     let site = Site::new();
     let (_node, at) = site.start_node();
