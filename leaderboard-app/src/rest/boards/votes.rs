@@ -117,7 +117,10 @@ fn explain_refusal(player: &Player, why: Refusal) -> Option<Problem> {
     let (code, detail) = match why {
         Refusal::OutOfBounds { score, delta } => (
             Code::ScoreOutOfBounds,
-            format!("{player} has {score}; adding {delta} would exceed the bounds of the board."),
+            format!(
+                "{player} has {score}, for all time or in an open season; adding {delta} would \
+                 exceed the bounds of the board."
+            ),
         ),
         Refusal::KeyReused => (
             Code::IdempotencyKeyReused,

@@ -29,11 +29,15 @@ pub(crate) fn refusal_to_problem(refusal: Refusal, board: &BoardId) -> Problem {
         ),
         R::OutOfBounds { score, delta } => {
             // The record has 0 also for a player without a score.
-            let kept = if score.get() == 0 { "" } else { &format!("; the score stays {score}") };
+            let kept = match score.get() {
+                0 => "",
+                _ => &format!(" In the ranking that has refused it, the score stays {score}."),
+            };
             (
                 Code::ScoreOutOfBounds,
                 format!(
-                    "{delta} is too low or too high for `bounds` or `submission_bounds` of the board{kept}."
+                    "{delta} is too low or too high for `bounds` or `submission_bounds` of the board. \
+                     They hold for all time and in each open season.{kept}"
                 ),
             )
         }

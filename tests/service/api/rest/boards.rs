@@ -126,6 +126,23 @@ async fn score_submission_follows_board_rules() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn penalty_beyond_seasons_score_is_refused_with_mention_of_seasons() {
+    let server = Server::start().await;
+    let client = server.client;
+    client.put("/v1/boards/b", &json!({ "operator": "sum", "bounds": { "min": 0 } })).await;
+    client.submit("a", 500).await;
+    let rules = json!({ "operator": "sum", "bounds": { "min": 0 }, "season": "summer" });
+    client.put("/v1/boards/b", &rules).await;
+    client.submit("a", 30).await;
+    let refused = client.post_json("/v1/boards/b/scores", r#"{"player":"a","score":-50}"#).await;
+    assert_rejected(&refused, 422, "score_out_of_bounds");
+    let advice = "in each open season. In the ranking that has refused it, the score stays 30.";
+    let detail = refused.json()["detail"].to_string();
+    assert!(detail.contains(advice), "{detail}");
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn score_batch_is_idempotent_and_allows_partial_failure() {
     let server = Server::start().await;
     let client = server.client;
