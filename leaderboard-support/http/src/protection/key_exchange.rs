@@ -2,7 +2,7 @@
 //!
 //! A server of rustls takes P-384 if both sides have it, whatever their order. That costs most clients
 //! a further round trip, and both sides several times the work. So a server has P-384 only for a client
-//! that has no cheaper group.
+//! that has no cheaper group, or that prefers P-384 and so has sent only that key share.
 
 use std::sync::Arc;
 
@@ -20,6 +20,7 @@ pub(super) fn provider(groups: &[&'static dyn SupportedKxGroup]) -> Arc<CryptoPr
     Arc::new(CryptoProvider { kx_groups: groups.to_vec(), ..ring })
 }
 
-pub(super) fn has_cheap_group(offered: &[NamedGroup]) -> bool {
-    CHEAP_GROUPS.iter().any(|group| offered.contains(&group.name()))
+pub(super) fn prefers_cheap_group(offered: &[NamedGroup]) -> bool {
+    offered.first() != Some(&NamedGroup::secp384r1)
+        && CHEAP_GROUPS.iter().any(|group| offered.contains(&group.name()))
 }

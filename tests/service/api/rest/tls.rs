@@ -131,14 +131,15 @@ async fn mismatched_tls_key_fails_startup() {
 }
 
 #[tokio::test]
-async fn key_exchange_takes_costly_group_only_if_client_has_no_other() {
+async fn key_exchange_takes_clients_first_group_without_second_round_trip() {
     let directory = tempfile::tempdir().unwrap();
     let (authority, mut settings) =
         (directory.path().join("tls"), settings(&directory.path().join("data"), 1));
     settings.protection.tls = Some(issue_certificate(&authority));
     let node = Node::start(settings).await.unwrap();
     for version in [&TLS12, &TLS13] {
-        for groups in [USUAL_GROUPS, &[SECP256R1, SECP384R1], &[SECP384R1]] {
+        for groups in [USUAL_GROUPS, &[SECP256R1, SECP384R1], &[SECP384R1, SECP256R1], &[SECP384R1]]
+        {
             let stream = connect_with(node.http_address(), &authority, &[], version, groups).await;
             let stream = stream.unwrap();
             let connection = stream.get_ref().1;
