@@ -491,16 +491,12 @@ impl<S: StateMachine> RaftHandle<S> {
             return Err(OrderError::ReplacesItself(old));
         }
         let deadline = deadline_in(timeout);
-        let is_mistyped = || {
-            let members = self.status().raft.membership;
-            !members.contains(old) && !members.is_voter(new)
-        };
-        if is_mistyped() {
-            // This node may lag. If the read fails, a refusal is still harmless.
-            drop(self.read_within(Consistency::Linearizable, timeout).await);
-            if is_mistyped() {
-                return Err(OrderError::NothingToReplace(old));
-            }
+        // This node may lag behind the members.
+        let read = self.read_within(Consistency::Linearizable, timeout).await.map(drop);
+        read.map_err(|_| OrderError::NotLeader { leader: self.leader() })?;
+        let members = self.status().raft.membership;
+        if !members.contains(old) && !members.is_voter(new) {
+            return Err(OrderError::NothingToReplace(old));
         }
         self.add_voter(new, address, time_until(deadline)).await?;
         self.remove_member(old, time_until(deadline)).await.map_err(OrderError::unfinished)

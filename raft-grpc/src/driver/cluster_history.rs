@@ -13,7 +13,8 @@
 //! - Say that this node has bootstrapped a history. Another history is older if this node's number
 //!   had another directory there, or if such a directory has bootstrapped it.
 //! - A new node that is its own only member also stops for a history that merely lists its number.
-//! - A history that an operator has joined or restored is never stopped that way.
+//! - A history that an operator has joined or restored is never stopped that way. Nor is a cluster
+//!   of `start` that has had several members: its name is often used again on purpose.
 //! - The node stores the verdict as a marker file before it reports it (`stored_verdict.rs`).
 //! - A node of `start` stores that marker only if the peer has called it. If the peer has merely
 //!   refused this node's own call, it may be a stranger at a member's address: the node stops, but

@@ -351,6 +351,20 @@ fn replace_of_unknown_member_is_refused_unless_it_is_a_repetition() {
 }
 
 #[test]
+fn replace_without_majority_does_not_call_a_member_unknown() {
+    World::run(1, async |world| {
+        let cluster = SimCluster::start(&world, 3, |_| Counter::default());
+        cluster.leader().await;
+        cluster.machine(n(2)).power_off();
+        cluster.machine(n(3)).power_off();
+        let replace =
+            async |node: RaftHandle<_>| node.replace_member(n(33), n(4), "n4:7081", ms(9000)).await;
+        let end = cluster.call(n(1), replace).await.unwrap();
+        assert!(matches!(end, Err(OrderError::NotLeader { .. })), "{end:?}");
+    });
+}
+
+#[test]
 fn replace_with_equal_ids_is_refused() {
     World::run(1, async |world| {
         let cluster = SimCluster::start(&world, 3, |_| Counter::default());
