@@ -16,7 +16,7 @@ use std::time::Duration;
 use raft_env::sim;
 use raft_env::sync::lock;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use self::discipline::{Discipline, End, OVERDUE};
 use crate::departure;
@@ -27,6 +27,10 @@ mod tests;
 
 /// The most time that a waiting request keeps for its work.
 const WORK_TIME: Duration = Duration::from_secs(1);
+
+/// When the request of a caller who has left stops waiting. It is overdue well before, or a queue of
+/// very impatient callers would never be seen to stand.
+const ABANDONED_WAIT: Duration = OVERDUE.saturating_mul(2);
 
 /// When a request stops waiting: with less time left, its work would be for nobody.
 pub fn wait_end(arrived: Instant, deadline: Instant) -> Instant {
@@ -107,8 +111,8 @@ impl Queue {
         Some(Permit { queue: self.clone(), count })
     }
 
-    /// Waits for places. `None` if there are none in time, or the request is overdue and its caller
-    /// has left.
+    /// Waits for places. `None` if there are none in time, or the request has waited long and its
+    /// caller has left.
     pub async fn acquire(
         &self,
         count: usize,
@@ -122,7 +126,7 @@ impl Queue {
         // Boxed, so that the future of a request that need not wait stays small.
         Box::pin(async {
             let has_left = async {
-                sleep_until(Instant::now() + OVERDUE).await;
+                sleep(ABANDONED_WAIT).await;
                 departure::wait().await;
                 sim::probe("the caller of a waiting request has left");
             };
@@ -227,6 +231,13 @@ impl State {
 }
 
 impl Permit {
+    /// Gives back all places beyond so many.
+    pub fn shrink_to(&mut self, count: usize) {
+        if count < self.count {
+            self.queue.release(std::mem::replace(&mut self.count, count) - count);
+        }
+    }
+
     /// Keeps the places taken, until they are [released](Queue::release).
     pub fn forget(mut self) {
         self.count = 0;

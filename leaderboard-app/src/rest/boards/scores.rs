@@ -338,7 +338,7 @@ async fn submit_batch(
             results: results.collect(),
         }))));
     }
-    let beside_import = api.pacing.make_way_for_imports(scores.len(), writing.deadline).await;
+    let beside_import = api.pacing.make_way_for_imports(scores.len(), writing.deadline).await?;
     let decided =
         writing.propose(api, Action::Submit { board: board.as_str(), season, scores }).await?;
     drop(beside_import);

@@ -103,12 +103,18 @@ impl Pacing {
         &self,
         scores: usize,
         deadline: Deadline,
-    ) -> Option<Permit> {
+    ) -> Result<Option<Permit>, Problem> {
         if Arc::strong_count(&self.imports) == 1 {
-            return None;
+            return Ok(None);
         }
         let until = Instant::now() + LIST_WAIT_MAX.min(deadline.remaining() / 4);
-        self.lists.acquire(scores, Priority::Begun, until).await
+        match self.lists.acquire(scores, Priority::Begun, until).await {
+            None if Instant::now() < until => {
+                let detail = "The connection was closed while the scores waited for an import.";
+                Err(Problem::retryable(Code::Overloaded, detail))
+            }
+            permit => Ok(permit),
+        }
     }
 }
 
@@ -175,7 +181,7 @@ mod tests {
         with_pacing(async |pacing, deadline| {
             let list = || pacing.make_way_for_imports(SCORES_MAX, deadline).now_or_never();
             let import = pacing.begin_import();
-            let _running = [(); 8].map(|()| list().unwrap());
+            let _running = [(); 8].map(|()| list().unwrap().unwrap());
             assert!(list().is_none());
             drop(import);
             assert!(list().is_some());

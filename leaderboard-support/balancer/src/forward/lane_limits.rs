@@ -38,6 +38,7 @@ const LIGHT_SHARE: usize = 4;
 /// quarters of the lane.
 const CONTENDED_FACTOR: usize = 3;
 
+/// A lane whose oldest request has waited longer counts as overloaded.
 const OVERLOAD_DELAY: Duration = Duration::from_millis(500);
 
 /// No request takes more than this share of a lane: an import keeps its places for seconds.
@@ -125,7 +126,7 @@ impl LaneLimits {
         };
         let has_long_body = lane == Lane::Write && weight > 1;
         let until = || queue::wait_end(arrived, deadline);
-        let permit = match first.try_acquire(first_count) {
+        let mut permit = match first.try_acquire(first_count) {
             Some(permit) => permit,
             None if !self.make_room_to_wait(first, first_count, has_long_body) => return None,
             None => first.acquire(first_count, Priority::New, until()).await?,
@@ -135,6 +136,9 @@ impl LaneLimits {
         }
         // Behind a crowd of light requests, it would keep its permit from all other heavy ones.
         let in_lane = all.acquire(count, Priority::Begun, until()).await?;
+        if !self.is_contended(lane) {
+            permit.shrink_to(count);
+        }
         Some(Places { _in_lane: in_lane, _among_heavy: Some(permit) })
     }
 
@@ -148,7 +152,7 @@ impl LaneLimits {
     /// waits until the writes before it are applied.
     fn is_contended(&self, lane: Lane) -> bool {
         let has_waiting = |lane| !self.lanes[lane as usize].all.delay().is_zero();
-        has_waiting(lane) || lane == Lane::Write && has_waiting(Lane::Read)
+        has_waiting(lane) || (lane == Lane::Write && has_waiting(Lane::Read))
     }
 
     /// Waiting requests hold connections and bodies, which newer ones need more. Returns whether
@@ -269,6 +273,21 @@ mod tests {
         drop(running);
         let entered = heavy.iter_mut().filter_map(|it| unconstrained(it).now_or_never());
         assert_eq!(4 * Vec::from_iter(entered).len(), lane.places() / 4);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn heavy_requests_get_their_whole_part_once_light_ones_have_gone() {
+        let (lane_limits, lane) = (with_connections_max(60_000), Lane::Stale);
+        let running = fill(&lane_limits, lane).await;
+        let mut light = Box::pin(enter(&lane_limits, lane));
+        assert!((&mut light).now_or_never().is_none());
+        tokio::time::advance(Duration::from_millis(1)).await;
+        let enter = |_| Box::pin(enter_with(&lane_limits, lane, 4));
+        let mut heavy = Vec::from_iter((0..lane.places()).map(enter));
+        heavy.retain_mut(|it| unconstrained(it).now_or_never().is_none());
+        drop((light, running));
+        let entered = heavy.iter_mut().filter_map(|it| unconstrained(it).now_or_never());
+        assert!(4 * Vec::from_iter(entered).len() >= lane.places() * 2 / 3);
     }
 
     #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use futures_util::FutureExt as _;
 use proptest::prelude::*;
 use tokio::task::JoinSet;
-use tokio::time::{advance, sleep};
+use tokio::time::{advance, timeout};
 
 use super::*;
 use crate::departure::Departure;
@@ -73,6 +73,24 @@ async fn overload_by_callers_who_leave_unseen_serves_most_of_the_capacity() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn overload_by_callers_who_leave_before_they_are_overdue_serves_most_of_the_capacity() {
+    const PATIENCE: Duration = Duration::from_millis(200);
+    let (queue, mut calls) = (Queue::new(4), Vec::new());
+    for _ in 0..6000 {
+        let departure = Departure::default();
+        let mut served = tokio::spawn(departure.scope(call(queue.clone())));
+        calls.push(tokio::spawn(async move {
+            let answer = timeout(PATIENCE, &mut served).await;
+            departure.announce(&Context::from_waker(std::task::Waker::noop()));
+            answer.is_ok_and(|it| it.unwrap().1.is_some())
+        }));
+        sleep(Duration::from_millis(3)).await;
+    }
+    let answers = futures_util::future::try_join_all(calls).await.unwrap();
+    assert!(answers.iter().filter(|is_answered| **is_answered).count() > 1800 * 7 / 10);
+}
+
+#[tokio::test(start_paused = true)]
 async fn burst_that_fits_the_time_limit_succeeds_whole() {
     for phases in [[(850, 0)], [(850, 2)]] {
         assert_eq!(answered_within(&offer(&phases).await, TIMEOUT), 850);
@@ -138,13 +156,13 @@ async fn heavy_request_is_not_overtaken_once_it_is_chosen() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn request_whose_caller_has_left_waits_only_until_it_is_overdue() {
+async fn request_whose_caller_has_left_waits_only_briefly() {
     let (queue, departure, begun) = (Queue::new(1), Departure::default(), Instant::now());
     departure.announce(&Context::from_waker(std::task::Waker::noop()));
     let acquire = || departure.scope(queue.acquire(1, Priority::New, begun + TIMEOUT));
     let _place = acquire().await.unwrap();
     assert!(acquire().await.is_none());
-    assert_eq!((begun.elapsed(), queue.waiting()), (OVERDUE, 0));
+    assert_eq!((begun.elapsed(), queue.waiting()), (ABANDONED_WAIT, 0));
 }
 
 proptest! {
