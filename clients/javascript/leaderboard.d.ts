@@ -16,7 +16,7 @@ export class LeaderboardError extends Error {
     /** A code of `docs/errors.md`, or `no_answer`, `unexpected_response`, `no_token` or `aborted`. */
     code: ErrorCode;
     /** Covers all attempts. After `unknown`, repeat the write with `key` and `since`. */
-    outcome: "not_applied" | "unknown";
+    outcome: "unknown" | "not_applied";
     retry: "never" | "safe" | "same_key_only";
     status: number | undefined;
     headers: Headers | undefined;
@@ -69,6 +69,12 @@ export class Leaderboard {
         season?: string;
         seasonRanks?: boolean;
     }): Promise<(Receipt | Refusal)[]>;
+    /**
+     * Opens an outbox, which keeps scores on the device, and repeats each until it is settled.
+     * @param {string} owner The player who is logged in. The stored scores of other owners are left alone.
+     * @param {OutboxOptions} [options]
+     */
+    outbox(owner: string, options?: OutboxOptions): Outbox;
     /**
      * Yields a whole ranking, in pages of `n` rows.
      * @param {string} board
@@ -402,6 +408,49 @@ export class Leaderboard {
     erasePlayer(player: string, options?: WriteOptions & Condition): Promise<RemovedPlayer>;
     #private;
 }
+/**
+ * Keeps each score on the device until its outcome is known. `Leaderboard.outbox` opens one.
+ *
+ * Invariant: a score's key and `Idempotency-Since` are stored before its first attempt, and never change.
+ * So any tab may send any score at any time, and a tab may die at any point: the cluster counts at most one copy.
+ * Each score is an item of its own in the storage, so tabs need no lock.
+ */
+export class Outbox {
+    /**
+     * @param {string} prefix Of the names of its items.
+     * @param {<T>(target: string, init: { method?: string, headers: Record<string, string>, body?: string },
+     *   read: (response: Response) => Promise<T>) => Promise<T>} attempt Sends a request once.
+     * @param {OutboxOptions} options
+     */
+    constructor(prefix: string, attempt: <T>(target: string, init: {
+        method?: string;
+        headers: Record<string, string>;
+        body?: string;
+    }, read: (response: Response) => Promise<T>) => Promise<T>, { onChange, storage, signal }: OutboxOptions);
+    /**
+     * Stores a score, and begins to send it. Throws a `RangeError` if the outbox is full.
+     * @param {string} board
+     * @param {string} player
+     * @param {number | bigint} score
+     * @param {{ metadata?: unknown, season?: string, seasonRanks?: boolean, note?: unknown }} [options]
+     *   `note` is JSON that stays on the device.
+     * @returns {string} The score's key.
+     */
+    add(board: string, player: string, score: number | bigint, { metadata, season, seasonRanks, note }?: {
+        metadata?: unknown;
+        season?: string;
+        seasonRanks?: boolean;
+        note?: unknown;
+    }): string;
+    /** Makes the next attempt now, without waiting for its time. */
+    retry(): void;
+    /**
+     * Forgets a score that is `unknown` or `waiting`. It may have counted, or may yet.
+     * @param {string} key
+     */
+    dismiss(key: string): void;
+    #private;
+}
 export type Score = {
     player: string;
     score: number | bigint;
@@ -469,6 +518,80 @@ export type RequestOptions = WriteOptions & QueryOptions & Condition & {
     withEtag?: boolean;
 };
 export type Params = Record<string, string | number | boolean | undefined>;
+/**
+ * A score in an outbox.
+ */
+export type OutboxEntry = {
+    /**
+     * Its idempotency key, which identifies it in all tabs.
+     */
+    key: string;
+    board: string;
+    player: string;
+    score: number;
+    /**
+     * Milliseconds since 1970, by the device's clock.
+     */
+    madeAt: number;
+    /**
+     * What the caller has stored with it.
+     */
+    note: any;
+    /**
+     * Covers all attempts of all tabs.
+     */
+    state: "waiting" | "counted" | "refused" | "unknown";
+    /**
+     * False if the score would not survive this page.
+     */
+    isStored: boolean;
+    /**
+     * Once it has counted.
+     */
+    receipt?: Receipt | undefined;
+    /**
+     * Of the answer with the receipt.
+     */
+    headers?: Headers | undefined;
+    /**
+     * Why the last attempt failed, perhaps that of the score before this one.
+     * Its `outcome` covers only that attempt.
+     */
+    error?: LeaderboardError | undefined;
+};
+export type OutboxOptions = {
+    /**
+     * Called for each new or stored score, and after each attempt.
+     */
+    onChange?: ((entry: OutboxEntry) => void) | undefined;
+    /**
+     * By default `localStorage`.
+     */
+    storage?: Pick<Storage, "length" | "key" | "getItem" | "setItem" | "removeItem"> | undefined;
+    /**
+     * Closes the outbox. Its scores stay for the next outbox of this owner.
+     */
+    signal?: AbortSignal | undefined;
+};
+export type StoredScore = {
+    board: string;
+    /**
+     * The whole body of the request.
+     */
+    body: {
+        player: string;
+        score: number;
+    };
+    /**
+     * Null until the first attempt.
+     */
+    since: number | null;
+    madeAt: number;
+    note: unknown;
+};
+export type HeldScore = StoredScore & Pick<OutboxEntry, "key" | "state"> & {
+    triedAt: number;
+};
 /**
  * The private state of one call of `follow`.
  */

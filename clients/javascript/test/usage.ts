@@ -26,6 +26,11 @@ await client.createBoard("race", { window: ["week"] });
 // @ts-expect-error A misspelt value.
 await client.createBoard("race", { windows: ["weak"] });
 
+const outbox = client.outbox("alice", { storage: sessionStorage, onChange: ({ receipt }) => receipt?.rank satisfies number | null | undefined });
+outbox.dismiss(outbox.add("race", "alice", 1, { note: { level: 3 } }));
+// @ts-expect-error A misspelt state.
+client.outbox("alice", { onChange: ({ state }) => state === "countd" });
+
 // An error with a code of the caller's own, and a fake for tests.
 export const ownError = (code: string) => new LeaderboardError(code, "detail");
 export const fake: Pick<Leaderboard, "top"> = { top: async (board) => ({ board, season: "all", of: 0, rows: [] }) };
