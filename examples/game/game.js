@@ -1,38 +1,98 @@
 // A game with a login, a live top 10 of the week, and the ranks around the player. `docs/one-machine.md` puts it online.
+// Players read only the sentences of this file. The messages of errors go to the console.
 import { load, logIn, save } from "./guest.js";
-import { LeaderboardError } from "./leaderboard.js";
+
+/** @import { OutboxEntry, Row } from "./leaderboard.js" */
 
 const ROUND_MS = 10_000;
 const AROUND_REFRESH_MS = 15_000;
+const RETRY_MS_MAX = 15_000;
+const BANNED = "You are banned from this ranking, so your rounds do not count.";
+/** @type {Record<string, string>} Why a round was refused, by the code of the error. */
+const REFUSALS = { player_banned: "You are banned from this ranking.", score_out_of_bounds: "The ranking does not take such a score." };
 
 /** @type {(selector: string) => any} */
 const $ = (selector) => document.querySelector(selector);
 let catches = 0;
-const loginUrl = $("meta[name=login]").content;
-$("input").value = load("name") ?? "";
-let session = await logIn(loginUrl, $("input").value).catch((error) => {
-  $("#connection").textContent = error.message;
-  throw error;
+/** @type {boolean | undefined} Whether the player had a rank at the last look. */
+let hadRank;
+/** @type {Map<string, OutboxEntry>} The rounds that the page shows, by key. */
+const rounds = new Map();
+const loginUrl = new URL($("meta[name=login]").content, location.href);
+let unreachable = "The game cannot reach its server. It keeps trying, and then you can play.";
+// To a script, a request that the host's `connect-src` forbids looks like an outage.
+document.addEventListener("securitypolicyviolation", ({ disposition, blockedURI }) => {
+  if (disposition !== "enforce" || !blockedURI.startsWith(loginUrl.origin)) return;
+  $("#notice").textContent = unreachable = "This site does not let the game reach its server. Open the game on its own site.";
 });
+
+$("input").value = load("name") ?? "";
+$("#notice").textContent = "Connecting…";
+let session = await untilDone(() => logIn(loginUrl.href, load("name") ?? ""), () => ($("#notice").textContent = unreachable));
+let closing = new AbortController();
+let outbox = openOutbox();
+
+/**
+ * Repeats a task until it succeeds.
+ * @template T
+ * @param {() => Promise<T>} task
+ * @param {() => void} onFailure
+ */
+async function untilDone(task, onFailure) {
+  for (let waitMs = 1000; ; waitMs = Math.min(2 * waitMs, RETRY_MS_MAX)) {
+    try {
+      return await task();
+    } catch (error) {
+      console.warn(error);
+      onFailure();
+    }
+    await sleep(waitMs * (0.5 + Math.random()));
+  }
+}
+
+/** @param {number} ms */
+function sleep(ms) {
+  return new Promise((resolve) => setTimeout(resolve, ms));
+}
+
+/** It also sends the rounds that an earlier visit has left on the device. */
+function openOutbox() {
+  closing.abort();
+  closing = new AbortController();
+  rounds.clear();
+  return session.client.outbox(session.player, { onChange: updateRound, signal: closing.signal });
+}
 
 async function play() {
   const name = $("input").value.trim();
-  // The token carries the name.
-  if (name !== session.name) session = await logIn(loginUrl, name);
   save("name", name);
-  showAround();
+  if (name !== session.name) {
+    session = session.withName(name);
+    outbox = openOutbox();
+  }
+  for (const { key, state } of rounds.values()) {
+    if (state === "waiting") continue;
+    // The player has seen its outcome.
+    outbox.dismiss(key);
+    rounds.delete(key);
+  }
   catches = 0;
   moveDot();
   $("#dot").hidden = false;
+  // Nothing above the field may move during a round.
+  $("#rounds").hidden = true;
+  $("#field").scrollIntoView({ block: "nearest" });
   $("#time").animate({ scale: ["1 1", "0 1"] }, ROUND_MS);
-  await new Promise((resolve) => setTimeout(resolve, ROUND_MS));
+  await sleep(ROUND_MS);
   $("#dot").hidden = true;
-  $("#message").textContent = "Saving…";
-  const receipt = await session.client.submit(session.board, session.player, catches, { seasonRanks: true });
-  const week = receipt.seasons?.find((it) => it.kind === session.season);
-  const { score, rank, of } = week ?? receipt;
-  $("#message").textContent = `You caught ${catches}. ${week ? "This week" : "Total"}: ${score}, rank ${rank} of ${of}.`;
-  showAround();
+  $("#rounds").hidden = false;
+  $("#message").textContent = "";
+  try {
+    outbox.add(session.board, session.player, catches, { seasonRanks: true });
+  } catch (error) {
+    if (!(error instanceof RangeError)) throw error;
+    $("#message").textContent = `You caught ${catches}. Not saved: too many rounds are waiting already.`;
+  }
 }
 
 function moveDot() {
@@ -41,22 +101,80 @@ function moveDot() {
   $("#message").textContent = `Catches: ${catches}`;
 }
 
+/** @param {OutboxEntry} round */
+function updateRound(round) {
+  if (round.error) console.warn(round.error);
+  rounds.set(round.key, round);
+  const newestFirst = [...rounds.values()].sort((a, b) => b.madeAt - a.madeAt);
+  const lines = newestFirst.map((it) => `You caught ${it.score}${it === newestFirst[0] ? "" : " earlier"}. ${outcomeOf(it)}`);
+  $("#rounds").replaceChildren(...lines.map((textContent) => Object.assign(document.createElement("p"), { textContent })));
+  if (round.state !== "waiting") showAround();
+}
+
+/** @param {OutboxEntry} round */
+function outcomeOf({ state, receipt, error, isStored }) {
+  if (receipt) {
+    const week = receipt.seasons?.find((it) => it.kind === session.season);
+    const { score, rank, of } = week ?? receipt;
+    return rank === null ? "That is not enough for a place in the ranking." : `${week ? "This week" : "Total"}: ${score}, rank ${rank} of ${of}.`;
+  }
+  if (state === "refused") return `It does not count. ${REFUSALS[error?.code ?? ""] ?? "The ranking has refused it."}`;
+  if (state === "unknown") return "It may have counted, but the server can no longer tell.";
+  if (!error) return "Saving…";
+  return `The server has not confirmed it yet. ${isStored ? "It stays on this device" : "Keep this page open"}, and the game keeps trying.`;
+}
+
 async function showAround() {
   const { client, board, season, player } = session;
   if (!player) return;
   try {
     showRows($("#around"), (await client.around(board, player, { season, above: 2, below: 2 })).rows);
-    $("#standing").textContent = "";
-  } catch (error) {
-    if (!(error instanceof LeaderboardError)) throw error;
+    $("#standing").textContent = $("#notice").textContent = "";
+    hadRank = true;
+  } catch (/** @type {any} */ error) {
+    if (error.code !== "unknown_player") {
+      console.warn(error);
+      $("#standing").textContent = "Your rank cannot be updated at the moment.";
+      return;
+    }
+    const isNews = hadRank !== false;
+    hadRank = false;
     showRows($("#around"), []);
-    $("#standing").textContent = error.code === "unknown_player" ? "Play a round to get a rank." : error.message;
+    if (isNews && load("name") && (await isBanned())) $("#notice").textContent = BANNED;
+    $("#standing").textContent = $("#notice").textContent === BANNED ? "You have no rank." : "Play a round to get a rank.";
+  }
+}
+
+/**
+ * A token cannot read bans. So a guest who has played, but has no score, sends one that cannot count:
+ * it is below the board's `submission_bounds`, and the service checks a ban first.
+ */
+async function isBanned() {
+  const { client, board, player } = session;
+  try {
+    if ((await client.friends(board, [player])).players.length > 0) return false;
+    const { etag, submission_bounds: { min } } = await client.board(board);
+    if (Number.isSafeInteger(min - 1)) await client.submit(board, player, min - 1, { ifMatch: etag });
+    return false;
+  } catch (/** @type {any} */ error) {
+    return error.code === "player_banned";
+  }
+}
+
+async function followTop() {
+  let shownSeason;
+  for await (const { rows, live, season } of session.client.follow(session.board, { n: 10, season: session.season })) {
+    $("#connection").textContent = live ? (rows.length > 0 ? "Live" : "No scores yet") : "Reconnecting…";
+    showRows($("#top"), rows);
+    // The first list, or a new week.
+    if (season !== shownSeason) showAround();
+    shownSeason = season;
   }
 }
 
 /**
  * @param {HTMLTableElement} table
- * @param {import("./leaderboard.js").Row[]} rows
+ * @param {Row[]} rows
  */
 function showRows(table, rows) {
   table.replaceChildren();
@@ -77,21 +195,12 @@ $("#play").addEventListener("click", async (/** @type {Event} */ event) => {
   event.preventDefault();
   if (!$("form").reportValidity()) return;
   $("#play").disabled = true;
-  await play().catch((error) => {
-    $("#message").textContent = `${error.outcome === "unknown" ? "Perhaps not" : "Not"} saved. ${error.message}`;
-  });
-  $("#play").disabled = false;
+  await play().finally(() => ($("#play").disabled = false));
 });
 $("#play").disabled = false;
+$("#notice").textContent = "";
+$("#warning").textContent = session.warning;
+$("#connection").textContent = "Connecting…";
 if (session.season === "week") $("#title").textContent = "Top 10 this week";
-showAround();
 setInterval(() => document.hidden || showAround(), AROUND_REFRESH_MS);
-
-try {
-  for await (const { rows, live } of session.client.follow(session.board, { n: 10, season: session.season })) {
-    $("#connection").textContent = live ? (rows.length > 0 ? "Live" : "No scores yet") : "Reconnecting…";
-    showRows($("#top"), rows);
-  }
-} catch (/** @type {any} */ error) {
-  $("#connection").textContent = error.message;
-}
+await untilDone(followTop, () => ($("#connection").textContent = "The ranking cannot be reached. The game keeps trying."));

@@ -21,43 +21,78 @@ export function load(key) {
 /**
  * @param {string} key
  * @param {string} value
+ * @returns {boolean} Whether the value outlasts the page.
  */
 export function save(key, value) {
   memory.set(key, value);
   try {
     localStorage.setItem(key, value);
+    return true;
   } catch {
-    // It is in `memory`.
+    return false;
   }
 }
 
 /**
+ * @typedef {object} Session
+ * @property {Leaderboard} client
+ * @property {string} board
+ * @property {string} season
+ * @property {string} player
+ * @property {string} name
+ * @property {string} warning Tells the player when this browser will forget the guest. Otherwise it is empty.
+ * @property {(name: string) => Session} withName Needs no answer: the new client logs in at its first request.
+ */
+
+/**
+ * Its errors are for developers.
  * @param {string} login The URL of the login.
  * @param {string} name
- * @returns {Promise<{ client: Leaderboard, board: string, season: string, player: string, name: string }>}
+ * @returns {Promise<Session>}
  */
 export async function logIn(login, name) {
   const url = new URL(login, location.href);
   // Games can share an origin, and one game's login must not get the secret of another.
   const key = `guest ${url.origin}${url.pathname}`;
-  url.searchParams.set("name", name);
   const known = load(key);
-  let secret = known ?? newSecret();
-  // A device without a secret may have one in a cookie, which the answer then hands over.
-  const answer = await post(url, secret, known ? "omit" : "same-origin");
-  if (NO_LOGIN.includes(answer.status) && url.origin === location.origin && url.hostname === "localhost") {
-    // A first trial, with a local cluster that has no keys.
-    return { client: new Leaderboard("http://localhost:8080"), board: "default", season: "all", player: name, name };
-  }
-  const { service, board, player, token, secret: fromCookie } = await read(answer);
+  const posted = known ?? newSecret();
+  // A device that has lost its secret may have it in a cookie, which the answer then hands over.
+  const answer = await post(url, name, { secret: posted, stored: known !== undefined });
+  if (NO_LOGIN.includes(answer.status) && url.origin === location.origin && url.hostname === "localhost") return trial(name);
+  const { service, board, player, token, secret = posted } = await read(answer);
   // Another tab was quicker.
   if (load(key) !== known) return logIn(login, name);
-  secret = fromCookie ?? secret;
-  save(key, secret);
-  const unused = [token];
-  // The client calls this function again when the token has expired.
-  const renew = async () => unused.pop() ?? (await read(await post(url, secret, "omit"))).token;
-  return { client: new Leaderboard(service, { token: renew }), board, season: "week", player, name };
+  const warning = warningOf(save(key, secret), url);
+  /** @type {(name: string, unused?: string[]) => Session} */
+  const withName = (name, unused = []) => {
+    // The token carries the name. The client calls this function again when the token has expired.
+    const renew = async () => unused.pop() ?? (await read(await post(url, name, { secret, stored: true }))).token;
+    return { client: new Leaderboard(service, { token: renew }), board, season: "week", player, name, warning, withName };
+  };
+  return withName(name, [token]);
+}
+
+/**
+ * A first trial, with a local cluster that has no keys.
+ * @param {string} name
+ * @returns {Session}
+ */
+function trial(name) {
+  const client = new Leaderboard("http://localhost:8080");
+  return { client, board: "default", season: "all", player: name, name, warning: "", withName: trial };
+}
+
+/**
+ * @param {boolean} isStored
+ * @param {URL} login
+ */
+function warningOf(isStored, login) {
+  if (!isStored) return "This browser lets the game store nothing here. When you leave or reload the page, you may lose your rank.";
+  // WebKit clears the storage later, and no call tells that. Only the cookie of a login on this site outlasts it.
+  if (navigator.vendor !== "Apple Computer, Inc.") return "";
+  const isOnOtherSite = [...location.ancestorOrigins].some((it) => it !== location.origin);
+  if (isOnOtherSite) return "Inside another site, this browser forgets you when it closes. You then lose your rank.";
+  return login.origin === location.origin ? "" : "This browser forgets you if you do not play for a week. You then lose your rank.";
 }
 
 function newSecret() {
@@ -65,15 +100,16 @@ function newSecret() {
 }
 
 /**
- * @param {URL} url
- * @param {string} secret In the body, because logs keep URLs.
- * @param {RequestCredentials} credentials
+ * @param {URL} login
+ * @param {string} name
+ * @param {{ secret: string, stored: boolean }} guest In the body, because logs keep URLs. A stored secret overrules the cookie.
  */
-function post(url, secret, credentials) {
-  const body = JSON.stringify({ secret });
+function post(login, name, guest) {
+  const url = new URL(login);
+  url.searchParams.set("name", name);
   // A redirect would take the secret elsewhere.
-  return fetch(url, { method: "POST", body, credentials, redirect: "error", signal: AbortSignal.timeout(LOGIN_MS) }).catch(() => {
-    throw new Error(`The login at ${url.origin}${url.pathname} does not answer. Try again later.`);
+  return fetch(url, { method: "POST", body: JSON.stringify(guest), redirect: "error", signal: AbortSignal.timeout(LOGIN_MS) }).catch(() => {
+    throw new Error(`The login at ${url.origin}${url.pathname} does not answer.`);
   });
 }
 

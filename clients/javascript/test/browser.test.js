@@ -85,26 +85,6 @@ test("page_of_other_origin_with_expired_since_renews_it", async (t) => {
   assert.deepEqual(sinces(seen).map((it) => it === 1e9), [true, false]);
 });
 
-test("built_in_page_since_is_renewed_only_without_doubt", async (t) => {
-  const { cluster, page } = await setUp(t, { size: 1, isOpen: true });
-  const json = { title: "Expired", code: "idempotency_key_expired", outcome: "unknown", retry: "never" };
-  const expire = (offer) => (route) => route.fulfill({ status: 409, headers: { "Idempotency-Since": offer }, json });
-  const steps = [expire("1"), (route) => route.fulfill({ status: 504, headers: { "Raft-Index": "900" } }), hang, expire("901")];
-  const seen = [];
-  await page.route("**/scores", (route) => steps[Math.min(seen.push(route.request().headers()), steps.length) - 1](route));
-  await cluster.admin.submit("default", "bob", 1);
-  await page.goto(cluster.balancer);
-  await page.getByText("bob").first().waitFor();
-  await page.locator("#player").fill("alice");
-  await page.locator("#score").fill("1");
-  await page.locator("#score").press("Enter");
-  await until(() => seen.length === 3);
-  await page.reload();
-  await page.locator('#receipt[data-state="unknown"]').waitFor();
-  assert.ok(sinces(seen)[0] > 1);
-  assert.deepEqual(sinces(seen).slice(1), [1, 1, 1]);
-});
-
 test("game_leader_and_balancer_killed_saves_score_and_shows_top", async (t) => {
   const { cluster, page, origin } = await setUp(t, { isOpen: true });
   const names = ["<b>bold</b>", "W".repeat(40), "zoë", "bob", "eve", "kim", "lee", "max", "ann"];
@@ -123,7 +103,7 @@ test("game_leader_and_balancer_killed_saves_score_and_shows_top", async (t) => {
   await page.clock.resume();
   await page.getByText("Reconnecting…").waitFor();
   await page.clock.fastForward(10_000);
-  await page.getByText("Saving…").waitFor();
+  await page.getByText("The server has not confirmed it yet.").waitFor();
   await cluster.start([cluster.balancer]);
   await page.getByText("You caught 2. Total: 2, rank 10 of 10.").waitFor();
   await page.locator("#top").getByRole("cell", { name: "alice" }).waitFor();

@@ -117,8 +117,9 @@ test("guest_with_cookie_keeps_id_also_after_its_end", async (t) => {
 
 test("game_on_static_host_without_login_says_so", async (t) => {
   const page = await newDevice(t);
+  const warning = page.waitForEvent("console", (it) => it.text().includes("The login failed with status 405. Check its URL in index.html."));
   await page.goto(await staticHost(t, "login"));
-  await page.getByText("The login failed with status 405. Check its URL in index.html.").waitFor();
+  await Promise.all([warning, page.getByText("The game cannot reach its server.").waitFor()]);
 });
 
 test("guest_plays_only_as_itself_and_within_bounds", async () => {
