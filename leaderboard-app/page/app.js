@@ -2,9 +2,10 @@
 //
 // No framework and no build step: these modules are served as they are. This one decides the state
 // of the page and wires the others: boards.js (which ranking), live.js (its rows as they change),
-// ranking.js (draws them), scores.js (the form and its receipts), me.js (one player), lookup.js
-// (whom a name means), access.js (what the visitor may do); and what other pages have too:
-// cluster.js (what the nodes say), service.js (requests), status.js, key.js (the API key), words.js.
+// ranking.js (draws them), scores.js (the form), receipts.js (what becomes of its scores), files.js
+// (import and export), me.js (one player), lookup.js (whom a name means), access.js (what the
+// visitor may do), reasons.js (errors in plain words); and what other pages have too: cluster.js
+// (what the nodes say), service.js (requests), status.js, key.js (the API key), words.js.
 // The operators' page begins in operators.js, the support page in support.js.
 //
 // Names that tests and scripts may rely on (all else may change):
@@ -17,7 +18,7 @@
 //   #receipt[data-state]           the newest receipt: pending, committed, refused, unknown; with
 //                                  data-player, and once committed data-total, data-rank,
 //                                  data-index, data-term, data-by (the node that answered),
-//                                  data-leader, data-replayed
+//                                  data-leader, data-replayed; its .dismiss removes it
 //   #rows > [data-player="alice"]  a player of the ranking, with data-rank and data-score,
 //                                  data-pending while a score of this page waits, and data-me
 //   #rows > [data-erased]          a row of a sealed season whose player was erased
@@ -42,10 +43,13 @@
 import * as access from "./access.js";
 import * as boards from "./boards.js";
 import { cluster } from "./cluster.js";
+import * as files from "./files.js";
 import * as key from "./key.js";
 import { follow } from "./live.js";
 import * as me from "./me.js";
 import { drawRanking, length, reveal, setRanking, shownIndex, TOP, total } from "./ranking.js";
+import { reason } from "./reasons.js";
+import * as receipts from "./receipts.js";
 import * as scores from "./scores.js";
 import { paced, poller } from "./service.js";
 import { drawStatus } from "./status.js";
@@ -84,13 +88,16 @@ function drawState() {
   const live = votes === null ? "Live" : `Live · ${votes.serve} of ${votes.size} nodes`;
   const partial = votes !== null && votes.serve < votes.size;
   const since = page.since || page.leaderless;
-  drawStatus({ ...page, state: state(), since, live, partial });
+  const words = page.problem && reason(page.problem);
+  const problem = words && { title: words.slice(0, -1), words, restMs: page.problem.restMs, id: page.problem.id };
+  drawStatus({ ...page, problem, state: state(), since, live, partial });
   setData($("nodes-line"), { answer: votes?.answer });
 }
 
 const told = {
   /** A sign of life: `leader` is not told with each of them. */
   alive(leader) {
+    if (page.problem !== null) recover();
     if (leader === "") page.leaderless ||= Date.now();
     else if (leader !== undefined) page.leaderless = 0;
     // Without a leader nobody confirms that this is the latest.
@@ -105,7 +112,7 @@ const told = {
   },
 
   list(list) {
-    setRanking(list);
+    setRanking(list, boards.view.from > 1 ? 1 : 0);
     boards.follow(list);
     $("missing").hidden = true;
     me.changed();
@@ -115,16 +122,24 @@ const told = {
   failed(problem) {
     if (problem.code === "unknown_season" && boards.stay()) return;
     page.since ||= Date.now();
+    if (isMissing(problem) && state() !== "missing") wakeBoards();
     page.problem = problem;
     $("missing").hidden = !isMissing(problem);
     if (isMissing(problem)) {
+      setRanking(null);
       $("rows").hidden = true;
       $("empty").hidden = true;
-      setText($("missing-words"), problem.detail);
+      setText($("missing-words"), reason(problem));
     }
     drawState();
   },
 };
+
+/** The ranking is back, so the other parts of the page need not sit out their pauses. */
+function recover() {
+  wakeBoards();
+  receipts.wake();
+}
 
 /** Draws soon: many changes at once are one. */
 function draw() {
@@ -134,7 +149,7 @@ function draw() {
     if (boards.isChoosing() && length() === 0) return;
     drawn = Date.now();
     const over = boards.ending().over;
-    const waiting = over ? new Map() : scores.waiting(shownIndex());
+    const waiting = over ? new Map() : receipts.waiting(shownIndex());
     drawRanking({ waiting, me: me.me(), rules: boards.rules(), from: boards.view.from });
     scores.drawForm();
     drawPlace();
@@ -168,7 +183,9 @@ function go() {
   setRanking(null);
   Object.assign(page, { fresh: 0, since: 0, problem: null });
   const { board, season, from } = boards.view;
-  following = follow({ board, season, from, n: TOP }, told);
+  // With the row before and the row after, for a tie across two pages.
+  const first = Math.max(1, from - 1);
+  following = follow({ board, season, from: first, n: from - first + TOP + 1 }, told);
   drawState();
   drawPlace();
 }
@@ -176,6 +193,7 @@ function go() {
 const wakeNodes = poller(async () => {
   if (state() === "limited") return; // The ranking needs the next request that is allowed.
   const inspects = await access.poll(boards.pathOf(boards.view.board));
+  if (access.may.submit) receipts.open();
   boards.draw();
   if (!inspects) return;
   const leads = cluster.view.leader !== null;
@@ -206,6 +224,7 @@ const wakeBoards = boards.start(() => {
 });
 key.start(() => {
   access.reset();
+  receipts.close();
   wake();
   wakeBoards();
 });
@@ -214,11 +233,13 @@ me.start((player) => {
   draw();
   reveal(player);
 });
-// A frame must not even resend the scores that its tab has left unsettled.
+receipts.start((counted) => {
+  draw();
+  if (counted?.board === boards.view.board) me.become(counted.player, counted.note.name);
+});
 if (!key.isFramed) {
-  scores.start(draw, ({ player, name, board }) => {
-    if (board === boards.view.board) me.become(player, name);
-  });
+  scores.start();
+  files.start();
 }
 go();
 me.look();

@@ -6,16 +6,16 @@ import { ask, poller, Problem } from "./service.js";
 import { $, duration, setData, setText, visible } from "./words.js";
 
 const EVERY_MS = 20_000; // boards and seasons come and go slowly
-const LIST_EVERY_MS = 5 * 60_000; // the list of boards is long
 const BOARDS_MAX = 100; // a game may have a board for each league; the others have an address
 const TABS_MAX = 5; // the others are in a list
 const PEEK = 48; // pixels of the tab before the one that is chosen, where not all fit
 const DEFAULT = "default";
+const DRILL = "load"; // `leaderboard cluster` counts the scores of this board: nobody should add any
 const OPEN = { day: "Today", week: "Week", month: "Month" };
 const KINDS = ["named", "day", "week", "month"]; // in the order of their tabs
 
 let boards = []; // as `/v1/boards` tells them
-let listed = 0; // when
+let isListed = false;
 let own = null; // the rules of the board that is looked at
 let seasons = []; // of that board
 let shown = {}; // which season the rows are of: `{ season, ended, sealed }`
@@ -53,7 +53,7 @@ export function address(change) {
 /** The board to begin with: that of votes, unless it is empty and there are others. */
 function firstBoard() {
   const votes = [own, ...boards].find((it) => it?.board === DEFAULT);
-  const others = boards.filter(({ board }) => board !== DEFAULT);
+  const others = boards.filter(({ board }) => board !== DEFAULT && board !== DRILL);
   if (votes?.players > 0 || others.length === 0) return DEFAULT;
   return (others.find((it) => it.players > 0) ?? others[0]).board;
 }
@@ -63,7 +63,7 @@ export const isChoosing = () => choosing;
 
 function choose() {
   // Behind a lock, the choice waits for the key.
-  if (!choosing || (listed === 0 && !$("key-form").hidden)) return;
+  if (!choosing || (!isListed && !$("key-form").hidden)) return;
   choosing = false;
   if (firstBoard() === view.board) return;
   history.replaceState(null, "", address({ board: firstBoard() }));
@@ -127,6 +127,9 @@ export function start(changed) {
     if (pathname + search === location.pathname + location.search) return;
     history.pushState(null, "", to);
     arrive();
+    // The pager is below the rows, and the new rows begin at the top.
+    if ($("pager").contains(document.activeElement)) $("ranking").focus({ preventScroll: true });
+    if ($("ranking").getBoundingClientRect().top < 0) $("ranking").scrollIntoView({ behavior: "instant" });
   };
   arrive = () => {
     choosing = false;
@@ -163,7 +166,7 @@ export function start(changed) {
 
 async function look() {
   const looks = [lookAtRules(), lookAtSeasons(), lookAtBoards()];
-  await Promise.all(looks.map(unlessRefused)).finally(choose).finally(draw);
+  await Promise.all(looks.map(unlessRefused)).then(choose).finally(draw);
 }
 
 /** The ranking itself tells that there is no such board. */
@@ -185,9 +188,8 @@ async function lookAtSeasons() {
 }
 
 async function lookAtBoards() {
-  if (Date.now() - listed < LIST_EVERY_MS) return;
   ({ boards } = (await ask(`/v1/boards?n=${BOARDS_MAX}`, { quiet: true })).body);
-  listed = Date.now();
+  isListed = true;
 }
 
 export function draw() {

@@ -10,19 +10,46 @@ import { nameOf } from "./words.js";
 
 const MATCHES_MAX = 8;
 
+/** @param {string} name Without case, width and accents, as the service compares display names. */
+const fold = (name) => name.normalize("NFKD").replace(/\p{M}/gu, "").toLowerCase();
+
 /**
  * The rows of this ranking that have the name, or else those whose names begin so.
+ * The service finds an id only as it is written. So the page also asks for its usual spellings, and
+ * searches the rows that it shows.
  * @param {string} name
  * @returns {Promise<{ rows: Named[], more: boolean } | Problem>}
  */
 export async function matches(name) {
   if (name === "") return { rows: [], more: false };
-  const found = await search(`${pathOf(view.board)}/players`, { name, season: view.season });
+  const [players, { season }] = [`${pathOf(view.board)}/players`, view];
+  const [found, spelt] = await Promise.all([
+    search(players, { name, season }),
+    read(`${players}:batchGet`, { season }, {
+      method: "POST",
+      headers: { "Content-Type": "application/json" },
+      body: JSON.stringify({ players: spellings(name) }),
+    }),
+  ]);
   if (found instanceof Problem) return found;
-  const rows = found?.rows ?? [];
-  const equal = called(name, [...rows, ...shownRows()]);
-  if (equal.length === 0) return { rows, more: found?.more ?? false };
-  return { rows: equal, more: equal.length >= MATCHES_MAX && found?.more };
+  if (spelt instanceof Problem) return spelt;
+  /** @type {Named[]} */
+  const shown = shownRows().filter((/** @type {Named} */ row) => fold(nameOf(row)).startsWith(fold(name)));
+  /** @type {Map<string, Named>} */
+  const byId = new Map([...(found?.rows ?? []), ...(spelt?.players ?? []), ...shown].map((row) => [row.player, row]));
+  const withId = byId.get(name);
+  if (withId !== undefined) return { rows: [withId], more: false };
+  const equal = [...byId.values()].filter((row) => [row.player, nameOf(row)].map(fold).includes(fold(name)));
+  const rows = equal.length > 0 ? equal : [...byId.values()];
+  const mayHaveMore = found?.more && (equal.length === 0 || equal.length >= MATCHES_MAX);
+  return { rows: rows.slice(0, MATCHES_MAX), more: mayHaveMore || rows.length > MATCHES_MAX };
+}
+
+/** @param {string} name */
+function spellings(name) {
+  const lower = name.toLowerCase();
+  const capitalise = (/** @type {RegExp} */ letters) => lower.replace(letters, (it) => it.toUpperCase());
+  return [...new Set([lower, name.toUpperCase(), capitalise(/^./u), capitalise(/(?<!\p{L})\p{L}/gu)])];
 }
 
 /**
@@ -56,15 +83,21 @@ function called(name, rows) {
 }
 
 /**
- * The answer, a passing `Problem`, or `null` if the key does not allow the search.
  * @param {string} path
  * @param {Record<string, string>} params
  */
-async function search(path, params) {
+const search = (path, params) => read(path, { ...params, n: `${MATCHES_MAX}` });
+
+/**
+ * The answer, a passing `Problem`, or `null` if the service refuses the search, as it does for some keys.
+ * @param {string} path
+ * @param {Record<string, string>} params
+ */
+async function read(path, params, request = {}) {
   // Without a leader too, when scores are still shown and typed.
-  const query = new URLSearchParams({ ...params, n: `${MATCHES_MAX}`, consistency: "stale" });
+  const query = new URLSearchParams({ ...params, consistency: "stale" });
   try {
-    return (await ask(`${path}?${query}`, { quiet: true })).body;
+    return (await ask(`${path}?${query}`, { ...request, quiet: true })).body;
   } catch (problem) {
     if (!(problem instanceof Problem)) throw problem;
     return problem.passing && problem.status !== 501 ? problem : null;

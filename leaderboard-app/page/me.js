@@ -3,18 +3,21 @@
 
 import { hasRules, pathOf, rules, view } from "./boards.js";
 import { matches } from "./lookup.js";
+import { reason } from "./reasons.js";
 import { ask, paced, Problem } from "./service.js";
 import {
   $, fromTemplate, nameOf, number, plural, points, scoreText, setData, setText, typed, visible,
 } from "./words.js";
 
 const STORE = "leaderboard.me";
+const NAME_STORE = "leaderboard.me.name";
 const NEIGHBOURS = 2; // on each side
 const BUCKETS = 24;
 const REST_MS = 1500; // between two looks, however fast scores come
 const AGAIN_MS = 4000; // after a look that had no answer
 
-let player = recalled();
+let player = recalled(STORE);
+let label = recalled(NAME_STORE) || player; // the name by which people know the player
 let of = 0; // how many players the ranking has
 let due = 0;
 let looked = 0; // when
@@ -28,25 +31,32 @@ export const size = () => of;
 
 const written = (score) => scoreText(score, rules());
 
-function recalled() {
+function recalled(item) {
   try {
-    return localStorage.getItem(STORE) ?? "";
+    return localStorage.getItem(item) ?? "";
   } catch {
     return "";
   }
 }
 
-/** From now on it is this one, whom people know as `called`. */
-export function become(name, called = name) {
-  player = name;
-  $("matches").hidden = true;
-  // Only now, or it would be written over what somebody is about to look for.
-  if ($("find-player") !== document.activeElement) $("find-player").value = called;
+function remember(id, called) {
+  [player, label] = [id, called];
   try {
-    localStorage.setItem(STORE, name);
+    localStorage.setItem(STORE, player);
+    localStorage.setItem(NAME_STORE, label);
   } catch {
     // Where nothing may be stored, a reload forgets.
   }
+}
+
+/** From now on it is this one, whom people know as `called`. */
+export function become(id, called = id) {
+  const isOther = id !== player;
+  remember(id, called);
+  $("matches").hidden = true;
+  // Only now, or it would be written over what somebody is about to look for.
+  if ($("find-player") !== document.activeElement) $("find-player").value = called;
+  if (isOther && id !== "") drawUnranked(null, "Looking for ", label, "…");
   return look();
 }
 
@@ -87,6 +97,7 @@ export async function look() {
   if (spread.passing || standing?.passing) changed(AGAIN_MS);
   if (!(spread instanceof Problem)) of = spread.of;
   const row = standing?.row;
+  if (row !== undefined && nameOf(row) !== label) remember(name, nameOf(row));
   if (name !== "") drawStanding(name, standing, row);
   if (!standing?.passing) drawYou(row);
   // What is there stays while the service is away: its age is that of the ranking.
@@ -109,24 +120,16 @@ async function standingOf(name, path) {
   const called = (wanted) => standing.rows?.find((entry) => entry.player === wanted);
   const row = called(name) ?? called(name.normalize());
   if (row !== undefined) return { ...standing, row };
-  return new Problem(200, {
-    title: "The answer is about another player",
-    detail: "A proxy must pass on path and query unchanged.",
-  });
+  console.warn("The answer is about another player. A proxy must pass on path and query unchanged.");
+  return new Problem(200, { title: "The answer is about another player" });
 }
 
 function drawStanding(name, standing, row) {
   const found = $("found");
   if (standing instanceof Problem) {
     if (standing.status !== 404 && found.dataset.player === name) return;
-    // What is wrong with the service is said once, at the top of the page.
-    found.hidden = standing.passing || standing.code === "key_required";
-    if (found.hidden) return;
-    setData(found, { rank: null, player: name });
-    const nobody = standing.code === "unknown_player";
-    if (nobody) say("Nobody called ", name, " has a score here.");
-    else say(standing.words);
-    $("neighbours").hidden = true;
+    if (standing.code === "unknown_player") drawUnranked(name, "No score for ", label, " was found here.");
+    else drawUnranked(null, "", label, ` cannot be looked up. ${reason(standing)}`);
     return;
   }
   found.hidden = false;
@@ -135,6 +138,17 @@ function drawStanding(name, standing, row) {
   const score = points(row.score, rules());
   say("", nameOf(row), ` has ${place}, with ${score}. ${distance(standing.rows, row)}`);
   drawNeighbours(standing.rows, row);
+}
+
+/** Takes away all that belongs to a rank. `name` is the player, if it is certain that there is no rank. */
+function drawUnranked(name, ...words) {
+  $("found").hidden = false;
+  setData($("found"), { rank: null, player: name });
+  say(...words);
+  $("neighbours").hidden = true;
+  drawYou(undefined);
+  setText($("spread-words"), "");
+  for (const bar of $("bars").children) setData(bar, { here: null });
 }
 
 function say(before, name = "", after = "") {
@@ -230,7 +244,7 @@ function drawMatches(words, rows, choose) {
 
 /** Answers the search form. */
 export function start(found) {
-  $("find-player").value = player;
+  $("find-player").value = label;
   const choose = async (row) => {
     await become(row.player, nameOf(row));
     // Only the answer to a question is read aloud, not each change of it.
@@ -243,7 +257,7 @@ export function start(found) {
     const name = typed($("find-player"));
     const result = await matches(name);
     if (turn !== searches) return;
-    if (result instanceof Problem) drawMatches(result.words, [], choose);
+    if (result instanceof Problem) drawMatches(`${reason(result)} Try again.`, [], choose);
     else if (result.rows.length < 2) await choose(result.rows[0] ?? { player: name });
     else drawMatches(`Which one?${result.more ? " More names begin so." : ""}`, result.rows, choose);
   });

@@ -14,9 +14,12 @@ const NEWS_MS = 2500;
 const rows = new Map(); // key -> row on the page
 let ranking = null; // the last one received, kept while the service is away
 
-/** Takes a list as `follow` tells it, or `null` when another ranking is to come. */
-export function setRanking(list) {
-  ranking = list;
+/**
+ * Takes a list as `follow` tells it, or `null` when another ranking is to come. The page shows `TOP`
+ * rows from `start` on; the others only tell of ties.
+ */
+export function setRanking(list, start = 0) {
+  ranking = list && { ...list, rows: list.rows.slice(start, start + TOP), ties: shared(list.rows) };
   if (list !== null) return;
   // What is there stays, faded, until the first rows come: nothing jumps.
   setData($("rows"), { state: "loading" });
@@ -40,7 +43,7 @@ export const total = () => ranking?.of ?? 0;
 
 /**
  * Draws the last ranking, which begins at the place `from`, and marks what waits (`waiting`: player
- * -> how it is written) and who is looking (`me`). Rows that move glide from where they were:
+ * -> `{ name, words }`) and who is looking (`me`). Rows that move glide from where they were:
  * measure, change, measure again, play the difference back (FLIP).
  */
 export function drawRanking({ waiting, me, rules, from }) {
@@ -56,12 +59,12 @@ export function drawRanking({ waiting, me, rules, from }) {
   }
   // Further down, whoever is best is not there to compare with.
   const lane = from > 1 ? () => 0 : lanes(ranking.rows, rules.order);
-  const shares = shared(ranking.rows);
-  const written = ({ rank }) => `${shares.has(rank) ? "=" : ""}${number(rank)}`;
+  const written = ({ rank }) => `${ranking.ties.has(rank) ? "=" : ""}${number(rank)}`;
   const longest = Math.max(0, ...ranking.rows.map((entry) => written(entry).length));
   list.style.setProperty("--digits", longest);
   const items = ranking.rows.map((entry, at) => {
-    const row = drawRow(keyOf(entry, at), entry, { waits: waiting.get(entry.player), first, rules });
+    const waits = waiting.get(entry.player)?.words;
+    const row = drawRow(keyOf(entry, at), entry, { waits, first, rules });
     setText(row.rank, written(entry));
     row.fill.style.transform = `scaleX(${lane(entry.score)})`;
     setData(row.item, { me: entry.player === me ? "true" : null });
@@ -69,8 +72,8 @@ export function drawRanking({ waiting, me, rules, from }) {
   });
   const ranked = new Set(ranking.rows.map(keyOf));
   forget(ranked);
-  for (const [player, words] of waiting) {
-    if (!ranked.has(player)) items.push(waitingRow(player, words));
+  for (const [player, waits] of waiting) {
+    if (!ranked.has(player)) items.push(waitingRow(player, waits));
   }
   place(list, items);
   list.hidden = items.length === 0;
@@ -135,8 +138,9 @@ function showNews(row, gained, climbed, rules) {
 }
 
 /** A player who is not in the ranking, and whose points wait. Drawn as waiting. */
-function waitingRow(player, words) {
-  const { item, rank, note, score } = makeRow(player);
+function waitingRow(player, { name: called, words }) {
+  const { item, rank, name, note, score } = makeRow(player);
+  setText(name, called);
   setData(item, { pendingPlayer: player, pending: "true" });
   setText(rank, "…");
   setText(note, "waiting");

@@ -17,6 +17,9 @@ const LIMITED_POLL_MS = 15_000; // under a rate limit
 // Behind a proxy's password, this turns a 401 into a 403, after which the browser keeps the password.
 const FROM_PAGE = { "X-Requested-With": "fetch" };
 
+/** A proxy may have the service below any path. The page's own address may have a password, which `fetch` refuses. */
+export const SERVICE_URL = new URL(".", location.origin + location.pathname).href;
+
 const sentWith = new WeakMap(); // response -> the API key at the time of its request
 let latestIndex = null; // the highest log index of all answers
 let limitedUntil = 0; // some minutes after the last 429
@@ -83,13 +86,11 @@ export async function ask(path, { timeout = REQUEST_MS_MAX, quiet = false, heade
 /**
  * Like `ask`, for one try of the write `{ key, since, triesInDoubt }`. From its first try in doubt
  * on, `since` stays: with a later index, it could count again once the cluster has dropped its key.
- * `sending` is called whenever the write is about to leave.
  */
-export async function askWithKey(write, path, { headers, ...init }, sending = () => {}) {
+export async function askWithKey(write, path, { headers, ...init }) {
   for (let renewals = 0; ; renewals += 1) {
     if (write.triesInDoubt === 0) write.since = latestIndex;
     write.triesInDoubt += 1;
-    sending();
     const keyed = { ...headers, "Idempotency-Key": write.key };
     if (Number.isInteger(write.since)) keyed["Idempotency-Since"] = String(write.since);
     try {
@@ -178,12 +179,11 @@ export async function download(path) {
   return { body: { name: link.download, bytes: file.size } };
 }
 
-/** A response whose head is there, or a `Problem`. A proxy may have the service below any path. */
+/** A response whose head is there, or a `Problem`. */
 export async function reach(path, { headers, ...init }) {
   try {
     const { Authorization } = credentials();
-    // Not relative to the page's address, which may have a password that `fetch` refuses.
-    const response = await fetch(new URL(`.${path}`, location.origin + location.pathname), {
+    const response = await fetch(new URL(`.${path}`, SERVICE_URL), {
       cache: "no-store", headers: { ...FROM_PAGE, ...credentials(), ...headers }, ...init,
     });
     sentWith.set(response, Authorization);

@@ -1,5 +1,6 @@
 // Words and numbers, and small changes to the page that cost nothing when nothing changed.
 
+/** @type {(id: string) => any} */
 export const $ = (id) => document.getElementById(id);
 export const fromTemplate = (id) => $(id).content.firstElementChild.cloneNode(true);
 export const calm = matchMedia("(prefers-reduced-motion: reduce)");

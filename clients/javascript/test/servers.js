@@ -28,8 +28,10 @@ export class Cluster {
   secrets = `${this.#dir}/secrets`;
   #commands = new Map();
   #processes = new Map();
+  #env;
 
-  constructor({ size = 3, isOpen = false, origin = "*" } = {}) {
+  constructor({ size = 3, isOpen = false, origin = "*", env = process.env } = {}) {
+    this.#env = env;
     const options = ["--exit-with-stdin", "--log", "error", "--cors-origin", origin];
     if (!isOpen) {
       const made = spawnSync(PROGRAM, ["key", "new", "--name", "test", "--scope", "admin"], { encoding: "utf8" });
@@ -54,7 +56,7 @@ export class Cluster {
 
   start(urls = this.urls) {
     return Promise.all(urls.map((url) => {
-      const child = spawn(PROGRAM, this.#commands.get(url), { stdio: ["pipe", "ignore", "inherit"] });
+      const child = spawn(PROGRAM, this.#commands.get(url), { env: this.#env, stdio: ["pipe", "ignore", "inherit"] });
       this.#processes.set(url, child);
       return until(() => {
         if (child.exitCode !== null) throw new Error(`The process for ${url} has ended; its output is above.`);

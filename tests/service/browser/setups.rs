@@ -146,11 +146,14 @@ async fn framed_ranking_of_open_cluster_only_reads(
     page.wait_for("body[data-may~=submit]").await?;
     page.add_score("alice", "10").await?;
     page.wait_for("#receipt[data-state=committed]").await?;
-    let unsettled = "[{ key: 'k', board: 'default', player: 'eve', score: 1, at: Date.now() }]";
-    page.evaluate(&format!(
-        "sessionStorage.setItem('leaderboard.open-scores', JSON.stringify({unsettled}))"
-    ))
-    .await?;
+    // An outbox that is closed at once leaves its score on the device.
+    let leave_score = "import('./leaderboard.js').then(({ Leaderboard }) => { \
+                         const closing = new AbortController(); \
+                         new Leaderboard(location.origin).outbox('', { signal: closing.signal }).add('default', 'eve', 1); \
+                         closing.abort(); \
+                       })";
+    page.open(&format!("{}/docs", site.service_url)).await?;
+    page.evaluate(leave_score).await?;
 
     page.open(&site.url).await?;
     page.enter_frame().await?;

@@ -1,0 +1,352 @@
+// What players see in the example game and on the page `/`, when something goes wrong.
+import assert from "node:assert/strict";
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { renameSync, writeFileSync } from "node:fs";
+import { readFile } from "node:fs/promises";
+import { createRequire } from "node:module";
+import { after, before, test } from "node:test";
+import { Cluster, serve, until } from "./servers.js";
+
+const { chromium } = createRequire(import.meta.url)("playwright-core");
+const WEEK_S = 7 * 86_400;
+const PHONE = { width: 360, height: 640 };
+
+// The cluster and the login read from this file how far their clock is ahead.
+const CLOCK = `${process.cwd()}/players-clock`;
+const setClock = (seconds) => (writeFileSync(`${CLOCK}.new`, `+${seconds}`), renameSync(`${CLOCK}.new`, CLOCK));
+const env = {
+  ...process.env,
+  LD_PRELOAD: execFileSync("faketime", ["-m", "now", "printenv", "LD_PRELOAD"], { encoding: "utf8" }).trim(),
+  FAKETIME_TIMESTAMP_FILE: CLOCK,
+  FAKETIME_CACHE_DURATION: "1",
+  FAKETIME_DONT_FAKE_MONOTONIC: "1",
+};
+// To Wednesday, so that no week turns unasked.
+const aheadS = ((10 - new Date().getUTCDay()) % 7) * 86_400;
+setClock(aheadS);
+
+const cluster = new Cluster({ size: 1, env });
+const { admin } = cluster;
+const browser = await chromium.launch({
+  executablePath: process.env.CHROMIUM,
+  // The empty list replaces Playwright's, which takes from frames the partitioned storage that Chromium gives them.
+  args: ["--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--no-proxy-server", "--disable-quic", "--disable-features="],
+});
+const login = spawn("python3", ["game/server.py", cluster.secrets, "--port=0", `--service=${cluster.balancer}`], { env, stdio: ["ignore", "pipe", "ignore"] });
+const game = `http://127.0.0.1:${/\d+/.exec(await once(login.stdout, "data"))}/`;
+before(() => cluster.start());
+after(() => (login.kill(), browser.close().finally(() => cluster.stop())));
+
+const problem = (status, code, retry = "safe") => (route) => route.fulfill({
+  status,
+  headers: { "Retry-After": "1", "Access-Control-Allow-Origin": "*" },
+  json: { code, title: "Title", detail: "Nothing was added: see `--flag`.", outcome: "not_applied", retry },
+});
+const cut = (route) => route.abort();
+const loseAnswer = async (route) => (await route.fetch(), route.abort());
+const scoreOf = async (board, name) => (await admin.search(board, name)).rows.map((it) => it.score);
+
+async function newTab(t) {
+  const context = await browser.newContext({ viewport: PHONE, reducedMotion: "reduce" });
+  const errors = [];
+  context.on("weberror", (it) => errors.push(it.error()));
+  context.setDefaultTimeout(60_000);
+  t.after(() => context.close().then(() => assert.deepEqual(errors, [])));
+  await context.clock.install();
+  return context.newPage();
+}
+
+const sees = (page, text) => page.getByText(text).first().waitFor();
+
+/** Checks the page on a phone, also with text of twice the size. */
+async function checkPhone(page, name, check = () => {}) {
+  for (const size of ["200%", "100%"]) {
+    await page.evaluate((size) => (document.documentElement.style.fontSize = size), size);
+    if (process.env.CLIENTS_PICTURES) await page.screenshot({ path: `${process.env.CLIENTS_PICTURES}/${name}-${parseInt(size)}.png`, fullPage: true });
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `too wide at ${size}`);
+    await check();
+  }
+}
+
+/** Plays a round with one catch. */
+async function play(page, name, frame = page) {
+  await frame.getByLabel("Your name").fill(name);
+  await frame.getByRole("button", { name: "Play" }).click();
+  await frame.getByLabel("The dot").dispatchEvent("click");
+  await page.clock.fastForward(10_000);
+}
+
+/** As if the cluster had dropped their keys: it answers the same for an index that it has not reached. */
+const expireStoredScores = (page) => page.evaluate(() => {
+  for (const [name, text] of Object.entries(localStorage)) {
+    if (name.includes("outbox")) localStorage.setItem(name, JSON.stringify({ ...JSON.parse(text), since: 1e12 }));
+  }
+});
+
+const signIn = (page) => page.context().addInitScript((key) => location.host && sessionStorage.setItem("api-key", key), cluster.adminKey);
+
+async function openBoard(t, board, rules, scores = []) {
+  await cluster.createBoard(board, rules);
+  for (let at = 0; at < scores.length; at += 1000) await admin.submitMany(board, scores.slice(at, at + 1000));
+  const page = await newTab(t);
+  await signIn(page);
+  await page.goto(`${cluster.balancer}/?board=${board}`);
+  return page;
+}
+
+async function add(page, player, score) {
+  await page.locator("#player").fill(player);
+  await page.locator("#score").fill(score);
+  await page.locator("#score").press("Enter");
+}
+
+async function find(page, name) {
+  await page.locator("#find-player").fill(name);
+  await page.locator("#find-player").press("Enter");
+}
+
+// First, while the cluster has no other boards.
+test("page_opened_in_outage_recovers_and_opens_first_board_but_not_that_of_drill", async (t) => {
+  await cluster.createBoard("dots", { operator: "sum", windows: ["week"], submission_bounds: { min: 0, max: 100 } });
+  await cluster.createBoard("load");
+  await admin.submit("load", "drill", 1);
+  const page = await newTab(t);
+  await signIn(page);
+  // What a full budget for bytes refuses: the longest file, and long answers.
+  await page.route("**/leaderboard.js", problem(503, "overloaded"), { times: 1 });
+  await page.route("**/v1/**", problem(503, "overloaded"));
+  await page.goto(cluster.balancer);
+  await sees(page, "The service is busy.");
+  await page.unrouteAll();
+  await sees(page, "Nobody is on the board yet.");
+  assert.equal(new URL(page.url()).search, "?board=dots");
+  await cluster.createBoard("fresh");
+  await page.clock.fastForward(20_000);
+  await page.getByRole("link", { name: "fresh" }).waitFor();
+});
+
+test("page_scores_in_doubt_survive_their_tab_and_count_once", async (t) => {
+  const page = await openBoard(t, "votes", { operator: "sum", bounds: { max: 50 } }, [{ player: "u1", score: 1 }]);
+  await admin.setDisplayName("u1", "Ann");
+  await add(page, "Ann", "99");
+  await sees(page, "Not counted. The score is too low or too high for this board.");
+  await page.route("**/scores", problem(503, "no_leader"));
+  await page.route("**/scores", loseAnswer, { times: 1 });
+  for (const score of [1, 2, 3, 4, 5, 6]) {
+    await add(page, "Ann", `${score}`);
+    await page.locator(".receipt").nth(score).waitFor();
+  }
+  await sees(page.locator("#receipt"), "Not confirmed yet. The service is not available at the moment.");
+  assert.doesNotMatch(await page.locator("body").innerText(), /Nothing was added|`/);
+  await page.locator("#receipt").scrollIntoViewIfNeeded();
+  await checkPhone(page, "page-waiting");
+
+  const next = await page.context().newPage();
+  await page.close();
+  await next.goto(`${cluster.balancer}/?board=votes`);
+  await next.locator("#receipt[data-state=committed][data-total='22']").waitFor();
+  assert.deepEqual(await scoreOf("votes", "u1"), [22]);
+
+  await next.route("**/readyz?*", cut);
+  await add(next, "Ann", "7");
+  await sees(next, "Not confirmed yet.");
+  await expireStoredScores(next);
+  await next.goto("about:blank");
+  await next.unrouteAll();
+  await next.goto(`${cluster.balancer}/?board=votes`);
+  await sees(next, "It may have counted, but the service can no longer tell.");
+  for (const [score, total] of [[1, 23], [2, 25], [3, 28], [4, 32]]) {
+    await add(next, "Ann", `${score}`);
+    await next.locator(`#receipt[data-total='${total}']`).waitFor();
+  }
+  await next.getByRole("button", { name: "Dismiss" }).click();
+  assert.deepEqual(await next.evaluate(() => Object.keys(localStorage).filter((it) => it.includes("outbox"))), []);
+});
+
+test("page_find_takes_any_spelling_and_tells_of_outage", async (t) => {
+  const others = Array.from({ length: 60 }, (_, at) => ({ player: `p${at}`, score: 10 + at }));
+  const named = Object.entries({ alice: 99, Дмитрий: 1, Max: 2, u2: 3 }).map(([player, score]) => ({ player, score }));
+  const page = await openBoard(t, "names", { operator: "sum" }, [...others, ...named]);
+  await admin.setDisplayName("u2", "Maximilian");
+  await page.locator("#rows > [data-player=alice]").waitFor();
+  for (const [name, player] of [["ALICE", "alice"], ["дмитрий", "Дмитрий"], ["max", "Max"], ["maxi", "u2"], ["ali", "alice"]]) {
+    await find(page, name);
+    await page.locator(`#found[data-player='${player}'][data-rank]`).waitFor();
+  }
+  await page.getByText("top 2%").waitFor();
+  await page.route("**/around?*", problem(503, "no_leader"));
+  await find(page, "maxi");
+  await page.getByText("Maximilian cannot be looked up.").first().waitFor();
+  assert.equal(await page.locator("#spread-words").textContent(), "");
+  await page.unrouteAll();
+  await sees(page, "Maximilian has rank 62 of 64");
+  await page.goto(`${cluster.balancer}/?board=default`);
+  await page.getByText("No score for Maximilian was found here.").waitFor();
+});
+
+test("page_of_long_ranking_on_phone_keeps_ties_names_and_place", async (t) => {
+  const scores = Array.from({ length: 1200 }, (_, at) => ({ player: `player ${at + 1}`, score: 9e15 - (at === 50 ? 49 : at) }));
+  const page = await openBoard(t, "long", { operator: "best", ranking: "competition" }, scores);
+  await find(page, "player 1100");
+  await page.locator("#found[data-rank='1100']").waitFor();
+  assert.equal(await page.locator("#rows .rank").last().textContent(), "=50");
+  await checkPhone(page, "page-long", async () => {
+    for (const row of ["#you", "#neighbours [data-me]", "#rows > :first-child", "#rows > :last-child"]) {
+      const isReadable = await page.locator(row).evaluate((row) => {
+        const [rank, name] = [row.querySelector(".rank"), row.querySelector(".name")];
+        return rank.scrollWidth <= rank.clientWidth && name.clientWidth >= 64;
+      });
+      assert.ok(isReadable, row);
+    }
+  });
+  const beginsInSight = async (player) => {
+    const { y } = await page.locator(`#rows > [data-player='${player}']:first-child`).boundingBox();
+    assert.ok(y > 0 && y < PHONE.height, `${player} at ${y}`);
+  };
+  await page.locator("#further").click();
+  await beginsInSight("player 51");
+  assert.deepEqual([await page.locator("#rows .rank").first().textContent(), await page.locator("#rows > *").count()], ["=50", 50]);
+  await page.locator("#jump-rank").fill("700");
+  await page.locator("#jump-rank").press("Enter");
+  await beginsInSight("player 700");
+});
+
+test("page_of_times_refuses_negative_time_and_shows_no_rows_of_deleted_board", async (t) => {
+  const page = await openBoard(t, "laps", { order: "asc", format: "time" }, [{ player: "ann", score: 61 }]);
+  await page.getByLabel("Time", { exact: true }).waitFor();
+  await add(page, "bob", "-5");
+  await page.getByText("A time cannot be negative.").waitFor();
+  await admin.deleteBoard("laps");
+  await sees(page, "The board was deleted");
+  await page.evaluate(() => new MutationObserver(() => (window.hasFlashed ||= !document.querySelector("#rows").hidden))
+    .observe(document.querySelector("#rows"), { attributes: true }));
+  await page.clock.runFor(3000);
+  assert.ok(!(await page.evaluate(() => window.hasFlashed)) && (await page.locator("#rows").isHidden()));
+});
+
+test("game_opened_in_outage_recovers_and_keeps_rounds_until_settled", async (t) => {
+  const page = await newTab(t);
+  await page.route("**/login?*", cut);
+  await page.goto(game);
+  await sees(page, "The game cannot reach its server.");
+  await checkPhone(page, "game-down");
+  await page.route(`${cluster.balancer}/**`, cut);
+  await page.unroute("**/login?*");
+  await until(async () => (await page.clock.fastForward(5000), page.getByText("The ranking cannot be reached.").isVisible()));
+  // The name needs a new token.
+  await page.route("**/login?*", cut);
+  await play(page, "Kim");
+  await sees(page, "You caught 1. The server has not confirmed it yet. It stays on this device");
+  await checkPhone(page, "game-waiting");
+  await page.unrouteAll();
+  await sees(page, "You caught 1. This week: 1,");
+  await sees(page, "Live");
+
+  await page.route("**/scores", loseAnswer);
+  await play(page, "Kim");
+  await until(async () => (await scoreOf("dots", "Kim"))[0] === 2);
+  await play(page, "Kimberly Wolkenstein");
+  await sees(page, "You caught 1 earlier. The server has not confirmed it yet.");
+  await page.goto("about:blank");
+  await page.unrouteAll();
+  await page.goto(game);
+  await sees(page, "You caught 1. This week: 3,");
+  await sees(page, /You caught 1 earlier. (This week|Total): 2,/);
+  await checkPhone(page, "game-saved");
+
+  await page.route("**/readyz?*", cut);
+  await play(page, "Kim");
+  await sees(page, "not confirmed");
+  await expireStoredScores(page);
+  await page.goto("about:blank");
+  await page.unrouteAll();
+  await page.goto(game);
+  await sees(page, "You caught 1. It may have counted, but the server can no longer tell.");
+  assert.deepEqual(await scoreOf("dots", "Kim"), [3]);
+});
+
+test("game_guest_without_storage_returns_by_cookie_and_learns_of_ban_before_round", async (t) => {
+  const page = await newTab(t);
+  await page.goto(game);
+  await play(page, "Lee");
+  await sees(page, "This week: 1,");
+  // A guest whose cookie has ended gets it again.
+  await page.context().clearCookies();
+  await page.reload();
+  await page.locator("#around .me").waitFor();
+  await page.evaluate(() => localStorage.clear());
+  await page.reload();
+  await play(page, "Lee");
+  await sees(page, "This week: 2,");
+
+  const [{ player }] = (await admin.search("dots", "Lee")).rows;
+  await admin.ban(player);
+  await page.reload();
+  await sees(page, "You are banned from this ranking, so your rounds do not count.");
+  await play(page, "Lee");
+  await sees(page, "You caught 1. It does not count. You are banned");
+  await admin.unban(player);
+  assert.deepEqual(await scoreOf("dots", "Lee"), [2]);
+});
+
+test("game_in_frame_of_other_site_keeps_round_or_says_what_browser_forbids", async (t) => {
+  const site = (name, handler) => serve(t, handler).then((url) => url.replace("127.0.0.1", name));
+  let headers = {};
+  const host = await site("host.test", async ({ url }, outgoing) => {
+    const text = await readFile(`game${url === "/" ? "/index.html" : url}`, "utf8");
+    outgoing.writeHead(200, { "Content-Type": url === "/" ? "text/html" : "text/javascript", ...headers });
+    outgoing.end(text.replace('content="login"', `content="${game}login"`));
+  });
+  const portal = await site("portal.test", ({ url }, outgoing) => outgoing.writeHead(200, { "Content-Type": "text/html" })
+    .end(`<iframe src="${host}" width="340" height="600" ${url === "/sandbox" ? 'sandbox="allow-scripts"' : ""}></iframe>`));
+  const page = await newTab(t);
+  const frame = page.frameLocator("iframe");
+  await page.route("**/scores", loseAnswer);
+  await page.goto(portal);
+  await play(page, "Zoë", frame);
+  await sees(frame, "It stays on this device");
+  await page.goto("about:blank");
+  await page.unrouteAll();
+  await page.goto(portal);
+  await sees(frame, "You caught 1. This week: 1,");
+  assert.equal(await frame.locator("#warning").textContent(), "");
+
+  await page.goto(`${portal}/sandbox`);
+  await sees(frame, "The game could not be loaded.");
+  headers = { "Access-Control-Allow-Origin": "*" };
+  await page.reload();
+  await sees(frame, "This browser lets the game store nothing here.");
+  await page.addInitScript(() => Object.defineProperty(navigator, "vendor", { value: "Apple Computer, Inc." }));
+  await page.goto(portal);
+  await sees(frame, "Inside another site, this browser forgets you when it closes.");
+  headers = { "Content-Security-Policy": "connect-src 'self'" };
+  await page.reload();
+  await sees(frame, "This site does not let the game reach its server.");
+});
+
+// Last, because the clock cannot go back.
+test("week_turns_while_game_and_page_are_open_both_show_new_week", async (t) => {
+  const [playing, watching] = [await newTab(t), await newTab(t)];
+  await playing.goto(game);
+  await play(playing, "Ravi");
+  await sees(playing, "This week: 1,");
+  await signIn(watching);
+  await watching.goto(`${cluster.balancer}/?board=dots&season=week`);
+  await watching.locator("#rows").getByText("Ravi").waitFor();
+  await watching.route("**/readyz?*", cut);
+  await add(watching, "late", "5");
+  await sees(watching, "Not confirmed yet.");
+
+  setClock(aheadS + WEEK_S);
+  await sees(playing, "No scores yet");
+  await sees(playing, "Play a round to get a rank.");
+  await watching.unrouteAll();
+  await sees(watching, "Not counted. The season has ended.");
+  await sees(watching, "Nobody is on the board yet.");
+  await play(playing, "Ravi");
+  await sees(playing, "You caught 1. This week: 1, rank 1 of 1.");
+  await add(watching, "early", "5");
+  await watching.locator("#rows > [data-player=early][data-rank='1']").waitFor();
+  assert.deepEqual(await scoreOf("dots", "Ravi"), [2]);
+});
