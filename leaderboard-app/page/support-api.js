@@ -20,6 +20,8 @@ import { ask, askWithKey, expired, makeKey, Problem, untilSettled } from "./serv
 
 const TRY_MS_MAX = 8000;
 const PATIENCE_MS = 15_000; // somebody waits at a dialog
+// The first is also the code for a ban or a hiding that is not there.
+const OVERTAKEN = ["unknown_player", "season_sealed"];
 
 /** A change that was not made, or may not have been, with a message for people. */
 export class Failure extends Error {
@@ -29,6 +31,9 @@ export class Failure extends Error {
     this.code = code;
   }
 }
+
+/** A change that met another state than its question showed, so that the question is void. */
+export class Overtaken extends Failure {}
 
 /** @param {Params} params */
 export const query = (params) => new URLSearchParams(
@@ -54,19 +59,36 @@ export const read = async (segments, params) => (await ask(route(segments, param
 export const cursorOf = (next) => new URLSearchParams(next?.split("?")[1]).get("cursor") ?? undefined;
 
 /**
- * Reads all pages, because a ban must name every score that it deletes.
+ * Reads all pages, because a ban must name every score that it deletes. An unknown id has an empty
+ * profile: it may have had nothing but a ban that was lifted a moment ago.
  * @param {string} player
  * @returns {Promise<Profile>}
  */
 export async function readProfile(player) {
   const scores = [];
   for (let cursor; ;) {
-    const { text } = await ask(route(["players", "-"], { player, cursor }));
-    const page = JSON.parse(quoteMetadata(text));
+    const answer = await ask(route(["players", "-"], { player, cursor })).catch((problem) => {
+      if (problem.code !== "unknown_player") throw problem;
+    });
+    if (!answer) return { player, banned: false, hidden: null, scores: [] };
+    const page = JSON.parse(quoteMetadata(answer.text));
     scores.push(...page.scores);
     cursor = cursorOf(page.next);
     if (cursor === undefined) return { ...page, scores };
   }
+}
+
+/**
+ * Throws if a colleague's ban or hiding is in force, which a change would replace or lift unseen.
+ * @param {Ban | Hiding | null | undefined} found As it has just been read.
+ * @param {Partial<Ban> | null | undefined} known The one that the question shows, or the one that it
+ *   sends: an attempt whose answer was lost may have made it.
+ */
+export function expectSanction(found, known) {
+  if (!found) return;
+  const fields = new Map(Object.entries(found));
+  if (known && Object.entries(known).every(([name, value]) => fields.get(name) === value)) return;
+  throw new Overtaken(`Not done: a colleague has decided meanwhile${found.reason ? `, with the reason “${found.reason}”` : ""}.`);
 }
 
 /**
@@ -110,7 +132,9 @@ export function writer(retrying) {
     hasWritten ||= state === "committed";
     if (state === "committed") return write.answer?.body;
     const { words, code, retry } = write.problem ?? {};
-    if (state === "refused") throw new Failure(`${hasWritten ? "Only partly done" : "Not done"}. ${words}`, code);
+    const extent = hasWritten ? "Only partly done" : "Not done";
+    if (state === "refused" && OVERTAKEN.includes(code ?? "")) throw new Overtaken(`${extent}: something has changed meanwhile.`);
+    if (state === "refused") throw new Failure(`${extent}. ${words}`, code);
     inDoubt.set(about, write);
     const advice = retry === "never" || expired(write) ? "Cancel, and look whether it was."
       : "To try again is safe: it cannot happen twice.";

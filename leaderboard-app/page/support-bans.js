@@ -1,11 +1,11 @@
 // Banning and unbanning. A ban keeps the scores, unless staff choose the one that deletes them.
 // Each question names every score that it touches.
 
-import { element, paragraph, phrase } from "./dom.js";
-import { Failure, readProfile, route } from "./support-api.js";
+import { paragraph, phrase } from "./dom.js";
+import { expectSanction, Failure, readProfile, route } from "./support-api.js";
 import { hidingPath } from "./support-changes.js";
-import { alsoField, pose, reasonField } from "./support-dialog.js";
-import { effect, isHidden, isUnsealed, note, reasonWords, who, whoExactly } from "./support-parts.js";
+import { alsoField, insteadButton, pose, reasonField } from "./support-dialog.js";
+import { effect, isHidden, isUnsealed, note, reasonWords, whoExactly } from "./support-parts.js";
 import { plural } from "./words.js";
 
 /** @import { Ban, Profile, Score } from "./support-api.js" */
@@ -34,8 +34,6 @@ const extentOf = ({ scores }) => JSON.stringify(scores.map((it) => [it.board, it
 export function ban(profile) {
   const { player, scores } = profile;
   const reason = reasonField();
-  const other = element("button", { id: "delete-instead", type: "button" }, "Delete the scores instead…");
-  other.addEventListener("click", () => pose(banAndDelete(profile)));
   return {
     title: phrase`Ban ${whoExactly(profile)}?`,
     body: [
@@ -43,28 +41,30 @@ export function ban(profile) {
       effect("hides", "Hides in", scores.filter(isUnsealed)),
       effect("sealed", "Stays ranked in sealed seasons", scores.filter((it) => !isUnsealed(it) && !isHidden(it))),
       reason.node,
-      element("p", {}, other),
+      insteadButton("delete-instead", "Delete the scores instead…", () => banAndDelete(profile, reason.input.value)),
     ],
     verb: "Ban",
+    subject: { about: "standing", player },
     async run(write) {
-      const body = reason.body({ keep_scores: true });
-      await write({ method: "PUT", path: route(["bans", "-"], { player }), body });
-      return phrase`${who(profile)} is banned, and the scores are hidden.`;
+      const terms = { keep_scores: true, reason: reason.required() };
+      expectSanction((await readProfile(player)).ban, terms);
+      await write({ method: "PUT", path: route(["bans", "-"], { player }), body: JSON.stringify(terms) });
     },
   };
 }
 
 /**
  * @param {Profile} profile
+ * @param {string} typedReason
  * @returns {Question}
  */
-function banAndDelete(profile) {
+function banAndDelete(profile, typedReason) {
   const { player, scores } = profile;
   /** @param {ReturnType<typeof fateOf>} effect */
   const having = (effect) => scores.filter((it) => fateOf(it) === effect);
   const [deleted, staying] = [having("deletes"), having("stays").filter((it) => !isHidden(it))];
   const count = plural(deleted.length, "score", "scores");
-  const [also, reason] = [alsoField("Hide the player there too"), reasonField()];
+  const [also, reason] = [alsoField("Hide the player there too"), reasonField(typedReason)];
   return {
     title: phrase`Ban ${whoExactly(profile)}?`,
     body: [
@@ -80,19 +80,20 @@ function banAndDelete(profile) {
     ],
     verb: deleted.length > 0 ? `Ban and delete ${count}` : "Ban",
     grave: true,
+    subject: { about: "standing", player },
     async run(write) {
-      const terms = { keep_scores: false };
-      const body = reason.isEmpty() && !also.input.checked ? JSON.stringify(terms) : reason.body(terms);
+      const terms = { keep_scores: false, reason: also.input.checked ? reason.required() : reason.optional() };
       const fresh = await readProfile(player);
+      expectSanction(fresh.ban, terms);
       if (!fresh.banned && extentOf(fresh) !== extentOf(profile)) {
-        pose(banAndDelete(fresh));
+        pose(banAndDelete(fresh, reason.input.value));
         throw new Failure("Not banned: the player’s rankings have changed meanwhile. Read the list again.");
       }
       // Reversible steps come first, in case the rest fails.
-      for (const it of also.input.checked ? staying : []) await write({ method: "PUT", path: hidingPath(profile, it), body: reason.body() });
-      const { still_ranked_in: left } = await write({ method: "PUT", path: route(["bans", "-"], { player }), body });
-      return phrase`${who(profile)} is banned${
-        left && `, but still ranked in ${plural(left.length, "ended season", "ended seasons")}`}.`;
+      for (const it of also.input.checked ? staying : []) {
+        await write({ method: "PUT", path: hidingPath(profile, it), body: JSON.stringify({ reason: terms.reason }) });
+      }
+      await write({ method: "PUT", path: route(["bans", "-"], { player }), body: JSON.stringify(terms) });
     },
   };
 }
@@ -103,6 +104,7 @@ function banAndDelete(profile) {
  */
 export function unban(profile) {
   const { player, scores } = profile;
+  if (!profile.banned) throw new Failure("The ban has been lifted meanwhile.");
   /** @param {Score} score */
   const returns = (score) => isUnsealed(score) && score.hidden_by.join() === "ban";
   return {
@@ -113,9 +115,10 @@ export function unban(profile) {
       effect("stays", "Stays hidden in", scores.filter((it) => isHidden(it) && !returns(it))),
     ],
     verb: "Lift the ban",
+    subject: { about: "standing", player },
     async run(write) {
+      expectSanction((await readProfile(player)).ban, profile.ban);
       await write({ method: "DELETE", path: route(["bans", "-"], { player }) });
-      return phrase`${who(profile)} is no longer banned.`;
     },
   };
 }

@@ -1,22 +1,21 @@
 // The changes that can be undone: a correction, a display name, hiding and unhiding.
 
 import { element, paragraph, phrase } from "./dom.js";
-import { Failure, readProfile, route } from "./support-api.js";
-import { actionButton, alsoField, pose, reasonField, textField } from "./support-dialog.js";
+import { expectSanction, Failure, read, readProfile, route } from "./support-api.js";
+import { actionButton, alsoField, insteadButton, pose, reasonField, textField } from "./support-dialog.js";
 import {
-  effect, isHidden, isHiddenItself, isolated, isUnsealed, note, seasonLabel, where, who, whoExactly,
+  effect, isHidden, isHiddenItself, isUnsealed, note, scoreIn, seasonLabel, untilWords, where, whoExactly,
 } from "./support-parts.js";
-import { howToWrite, number, parseScore, plural, scoreText } from "./words.js";
+import { howToWrite, number, parseScore, scoreText } from "./words.js";
 
+/** @import { Child } from "./dom.js" */
 /** @import { Person, Profile, Score } from "./support-api.js" */
 /** @import { Question } from "./support-dialog.js" */
 
 const NAME_BYTES_MAX = 128;
-const SEALED_MAX = 3;
 const CORRECTING = "A correction gives the score a new time and a new place among ties, so hide it instead if "
   + "you may want it back.";
-const HIDING = "Nothing is deleted, and new scores count out of sight. You can undo this, except in a "
-  + "season that is sealed meanwhile.";
+const HIDING = "Nothing is deleted. You can undo this, except in a season that is sealed meanwhile.";
 const UNHIDING = "If an open ranking is full, its last player drops out.";
 
 /**
@@ -30,31 +29,40 @@ export const playerButton = (action, label, { player }, question) =>
   actionButton(action, label, player, async () => question(await readProfile(player)));
 
 /**
+ * A button whose question is about the score as of the click.
+ * @param {string} action
+ * @param {string} label
+ * @param {(profile: Profile, score: Score) => Question | Promise<Question>} question
+ * @returns {(person: Person, score: Score) => HTMLElement}
+ */
+const scoreButton = (action, label, question) => ({ player }, score) =>
+  actionButton(action, label, `${player}, ${score.board}, ${seasonLabel(score.season)}`,
+    async () => question(...await reread(player, score)));
+
+export const correctButton = scoreButton("correct", "Correct", correct);
+const hideButton = scoreButton("hide-score", "Hide", hideScore);
+const unhideButton = scoreButton("unhide-score", "Unhide", unhideScore);
+
+/**
  * The buttons of one score.
  * @param {Person} person
  * @param {Score} score
+ * @param {Child} [more]
  */
-export function scoreButtons({ player }, score) {
-  const subject = `${player}, ${score.board}, ${seasonLabel(score.season)}`;
-  /** @type {(action: string, label: string, question: typeof hideScore) => HTMLElement} */
-  const button = (action, label, question) =>
-    actionButton(action, label, subject, async () => question(...await reread(player, score)));
-  const toggle = () => {
-    if (isHiddenItself(score)) return button("unhide-score", "Unhide", unhideScore);
-    return isHidden(score) ? button("unhide", "Unhide", unhidePlayer) : button("hide-score", "Hide", hideScore);
-  };
-  const buttons = isUnsealed(score) ? [button("correct", "Correct", correct), toggle()] : [];
+export function scoreButtons(person, score, more) {
+  const toggle = isHiddenItself(score) ? unhideButton : hideButton;
+  const buttons = isUnsealed(score) ? [correctButton(person, score), toggle(person, score), more] : [];
   return element("div", { class: "actions" }, ...buttons);
 }
 
 /**
  * @param {string} player
- * @param {Score} score
+ * @param {Score} place
  * @returns {Promise<[Profile, Score]>}
  */
-async function reread(player, { board, season }) {
+async function reread(player, place) {
   const profile = await readProfile(player);
-  const score = profile.scores.find((it) => it.board === board && it.season === season);
+  const score = scoreIn(profile, place);
   if (score === undefined) throw new Failure("This score has been removed meanwhile.");
   if (!isUnsealed(score)) throw new Failure("This season has been sealed meanwhile.");
   return [profile, score];
@@ -95,6 +103,7 @@ function correct(profile, score, text = scoreText(score.score, score)) {
       field.node, preview, note(CORRECTING), effect("stays", "The same score stays in", same),
     ],
     verb: "Correct the score",
+    subject: { about: "scores", player, places: [score] },
     async run(write) {
       if (!Number.isSafeInteger(value())) {
         preview.value = ""; // The error says the same.
@@ -104,8 +113,7 @@ function correct(profile, score, text = scoreText(score.score, score)) {
       const path = route(["boards", board, "players", "-"], { player, season });
       const body = `{"score":${value()},"metadata":${metadata ?? null}}`;
       try {
-        const receipt = await write({ method: "PUT", path, body, headers: { "If-Match": score.etag } });
-        return phrase`${who(profile)} now has ${scoreText(receipt.score, score)} in ${where(score)}, not ${before}.`;
+        await write({ method: "PUT", path, body, headers: { "If-Match": score.etag } });
       } catch (error) {
         if (!(error instanceof Failure && error.code === "condition_failed")) throw error;
         const [fresh, newer] = await reread(player, score);
@@ -128,26 +136,47 @@ function withoutGrouping(text, { format, decimals }) {
 }
 
 /**
+ * What a hidden score does to the player's later ones, by the operator of its board.
  * @param {Profile} profile
  * @param {Score} score
- * @returns {Question}
  */
-function hideScore(profile, score) {
-  const [reason, also] = [reasonField(), alsoField("Hide these too")];
-  const others = siblings(profile, score).filter((it) => !isHidden(it));
+export async function readLaterWords({ banned }, { board, state }) {
+  if (banned || state !== "open") return undefined;
+  const { operator, order } = await read(["boards", board]);
+  if (operator === "latest") return undefined;
+  if (operator === "sum") return "The hidden score stays in the sum of the player’s later ones.";
+  if (operator === "first") return "The hidden score still beats all the player’s later ones.";
+  const keepsLower = operator === "min" || (operator === "best" && order === "asc");
+  return `The hidden score still beats the player’s later ones, unless they are ${keepsLower ? "lower" : "higher"}.`;
+}
+
+/**
+ * @param {Profile} profile
+ * @param {Score} score
+ * @returns {Promise<Question>}
+ */
+async function hideScore(profile, score) {
+  const { player } = profile;
+  const [field, also] = [reasonField(), alsoField("Hide these too")];
+  const others = siblings(profile, score).filter((it) => !isHiddenItself(it));
+  const later = await readLaterWords(profile, score);
   return {
     title: phrase`Hide a score of ${whoExactly(profile)}?`,
     body: [
-      effect("hides", "Leaves the ranking", [score]), note(HIDING), reason.node,
-      effect("stays", "Other scores on this board", others), others.length > 0 && also.node,
+      effect("hides", isHidden(score) ? "Stays hidden when the player returns" : "Leaves the ranking", [score]),
+      note(HIDING, " The player’s later scores in this ranking are hidden too."),
+      later && element("p", { id: "later" }, `${later} If only this score is false, correct it.`),
+      field.node, effect("stays", "Other scores on this board", others), others.length > 0 && also.node,
+      later && insteadButton("correct-instead", "Correct it instead…", () => correct(profile, score)),
     ],
     verb: "Hide",
+    subject: { about: "scores", player, places: [score, ...others] },
     async run(write) {
-      const [body, chosen] = [reason.body(), also.input.checked ? [score, ...others] : [score]];
+      const [hiding, chosen] = [{ reason: field.required() }, also.input.checked ? [score, ...others] : [score]];
+      const fresh = await readProfile(player);
+      for (const it of chosen) expectSanction(scoreIn(fresh, it)?.hiding, hiding);
       // One by one: a request for the whole board would also reach rows that the question left out.
-      for (const it of chosen) await write({ method: "PUT", path: hidingPath(profile, it), body });
-      return phrase`${who(profile)} is hidden in ${where(score)}${
-        chosen.length > 1 && `, and in ${plural(others.length, "other ranking", "other rankings")}`}.`;
+      for (const it of chosen) await write({ method: "PUT", path: hidingPath(profile, it), body: JSON.stringify(hiding) });
     },
   };
 }
@@ -165,19 +194,21 @@ export const hidingPath = ({ player }, { board, season }) =>
  * @returns {Question}
  */
 function unhideScore(profile, score) {
-  const stays = score.hidden_by.includes("player");
+  const { player } = profile;
+  // A ban that has deleted the open scores gives way to this.
+  const causes = score.hidden_by.filter((it) => it === "player" || (it === "ban" && profile.ban?.keep_scores));
   return {
     title: phrase`Unhide a score of ${whoExactly(profile)}?`,
-    body: [
-      stays ? effect("stays", "Stays hidden until you also unhide the player", [score])
-        : effect("shows", "Returns to the ranking", [score]),
+    body: causes.length > 0 ? [effect("stays", `Stays hidden ${untilWords(causes)}`, [score])] : [
+      effect("shows", "Returns to the ranking", [score]),
       profile.banned && paragraph`This player is banned, and could be sealed with rank ${number(score.rank)}.`,
       score.state === "open" && note(UNHIDING),
     ],
     verb: "Unhide",
+    subject: { about: "scores", player, places: [score] },
     async run(write) {
+      expectSanction(scoreIn(await readProfile(player), score)?.hiding, score.hiding);
       await write({ method: "DELETE", path: hidingPath(profile, score) });
-      return stays ? "The score is now hidden only with the player." : phrase`${who(profile)} is back in ${where(score)}.`;
     },
   };
 }
@@ -188,21 +219,24 @@ function unhideScore(profile, score) {
  */
 export function hidePlayer(profile) {
   const { player } = profile;
-  const reason = reasonField();
+  const field = reasonField();
   const ranked = profile.scores.filter((it) => !isHidden(it));
   return {
     title: phrase`Hide ${whoExactly(profile)}?`,
     body: [
       paragraph`The player leaves all rankings that are not sealed, and appears in no new one.`,
-      note(HIDING), reason.node,
+      note(HIDING, " New scores count out of sight, but where a board keeps the best score, a hidden one ",
+        "still beats worse ones. If only one score is false, correct it."),
+      field.node,
       effect("hides", "Leaves", ranked.filter(isUnsealed)),
       effect("sealed", "Stays in sealed seasons", ranked.filter((it) => !isUnsealed(it))),
     ],
     verb: "Hide the player",
+    subject: { about: "standing", player },
     async run(write) {
-      await write({ method: "PUT", path: route(["hidden", "-"], { player }), body: reason.body() });
-      const sealed = await sealedWords(player, "Still ranked in sealed seasons", (it) => !isHidden(it));
-      return phrase`${who(profile)} is hidden.${sealed}`;
+      const hiding = { reason: field.required() };
+      expectSanction((await readProfile(player)).hidden, hiding);
+      await write({ method: "PUT", path: route(["hidden", "-"], { player }), body: JSON.stringify(hiding) });
     },
   };
 }
@@ -214,39 +248,23 @@ export function hidePlayer(profile) {
 export function unhidePlayer(profile) {
   const { player, scores } = profile;
   const unsealed = scores.filter(isUnsealed);
+  /** @param {Score} score */
+  const returns = (score) => score.hidden_by.every((cause) => cause === "player");
   return {
     title: phrase`Unhide ${whoExactly(profile)} on all boards?`,
     body: [
-      effect("shows", "Returns to", unsealed.filter((it) => !isHiddenItself(it))),
-      effect("stays", "Stays hidden until you unhide the score", unsealed.filter(isHiddenItself)),
+      effect("shows", "Returns to", unsealed.filter(returns)),
+      effect("stays", "Stays hidden in", unsealed.filter((it) => !returns(it))),
       effect("sealed", "Stays hidden for good in sealed seasons", scores.filter((it) => isHidden(it) && !isUnsealed(it))),
       profile.banned && paragraph`The player stays banned.`, note(UNHIDING),
     ],
     verb: "Unhide the player",
+    subject: { about: "standing", player },
     async run(write) {
+      expectSanction((await readProfile(player)).hidden, profile.hidden);
       await write({ method: "DELETE", path: route(["hidden", "-"], { player }) });
-      const sealed = await sealedWords(player, "Scores that were hidden at their seal stay hidden", isHidden);
-      return phrase`${who(profile)} is no longer hidden.${sealed}`;
     },
   };
-}
-
-/**
- * The newest sealed scores that a change has not reached. A seal may have come while the question
- * was open, so this reads again. The change has been made even if that fails.
- * @param {string} player
- * @param {string} heading
- * @param {(score: Score) => boolean} stays
- */
-async function sealedWords(player, heading, stays) {
-  const profile = await readProfile(player).catch(() => undefined);
-  if (profile === undefined) return " Sealed seasons do not change.";
-  const scores = profile.scores.filter((it) => !isUnsealed(it) && stays(it));
-  scores.sort((one, other) => (other.time_ms ?? 0) - (one.time_ms ?? 0));
-  const newest = scores.slice(0, SEALED_MAX).map((it, at) =>
-    phrase`${at > 0 && ", "}${where(it)}${!isHidden(it) && ` (rank ${number(it.rank)})`}`);
-  return scores.length > 0 && element("strong", {}, ` ${heading}: `, ...newest,
-    scores.length > SEALED_MAX && `, and ${number(scores.length - SEALED_MAX)} more`, ".");
 }
 
 /**
@@ -263,14 +281,10 @@ export function changeName(profile) {
       field.node, note("An empty field removes the name. The game may then set it again."),
     ],
     verb: "Change the name",
+    subject: { about: "name", player },
     async run(write) {
       const [name, path] = [field.text(NAME_BYTES_MAX), route(["players", "-", "name"], { player })];
-      if (name === "") {
-        await write({ method: "DELETE", path });
-        return phrase`${isolated(player)} has no display name now.`;
-      }
-      await write({ method: "PUT", path, body: JSON.stringify({ display_name: name }) });
-      return phrase`${who(profile)} is now called ${isolated(name)}.`;
+      await write(name === "" ? { method: "DELETE", path } : { method: "PUT", path, body: JSON.stringify({ display_name: name }) });
     },
   };
 }

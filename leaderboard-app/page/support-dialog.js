@@ -1,24 +1,26 @@
-// The dialog that says what a change will do, makes it, and stays open if that fails.
+// The dialog that says what a change will do, makes it, and stays open if it can be tried again.
 
-import { byId, element, fill } from "./dom.js";
-import { Failure, messageOf, writer } from "./support-api.js";
+import { byId, element, fill, phrase } from "./dom.js";
+import { Failure, messageOf, Overtaken, writer } from "./support-api.js";
 import { setText, typed } from "./words.js";
 
 /** @import { Child } from "./dom.js" */
+/** @import { Subject } from "./support-outcome.js" */
 /**
  * @typedef {object} Question
  * @property {Child} title
  * @property {Child[]} body
  * @property {string} verb The label of the button that says yes.
  * @property {boolean} [grave] Whether it cannot be undone.
- * @property {(write: ReturnType<typeof writer>) => Promise<Child>} run Tells what it did, or throws.
+ * @property {Subject} subject What is read back and told afterwards.
+ * @property {(write: ReturnType<typeof writer>) => Promise<unknown>} run Makes the change, or throws.
  */
 
 const REASON_BYTES_MAX = 200;
 
 const dialog = /** @type {HTMLDialogElement} */ (byId("confirm"));
-/** @type {(() => Promise<Child>) | undefined} */
-let run;
+/** @type {{ subject: Subject, run: () => Promise<unknown> } | undefined} */
+let posed;
 let isBusy = false;
 
 export const isOpen = () => dialog.open;
@@ -56,7 +58,7 @@ export function actionButton(action, label, subject, prepare) {
  */
 export function pose(question) {
   const write = writer(({ title }) => setText(byId("confirm-error"), `${title}. Asking again…`));
-  run = () => question.run(write);
+  posed = { subject: question.subject, run: () => question.run(write) };
   tell("", "");
   fill(byId("confirm-title"), [question.title]);
   fill(byId("confirm-body"), question.body);
@@ -91,17 +93,25 @@ function setBusy(busy) {
   for (const id of ["go", "cancel"]) byId(id).ariaDisabled = String(busy);
 }
 
-/** @param {() => void} refresh Reads the view again. */
-export function start(refresh) {
+/**
+ * @param {() => void} refresh Reads the view again.
+ * @param {(subject: Subject) => Promise<Child>} outcomeOf
+ */
+export function start(refresh, outcomeOf) {
   byId("confirm-form").addEventListener("submit", async (event) => {
     event.preventDefault();
-    if (isBusy) return;
+    if (isBusy || posed === undefined) return;
+    const { subject, run } = posed;
     setBusy(true);
     setText(byId("confirm-error"), "");
     try {
-      const done = await run?.();
+      const overtaken = await run().then(() => "", (error) => {
+        if (error instanceof Overtaken) return `${error.message} `;
+        throw error;
+      });
+      const outcome = await outcomeOf(subject);
       dialog.close();
-      tell("committed", done);
+      tell(overtaken ? "refused" : "committed", phrase`${overtaken}${outcome}`);
     } catch (error) {
       // A second Escape closes a dialog whatever the page says.
       if (!dialog.open) tell("refused", messageOf(error));
@@ -117,7 +127,7 @@ export function start(refresh) {
   dialog.addEventListener("close", () => {
     if (dialog.open) return;
     // Both may hold an admin's key.
-    run = undefined;
+    posed = undefined;
     fill(byId("confirm-body"), []);
     refresh();
   });
@@ -148,16 +158,28 @@ export function textField(id, label, value = "") {
   return { input, invalid, text, node: element("div", {}, element("label", { for: id }, label), input) };
 }
 
-/** The field for why something is hidden or banned, and the body of the request. */
+/** The field for why something is hidden or banned. */
 export function reasonField(value = "") {
-  const { node, text, invalid } = textField("reason", "Reason, which only staff see", value);
-  /** @param {object} [more] Other fields of the body. */
-  const body = (more) => {
-    const reason = text(REASON_BYTES_MAX);
-    if (reason === "") throw invalid("Give a reason, so that your colleagues know why.");
-    return JSON.stringify({ ...more, reason });
+  const { node, input, text, invalid } = textField("reason", "Reason, which only staff see", value);
+  const optional = () => text(REASON_BYTES_MAX) || undefined;
+  const required = () => {
+    const reason = optional();
+    if (reason === undefined) throw invalid("Give a reason, so that your colleagues know why.");
+    return reason;
   };
-  return { node, body, isEmpty: () => text(REASON_BYTES_MAX) === "" };
+  return { node, input, optional, required };
+}
+
+/**
+ * A button that replaces the question with another.
+ * @param {string} id
+ * @param {string} label
+ * @param {() => Question} question
+ */
+export function insteadButton(id, label, question) {
+  const button = element("button", { id, type: "button" }, label);
+  button.addEventListener("click", () => isBusy || pose(question()));
+  return element("p", {}, button);
 }
 
 /** @param {Child} label Of something more that the change can do. */

@@ -11,18 +11,22 @@ import { number, scoreText } from "./words.js";
 /** @import { Ban, Hiding, Person, Score } from "./support-api.js" */
 
 const PROFILES_MAX = 30;
+const RESULTS = 100;
+const RESULTS_MAX = 1000;
 
 /** @param {string} name */
-export async function searchView(name) {
+export async function searchView(name, n = String(RESULTS)) {
   /** @type {{ players: (Person & { hidden: boolean, banned: boolean })[], more: boolean }} */
-  const data = await read(["players"], { name, n: "100" });
+  const data = await read(["players"], { name, n });
   const activity = await readActivity(data.players);
   const draw = () => [
     title(phrase`Players for “${isolated(name)}”`),
     list(data.players.map((it) => row(it, activity.has(it.player) && activityNote(activity.get(it.player) ?? []),
       it.hidden && badge("Hidden"), it.banned && badge("Banned"))),
       "Nobody has this id, and no display name has a word that begins so."),
-    data.more && note("There are more. Write more of the name, or the id."),
+    data.more && note("There are more. Write more of the name or the id, or look under Seasons."),
+    data.more && Number(n) < RESULTS_MAX && element("a",
+      { href: address({ name, n: String(RESULTS_MAX) }), "data-focus": "more" }, `Show the first ${number(RESULTS_MAX)}`),
   ];
   return { data: [data, [...activity]], draw };
 }

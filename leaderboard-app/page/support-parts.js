@@ -5,7 +5,7 @@ import { query } from "./support-api.js";
 import { duration, number, scoreText, setText, visible } from "./words.js";
 
 /** @import { Child } from "./dom.js" */
-/** @import { Hiding, Params, Person, Ranking, Score } from "./support-api.js" */
+/** @import { Hiding, Params, Person, Profile, Ranking, Score } from "./support-api.js" */
 
 const calendar = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "short" });
 const zonedCalendar = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "long" });
@@ -80,14 +80,26 @@ export function stateWords({ state, seal_at_ms: sealAt }) {
 export const reasonWords = ({ reason, time_ms: at }) =>
   phrase`${element("q", {}, isolated(reason))} ${moment(at)}`;
 
+/**
+ * @param {Profile} profile
+ * @param {{ board: string, season: string }} ranking
+ */
+export const scoreIn = ({ scores }, { board, season }) => scores.find((it) => it.board === board && it.season === season);
+
 /** @param {Score} score */
 export const isHidden = (score) => score.hidden_by.length > 0;
 
 /** @param {Score} score */
 export const isUnsealed = (score) => score.state !== "sealed";
 
-/** @param {Score} score Whether it would stay hidden if its player were not. */
-export const isHiddenItself = (score) => score.hidden_by.some((cause) => cause !== "player");
+/** @param {Score} score Whether it would stay hidden without a hiding or a ban of its player. */
+export const isHiddenItself = (score) => score.hidden_by.includes("score");
+
+/** @param {Score["hidden_by"]} causes What has to happen before a score is ranked again. */
+export function untilWords(causes) {
+  const ends = { player: "the player is unhidden", score: "the score is unhidden", ban: "the ban is lifted" };
+  return `until ${causes.map((it) => ends[it]).join(" and ")}`;
+}
 
 /** @param {Score} score */
 export function hiddenNote(score) {

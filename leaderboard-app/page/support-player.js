@@ -14,11 +14,10 @@ import { number, plural, scoreText } from "./words.js";
 
 /** @param {string} player */
 export async function playerView(player) {
-  const profile = await readProfile(player).catch((problem) => {
-    if (problem.code !== "unknown_player") throw problem;
-  });
+  const profile = await readProfile(player);
+  const isKnown = profile.scores.length > 0 || profile.banned || profile.hidden || profile.display_name;
   const draw = () => {
-    if (!profile) return [title(isolated(player)), note("This id has no score, name or ban.")];
+    if (!isKnown) return [title(isolated(player)), note("This id has no score, name or ban.")];
     const boards = [...new Set(profile.scores.map(({ board }) => board))];
     const none = boards.length === 0 && note("This player has no scores.");
     return [head(profile), none, ...boards.map((board) => boardPanel(profile, board))];

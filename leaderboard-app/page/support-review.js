@@ -3,11 +3,11 @@
 import { element, paragraph, phrase } from "./dom.js";
 import { given } from "./key.js";
 import { Failure, read, route } from "./support-api.js";
-import { scoreButtons } from "./support-changes.js";
+import { playerButton, scoreButtons, unhidePlayer } from "./support-changes.js";
 import { actionButton, pose, textField } from "./support-dialog.js";
 import {
-  address, badge, deadline, effect, hiddenNote, isHidden, moment, note, playerLink, seasonLabel, stateWords,
-  title, where, whoExactly,
+  address, badge, deadline, effect, hiddenNote, isHidden, isolated, moment, note, playerLink, seasonLabel,
+  stateWords, title, where, whoExactly,
 } from "./support-parts.js";
 import { number, plural, scoreText } from "./words.js";
 
@@ -37,9 +37,12 @@ export async function reviewView(board, season, n = String(SIZES[0])) {
     ({ boards } = await read(["boards"]));
     listedAt = Date.now();
   }
-  board ??= boards.find((it) => it.players > 0)?.board ?? "default";
-  /** @type {{ seasons: Season[] }} */
-  const { seasons } = await read(["boards", board, "seasons"]);
+  board ??= (boards.find((it) => it.players > 0) ?? boards.at(0))?.board ?? "default";
+  /** @type {Season[] | undefined} */
+  const seasons = await read(["boards", board, "seasons"]).then((it) => it.seasons, (problem) => {
+    if (problem.code !== "unknown_board") throw problem;
+  });
+  if (seasons === undefined) return missingView(board);
   season ??= defaultSeason(hash, seasons);
   const review = await readReview(board, season, n);
   const more = SIZES.find((size) => size > Number(n));
@@ -53,6 +56,17 @@ export async function reviewView(board, season, n = String(SIZES[0])) {
       { href: address({ board, season, n: String(more) }), "data-focus": "more" }, `Show the first ${number(more)}`),
   ];
   return { data: [review, seasons, boards.length], draw };
+}
+
+/** @param {string} board One that was deleted, or never made. */
+function missingView(board) {
+  listedAt = 0;
+  const draw = () => [
+    element("div", { class: "pickers" }, boardPicker(board)),
+    title(isolated(board)),
+    note(boards.length > 0 ? "There is no such board. Choose another." : "There is no board yet."),
+  ];
+  return { data: [board, boards], draw };
 }
 
 /** @type {{ hash?: string, season?: string }} */
@@ -90,7 +104,6 @@ async function readReview(board, season, n) {
  * @param {Season[]} seasons
  */
 function pickers({ board, season }, seasons) {
-  const names = new Set([...boards.map((it) => it.board), board]);
   /** @param {string} name */
   const option = (name) => new Option(seasonLabel(name), address({ board, season: name }));
   const groups = Object.entries({
@@ -100,8 +113,14 @@ function pickers({ board, season }, seasons) {
   }).map(([label, some]) =>
     some.length > 0 && element("optgroup", { label }, ...some.map((it) => option(it.season))));
   return element("div", { class: "pickers" },
-    picker("Board", address({ board }), [...names].map((it) => new Option(it, address({ board: it })))),
+    boardPicker(board),
     picker("Season", address({ board, season }), [option("all"), ...groups]));
+}
+
+/** @param {string} board */
+function boardPicker(board) {
+  const names = new Set([...boards.map((it) => it.board), board]);
+  return picker("Board", address({ board }), [...names].map((it) => new Option(it, address({ board: it }))));
 }
 
 /**
@@ -165,7 +184,7 @@ function reviewRow(row) {
       element("div", {}, player === null ? "(erased)" : playerLink(row), " ", banned && badge("Banned"))),
     element("div", { class: "result" }, element("strong", {}, scoreText(row.score, row))),
     element("p", { class: "when sub" }, moment(row.time_ms)),
-    scoreButtons(row, row),
+    scoreButtons(row, row, row.hidden_by.includes("player") && playerButton("unhide", "Unhide player", row, unhidePlayer)),
     hiddenNote(row));
 }
 
@@ -192,6 +211,7 @@ function seal(review) {
     ],
     verb: "Seal for good",
     grave: true,
+    subject: { about: "season", board, season },
     async run(write) {
       const fresh = await readReview(board, season, CHECKED_ROWS);
       if (ranksOf(fresh) !== ranksOf(review)) {
@@ -205,7 +225,6 @@ function seal(review) {
         const lacksKey = ["key_required", "scope_required"].includes(error.code);
         throw lacksKey ? field.invalid("Not sealed: that needs an admin’s key.") : error;
       });
-      return phrase`${where(review)} is sealed.`;
     },
   };
 }

@@ -3,6 +3,7 @@
 // This module shows the view that the address names. The views are in support-player.js,
 // support-review.js and support-lists.js, made of support-parts.js. Each change is a question
 // (support-changes.js, support-bans.js) that support-dialog.js asks and support-api.js sends.
+// support-outcome.js then reads the state back, and tells it.
 //
 // Names that tests and scripts may rely on (all else may change):
 //
@@ -16,13 +17,14 @@
 //   [data-action]               correct, hide-score, unhide-score, name, hide, unhide, ban, unban, seal
 //   #confirm                    asks first, with #reason, #new-score and #preview, #new-name, #also,
 //                               #admin-key, [data-effect] lists and #confirm-error; #go says yes
-//   #outcome                    what the last change did
+//   #outcome                    the state after the last change; data-state is committed or refused
 
 import { byId, fill } from "./dom.js";
 import * as key from "./key.js";
 import { paced, poller, Problem } from "./service.js";
 import * as dialog from "./support-dialog.js";
 import { bannedView, hiddenView, searchView } from "./support-lists.js";
+import { outcomeOf } from "./support-outcome.js";
 import { address, updateCountdowns } from "./support-parts.js";
 import { playerView } from "./support-player.js";
 import { reviewView } from "./support-review.js";
@@ -42,7 +44,7 @@ let shown = {};
  */
 function load({ view: tab, player, name, board, season, n, cursor }) {
   if (player) return ["", playerView(player)];
-  if (name) return ["", searchView(name)];
+  if (name) return ["", searchView(name, n)];
   if (tab === "hidden") return [tab, hiddenView(cursor)];
   if (tab === "banned") return [tab, bannedView(cursor)];
   return ["review", reviewView(board, season, n)];
@@ -126,5 +128,5 @@ byId("sign").addEventListener("click", key.signOut);
 window.addEventListener("hashchange", navigate);
 setInterval(updateCountdowns, 1000);
 key.start(navigate);
-dialog.start(refresh);
+dialog.start(refresh, outcomeOf);
 refresh();

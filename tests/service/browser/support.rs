@@ -62,7 +62,7 @@ async fn cheater_hidden_in_grace_period_is_not_sealed(page: &Page, studio: &Stud
     page.click("#views [href$=hidden]").await?;
     page.click("[data-action=unhide]").await?;
     confirm(page).await?;
-    page.wait_for_text("#outcome", "Kenji is no longer hidden. Scores that were hidden").await
+    page.wait_for_text("#outcome", "Kenji is neither banned nor hidden. Hidden for good by").await
 }
 
 async fn hiding_just_after_seal_names_rank_that_stays(page: &Page, studio: &Studio) -> Result<()> {
@@ -311,7 +311,7 @@ async fn add_backmarkers(studio: &Studio) -> Result<()> {
     studio.name("p59", "Ines").await
 }
 
-async fn open_desk(page: &Page, studio: &Studio, view: &str) -> Result<()> {
+pub(super) async fn open_desk(page: &Page, studio: &Studio, view: &str) -> Result<()> {
     page.open(&format!("{}support#{view}", studio.launcher.url())).await?;
     sign_in(page, &studio.moderator).await?;
     page.wait_for("body[data-page=ready]").await
@@ -327,13 +327,13 @@ pub(super) async fn hide(page: &Page, button: &str, reason: &str) -> Result<()> 
     confirm(page).await
 }
 
-async fn confirm(page: &Page) -> Result<()> {
+pub(super) async fn confirm(page: &Page) -> Result<()> {
     page.click("[open] #go").await?;
     page.wait_for("#outcome[data-state=committed]").await
 }
 
 /// Nothing overflows, and axe finds nothing on a dark phone or a light desktop.
-async fn check_looks(page: &Page, name: &str) -> Result<()> {
+pub(super) async fn check_looks(page: &Page, name: &str) -> Result<()> {
     page.check_screen_sizes(name).await?;
     // Another test reports that axe is missing.
     let Ok(axe) = axe::cached_axe_script() else { return Ok(()) };

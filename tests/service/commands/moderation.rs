@@ -155,10 +155,36 @@ fn display_name_in_place_of_id_is_refused_with_ids() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
+fn hiding_tells_effect_on_later_scores_by_operator() {
+    let desk = Desk::start();
+    for (operator, effect) in [
+        ("best", Some("still beats the player's later ones, unless they are higher")),
+        ("min", Some("unless they are lower")),
+        ("first", Some("still beats all")),
+        ("sum", Some("stays in the sum")),
+        ("latest", None),
+    ] {
+        desk.admin(&format!("boards create {operator} --operator {operator}"));
+        desk.admin(&format!("submit {operator} ann 5"));
+        let told = desk.moderator(&format!("players hide ann --board {operator} --reason x"));
+        match effect {
+            Some(effect) => assert_in_order(&told, &[effect, "players set"]),
+            None => assert_eq!(told, "ann is hidden in 1 ranking of latest\n"),
+        }
+    }
+    desk.admin("boards set laps --season summer");
+    let told = desk.moderator("players hide u1 --board laps --season spring --reason x");
+    assert_eq!(told, "u1 is hidden in 1 ranking of laps\n", "no later score counts there");
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
 fn hidden_player_after_unhide_has_same_place() {
     let desk = Desk::start();
     let before = desk.moderator("top laps");
-    assert_eq!(desk.moderator("players hide u2 --reason odd"), "u2 is hidden on 1 board\n");
+    assert!(
+        desk.moderator("players hide u2 --reason odd").starts_with("u2 is hidden on 1 board\n")
+    );
     assert!(!desk.moderator("top laps").contains("u2"));
     assert_in_order(&desk.moderator("players hidden"), &["REASON", "u2", "odd"]);
     assert_eq!(desk.json("players hidden")["players"][0]["reason"], "odd");
@@ -168,7 +194,7 @@ fn hidden_player_after_unhide_has_same_place() {
     );
 
     let hidden = desk.moderator("players hide u2 --reason cut --board laps --season current");
-    assert_eq!(hidden, "u2 is hidden in 1 ranking of laps\n");
+    assert!(hidden.starts_with("u2 is hidden in 1 ranking of laps\n"), "{hidden}");
     assert_in_order(&desk.moderator("players unhide u2"), &["stay hidden", "spring", "cut"]);
     assert_eq!(desk.moderator("top laps"), before);
     desk.moderator("players hide u2 --reason cut --board laps --season all");

@@ -1,9 +1,11 @@
 //! `leaderboard players hide`, `unhide` and `hidden`: moderation that can be undone.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use clap::Args;
 use http::Method;
+use leaderboard_app_state::rules::{Operator, Order};
 use leaderboard_app_state::text::{format_timestamp, pluralize};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -16,7 +18,7 @@ use crate::output::table::{format_table, or_dash};
 use crate::output::{Output, print_json, print_line, print_progress};
 use crate::scores::input::parse_name;
 use crate::scores::requests::{
-    fetch_all_pages, from_raw_json, player_query, resolve_season, to_json_line,
+    board_path, fetch_all_pages, from_raw_json, player_query, resolve_season, to_json_line,
 };
 
 /// How many sealed rows a message lists.
@@ -52,6 +54,45 @@ struct HiddenPlayer {
     time_ms: u64,
 }
 
+/// The rules of a board that combine a new score with the player's present one.
+#[derive(Deserialize)]
+struct Combining {
+    operator: Operator,
+    order: Order,
+}
+
+impl Combining {
+    /// What a hidden score does to the player's later ones.
+    const fn effect(&self) -> Option<&'static str> {
+        Some(match (self.operator, self.order) {
+            (Operator::Latest, _) => return None,
+            (Operator::Sum, _) => "stays in the sum of the player's later ones",
+            (Operator::First, _) => "still beats all the player's later ones",
+            (Operator::Max, _) | (Operator::Best, Order::Desc) => {
+                "still beats the player's later ones, unless they are higher"
+            }
+            (Operator::Min, _) | (Operator::Best, Order::Asc) => {
+                "still beats the player's later ones, unless they are lower"
+            }
+        })
+    }
+}
+
+/// Names the first board on which one of these hidden scores goes on counting.
+async fn warn_of_later_scores(client: &Client, hidden: &[ProfileScore]) {
+    for board in BTreeSet::from_iter(hidden.iter().filter_map(ProfileScore::open_board)) {
+        let rules = client.request_typed(&Method::GET, &board_path(board), None, None).await;
+        // The change has been made, so a failed read does not fail the command.
+        let Ok::<Combining, _>(rules) = rules else { return };
+        if let Some(effect) = rules.effect() {
+            return print_progress(&format!(
+                "On {board}, the hidden score {effect}.\n\
+                 If only that score is false, correct it with `players set`, and unhide it."
+            ));
+        }
+    }
+}
+
 /// Lists a player's scores that a seal has hidden for good.
 pub(super) async fn warn_of_sealed_scores(client: &Client, player: &str) {
     let target = TargetArgs { player: player.to_owned(), board: None, season: None };
@@ -70,9 +111,12 @@ impl TargetArgs {
         let (path, body) = (self.path(client).await?, json!({ "reason": reason }));
         let answer = send(client, Method::PUT, &path, Some(body), &self.player).await?;
         report(output, &answer, &format!("{} is hidden {}", self.player, self.extent(&answer)));
-        let mut ranked = self.fetch_scores(client).await;
-        ranked.retain(|it| it.is_sealed() && !it.is_hidden());
+        let scores = self.fetch_scores(client).await;
+        let (hidden, mut ranked): (Vec<_>, _) =
+            scores.into_iter().partition(ProfileScore::is_hidden);
+        ranked.retain(ProfileScore::is_sealed);
         self.warn_of_sealed("these ranks stay, because their seasons are sealed", ranked);
+        warn_of_later_scores(client, &hidden).await;
         Ok(())
     }
 

@@ -124,6 +124,11 @@ impl ProfileScore {
         self.state == "sealed"
     }
 
+    /// Its board, if later scores still count in this ranking.
+    pub(super) fn open_board(&self) -> Option<&str> {
+        (self.state == "open").then_some(&self.board)
+    }
+
     pub(super) fn is_on(&self, board: &str) -> bool {
         self.board == board
     }
