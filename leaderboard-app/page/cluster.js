@@ -28,7 +28,8 @@ export function verdict() {
     if (problem === null) return "Asking the nodes…";
     return problem.status === 0 || problem.status >= 500 ? "Nobody answers" : problem.title;
   }
-  const { leader, nodes, votes: { size, serve } } = cluster.view;
+  const { leader, nodes, votes: { size, answer, serve } } = cluster.view;
+  if (answer === 0) return "No node answers";
   if (leader === null || serve * 2 <= size) return "Writes are waiting";
   const missing = nodes.filter((n) => n.votes && !n.serves);
   if (missing.length > 0) {
@@ -54,7 +55,7 @@ function clause(nodes, state) {
 
 /** When the continuous backup last told any node that it is healthy. */
 export function backup() {
-  if (cluster.view === null) return "";
+  if (cluster.view === null || cluster.view.docs.length === 0) return "";
   const { docs, onlyFrom } = cluster.view;
   const age = Math.min(...docs.map((d) => d.backup_age_seconds ?? Infinity));
   const whom = onlyFrom === undefined ? "" : ` to ${node(onlyFrom)}`;
@@ -73,13 +74,15 @@ export function reserve() {
 /** Who leads, and how many answer. */
 export function summary() {
   if (cluster.view === null) return "";
-  const { at, leader, votes: { size, answer } } = cluster.view;
+  const { at, leader, votes: { size, answer, serve } } = cluster.view;
   if (!cluster.current) {
     return `The nodes cannot be asked. This is how they were ${duration(Date.now() - at)} ago.`;
   }
   const leads = leader && `${node(leader.node)} leads in term\u00a0${number(leader.term)}`;
   const majority = answer * 2 > size ? "" : ": no majority";
-  return `${leads ?? "No leader"}\u00a0· ${answer}\u00a0of\u00a0${size}\u00a0answer${majority}`;
+  // A node that is cut off answers this page, but not its leader.
+  const [count, verb] = serve < answer ? [serve, "take\u00a0part"] : [answer, "answer"];
+  return `${leads ?? "No leader"}\u00a0· ${count}\u00a0of\u00a0${size}\u00a0${verb}${majority}`;
 }
 
 /** Every node's own view through the balancer; without one, the view of the node that serves us. */
@@ -125,7 +128,10 @@ function picture(answer) {
   }
   const byId = (a, b) => a.id.localeCompare(b.id, "en", { numeric: true });
   const sorted = [...nodes.values()].sort(byId);
-  for (const n of sorted) n.serves = serves(n, leader);
+  for (const n of sorted) {
+    n.serves = serves(n, leader);
+    if (!n.serves) n.up = undefined; // The balancer only knows that it answers.
+  }
   const all = votes(members, sorted);
   // Without a balancer's verdict on all nodes, there is only that of one node on what it sees.
   const { balancer, findings = teller?.findings ?? [] } = answer;
@@ -162,6 +168,7 @@ function findLeader(docs, newest) {
 /** Whether a node helps the leader: one that is cut off answers us, but not the others. */
 function serves({ id, state, follows }, leader) {
   if (state === "down") return false;
+  if (leader?.members?.some((m) => String(m.id) === id && m.healthy === false)) return false;
   if (leader === null || follows === undefined) return true; // as far as anybody can tell
   return [id, String(follows)].includes(String(leader.node));
 }

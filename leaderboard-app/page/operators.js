@@ -28,6 +28,7 @@
 //                                  pause, resume, cut, reconnect, restart
 
 import { backup, cluster, pollCluster, reserve, summary, verdict } from "./cluster.js";
+import { element, fill } from "./dom.js";
 import { mark } from "./drill.js";
 import * as key from "./key.js";
 import { drawNodes } from "./nodes.js";
@@ -36,7 +37,7 @@ import { drawScene, play } from "./scene.js";
 import { paced, poller } from "./service.js";
 import { drawStatus } from "./status.js";
 import { learn } from "./timeline.js";
-import { $, duration, number, plural, setData, setLines, setText } from "./words.js";
+import { $, duration, number, plural, setData, setText } from "./words.js";
 
 const EVERY_MS = 500;
 
@@ -63,10 +64,18 @@ function drawState() {
   setText($("now-title"), differ ? "The nodes do not hold the same data" : verdict());
   setText($("summary"), summary() + reserve());
   setText($("backup-state"), backup() || "\u00a0");
-  const findings = cluster.current ? cluster.view.findings : [];
-  setLines($("findings"), findings.map((f) => f.text.replace(/`(.*?)`/g, "“$1”")));
-  $("findings").hidden = findings.length === 0;
+  drawFindings(cluster.current ? cluster.view.findings : []);
   setData($("cluster"), { stale: cluster.current ? null : "true" });
+}
+
+/** The pages of the manual that a finding names become links. */
+function drawFindings(findings) {
+  const lines = findings.map((f) => f.text.replace(/`(.*?)`/g, "“$1”"));
+  const list = $("findings");
+  list.hidden = lines.length === 0;
+  if (list.textContent === lines.join("")) return; // a link keeps the focus
+  const link = (part, at) => (at % 2 === 0 ? part : element("a", { href: part }, part));
+  fill(list, lines.map((line) => element("li", {}, ...line.split(/\b(docs\/[\w-]+\.md)/).map(link))));
 }
 
 function drawBalancer({ balancer }) {

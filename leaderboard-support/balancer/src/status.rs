@@ -14,7 +14,7 @@ use http::{HeaderValue, Method, Request, Response};
 use leaderboard_app_http::health::view::{ClusterView, most_authoritative_view};
 use leaderboard_app_http::health::{
     CredentialTrouble, Finding, HealthCheck, report_outdated_nodes, report_replaced_cluster,
-    report_unconfirmed_balancer,
+    report_silent_nodes, report_unconfirmed_balancer,
 };
 use leaderboard_app_http::protection::{Authorities, Guard};
 use leaderboard_app_http::recorder;
@@ -271,8 +271,14 @@ impl StatusHandler {
         }
         let mut said: Vec<_> = asked.join_all().await;
         said.sort_by_key(|(index, _)| *index);
-        let balancer = self.balancer_status(forwarder);
-        let own = balancer.findings();
+        let mut balancer = self.balancer_status(forwarder);
+        let is_silent = said.iter().all(|(_, said)| said.is_err())
+            && !all.iter().any(|it| it.refuses_key() || forwarder.nodes().is_in_other_cluster(it));
+        if is_silent {
+            balancer.outdated_nodes.clear(); // An outage is far more likely.
+        }
+        let mut own = balancer.findings();
+        own.extend((is_silent && all.iter().all(|it| it.is_down())).then(report_silent_nodes));
         let findings = health.next_round(member_views(said.iter().flat_map(|(_, said)| said)), own);
         let nodes = all.iter().zip(said).map(|(node, (_, said))| {
             let now = node.status_report(self.slow_start);

@@ -15,7 +15,8 @@ pub use backup::{BACKUP_TROUBLE_TIME, BackupTrouble};
 pub use credentials::{Credential, CredentialTrouble};
 pub use finding::{Cause, Finding, Severity, append_finding_metric};
 pub use problems::{
-    diagnose, report_outdated_nodes, report_replaced_cluster, report_unconfirmed_balancer,
+    diagnose, report_outdated_nodes, report_replaced_cluster, report_silent_nodes,
+    report_unconfirmed_balancer,
 };
 use tokio::time::Instant;
 use view::ClusterView;

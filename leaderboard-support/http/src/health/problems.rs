@@ -79,6 +79,13 @@ pub fn report_unconfirmed_balancer() -> Finding {
     Cause::BalancerUnconfirmed.to_finding(text.to_owned())
 }
 
+/// For a balancer that reaches no node at all.
+pub fn report_silent_nodes() -> Finding {
+    let text = "no node answers the balancer: start or resume the nodes. If they run, check the \
+        network, and the addresses in its --nodes";
+    Cause::NoAnswer.to_finding(text.to_owned())
+}
+
 /// For a balancer whose nodes have left the cluster that it has confirmed.
 pub fn report_replaced_cluster(balancer: &str) -> Finding {
     Cause::ClusterReplaced.to_finding(format!(

@@ -15,7 +15,7 @@ use tokio::time::{MissedTickBehavior, sleep, timeout};
 
 mod tally;
 
-use tally::Tally;
+use tally::{POINTS, Tally};
 
 use crate::client::keyed_write::KeyedWrite;
 use crate::client::request_error::RequestError;
@@ -177,7 +177,7 @@ async fn write_scores(work: &Arc<Workload>) {
         let Some(player) = work.lock_tally().take_idle_player() else { continue };
         let work = Arc::clone(work);
         load.send(async move {
-            let score = json!({ "player": player_name(player), "score": 1 });
+            let score = json!({ "player": player_name(player), "score": POINTS });
             if work.retry_until_success(Method::POST, "/scores", &score).await {
                 work.lock_tally().record_ack(player, Instant::now());
             }

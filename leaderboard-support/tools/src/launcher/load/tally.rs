@@ -1,11 +1,15 @@
 //! Accounts for every written score. It is pure: the caller passes the time.
 //!
-//! Each score is one point for a player who has no other score under way. The player gets the next
+//! Each score is [`POINTS`] for a player who has no other score under way. The player gets the next
 //! one only after this one was seen on the board. So no sum can hide a lost score behind a doubled
 //! one.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
+
+/// The value of each score. Visitors can write to the board too, but hardly a multiple of this
+/// prime, so their points pass neither for a lost score nor for a doubled one.
+pub(super) const POINTS: i64 = 10_007;
 
 /// The time span of one bar, and the number of bars.
 const BAR: Duration = Duration::from_millis(500);
@@ -87,7 +91,7 @@ impl Tally {
     /// Counts the acknowledged score of this player.
     pub(super) fn record_ack(&mut self, player: usize, now: Instant) {
         let player = &mut self.players[player];
-        player.points = player.points.map(|points| points + 1);
+        player.points = player.points.map(|points| points + POINTS);
         player.waits = false;
         self.acknowledged += 1;
         self.longest = self.longest_ack_gap(now);
@@ -121,8 +125,10 @@ impl Tally {
                 continue;
             }
             let missing = player.points.unwrap_or(*has) - has;
-            self.lost += u64::try_from(missing).unwrap_or(0);
-            self.doubled += u64::try_from(-missing).unwrap_or(0);
+            if missing % POINTS == 0 || *has == 0 {
+                self.lost += u64::try_from(missing / POINTS).unwrap_or(0);
+                self.doubled += u64::try_from(-missing / POINTS).unwrap_or(0);
+            }
             player.points = Some(*has);
             if !player.is_free {
                 player.is_free = true;
@@ -165,13 +171,13 @@ impl Tally {
 mod tests {
     use super::*;
 
-    /// Two players, of whom the first has four points from earlier.
+    /// Two players, of whom the first has four scores from earlier.
     fn two_player_tally(now: Instant) -> Tally {
         let mut tally = Tally::new(2, now);
         tally.reset_counts(now);
         assert_eq!(tally.take_idle_player(), None, "nothing is known of the board");
         let before = tally.snapshot_before_read();
-        tally.verify_against_board(&before, &[4, 0]);
+        tally.verify_against_board(&before, &[4 * POINTS, 0]);
         assert!(tally.is_fully_verified());
         tally
     }
@@ -192,7 +198,7 @@ mod tests {
             assert_eq!(tally.take_idle_player(), None, "the board has to be read first");
             for _ in 0..2 {
                 let before = tally.snapshot_before_read();
-                tally.verify_against_board(&before, &board);
+                tally.verify_against_board(&before, &board.map(|scores| scores * POINTS));
                 assert_eq!(lost_and_duplicate_counts(&tally), found, "{board:?}");
             }
             assert_eq!((tally.acknowledged, tally.take_idle_player()), (2, Some(0)));
@@ -204,8 +210,20 @@ mod tests {
         let now = Instant::now();
         let mut tally = two_player_tally(now);
         let before = tally.snapshot_before_read();
-        tally.verify_against_board(&before, &[3, 0]);
+        tally.verify_against_board(&before, &[3 * POINTS, 0]);
         assert_eq!(lost_and_duplicate_counts(&tally), [1, 0]);
+    }
+
+    #[test]
+    fn points_of_visitor_count_as_neither_lost_nor_doubled() {
+        for added in [1, -1, 1_000_000] {
+            let mut tally = two_player_tally(Instant::now());
+            let before = tally.snapshot_before_read();
+            tally.verify_against_board(&before, &[4 * POINTS + added, added]);
+            assert_eq!(lost_and_duplicate_counts(&tally), [0, 0], "{added}");
+            tally.verify_against_board(&before, &[3 * POINTS + added, POINTS + added]);
+            assert_eq!(lost_and_duplicate_counts(&tally), [1, 1], "the check goes on");
+        }
     }
 
     #[test]
@@ -214,10 +232,10 @@ mod tests {
         let mut tally = two_player_tally(now);
         let before = tally.snapshot_before_read();
         tally.take_idle_player();
-        tally.verify_against_board(&before, &[5, 0]); // The board has the score, but its answer is late.
+        tally.verify_against_board(&before, &[5 * POINTS, 0]); // The board has the score, but its answer is late.
         let before = tally.snapshot_before_read();
         tally.record_ack(0, now);
-        tally.verify_against_board(&before, &[4, 0]); // The board was read before the score counted.
+        tally.verify_against_board(&before, &[4 * POINTS, 0]); // The board was read before the score counted.
         assert_eq!(lost_and_duplicate_counts(&tally), [0, 0]);
         assert!(!tally.is_fully_verified());
     }
