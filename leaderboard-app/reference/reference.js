@@ -1,17 +1,21 @@
 // Shows /openapi.json to people. All but the grouping comes from that document.
 
 import { element, prose } from "./elements.js";
+import { commands, exampleOf } from "./examples.js";
 import { fields, shape } from "./schemas.js";
 
 const $ = (id) => document.getElementById(id);
 const METHODS = ["get", "put", "post", "patch", "delete"];
+const RETRY_MS = 2000;
+const REQUEST_MS_MAX = 30_000;
 
 // The operations by task, the most needed first. The document's tags are too coarse for that, and
 // must stay: generated clients take their names from them.
 const TASKS = [
   {
     name: "Submit scores, read ranks",
-    description: "To try the examples, [create the board](#setBoard) `race`, or use the board `default`, which exists from the start.",
+    description: "The examples run in the order of this page, on a new `leaderboard cluster`. They change data: the first one creates the board `race`, which most others need. "
+      + "If the cluster has [API keys](/docs/protection.md#api-keys), add `-H 'Authorization: Bearer KEY'`.",
     ids: ["submitScores", "top", "getPlayer", "around", "getPlayers", "ranks", "distribution", "followBoard"],
   },
   {
@@ -27,7 +31,7 @@ const TASKS = [
   {
     name: "Run seasons",
     description: "End a season, review its top, and make its ranks final.",
-    ids: ["listSeasons", "endSeason", "review", "sealSeason", "reopenSeason"],
+    ids: ["listSeasons", "endSeason", "review", "reopenSeason", "sealSeason"],
   },
   {
     name: "Find and name players",
@@ -66,29 +70,6 @@ const TASKS = [
 const paragraphs = (text = "") =>
   text.split("\n\n").filter(Boolean).map((part) => element("p", {}, prose(part)));
 
-const quoted = (text) => `'${text.replaceAll("'", "'\\''")}'`;
-
-/** The first example of a body or an answer. */
-function exampleOf(content) {
-  const first = Object.values(content?.examples ?? {})[0];
-  return content?.example ?? first?.value;
-}
-
-/** What to type to try an operation, with the examples of its document. */
-function command(method, path, operation, parameters) {
-  let target = path;
-  for (const { name, in: place, example } of parameters) {
-    if (place === "path") target = target.replace(`{${name}}`, encodeURIComponent(example ?? name));
-  }
-  const words = ["curl"];
-  if (operation.responses["200"]?.content?.["text/event-stream"]) words.push("-N");
-  const body = exampleOf(operation.requestBody?.content?.["application/json"]);
-  if (method !== "get" && !(method === "post" && body)) words.push(`-X ${method.toUpperCase()}`);
-  words.push(quoted(location.origin + target));
-  if (body) words.push("\\\n  --json", quoted(JSON.stringify(body)));
-  return words.join(" ");
-}
-
 function described(title, rows) {
   if (rows.length === 0) return null;
   return element("section", {}, element("h4", {}, title), element("dl", { class: "fields" }, rows));
@@ -114,14 +95,13 @@ function answer([status, response], whole) {
     element("details", {}, element("summary", {}, line), element("dl", { class: "fields" }, rows)));
 }
 
-function operationCard(method, path, operation, whole) {
-  const target = (reference) => reference.split("/").slice(1).reduce((at, key) => at[key], whole);
-  const parameters = operation.parameters.map((it) => (it.$ref ? target(it.$ref) : it));
+function operationCard(operation, operations, whole) {
+  const { method, path, parameters } = operation;
   const body = operation.requestBody?.content?.["application/json"]?.schema;
   const success = Object.entries(operation.responses).find(([status]) => status < 300)?.[1];
   const example = exampleOf(success?.content?.["application/json"]);
   const try_ = element("pre", { tabindex: "0", "aria-label": "Example" },
-    command(method, path, operation, parameters));
+    element("span", { class: "command" }, commands(operation, operations)));
   if (example !== undefined) {
     try_.append("\n\n", element("span", { class: "reply" }, JSON.stringify(example, null, 2)));
   }
@@ -142,37 +122,52 @@ function operationCard(method, path, operation, whole) {
 }
 
 /** The tasks with their operations. During an upgrade, the document may be of another release. */
-function byTask(operations) {
-  const byId = new Map(operations.map((it) => [it[2].operationId, it]));
+function byTask(byId) {
   const unlisted = [...byId.keys()].filter((id) => !TASKS.some(({ ids }) => ids.includes(id)));
   return [...TASKS, { name: "Other requests", ids: unlisted }]
     .map((task) => ({ ...task, those: task.ids.map((id) => byId.get(id)).filter(Boolean) }))
     .filter(({ those }) => those.length > 0);
 }
 
+/** The operations by their ids, each with its method, its path, and its resolved parameters. */
+function operationsOf(whole) {
+  const target = (reference) => reference.split("/").slice(1).reduce((at, key) => at[key], whole);
+  return new Map(Object.entries(whole.paths).flatMap(([path, methods]) =>
+    METHODS.filter((method) => methods[method]).map((method) => {
+      const operation = methods[method];
+      const parameters = operation.parameters.map((it) => (it.$ref ? target(it.$ref) : it));
+      return [operation.operationId, { ...operation, method, path, parameters }];
+    })));
+}
+
 function show(whole) {
-  const operations = Object.entries(whole.paths).flatMap(([path, methods]) =>
-    METHODS.filter((method) => methods[method]).map((method) => [method, path, methods[method]]));
+  const operations = operationsOf(whole);
   $("operations").append(element("section", { class: "intro" }, paragraphs(whole.info.description)));
   for (const { name, description, those } of byTask(operations)) {
-    const links = those.map(([method, , operation]) =>
-      element("li", {}, element("a", { href: `#${operation.operationId}` },
-        element("b", { class: `method ${method}` }, method), " ", operation.summary)));
+    const links = those.map(({ method, operationId, summary }) =>
+      element("li", {}, element("a", { href: `#${operationId}` },
+        element("b", { class: `method ${method}` }, method), " ", summary)));
     $("contents").append(element("h2", {}, name), element("ul", {}, links));
     $("operations").append(element("section", { class: "group" },
       element("h2", {}, name), element("p", { class: "sub" }, prose(description)),
-      those.map(([method, path, operation]) => operationCard(method, path, operation, whole))));
+      those.map((operation) => operationCard(operation, operations, whole))));
   }
   // What the address names was not there when the browser looked for it.
   document.getElementById(decodeURIComponent(location.hash.slice(1)))?.scrollIntoView();
 }
 
-try {
+/** Asks until the document comes. */
+async function load() {
   // Not relative to the page's address, which may have a password that `fetch` refuses.
-  const response = await fetch(new URL("openapi.json", location.origin + location.pathname));
-  if (!response.ok) throw new Error(`${response.status}`);
-  show(await response.json());
-} catch (error) {
-  $("failed").hidden = false;
-  console.error(error);
+  const address = new URL("openapi.json", location.origin + location.pathname);
+  for (;;) {
+    const whole = await fetch(address, { signal: AbortSignal.timeout(REQUEST_MS_MAX) })
+      .then((response) => (response.ok ? response.json() : null))
+      .catch(() => null);
+    $("failed").hidden = whole !== null;
+    if (whole !== null) return whole;
+    await new Promise((done) => setTimeout(done, RETRY_MS));
+  }
 }
+
+show(await load());

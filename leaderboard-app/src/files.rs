@@ -25,7 +25,8 @@ impl StaticFile {
 }
 
 /// Replaces each link to a file that nodes do not serve with its text and the file's path in the
-/// repository. Nodes serve only some pages of the manual, and these link to the others.
+/// repository. Nodes serve the service's manual, which also links to source files and to the
+/// library's guide.
 fn unlink_unserved_files(mut markdown: &str) -> String {
     let mut served = String::with_capacity(markdown.len());
     while let Some((before, rest)) = markdown.split_once("](")
@@ -80,8 +81,10 @@ pub(crate) static FILES: &[StaticFile] = files! {
     "/cluster.js" SCRIPT "page/cluster.js"
     "/dom.js" SCRIPT "page/dom.js"
     "/drill.js" SCRIPT "page/drill.js"
+    "/files.js" SCRIPT "page/files.js"
     "/icon.svg" SVG "page/icon.svg"
     "/key.js" SCRIPT "page/key.js"
+    "/leaderboard.js" SCRIPT "page/leaderboard.js"
     "/live.js" SCRIPT "page/live.js"
     "/lookup.js" SCRIPT "page/lookup.js"
     "/me.js" SCRIPT "page/me.js"
@@ -89,6 +92,9 @@ pub(crate) static FILES: &[StaticFile] = files! {
     "/operators.js" SCRIPT "page/operators.js"
     "/orders.js" SCRIPT "page/orders.js"
     "/ranking.js" SCRIPT "page/ranking.js"
+    "/reasons.js" SCRIPT "page/reasons.js"
+    "/receipts.js" SCRIPT "page/receipts.js"
+    "/reload.js" SCRIPT "page/reload.js"
     "/scene.js" SCRIPT "page/scene.js"
     "/scores.js" SCRIPT "page/scores.js"
     "/service.js" SCRIPT "page/service.js"
@@ -99,6 +105,7 @@ pub(crate) static FILES: &[StaticFile] = files! {
     "/support-changes.js" SCRIPT "page/support-changes.js"
     "/support-dialog.js" SCRIPT "page/support-dialog.js"
     "/support-lists.js" SCRIPT "page/support-lists.js"
+    "/support-outcome.js" SCRIPT "page/support-outcome.js"
     "/support-parts.js" SCRIPT "page/support-parts.js"
     "/support-player.js" SCRIPT "page/support-player.js"
     "/support-review.js" SCRIPT "page/support-review.js"
@@ -106,12 +113,42 @@ pub(crate) static FILES: &[StaticFile] = files! {
     "/support.js" SCRIPT "page/support.js"
     "/timeline.js" SCRIPT "page/timeline.js"
     "/words.js" SCRIPT "page/words.js"
+    "/docs/" MARKDOWN "docs/README.md"
+    "/docs/README.md" MARKDOWN "docs/README.md"
+    "/docs/backup.md" MARKDOWN "docs/backup.md"
+    "/docs/balancer.md" MARKDOWN "docs/balancer.md"
+    "/docs/benchmarks.md" MARKDOWN "docs/benchmarks.md"
+    "/docs/clients.md" MARKDOWN "docs/clients.md"
+    "/docs/command-line.md" MARKDOWN "docs/command-line.md"
+    "/docs/commands.md" MARKDOWN "docs/commands.md"
+    "/docs/containers.md" MARKDOWN "docs/containers.md"
+    "/docs/deploy.md" MARKDOWN "docs/deploy.md"
+    "/docs/engines.md" MARKDOWN "docs/engines.md"
     "/docs/errors.md" MARKDOWN "docs/errors.md"
     "/docs/freshness.md" MARKDOWN "docs/freshness.md"
-    "/docs/stream.md" MARKDOWN "docs/stream.md"
+    "/docs/guarantees.md" MARKDOWN "docs/guarantees.md"
+    "/docs/import.md" MARKDOWN "docs/import.md"
+    "/docs/inspect.md" MARKDOWN "docs/inspect.md"
+    "/docs/interface.md" MARKDOWN "docs/interface.md"
+    "/docs/monitor.md" MARKDOWN "docs/monitor.md"
+    "/docs/nodes.md" MARKDOWN "docs/nodes.md"
+    "/docs/one-machine.md" MARKDOWN "docs/one-machine.md"
     "/docs/protection.md" MARKDOWN "docs/protection.md"
+    "/docs/recipes.md" MARKDOWN "docs/recipes.md"
+    "/docs/recovery.md" MARKDOWN "docs/recovery.md"
+    "/docs/redis.md" MARKDOWN "docs/redis.md"
+    "/docs/scale.md" MARKDOWN "docs/scale.md"
+    "/docs/seasons.md" MARKDOWN "docs/seasons.md"
+    "/docs/stream.md" MARKDOWN "docs/stream.md"
+    "/docs/support.md" MARKDOWN "docs/support.md"
+    "/docs/trouble.md" MARKDOWN "docs/trouble.md"
+    "/docs/undo.md" MARKDOWN "docs/undo.md"
+    "/docs/upgrade.md" MARKDOWN "docs/upgrade.md"
+    "/docs/images/archive.svg" SVG "docs/images/archive.svg"
+    "/docs/images/machines.svg" SVG "docs/images/machines.svg"
     "/docs" HTML "reference/index.html"
     "/docs/elements.js" SCRIPT "reference/elements.js"
+    "/docs/examples.js" SCRIPT "reference/examples.js"
     "/docs/reference.css" CSS "reference/reference.css"
     "/docs/reference.js" SCRIPT "reference/reference.js"
     "/docs/schemas.js" SCRIPT "reference/schemas.js"
@@ -170,8 +207,8 @@ mod tests {
         let kept = "[a](errors.md#internal), [b](#c), [d](https://example.com/e.md), [[1]] (f)";
         assert_eq!(unlink_unserved_files(kept), kept);
         assert_eq!(
-            unlink_unserved_files("[1] [Ban](recipes.md#ban) or [upgrade](../CHANGELOG.md)."),
-            "[1] Ban (docs/recipes.md#ban in the repository) or upgrade (CHANGELOG.md in the repository)."
+            unlink_unserved_files("[1] [Call](typed.md#calls) or [upgrade](../CHANGELOG.md)."),
+            "[1] Call (docs/typed.md#calls in the repository) or upgrade (CHANGELOG.md in the repository)."
         );
     }
 
@@ -187,7 +224,7 @@ mod tests {
         for (from, page) in &pages {
             let starts = page.split(" href=\"").skip(1).chain(page.split(" src=\"").skip(1));
             let targets = starts.map(|rest| rest.split_once('"').unwrap().0);
-            for target in targets.filter(|target| !target.starts_with("https://")) {
+            for target in targets.filter(|target| !target.contains("://")) {
                 let (name, anchor) = target.split_once('#').unwrap_or((target, ""));
                 let path = match name {
                     "" => (*from).to_owned(),
@@ -198,6 +235,17 @@ mod tests {
                     let headings = pages[&*path].matches(&format!(" id=\"{anchor}\"")).count();
                     assert_eq!(headings, 1, "{from}: {target}");
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn served_manual_lacks_only_pages_of_library() {
+        let library = ["bytes", "database", "groups", "library", "library-operations", "typed"];
+        for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs")).unwrap() {
+            let name = file.unwrap().file_name().into_string().unwrap();
+            if let Some(page) = name.strip_suffix(".md").filter(|page| *page != "SUMMARY") {
+                assert_eq!(is_unserved_file(&name), library.contains(&page), "{name}");
             }
         }
     }

@@ -35,7 +35,10 @@ mod axe;
 mod chrome;
 pub(crate) mod launcher;
 mod nginx;
+mod outages;
+mod outcomes;
 mod page;
+mod reference;
 mod setups;
 mod studio;
 mod support;
@@ -98,7 +101,9 @@ pub(crate) fn trials() -> Vec<Trial> {
             Test::Launcher(|page, url| Box::pin(faults_injected_from_ui_lose_no_scores(page, url))),
         ),
     ];
-    trials.extend(support::TESTS.iter().map(|&(name, test)| any_trial(name, test)));
+    for tests in [support::TESTS, outcomes::TESTS, outages::TESTS, reference::TESTS] {
+        trials.extend(tests.iter().map(|&(name, test)| any_trial(name, test)));
+    }
     let lacks_nginx = nginx::find().is_err() && !must_not_skip();
     for &(name, test) in setups::TESTS {
         trials.push(crate::skip_if(lacks_nginx, any_trial(name, test)));
@@ -429,7 +434,7 @@ async fn unanswered_file_counts_once_after_another_was_chosen(
     page.open(&cluster.url()).await?;
     page.lose_next_write_response().await?;
     page.choose_file("#import-file", &file).await?;
-    page.wait_for_text("#file-told", "The service does not answer").await?;
+    page.wait_for_text("#file-told", "The service does not answer. The rows of this file may").await?;
     page.choose_file("#import-file", &other).await?;
     page.wait_for("#import-anyway").await?;
     page.choose_file("#import-file", &file).await?;

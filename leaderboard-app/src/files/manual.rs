@@ -23,6 +23,8 @@ pub(crate) fn render(markdown: &str) -> String {
                 let heading = format!("<{level} id=\"{anchor}\">{link}</{level}>");
                 text.push(Event::Html(heading.into()));
             }
+            // An alignment would become an inline style, which the security policy forbids.
+            Event::Start(Tag::Table(_)) => text.push(Event::Start(Tag::Table(Vec::new()))),
             other => text.push(other),
         }
     }

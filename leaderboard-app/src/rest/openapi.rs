@@ -13,15 +13,13 @@ use tokio::sync::OnceCell;
 use super::admin::{backup, cluster, events, log, metrics, operations, reset_time};
 use super::boards;
 use super::boards::{rankings, stream, votes};
-use super::common::page;
+use super::common::page::{self, FileHandler};
 use super::common::problem::{Code, Problem};
 use super::common::router::Routes;
 
 const _: () = assert!(
     leaderboard_app_http::openapi::NAME_BYTES_MAX == leaderboard_app_state::types::NAME_BYTES_MAX
 );
-
-type FileHandler = Box<dyn Fn(&Request) -> Response + Send + Sync>;
 
 /// Serves the description. Made at the first request, so that a start does not wait for it.
 /// The lock keeps the work of a request that is cancelled meanwhile.
@@ -42,7 +40,7 @@ async fn serve(request: Request) -> Result<Response, Problem> {
     let handler = made.map_err(|error| {
         Problem::client_error(Code::Internal, format!("The description failed: {error}."))
     })?;
-    Ok(handler(&request))
+    Ok(handler(request.headers()))
 }
 
 fn build_document() -> Document {

@@ -22,6 +22,9 @@ pub(crate) const ROUND_TRIP_MAX: Duration = Duration::from_millis(2500);
 /// TCP, TLS, the first probe and the upgrade take a round trip each.
 pub(crate) const OPEN_TIMEOUT: Duration = ROUND_TRIP_MAX.saturating_mul(4);
 
+/// Responds to a `GET` with this path and these headers, if it has the file.
+pub type FileFallback = fn(&str, &http::HeaderMap) -> Option<leaderboard_app_http::body::Response>;
+
 /// Options of `leaderboard balancer`.
 #[derive(Clone, Debug, clap::Args)]
 #[non_exhaustive]
@@ -137,6 +140,9 @@ pub struct Options {
     /// See [`BalancerConfig::launcher`].
     #[arg(long, value_name = "SOCKET", hide = true)]
     pub launcher: Option<PathBuf>,
+    /// See [`BalancerConfig::file_fallback`].
+    #[arg(skip)]
+    pub file_fallback: Option<FileFallback>,
 }
 
 impl Options {
@@ -203,6 +209,9 @@ pub struct BalancerConfig {
     /// The Unix socket of the launcher, through which the operators' page can kill, pause and cut
     /// off nodes. `leaderboard cluster` sets it.
     pub launcher: Option<PathBuf>,
+    /// The files of the pages, for when no node serves them: a page that loads can say what is
+    /// wrong, and goes on when the nodes are back.
+    pub file_fallback: Option<FileFallback>,
 }
 
 impl BalancerConfig {
@@ -231,6 +240,7 @@ impl BalancerConfig {
             head_bytes_max: 16 << 10,
             protection: Protection::default(),
             launcher: None,
+            file_fallback: None,
         }
     }
 
@@ -250,6 +260,7 @@ impl BalancerConfig {
             drain_timeout: args.drain_timeout,
             connections_max: args.connections_max,
             launcher: args.launcher,
+            file_fallback: args.file_fallback,
             ..Self::new(listen, args.nodes)
         })
     }

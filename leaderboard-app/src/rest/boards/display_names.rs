@@ -25,8 +25,11 @@ use crate::rest::common::response::json;
 use crate::rest::common::spelling;
 use crate::rest::common::write::WriteOptions;
 
-/// Maximum and default number of results.
-const RESULTS_MAX: i64 = 100;
+/// The maximum number of results in a ranking, which anybody may search.
+const ROWS_MAX: i64 = 100;
+/// The same among all players: a moderator must reach each of many namesakes.
+const PLAYERS_MAX: i64 = 1000;
+/// The default number of results.
 const RESULTS: i64 = 20;
 
 #[derive(Serialize, JsonSchema)]
@@ -64,11 +67,11 @@ struct Search {
 }
 
 impl Search {
-    fn from_params(params: &mut Params) -> Result<Self, Problem> {
+    fn from_params(params: &mut Params, results_max: i64) -> Result<Self, Problem> {
         let text = spelling::normalize(&params.text("name")?.unwrap_or_default());
         Ok(Self {
             text,
-            results: params.integer("n", 1..=RESULTS_MAX)?.unwrap_or(RESULTS) as usize,
+            results: params.integer("n", 1..=results_max)?.unwrap_or(RESULTS) as usize,
         })
     }
 
@@ -99,7 +102,7 @@ struct FoundPlayers<'a> {
 pub(super) async fn find_players(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let mut params = Params::from_query(request.uri().query(), &["name", "n", PARAMETER])?;
     let reading = ReadOptions::from_request(&request, &mut params, api.request_timeout)?;
-    let search = Search::from_params(&mut params)?;
+    let search = Search::from_params(&mut params, PLAYERS_MAX)?;
     let look = |state: &Leaderboard| {
         let (players, more) = search.first(state.find_players(&search.text));
         let players = players.map(|player| FoundPlayer {
@@ -130,7 +133,7 @@ pub(super) async fn find_rows(api: Arc<Api>, request: Request) -> Result<Respons
     // A search that gives up finds other players at another node.
     let query =
         RankingQuery::from_request(&request, &mut params, api.request_timeout)?.with_body_in_etag();
-    let search = Search::from_params(&mut params)?;
+    let search = Search::from_params(&mut params, ROWS_MAX)?;
     let look = |view: RankingView<'_>| {
         let (players, more) = search.first(view.scores.find_players(&search.text));
         let rows = players
@@ -142,7 +145,7 @@ pub(super) async fn find_rows(api: Arc<Api>, request: Request) -> Result<Respons
     query.read_ranking(&api, &board, look).await
 }
 
-fn as_search(operation: Operation<'_>) -> Operation<'_> {
+fn as_search(operation: Operation<'_>, results_max: i64) -> Operation<'_> {
     operation
         .with_description(
             "First the player with this id, then equal display names, then longer ones, then those with such a word.",
@@ -152,10 +155,11 @@ fn as_search(operation: Operation<'_>) -> Operation<'_> {
             "An id, or the beginning of a display name or of a word in it. Case, width and accents do not matter.",
             &json!({ "type": "string" }),
         )
+        .with_example("alice")
         .query(
             "n",
             "Number of players; default 20.",
-            &json!({ "type": "integer", "minimum": 1, "maximum": RESULTS_MAX }),
+            &json!({ "type": "integer", "minimum": 1, "maximum": results_max }),
         )
         .board_read()
 }
@@ -163,15 +167,17 @@ fn as_search(operation: Operation<'_>) -> Operation<'_> {
 pub(super) fn add_to_openapi(document: &mut Document) {
     let (player, display_name) = ("alice", Some("Alice"));
     let players = vec![FoundPlayer { player, display_name, banned: false, hidden: false }];
-    as_search(document.operation(&routes::FIND_PLAYERS, "findPlayers", "Find players"))
-        .json_response(StatusCode::OK, "The players", &FoundPlayers { players, more: false })
-        .finish();
+    as_search(
+        document.operation(&routes::FIND_PLAYERS, "findPlayers", "Find players"),
+        PLAYERS_MAX,
+    )
+    .json_response(StatusCode::OK, "The players", &FoundPlayers { players, more: false })
+    .finish();
     let rows = FoundRows { head: Head::EXAMPLE, rows: vec![RowJson::EXAMPLE], more: false };
-    with_season_param(as_search(document.operation(
-        &routes::FIND_ROWS,
-        "findRows",
-        "Find players in a ranking",
-    )))
+    with_season_param(as_search(
+        document.operation(&routes::FIND_ROWS, "findRows", "Find players in a ranking"),
+        ROWS_MAX,
+    ))
     .json_response(StatusCode::OK, "Their rows", &rows)
     .finish();
     let name = json!({ "type": "string", "minLength": 1, "maxLength": DISPLAY_NAME_BYTES_MAX });

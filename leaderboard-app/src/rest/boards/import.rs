@@ -401,7 +401,11 @@ impl RefusedRows {
 pub(super) fn add_to_openapi(document: &mut Document) {
     let text = json!({ "type": "string" });
     // Generators of clients send files only with this media type.
-    let content = json!({ "application/octet-stream": { "schema": { "type": "string", "format": "binary" } } });
+    let file = json!({
+        "schema": { "type": "string", "format": "binary" },
+        "example": "player,score\nalice,10\ncarol,8\nbob,many\ndave,7",
+    });
+    let content = json!({ "application/octet-stream": file });
     let description = format!(
         "The file has at most 1 MiB; `leaderboard import` takes longer ones. Bad rows are listed, and the others count. \
          `Content-Type` is any of `{}`.",

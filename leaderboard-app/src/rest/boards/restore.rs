@@ -109,7 +109,11 @@ pub(super) fn add_to_openapi(document: &mut Document) {
     document
         .operation(&routes::RESTORE_BOARD, "restoreBoard", "Take a step of the restore of a board")
         .with_description("For `leaderboard backup restore-board`. The board appears at `finish`.")
-        .json_body(true, &schema, &json!({ "cancel": { "value": { "step": "cancel", "id": 7 } } }))
+        .json_body(
+            true,
+            &schema,
+            &json!({ "begin": { "value": { "step": "begin", "replace": true } } }),
+        )
         .conditional_write()
         .problem_codes(&[
             Code::CrossOrigin,

@@ -218,7 +218,7 @@ pub(super) fn schema() -> Value {
 
 pub(super) fn openapi_examples() -> Value {
     json!({
-        "best of the week": { "value": { "windows": ["week"] } },
+        "a week and a season": { "value": { "windows": ["week"], "season": "spring" } },
         "race": { "value": { "order": "asc", "bounds": { "min": 0 }, "format": "time", "decimals": 3 } },
         "best hundred": { "value": { "operator": "best", "capacity": 100 } },
     })

@@ -1,5 +1,6 @@
 //! Serves the static [files](crate::files).
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
@@ -7,14 +8,14 @@ use http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, REFERRER_POLICY, VARY,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::body::{Body, Response};
 use leaderboard_app_http::etag::{IfNoneMatch, strong_etag};
 use leaderboard_app_http::openapi::Document;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::accept::prefers_html_to_markdown;
 use super::router::Routes;
-use crate::files::{FILES, HTML, MARKDOWN, manual};
+use crate::files::{FILES, HTML, MARKDOWN, StaticFile, manual};
 
 /// The content security policy: only our own files, no inline code, no frames. The guard opens the
 /// ranking to frames on the sites of `--cors-origin`.
@@ -24,43 +25,58 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 const CROSS_ORIGIN_OPENER_POLICY: HeaderName =
     HeaderName::from_static("cross-origin-opener-policy");
 
+pub(crate) type FileHandler = Box<dyn Fn(&HeaderMap) -> Response + Send + Sync>;
+
 /// Adds a route for each file.
 pub(crate) fn routes(routes: Routes, accepts_tokens: bool) -> Routes {
     FILES.iter().fold(routes, |routes, file| {
-        let mut body = file.body();
-        if file.media_type == MARKDOWN {
-            return routes.file_route(file.path, manual_handler(body));
-        }
-        if accepts_tokens && file.path == "/words.js" {
-            let script = String::from_utf8_lossy(&body);
-            body = script.replace("TRUSTS_METADATA = true", "TRUSTS_METADATA = false").into();
-        }
-        routes.file_route(file.path, file_handler(file.media_type, body))
+        let handler = handler_of(file, accepts_tokens);
+        routes.file_route(file.path, move |request| handler(request.headers()))
     })
 }
 
+/// Responds with a file in place of the nodes: the balancer's `FileFallback`.
+pub(crate) fn fallback(path: &str, asked: &HeaderMap) -> Option<Response> {
+    // The nodes may accept player tokens, so these pages trust no metadata.
+    static HANDLERS: LazyLock<BTreeMap<&str, FileHandler>> =
+        LazyLock::new(|| FILES.iter().map(|file| (file.path, handler_of(file, true))).collect());
+    HANDLERS.get(path).map(|handler| handler(asked))
+}
+
+fn handler_of(file: &'static StaticFile, accepts_tokens: bool) -> FileHandler {
+    if file.media_type == MARKDOWN {
+        return Box::new(manual_handler(file));
+    }
+    let mut body = file.body();
+    if accepts_tokens && file.path == "/words.js" {
+        let script = String::from_utf8_lossy(&body);
+        body = script.replace("TRUSTS_METADATA = true", "TRUSTS_METADATA = false").into();
+    }
+    Box::new(file_handler(file.media_type, body))
+}
+
 /// Responds with a page of the manual: as HTML to browsers, and as Markdown to other clients.
-fn manual_handler(markdown: Bytes) -> impl Fn(&Request) -> Response + Send + Sync + 'static {
-    let as_markdown = file_handler(MARKDOWN, markdown.clone());
-    // Most nodes are never asked for it, so their start does not wait for it.
-    let as_html = LazyLock::new(move || {
-        file_handler(HTML, manual::render(&String::from_utf8_lossy(&markdown)).into())
+fn manual_handler(file: &'static StaticFile) -> impl Fn(&HeaderMap) -> Response + Send + Sync {
+    // Most nodes are never asked for these, so their start does not wait for them.
+    let as_markdown = LazyLock::new(|| file_handler(MARKDOWN, file.body()));
+    let as_html = LazyLock::new(|| {
+        file_handler(HTML, manual::render(&String::from_utf8_lossy(&file.body())).into())
     });
-    move |request| {
-        let wants_html = prefers_html_to_markdown(request.headers());
-        let mut response = if wants_html { as_html(request) } else { as_markdown(request) };
+    move |asked| {
+        let wants_html = prefers_html_to_markdown(asked);
+        let mut response = if wants_html { as_html(asked) } else { as_markdown(asked) };
         response.headers_mut().append(VARY, HeaderValue::from_static("Accept"));
         response
     }
 }
 
-/// Responds with a file.
+/// Responds with a file, to a request with these headers.
 pub(crate) fn file_handler(
     media_type: &'static str,
     content: Bytes,
-) -> impl Fn(&Request) -> Response + Send + Sync + 'static {
+) -> impl Fn(&HeaderMap) -> Response + Send + Sync + 'static {
     let tag = strong_etag(&format!("{:032x}", xxh3_128(&content)));
-    move |request| file_response(media_type, &content, &tag, request.headers())
+    move |asked| file_response(media_type, &content, &tag, asked)
 }
 
 pub(crate) fn add_to_openapi(document: &mut Document) {

@@ -199,6 +199,14 @@ impl<'d> Operation<'d> {
         self.problem_codes(&[Code::WrongType, Code::OutOfRange])
     }
 
+    /// Gives the last parameter a value, which the example on `/docs` sends.
+    pub fn with_example(mut self, value: &str) -> Self {
+        if let Some(parameter) = self.parameters.last_mut() {
+            parameter["example"] = value.into();
+        }
+        self
+    }
+
     /// An optional header of the request.
     pub fn header(mut self, name: &str, description: &str, schema: &Value) -> Self {
         self.parameters.push(json!({

@@ -44,7 +44,8 @@ pub(super) fn path_parameter(name: &str) -> Value {
         }
         _ => {
             let schema = json!({ "$ref": format!("#/components/schemas/{NAME}") });
-            (schema, "Percent-encoded, so that it may have a slash, as %2F.", "race")
+            let example = if name == "season" { "spring" } else { "race" };
+            (schema, "Percent-encoded, so that it may have a slash, as %2F.", example)
         }
     };
     json!({

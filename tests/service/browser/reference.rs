@@ -1,0 +1,99 @@
+//! The page `/docs`: its examples run as printed, and its links lead somewhere.
+
+use std::path::Path;
+use std::process::Stdio;
+
+use serde_json::json;
+use service_tests::Result;
+use service_tests::cluster::{Cluster, free_address_array};
+use service_tests::polling::with_timeout;
+use tokio::io::AsyncReadExt as _;
+use tokio::process::Command;
+
+use super::Test;
+use super::page::Page;
+
+pub(super) const TESTS: &[(&str, Test)] = tests![
+    Cluster reference_examples_run_and_links_have_targets,
+];
+
+/// The address of the new node in the examples. The test gives that node a free one.
+const NEW_NODE: &str = "127.0.0.1:7084";
+
+/// A leader abandons a transfer after one election timeout, which a busy machine can exceed. An
+/// answer that asks for another attempt is no fault of the example.
+const ATTEMPTS_MAX: usize = 5;
+
+/// Fetches each link of the page, and lists those without a target.
+const DEAD_LINKS: &str = "(async () => {
+    const dead = [];
+    const links = new Set([...document.links].map((link) => link.href));
+    for (const [address, alike] of Map.groupBy(links, (link) => link.split('#')[0])) {
+        const answer = await fetch(address, { headers: { Accept: 'text/html' } });
+        const target = address === location.href ? document
+            : new DOMParser().parseFromString(await answer.text(), 'text/html');
+        const anchors = alike.map((link) => link.split('#')[1]).filter(Boolean);
+        if (!answer.ok) dead.push(address);
+        dead.push(...anchors.filter((anchor) => !target.getElementById(anchor)));
+    }
+    return dead;
+})()";
+
+async fn reference_examples_run_and_links_have_targets(
+    page: &Page,
+    cluster: &mut Cluster,
+) -> Result<()> {
+    page.open(&format!("{}docs", cluster.url())).await?;
+    page.wait_for("#submitScores .command").await?;
+    page.check_screen_sizes("reference").await?;
+    assert_eq!(page.evaluate(DEAD_LINKS).await?, json!([]));
+
+    let printed = "[...document.querySelectorAll('article')]\
+                   .map((it) => [it.id, it.querySelector('.command').textContent])";
+    let examples: Vec<(String, String)> = serde_json::from_value(page.evaluate(printed).await?)?;
+    assert!(examples[0].1.contains("-H 'Idempotency-Key: "), "{:?}", examples[0]);
+    let ([http, raft], directory) = (free_address_array(), tempfile::tempdir()?);
+    for (id, example) in examples {
+        if id == "addMember" {
+            cluster.start_joining_node(http, raft)?;
+            cluster.wait_for_view(4, "a start", |view| view["node"] == 4).await?;
+        }
+        let example = example.replace(NEW_NODE, &raft.to_string());
+        let ran = run(&example, directory.path()).await;
+        ran.map_err(|error| format!("the example of {id} fails: {example}\n{error}"))?;
+    }
+
+    page.open(&format!("{}docs/", cluster.url())).await?;
+    page.click("#manual a[href='deploy.md']").await?;
+    page.wait_for("#manual img").await?;
+    page.check_screen_sizes("manual").await
+}
+
+/// Runs the commands in a shell. Each must get a success, and a stream must begin.
+async fn run(example: &str, directory: &Path) -> Result<()> {
+    let curl = "curl --silent --show-error --fail-with-body --noproxy '*'";
+    let is_endless = example.starts_with("curl -N ");
+    // With `exec`, killing the shell ends the stream.
+    let launch = if is_endless { "exec" } else { "command" };
+    let mut shell = Command::new("sh");
+    shell.arg("-ec").arg(format!("curl() {{ {launch} {curl} \"$@\"; }}\n{example}"));
+    shell.current_dir(directory).stdout(Stdio::piped()).kill_on_drop(true);
+    if is_endless {
+        let mut stream = shell.spawn()?;
+        let first = stream.stdout.as_mut().ok_or("no output")?.read_u8();
+        let is_problem = with_timeout("an event", first).await? == b'{';
+        return if is_problem { Err("it got no stream".into()) } else { Ok(()) };
+    }
+    let mut told = String::new();
+    for _ in 0..ATTEMPTS_MAX {
+        let output = shell.output().await?;
+        if output.status.success() {
+            return Ok(());
+        }
+        told = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if told.contains(r#""retry":"never""#) {
+            break;
+        }
+    }
+    Err(told.into())
+}
