@@ -52,7 +52,7 @@ export class Machine {
       .replace(/listen \[::\].*/g, "")
       .replace(/listen (\d+)/g, (_, port) => `listen 127.0.0.1:${this.ports[port]}`)
       .replace(/\b(3000|7081|8081)\b/g, (port) => this.ports[port])
-      .replace("chown leaderboard", `chown ${process.getuid()}`);
+      .replace(/(chown|-o) leaderboard/g, `$1 ${process.getuid()}`);
   }
 
   #write(path, text) {
