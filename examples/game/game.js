@@ -7,15 +7,13 @@ import { load, logIn, save } from "./guest.js";
 const ROUND_MS = 10_000;
 const AROUND_REFRESH_MS = 15_000;
 const RETRY_MS_MAX = 15_000;
-const BANNED = "You are banned from this ranking, so your rounds do not count.";
+const BANNED = "Your last round was refused: you were banned from this ranking.";
 /** @type {Record<string, string>} Why a round was refused, by the code of the error. */
 const REFUSALS = { player_banned: "You are banned from this ranking.", score_out_of_bounds: "The ranking does not take such a score." };
 
 /** @type {(selector: string) => any} */
 const $ = (selector) => document.querySelector(selector);
 let catches = 0;
-/** @type {boolean | undefined} Whether the player had a rank at the last look. */
-let hadRank;
 /** @type {Map<string, OutboxEntry>} The rounds that the page shows, by key. */
 const rounds = new Map();
 const loginUrl = new URL($("meta[name=login]").content, location.href);
@@ -108,7 +106,13 @@ function updateRound(round) {
   const newestFirst = [...rounds.values()].sort((a, b) => b.madeAt - a.madeAt);
   const lines = newestFirst.map((it) => `You caught ${it.score}${it === newestFirst[0] ? "" : " earlier"}. ${outcomeOf(it)}`);
   $("#rounds").replaceChildren(...lines.map((textContent) => Object.assign(document.createElement("p"), { textContent })));
+  if (round.state === "counted" || round.state === "refused") save(lastRefusalKey(), round.error?.code ?? "");
   if (round.state !== "waiting") showAround();
+}
+
+/** A token cannot read bans, so the device remembers why the player's last round was refused. */
+function lastRefusalKey() {
+  return `last refusal ${session.board} ${session.player}`;
 }
 
 /** @param {OutboxEntry} round */
@@ -120,6 +124,7 @@ function outcomeOf({ state, receipt, error, isStored }) {
   }
   if (state === "refused") return `It does not count. ${REFUSALS[error?.code ?? ""] ?? "The ranking has refused it."}`;
   if (state === "unknown") return "It may have counted, but the server can no longer tell.";
+  if (state === "gone") return "It no longer waits on this device. Another tab may have saved it.";
   if (!error) return "Saving…";
   return `The server has not confirmed it yet. ${isStored ? "It stays on this device" : "Keep this page open"}, and the game keeps trying.`;
 }
@@ -130,34 +135,16 @@ async function showAround() {
   try {
     showRows($("#around"), (await client.around(board, player, { season, above: 2, below: 2 })).rows);
     $("#standing").textContent = $("#notice").textContent = "";
-    hadRank = true;
   } catch (/** @type {any} */ error) {
     if (error.code !== "unknown_player") {
       console.warn(error);
       $("#standing").textContent = "Your rank cannot be updated at the moment.";
       return;
     }
-    const isNews = hadRank !== false;
-    hadRank = false;
     showRows($("#around"), []);
-    if (isNews && load("name") && (await isBanned())) $("#notice").textContent = BANNED;
-    $("#standing").textContent = $("#notice").textContent === BANNED ? "You have no rank." : "Play a round to get a rank.";
-  }
-}
-
-/**
- * A token cannot read bans. So a guest who has played, but has no score, sends one that cannot count:
- * it is below the board's `submission_bounds`, and the service checks a ban first.
- */
-async function isBanned() {
-  const { client, board, player } = session;
-  try {
-    if ((await client.friends(board, [player])).players.length > 0) return false;
-    const { etag, submission_bounds: { min } } = await client.board(board);
-    if (Number.isSafeInteger(min - 1)) await client.submit(board, player, min - 1, { ifMatch: etag });
-    return false;
-  } catch (/** @type {any} */ error) {
-    return error.code === "player_banned";
+    const wasBanned = load(lastRefusalKey()) === "player_banned";
+    $("#notice").textContent = wasBanned ? BANNED : "";
+    $("#standing").textContent = wasBanned ? "You have no rank." : "Play a round to get a rank.";
   }
 }
 

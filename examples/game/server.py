@@ -4,7 +4,7 @@
 is its hash. If your game has accounts, replace `Handler.guest_secret` and `guest_id`.
 
 Browsers keep a server's cookie longer than a page's storage, so each login from the login's own origin
-copies the secret to the cookie `guest`. The cookie wins over the posted secret, and the answer then has
+copies the secret to a cookie. The cookie wins over the posted secret, and the answer then has
 its `secret`. A page that has a stored secret overrules the cookie with `{"secret": "…", "stored": true}`.
 """
 
@@ -23,6 +23,9 @@ from urllib.parse import parse_qs, urlsplit
 TOKEN_SECONDS = 3600
 # The longest life that browsers give a cookie.
 COOKIE_SECONDS = 400 * 86400
+# Browsers let no other host, and no page without HTTPS, set a cookie with this prefix.
+HTTPS_COOKIE = "__Host-guest"
+HTTP_COOKIE = "guest"
 SECRET = r"[0-9A-Za-z_-]{32,128}"
 BODY_BYTES_MAX = 1024
 NAME_LENGTH_MAX = 20
@@ -74,7 +77,7 @@ class Handler(BaseHTTPRequestHandler):
         self.answer(200, "application/json", json.dumps(login).encode(), self.cookie(str(secret)))
 
     def guest_secret(self) -> tuple[object, bool]:
-        """The secret, and whether it is from the cookie `guest`, which no page can read by itself."""
+        """The secret, and whether it is from the cookie, which no page can read by itself."""
         length = self.headers.get("Content-Length", "0")
         if not re.fullmatch(r"[0-9]{1,9}", length) or int(length) > BODY_BYTES_MAX:
             raise ValueError(f"The body may have up to {BODY_BYTES_MAX} bytes.")
@@ -83,7 +86,9 @@ class Handler(BaseHTTPRequestHandler):
             posted = body["secret"]
         except (ValueError, LookupError, TypeError, RecursionError):
             raise ValueError("The body must be a JSON object with a `secret`.") from None
-        cookie = re.search(rf"(?:^|; *)guest=({SECRET})(?:;|$)", self.headers.get("Cookie", ""))
+        # A guest who has only the plain cookie stays the same guest under HTTPS.
+        patterns = (rf"(?:^|; *){name}=({SECRET})(?:;|$)" for name in (HTTPS_COOKIE, HTTP_COOKIE))
+        cookie = next(filter(None, (re.search(it, self.headers.get("Cookie", "")) for it in patterns)), None)
         return (cookie[1], True) if cookie and not body.get("stored") else (posted, False)
 
     def cookie(self, secret: str) -> str | None:
@@ -91,8 +96,8 @@ class Handler(BaseHTTPRequestHandler):
         scheme, _, host = self.headers.get("Origin", "").partition("://")
         if self.headers["Sec-Fetch-Site"] != "same-origin" and not (host and host == self.headers["Host"]):
             return None
-        secure = "; Secure" if scheme == "https" else ""
-        return f"guest={secret}; Max-Age={COOKIE_SECONDS}; HttpOnly; SameSite=Strict{secure}"
+        name, secure = (HTTPS_COOKIE, "; Secure") if scheme == "https" else (HTTP_COOKIE, "")
+        return f"{name}={secret}; Path=/; Max-Age={COOKIE_SECONDS}; HttpOnly; SameSite=Strict{secure}"
 
     def token_secret(self) -> str:
         """Follows a rotation. While the file is unusable, the last secret stays, as it does in the nodes."""

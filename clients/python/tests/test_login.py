@@ -41,14 +41,15 @@ class LoginTest(unittest.TestCase):
 
     def test_login_after_loss_of_storage_returns_guest_and_renews_cookie(self) -> None:
         _, cookie = self.log_in(OWN, secret=OLD)
-        self.assertEqual(cookie, f"guest={OLD}; Max-Age=34560000; HttpOnly; SameSite=Strict; Secure")
-        login, renewed = self.log_in(OWN | {"Cookie": f"other=1; guest={OLD}"}, secret=NEW)
-        self.assertEqual((login["player"], login["secret"], renewed), (guest_id(OLD), OLD, cookie))
+        self.assertEqual(cookie, f"__Host-guest={OLD}; Path=/; Max-Age=34560000; HttpOnly; SameSite=Strict; Secure")
+        for sent in (f"__Host-guest={OLD}", f"other=1; guest={OLD}", f"guest={NEW}; __Host-guest={OLD}"):
+            login, renewed = self.log_in(OWN | {"Cookie": sent}, secret=NEW)
+            self.assertEqual((login["player"], login["secret"], renewed), (guest_id(OLD), OLD, cookie))
 
     def test_login_with_stored_secret_replaces_cookie(self) -> None:
         login, cookie = self.log_in(OWN | {"Cookie": f"guest={OLD}"}, secret=NEW, stored=True)
         self.assertEqual((login["player"], login.get("secret")), (guest_id(NEW), None))
-        self.assertRegex(cookie or "", f"^guest={NEW};")
+        self.assertRegex(cookie or "", f"^__Host-guest={NEW};")
 
     def test_login_sets_cookie_only_for_own_origin(self) -> None:
         for headers, has_cookie in [
@@ -62,7 +63,7 @@ class LoginTest(unittest.TestCase):
             with self.subTest(headers):
                 login, cookie = self.log_in(headers, secret=NEW)
                 self.assertEqual((login["player"], cookie is not None), (guest_id(NEW), has_cookie))
-                self.assertNotIn("Secure", cookie or "")
+                self.assertNotRegex(cookie or "", "Secure|__Host-")
 
     def test_login_with_invalid_secret_sets_no_cookie(self) -> None:
         login, cookie = self.log_in(OWN, secret=f"{NEW}; Domain=example")
