@@ -72,6 +72,7 @@ export class Leaderboard {
     /**
      * Opens an outbox, which keeps scores on the device, and repeats each until it is settled.
      * @param {string} owner The player who is logged in. The stored scores of other owners are left alone.
+     *   An owner must never switch between a player token and an API key, or a score could count twice.
      * @param {OutboxOptions} [options]
      */
     outbox(owner: string, options?: OutboxOptions): Outbox;
@@ -413,7 +414,7 @@ export class Leaderboard {
  *
  * Invariant: a score's key and `Idempotency-Since` are stored before its first attempt, and never change.
  * So any tab may send any score at any time, and a tab may die at any point: the cluster counts at most one copy.
- * Each score is an item of its own in the storage, so tabs need no lock.
+ * Each score is an item of its own in the storage, so tabs need no lock. No tab sends a score whose item is gone.
  */
 export class Outbox {
     /**
@@ -445,7 +446,7 @@ export class Outbox {
     /** Makes the next attempt now, without waiting for its time. */
     retry(): void;
     /**
-     * Forgets a score that is `unknown` or `waiting`. It may have counted, or may yet.
+     * Forgets a score that is `unknown` or `waiting`, so that no tab sends it again. It may have counted, or may yet.
      * @param {string} key
      */
     dismiss(key: string): void;
@@ -540,7 +541,7 @@ export type OutboxEntry = {
     /**
      * Covers all attempts of all tabs.
      */
-    state: "waiting" | "counted" | "refused" | "unknown";
+    state: "waiting" | "counted" | "refused" | "unknown" | "gone";
     /**
      * False if the score would not survive this page.
      */

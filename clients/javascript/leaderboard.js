@@ -41,7 +41,7 @@
  * @property {number} score
  * @property {number} madeAt Milliseconds since 1970, by the device's clock.
  * @property {any} note What the caller has stored with it.
- * @property {"waiting" | "counted" | "refused" | "unknown"} state Covers all attempts of all tabs.
+ * @property {"waiting" | "counted" | "refused" | "unknown" | "gone"} state Covers all attempts of all tabs.
  * @property {boolean} isStored False if the score would not survive this page.
  * @property {Receipt} [receipt] Once it has counted.
  * @property {Headers} [headers] Of the answer with the receipt.
@@ -74,6 +74,8 @@ const DELAY_MAX_MS = 2 ** 31 - 1;
 const IS_BROWSER = "location" in globalThis;
 /** Statuses that refuse the content of a request, and so a copy that the browser has sent before. */
 const INVALID_CONTENT = [400, 413, 422];
+/** The codes that blame a score itself. Others with these statuses, such as `tls_required`, can come of the route or an older node. */
+const INVALID_SCORE = ["malformed_json", "wrong_type", "body_too_large", "invalid_name", "metadata_too_long", "out_of_range"];
 /** A proxy's error page looks like a refusal by CORS, so the refusal must last this long. */
 const CORS_PATIENCE_MS = 2000;
 /** Four requests a second: a token may send ten, and have 32 streams, of which closed ones count for 6 s. */
@@ -187,6 +189,7 @@ export class Leaderboard {
   /**
    * Opens an outbox, which keeps scores on the device, and repeats each until it is settled.
    * @param {string} owner The player who is logged in. The stored scores of other owners are left alone.
+   *   An owner must never switch between a player token and an API key, or a score could count twice.
    * @param {OutboxOptions} [options]
    */
   outbox(owner, options = {}) {
@@ -937,7 +940,7 @@ const unstored = new Map();
  *
  * Invariant: a score's key and `Idempotency-Since` are stored before its first attempt, and never change.
  * So any tab may send any score at any time, and a tab may die at any point: the cluster counts at most one copy.
- * Each score is an item of its own in the storage, so tabs need no lock.
+ * Each score is an item of its own in the storage, so tabs need no lock. No tab sends a score whose item is gone.
  */
 export class Outbox {
   #prefix;
@@ -1001,7 +1004,7 @@ export class Outbox {
   }
 
   /**
-   * Forgets a score that is `unknown` or `waiting`. It may have counted, or may yet.
+   * Forgets a score that is `unknown` or `waiting`, so that no tab sends it again. It may have counted, or may yet.
    * @param {string} key
    */
   dismiss(key) {
@@ -1030,6 +1033,11 @@ export class Outbox {
   /** @param {string} key Throws if the storage does. */
   #load(key) {
     return parseStoredScore(unstored.get(this.#prefix + key) ?? this.#storage?.getItem(this.#prefix + key));
+  }
+
+  /** @param {string} key A storage that throws tells nothing. */
+  #isGone(key) {
+    return unlessThrown(() => this.#load(key) === undefined) ?? false;
   }
 
   /**
@@ -1072,6 +1080,7 @@ export class Outbox {
       if (this.#signal?.aborted || !this.#held.has(score.key)) continue;
       score.state = state;
       if (state === "counted" || state === "refused") this.dismiss(score.key);
+      if (state === "gone") this.#held.delete(score.key);
       for (const it of state === "waiting" ? this.#queueOf(score) : [score]) this.#report(it, result);
       failures = state === "waiting" ? failures + 1 : 0;
       if (failures === 0) continue;
@@ -1101,12 +1110,14 @@ export class Outbox {
    * @returns {Promise<Pick<OutboxEntry, "state" | "receipt" | "headers" | "error">>}
    */
   async #send(score) {
+    if (this.#isGone(score.key)) return { state: "gone" };
     try {
       score.since ??= await this.#chooseSince(score);
     } catch (cause) {
       const error = cause instanceof LeaderboardError ? cause : new LeaderboardError("no_answer", `The storage failed: ${cause}`, { cause });
       return { state: "waiting", error };
     }
+    if (score.since === null) return { state: "gone" };
     const headers = { "Content-Type": "application/json", "Idempotency-Key": score.key, "Idempotency-Since": String(score.since) };
     return this.#attempt(scoresPath(score.board), { method: "POST", headers, body: JSON.stringify(score.body) }, async (response) => {
       const receipt = parseJson(await response.text());
@@ -1118,6 +1129,7 @@ export class Outbox {
   /**
    * The index comes from the service just before the first attempt, so a score that was made offline is never in doubt.
    * @param {HeldScore} score
+   * @returns {Promise<number | null>} Null if the score is gone by then.
    */
   async #chooseSince(score) {
     const index = await this.#attempt("/readyz?level=stale", { headers: {} }, async (response) => {
@@ -1126,11 +1138,9 @@ export class Outbox {
       if (index === undefined || response.headers.get("Raft-Cluster") === "unconfirmed") throw unexpected(response);
       return index;
     });
-    if (!this.#held.has(score.key)) throw new LeaderboardError("aborted", "The score was dismissed.");
     // Read after the index: if no tab has stored one by now, this index precedes every attempt.
     const stored = this.#load(score.key);
-    // Another tab may have sent and removed the score. Only 0 surely precedes that.
-    if (!stored) return 0;
+    if (!stored) return null;
     if (stored.since === null) this.#store(score.key, { ...stored, since: index });
     return stored.since ?? index;
   }
@@ -1151,11 +1161,11 @@ export class Outbox {
  * @param {LeaderboardError} error
  * @returns {OutboxEntry["state"]}
  */
-function stateAfter({ code, outcome, retry, status = 0, headers }) {
+function stateAfter({ code, headers }) {
   if (code === "idempotency_key_expired" || code === "idempotency_key_reused") return "unknown";
   if (headers?.get("Idempotency-Recorded") === "true") return "refused";
   // All copies have the same content. Any other refusal, such as that of a token, can pass.
-  return INVALID_CONTENT.includes(status) && outcome === "not_applied" && retry === "never" ? "refused" : "waiting";
+  return INVALID_SCORE.includes(code) ? "refused" : "waiting";
 }
 
 /**

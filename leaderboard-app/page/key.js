@@ -21,6 +21,22 @@ function stored() {
 /** The headers that show the key. */
 export const credentials = () => (key === "" ? {} : { Authorization: `Bearer ${key}` });
 
+/**
+ * The player of a token. It is "" for an API key, for no key, and for a token that no service could accept.
+ * @returns {string}
+ */
+export function tokenPlayer() {
+  const parts = key.split(".");
+  if (parts.length !== 3) return "";
+  try {
+    const bytes = atob(parts[1].replaceAll("-", "+").replaceAll("_", "/"));
+    const claims = new TextDecoder().decode(Uint8Array.from(bytes, (it) => it.charCodeAt(0)));
+    return String(JSON.parse(claims).sub ?? "");
+  } catch {
+    return "";
+  }
+}
+
 /** Whether one was given. */
 export const given = () => key !== "";
 

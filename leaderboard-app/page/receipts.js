@@ -2,7 +2,7 @@
 // the scores; this module shows what it reports.
 
 import { rules, view } from "./boards.js";
-import { credentials, missed } from "./key.js";
+import { credentials, missed, tokenPlayer } from "./key.js";
 import { Leaderboard } from "./leaderboard.js";
 import { TOP } from "./ranking.js";
 import { reason } from "./reasons.js";
@@ -14,13 +14,20 @@ import {
 
 /** @import { Outbox, OutboxEntry } from "./leaderboard.js" */
 /** @typedef {{ name: string, operator: string, order: string, format: string, decimals: number }} Note */
-/** @typedef {Omit<OutboxEntry, "note"> & { note: Note, item: HTMLElement, changedAt: number }} Score */
+/**
+ * A score is `paused` while no outbox of its owner is open.
+ * @typedef {Omit<OutboxEntry, "note" | "state"> & { state: OutboxEntry["state"] | "paused", note: Note,
+ *   holder: Outbox, item: HTMLElement, changedAt: number }} Score
+ */
 
 const COUNTED_MAX = 3; // receipts of other scores stay until they are dismissed
 const SHOWN_WITHIN_MS = 5000; // a score that counts is in the ranking by then
 const DECIMALS_MAX = 15;
 /** The `data-state` of a receipt. */
-const STATES = { waiting: "pending", counted: "committed", refused: "refused", unknown: "unknown" };
+const STATES = {
+  waiting: "pending", counted: "committed", refused: "refused", unknown: "unknown", gone: "unknown", paused: "unknown",
+};
+const LOOK_FIRST = "Look at the ranking before you add it again.";
 
 /** @type {Map<string, Score>} By key. */
 const scores = new Map();
@@ -38,18 +45,20 @@ export function start(changed) {
 /** Begins to send, also what earlier visits have left. Only for a visitor who may add scores. */
 export function open() {
   if (outbox !== undefined) return outbox;
-  // The new outbox reports those that no other tab has settled meanwhile.
-  for (const { key, state } of scores.values()) if (state === "waiting") remove(key);
   const token = credentials().Authorization?.replace("Bearer ", "");
-  // Each score names its player, so any visitor whose key allows it may send it.
-  outbox = new Leaderboard(SERVICE_URL, { token }).outbox("", { onChange: update, signal: closing.signal });
-  return outbox;
+  // The service keeps idempotency keys apart for each token's player, and together for all API keys.
+  // So a score counts once only among the credentials of one owner. An outbox never changes its credential.
+  const opened = new Leaderboard(SERVICE_URL, { token })
+    .outbox(tokenPlayer(), { onChange: (entry) => update(entry, opened), signal: closing.signal });
+  outbox = opened;
+  return opened;
 }
 
-/** Stops sending with the previous key. The scores stay. */
+/** Stops sending with the previous key. The scores stay for their owner. */
 export function close() {
   closing.abort();
   [outbox, closing] = [undefined, new AbortController()];
+  for (const score of scores.values()) if (score.state === "waiting") show({ ...score, state: "paused" });
 }
 
 /** The service is back: no score should sit out its pause. */
@@ -93,12 +102,33 @@ export function waiting(index) {
 /** @type {(score: number, style: Note) => string} */
 const written = (score, style) => (style.operator === "sum" ? signed : scoreText)(score, style);
 
-/** @param {OutboxEntry} entry */
-function update(entry) {
+/**
+ * @param {OutboxEntry} entry
+ * @param {Outbox} holder
+ */
+function update(entry, holder) {
   const item = scores.get(entry.key)?.item ?? makeItem(entry.key);
-  const score = { ...entry, note: noteOf(entry), item, changedAt: Date.now() };
-  scores.set(entry.key, score);
-  missed(entry.error?.code);
+  const score = { ...entry, note: noteOf(entry), holder, item, changedAt: Date.now() };
+  const { state, error } = entry;
+  missed(error?.code);
+  // If it waited, the next visitor with more rights would send it unasked.
+  const isForbidden = state === "waiting" && error?.status === 403 && error.code !== "unexpected_response";
+  if (isForbidden) stop(score);
+  else show(score);
+}
+
+/** @param {Score} score No tab sends it again. */
+function stop(score) {
+  score.holder.dismiss(score.key);
+  show({ ...score, state: "gone" });
+}
+
+/** @type {(score: Score) => boolean} */
+const mayBeSent = ({ state }) => state === "waiting" || state === "paused";
+
+/** @param {Score} score */
+function show(score) {
+  scores.set(score.key, score);
   draw(score);
   if (score.state !== "waiting") {
     setText($("announce"), `${score.note.name} ${written(score.score, score.note)}: ${outcomeOf(score).line}`);
@@ -122,7 +152,9 @@ function noteOf({ note, player }) {
 function makeItem(key) {
   const item = fromTemplate("receipt-template");
   item.querySelector(".dismiss").addEventListener("click", () => {
-    open().dismiss(key);
+    const score = /** @type {Score} */ (scores.get(key));
+    if (mayBeSent(score)) return stop({ ...score, error: undefined });
+    score.holder.dismiss(key);
     remove(key);
     $("new-score").focus();
     arrange();
@@ -160,7 +192,7 @@ function draw(score) {
   setText(part("receipt-line"), line);
   setText(part("receipt-advice"), advice);
   part("dismiss").hidden = state === "counted" || (state === "waiting" && error === undefined);
-  setText(part("dismiss"), state === "waiting" ? "Stop trying" : "Dismiss");
+  setText(part("dismiss"), mayBeSent(score) ? "Stop sending" : "Dismiss");
   drawId(part("request"), state === "waiting" ? "" : error?.headers?.get("X-Request-Id"));
   if (receipt === undefined) return;
   const { index, term, rank } = receipt;
@@ -184,11 +216,13 @@ function outcomeOf({ state, score, note, receipt, error, isStored }) {
     const stays = note.operator !== "sum" && !receipt.improved && score !== receipt.score;
     return { line: `${points(receipt.score, note)}${stays ? " (the earlier score stays)" : ""}, ${place}` };
   }
-  if (state === "unknown") {
-    return {
-      line: "It may have counted, but the service can no longer tell.",
-      advice: "Look at the ranking before you add it again.",
-    };
+  if (state === "unknown") return { line: "It may have counted, but the service can no longer tell.", advice: LOOK_FIRST };
+  if (state === "gone" && error === undefined) return { line: "It is not sent again, but it may have counted.", advice: LOOK_FIRST };
+  if (state === "gone" && error !== undefined) {
+    return { line: `Refused. ${reason(error)}`, advice: "It is not sent again. If there was an earlier try, that may have counted." };
+  }
+  if (state === "paused") {
+    return { line: "Not confirmed. It may have counted.", advice: "It is sent again when you sign in as before." };
   }
   if (error === undefined) return { line: "Saving…" };
   if (state === "refused") return { line: `Not counted. ${reason(error)}` };

@@ -10,7 +10,6 @@ const REQUEST_MS_MAX = 3000;
 const GRACE_MS = 2000;
 const DOWNLOAD_MS_MAX = 10 * 60_000;
 const PATIENCE_MS_MAX = 60_000; // whatever `Retry-After` says
-const ALL_TRIES_MS = 120_000; // then a person decides
 const KEY_LIFE_MS = 9 * 60_000; // the service remembers a key for ten minutes: never ask later
 const RENEWALS_MAX = 3; // one is enough, unless the cluster drops keys within a round trip
 const LIMITED_POLL_MS = 15_000; // under a rate limit
@@ -117,7 +116,7 @@ export const expired = ({ at }) => Date.now() - at > KEY_LIFE_MS;
  * Repeats `send`, one try of the write, until an answer settles it, or the time or the key runs
  * out: "committed", "refused" or "unknown". Sets the write's `tries`, and its `answer` or `problem`.
  */
-export async function untilSettled(write, send, progressed, timeoutMs = ALL_TRIES_MS) {
+export async function untilSettled(write, send, progressed, timeoutMs) {
   const began = Date.now();
   for (let round = 0; !expired(write); round += 1) {
     write.tries += 1;

@@ -79,7 +79,8 @@ export async function readProfile(player) {
 }
 
 /**
- * Throws if a colleague's ban or hiding is in force, which a change would replace or lift unseen.
+ * Throws if another ban or hiding is in force, which a change would replace or lift unseen. It may be
+ * a colleague's, or the moderator's own, whose answer was lost.
  * @param {Ban | Hiding | null | undefined} found As it has just been read.
  * @param {Partial<Ban> | null | undefined} known The one that the question shows, or the one that it
  *   sends: an attempt whose answer was lost may have made it.
@@ -88,7 +89,7 @@ export function expectSanction(found, known) {
   if (!found) return;
   const fields = new Map(Object.entries(found));
   if (known && Object.entries(known).every(([name, value]) => fields.get(name) === value)) return;
-  throw new Overtaken(`Not done: a colleague has decided meanwhile${found.reason ? `, with the reason “${found.reason}”` : ""}.`);
+  throw new Overtaken(`Not done: another decision is in force${found.reason ? `, with the reason “${found.reason}”` : ""}.`);
 }
 
 /**

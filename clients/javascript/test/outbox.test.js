@@ -87,12 +87,13 @@ test("outbox_refusals_that_can_pass_keep_score_waiting", async (t) => {
   const steps = [
     loseAnswer, refuse(503, "no_leader", "safe"), refuse(401, "key_required", "never"), refuse(403, "scope_required", "never"),
     refuse(507, "memory_full", "never"), refuse(400, "incomplete_body", "safe"), answer(400, "<html>"), answer(200, "{}"),
+    ...["tls_required", "malformed_request", "invalid_header", "malformed_parameters", "unknown_parameter"].map((code) => refuse(400, code, "never")),
   ];
   device.onScore = (...args) => (steps.shift() ?? pass)(...args);
   const tab = device.openTab();
   tab.outbox.add("default", "cy", 2);
   await tab.reaches("counted");
-  assert.deepEqual(tab.reports.map((it) => it.state), [...Array(9).fill("waiting"), "counted"]);
+  assert.deepEqual(tab.reports.map((it) => it.state), [...Array(14).fill("waiting"), "counted"]);
   assert.deepEqual([await scoreOf("cy"), device.pairs().size], [2, 1]);
 });
 
@@ -123,7 +124,24 @@ test("outbox_key_expired_ignores_offer_and_keeps_score_until_dismissed", async (
   assert.equal(device.storage.length, 0);
 });
 
-for (const [name, onScore] of Object.entries({ in_doubt: loseAnswer, settled: pass })) {
+test("outbox_score_dismissed_in_other_tab_is_not_sent_again", async (t) => {
+  for (const step of ["onIndex", "onScore"]) {
+    const device = await newDevice(t);
+    device[step] = cut;
+    const first = device.openTab();
+    const key = first.outbox.add("default", "kit", 1);
+    first.close();
+    const second = device.openTab();
+    await second.fails();
+    first.outbox.dismiss(key);
+    await second.reaches("gone");
+    device[step] = pass;
+    second.outbox.add("default", "kit", 0);
+    assert.deepEqual([(await second.reaches("counted")).receipt.score, device.storage.length], [0, 0]);
+  }
+});
+
+for (const [name, onScore, state] of [["in_doubt", loseAnswer, "counted"], ["settled", pass, "gone"]]) {
   test(`outbox_score_${name}_in_other_tab_gets_no_later_index`, async (t) => {
     const device = await newDevice(t);
     const resume = await new Promise((resolve) => {
@@ -137,8 +155,8 @@ for (const [name, onScore] of Object.entries({ in_doubt: loseAnswer, settled: pa
     quick.close();
     device.onScore = pass;
     resume();
-    const { receipt } = await device.slow.reaches("counted");
-    assert.ok(device.sent.length > 1 && device.sent.every((it) => it.since < receipt.index));
+    await device.slow.reaches(state);
+    assert.deepEqual([device.sent.length > 1, device.pairs().size], [state === "counted", 1]);
     assert.deepEqual([await scoreOf(name), device.storage.length], [4, 0]);
   });
 }

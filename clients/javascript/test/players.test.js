@@ -164,6 +164,49 @@ test("page_scores_in_doubt_survive_their_tab_and_count_once", async (t) => {
   assert.deepEqual(await next.evaluate(() => Object.keys(localStorage).filter((it) => it.includes("outbox"))), []);
 });
 
+test("page_scores_go_only_with_credential_of_owner_and_not_after_403_or_stop", async (t) => {
+  const page = await openBoard(t, "owners", { operator: "sum" }, [{ player: "zoë", score: 1 }, { player: "bob", score: 1 }]);
+  const token = cluster.sign("zoë", "owners");
+  const useKey = (key) => page.evaluate((key) => {
+    document.querySelector("#key").value = key;
+    document.querySelector("#key-form").requestSubmit();
+  }, key);
+  const storedScores = () => page.evaluate(() => Object.keys(localStorage).filter((it) => it.includes("outbox")).length);
+  await page.locator("#player").waitFor();
+  await useKey(token);
+  await add(page, "bob", "100");
+  await sees(page.locator("#receipt"), "Refused. Your key does not allow this.");
+  assert.equal(await storedScores(), 0);
+
+  await page.route("**/scores", (route) => (route.request().postDataJSON().score === 10 ? loseAnswer(route) : route.continue()));
+  await add(page, "zoë", "10");
+  await sees(page.locator("#receipt"), "Not confirmed yet.");
+  await useKey(cluster.adminKey);
+  await sees(page.locator("#receipt"), "It is sent again when you sign in as before.");
+  await page.unrouteAll();
+  await add(page, "zoë", "2");
+  await page.locator("#receipt[data-total='13']").waitFor();
+  await useKey(token);
+  await page.locator(".receipt[data-replayed=true]").waitFor();
+
+  await page.route("**/readyz?*", cut);
+  await add(page, "zoë", "3");
+  await page.getByRole("button", { name: "Stop sending" }).click();
+  await sees(page.locator("#receipt"), "It is not sent again, but it may have counted.");
+  assert.deepEqual([await storedScores(), await scoreOf("owners", "zoë"), await scoreOf("owners", "bob")], [0, [13], [1]]);
+});
+
+test("page_file_fails_for_good_stops_reloading_and_says_so", async (t) => {
+  const page = await newTab(t);
+  let loads = 0;
+  await page.route("**/app.js", (route) => ((loads += 1), route.abort()));
+  await page.goto(cluster.balancer);
+  const notice = page.getByText("A part of this page could not be loaded.");
+  // A reload can interrupt either call.
+  await until(() => page.clock.fastForward(6000).then(() => notice.isVisible()).catch(() => false));
+  assert.equal(loads, 6);
+});
+
 test("page_find_takes_any_spelling_and_tells_of_outage", async (t) => {
   const others = Array.from({ length: 60 }, (_, at) => ({ player: `p${at}`, score: 10 + at }));
   const named = Object.entries({ alice: 99, Дмитрий: 1, Max: 2, u2: 3 }).map(([player, score]) => ({ player, score }));
@@ -266,7 +309,7 @@ test("game_opened_in_outage_recovers_and_keeps_rounds_until_settled", async (t) 
   assert.deepEqual(await scoreOf("dots", "Kim"), [3]);
 });
 
-test("game_guest_without_storage_returns_by_cookie_and_learns_of_ban_before_round", async (t) => {
+test("game_guest_without_storage_returns_by_cookie_and_remembers_refusal_for_ban", async (t) => {
   const page = await newTab(t);
   await page.goto(game);
   await play(page, "Lee");
@@ -282,12 +325,15 @@ test("game_guest_without_storage_returns_by_cookie_and_learns_of_ban_before_roun
 
   const [{ player }] = (await admin.search("dots", "Lee")).rows;
   await admin.ban(player);
-  await page.reload();
-  await sees(page, "You are banned from this ranking, so your rounds do not count.");
   await play(page, "Lee");
   await sees(page, "You caught 1. It does not count. You are banned");
+  await page.reload();
+  await sees(page, "Your last round was refused: you were banned");
   await admin.unban(player);
-  assert.deepEqual(await scoreOf("dots", "Lee"), [2]);
+  await play(page, "Lee");
+  await sees(page, "This week: 3,");
+  await page.getByText("Your last round was refused").waitFor({ state: "hidden" });
+  assert.deepEqual(await scoreOf("dots", "Lee"), [3]);
 });
 
 test("game_in_frame_of_other_site_keeps_round_or_says_what_browser_forbids", async (t) => {

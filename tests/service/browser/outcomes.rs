@@ -58,14 +58,14 @@ async fn change_after_decision_of_colleague_leaves_it_in_force(
     page.click("#delete-instead").await?;
     page.wait_for("[data-grave]").await?;
     assert_eq!(page.attribute("#reason", "value").await?, "A bot");
-    let told = "Not done: a colleague has decided meanwhile, with the reason “Fraud”. \
+    let told = "Not done: another decision is in force, with the reason “Fraud”. \
                 Kenji is banned.";
     overtaken("PUT", "bans/u1", json!({ "reason": "Fraud" }), told).await?;
     let ban = studio.get("players/u1").await?["ban"].take();
     assert_eq!((&ban["reason"], &ban["keep_scores"]), (&json!("Fraud"), &json!(true)));
 
     page.click("[data-action=unban]").await?;
-    let told = "Not done: a colleague has decided meanwhile, with the reason “Again”.";
+    let told = "Not done: another decision is in force, with the reason “Again”.";
     overtaken("PUT", "bans/u1", json!({ "reason": "Again" }), told).await?;
     page.click("[data-action=unban]").await?;
     let told = "Not done: something has changed meanwhile. Kenji is neither banned nor hidden.";
@@ -73,7 +73,7 @@ async fn change_after_decision_of_colleague_leaves_it_in_force(
 
     page.click("[data-action=hide]").await?;
     page.fill("#reason", "A bot").await?;
-    let told = "Not done: a colleague has decided meanwhile, with the reason “Odd”. \
+    let told = "Not done: another decision is in force, with the reason “Odd”. \
                 Kenji is hidden.";
     overtaken("PUT", "hidden/u1", json!({ "reason": "Odd" }), told).await?;
 
