@@ -14,14 +14,18 @@ const ABOUT_MACHINE: [&str; 3] = ["disk", "open files", "slow"];
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        crate::trial("first_start", "launcher_names_pages_and_nodes_log_no_warning", |keep| {
-            Box::pin(launcher_names_pages_and_nodes_log_no_warning(keep))
-        }),
         #[cfg(target_os = "linux")]
         crate::trial("first_start", "launcher_under_nohup_outlasts_hangup", |keep| {
             Box::pin(launcher_under_nohup_outlasts_hangup(keep))
         }),
     ]
+}
+
+/// The tests that the quick suite leaves to the gate.
+pub(crate) fn slow_trials() -> Vec<Trial> {
+    vec![crate::trial("first_start", "launcher_names_pages_and_nodes_log_no_warning", |keep| {
+        Box::pin(launcher_names_pages_and_nodes_log_no_warning(keep))
+    })]
 }
 
 #[cfg(target_os = "linux")]

@@ -36,6 +36,7 @@ fn main() -> ExitCode {
         processes::trials(),
         first_start::trials(),
         slow(processes::slow_trials()),
+        slow(first_start::slow_trials()),
         slow(browser::trials()),
         slow(networks::trials()),
         slow(durability::trials()),

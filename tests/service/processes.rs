@@ -28,26 +28,6 @@ pub(crate) fn trials() -> Vec<Trial> {
         long_timeout_trial("acknowledged_scores_count_once_despite_killed_leader", |cluster, _| {
             Box::pin(chaos::acknowledged_scores_count_once_despite_kills(cluster, 1))
         }),
-        long_timeout_trial("cli_finds_tls_leader_through_any_node", |cluster, keep| {
-            Box::pin(members::cli_finds_tls_leader_through_any_node(cluster, keep))
-        }),
-        long_timeout_trial("backup_after_deleting_all_directories_is_complete", |cluster, keep| {
-            Box::pin(deleted::backup_after_deleting_all_directories_is_complete(cluster, keep))
-        }),
-        long_timeout_trial("data_directory_rejects_second_node", |cluster, keep| {
-            Box::pin(refusals::data_directory_rejects_second_node(cluster, keep))
-        }),
-        long_timeout_trial(
-            "damaged_log_is_repaired_but_lost_hard_state_is_fatal",
-            |cluster, keep| {
-                Box::pin(refusals::damaged_log_is_repaired_but_lost_hard_state_is_fatal(
-                    cluster, keep,
-                ))
-            },
-        ),
-        long_timeout_trial("raft_port_rejects_garbage_and_foreign_nodes", |cluster, keep| {
-            Box::pin(refusals::raft_port_rejects_garbage_and_foreign_nodes(cluster, keep))
-        }),
         long_timeout_trial("release_0_1_3_archive_keeps_retention", |cluster, _| {
             Box::pin(released::archive_keeps_retention(cluster, "0.1.3"))
         }),
@@ -77,6 +57,26 @@ pub(crate) fn slow_trials() -> Vec<Trial> {
         }),
         trial("garbage_connection_flood_keeps_memory_bounded", |cluster, keep| {
             Box::pin(refusals::garbage_connection_flood_keeps_memory_bounded(cluster, keep))
+        }),
+        long_timeout_trial("cli_finds_tls_leader_through_any_node", |cluster, keep| {
+            Box::pin(members::cli_finds_tls_leader_through_any_node(cluster, keep))
+        }),
+        long_timeout_trial("backup_after_deleting_all_directories_is_complete", |cluster, keep| {
+            Box::pin(deleted::backup_after_deleting_all_directories_is_complete(cluster, keep))
+        }),
+        long_timeout_trial("data_directory_rejects_second_node", |cluster, keep| {
+            Box::pin(refusals::data_directory_rejects_second_node(cluster, keep))
+        }),
+        long_timeout_trial(
+            "damaged_log_is_repaired_but_lost_hard_state_is_fatal",
+            |cluster, keep| {
+                Box::pin(refusals::damaged_log_is_repaired_but_lost_hard_state_is_fatal(
+                    cluster, keep,
+                ))
+            },
+        ),
+        long_timeout_trial("raft_port_rejects_garbage_and_foreign_nodes", |cluster, keep| {
+            Box::pin(refusals::raft_port_rejects_garbage_and_foreign_nodes(cluster, keep))
         }),
     ];
     trials.extend(stored_data_trials());
@@ -188,7 +188,7 @@ fn trial(name: &'static str, test: Test) -> Trial {
     })
 }
 
-/// The same for the quick suite, whose unoptimised nodes may share a machine with anything.
+/// The same with long timeouts, so that unoptimised nodes may share a machine with anything.
 fn long_timeout_trial(name: &'static str, test: Test) -> Trial {
     crate::trial(GROUP, name, move |keep| {
         Box::pin(

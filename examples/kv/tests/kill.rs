@@ -250,6 +250,7 @@ fn bootstrap_with_existing_data(data: &Path) -> Result<(), Box<dyn std::error::E
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn existing_data_reaches_member_and_backup_of_admin_routes() {
     let _turn = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     let data = tempfile::tempdir().unwrap();

@@ -65,6 +65,7 @@ fn request(route: &Route, body: String) -> http::Request<Body> {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn costly_body_takes_a_small_multiple_of_its_bytes_on_every_route() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let (directory, id) = (tempfile::tempdir().unwrap(), NodeId::new(1).unwrap());

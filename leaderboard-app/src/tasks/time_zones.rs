@@ -92,6 +92,7 @@ mod tests {
 
     /// Havana skips midnight and repeats it, Santiago goes back at midnight, Lord Howe by half an hour.
     #[test]
+    #[ignore = "slow: left to the gate"]
     fn days_in_a_zone_begin_at_local_midnight_all_year() {
         for name in ["Europe/Berlin", "America/Havana", "America/Santiago", "Australia/Lord_Howe"] {
             let rules = RulesChange {

@@ -30,6 +30,7 @@ fn different_seeds_print_distinct_digests() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn digests_match_across_processes() {
     let this = std::env::current_exe().expect("a test knows its program");
     let output = Command::new(this)

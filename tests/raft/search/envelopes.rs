@@ -10,6 +10,7 @@ use search_tests::envelopes::steps::any_scenario;
 const CASES_PER_SEED: u32 = 100;
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn arbitrary_inputs_keep_node_invariants() {
     test_size::run_seeds(test_size::share(100), |seed| {
         let config = Config {

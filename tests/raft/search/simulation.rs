@@ -61,6 +61,7 @@ fn replay(plan: &Plan) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn replay_prints_story_of_same_run() {
     let output = Command::new(std::env::current_exe().expect("a test knows its program"))
         .env_clear()
@@ -130,6 +131,7 @@ fn check_fault_coverage(total: &Report) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn same_seed_gives_same_report() {
     test_size::run_seeds(test_size::share(20), |seed| {
         let plan = Plan::new(seed, EVENTS);

@@ -26,15 +26,18 @@ enum Role {
 }
 
 /// Turns each function that takes a [`Role`] into two tests, for a function of `worlds`.
+/// The quick suite runs only `node`, unless the name is marked as slow.
 macro_rules! both_roles {
-    ($runner:ident: $($test:ident),+ $(,)?) => {$(
+    ($runner:ident: $($(#[$marker:meta])* $test:ident),+ $(,)?) => {$(
         mod $test {
             #[test]
+            $(#[$marker])*
             fn node() {
                 service_tests::worlds::$runner(super::$test(super::Role::Node));
             }
 
             #[test]
+            #[ignore = "slow: left to the gate"]
             fn balancer() {
                 service_tests::worlds::$runner(super::$test(super::Role::Balancer));
             }
@@ -136,6 +139,7 @@ both_roles![run:
 both_roles![simulate:
     slowly_sent_request_times_out,
     stalled_request_head_frees_connection_slot,
+    #[ignore = "slow: left to the gate"]
     idle_connections_are_evicted_but_streams_stay,
 ];
 

@@ -304,6 +304,7 @@ async fn assert_purges(studio: &Studio, node: &Machine) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn purge_during_failover_succeeds() {
     // The same seed elects the same leader, so one of these runs pauses it.
     for paused in 0..3 {
@@ -319,6 +320,7 @@ fn purge_during_failover_succeeds() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn purge_during_overload_succeeds() {
     World::run(1, async |world| {
         world.set_knob("queued proposals", 1);
@@ -344,6 +346,7 @@ fn steps_of_manual_through_balancer_or_one_node_purge_every_member() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn steps_of_manual_name_member_that_lacks_erasure() {
     World::run(1, async |world| {
         let studio = studio_with_person(world).await;
@@ -357,6 +360,7 @@ fn steps_of_manual_name_member_that_lacks_erasure() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn purge_after_restart_is_due_twelve_hours_after_erasure() {
     const HOUR_MS: i64 = 3_600_000;
     World::run(1, async |world| {
@@ -376,6 +380,7 @@ fn purge_after_restart_is_due_twelve_hours_after_erasure() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn stopped_backup_is_reported_also_after_restart_of_nodes() {
     World::run(1, async |world| {
         let studio = studio_with_person(world).await;

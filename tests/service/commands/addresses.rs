@@ -3,6 +3,7 @@
 use service_tests::program::{ChildProcess, leaderboard_command, node_command, run};
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn unusable_listen_address_names_its_option() {
     let dir = tempfile::tempdir().unwrap();
     let listener = std::net::TcpListener::bind("localhost:0").unwrap();
@@ -47,6 +48,7 @@ fn listen_name_on_loopback_is_warned_of() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn authority_as_server_certificate_is_explained() {
     let dir = tempfile::tempdir().unwrap();
     let in_dir = |words: &[&str]| {

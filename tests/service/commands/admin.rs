@@ -9,6 +9,7 @@ use service_tests::program::{
 };
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn impossible_commands_fail_with_advice() {
     let data = tempfile::tempdir().unwrap();
     let (_alone, somebody) = start_single_node(data.path());
@@ -30,6 +31,7 @@ fn impossible_commands_fail_with_advice() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn node_that_refuses_is_not_said_to_be_silent() {
     let data = tempfile::tempdir().unwrap();
     let mut new_key = leaderboard_command(&["key", "new", "--name", "a", "--scope", "admin"]);

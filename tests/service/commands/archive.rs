@@ -104,6 +104,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn displaced_archive_is_waited_for_and_replaced_one_ends_backup() {
     let site = Site::start();
     drop(site.follow("other"));

@@ -54,6 +54,7 @@ fn closed_log_pipe_does_not_stop_service() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn full_log_pipe_does_not_block_service() {
     let (_reader, writer) = pipe().unwrap();
     let mut filler = writer.try_clone().unwrap();
@@ -64,6 +65,7 @@ fn full_log_pipe_does_not_block_service() {
 
 #[cfg(target_os = "linux")]
 #[test]
+#[ignore = "slow: left to the gate"]
 fn logging_to_full_disk_does_not_stop_service() {
     assert_serves_with_log(|| {
         std::fs::File::options().write(true).open("/dev/full").unwrap().into()

@@ -68,6 +68,7 @@ fn player_erasure_deletes_quarantined_files() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn relative_data_dir_resolves_against_config_or_cwd() {
     let directory = tempfile::tempdir().unwrap();
     let at = |name: &str| directory.path().canonicalize().unwrap().join(name);

@@ -117,6 +117,7 @@ fn certs_are_synced_before_their_names_and_those_before_success() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn directory_sync_that_is_not_offered_is_tolerated_but_io_error_fails() {
     let Some(site) = Site::with_strace() else { return };
     let (_node, at) = site.start_node();
@@ -153,6 +154,7 @@ fn named_pipe_is_never_replaced() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn backup_in_pipe_is_refused_as_pipe() {
     let site = Site::new();
     let pipe = site.dir.join("pipe");
@@ -170,6 +172,7 @@ fn backup_in_pipe_is_refused_as_pipe() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn import_with_closed_output_leaves_no_note() {
     let site = Site::new();
     let (_node, at) = site.start_node();
@@ -184,6 +187,7 @@ fn import_with_closed_output_leaves_no_note() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn strict_import_with_closed_output_fails_after_refusal() {
     let site = Site::new();
     let (_node, at) = site.start_node();
@@ -242,6 +246,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn node_refuses_killed_restore_but_not_leftover_beside_finished_one() {
     let Some(site) = Site::with_backup() else { return };
     assert!(site.kill_restore("fdatasync", 2));

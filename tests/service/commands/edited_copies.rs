@@ -39,6 +39,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn edited_copy_on_board_that_sums_is_stopped_and_both_ways_on_work() {
     let site = Site::start();
     let original = "player,score\nann,4\nbob,3\ncat,2\nzoe,1O\n";
@@ -56,6 +57,7 @@ fn edited_copy_on_board_that_sums_is_stopped_and_both_ways_on_work() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn similar_file_passes_with_other_events_and_on_other_boards() {
     let site = Site::start();
     let relayed = |first: usize| {
@@ -70,6 +72,7 @@ fn similar_file_passes_with_other_events_and_on_other_boards() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn list_of_refused_rows_passes_as_it_shrinks_but_not_when_edited() {
     let site = Site::start();
     for player in ["a", "b", "c", "d"] {
@@ -97,6 +100,7 @@ fn short_file_with_several_refused_rows_corrected_in_place_is_stopped() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn copy_of_file_whose_rows_the_board_has_refused_in_part_is_stopped() {
     let site = Site::start();
     run_cli_ok("boards set b --operator sum --submission-bounds 0..9", &site.at);

@@ -15,6 +15,7 @@ use service_tests::program::{
 use xxhash_rust::xxh3::xxh3_128;
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn board_export_and_import_round_trip() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
@@ -77,6 +78,7 @@ fn import_lists_bad_rows_for_correction() {
 
 /// On this board scores add up, so a row that counts twice shows.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn reimport_of_corrected_file_applies_no_row_twice() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
@@ -121,6 +123,7 @@ fn reimport_of_corrected_file_applies_no_row_twice() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn import_with_question_in_last_row_counts_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("a.csv").to_str().unwrap().to_owned();
@@ -151,6 +154,7 @@ fn import_with_question_in_last_row_counts_nothing() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn copy_by_spreadsheet_export_keeps_names_and_rules() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
@@ -301,6 +305,7 @@ fn piped_input_that_an_older_release_has_imported_is_refused() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn import_refused_before_its_season_counts_once_after_it_has_begun() {
     let directory = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(directory.path());
@@ -361,6 +366,7 @@ fn import_whose_board_is_deleted_meanwhile_names_line_to_continue_from() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn dry_run_foresees_refused_names_and_both_tell_players_beside_rows() {
     let directory = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(directory.path());
@@ -373,6 +379,7 @@ fn dry_run_foresees_refused_names_and_both_tell_players_beside_rows() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn import_and_dry_run_show_best_and_worst_rows_by_rules_of_board() {
     let directory = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(directory.path());

@@ -36,6 +36,7 @@ use service_tests::program::{
 };
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn usage_error_exits_2_with_advice() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().to_str().unwrap();
@@ -93,6 +94,7 @@ fn tls_node_command(directory: &Path, certified: u64) -> Command {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn certs_are_not_overwritten_and_node_needs_own_cert() {
     let directory = tempfile::tempdir().unwrap();
     let out = directory.path().join("certs").to_str().unwrap().to_owned();
@@ -140,6 +142,7 @@ fn public_raft_port_requires_tls_or_insecure_flag() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn public_http_port_requires_api_keys_or_opt_out() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("keys");
@@ -287,6 +290,7 @@ fn foreign_or_locked_data_dir_exits_3() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn option_precedence_is_flag_then_env_then_file() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("leaderboard.toml");
@@ -314,6 +318,7 @@ fn option_precedence_is_flag_then_env_then_file() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn stdin_eof_stops_node_when_enabled() {
     let directory = tempfile::tempdir().unwrap();
     for yes in ["true", "1", "yes", "on"] {
@@ -365,6 +370,7 @@ fn with_file_size_limit(command: &Command, kib: Option<u32>) -> Command {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn snapshot_succeeds_with_low_fd_limit_and_many_clients() {
     let directory = tempfile::tempdir().unwrap();
     let (command, mut shell) = (node_command(directory.path()), Command::new("sh"));

@@ -91,6 +91,7 @@ fn assert_in_order(text: &str, parts: &[&str]) {
 
 /// A moderator may not even read the cluster's status, with which these commands begin.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn refused_command_names_scope_of_whole_command() {
     let desk = Desk::start();
     for (words, scope) in [
@@ -132,6 +133,7 @@ fn display_name_is_found_and_shown_beside_id() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn display_name_in_place_of_id_is_refused_with_ids() {
     let desk = Desk::start();
     desk.moderator("players name u3 kenji");
@@ -204,6 +206,7 @@ fn hidden_player_after_unhide_has_same_place() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn conditional_correction_keeps_newer_score() {
     let desk = Desk::start();
     desk.admin("submit laps u2 1:10.000");
@@ -230,6 +233,7 @@ fn ban_on_terminal_lists_losses_and_asks() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn ban_in_grace_period_reports_hidden_rows() {
     let desk = Desk::start();
     desk.admin("boards set laps --seal-after 1h --season summer");
@@ -244,6 +248,7 @@ fn ban_in_grace_period_reports_hidden_rows() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn ban_that_leaves_rank_suggests_working_command() {
     if terminal::is_missing() {
         return;
@@ -259,6 +264,7 @@ fn ban_that_leaves_rank_suggests_working_command() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn seal_with_banned_winner_warns_with_and_without_terminal() {
     if terminal::is_missing() {
         return;
@@ -276,6 +282,7 @@ fn seal_with_banned_winner_warns_with_and_without_terminal() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn board_deletion_with_only_hidden_rows_asks() {
     if terminal::is_missing() {
         return;
@@ -288,6 +295,7 @@ fn board_deletion_with_only_hidden_rows_asks() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn submit_with_season_ranks_shows_open_seasons() {
     let desk = Desk::start();
     desk.admin("boards set laps --season summer");
@@ -366,6 +374,7 @@ fn older_node_runs_released_commands_and_is_named_for_others() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn names_and_reasons_of_all_pages_are_escaped() {
     let at = start_mock(|line| {
         let text = "x\u{1b}[2J\u{202e}";
@@ -461,6 +470,7 @@ fn key_sign_with_decomposed_player_warns() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn ban_without_options_keeps_scores() {
     let desk = Desk::start();
     let before = desk.moderator("top laps");

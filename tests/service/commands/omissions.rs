@@ -9,6 +9,7 @@ fn assert_refused(line: &str, at: &str, why: &str) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn correction_keeps_metadata_unless_it_names_other() {
     let directory = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(directory.path());

@@ -64,6 +64,7 @@ fn secret_from_any_option_is_never_shown() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn secret_in_faulty_file_is_never_shown() {
     let site = Site::new();
     for reader in READERS {

@@ -6,6 +6,7 @@ use service_tests::program::{
 };
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn default_single_node_cluster_can_add_member() {
     let home = tempfile::tempdir().unwrap();
     let [http, second_http, raft, second_raft] = free_address_array().map(|free| free.to_string());

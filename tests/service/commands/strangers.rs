@@ -38,6 +38,7 @@ fn run_at(words: &str, endpoints: &str) -> (bool, String) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn command_with_stranger_as_first_endpoint_uses_next() {
     let directory = tempfile::tempdir().unwrap();
     let mut node = ChildProcess::start(node_command(directory.path()));
@@ -58,6 +59,7 @@ fn command_with_stranger_as_first_endpoint_uses_next() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn command_with_only_stranger_fails_and_write_has_unknown_outcome() {
     for answer in &ANSWERS[..4] {
         let at = start_server(&[answer]);
@@ -70,6 +72,7 @@ fn command_with_only_stranger_fails_and_write_has_unknown_outcome() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn command_refused_by_proxy_names_remedy() {
     for (answer, remedy) in [
         (ANSWERS[0], "must pass on that header"),

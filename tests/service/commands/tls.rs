@@ -95,6 +95,7 @@ fn generated_certs_work_for_node_balancer_and_cli() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn status_with_refused_certificate_fails_until_it_is_restored() {
     let dir = tempfile::tempdir().unwrap();
     let mut certs = leaderboard_command(&["certs", "--nodes", "1", "--out"]);

@@ -195,6 +195,7 @@ fn undone_removal_stays_undone_in_the_past_and_can_be_taken_back() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn batch_goes_without_force_only_if_each_of_its_scores_is_named() {
     let studio = Studio::open();
     studio.post_scores(
@@ -220,6 +221,7 @@ fn batch_goes_without_force_only_if_each_of_its_scores_is_named() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn backup_with_ban_that_is_lifted_by_now_needs_force_and_then_shows_player() {
     let studio = Studio::open();
     studio.ok(
@@ -351,6 +353,7 @@ fn restore_to_before_a_removal_or_rule_takes_back_only_that_without_force() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn undo_with_same_sealed_ranks_keeps_seal_without_force() {
     let studio = Studio::open();
     studio.import_part(0, 900);
@@ -377,6 +380,7 @@ fn undo_after_undone_hiding_calls_nobody_hidden() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn history_from_before_archive_warns() {
     let studio = Studio::open();
     for option in ["--since", "--until"] {
@@ -407,6 +411,7 @@ fn banned_and_erased_players_do_not_come_back() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn scope_backup_reads_the_log_and_changes_nothing() {
     let studio = Studio::open();
     for line in [
@@ -540,6 +545,7 @@ fn undone_import_keeps_later_import_with_same_id() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn restore_through_empty_node_is_refused() {
     let studio = Studio::open();
     studio.ok("boards delete b");
@@ -614,6 +620,7 @@ fn restore_to_before_correction_of_hidden_and_renamed_player_needs_force() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn ban_advice_with_hostile_name_names_that_player() {
     let studio = Studio::open();
     let said = |line: &str, rest: &[&str]| {

@@ -281,6 +281,7 @@ fn conversion_interrupted_after_any_step_is_refused_and_can_be_repeated() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn conversion_interrupted_within_restore_can_be_repeated() {
     let data = SNAPSHOT.unpack();
     let partial = data.path().join("converting/1");
@@ -291,6 +292,7 @@ fn conversion_interrupted_within_restore_can_be_repeated() {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn old_program_started_amid_conversion_has_no_directory_replaced() {
     // After node 2 was moved aside, and after all were.
     for (lines_left, says) in [(9, "both exist"), (11, "is in the way")] {
@@ -316,6 +318,7 @@ fn conversion_of_empty_or_missing_directories_changes_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn conversion_beside_running_node_or_other_conversion_is_refused() {
     let data = LOG.unpack();
     let other = fs::File::open(data.path()).unwrap();
@@ -331,6 +334,7 @@ async fn conversion_beside_running_node_or_other_conversion_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn one_missing_directory_is_refused_by_program_and_reported_by_conversion() {
     let data = LOG.unpack();
     fs::remove_dir_all(data.path().join("2")).unwrap();
@@ -340,6 +344,7 @@ async fn one_missing_directory_is_refused_by_program_and_reported_by_conversion(
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn old_directory_without_votes_is_refused_and_not_chosen() {
     let data = LOG.unpack();
     replace_second("mini", data.path(), &[]).await;
@@ -349,6 +354,7 @@ async fn old_directory_without_votes_is_refused_and_not_chosen() {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn new_directory_beside_old_ones_is_not_replaced() {
     let data = LOG.unpack();
     replace_second(CLUSTER, data.path(), &[]).await;
@@ -369,6 +375,7 @@ fn two_unusable_directories_need_consent_to_data_loss() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn entries_lost_by_disk_are_reported_and_need_two_other_logs() {
     let data = LOG.unpack();
     let segment = data.path().join("3/segment-00000000000000000000-00000000000000000001");
@@ -388,6 +395,7 @@ fn entries_lost_by_disk_are_reported_and_need_two_other_logs() {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn junk_and_repeated_ids_in_old_log_add_nothing() {
     let data = tempfile::tempdir().unwrap();
     let vote = |nonce| {
@@ -401,6 +409,7 @@ async fn junk_and_repeated_ids_in_old_log_add_nothing() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn linked_node_directory_is_refused() {
     let data = LOG.unpack();
     fs::rename(data.path().join("2"), data.path().join("disk")).unwrap();

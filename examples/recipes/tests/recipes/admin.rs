@@ -62,6 +62,7 @@ fn admin_status_has_comparison_only_if_typed() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn admin_failure_tells_whether_members_may_have_changed() {
     World::run(1, async |world| {
         let cluster = SimCluster::start(&world, 3, |_| Counter::default());

@@ -161,6 +161,7 @@ async fn restart_from_snapshot_changes_no_value() {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn value_that_json_changes_is_not_encoded_and_node_keeps_its_log() {
     let edits: [(fn(&mut Extended), _); 6] = [
         (|it| it.ratings.push(f64::NAN), "invalid type: null"),
@@ -205,6 +206,7 @@ fn add_one(nonce: u64) -> Bytes {
 
 /// The steps of `CHANGELOG.md`, by a user who has first upgraded without them.
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn junk_in_log_stops_mended_release_until_old_one_has_purged_it() {
     let dir = tempfile::tempdir().unwrap();
     let old = start(dir.path(), 3, Lenient::default()).await;

@@ -133,6 +133,7 @@ fn revocation_under_faults_acts_only_in_its_term() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn duties_after_restart_of_idle_cluster_expire_and_revoke() {
     World::run(1, async |world| {
         let cluster = SimCluster::start(&world, 3, |_| Lock::default());
@@ -151,6 +152,7 @@ fn duties_after_restart_of_idle_cluster_expire_and_revoke() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn duties_on_hosts_run_for_each_group() {
     World::run(1, async |world| {
         let hosts = SimHosts::start(&world, 3, |_, _| Lock::default());
@@ -168,6 +170,7 @@ fn duties_on_hosts_run_for_each_group() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn lease_across_leaders_with_skewed_clocks_ends_up_to_two_seconds_early() {
     World::run(1, async |world| {
         let cluster = SimCluster::start(&world, 3, |_| Lock::default());
@@ -207,6 +210,7 @@ fn majority_of_clocks_ahead_ends_leases_and_then_stops_time() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn slow_clock_of_one_of_two_survivors_stops_time() {
     World::run(1, async |world| {
         let cluster = SimCluster::start(&world, 3, |_| Lock::default());

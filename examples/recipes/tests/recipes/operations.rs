@@ -295,6 +295,7 @@ fn replacement_under_faults_succeeds_if_repeated() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn move_with_repeated_steps_and_power_cut_keeps_writes() {
     for_each_seed(async |world| {
         let hosts = SimHosts::start(world, 4, |_, _| Counter::default());

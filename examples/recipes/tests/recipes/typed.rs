@@ -40,6 +40,7 @@ async fn run_old_cluster(dir: PathBuf) -> CommandId {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn moved_cluster_has_all_writes_and_doubts_earlier_ids() {
     let dir = tempfile::tempdir().unwrap();
     let (old, new) = (dir.path().join("old"), dir.path().join("new"));

@@ -577,6 +577,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: left to the gate"]
     fn costly_file_takes_a_small_multiple_of_its_bytes() {
         const FILE_BYTES: usize = 1 << 20;
         let numbered = |row: &dyn Fn(usize) -> String| {

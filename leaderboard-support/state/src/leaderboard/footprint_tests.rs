@@ -201,11 +201,13 @@ fn check_seeds(shapes: impl Fn(u64) -> Vec<Shape> + Sync) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn footprint_of_leagues_survives_a_load() {
     check_seeds(|_| vec![Shape::Leagues]);
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn footprint_of_random_players_survives_a_load() {
     check_seeds(|_| vec![Shape::RandomPlayers]);
 }
@@ -216,6 +218,7 @@ fn footprint_of_old_seasons_survives_a_load() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn footprint_of_metadata_survives_a_load() {
     check_seeds(|_| vec![Shape::Metadata]);
 }
@@ -226,6 +229,7 @@ fn footprint_of_display_names_survives_a_load() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn footprint_of_hidden_rows_survives_a_load() {
     check_seeds(|_| vec![Shape::HiddenRows]);
 }
@@ -236,6 +240,7 @@ fn footprint_after_removals_survives_a_load() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn footprint_of_mixed_shapes_survives_a_load() {
     use Shape::*;
     check_seeds(|seed| {

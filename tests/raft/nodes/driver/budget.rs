@@ -362,6 +362,7 @@ fn host_with_smaller_budget_joins_group_with_long_log() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn trim_beside_follower_with_hung_disk_pauses_no_write() {
     World::run(1, async |world| {
         let hosts = Hosts::start(&world, 3, BUDGET).await;
@@ -383,6 +384,7 @@ fn trim_beside_follower_with_hung_disk_pauses_no_write() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn follower_with_hung_snapshots_follows_by_those_of_leader() {
     World::run(1, async |world| {
         let hosts = Hosts::start(&world, 3, BUDGET).await;
@@ -447,6 +449,7 @@ fn trim_with_failing_snapshots_backs_off() {
 
 /// The idle group has last seen the shared log with plenty of room.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn idle_group_after_neighbour_has_filled_segment_waits_for_room() {
     World::run(1, async |world| {
         let hosts = Hosts::start_led_by_first(&world, 1, BUDGET, 2, Snapshots::Quick).await;
@@ -486,6 +489,7 @@ impl Hosts {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn trim_after_long_wait_for_commit_has_no_backoff() {
     World::run(1, async |world| {
         let hosts = Hosts::start_led_by_first(&world, 2, BUDGET, 1, Snapshots::Quick).await;
@@ -502,6 +506,7 @@ fn trim_after_long_wait_for_commit_has_no_backoff() {
 
 /// As in Figure 8 of the paper, the entry that replaces them is a command of an earlier term.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn held_back_log_with_conflicting_entries_takes_their_replacement() {
     World::run(1, async |world| {
         let hosts = Hosts::start_led_by_first(&world, 3, BUDGET, 1, Snapshots::Quick).await;

@@ -176,6 +176,7 @@ fn trim_backs_off_and_holds_back_only_its_group_until_mended() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn idle_group_reports_failure_and_retries_due_snapshot_without_input() {
     World::run(1, async |world| {
         let counter = Counter::with_fault(PLANTED);

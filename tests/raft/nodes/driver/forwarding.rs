@@ -36,6 +36,7 @@ fn forwarded_write_at_silent_leader_ends_unknown_soon_and_is_not_resent() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn follower_whose_large_writes_are_lost_says_it_cannot_forward() {
     World::run(1, async |world| {
         let (cluster, [leader, follower, _]) = start(&world).await;
@@ -47,6 +48,7 @@ fn follower_whose_large_writes_are_lost_says_it_cannot_forward() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn unsent_write_for_paused_leader_goes_to_successor() {
     World::run(1, async |world| {
         let (cluster, [leader, follower, _]) = start(&world).await;
@@ -60,6 +62,7 @@ fn unsent_write_for_paused_leader_goes_to_successor() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn forwarded_write_at_deposed_leader_with_slow_apply_gets_its_answer() {
     for delay in [Duration::ZERO, SECOND / 20] {
         World::run(1, async |world| {
@@ -83,6 +86,7 @@ fn forwarded_write_at_deposed_leader_with_slow_apply_gets_its_answer() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn forwarded_write_at_deposed_leader_with_hung_apply_ends_before_its_deadline() {
     World::run(1, async |world| {
         let (cluster, [leader, follower, _]) = start(&world).await;

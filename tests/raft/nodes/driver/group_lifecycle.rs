@@ -156,6 +156,7 @@ fn two_lists_of_founders_wait_until_they_agree() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn founding_waits_for_late_founder_which_then_votes() {
     simulate(|| {
         let cluster = Cluster::new(3);
@@ -173,6 +174,7 @@ fn founding_waits_for_late_founder_which_then_votes() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn founder_whose_disk_is_replaced_during_the_wait_blocks_no_founding() {
     simulate(|| {
         let cluster = Cluster::new(3);
@@ -207,6 +209,7 @@ fn new_group_names_current_disk_of_slow_founder() {
 
 /// The hosts' lists of peers differ, and name hosts that are gone.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn start_group_after_hosts_are_replaced_uses_voters_of_group_0() {
     simulate(|| {
         let mut cluster = Cluster::new(1);

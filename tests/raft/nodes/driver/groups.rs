@@ -86,6 +86,7 @@ fn sync_counts((host, groups): &(RunningHost, [Node; 2])) -> [u64; 3] {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn groups_with_different_leaders_share_links_and_syncs() {
     simulate(|| {
         let cluster = Hosts::start();

@@ -158,6 +158,7 @@ fn younger_history_stops_although_older_one_has_moved_away() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn learner_is_not_taken_for_its_predecessor_whose_connection_lingers() {
     simulate(|| {
         let cluster = Cluster::new(3);
@@ -181,6 +182,7 @@ fn learner_is_not_taken_for_its_predecessor_whose_connection_lingers() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn learner_is_not_taken_for_its_predecessor_whose_acknowledgement_arrives_late() {
     simulate(|| {
         let cluster = Cluster::new(3);
@@ -210,6 +212,7 @@ fn learner_is_not_taken_for_its_predecessor_whose_acknowledgement_arrives_late()
 
 /// The next leader would take a learner without a directory and with half a log for a removed node.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn learner_catches_up_although_leader_changes_meanwhile() {
     simulate(|| {
         let cluster = Cluster::new(4);
@@ -425,6 +428,7 @@ fn moment_without_descriptors_ends_no_group() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn peer_gets_snapshot_after_moment_without_descriptors() {
     simulate(|| {
         let cluster = Cluster::new(2)
@@ -467,6 +471,7 @@ fn overlapping_forgets_all_succeed_and_leave_no_old_segment() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn closing_host_finishes_requests_in_flight() {
     simulate(|| {
         let cluster = Cluster::new(3);

@@ -126,6 +126,7 @@ fn trouble_of_preferred_node_costs_no_writes() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn unfit_node_says_why_and_gets_role_only_after_recovery() {
     let cases =
         [(Trouble::FullDisk, Unfit::DiskFull), (Trouble::HungStateMachine, Unfit::StateMachine)];
@@ -148,6 +149,7 @@ fn unfit_node_says_why_and_gets_role_only_after_recovery() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn leader_that_stops_or_is_removed_passes_over_unfit_voter() {
     for is_removed in [false, true] {
         World::run(1, async |world| {
@@ -167,6 +169,7 @@ fn leader_that_stops_or_is_removed_passes_over_unfit_voter() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn stalled_leader_that_loses_quorum_campaigns_late() {
     World::run(1, async |world| {
         let cluster = start(&world, &[1, 1, 1]).await;
@@ -201,6 +204,7 @@ fn lowest_priority_beside_absent_initial_member_campaigns_late() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn lowest_priority_with_only_whole_log_leads_and_hands_over() {
     World::run(1, async |world| {
         let cluster = start(&world, &[1, 1, 0]).await;
@@ -320,6 +324,7 @@ fn far_site_after_loss_of_leaders_site_leads_rarely_and_briefly() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn leader_held_back_by_budget_hands_over_or_refuses() {
     for size in [3, 1] {
         World::run(1, async |world| {
@@ -349,6 +354,7 @@ fn leader_held_back_by_budget_hands_over_or_refuses() {
 
 /// It takes no entry meanwhile, so its followers never get ahead of its disk.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn leader_whose_next_segment_does_not_come_hands_over() {
     async fn check(world: &World, group: Group<'_, Counter>) {
         let leader = group.status(n(2)).unwrap().raft.leader.unwrap();
@@ -481,6 +487,7 @@ fn idle_group_learns_of_full_host_and_of_its_recovery() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn transfers_on_request_do_not_lengthen_wait_of_preferred_node() {
     World::run(1, async |world| {
         let cluster = start(&world, &[2, 1, 1]).await;
@@ -492,6 +499,7 @@ fn transfers_on_request_do_not_lengthen_wait_of_preferred_node() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn stopping_leader_passes_over_preferred_node_that_has_just_ended() {
     World::run(1, async |world| {
         let cluster = start(&world, &[2, 2, 1]).await;

@@ -33,6 +33,7 @@ fn with_restoring_node(during: impl FnOnce(&mut Cluster, [usize; 3])) -> Cluster
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn transfer_to_restoring_node_is_refused_until_restored() {
     simulate(|| {
         let cluster = with_restoring_node(|cluster, [leader, _, loading]| {
@@ -55,6 +56,7 @@ fn transfer_to_restoring_node_is_refused_until_restored() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn failover_prefers_ready_node_over_restoring_one() {
     for dies in [false, true] {
         simulate(move || {

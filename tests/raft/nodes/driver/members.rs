@@ -57,6 +57,7 @@ fn add_promote_and_remove_are_effective_and_idempotent() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn set_voters_replaces_voters_in_one_change() {
     simulate(|| {
         let mut cluster = cluster_with_learner();
@@ -71,6 +72,7 @@ fn set_voters_replaces_voters_in_one_change() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn restarted_node_finds_peers_at_current_addresses() {
     simulate(|| {
         let mut cluster = cluster_with_learner();
@@ -97,6 +99,7 @@ fn restarted_node_finds_peers_at_current_addresses() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn follower_forwards_admin_requests_to_leader() {
     simulate(|| {
         let mut cluster = cluster_with_joiner();
@@ -161,6 +164,7 @@ fn admin_request_without_leader_fails_at_deadline() {
 /// This must hold even if the promotion follows at once: the current status of the learner counts,
 /// not the last published one.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn lagging_learner_is_not_promoted() {
     simulate(|| {
         let cluster = cluster_with_joiner();
@@ -191,6 +195,7 @@ fn leadership_transfer_elects_requested_target() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn requested_snapshot_is_taken_and_used_at_restart() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);
@@ -242,6 +247,7 @@ fn wiped_voter_is_refused_until_removed_and_added() {
 /// The leader tells a removed member of its removal, so the empty node at its address learns who
 /// leads. The operator's client must hear in time that it has to ask another node.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn admin_request_at_replacement_fails_early_without_effect() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);
@@ -267,6 +273,7 @@ fn admin_request_at_replacement_fails_early_without_effect() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn removed_node_fails_requests_immediately() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);
@@ -308,6 +315,7 @@ fn assert_not_a_member(cluster: &Cluster, number: usize) {
 
 /// A voter whose directory the log does not name never votes.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn promotion_after_leader_change_records_directory_id() {
     simulate(|| {
         let slow = |it: &mut NodeConfig| it.election_timeout = Duration::from_secs(2);

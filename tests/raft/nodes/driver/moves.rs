@@ -30,7 +30,7 @@ fn set_peers(cluster: &mut Cluster, number: usize, peers: &[usize]) {
 /// The original is down, so the cluster would give its seat to the copy.
 #[test]
 fn copy_with_only_new_addresses_never_calls_original_cluster() {
-    for peers in [&[1, 2, 3][..], &[1, 3], &[3]] {
+    for peers in test_size::sample([&[1, 2, 3][..], &[1, 3], &[3]]) {
         simulate(move || {
             let mut cluster = advertising_cluster();
             let (original, staging) = (cluster.address(3), Cluster::new(3));
@@ -52,6 +52,7 @@ fn copy_with_only_new_addresses_never_calls_original_cluster() {
 
 /// For the last node, every peer's address differs from the one that it remembers.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn nodes_that_move_in_turn_with_outdated_peers_stay_connected() {
     simulate(|| {
         let mut cluster = advertising_cluster();
@@ -68,6 +69,7 @@ fn nodes_that_move_in_turn_with_outdated_peers_stay_connected() {
 
 /// The last node's list changes as a whole, but names the addresses that the node remembers.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn nodes_that_move_in_turn_with_current_peers_stay_connected() {
     simulate(|| {
         let mut cluster = advertising_cluster();

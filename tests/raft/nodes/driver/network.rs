@@ -8,6 +8,7 @@ use raft_grpc::{Consistency, NotApplied, Unknown};
 use raft_testkit::Link;
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn black_hole_peer_does_not_delay_cluster() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);
@@ -33,6 +34,7 @@ fn black_hole_peer_does_not_delay_cluster() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn half_open_connection_is_detected_and_replaced() {
     simulate(|| {
         let cluster = Cluster::start_new(3);
@@ -78,6 +80,7 @@ fn overwritten_proposal_is_answered_as_not_applied() {
 /// A command that was sent to the leader may be applied even if the connection breaks before the
 /// answer arrives: the caller must not get "not applied", and the command must not be resent.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn forwarded_proposal_on_broken_link_has_unknown_outcome() {
     simulate(|| {
         let cluster = Cluster::start_new(3);

@@ -9,6 +9,7 @@ use raft_testkit::{SimCluster, World};
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn wrong_name_of_leader_shows_and_clears_without_writes() {
     World::run(1, async |world| {
         let configure =

@@ -139,6 +139,7 @@ fn random_overload_that_reaches_followers_late_does_not_collapse() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn burst_after_quiet_time_or_outage_is_not_shed() {
     simulate(|| {
         let cluster = Cluster::start_new(3);
@@ -247,6 +248,7 @@ fn slow_down_all(cluster: &Cluster, work: Work, time: Duration) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn writes_that_have_waited_through_outage_are_not_shed() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);

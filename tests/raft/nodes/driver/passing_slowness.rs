@@ -35,6 +35,7 @@ fn use_for(cluster: &Cluster, at: usize, time: Duration) -> Duration {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn leader_with_single_syncs_under_two_seconds_stays() {
     simulate(|| {
         let (cluster, leader) = settled_cluster();

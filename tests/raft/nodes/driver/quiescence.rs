@@ -109,6 +109,7 @@ fn idle_leader_survives_follower_that_cannot_reach_it() {
 
 /// The failure detector watches hosts, so only a heartbeat shows whether the group runs there again.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn group_stopped_on_live_host_is_idle_only_after_its_start() {
     simulate(|| {
         let cluster = Cluster::new(3);
@@ -129,6 +130,7 @@ fn group_stopped_on_live_host_is_idle_only_after_its_start() {
 
 /// With some of these disks, the learner has the whole log before the next heartbeat.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn learner_of_idle_group_gets_its_directory_recorded() {
     for sync_ms in [1, 30, 60, 100, 150] {
         simulate(move || {
@@ -149,6 +151,7 @@ fn learner_of_idle_group_gets_its_directory_recorded() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn candidate_that_stops_before_its_term_is_durable_leads_idle_group_in_that_term() {
     simulate(|| {
         let cluster = Cluster::new(3);
@@ -212,6 +215,7 @@ fn hung_state_machines_stop_only_their_groups() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn idle_leader_stays_when_links_have_become_slow() {
     simulate(|| {
         let cluster = Cluster::new(3);

@@ -120,6 +120,7 @@ fn lone_founder_waits_for_callers_only_once() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn refused_founder_stays_refused_after_it_began_to_join() {
     for group in [0, 7] {
         simulate(move || {
@@ -149,6 +150,7 @@ fn refused_founder_stays_refused_after_it_began_to_join() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn younger_history_on_full_disk_stays_stopped_until_rescued_and_deleted() {
     for group in [0, 7] {
         simulate(move || {
@@ -175,6 +177,7 @@ fn younger_history_on_full_disk_stays_stopped_until_rescued_and_deleted() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn verdict_without_any_room_is_reported_only_when_stored() {
     simulate(|| {
         let (cluster, _hosts, _) = without_founder(7);
@@ -190,6 +193,7 @@ fn verdict_without_any_room_is_reported_only_when_stored() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn group_stopped_by_leftover_host_runs_again_without_its_marker() {
     simulate(|| {
         let (cluster, [_, second, third], _) = without_founder(7);

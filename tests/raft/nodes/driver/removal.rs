@@ -8,6 +8,7 @@ use node_tests::simulated::{Cluster, id, simulate, wait_until, world};
 /// request is in the minority; the majority does not know of the request, and elects the node that
 /// was to be removed. Then the partition ends.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn uncommitted_removal_does_not_stop_member_from_leading() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);

@@ -72,6 +72,7 @@ fn assert_unanswered_at_node_1(cluster: &Cluster, calls: &[Call]) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn needless_call_at_replaced_leader_is_not_confirmed() {
     simulate(|| {
         let cluster = cluster_with_replaced_leader();
@@ -90,6 +91,7 @@ fn needless_call_at_replaced_leader_is_not_confirmed() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn refusal_by_members_of_replaced_leader_is_not_returned() {
     simulate(|| {
         let cluster = cluster_with_replaced_leader();
@@ -106,6 +108,7 @@ fn refusal_by_members_of_replaced_leader_is_not_returned() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn call_at_replaced_leader_goes_to_successor_after_partition() {
     simulate(|| {
         let cluster = cluster_with_replaced_leader();
@@ -146,6 +149,7 @@ fn needless_call_at_single_node_succeeds() {
 
 /// Only the majority after the change is needed.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn leader_without_majority_removes_dead_second_voter() {
     simulate(|| {
         let mut cluster = cluster_with_long_leader_timeout(2);
@@ -157,6 +161,7 @@ fn leader_without_majority_removes_dead_second_voter() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn calls_waiting_for_majority_are_bounded_and_end_at_shutdown() {
     simulate(|| {
         let cluster = cluster_with_long_leader_timeout(3);

@@ -42,6 +42,7 @@ fn linearizable_read_on_any_node_sees_acknowledged_write() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn thousands_of_concurrent_linearizable_reads_succeed() {
     simulate(|| {
         let cluster = Cluster::start_new(3);

@@ -88,6 +88,7 @@ fn node_restore_cut_at_any_change_never_starts_empty_and_can_be_repeated() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn group_restore_cut_at_any_change_never_starts_empty_and_can_be_repeated() {
     let restore = async |host: &Host| {
         host.restore_group(GroupId(GROUP), [id(1)], POSITION, Timestamp(0), backup()).await
@@ -155,6 +156,7 @@ fn restore_under_number_in_use_is_refused_until_that_group_is_deleted() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn restore_is_blocked_by_other_backup_but_not_by_same_one_or_unreachable_host() {
     for is_running in [false, true] {
         simulate(move || {

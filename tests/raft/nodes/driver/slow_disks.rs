@@ -8,6 +8,7 @@ use node_tests::simulated::{
 use raft_testkit::Work;
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn light_load_on_slow_disks_is_not_shed() {
     simulate(|| {
         let cluster = Cluster::start_new(3);
@@ -74,6 +75,7 @@ fn slow_syncs_are_published_while_recent_and_logged_once() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn hanging_sync_of_follower_is_published_and_logged_while_it_runs() {
     simulate(|| {
         let cluster = Cluster::new(3).with_config(send_few_heartbeats).start_all();

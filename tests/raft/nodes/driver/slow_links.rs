@@ -8,6 +8,7 @@ use raft_testkit::Link;
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn restarted_node_behind_slow_links_connects_and_is_not_stalled() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);
@@ -28,6 +29,7 @@ fn restarted_node_behind_slow_links_connects_and_is_not_stalled() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn admin_request_over_slow_link_gets_leaders_reason_in_time() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);

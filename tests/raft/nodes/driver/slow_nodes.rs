@@ -27,6 +27,7 @@ fn write_for(cluster: &Cluster, at: usize, seconds: u32) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn leader_with_slow_state_machine_hands_over_and_says_why() {
     simulate(|| {
         let (cluster, slow, follower) = settled_cluster();
@@ -55,6 +56,7 @@ fn overtaken_follower_is_unfit_and_lets_other_lead() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn election_on_very_slow_disks_is_logged_and_ends() {
     simulate(|| {
         let (mut cluster, leader, _) = settled_cluster();

@@ -92,6 +92,7 @@ fn large_snapshot_transfer_does_not_disturb_writes() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn log_is_compacted_and_restart_begins_at_snapshot() {
     simulate(|| {
         let mut cluster = Cluster::with_frequent_snapshots(3).start_all();

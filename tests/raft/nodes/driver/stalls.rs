@@ -19,6 +19,7 @@ fn assert_paused_at_most(seconds: u64, since: Duration) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn leader_losing_large_packets_steps_down_and_reports_links() {
     simulate(|| {
         let cluster = Cluster::start_new(3);
@@ -94,6 +95,7 @@ fn leader_with_alternating_link_stalls_steps_down() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn stalled_leader_without_successor_stays_and_reports_stall() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);

@@ -7,6 +7,7 @@ use node_tests::simulated::{Cluster, advance_time, count_lines_with, simulate};
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn first_start_seconds_apart_warns_only_of_plaintext() {
     for seconds in test_size::sample([2, 0, 10]) {
         simulate(move || {
@@ -35,6 +36,7 @@ fn peer_that_stays_away_is_warned_of() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn peer_that_goes_soon_after_start_is_warned_of() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);

@@ -109,6 +109,7 @@ async fn single_node() -> (LocalCluster<Database>, Fault, tempfile::TempDir) {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn full_state_machine_disk_rejects_writes_until_freed() {
     for place in ["apply", "end_batch"] {
         let (cluster, fault, _dir) = single_node().await;
@@ -139,6 +140,7 @@ async fn full_state_machine_disk_rejects_writes_until_freed() {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn leader_with_full_state_disk_transfers_leadership() {
     let (dir, faults) = (tempfile::tempdir().unwrap(), <[Fault; 4]>::default());
     let machine = |id: raft_grpc::NodeId| Database::with_fault(&faults[id.get() as usize]);
@@ -199,6 +201,7 @@ async fn full_disk_of_state_machine_shows_in_status_and_metrics_until_next_snaps
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn rescue_returns_panic_of_state_machine_as_error() {
     // Only the log of several nodes names the cluster.
     let (dir, fault) = (tempfile::tempdir().unwrap(), Fault::default());
@@ -270,6 +273,7 @@ async fn failure_during_shutdown_is_reported() {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn panic_outside_apply_is_named_in_fatal_error() {
     for place in ["snapshot", "sync", "its capture", "saved", "restore"] {
         let (mut cluster, fault, _dir) = single_node().await;

@@ -95,6 +95,7 @@ async fn directory_of_another_host_is_refused_before_any_group_starts() {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn any_group_is_rescued_and_restored() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [[old], [new]] = dirs.each_ref().map(|dir| configs(dir.path()));
@@ -320,6 +321,7 @@ async fn hosts_of_release_0_1_3_open_whole() {
 /// The tombstone of group 4 on `n1` has two histories. If the first one bound `n1` in the restored
 /// group, it would wait there for an entry of term 101.
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn hosts_of_release_0_1_3_keep_promises_of_each_history() {
     let dir = unpack_hosts("0.1.3");
     let configs = configs::<3>(dir.path());
@@ -440,6 +442,7 @@ async fn damaged_backup_leaves_no_log_of_group() {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn mounted_hosts_share_their_port_with_other_routes() {
     let dir = tempfile::tempdir().unwrap();
     let (mut hosts, mut nodes) = (Vec::new(), Vec::new());

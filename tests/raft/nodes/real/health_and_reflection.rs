@@ -86,6 +86,7 @@ fn shut_down_beside_watchers() -> Duration {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn stranger_that_sends_megabytes_and_reads_nothing_is_disconnected() {
     let cluster = Cluster::start_new(1);
     let sent = cluster.block_on(async {

@@ -18,6 +18,7 @@ fn move_data_dir(cluster: &Cluster, number: usize) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn leader_with_missing_log_rejects_requests_and_fails_over() {
     let mut cluster = Cluster::start_new(3);
     cluster.propose(1, 5).unwrap();

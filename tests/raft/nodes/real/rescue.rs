@@ -4,6 +4,7 @@ use node_tests::real::{Cluster, Counter, TEST_TIMEOUT};
 use raft_grpc::{Inspector, RescueError, rescue_backup, restore_backup};
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn offline_backup_includes_entries_beyond_known_commit() {
     let mut old = Cluster::start_new(3);
     let survivor = old.leader();

@@ -7,6 +7,7 @@ use node_tests::real::{Cluster, TEST_TIMEOUT, number_command, wait_for};
 use raft_grpc::{Consistency, LogIndex, ReadError};
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn concurrent_proposals_apply_once_and_survive_crash_of_all() {
     let mut cluster = Cluster::start_new(3);
     let rounds = test_size::quick_or_full(10, 50);
@@ -50,6 +51,7 @@ fn read_behind_blocked_apply_times_out() {
 /// A program uses a follower from a short-lived runtime, such as that of a thread or a command-line
 /// tool.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn forwarding_outlives_runtime_of_first_caller() {
     let cluster = Cluster::start_new(3);
     let handle = cluster.handle(cluster.follower());

@@ -176,6 +176,7 @@ impl ThreeNodes {
 /// The state is copied only for the node that was away. Nothing is written between the last snapshot
 /// without content and the copy, so both are of the same entry.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn on_disk_state_is_copied_only_for_lagging_peer() {
     let mut three = ThreeNodes::start(configure_snapshots).await;
     // A follower that lags at a snapshot would need a copy too.
@@ -320,6 +321,7 @@ fn offline_backup_of_on_disk_state_applies_commands_once() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn sole_voter_with_state_ahead_of_log_needs_data_loss_flag() {
     let (mut cluster, [_, whole]) = stopped_sole_voter();
     let segment = super::segments::segment_paths(&cluster, 1).pop().unwrap();
@@ -347,6 +349,7 @@ fn sole_voter_with_state_ahead_of_log_needs_data_loss_flag() {
 
 /// The intact part of the log says that the node is alone.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn node_that_lost_membership_entries_stays_degraded() {
     let mut cluster = Cluster::new(2);
     let second = cluster.configs[1].id;
@@ -425,6 +428,7 @@ fn start_with_files_of_another_cluster_is_refused() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn foreign_state_files_stop_node_after_log_repair() {
     let cluster = Cluster::new(3);
     let mut files = run_cluster_on_state_files(&cluster, &[Files::default(); 3]);

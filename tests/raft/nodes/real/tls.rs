@@ -72,6 +72,7 @@ fn wait_for_log_line(parts: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn nodes_with_certificates_elect_and_commit() {
     let cluster = start_tls_cluster(3, &Authority::new("ours"));
     let leader = cluster.leader();
@@ -97,6 +98,7 @@ fn start_with_certificate_of_another_node_fails() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn certificate_of_untrusted_ca_is_refused_in_both_directions() {
     let (ours, theirs) = (Authority::new("ours"), Authority::new("theirs"));
     let mut cluster = stopped_tls_cluster(&ours);
@@ -115,6 +117,7 @@ fn certificate_of_untrusted_ca_is_refused_in_both_directions() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn dialer_rejects_certificate_of_another_node() {
     let mut cluster = stopped_tls_cluster(&Authority::new("ours"));
     // Node 1 expects node 2 at the address of node 3.
@@ -227,6 +230,7 @@ fn certificate_and_ca_rotation_interrupts_no_writes() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn tls_and_plaintext_mismatch_is_logged_on_both_sides() {
     let mut cluster = stopped_tls_cluster(&Authority::new("ours"));
     cluster.configs[1].security = PeerSecurity::PlaintextOnLoopback;
@@ -275,6 +279,7 @@ fn send_until_closed(address: SocketAddr, bytes: &[u8]) -> std::io::Result<()> {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn non_tls_bytes_are_refused() {
     let cluster = start_tls_cluster(3, &Authority::new("ours"));
     cluster.propose(1, 1).expect("nothing is broken");

@@ -40,6 +40,7 @@ async fn drill_one_group(world: &World, case: CatchUp) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn distant_follower_under_load_catches_up() {
     let round_trip = Duration::from_millis(280);
     let case = CatchUp { state_bytes: 300 << 10, round_trip, ..CatchUp::default() };
@@ -76,6 +77,7 @@ fn refusals_with_room_for_deferred(bytes: u64) -> usize {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn entries_that_outrun_next_segment_are_sent_again_only_beyond_limit() {
     assert_eq!(refusals_with_room_for_deferred(1 << 20), 0);
     assert!(refusals_with_room_for_deferred(16 << 10) > 0);
@@ -103,6 +105,7 @@ fn count_warnings(world: &World, setting: &str) -> usize {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn follower_with_hung_restore_stops_at_limit_names_it_and_recovers() {
     World::run(1, async |world| {
         let case = CatchUp { restore: 6 * SECOND, ..CatchUp::default() };

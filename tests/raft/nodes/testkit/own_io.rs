@@ -66,6 +66,7 @@ impl StateMachine for Register {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn cluster_on_custom_network_and_disks_survives_restart() {
     let pipes = Arc::new(Pipes::default());
     let ids = || (1..=3).filter_map(NodeId::new);

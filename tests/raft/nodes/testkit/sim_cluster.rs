@@ -181,6 +181,7 @@ fn random_run_detects_stale_read_within_apply_batch() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn random_run_detects_snapshot_not_point_in_time() {
     assert_wrong_count(Bug::LateCapture);
 }
@@ -255,6 +256,7 @@ async fn propose_some_and_pick_member(world: &World, cluster: &SimCluster<Counte
 
 /// An operator puts back the wrong files.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn database_from_another_cluster_causes_no_divergence() {
     test_size::run_seeds(test_size::share(4), |seed| {
         let foreign = World::run(seed.wrapping_add(1000), async |world| {
@@ -320,6 +322,7 @@ fn node_with_invalid_config_reports_failure() {
 
 /// It learns the id of the cluster from the first heartbeat, long before its log has it.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn new_member_restarts_after_power_loss_with_empty_log() {
     World::run(1, async |world| {
         let cluster = SimCluster::start(&world, 3, counter_factory(Bug::None));

@@ -192,6 +192,7 @@ fn run(seed: u64, overlaps: &AtomicU64) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn groups_agree_with_reference_under_random_faults() {
     let overlaps = AtomicU64::new(0);
     test_size::run_seeds(test_size::share(32), |seed| run(seed, &overlaps));

@@ -12,6 +12,7 @@ use super::cluster::{Cluster, Node, SECOND};
 const ADD_ONE: Command = Command::Add { amount: 1 };
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn call_after_first_costs_one_entry_and_no_read() {
     simulate(|| {
         let nodes = Cluster::new().start_all::<Board>();

@@ -29,6 +29,7 @@ fn deadline_of_idle_group_costs_one_entry() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn deadline_of_idle_group_fires_after_failover() {
     simulate(|| {
         let cluster = Cluster::new().on_hosts();
@@ -42,6 +43,7 @@ fn deadline_of_idle_group_fires_after_failover() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn deadline_fires_after_restore_of_backup() {
     simulate(|| {
         let mut cluster = Cluster::new();

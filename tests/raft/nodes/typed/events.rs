@@ -49,6 +49,7 @@ fn subscriber_behind_journal_or_snapshot_has_missed_events() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn subscription_ends_at_node_that_is_removed_or_stopped() {
     simulate(|| {
         let nodes = Cluster::new().start_all::<New>();
@@ -77,16 +78,19 @@ fn assert_only_isolated_node_ends_subscription(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn subscription_ends_at_isolated_node() {
     simulate(|| assert_only_isolated_node_ends_subscription(&Cluster::new()));
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn subscription_ends_in_idle_group_of_isolated_host() {
     simulate(|| assert_only_isolated_node_ends_subscription(&Cluster::new().on_hosts()));
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn subscriber_that_drops_each_recv_gets_end_only_at_isolated_node() {
     simulate(|| {
         let cluster = Cluster::new();
@@ -110,6 +114,7 @@ fn subscriber_that_drops_each_recv_gets_end_only_at_isolated_node() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn subscription_ends_at_idle_learner_whose_voters_have_no_quorum() {
     simulate(|| {
         let mut cluster = Cluster::new().on_hosts();
@@ -126,6 +131,7 @@ fn subscription_ends_at_idle_learner_whose_voters_have_no_quorum() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn subscription_ahead_of_log_ends_under_steady_writes() {
     simulate(|| {
         let cluster = Cluster::with_config(|it| it.request_timeout = SECOND);

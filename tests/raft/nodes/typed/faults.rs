@@ -225,6 +225,7 @@ fn run_time() -> Duration {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn calls_count_once_under_random_faults() {
     let (seeds, reach) = (test_size::share(16), Reach::default());
     test_size::run_seeds(seeds, |seed| {

@@ -192,6 +192,7 @@ fn upgrade_under_faults(cluster: Cluster) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn upgrade_under_random_faults_keeps_nodes_deadlines_and_events() {
     test_size::run_seeds(test_size::share(16), |seed| {
         simulate_seed(seed, move || {

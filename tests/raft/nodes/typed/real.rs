@@ -18,6 +18,7 @@ async fn add(node: &RaftHandle<Typed<Board>>, amount: u64) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn local_cluster_serves_calls_restarts_and_is_rescued() {
     let dir = tempfile::tempdir().unwrap();
     let start = LocalCluster::start_with(dir.path(), 3, |_| Typed::default(), configure_for_test);

@@ -27,16 +27,19 @@ fn assert_planned_upgrade_replays_nothing(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn upgrade_after_graceful_stop_replays_nothing() {
     simulate(|| assert_planned_upgrade_replays_nothing(&Cluster::new()));
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn upgrade_after_graceful_stop_of_groups_replays_nothing() {
     simulate(|| assert_planned_upgrade_replays_nothing(&Cluster::new().on_hosts()));
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn log_stays_bounded_if_only_graceful_stops_take_snapshots() {
     simulate(|| {
         let cluster = Cluster::with_config(|it| it.snapshot_after_bytes = 32 << 10);
@@ -71,6 +74,7 @@ fn assert_alarm(node: &Node<Counting>) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn replay_that_differs_keeps_alarm_and_log_until_old_release_returns() {
     simulate(|| {
         let cluster = Cluster::new();
@@ -88,6 +92,7 @@ fn replay_that_differs_keeps_alarm_and_log_until_old_release_returns() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn backup_to_while_replay_differs_keeps_good_backup() {
     simulate(|| {
         let (cluster, directory) = (Cluster::new(), tempfile::tempdir().unwrap());
@@ -112,6 +117,7 @@ fn backup_to_while_replay_differs_keeps_good_backup() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn accepted_replay_has_no_alarm_after_restart() {
     simulate(|| {
         let cluster = Cluster::new().on_hosts();
@@ -128,6 +134,7 @@ fn accepted_replay_has_no_alarm_after_restart() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn accept_replay_that_times_out_ends_alarm_with_its_snapshot() {
     simulate(|| {
         let [node, ..] = &upgrade_after_crash(&Cluster::new());
@@ -186,6 +193,7 @@ fn replay_of_only_tick_with_later_deadline_differs() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn version_rises_only_when_all_have_accepted_their_replay() {
     simulate(|| {
         let nodes = upgrade_after_expiry(&Cluster::new(), false);

@@ -83,6 +83,7 @@ fn spoil_and_mend(cluster: &Cluster, command: Command) -> Next {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn state_that_would_change_keeps_log_until_release_is_mended() {
     simulate(|| {
         let state = spoil_and_mend(&Cluster::with_config(snapshot_often), Command::SetLimit(None));

@@ -61,6 +61,7 @@ fn rolling_upgrade_works_with_new_leader_and_lagging_old_follower() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn early_novelty_is_refused_by_old_leader() {
     simulate(|| {
         let cluster = Cluster::new();

@@ -10,6 +10,7 @@ use super::leases::{Change, New, NewCommand, Old, take_for_long};
 const EARLY: CallError = CallError::NotApplied(NotApplied::UnknownCommand);
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn new_cluster_has_version_of_its_release_at_first_call() {
     simulate(|| {
         let cluster = Cluster::new();
@@ -46,6 +47,7 @@ fn early_command_is_refused_until_last_member_is_upgraded() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn voter_that_is_down_holds_version_back_in_idle_cluster_until_it_is_removed() {
     simulate(|| {
         let cluster = Cluster::new();
@@ -63,6 +65,7 @@ fn voter_that_is_down_holds_version_back_in_idle_cluster_until_it_is_removed() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn member_that_has_gone_back_holds_version_back() {
     simulate(|| {
         let cluster = Cluster::new();

@@ -69,6 +69,7 @@ fn run_after_graceful_upgrade(
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn wrapper_refuses_early_and_unreadable_commands_after_restart() {
     simulate(|| {
         run_after_graceful_upgrade(async |node, _| {
@@ -83,6 +84,7 @@ fn wrapper_refuses_early_and_unreadable_commands_after_restart() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn forget_in_wrapper_drops_responses_after_restart() {
     simulate(|| {
         run_after_graceful_upgrade(async |node, id| {

@@ -88,6 +88,7 @@ impl Writer {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn long_batches_are_written_once_and_short_ones_get_zeros_again() {
     for kind in KINDS {
         let disk = SimDisk::new(1);
@@ -114,6 +115,7 @@ fn long_batches_are_written_once_and_short_ones_get_zeros_again() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn full_disk_under_long_batches_shows_before_a_write_waits() {
     for kind in KINDS {
         for can_allocate in [true, false] {

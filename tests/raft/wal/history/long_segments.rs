@@ -52,6 +52,7 @@ fn parallel_scan_restores_entries_in_order() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn parallel_scan_reports_first_unreadable_segment() {
     let (disk, _) = &*WRITTEN;
     let names = segment_names(disk);

@@ -280,6 +280,7 @@ fn child_process() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn killed_process_keeps_acked_writes_and_releases_lock() {
     let dir = tempfile::tempdir().unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap())

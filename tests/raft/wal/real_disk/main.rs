@@ -53,7 +53,9 @@ fn main() -> ExitCode {
     }
     let trials = vec![
         test_or_skip("power_cuts_lose_nothing_acknowledged", &no_loop, power_cuts::run),
-        test_or_skip("full_disk_blocks_entries_but_not_votes", &no_loop, full_disk::run),
+        // Slow: left to the gate.
+        test_or_skip("full_disk_blocks_entries_but_not_votes", &no_loop, full_disk::run)
+            .with_ignored_flag(true),
         test_or_skip("failed_sync_stops_log", &no_strace, sync_errors::run),
         test_or_skip("acknowledgement_follows_sync", &no_strace, acknowledgements::run),
         test_or_skip(

@@ -239,6 +239,7 @@ fn host_without_any_room_starts_after_interruption_at_any_step_of_roll() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn full_host_starts_after_two_interrupted_starts() {
     let written = host_with(12, 8000);
     for interruption in INTERRUPTIONS {
@@ -317,6 +318,7 @@ fn import_has_room_for_all_groups_or_leaves_separate_logs() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn import_with_least_room_survives_interruption_at_any_step() {
     let old = SimDisk::new(1);
     fill(wal_tests::open(&old).unwrap().log, 0, 40);

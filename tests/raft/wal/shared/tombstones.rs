@@ -54,6 +54,7 @@ fn assert_cost_of_deleting(groups: u64) {
 
 /// The worst case: the length of segments has just grown by a quarter.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn deleted_group_costs_at_most_what_guide_states() {
     assert_cost_of_deleting(910);
 }

@@ -11,6 +11,7 @@ use super::real_nodes::Cluster;
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn balancer_adds_idempotency_key_and_spreads_reads() {
     Cluster::simulate(async |cluster| {
         let nodes = cluster.nodes.clone();

@@ -10,6 +10,7 @@ use super::mux::{Transport, both_ways};
 
 both_ways![simulate:
     exhausted_budget_allows_one_attempt,
+    #[ignore = "slow: left to the gate"]
     exhausted_budget_still_skips_dead_node,
 ];
 

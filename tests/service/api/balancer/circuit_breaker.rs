@@ -13,8 +13,11 @@ use super::harness::{TestBalancer, test_config};
 use super::mux::{Transport, both_ways};
 
 both_ways![simulate:
+    #[ignore = "slow: left to the gate"]
     recovered_node_gets_slow_start,
+    #[ignore = "slow: left to the gate"]
     node_passing_probes_but_failing_requests_is_ejected,
+    #[ignore = "slow: left to the gate"]
     timeouts_eject_node_only_if_others_answer,
     node_requiring_tls_is_skipped,
 ];

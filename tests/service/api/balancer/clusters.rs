@@ -96,6 +96,7 @@ async fn foreign_status_per_node(front: &TestBalancer) -> Vec<bool> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn wrong_cluster_node_is_flagged_and_gets_no_writes() {
     let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
     let addresses =
@@ -116,6 +117,7 @@ async fn wrong_cluster_node_is_flagged_and_gets_no_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn balancer_whose_nodes_change_cluster_refuses_until_its_restart() {
     let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
     let addresses =
@@ -158,6 +160,7 @@ async fn balancer_whose_nodes_change_cluster_refuses_until_its_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn lone_wrong_cluster_node_gets_no_writes_at_startup() {
     let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
     let addresses =
@@ -236,6 +239,7 @@ async fn lone_wiped_node_gets_no_writes_at_startup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn node_without_cluster_id_serves_only_status() {
     let (own, local) = (SoloCluster::start().await, unique_loopback());
     let [one, two] = [1, 2].map(|id| NodeId::new(id).unwrap());
@@ -309,6 +313,7 @@ async fn node_without_cluster_id_does_not_evict_member() {
 
 /// Its name may lead back to the member, which an open connection would never notice.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn wrong_cluster_node_is_probed_on_new_connections() {
     let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
     let addresses =

@@ -14,9 +14,13 @@ use super::mux::{Transport, both_ways};
 both_ways![simulate:
     write_at_deposed_leader_moves_to_successor,
     slow_write_without_election_is_sent_once,
+    #[ignore = "slow: left to the gate"]
     poison_request_does_not_stall_all_nodes,
+    #[ignore = "slow: left to the gate"]
     write_back_at_stalled_leader_leaves_it_again,
+    #[ignore = "slow: left to the gate"]
     pinned_write_moves_on_once_a_majority_answers,
+    #[ignore = "slow: left to the gate"]
     pinned_write_stays_for_a_try_timeout_after_a_recovery,
 ];
 

@@ -161,6 +161,7 @@ async fn response_streams_while_node_still_writes(way: Transport) {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn large_response_arrives_complete() {
     let node =
         Node::start(|_| Action::Reply(Response::new(Full::from(vec![b'x'; 32 << 20])))).await;

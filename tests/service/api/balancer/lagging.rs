@@ -46,6 +46,7 @@ async fn attempt_count(front: &TestBalancer, node: usize) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn readyz_of_follower_with_full_disk_names_the_disk() {
     Cluster::simulate(async |cluster| {
         let follower = &cluster.machines[cluster.follower];
@@ -71,6 +72,7 @@ fn readyz_of_follower_with_full_disk_names_the_disk() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn transfer_to_silent_node_names_that_node() {
     Cluster::simulate(async |cluster| {
         cluster.partition_follower();
@@ -88,6 +90,7 @@ fn transfer_to_silent_node_names_that_node() {
 
 /// Otherwise every third read would wait at that node for a leader that it cannot reach.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn leaderless_node_is_tried_last() {
     Cluster::simulate(async |cluster| {
         let nodes = cluster.nodes.clone();
@@ -122,6 +125,7 @@ fn leaderless_node_is_tried_last() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn browser_reads_stay_monotonic_while_node_lags() {
     Cluster::simulate(async |cluster| {
         let nodes = cluster.nodes.clone();

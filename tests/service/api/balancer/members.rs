@@ -34,6 +34,7 @@ async fn start_node(id: u64, at: SocketAddr, first: SocketAddr, directory: &Path
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn balancer_follows_members_joining_and_leaving() {
     let directory = tempfile::tempdir().unwrap();
     // `printf play | sha256sum`

@@ -32,15 +32,18 @@ pub(crate) enum Transport {
 }
 
 /// Turns each function that takes a [`Transport`] into two tests, for a function of `worlds`.
+/// The quick suite runs only `multiplexed`, unless the name is marked as slow.
 macro_rules! both_ways {
-    ($runner:ident: $($test:ident),+ $(,)?) => {$(
+    ($runner:ident: $($(#[$marker:meta])* $test:ident),+ $(,)?) => {$(
         mod $test {
             #[test]
+            #[ignore = "slow: left to the gate"]
             fn pooled() {
                 service_tests::worlds::$runner(super::$test(crate::balancer::mux::Transport::Pooled));
             }
 
             #[test]
+            $(#[$marker])*
             fn multiplexed() {
                 service_tests::worlds::$runner(super::$test(crate::balancer::mux::Transport::Mux));
             }

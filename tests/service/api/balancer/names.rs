@@ -31,6 +31,7 @@ async fn settle(front: &TestBalancer) -> (BTreeSet<String>, usize) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn names_are_all_used_again_after_first_one_moves() {
     assert_all_used_again([1, 0, 2]);
 }

@@ -73,6 +73,7 @@ fn burst_waits_for_the_trunk_and_opens_no_other_connection() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn burst_during_or_after_upgrade_with_wrong_key_waits_for_the_trunk() {
     for pause in [MOMENT / 20, 2 * MOMENT, 5 * MOMENT] {
         simulate(async move {
@@ -152,6 +153,7 @@ fn count_seen(node: &Node, target: &str) -> usize {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn long_lists_weigh_by_size_and_leave_places_to_single_scores() {
     const LISTS: &str = "/v1/boards/b/scores";
     simulate(async {
@@ -176,6 +178,7 @@ fn long_lists_weigh_by_size_and_leave_places_to_single_scores() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn probes_before_scores_pass_a_full_lane_of_monitors_and_share_answers() {
     const PROBE: &str = "/readyz?level=stale";
     simulate(async {

@@ -51,6 +51,7 @@ async fn send_load(front: &TestBalancer, seconds: u32) -> Seen {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn follower_with_hung_disk_delays_no_request_for_a_second() {
     Cluster::simulate(async |cluster| {
         let front = start_balancer(&cluster).await;
@@ -98,6 +99,7 @@ fn flapping_link_to_leader_is_left_out() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn stuck_trunk_is_left_although_probes_pass() {
     Cluster::simulate(async |cluster| {
         let front = start_balancer(&cluster).await;
@@ -130,6 +132,7 @@ fn slowness_of_all_nodes_ejects_none() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn outlier_returns_when_the_others_become_as_slow() {
     Cluster::simulate(async |cluster| {
         let front = start_balancer(&cluster).await;

@@ -103,6 +103,7 @@ fn probe_answered_by_stranger_takes_address_out_until_node_returns() {
 
 /// Each probe times out, and a first probe and a request together take longer than an attempt may.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn slow_node_keeps_getting_requests() {
     simulate(async {
         let node = Node::replying_with_name("a").await;

@@ -14,6 +14,7 @@ use super::mux::{Transport, both_ways};
 
 both_ways!(simulate:
     slow_leader_keeps_its_write_unless_a_try_timeout_is_set,
+    #[ignore = "slow: left to the gate"]
     far_nodes_stay_in_use,
 );
 
@@ -55,6 +56,7 @@ async fn slow_leader_keeps_its_write_unless_a_try_timeout_is_set(way: Transport)
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn write_leaves_a_dead_trunk_or_a_former_leader_after_a_try_timeout() {
     let step_down = |node: &Node| node.set_probe_reply(ProbeReply::IdAndLeader(1, 0));
     for fault in [Node::silence_trunks, step_down] {
@@ -93,6 +95,7 @@ async fn far_nodes_stay_in_use(way: Transport) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn late_node_is_down_only_while_a_quick_one_is_at_hand() {
     simulate(async {
         let (mut nodes, front) = start(Transport::Mux, "").await;

@@ -294,6 +294,7 @@ async fn expired_unsigned_or_foreign_token_is_rejected() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn rotation_accepts_both_keys_and_removal_ends_streams() {
     simulate(async {
         let service = Service::start().await;
@@ -315,6 +316,7 @@ fn rotation_accepts_both_keys_and_removal_ends_streams() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn refused_file_of_keys_is_reported_until_it_is_restored() {
     simulate(async {
         let service = Service::start().await;
@@ -345,6 +347,7 @@ fn refused_file_of_keys_is_reported_until_it_is_restored() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn stream_ends_when_token_expires() {
     simulate(async {
         let service = Service::start().await;
@@ -375,6 +378,7 @@ async fn idempotency_key_is_scoped_to_player() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn default_rate_limit_is_per_player() {
     simulate(async {
         let without_limit = |node: &mut Protection, balancer: &mut Protection| {
@@ -398,6 +402,7 @@ fn default_rate_limit_is_per_player() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn page_takes_no_label_from_metadata_where_players_write_it() {
     let service = Service::start_with(|_, _| {}).await;
     for at in service.endpoints() {
@@ -408,6 +413,7 @@ async fn page_takes_no_label_from_metadata_where_players_write_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn public_rankings_open_nothing_else() {
     let public = |node: &mut Protection, balancer: &mut Protection| {
         (node.public_rankings, balancer.public_rankings) = (true, true);
@@ -440,6 +446,7 @@ async fn public_rankings_open_nothing_else() {
 
 /// A node without keys trusts the balancer, which does not read the players in a body.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn node_without_api_keys_checks_or_rejects_tokens() {
     let service = Service::start_with(|node, _| *node = Protection::default()).await;
     let [_, balancer] = service.endpoints();
@@ -475,6 +482,7 @@ async fn token_travels_on_multiplexed_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn if_none_match_star_prevents_overwriting_and_deleting() {
     let service = Service::start().await;
     let any = [("if-none-match", "*")];
@@ -493,6 +501,7 @@ async fn if_none_match_star_prevents_overwriting_and_deleting() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn head_with_matching_etag_has_no_content_length() {
     let service = Service::start().await;
     for at in service.endpoints() {
@@ -504,6 +513,7 @@ async fn head_with_matching_etag_has_no_content_length() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn head_near_the_limits_gets_same_answer_on_every_route() {
     let service = Service::start().await;
     let [_, balancer] = service.endpoints();

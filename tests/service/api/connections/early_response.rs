@@ -19,6 +19,7 @@ const VOTE: &str =
 both_roles![run:
     error_response_stays_readable_while_client_sends,
     lingering_close_limits_drained_bytes,
+    #[ignore = "slow: left to the gate"]
     lingering_close_times_out_slow_and_idle_clients,
     rejected_expect_continue_gets_final_status,
 ];

@@ -117,6 +117,7 @@ impl Client {
 }
 
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn reset_stream_gives_up_its_wait_for_a_place() {
     let front = TlsFront::start(Role::Balancer, GENEROUS).await;
     let (client, mut observer) = (front.connect().await, front.connect().await);
@@ -248,7 +249,9 @@ both_roles!(
     oversized_slow_or_ambiguous_request_is_refused,
     expect_continue_gets_interim_answer_and_a_window_for_any_body,
     body_cut_by_reset_without_error_does_not_count,
+    #[ignore = "slow: left to the gate"]
     body_in_more_small_frames_than_may_wait_is_read,
+    #[ignore = "slow: left to the gate"]
     unread_answer_and_then_its_connection_time_out,
     connection_with_unfinished_request_makes_room,
 );

@@ -90,6 +90,7 @@ async fn cross_origin_admin_request_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn learner_add_and_remove_are_idempotent() {
     let server = Server::start().await;
     let client = server.client;

@@ -91,6 +91,7 @@ async fn boards_are_created_changed_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn score_submission_follows_board_rules() {
     let server = Server::start().await;
     let client = server.client;
@@ -126,6 +127,7 @@ async fn score_submission_follows_board_rules() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn penalty_beyond_seasons_score_is_refused_with_mention_of_seasons() {
     let server = Server::start().await;
     let client = server.client;
@@ -215,6 +217,7 @@ async fn score_batch_is_idempotent_and_allows_partial_failure() {
 
 /// As Java writes them.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn integer_score_with_exponent_is_accepted() {
     let server = Server::start().await;
     let client = server.client;
@@ -327,6 +330,7 @@ const REFUSED_CHANGES: [(WriteRequest, &str, &[WriteRequest]); 9] = [
 const ONE: &str = r#"{"score":1}"#;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn retry_with_same_idempotency_key_replays_rejection() {
     let directory = tempfile::tempdir().unwrap();
     let server = Server::start_in(directory, |settings| settings.boards_max = 2).await;
@@ -450,6 +454,7 @@ async fn admin_corrections_set_rename_and_remove_players() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn seasons_have_separate_rankings() {
     let server = Server::start().await;
     let client = server.client;
@@ -497,6 +502,7 @@ async fn seasons_have_separate_rankings() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn score_edit_in_over_capacity_ended_season_evicts_nobody() {
     let server = Server::start().await;
     let client = server.client;
@@ -519,6 +525,7 @@ async fn score_edit_in_over_capacity_ended_season_evicts_nobody() {
 
 /// The order in which seasons have ended, their times and the bans are in no digest of a board.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn etag_changes_with_answer_although_board_digest_does_not() {
     let server = Server::start().await;
     let client = server.client;
@@ -637,6 +644,7 @@ async fn board_list_is_paginated_and_board_count_is_capped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn new_names_are_normalized_and_confusables_rejected() {
     let server = Server::start().await;
     let client = server.client;

@@ -15,6 +15,7 @@ async fn get(client: Endpoint, target: &str, headers: &[(&str, &str)]) -> TestRe
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn read_reports_effective_consistency_level() {
     let server = Server::start().await;
     let client = server.client;
@@ -113,6 +114,7 @@ async fn session_read_waits_for_min_index() {
 
 /// Only one of the three members runs.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn node_without_quorum_serves_only_stale_reads() {
     let directory = tempfile::tempdir().unwrap();
     let node = Node::start(settings(directory.path(), 3)).await.unwrap();

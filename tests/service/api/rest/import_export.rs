@@ -104,6 +104,7 @@ async fn export_works_for_open_and_ended_seasons() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn imports_with_similar_short_keys_both_count() {
     let server = Server::start().await;
     let file = format!("player,score\n{}", "a,1\n".repeat(3000));
@@ -119,6 +120,7 @@ async fn imports_with_similar_short_keys_both_count() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn repeated_import_skips_the_parts_that_have_counted() {
     const PARTS: u64 = 20;
     let server = Server::start().await;

@@ -294,6 +294,7 @@ async fn small_learner_stops_itself_and_no_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn node_too_small_for_state_is_not_promoted() {
     let plan = Plan::new(1);
     let (first, small) = tokio::join!(plan.start(1, LARGE), plan.start(2, SMALL));
@@ -309,6 +310,7 @@ async fn node_too_small_for_state_is_not_promoted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn snapshot_beyond_memory_limit_prevents_start() {
     let server = Server::start().await;
     for round in 0..40 {
@@ -324,6 +326,7 @@ async fn snapshot_beyond_memory_limit_prevents_start() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn stale_backup_of_restarted_survivor_has_committed_votes_or_is_refused() {
     let plan = Plan::new(2);
     let (first, second) = tokio::join!(plan.start(1, LARGE), plan.start(2, LARGE));

@@ -103,6 +103,7 @@ async fn memory_limit_rejects_only_writes_that_grow_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn idempotent_retry_succeeds_at_memory_limit() {
     let server = Server::start_in(tempfile::tempdir().unwrap(), set_memory_limit).await;
     let client = server.client;

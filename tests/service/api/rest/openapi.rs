@@ -7,6 +7,7 @@ use http::StatusCode;
 use crate::server::Server;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn allowed_methods_match_openapi_document() {
     let server = Server::start().await;
     let document = server.client.get("/openapi.json").await.json();

@@ -35,6 +35,7 @@ async fn fetch_all_rows(client: Endpoint, query: &str) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn paginated_rank_range_includes_all_tied_players() {
     let server = Server::start().await;
     let client = server.client;
@@ -138,6 +139,7 @@ async fn prize_payout_is_exactly_once_across_crashes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn season_ended_by_board_put_is_reported_and_reopenable() {
     let server = Server::start().await;
     let client = server.client;
@@ -232,6 +234,7 @@ async fn board_put_that_omits_rule_of_season_is_refused_until_it_names_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn board_put_that_omits_retention_is_refused_only_if_seasons_would_go() {
     let server = Server::start().await;
     let client = server.client;
@@ -253,6 +256,7 @@ async fn board_put_that_omits_retention_is_refused_only_if_seasons_would_go() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn board_put_on_busy_board_succeeds_and_its_retry_gets_first_answer() {
     let server = Server::start().await;
     let client = server.client;

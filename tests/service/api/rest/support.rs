@@ -69,6 +69,7 @@ async fn hidden_cheater_is_seen_only_by_moderators_also_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn banned_winner_is_hidden_or_warned_of() {
     for (grace, list, banned) in
         [(Some(3600), "hidden_in", Value::Null), (None, "still_ranked_in", json!(["u9"]))]
@@ -88,6 +89,7 @@ async fn banned_winner_is_hidden_or_warned_of() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn ban_that_keeps_scores_has_reason_and_time_and_is_lifted_exactly() {
     let (server, client) = start(None).await;
     let top = async |client: Endpoint| client.get("/v1/boards/b/top").await.json()["rows"].take();
@@ -123,6 +125,7 @@ async fn display_name_reaches_cached_pages_and_resumed_streams() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn conditional_correction_ignores_other_players_and_keeps_newer_score() {
     let (server, client) = start(None).await;
     let profile = client.get("/v1/players/ann").await.json();
@@ -180,6 +183,7 @@ async fn long_profile_comes_in_pages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn conditional_ban_takes_etag_of_any_read_of_all_boards_until_one_changes() {
     let (server, client) = start(None).await;
     let reads = [

@@ -5,6 +5,7 @@ use http::StatusCode;
 use crate::server::Server;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn every_response_has_request_id() {
     let server = Server::start().await;
     let client = server.client;

@@ -134,6 +134,7 @@ fn corrupt_sole_voter_requires_data_loss_flag() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn corrupt_redundant_header_is_reported_as_repairable() {
     for file in ["IDENTITY", "segment-"] {
         let (_parent, dir) = temp_log_dir();

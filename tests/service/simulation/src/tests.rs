@@ -17,6 +17,7 @@ const SEED: u64 = 4;
 
 /// Clients, faults and the final checks of a run, without its drills and procedures.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn short_run_keeps_all_promises() {
     World::run(SEED, async |world| {
         world.set_idle_interval(Duration::from_millis(50));

@@ -30,6 +30,7 @@ fn bootstrap_and_lose_node_3(cluster: &mut Cluster) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn bootstrap_waits_for_late_member_and_names_it() {
     simulate(|| {
         let mut cluster = Cluster::new(3).with_config(send_few_heartbeats);
@@ -44,6 +45,7 @@ fn bootstrap_waits_for_late_member_and_names_it() {
 
 /// Node 3 may have been on a wrong directory, and be stopped to get the right one.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn bootstrap_gets_no_vote_of_member_that_has_not_met_all() {
     simulate(|| {
         let mut cluster = Cluster::new(3).with_config(send_few_heartbeats);
@@ -68,6 +70,7 @@ fn assert_waits_for(cluster: &Cluster, missing: usize) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn bootstrap_with_dead_member_ends_with_shorter_list() {
     simulate(|| {
         let mut cluster = Cluster::new(3).with_config(send_few_heartbeats);
@@ -81,6 +84,7 @@ fn bootstrap_with_dead_member_ends_with_shorter_list() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn bootstrap_that_restarts_interrupt_at_any_moment_completes() {
     for pause in (0..600).step_by(test_size::quick_or_full(100, 10)) {
         simulate(move || {
@@ -116,6 +120,7 @@ fn wrong_address_does_not_merge_new_cluster_with_old() {
 
 /// The same mistake with a node of an existing cluster that has lost its address book.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn wrong_address_does_not_merge_existing_clusters() {
     simulate(|| {
         let [mut old, mut other] = two_clusters();
@@ -172,6 +177,7 @@ fn bootstrap_with_different_peer_lists_stops_with_error() {
 /// All nodes restart at new addresses at once, so no node can inform the others, and all saved
 /// addresses are wrong.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn cluster_reconnects_by_config_after_all_addresses_change() {
     simulate(|| {
         let [mut cluster, _] = two_clusters();
@@ -198,6 +204,7 @@ fn assert_stops(cluster: &mut Cluster, number: usize, is_expected: fn(&Fatal) ->
 
 /// Three of five nodes are new, so they are a majority of their list.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn empty_nodes_wait_to_join_existing_cluster() {
     simulate(|| {
         let mut cluster = Cluster::new(5);
@@ -222,6 +229,7 @@ fn empty_nodes_wait_to_join_existing_cluster() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn rebootstrapped_node_stops_when_old_peers_return() {
     simulate(|| {
         let mut cluster = super::cluster_grown_from_one_node();
@@ -265,6 +273,7 @@ fn assert_stays_stopped(cluster: &mut Cluster, number: usize) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn node_stopped_by_leftover_cluster_runs_again_without_its_marker() {
     simulate(|| {
         let mut cluster = super::cluster_grown_from_one_node();
@@ -285,6 +294,7 @@ fn node_stopped_by_leftover_cluster_runs_again_without_its_marker() {
 
 /// Node 3 of another cluster answers at the address of the third initial member, which has never had an entry.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn stranger_at_address_of_absent_initial_member_stops_no_node() {
     simulate(|| {
         let [mut old, mut new] = two_clusters();
@@ -308,6 +318,7 @@ fn stranger_at_address_of_absent_initial_member_stops_no_node() {
 
 /// An old cluster of the same name still calls the address of a new node.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn bootstrap_succeeds_despite_calls_from_another_cluster() {
     simulate(|| {
         let [mut old, mut new] = two_clusters();
@@ -361,6 +372,7 @@ fn restore_from_backup(cluster: &Cluster, number: usize, sum: u64) {
 
 /// Each node meets those of the first restore that have not had their turn yet.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn nodes_restored_again_one_by_one_run_after_restart() {
     simulate(|| {
         let mut cluster = Cluster::new(3);
@@ -392,6 +404,7 @@ fn node_restored_from_another_backup_stops() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn empty_node_in_restored_cluster_must_be_re_added() {
     simulate(|| {
         let mut cluster = Cluster::new(3);

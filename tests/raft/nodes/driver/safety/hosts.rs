@@ -61,6 +61,7 @@ fn late_starting_group_rejects_entries_of_other_cluster() {
 
 /// After a power cut one host has lost its disk, and another one `ADDRESSES`.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn wiped_peer_is_refused_even_without_address_file() {
     simulate(|| {
         let (cluster, [one, two, three], groups) = three_hosts();

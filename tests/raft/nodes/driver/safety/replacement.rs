@@ -48,6 +48,7 @@ fn wiped_node_is_refused_by_member_that_was_down() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn wiped_node_is_refused_by_member_restored_from_snapshot() {
     simulate(|| assert_wiped_node_is_refused(true));
 }
@@ -94,6 +95,7 @@ fn returning_member_follows_replacement_node_as_leader() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn quorum_with_replacement_node_elects_leader() {
     simulate(|| {
         let mut cluster = replace_while_member_down();
@@ -205,6 +207,7 @@ fn second_process_on_copied_directory_is_refused() {
 /// The old machine is up again, at the address that all nodes have in their configurations, before
 /// the new one starts.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn old_machine_is_refused_during_its_replacement() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);

@@ -36,6 +36,7 @@ fn returning_replaced_node_cannot_form_quorum() {
 
 /// Node 2 is down while node 4 takes the place of node 3. Then node 1 dies, and node 4 restarts.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn restarted_new_member_and_lagging_member_elect_leader() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);
@@ -82,6 +83,7 @@ fn replacement_stays_reachable_when_old_machine_returns() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn adding_existing_member_succeeds_only_at_its_address() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);

@@ -73,6 +73,7 @@ fn roll_back(cluster: &mut Cluster, number: usize, image: &Machine) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn old_copies_beside_running_survivor_lose_nothing() {
     // Each pause meets the survivor's timers and reconnections at another point.
     for pause in (0..8).step_by(test_size::quick_or_full(3, 1)) {
@@ -137,6 +138,7 @@ fn markers(machine: &Machine) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn contradicted_node_stays_stopped_until_rescued_and_replaced() {
     simulate(|| {
         let mut cluster = forked(Cluster::new(3), 0);
@@ -161,6 +163,7 @@ fn contradicted_node_stays_stopped_until_rescued_and_replaced() {
 
 /// Both histories have the same term, so the survivor's report lies beyond the logs of the others.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn report_of_replaced_survivor_blocks_no_election() {
     simulate(|| {
         let mut cluster = forked(Cluster::new(3), 1);
@@ -194,6 +197,7 @@ fn contradicted_node_whose_log_seems_to_match_stops() {
 
 /// The leader's whole log ends before the node's begins, and nobody reads or writes.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn contradicted_node_with_compacted_log_stops() {
     simulate(|| {
         let cluster = forked(Cluster::with_frequent_snapshots(3), 0);
@@ -207,6 +211,7 @@ fn contradicted_node_with_compacted_log_stops() {
 
 /// The leader's log begins after the node's ends, and a snapshot would erase the node's entries.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn contradicted_node_that_needs_snapshot_stops() {
     simulate(|| {
         let cluster = forked(Cluster::with_frequent_snapshots(3), 0);
@@ -221,6 +226,7 @@ fn contradicted_node_that_needs_snapshot_stops() {
 
 /// The survivor has the later term, so it wins. The others have acknowledged a write meanwhile.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn old_copies_with_own_writes_stop_when_survivor_leads() {
     simulate(|| {
         let cluster = forked(Cluster::new(3), 6);
@@ -260,6 +266,7 @@ fn forks_of_any_shape_end_with_one_history_and_keep_the_other() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn contradiction_on_full_disk_is_reported_only_when_stored() {
     simulate(|| {
         let mut cluster = forked(Cluster::new(3), 0);
@@ -277,6 +284,7 @@ fn contradiction_on_full_disk_is_reported_only_when_stored() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn contradicted_group_of_host_stays_stopped_until_rescued_and_deleted() {
     simulate(|| {
         let cluster = Cluster::new(3);

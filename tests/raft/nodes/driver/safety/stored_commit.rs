@@ -69,6 +69,7 @@ fn shutdown_stores_commit_index_at_once() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn restarted_survivor_stops_with_its_entries() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);
@@ -91,6 +92,7 @@ fn restarted_survivor_stops_with_its_entries() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn idle_node_writes_no_record_also_after_restart() {
     simulate(|| {
         let mut cluster = stopped_cluster(3);
@@ -167,6 +169,7 @@ fn record_of_earlier_log_in_directory_is_ignored() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn damaged_record_stops_no_node_and_is_replaced() {
     simulate(|| {
         let mut cluster = stopped_cluster(10);
@@ -201,6 +204,7 @@ fn failing_or_hung_record_delays_no_write_and_is_stored_later() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn groups_of_restarted_host_read_what_was_committed_also_after_old_release() {
     simulate(|| {
         let cluster = Cluster::new(3);

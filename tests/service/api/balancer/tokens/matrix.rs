@@ -165,6 +165,7 @@ async fn each_route_admits_exactly_its_callers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn unusable_name_claim_costs_no_score_and_no_name() {
     let service = Service::start().await;
     let [_, at] = service.endpoints();

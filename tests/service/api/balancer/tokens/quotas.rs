@@ -32,6 +32,7 @@ async fn player_with_all_streams_is_refused_more_and_hinders_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn unfinished_upload_counts_for_its_player_only() {
     let service = start_with_quota(4).await;
     for at in service.endpoints() {
@@ -69,6 +70,7 @@ async fn connection_beyond_quota_of_player_is_closed_after_answer() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn shared_stream_outlives_token_that_opened_it() {
     simulate(async {
         let service = Service::start().await;
@@ -90,6 +92,7 @@ fn shared_stream_outlives_token_that_opened_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn shared_stream_at_balancer_without_keys_needs_key_of_nodes() {
     let service = Service::start_with(|_, balancer| *balancer = Protection::default()).await;
     let [_, at] = service.endpoints();

@@ -24,6 +24,7 @@ async fn vote(at: Endpoint, player: &str, score: i64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn viewers_beyond_room_of_node_share_stream_and_leave_room_for_writes() {
     let node = Server::start_in(tempfile::tempdir().unwrap(), |it| it.connections_max = 12).await;
     let front = start_balancer(&[node.client.0], 40).await;
@@ -45,6 +46,7 @@ async fn viewers_beyond_room_of_node_share_stream_and_leave_room_for_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn viewers_stay_connected_when_node_of_stream_stops() {
     let mut cluster = TestCluster::start().await;
     let front = start_balancer(&[0, 1, 2].map(|at| cluster.address(at)), 100).await;

@@ -130,6 +130,7 @@ impl Specification for ReferenceSpec {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn search_matches_reference_checker_on_random_histories() {
     let legal = AtomicU32::new(0);
     test_size::run_seeds(1000, |seed| {
