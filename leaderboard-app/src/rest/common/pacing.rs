@@ -34,10 +34,11 @@ const RANKING_TIME_MAX: Duration = Duration::from_micros(3);
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The scores of lists that may be in progress beside an import.
-const SCORES_BESIDE_IMPORT: usize = 8 * SCORES_MAX;
+const SCORES_BESIDE_IMPORT: usize = 4 * SCORES_MAX;
 
 /// A list that has waited for so long goes ahead: the cluster is slow, and an import cannot change that.
-const LIST_WAIT_MAX: Duration = Duration::from_secs(1);
+/// It is longer than a busy cluster takes for all the lists that a balancer lets through at once.
+const LIST_WAIT_MAX: Duration = Duration::from_millis(2500);
 
 pub(crate) struct Pacing {
     raft: RaftHandle<Leaderboard>,
@@ -107,7 +108,7 @@ impl Pacing {
         if Arc::strong_count(&self.imports) == 1 {
             return Ok(None);
         }
-        let until = Instant::now() + LIST_WAIT_MAX.min(deadline.remaining() / 4);
+        let until = Instant::now() + LIST_WAIT_MAX.min(deadline.remaining() / 2);
         match self.lists.acquire(scores, Priority::Begun, until).await {
             None if Instant::now() < until => {
                 let detail = "The connection was closed while the scores waited for an import.";
@@ -181,7 +182,7 @@ mod tests {
         with_pacing(async |pacing, deadline| {
             let list = || pacing.make_way_for_imports(SCORES_MAX, deadline).now_or_never();
             let import = pacing.begin_import();
-            let _running = [(); 8].map(|()| list().unwrap().unwrap());
+            let _running = [(); 4].map(|()| list().unwrap().unwrap());
             assert!(list().is_none());
             drop(import);
             assert!(list().is_some());
