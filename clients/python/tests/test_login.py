@@ -41,7 +41,9 @@ class LoginTest(unittest.TestCase):
 
     def test_login_after_loss_of_storage_returns_guest_and_renews_cookie(self) -> None:
         _, cookie = self.log_in(OWN, secret=OLD)
-        self.assertEqual(cookie, f"__Host-guest={OLD}; Path=/; Max-Age=34560000; HttpOnly; SameSite=Strict; Secure")
+        self.assertEqual(
+            cookie, f"__Host-guest={OLD}; Path=/; Max-Age=34560000; HttpOnly; SameSite=Strict; Secure"
+        )
         for sent in (f"__Host-guest={OLD}", f"other=1; guest={OLD}", f"guest={NEW}; __Host-guest={OLD}"):
             login, renewed = self.log_in(OWN | {"Cookie": sent}, secret=NEW)
             self.assertEqual((login["player"], login["secret"], renewed), (guest_id(OLD), OLD, cookie))
