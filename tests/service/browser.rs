@@ -434,7 +434,8 @@ async fn unanswered_file_counts_once_after_another_was_chosen(
     page.open(&cluster.url()).await?;
     page.lose_next_write_response().await?;
     page.choose_file("#import-file", &file).await?;
-    page.wait_for_text("#file-told", "The service does not answer. The rows of this file may").await?;
+    page.wait_for_text("#file-told", "The service does not answer. The rows of this file may")
+        .await?;
     page.choose_file("#import-file", &other).await?;
     page.wait_for("#import-anyway").await?;
     page.choose_file("#import-file", &file).await?;
