@@ -29,9 +29,10 @@ impl LocalOnly {
     pub(super) fn check(&self, headers: &HeaderMap, cors: Option<&Cors>) -> Result<(), Denial> {
         // A balancer sends both headers, and has judged the request itself. A proxy that rewrites
         // `Host` usually sends only the first.
+        let forwarded_hosts = headers.get_all(FORWARDED_HOST);
         let is_from_balancer =
-            headers.contains_key(FORWARDED_HOST) && headers.contains_key(FORWARDED);
-        let visited = || headers.get_all(FORWARDED_HOST).into_iter().filter(|_| !is_from_balancer);
+            forwarded_hosts.iter().next().is_some() && headers.contains_key(FORWARDED);
+        let visited = || forwarded_hosts.iter().filter(|_| !is_from_balancer);
         let hosts = || headers.get(HOST).into_iter().chain(visited());
         let are_own = |list: &str| list.split(',').all(|it| self.is_own(without_port(it.trim())));
         if !hosts().all(|list| list.to_str().is_ok_and(are_own)) {
