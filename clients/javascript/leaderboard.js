@@ -1045,7 +1045,10 @@ export class Outbox {
    * @param {StoredScore} stored
    */
   #store(key, { board, body, since, madeAt, note }) {
-    const [name, text] = [this.#prefix + key, JSON.stringify({ board, body, since, madeAt, note })];
+    const name = this.#prefix + key;
+    // Room for the index, which a storage that has filled up meanwhile must still take.
+    const room = since === null ? " ".repeat(String(Number.MAX_SAFE_INTEGER).length) : "";
+    const text = JSON.stringify({ board, body, since, madeAt, note }) + room;
     try {
       if (!this.#storage) throw new Error("There is no storage.");
       this.#storage.setItem(name, text);

@@ -124,7 +124,7 @@ function outcomeOf({ state, receipt, error, isStored }) {
   }
   if (state === "refused") return `It does not count. ${REFUSALS[error?.code ?? ""] ?? "The ranking has refused it."}`;
   if (state === "unknown") return "It may have counted, but the server can no longer tell.";
-  if (state === "gone") return "It no longer waits on this device. Another tab may have saved it.";
+  if (state === "gone") return "It no longer waits on this device. It may have counted.";
   if (!error) return "Saving…";
   return `The server has not confirmed it yet. ${isStored ? "It stays on this device" : "Keep this page open"}, and the game keeps trying.`;
 }

@@ -86,7 +86,8 @@ class Handler(BaseHTTPRequestHandler):
             posted = body["secret"]
         except (ValueError, LookupError, TypeError, RecursionError):
             raise ValueError("The body must be a JSON object with a `secret`.") from None
-        # A guest who has only the plain cookie stays the same guest under HTTPS.
+        # A guest who has only the plain cookie stays the same guest under HTTPS. The price: a sibling
+        # host can choose the secret of a device that has never been here.
         patterns = (rf"(?:^|; *){name}=({SECRET})(?:;|$)" for name in (HTTPS_COOKIE, HTTP_COOKIE))
         cookie = next(filter(None, (re.search(it, self.headers.get("Cookie", "")) for it in patterns)), None)
         return (cookie[1], True) if cookie and not body.get("stored") else (posted, False)

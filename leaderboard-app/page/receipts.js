@@ -33,6 +33,8 @@ const LOOK_FIRST = "Look at the ranking before you add it again.";
 const scores = new Map();
 /** @type {Outbox | undefined} */
 let outbox;
+/** @type {Set<string>} The keys of the scores that were made under the present credential. */
+const added = new Set();
 let closing = new AbortController();
 /** @type {(counted?: Score) => void} */
 let onChange = () => {};
@@ -57,6 +59,7 @@ export function open() {
 /** Stops sending with the previous key. The scores stay for their owner. */
 export function close() {
   closing.abort();
+  added.clear();
   [outbox, closing] = [undefined, new AbortController()];
   for (const score of scores.values()) if (score.state === "waiting") show({ ...score, state: "paused" });
 }
@@ -70,7 +73,7 @@ export const wake = () => outbox?.retry();
  */
 export function add(...score) {
   try {
-    open().add(...score);
+    added.add(open().add(...score));
     return true;
   } catch (error) {
     if (error instanceof RangeError) return false;
@@ -111,9 +114,10 @@ function update(entry, holder) {
   const score = { ...entry, note: noteOf(entry), holder, item, changedAt: Date.now() };
   const { state, error } = entry;
   missed(error?.code);
-  // If it waited, the next visitor with more rights would send it unasked.
+  // If it waited, the next visitor with more rights would send it unasked. But an earlier credential
+  // may have had the right, so its scores stay.
   const isForbidden = state === "waiting" && error?.status === 403 && error.code !== "unexpected_response";
-  if (isForbidden) stop(score);
+  if (isForbidden && added.has(entry.key)) stop(score);
   else show(score);
 }
 
@@ -222,7 +226,8 @@ function outcomeOf({ state, score, note, receipt, error, isStored }) {
     return { line: `Refused. ${reason(error)}`, advice: "It is not sent again. If there was an earlier try, that may have counted." };
   }
   if (state === "paused") {
-    return { line: "Not confirmed. It may have counted.", advice: "It is sent again when you sign in as before." };
+    const advice = isStored ? "It is sent again when you sign in as before." : `It is not stored on this device. ${LOOK_FIRST}`;
+    return { line: "Not confirmed. It may have counted.", advice };
   }
   if (error === undefined) return { line: "Saving…" };
   if (state === "refused") return { line: `Not counted. ${reason(error)}` };

@@ -208,6 +208,18 @@ test("outbox_storage_denied_or_full_says_so_and_keeps_score_in_page", async (t) 
   }
 });
 
+test("outbox_storage_that_fills_up_still_takes_index", async (t) => {
+  const device = await newDevice(t);
+  const tab = device.openTab();
+  device.onScore = loseAnswer;
+  tab.outbox.add("default", "gus", 1);
+  const [[, first]] = device.storage.items;
+  const { setItem } = device.storage;
+  const withLongestIndex = (text) => JSON.stringify({ ...JSON.parse(text), since: Number.MAX_SAFE_INTEGER });
+  device.storage.setItem = (name, text) => (withLongestIndex(text).length > first.length ? fail() : setItem(name, text));
+  assert.equal((await tab.fails()).isStored, true);
+});
+
 test("outbox_index_cannot_be_stored_leaves_no_item_that_looks_unsent", async (t) => {
   const device = await newDevice(t);
   const { removeItem } = device.storage;

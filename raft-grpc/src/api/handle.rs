@@ -493,7 +493,11 @@ impl<S: StateMachine> RaftHandle<S> {
         let deadline = deadline_in(timeout);
         // This node may lag behind the members.
         let read = self.read_within(Consistency::Linearizable, timeout).await.map(drop);
-        read.map_err(|_| OrderError::NotLeader { leader: self.leader() })?;
+        read.map_err(|error| match error {
+            ReadError::Busy | ReadError::Timeout => OrderError::Busy,
+            ReadError::ShuttingDown | ReadError::LogMissing => OrderError::ShuttingDown,
+            _ => OrderError::NotLeader { leader: self.leader() },
+        })?;
         let members = self.status().raft.membership;
         if !members.contains(old) && !members.is_voter(new) {
             return Err(OrderError::NothingToReplace(old));
