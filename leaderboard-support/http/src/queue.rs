@@ -2,7 +2,7 @@
 //! it drains, and the newest first while it stands** (adaptive LIFO).
 //!
 //! In a standing queue, each request would get its places in order just when its caller gives up.
-//! No caller has to say when that is. [`discipline`] decides whether a queue stands.
+//! No caller has to say when that is. `discipline.rs` decides whether a queue stands.
 //!
 //! Two waits are outside this type: that of HTTP/2 for a stream's permit, which ends after 250 ms,
 //! and that of a trunk, which is TCP's. The queues of Raft stay in order.
