@@ -1,5 +1,5 @@
 # The image of nodes and balancers: see docs/containers.md.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 # What `leaderboard --version` shows, because .git is not copied.

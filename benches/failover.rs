@@ -155,7 +155,7 @@ fn print_gaps(what: &str, mut gaps: Vec<Duration>) {
 /// acknowledged.
 async fn run_client(balancer: SocketAddr, client: usize, seen: Rc<RefCell<ClientStats>>) {
     let (http, player) = (Client::new(), format!("player-{client}"));
-    for number in 0_u64.. {
+    for number in 0..u64::MAX {
         let key = Some(format!("failover-{client}-{number}"));
         let vote = Vote { player: player.clone(), score: 1, key };
         while !matches!(http.add_score(balancer, &vote).await, Ok(Outcome::Acknowledged)) {

@@ -109,7 +109,7 @@ fn append_one(file: &Path, record: &Record) -> io::Result<()> {
         let mut last = [0];
         opened.seek(SeekFrom::End(-1))?;
         opened.read_exact(&mut last)?;
-        text.push_str(if last == [b'\n'] { "" } else { "\n" });
+        text.push_str(if last == *b"\n" { "" } else { "\n" });
     }
     text.push_str(&serde_json::to_string(record)?);
     text.push('\n');

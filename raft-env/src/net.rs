@@ -27,7 +27,6 @@ pub fn network() -> Option<Arc<dyn Network>> {
 }
 
 /// Finds the addresses of a host, with port 0.
-#[must_use]
 pub fn lookup(host: String) -> Pending<Vec<SocketAddr>> {
     match network() {
         Some(network) => network.lookup(host),

@@ -12,7 +12,10 @@ use raft_grpc::{
     AppliedEntry, Capture, DirectoryId, LogIndex, LogPosition, NoRoom, RestoreError, StateMachine,
     SyncState, Term,
 };
-use redb::{Database, Durability, ReadableTable as _, TableDefinition, WriteTransaction};
+use redb::{
+    Database, DatabaseError, Durability, ReadableDatabase as _, ReadableTable as _,
+    TableDefinition, WriteTransaction,
+};
 
 const VALUES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("values");
 /// The index and the term of the last entry that the database reflects.
@@ -79,7 +82,7 @@ impl Store {
     /// # Errors
     /// If the file cannot be written, or is no database.
     pub fn open(file: &Path) -> Result<Self, RestoreError> {
-        let database = Database::builder().set_cache_size(CACHE_BYTES).create(file)?;
+        let database = open_database(file)?;
         let begin = begin_durable_write(&database)?;
         drop((begin.open_table(VALUES)?, begin.open_table(SAVED)?, begin.open_table(CLUSTER)?));
         begin.commit()?;
@@ -128,7 +131,7 @@ impl Store {
         let mut change = begin_durable_write(&self.database)?;
         if !is_synced {
             change.set_quick_repair(false);
-            change.set_durability(Durability::None);
+            change.set_durability(Durability::None)?;
         }
         {
             let mut values = change.open_table(VALUES)?;
@@ -147,6 +150,18 @@ impl Store {
 fn write_position(change: &WriteTransaction, at: LogPosition) -> Result<(), RestoreError> {
     change.open_table(SAVED)?.insert((), (at.index.0, at.term.0))?;
     Ok(())
+}
+
+/// Converts a file of release 0.1 in place. A service that begins from this example can leave that out.
+fn open_database(file: &Path) -> Result<Database, RestoreError> {
+    let open = || Database::builder().set_cache_size(CACHE_BYTES).create(file);
+    match open() {
+        Err(DatabaseError::UpgradeRequired(_)) => {
+            redb2::Database::open(file)?.upgrade()?;
+            Ok(open()?)
+        }
+        opened => Ok(opened?),
+    }
 }
 
 /// Begins a change that is synced when it ends, with all earlier ones.

@@ -1,7 +1,5 @@
 //! Flags, variables and configuration files are read as documented.
 
-use std::io::Write as _;
-
 use clap::error::ErrorKind;
 
 use super::*;

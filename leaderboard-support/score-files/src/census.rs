@@ -114,7 +114,7 @@ impl Census {
             return Vec::new();
         }
         // While the score is a question, its first candidate may be the start number.
-        let taken = [Some(columns.score).filter(|_| !columns.is_open[1]), columns.metadata];
+        let taken = [(!columns.is_open[1]).then_some(columns.score), columns.metadata];
         let mut found = Vec::new();
         for at in
             (0..self.cells.len()).filter(|at| !parts.contains(at) && !taken.contains(&Some(*at)))

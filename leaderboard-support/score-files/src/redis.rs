@@ -33,10 +33,10 @@ impl RedisLayout {
             line.ends_with("inf")
                 || line.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'+' | b'-' | b'.' | b'e'))
         };
-        let mut pairs = lines.chunks_exact(2);
+        let (pairs, _) = lines.as_chunks();
         let is_header =
             !is_told && lines.first().is_some_and(|line| headings::is_known_column(line));
-        (lines.len() > 1 && !is_header && pairs.all(|pair| is_number(pair[1])))
+        (lines.len() > 1 && !is_header && pairs.iter().all(|[_, score]| is_number(score)))
             .then_some(Self::Piped)
     }
 

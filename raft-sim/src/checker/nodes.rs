@@ -248,8 +248,8 @@ impl Checker {
             (seen.complete, seen.matches) = (0, Vec::new());
         }
         let earlier = self.committed_in.partition_point(|&term| term < status.term);
-        for place in seen.complete..earlier {
-            let chosen = self.committed[place].position();
+        for (place, entry) in self.committed[..earlier].iter().enumerate().skip(seen.complete) {
+            let chosen = entry.position();
             assert_eq!(seen.log.get(place), Some(&chosen), "Leader Completeness: {id}");
         }
         seen.complete = seen.complete.max(earlier);

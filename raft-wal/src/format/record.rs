@@ -374,7 +374,7 @@ pub(crate) fn decode_membership(bytes: &[u8]) -> Option<Membership> {
     let counts = [0, 4, 8].map(|at| u64::from(u32_at(head, at)));
     let length = usize::try_from(8 * counts.iter().sum::<u64>()).ok()?;
     let (ids, names) = ids.split_at_checked(length)?;
-    let mut ids = ids.chunks_exact(8).map(|id| NodeId::new(u64_at(id, 0)));
+    let mut ids = ids.as_chunks::<8>().0.iter().map(|id| NodeId::new(u64_at(id, 0)));
     let mut list = |count: u64| {
         let count = usize::try_from(count).ok()?;
         ids.by_ref().take(count).collect::<Option<Vec<NodeId>>>()

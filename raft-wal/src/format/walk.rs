@@ -143,7 +143,7 @@ impl<'a> Walker<'a> {
     pub(crate) fn salvage_vote_and_last_entry(&self) -> Option<EndState> {
         let mut last: Option<(u64, EndState)> = None;
         let mut told = self.at;
-        for (n, sector) in self.bytes[self.at..].chunks_exact(SECTOR_BYTES).enumerate() {
+        for (n, sector) in self.bytes[self.at..].as_chunks::<SECTOR_BYTES>().0.iter().enumerate() {
             let at = self.at + n * SECTOR_BYTES;
             let header = BatchHeader::read(sector, self.salt, self.segment, at as u64);
             let header = header.and_then(|header| {
@@ -193,7 +193,7 @@ impl<'a> Walker<'a> {
     /// Salvages the successor's id from the seal, if that is readable after the damage.
     pub(crate) fn salvage_next_segment_id(&self) -> Option<u64> {
         let rest = &self.bytes[self.at..];
-        rest.chunks_exact(SECTOR_BYTES).enumerate().find_map(|(n, sector)| {
+        rest.as_chunks::<SECTOR_BYTES>().0.iter().enumerate().find_map(|(n, sector)| {
             let at = (self.at + n * SECTOR_BYTES) as u64;
             let header = BatchHeader::read(sector, self.salt, self.segment, at)?;
             match header.decode_records(sector).ok()?.as_slice() {

@@ -225,7 +225,8 @@ pub(super) fn any_exists(names: &BTreeSet<String>) -> bool {
 pub(super) fn read(directory: &dyn Disk, group: GroupId) -> Result<Tombstone, OpenError> {
     let name = file_name(DELETED, group);
     let (copies, _) = NamedFile::read(directory, &name, 2 * SECTOR_BYTES as u64)?;
-    Ok(copies.chunks_exact(SECTOR_BYTES).find_map(Tombstone::decode).unwrap_or(Tombstone::UNKNOWN))
+    let (copies, _) = copies.as_chunks::<SECTOR_BYTES>();
+    Ok(copies.iter().find_map(|copy| Tombstone::decode(copy)).unwrap_or(Tombstone::UNKNOWN))
 }
 
 /// Deletes the log on the disk `log`, which is that of this group in `directory`.

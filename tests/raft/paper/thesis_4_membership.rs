@@ -372,7 +372,7 @@ fn membership_change_survives_leader_failure() {
     room.deliver_all();
     room.node(1).change_members(&voters(&[2, 3, 4, 5])).unwrap();
     // Its messages reach all other logs, but no answer reaches it.
-    let said: Vec<_> = room.node(1).messages.drain(..).collect();
+    let said: Vec<_> = std::mem::take(&mut room.node(1).messages);
     for envelope in said {
         let to = envelope.to.get();
         room.node(to).deliver(envelope);

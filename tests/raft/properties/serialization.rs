@@ -20,7 +20,7 @@ fn assert_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(value:
     let json = serde_json::to_vec(value).unwrap();
     // A reader lends no strings, unlike a slice.
     assert_eq!(&serde_json::from_reader::<_, T>(&json[..]).unwrap(), value);
-    let binary = postcard::to_allocvec(value).unwrap();
+    let binary = postcard::to_vec(value).unwrap();
     assert_eq!(&postcard::from_bytes::<T>(&binary).unwrap(), value);
 }
 
@@ -39,7 +39,7 @@ proptest! {
 
     #[test]
     fn damaged_bytes_are_refused_or_valid(restored in values::restored(), at: Index, byte: u8) {
-        let mut binary = postcard::to_allocvec(&restored).unwrap();
+        let mut binary = postcard::to_vec(&restored).unwrap();
         *at.get_mut(&mut binary) = byte;
         if let Ok(read) = postcard::from_bytes::<Restored>(&binary) {
             assert_round_trip(&read);
@@ -50,7 +50,7 @@ proptest! {
 fn assert_pinned<T: Serialize + DeserializeOwned + PartialEq + Debug>(json: &str, hex: &str) {
     let value: T = serde_json::from_str(json).unwrap();
     assert_eq!(serde_json::to_string(&value).unwrap(), json);
-    let binary = postcard::to_allocvec(&value).unwrap();
+    let binary = postcard::to_vec(&value).unwrap();
     let digits: Vec<_> = binary.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(digits.concat(), hex, "{json}");
     assert_round_trip(&value);

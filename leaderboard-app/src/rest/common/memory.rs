@@ -319,7 +319,7 @@ impl MemoryBudget {
         };
         let key_bytes = key.map_or(0, |key| KEY_BYTES + key.as_str().len() as u64);
         let cost = bytes + 2 * key_bytes;
-        if self.credit.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(cost)).is_ok() {
+        if self.credit.try_update(Relaxed, Relaxed, |left| left.checked_sub(cost)).is_ok() {
             return admitted(bytes);
         }
         let read = async |consistency| {

@@ -31,6 +31,7 @@ pub(super) enum Channel {
     Separate(Connection),
 }
 
+#[expect(clippy::result_large_err, reason = "the caller returns this type also on success")]
 impl Forwarder {
     pub(super) async fn connect(
         &self,

@@ -7,16 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use followed_files::{Content, FileError, Followed};
-use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use ring::digest::{SHA256, digest};
-use serde::de::IgnoredAny;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::Value;
 
+use super::jws::{HmacKey, Unverified, present};
 use super::keys::validate_name;
 use crate::hex;
 
@@ -43,10 +39,8 @@ const AUDIENCE: &str = "leaderboard";
 
 /// A key that signs tokens. It has no `Debug`, which would print the secret.
 struct SigningKey {
-    algorithm: Algorithm,
+    hmac: HmacKey,
     secret: String,
-    decoding: DecodingKey,
-    validation: Validation,
 }
 
 impl SigningKey {
@@ -55,39 +49,28 @@ impl SigningKey {
             return Err("a key is NAME HS256 SECRET, as `leaderboard key new-secret` prints it");
         };
         validate_name(name)?;
-        // As long as the hash (RFC 7518 §3.2).
-        let (algorithm, bytes_min) = match algorithm {
-            "HS256" => (Algorithm::HS256, 32),
-            "HS384" => (Algorithm::HS384, 48),
-            "HS512" => (Algorithm::HS512, 64),
-            _ => return Err("an algorithm is HS256, HS384 or HS512"),
-        };
+        let hmac = HmacKey::new(algorithm, secret.as_bytes())
+            .ok_or("an algorithm is HS256, HS384 or HS512")?;
         let lowercase = secret.to_ascii_lowercase();
-        if secret.len() < bytes_min
+        if secret.len() < hmac.secret_bytes_min()
             || secret.bytes().collect::<BTreeSet<_>>().len() < DISTINCT_BYTES_MIN
             || PLACEHOLDERS.iter().any(|word| lowercase.contains(word))
         {
             return Err("the secret is weak: it needs 32 random characters (48 for HS384, 64 for \
                 HS512); `leaderboard key new-secret` makes one");
         }
-        let mut validation = Validation::new(algorithm);
-        validation.validate_aud = false;
-        // The library reads the system's clock, which simulations must not.
-        validation.validate_exp = false;
-        let decoding = DecodingKey::from_secret(secret.as_bytes());
-        Ok(Self { algorithm, secret: secret.to_owned(), decoding, validation })
+        Ok(Self { hmac, secret: secret.to_owned() })
     }
 
-    fn fingerprint(&self) -> (Algorithm, &str) {
-        (self.algorithm, &self.secret)
+    fn fingerprint(&self) -> (&str, &str) {
+        (self.hmac.algorithm(), &self.secret)
     }
 }
 
 /// All signing keys that are valid.
 pub(super) struct SigningKeys(Vec<Arc<SigningKey>>);
 
-/// The claims that the service uses. They are checked here, because `jsonwebtoken` takes a malformed
-/// claim for an absent one.
+/// The claims that the service uses. A malformed one does not pass for absent.
 #[derive(Deserialize)]
 struct Claims {
     sub: String,
@@ -105,25 +88,6 @@ struct Claims {
     nbf: Option<f64>,
     #[serde(default, deserialize_with = "present")]
     aud: Option<Value>,
-}
-
-/// The fields of a header that `jsonwebtoken` ignores.
-#[derive(Deserialize)]
-struct Extensions {
-    #[serde(default, deserialize_with = "present")]
-    crit: Option<IgnoredAny>,
-}
-
-/// Reads an optional field without taking `null` for its absence.
-fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(from: D) -> Result<Option<T>, D::Error> {
-    T::deserialize(from).map(Some)
-}
-
-/// Whether a header demands no extension, of which none is understood here (RFC 7515 §4.1.11).
-fn has_plain_header(token: &str) -> bool {
-    let header = token.split('.').next().and_then(|header| URL_SAFE_NO_PAD.decode(header).ok());
-    let extensions = header.and_then(|header| serde_json::from_slice::<Extensions>(&header).ok());
-    extensions.is_some_and(|it| it.crit.is_none())
 }
 
 /// Whether an `aud` is a string or an array of strings, and names this service.
@@ -158,33 +122,28 @@ impl SigningKeys {
     pub(super) fn verify(&self, token: &[u8]) -> Result<PlayerToken, &'static str> {
         let token = str::from_utf8(token).ok().filter(|token| token.len() <= TOKEN_BYTES_MAX);
         let token = token.ok_or("is not a JWT of at most 8 KiB")?;
-        jsonwebtoken::decode_header(token).map_err(|_| "is not a signed JWT")?;
-        if !has_plain_header(token) {
+        let token = Unverified::parse(token).ok_or("is not a signed JWT")?;
+        if token.needs_extension() {
             return Err("needs an extension that this service lacks: sign it without `crit`");
         }
-        for key in &self.0 {
-            let decoded = jsonwebtoken::decode(token, &key.decoding, &key.validation);
-            match decoded.map_err(jsonwebtoken::errors::Error::into_kind) {
-                Ok(decoded) => return PlayerToken::new(decoded.claims, Arc::clone(key)),
-                Err(ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm) => {}
-                Err(_) => {
-                    return Err("needs `sub` (a string), `boards` (an array of strings) and \
-                        `exp` (a number). If it has them, `read_only` must be true or false, \
-                        `board_prefixes` an array of strings, `nbf` must be a number, and `aud` a \
-                        string or an array of strings");
-                }
-            }
-        }
-        Err("is not signed with a secret of --token-keys and the algorithm of that line")
+        let (key, payload) = (self.0.iter())
+            .find_map(|key| Some((key, token.verify(&key.hmac)?)))
+            .ok_or("is not signed with a secret of --token-keys and the algorithm of that line")?;
+        // Serde would also take an array for a struct.
+        let object = Some(payload).filter(|it| it.trim_ascii_start().starts_with(b"{"));
+        let claims = object.and_then(|it| serde_json::from_slice(it).ok()).ok_or(
+            "needs `sub` (a string), `boards` (an array of strings) and `exp` (a number). If it \
+            has them, `read_only` must be true or false, `board_prefixes` an array of strings, \
+            `nbf` must be a number, and `aud` a string or an array of strings",
+        )?;
+        PlayerToken::new(claims, Arc::clone(key))
     }
 
     /// Signs a token with the last key of the file.
     pub(super) fn sign(&self, mut claims: Value, lifetime: Duration) -> Result<String, String> {
         let key = self.0.last().ok_or("the file has no key: `key new-secret` makes one")?;
         claims["exp"] = unix_time().saturating_add(lifetime).as_secs().into();
-        let secret = EncodingKey::from_secret(key.secret.as_bytes());
-        jsonwebtoken::encode(&Header::new(key.algorithm), &claims, &secret)
-            .map_err(|why| format!("cannot sign the token: {why}"))
+        Ok(key.hmac.sign(&claims.to_string()))
     }
 }
 
@@ -294,10 +253,7 @@ mod tests {
         let is_valid = |header: &str, claim: &str| {
             let header = format!(r#"{{{header}"alg":"HS256"}}"#);
             let claims = format!(r#"{{{claim},"sub":"a","boards":[],"exp":9e10}}"#);
-            let signed = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
-            let key = EncodingKey::from_secret(SECRET.as_bytes());
-            let signature = jsonwebtoken::crypto::sign(signed.as_bytes(), &key, Algorithm::HS256);
-            keys.verify(format!("{signed}.{}", signature.unwrap()).as_bytes()).is_ok()
+            keys.verify(keys.0[0].hmac.sign_with_header(&header, &claims).as_bytes()).is_ok()
         };
         let good = r#""aud":"leaderboard","iss":"game","jti":"7","iat":1,"nbf":1.5,"more":null"#;
         assert!(is_valid(r#""kid":"a","x":1,"#, good));

@@ -108,9 +108,8 @@ impl LongNames {
         let mut new = [ends, &texts[..old.start], name.as_bytes(), &texts[old.end..]].concat();
         let moved = u16::try_from(name.len()).expect("names are shorter than 256 bytes");
         let moved = moved.wrapping_sub(old.len() as u16);
-        for end in new[2 * at..ENDS_BYTES].chunks_exact_mut(2) {
-            let later = u16::from_le_bytes([end[0], end[1]]).wrapping_add(moved);
-            end.copy_from_slice(&later.to_le_bytes());
+        for end in new[2 * at..ENDS_BYTES].as_chunks_mut().0 {
+            *end = u16::from_le_bytes(*end).wrapping_add(moved).to_le_bytes();
         }
         self.allocated += arc_allocation_size(new.len());
         self.pages.insert(number / PAGE, Some(new.into()));

@@ -189,8 +189,7 @@ impl Model {
                 let sends = std::mem::take(&mut effects.sends);
                 // The rest would multiply the states, and its guards could hide a broken rule of Raft.
                 let Origin { directory, cluster, .. } = after.node.origin();
-                let origin =
-                    Some(Origin::new(directory, cluster)).filter(|_| self.cluster.tells_origin);
+                let origin = self.cluster.tells_origin.then(|| Origin::new(directory, cluster));
                 let sends = sends
                     .iter()
                     .flat_map(|it| self.intern_message(origin.unwrap_or_default(), it))

@@ -202,8 +202,8 @@ fn state_limit() -> usize {
 fn fingerprint(row: &Row) -> u64 {
     let mut bytes = [0; 4 * 64];
     let bytes = &mut bytes[..4 * row.len()];
-    for (place, word) in bytes.chunks_exact_mut(4).zip(row) {
-        place.copy_from_slice(&word.to_le_bytes());
+    for (place, word) in bytes.as_chunks_mut().0.iter_mut().zip(row) {
+        *place = word.to_le_bytes();
     }
     xxh3_64(bytes)
 }

@@ -4,14 +4,16 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
-use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use leaderboard_app::balancer::BalancerConfig;
 use leaderboard_app::node::Node;
 use leaderboard_app::protection::{Access, Protection};
 use raft_grpc::{NodeConfig, NodeId};
+use ring::hmac::{self, HMAC_SHA256, HMAC_SHA512};
 use serde_json::{Value, json};
 use service_tests::polling::{Polling, with_timeout};
 use service_tests::response::TestResponse;
@@ -45,13 +47,15 @@ fn claims(player: &str) -> Value {
     json!({ "sub": player, "boards": ["cup", "default", "a/b"], "exp": now() + 3600.0 })
 }
 
-fn sign(algorithm: Algorithm, secret: &str, claims: &Value) -> String {
-    let key = EncodingKey::from_secret(secret.as_bytes());
-    jsonwebtoken::encode(&Header::new(algorithm), claims, &key).unwrap()
+fn sign(algorithm: hmac::Algorithm, secret: &str, claims: &Value) -> String {
+    let header = json!({ "alg": format!("HS{}", 8 * algorithm.digest_algorithm().output_len()) });
+    let signed = [&header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+    let signature = hmac::sign(&hmac::Key::new(algorithm, secret.as_bytes()), signed.as_bytes());
+    format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
 fn token(player: &str) -> String {
-    sign(Algorithm::HS256, OLD, &claims(player))
+    sign(HMAC_SHA256, OLD, &claims(player))
 }
 
 /// A token of alice in which one claim has another value, or is missing for `null`.
@@ -59,7 +63,7 @@ fn token_with(claim: &str, value: Value) -> String {
     let mut claims = claims("alice");
     claims[claim] = value;
     claims.as_object_mut().unwrap().retain(|_, value| !value.is_null());
-    sign(Algorithm::HS256, OLD, &claims)
+    sign(HMAC_SHA256, OLD, &claims)
 }
 
 fn score(player: &str) -> String {
@@ -281,8 +285,8 @@ async fn expired_unsigned_or_foreign_token_is_rejected() {
         (unsigned, "not a signed JWT"),
         ("..".to_owned(), "not a signed JWT"),
         (altered, "not signed with"),
-        (sign(Algorithm::HS256, NEW, &claims("alice")), "not signed with"),
-        (sign(Algorithm::HS512, OLD, &claims("alice")), "not signed with"),
+        (sign(HMAC_SHA256, NEW, &claims("alice")), "not signed with"),
+        (sign(HMAC_SHA512, OLD, &claims("alice")), "not signed with"),
     ] {
         for at in service.endpoints() {
             let answer = at.submit(&bad, "alice").await;
@@ -298,7 +302,7 @@ async fn expired_unsigned_or_foreign_token_is_rejected() {
 fn rotation_accepts_both_keys_and_removal_ends_streams() {
     simulate(async {
         let service = Service::start().await;
-        let (old, new) = (token("alice"), sign(Algorithm::HS256, NEW, &claims("alice")));
+        let (old, new) = (token("alice"), sign(HMAC_SHA256, NEW, &claims("alice")));
         std::fs::write(&service.token_keys, format!("old HS256 {OLD}\nnew HS256 {NEW}")).unwrap();
         let mut streams = Vec::new();
         for at in service.endpoints() {

@@ -32,12 +32,14 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 pub(crate) use browse::run_browser;
 pub(crate) use burst::Burst;
 use http::Request;
 use http::request::Builder;
-use jsonwebtoken::{EncodingKey, Header};
 use model::{Action, Answer, Operation};
+use ring::hmac;
 use serde_json::Value;
 use stamps::Stamp;
 pub(crate) use stream::run_follower;
@@ -349,8 +351,9 @@ fn sign_token(mut claims: Value, secret: &str) -> String {
     if claims["exp"].is_null() {
         claims["exp"] = (MIDNIGHT.as_secs() + YEAR_SECONDS).into();
     }
-    let key = EncodingKey::from_secret(secret.as_bytes());
-    jsonwebtoken::encode(&Header::default(), &claims, &key).expect("the claims are JSON")
+    let parts = [r#"{"alg":"HS256"}"#, &claims.to_string()].map(|it| URL_SAFE_NO_PAD.encode(it));
+    let (key, signed) = (hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), parts.join("."));
+    format!("{signed}.{}", URL_SAFE_NO_PAD.encode(hmac::sign(&key, signed.as_bytes())))
 }
 
 /// Formats a value, and cuts off what a large batch would add to a line.

@@ -2,7 +2,6 @@
 //! times the bytes of the file.
 
 use std::iter::from_fn;
-use std::mem::take;
 
 use leaderboard_app_score_files::Row;
 use leaderboard_app_state::types::Score;
@@ -20,7 +19,7 @@ impl PackedRows {
     pub(super) fn push(&mut self, row: &Row) {
         let (unscaled, metadata) = (row.unscaled.as_deref(), row.metadata.as_deref());
         let fields: Fields<'_> = (row.line, &row.player, row.score.get(), unscaled, metadata);
-        self.bytes = postcard::to_extend(&fields, take(&mut self.bytes)).expect("a vector grows");
+        postcard::to_extend(&fields, &mut self.bytes).expect("a vector grows");
         self.count += 1;
     }
 

@@ -129,10 +129,10 @@ fn draw_mistake(world: &mut World) -> Option<(Goal, BTreeSet<u64>)> {
     let candidates: Vec<_> =
         world.log[2..].iter().filter(|it| it.can_be_undone()).map(Decided::index).collect();
     let (one, other) = (*world.rng.choice(&candidates)?, *world.rng.choice(&candidates)?);
-    let mut items = vec![one..=one];
+    let mut items = Vec::from_iter(std::iter::once(one..=one));
     match world.rng.u8(..6) {
         0 => items.push(other..=other),
-        1 => items = vec![one.min(other)..=one.max(other)],
+        1 => items[0] = one.min(other)..=one.max(other),
         _ => {}
     }
     items.extend(deletion.map(|it| it..=it));

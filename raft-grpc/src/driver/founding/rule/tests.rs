@@ -41,7 +41,7 @@ impl Case {
         let directory = directory(host.into());
         let mut witness = Witness { directory, knows_predecessor: false };
         change(&mut witness);
-        let witness = Some(witness).filter(|_| !matches!(state, Unreachable | Outdated));
+        let witness = (!matches!(state, Unreachable | Outdated)).then_some(witness);
         let answer = self.answers.remove(&id(host)).unwrap_or_default();
         self.answers.insert(id(host), answer.updated(state, witness, &members(&[1, 2, 3])));
         self

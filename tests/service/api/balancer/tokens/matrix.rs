@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use jsonwebtoken::Algorithm;
 use leaderboard_app_http::routes;
+use ring::hmac::HMAC_SHA256;
 use serde_json::json;
 
 use super::{ADMIN, OLD, Service, TOP, now, sign, token, token_with};
@@ -119,7 +119,7 @@ async fn each_route_admits_exactly_its_callers() {
     .await;
     let with_prefixes = |prefixes: &[&str]| {
         sign(
-            Algorithm::HS256,
+            HMAC_SHA256,
             OLD,
             &json!({ "sub": "alice", "board_prefixes": prefixes, "exp": now() + 3600.0 }),
         )

@@ -76,7 +76,7 @@ fn shared_stream_outlives_token_that_opened_it() {
         let service = Service::start().await;
         let [_, at] = service.endpoints();
         std::fs::write(&service.token_keys, format!("old HS256 {OLD}\nnew HS256 {NEW}")).unwrap();
-        let lasting = sign(Algorithm::HS256, NEW, &claims("bea"));
+        let lasting = sign(HMAC_SHA256, NEW, &claims("bea"));
         at.wait_for_status(&format!("GET {TOP}"), &lasting, 200).await;
         let (first, mut second) = (at.follow(&token("ann")).await, at.follow(&lasting).await);
         std::fs::write(&service.token_keys, format!("new HS256 {NEW}")).unwrap();

@@ -87,7 +87,7 @@ pub(crate) async fn run_browser(history: History, seed: u64, endpoints: Endpoint
             }
             let Some((version, link)) = next else { break };
             // Only the pages of a ranking promise an order.
-            (before, path) = (Some(version).filter(|_| !link.starts_with("/v1/boards?")), link);
+            (before, path) = ((!link.starts_with("/v1/boards?")).then_some(version), link);
             history.increment_stat("next_page");
         }
         sleep(Duration::from_millis(rng.u64(..3000))).await;

@@ -142,7 +142,8 @@ fn search_matches_reference_checker_on_random_histories() {
             let action = choices::random_actions(&mut rng, kind, false).remove(0);
             // Some effects are lost, and some operations take effect outside their interval.
             let mut after = state.clone();
-            let answer = Some(model::apply(&mut after, &action)).filter(|_| rng.u8(..5) > 0);
+            let answer = model::apply(&mut after, &action);
+            let answer = (rng.u8(..5) > 0).then_some(answer);
             state = if rng.u8(..8) == 0 { state } else { after };
             let call = 10 * number + rng.u64(..40);
             operations.push(((Operation::from(action), answer), call, call + rng.u64(..30)));

@@ -70,7 +70,7 @@ fn log_that_stays_ahead_of_clock_is_one_period() {
         store_at(&mut writer, &batch, now_ms).unwrap();
         previous = next;
     }
-    assert_eq!(saved(&disk).stamped_ahead, [21_000..=91_000]);
+    assert_eq!(saved(&disk).stamped_ahead, std::slice::from_ref(&(21_000..=91_000)));
 }
 
 #[test]

@@ -120,7 +120,7 @@ impl Rebuild {
             // To bring a deleted board back is to undo its deletion.
             Goal::Last => {
                 let deletion = self.deleted_at?.index;
-                Some(UndoRecord::encode(deletion - 1, [deletion..=deletion].into_iter()))
+                Some(UndoRecord::encode(deletion - 1, std::iter::once(deletion..=deletion)))
             }
             Goal::At { .. } => None,
             Goal::Undo(_) => Some(UndoRecord::encode(self.start, self.named.items())),
