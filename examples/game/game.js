@@ -2,12 +2,13 @@
 // Players read only the sentences of this file. The messages of errors go to the console.
 import { load, logIn, save } from "./guest.js";
 
-/** @import { OutboxEntry, Row } from "./leaderboard.js" */
+/** @import { LeaderboardError, OutboxEntry, Row } from "./leaderboard.js" */
 
 const ROUND_MS = 10_000;
 const AROUND_REFRESH_MS = 15_000;
 const RETRY_MS_MAX = 15_000;
 const BANNED = "Your last round was refused: you were banned from this ranking.";
+const NOT_SET_UP = "The ranking is not set up yet.";
 /** @type {Record<string, string>} Why a round was refused, by the code of the error. */
 const REFUSALS = { player_banned: "You are banned from this ranking.", score_out_of_bounds: "The ranking does not take such a score." };
 
@@ -34,18 +35,30 @@ let outbox = openOutbox();
  * Repeats a task until it succeeds.
  * @template T
  * @param {() => Promise<T>} task
- * @param {() => void} onFailure
+ * @param {(error: any) => void} onFailure
  */
 async function untilDone(task, onFailure) {
   for (let waitMs = 1000; ; waitMs = Math.min(2 * waitMs, RETRY_MS_MAX)) {
     try {
       return await task();
     } catch (error) {
-      console.warn(error);
-      onFailure();
+      warn(error);
+      onFailure(error);
     }
     await sleep(waitMs * (0.5 + Math.random()));
   }
+}
+
+/** @param {any} error Its message has the service's detail. */
+function warn(error) {
+  console.warn(error);
+  // To a script, a request that CORS forbids looks like an outage.
+  if (error.code === "no_answer") console.warn(`If the service runs, check that it has --cors-origin ${location.origin}`);
+}
+
+/** @param {LeaderboardError} [error] Whether it is the developer's to mend, such as a missing board or a wrong key for tokens. */
+function isSetupMistake(error) {
+  return [400, 401, 403, 404].includes(error?.status ?? 0);
 }
 
 /** @param {number} ms */
@@ -101,7 +114,7 @@ function moveDot() {
 
 /** @param {OutboxEntry} round */
 function updateRound(round) {
-  if (round.error) console.warn(round.error);
+  if (round.error) warn(round.error);
   rounds.set(round.key, round);
   const newestFirst = [...rounds.values()].sort((a, b) => b.madeAt - a.madeAt);
   const lines = newestFirst.map((it) => `You caught ${it.score}${it === newestFirst[0] ? "" : " earlier"}. ${outcomeOf(it)}`);
@@ -110,7 +123,7 @@ function updateRound(round) {
   if (round.state !== "waiting") showAround();
 }
 
-/** A token cannot read bans, so the device remembers why the player's last round was refused. */
+/** A token cannot read bans, so the device remembers why the player's last round was refused. The value is empty if it counted. */
 function lastRefusalKey() {
   return `last refusal ${session.board} ${session.player}`;
 }
@@ -122,9 +135,9 @@ function outcomeOf({ state, receipt, error, isStored }) {
     const { score, rank, of } = week ?? receipt;
     return rank === null ? "That is not enough for a place in the ranking." : `${week ? "This week" : "Total"}: ${score}, rank ${rank} of ${of}.`;
   }
-  if (state === "refused") return `It does not count. ${REFUSALS[error?.code ?? ""] ?? "The ranking has refused it."}`;
+  if (state === "refused") return `It does not count. ${REFUSALS[error?.code ?? ""] ?? (isSetupMistake(error) ? NOT_SET_UP : "The ranking has refused it.")}`;
   if (state === "unknown") return "It may have counted, but the server can no longer tell.";
-  if (state === "gone") return "It no longer waits on this device. It may have counted.";
+  if (state === "gone") return "Another tab of this game has probably taken care of it. Look at the ranking.";
   if (!error) return "Saving…";
   return `The server has not confirmed it yet. ${isStored ? "It stays on this device" : "Keep this page open"}, and the game keeps trying.`;
 }
@@ -137,21 +150,22 @@ async function showAround() {
     $("#standing").textContent = $("#notice").textContent = "";
   } catch (/** @type {any} */ error) {
     if (error.code !== "unknown_player") {
-      console.warn(error);
-      $("#standing").textContent = "Your rank cannot be updated at the moment.";
+      warn(error);
+      $("#standing").textContent = isSetupMistake(error) ? NOT_SET_UP : "Your rank cannot be updated at the moment.";
       return;
     }
     showRows($("#around"), []);
-    const wasBanned = load(lastRefusalKey()) === "player_banned";
-    $("#notice").textContent = wasBanned ? BANNED : "";
-    $("#standing").textContent = wasBanned ? "You have no rank." : "Play a round to get a rank.";
+    const lastRefusal = load(lastRefusalKey());
+    $("#notice").textContent = lastRefusal === "player_banned" ? BANNED : "";
+    // Only for a newcomer: a player whose rounds count may be hidden, and is not to learn that.
+    $("#standing").textContent = lastRefusal === undefined ? "Play a round to get a rank." : "";
   }
 }
 
 async function followTop() {
   let shownSeason;
   for await (const { rows, live, season } of session.client.follow(session.board, { n: 10, season: session.season })) {
-    $("#connection").textContent = live ? (rows.length > 0 ? "Live" : "No scores yet") : "Reconnecting…";
+    $("#connection").textContent = live ? "Live" : "Reconnecting…";
     showRows($("#top"), rows);
     // The first list, or a new week.
     if (season !== shownSeason) showAround();
@@ -190,4 +204,6 @@ $("#warning").textContent = session.warning;
 $("#connection").textContent = "Connecting…";
 if (session.season === "week") $("#title").textContent = "Top 10 this week";
 setInterval(() => document.hidden || showAround(), AROUND_REFRESH_MS);
-await untilDone(followTop, () => ($("#connection").textContent = "The ranking cannot be reached. The game keeps trying."));
+await untilDone(followTop, (error) => {
+  $("#connection").textContent = `${isSetupMistake(error) ? NOT_SET_UP : "The ranking cannot be reached."} The game keeps trying.`;
+});

@@ -13,8 +13,7 @@ import { howToWrite, number, parseScore, scoreText } from "./words.js";
 /** @import { Question } from "./support-dialog.js" */
 
 const NAME_BYTES_MAX = 128;
-const CORRECTING = "A correction gives the score a new time and a new place among ties, so hide it instead if "
-  + "you may want it back.";
+const CORRECTING = "A correction gives the score a new time and a new place among ties.";
 const HIDING = "Nothing is deleted. You can undo this, except in a season that is sealed meanwhile.";
 const UNHIDING = "If an open ranking is full, its last player drops out.";
 
@@ -41,7 +40,7 @@ const scoreButton = (action, label, question) => ({ player }, score) =>
 
 export const correctButton = scoreButton("correct", "Correct", correct);
 const hideButton = scoreButton("hide-score", "Hide", hideScore);
-const unhideButton = scoreButton("unhide-score", "Unhide", unhideScore);
+export const unhideButton = scoreButton("unhide-score", "Unhide", unhideScore);
 
 /**
  * The buttons of one score.
@@ -73,7 +72,7 @@ async function reread(player, place) {
  * @param {Profile} profile
  * @param {Score} score
  */
-const siblings = ({ scores }, score) =>
+export const siblings = ({ scores }, score) =>
   scores.filter((it) => it !== score && it.board === score.board && isUnsealed(it));
 
 /**
@@ -100,10 +99,12 @@ function correct(profile, score, text = scoreText(score.score, score)) {
     body: [
       paragraph`This changes only ${where(score)}.${metadata && " The score keeps its metadata."}${
         isHidden(score) && " It stays hidden."}`,
-      field.node, preview, note(CORRECTING), effect("stays", "The same score stays in", same),
+      field.node, preview,
+      note(CORRECTING, !isHidden(score) && " If you may want the present score back, hide it instead."),
+      effect("stays", "The same score stays in", same),
     ],
     verb: "Correct the score",
-    subject: { about: "scores", player, places: [score] },
+    subject: { about: "scores", player, places: [score], falseScore: score.score },
     async run(write) {
       if (!Number.isSafeInteger(value())) {
         preview.value = ""; // The error says the same.

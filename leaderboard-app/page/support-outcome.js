@@ -4,8 +4,8 @@
 import { element, phrase } from "./dom.js";
 import { Problem } from "./service.js";
 import { read, readProfile } from "./support-api.js";
-import { correctButton, readLaterWords } from "./support-changes.js";
-import { isHidden, isolated, isUnsealed, scoreIn, untilWords, where, who } from "./support-parts.js";
+import { correctButton, readLaterWords, siblings, unhideButton } from "./support-changes.js";
+import { isHidden, isHiddenItself, isolated, isUnsealed, scoreIn, untilWords, where, who } from "./support-parts.js";
 import { number, scoreText } from "./words.js";
 
 /** @import { Child } from "./dom.js" */
@@ -13,7 +13,7 @@ import { number, scoreText } from "./words.js";
 /**
  * @typedef {{ board: string, season: string }} Place
  * @typedef {{ about: "standing" | "name", player: string }
- *   | { about: "scores", player: string, places: Place[] }
+ *   | { about: "scores", player: string, places: Place[], falseScore?: number }
  *   | { about: "season" } & Place} Subject
  */
 
@@ -27,7 +27,7 @@ export async function outcomeOf(subject) {
   try {
     if (subject.about === "season") return await seasonWords(subject);
     const profile = await readProfile(subject.player);
-    if (subject.about === "scores") return await scoreWords(profile, subject.places);
+    if (subject.about === "scores") return await scoreWords(profile, subject.places, subject.falseScore);
     return subject.about === "name" ? nameWords(profile) : standingWords(profile);
   } catch (problem) {
     if (!(problem instanceof Problem)) throw problem;
@@ -57,15 +57,37 @@ function standingWords(profile) {
 /**
  * @param {Profile} profile
  * @param {Place[]} places That of the chosen score, then others that the change may have reached.
+ * @param {number} [falseScore] The score that a correction was to replace.
  */
-async function scoreWords(profile, places) {
+async function scoreWords(profile, places, falseScore) {
   const [score, ...others] = places.map((it) => scoreIn(profile, it));
   const rest = rankingWords(profile, others.filter((it) => it !== undefined));
   if (score === undefined) return phrase`${who(profile)} has no score in ${where(places[0])}.${rest}`;
   const standing = isHidden(score) ? `. ${standingOf(profile, score)}` : `, rank ${number(score.rank)}`;
+  const state = phrase`${who(profile)} has ${scoreText(score.score, score)} in ${where(score)}${standing}.`;
+  if (falseScore !== undefined && score.score !== falseScore) return phrase`${state}${stepsAfterCorrection(profile, score, falseScore)}`;
   const later = isHidden(score) && await readLaterWords(profile, score);
-  return phrase`${who(profile)} has ${scoreText(score.score, score)} in ${where(score)}${standing}.${
-    later && element("span", { class: "aside" }, ` ${later}`)}${rest}${later && correctButton(profile, score)}`;
+  return phrase`${state}${later && element("span", { class: "aside" }, ` ${later}`)}${rest}${later && correctButton(profile, score)}`;
+}
+
+/**
+ * @param {Profile} profile
+ * @param {Score} score
+ * @param {number} falseScore
+ */
+function stepsAfterCorrection(profile, score, falseScore) {
+  const same = siblings(profile, score).filter((it) => it.score === falseScore);
+  return phrase`${same.length > 0 && phrase` The former score, ${scoreText(falseScore, score)}, stays in ${listWords(same, where)}.`}${
+    isHiddenItself(score) && isUnsealed(score) && unhideButton(profile, score)}`;
+}
+
+/**
+ * @param {Score[]} scores
+ * @param {(score: Score) => Child} label
+ */
+function listWords(scores, label) {
+  const listed = scores.slice(0, LISTED_MAX).map((it, at) => phrase`${at > 0 && ", "}${label(it)}`);
+  return element("span", {}, ...listed, scores.length > LISTED_MAX && `, and ${number(scores.length - LISTED_MAX)} more`);
 }
 
 /**
@@ -90,9 +112,7 @@ function rankingWords(profile, scores) {
   const standings = new Set(sorted.map((it) => standingOf(profile, it)));
   return element("span", {}, ...[...standings].map((standing) => {
     const alike = sorted.filter((it) => standingOf(profile, it) === standing);
-    const listed = alike.slice(0, LISTED_MAX).map((it, at) =>
-      phrase`${at > 0 && ", "}${where(it)}${!isHidden(it) && ` (rank ${number(it.rank)})`}`);
-    const more = alike.length > LISTED_MAX && `, and ${number(alike.length - LISTED_MAX)} more`;
-    return element("span", { class: isUnsealed(alike[0]) && "aside" }, ` ${standing}: `, ...listed, more, ".");
+    const listed = listWords(alike, (it) => phrase`${where(it)}${!isHidden(it) && ` (rank ${number(it.rank)})`}`);
+    return element("span", { class: isUnsealed(alike[0]) && "aside" }, ` ${standing}: `, listed, ".");
   }));
 }

@@ -90,6 +90,9 @@ export const scoreIn = ({ scores }, { board, season }) => scores.find((it) => it
 export const isHidden = (score) => score.hidden_by.length > 0;
 
 /** @param {Score} score */
+export const rankWords = (score) => `${isHidden(score) ? "would be rank" : "rank"} ${number(score.rank)}`;
+
+/** @param {Score} score */
 export const isUnsealed = (score) => score.state !== "sealed";
 
 /** @param {Score} score Whether it would stay hidden without a hiding or a ban of its player. */
@@ -122,5 +125,5 @@ export function effect(name, heading, scores, label = where) {
     element("h3", {}, heading),
     element("ul", {}, ...scores.map((it) => element("li", {},
       element("span", {}, label(it)),
-      element("span", {}, `${scoreText(it.score, it)}, rank ${number(it.rank)}`)))));
+      element("span", {}, `${scoreText(it.score, it)}, ${rankWords(it)}`)))));
 }

@@ -5,8 +5,8 @@ import { readProfile } from "./support-api.js";
 import { ban, banWords, unban } from "./support-bans.js";
 import { changeName, hidePlayer, playerButton, scoreButtons, unhidePlayer } from "./support-changes.js";
 import {
-  address, badge, hiddenNote, isHidden, isolated, moment, note, reasonWords, seasonLabel, stateWords,
-  title, who,
+  address, badge, hiddenNote, isHidden, isolated, moment, note, rankWords, reasonWords, seasonLabel,
+  stateWords, title, who,
 } from "./support-parts.js";
 import { number, plural, scoreText } from "./words.js";
 
@@ -67,7 +67,7 @@ function scoreRow(profile, score) {
       season !== "all" && note(stateWords(score))),
     element("div", { class: "result" },
       element("strong", {}, scoreText(score.score, score)),
-      note(isHidden(score) ? `would be rank ${number(rank)}` : `rank ${number(rank)} of ${number(of)}`)),
+      note(rankWords(score), !isHidden(score) && ` of ${number(of)}`)),
     element("p", { class: "when sub" }, moment(score.time_ms)),
     scoreButtons(profile, score),
     hiddenNote(score),

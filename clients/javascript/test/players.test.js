@@ -58,6 +58,7 @@ async function newTab(t) {
 }
 
 const sees = (page, text) => page.getByText(text).first().waitFor();
+const logs = (page, text) => until(async () => (await page.consoleMessages()).some((it) => it.text().includes(text)));
 
 /** Checks the page on a phone, also with text of twice the size. */
 async function checkPhone(page, name, check = () => {}) {
@@ -106,7 +107,18 @@ async function find(page, name) {
   await page.locator("#find-player").press("Enter");
 }
 
-// First, while the cluster has no other boards.
+// These two come first, while the cluster has no other boards.
+test("game_without_board_says_not_set_up_and_logs_detail", async (t) => {
+  const page = await newTab(t);
+  await page.goto(game);
+  await sees(page, "The ranking is not set up yet. The game keeps trying.");
+  await play(page, "Kim");
+  await sees(page, "You caught 1. It does not count. The ranking is not set up yet.");
+  await sees(page.locator("#standing"), "The ranking is not set up yet.");
+  await logs(page, "unknown_board: ");
+  assert.doesNotMatch(await page.locator("body").innerText(), /cannot be reached|unknown_board/);
+});
+
 test("page_opened_in_outage_recovers_and_opens_first_board_but_not_that_of_drill", async (t) => {
   await cluster.createBoard("dots", { operator: "sum", windows: ["week"], submission_bounds: { min: 0, max: 100 } });
   await cluster.createBoard("load");
@@ -277,6 +289,7 @@ test("game_opened_in_outage_recovers_and_keeps_rounds_until_settled", async (t) 
   await page.route(`${cluster.balancer}/**`, cut);
   await page.unroute("**/login?*");
   await until(async () => (await page.clock.fastForward(5000), page.getByText("The ranking cannot be reached.").isVisible()));
+  await logs(page, `--cors-origin ${new URL(game).origin}`);
   // The name needs a new token.
   await page.route("**/login?*", cut);
   await play(page, "Kim");
@@ -336,6 +349,34 @@ test("game_guest_without_storage_returns_by_cookie_and_remembers_refusal_for_ban
   assert.deepEqual(await scoreOf("dots", "Lee"), [3]);
 });
 
+test("game_player_hidden_or_banned_after_round_gets_no_advice_to_play", async (t) => {
+  for (const [name, path, body] of [["Hal", "/v1/hidden/{player}", { reason: "Odd" }], ["Bea", "/v1/bans/{player}", {}]]) {
+    const page = await newTab(t);
+    await page.goto(game);
+    await sees(page, "Play a round to get a rank.");
+    await play(page, name);
+    await page.locator("#around .me").waitFor();
+    const [{ player }] = (await admin.search("dots", name)).rows;
+    await admin.request("PUT", path, { params: { player }, body });
+    await page.clock.fastForward(15_000);
+    await page.locator("#around .me").waitFor({ state: "detached" });
+    assert.doesNotMatch(await page.locator("body").innerText(), /Play a round|no rank|No scores/);
+  }
+});
+
+test("game_round_settled_by_other_tab_points_to_ranking", async (t) => {
+  const page = await newTab(t);
+  await page.route("**/readyz?*", cut);
+  await page.goto(game);
+  await play(page, "Tom");
+  await sees(page, "not confirmed");
+  const other = await page.context().newPage();
+  await other.goto(game);
+  await sees(other, "You caught 1. This week: 1,");
+  await sees(page, "You caught 1. Another tab of this game has probably taken care of it. Look at the ranking.");
+  assert.deepEqual(await scoreOf("dots", "Tom"), [1]);
+});
+
 test("game_in_frame_of_other_site_keeps_round_or_says_what_browser_forbids", async (t) => {
   const site = (name, handler) => serve(t, handler).then((url) => url.replace("127.0.0.1", name));
   let headers = {};
@@ -377,6 +418,7 @@ test("week_turns_while_game_and_page_are_open_both_show_new_week", async (t) => 
   await playing.goto(game);
   await play(playing, "Ravi");
   await sees(playing, "This week: 1,");
+  await playing.locator("body:has(#top .me):has(#around .me)").waitFor();
   await signIn(watching);
   await watching.goto(`${cluster.balancer}/?board=dots&season=week`);
   await watching.locator("#rows").getByText("Ravi").waitFor();
@@ -385,8 +427,7 @@ test("week_turns_while_game_and_page_are_open_both_show_new_week", async (t) => 
   await sees(watching, "Not confirmed yet.");
 
   setClock(aheadS + WEEK_S);
-  await sees(playing, "No scores yet");
-  await sees(playing, "Play a round to get a rank.");
+  await playing.locator("body:has(#top:empty):has(#around:empty)").waitFor();
   await watching.unrouteAll();
   await sees(watching, "Not counted. The season has ended.");
   await sees(watching, "Nobody is on the board yet.");

@@ -11,7 +11,7 @@ use super::support::{check_looks, confirm, hide, open_desk};
 pub(super) const TESTS: &[(&str, Test)] = tests![
     Studio ban_and_lifting_just_after_seal_name_what_stays,
     Studio change_after_decision_of_colleague_leaves_it_in_force,
-    Studio hidden_score_names_its_causes_and_offers_correction,
+    Studio hidden_score_names_its_causes_and_offers_next_step,
     Studio missing_board_and_many_namesakes_are_no_dead_ends,
 ];
 
@@ -85,7 +85,7 @@ async fn change_after_decision_of_colleague_leaves_it_in_force(
     page.wait_for_text("#outcome", "Kenji is banned and hidden.").await
 }
 
-async fn hidden_score_names_its_causes_and_offers_correction(
+async fn hidden_score_names_its_causes_and_offers_next_step(
     page: &Page,
     studio: &Studio,
 ) -> Result<()> {
@@ -104,13 +104,19 @@ async fn hidden_score_names_its_causes_and_offers_correction(
     check_looks(page, "score-hidden").await?;
     page.click("#outcome [data-action=correct]").await?;
     page.fill("#new-score", "1:12.000").await?;
+    let advises = "document.getElementById('confirm').innerText.includes('hide it instead')";
+    assert_eq!(page.evaluate(advises).await?, false);
     confirm(page).await?;
-    page.wait_for_text("#outcome", "Kenji has 1:12.000 in monza · All time. Hidden until").await?;
+    let told = "Kenji has 1:12.000 in monza · All time. Hidden until the score is unhidden. \
+                The former score, 0:41.002, stays in monza · Spring.";
+    page.wait_for_text("#outcome", told).await?;
+    page.wait_for("#outcome:not(:has([data-action=correct])) [data-action=unhide-score]").await?;
 
     studio.send("PUT", "bans/u1", &json!({ "reason": "Fraud" })).await?;
     page.reload().await?;
     page.click("[data-season=all] [data-action=unhide-score]").await?;
     page.wait_for_text("[data-effect=stays]", "Stays hidden until the ban is lifted").await?;
+    page.wait_for_text("[data-effect=stays] li", "1:12.000, would be rank").await?;
     confirm(page).await?;
     let told = "Kenji has 1:12.000 in monza · All time. Hidden until the ban is lifted.";
     page.wait_for_text("#outcome", told).await?;
