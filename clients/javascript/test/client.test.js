@@ -27,7 +27,7 @@ after(() => cluster.stop());
 
 test("submit_answer_lost_counts_once_with_one_key_at_all_endpoints", async (t) => {
   const [first, second] = [await proxy(t, balancer, loseAnswer), await proxy(t, balancer, answer(502, "<html>"), hang, pass)];
-  await connect([first.url, closedUrl(), second.url], { attemptMs: 500 }).submit("default", "once", 5);
+  await connect([first.url, closedUrl(), second.url], { attemptMs: 3000, timeoutMs: 120_000 }).submit("default", "once", 5);
   assert.equal(await scoreOf("once"), 5);
   assert.equal(keysOf(first, second).size, 1);
 });

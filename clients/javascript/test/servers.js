@@ -11,7 +11,6 @@ import { Leaderboard } from "raft-leaderboard-client";
 const PROGRAM = process.env.LEADERBOARD_PROGRAM;
 let nextPort = Number(process.env.CLIENTS_PORT);
 const address = () => `127.0.0.1:${nextPort++}`;
-const run = (...args) => execFileSync(PROGRAM, args, { encoding: "utf8", stdio: "pipe" }).trim();
 
 /** Waits until `condition` returns something, and returns that. */
 export async function until(condition) {
@@ -37,7 +36,7 @@ export class Cluster {
       const made = spawnSync(PROGRAM, ["key", "new", "--name", "test", "--scope", "admin"], { encoding: "utf8" });
       this.adminKey = /lbk_\w+/.exec(made.stderr)[0];
       writeFileSync(`${this.#dir}/keys`, made.stdout);
-      writeFileSync(this.secrets, run("key", "new-secret", "--name", "test"), { mode: 0o600 });
+      writeFileSync(this.secrets, this.#run("key", "new-secret", "--name", "test"), { mode: 0o600 });
       options.push("--api-keys", `${this.#dir}/keys`, "--token-keys", this.secrets);
     }
     const nodes = Array.from({ length: size }, (_, at) => ({ id: `${at + 1}`, http: address(), raft: address() }));
@@ -52,6 +51,11 @@ export class Cluster {
     this.#commands.set(this.balancer, ["balancer", "--listen", listen, "--nodes", nodes.map((it) => it.http).join(), ...options]);
     this.urls = [this.balancer, ...this.nodes];
     this.admin = new Leaderboard(this.urls, { token: this.adminKey });
+  }
+
+  /** With the cluster's environment, which may set another clock. */
+  #run(...args) {
+    return execFileSync(PROGRAM, args, { env: this.#env, encoding: "utf8", stdio: "pipe" }).trim();
   }
 
   start(urls = this.urls) {
@@ -85,7 +89,7 @@ export class Cluster {
   }
 
   sign(player, board) {
-    return run("key", "sign", "--token-keys", this.secrets, "--player", player, "--board", board);
+    return this.#run("key", "sign", "--token-keys", this.secrets, "--player", player, "--board", board);
   }
 }
 

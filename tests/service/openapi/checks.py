@@ -88,9 +88,10 @@ def before_call(ctx, case, kwargs):
         # A write has only one condition.
         headers.pop("If-Match", None)
         headers.pop("If-None-Match", None)
-    if "season" in body:
-        # These exclude each other.
-        body.pop("all_time_only", None)
+    for fields in (body, query):
+        if "season" in fields:
+            # These exclude each other.
+            fields.pop("all_time_only", None)
     if body.get("step", "begin") != "begin":
         # The later steps of a restore name its beginning.
         body.setdefault("id", 1)
