@@ -30,6 +30,10 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.part }}
+      - if: matrix.part == 'service'
+        uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - if: matrix.part == 'lint'
         uses: actions/cache@v4
         with:

@@ -64,7 +64,7 @@ def check_machine(options: argparse.Namespace) -> None:
     if "python" in options.parts and not importlib.util.find_spec("valkey"):
         raise CannotRun("Valkey's Python client is missing. Run `pip install valkey` in an active virtual environment.")
     if "javascript" in options.parts:
-        find("node", "Install Node.js 20 or later.")
+        find("node", "Install Node.js 26 or later.")
     check_ports(options.port)
 
 

@@ -1,5 +1,132 @@
+export type Score = {
+    player: string;
+    score: number | bigint;
+    metadata?: unknown;
+    season?: string;
+};
+export type Ranking = {
+    board: string;
+    season: string;
+    of: number;
+};
+export type List = {
+    rows: Row[];
+    /**
+     * False while the stream reconnects: the rows may be old.
+     */
+    live: boolean;
+    /**
+     * The log entry that the rows reflect.
+     */
+    index: number;
+    season: string;
+    ended: boolean;
+    sealed: boolean;
+    ranking: "ordinal" | "competition" | "dense";
+};
+export type ReadOptions = {
+    season?: string;
+    signal?: AbortSignal;
+};
+export type WriteOptions = {
+    /**
+     * The idempotency key, to repeat a write whose outcome is unknown.
+     */
+    key?: string | undefined;
+    /**
+     * The `since` of the error that has this `key`.
+     */
+    since?: number | undefined;
+    signal?: AbortSignal | undefined;
+};
+export type QueryOptions = {
+    /**
+     * With `session`, the answer reflects all that this client has written or read.
+     */
+    consistency?: Consistency | undefined;
+    /**
+     * The answer also reflects this `index`, for example of another client's receipt.
+     */
+    minIndex?: number | undefined;
+    signal?: AbortSignal | undefined;
+};
+export type Condition = {
+    /**
+     * An `etag`. If it is out of date, the write fails with `condition_failed`.
+     */
+    ifMatch?: string;
+};
+export type RequestOptions = WriteOptions & QueryOptions & Condition & {
+    body?: unknown;
+    ifNoneMatch?: string;
+    withEtag?: boolean;
+};
+export type Params = Record<string, string | number | boolean | undefined>;
+export type OutboxEntry = {
+    /**
+     * Its idempotency key, which identifies it in all tabs.
+     */
+    key: string;
+    board: string;
+    player: string;
+    score: number;
+    /**
+     * Milliseconds since 1970, by the device's clock.
+     */
+    madeAt: number;
+    /**
+     * What the caller has stored with it.
+     */
+    note: any;
+    /**
+     * Covers all attempts of all tabs.
+     */
+    state: "waiting" | "counted" | "refused" | "unknown" | "gone";
+    /**
+     * False if the score would not survive this page.
+     */
+    isStored: boolean;
+    /**
+     * Once it has counted.
+     */
+    receipt?: Receipt | undefined;
+    /**
+     * Of the answer with the receipt.
+     */
+    headers?: Headers | undefined;
+    /**
+     * Why the last attempt failed, perhaps that of the score before this one.
+     * Its `outcome` covers only that attempt.
+     */
+    error?: LeaderboardError | undefined;
+};
+export type OutboxOptions = {
+    /**
+     * Called for each new or stored score, and after each attempt.
+     */
+    onChange?: ((entry: OutboxEntry) => void) | undefined;
+    /**
+     * By default `localStorage`.
+     */
+    storage?: Pick<Storage, "length" | "key" | "getItem" | "setItem" | "removeItem"> | undefined;
+    /**
+     * Closes the outbox. Its scores stay for the next outbox of this owner.
+     */
+    signal?: AbortSignal | undefined;
+};
 /** A request that was refused, or did not succeed in time. */
-export class LeaderboardError extends Error {
+export declare class LeaderboardError extends Error {
+    /** A code of `docs/errors.md`, or `no_answer`, `unexpected_response`, `no_token` or `aborted`. */
+    code: ErrorCode;
+    /** Covers all attempts. After `unknown`, repeat the write with `key` and `since`. */
+    outcome: "not_applied" | "unknown";
+    retry: "never" | "safe" | "same_key_only";
+    status: number | undefined;
+    headers: Headers | undefined;
+    /** @type {string | undefined} The idempotency key of a write. */
+    key: string | undefined;
+    /** @type {number | undefined} A log index from before the write's first attempt in doubt. */
+    since: number | undefined;
     /**
      * @param {string} code
      * @param {string} detail
@@ -13,28 +140,18 @@ export class LeaderboardError extends Error {
         headers?: Headers;
         cause?: unknown;
     });
-    /** A code of `docs/errors.md`, or `no_answer`, `unexpected_response`, `no_token` or `aborted`. */
-    code: ErrorCode;
-    /** Covers all attempts. After `unknown`, repeat the write with `key` and `since`. */
-    outcome: "unknown" | "not_applied";
-    retry: "never" | "safe" | "same_key_only";
-    status: number | undefined;
-    headers: Headers | undefined;
-    /** @type {string | undefined} The idempotency key of a write. */
-    key: string | undefined;
-    /** @type {number | undefined} A log index from before the write's first attempt in doubt. */
-    since: number | undefined;
 }
-export class Leaderboard {
+export declare class Leaderboard {
+    #private;
     /**
      * @param {string | string[]} endpoints URLs of balancers or nodes of one cluster.
      * @param {object} [options]
-     * @param {string | (() => string | Promise<string>)} [options.token] An API key or player token,
+     * @param {string | (() => string | Promise<string>) | undefined} [options.token] An API key or player token,
      *   or a function that fetches one: it is called again when the service refuses its result.
-     * @param {number} [options.timeoutMs] The limit of a call with all its retries; default 30 s.
-     * @param {number} [options.attemptMs] The limit of one attempt; default 10 s.
-     * @param {number} [options.silenceMs] After this silence, a stream reconnects; default 8 s.
-     * @param {number} [options.streamsMax] How many lists of all tabs of a browser get a stream; default 2.
+     * @param {number | undefined} [options.timeoutMs] The limit of a call with all its retries; default 30 s.
+     * @param {number | undefined} [options.attemptMs] The limit of one attempt; default 10 s.
+     * @param {number | undefined} [options.silenceMs] After this silence, a stream reconnects; default 8 s.
+     * @param {number | undefined} [options.streamsMax] How many lists of all tabs of a browser get a stream; default 2.
      *   The others poll. Raise it only with HTTP/2.
      */
     constructor(endpoints: string | string[], { token, timeoutMs, attemptMs, silenceMs, streamsMax }?: {
@@ -407,8 +524,26 @@ export class Leaderboard {
      * @returns {Promise<RemovedPlayer>}
      */
     erasePlayer(player: string, options?: WriteOptions & Condition): Promise<RemovedPlayer>;
-    #private;
 }
+export type StoredScore = {
+    board: string;
+    /**
+     * The whole body of the request.
+     */
+    body: {
+        player: string;
+        score: number;
+    };
+    /**
+     * Null until the first attempt.
+     */
+    since: number | null;
+    madeAt: number;
+    note: unknown;
+};
+export type HeldScore = StoredScore & Pick<OutboxEntry, "key" | "state"> & {
+    triedAt: number;
+};
 /**
  * Keeps each score on the device until its outcome is known. `Leaderboard.outbox` opens one.
  *
@@ -416,7 +551,8 @@ export class Leaderboard {
  * So any tab may send any score at any time, and a tab may die at any point: the cluster counts at most one copy.
  * Each score is an item of its own in the storage, so tabs need no lock. No tab sends a score whose item is gone.
  */
-export class Outbox {
+export declare class Outbox {
+    #private;
     /**
      * @param {string} prefix Of the names of its items.
      * @param {<T>(target: string, init: { method?: string, headers: Record<string, string>, body?: string },
@@ -450,152 +586,7 @@ export class Outbox {
      * @param {string} key
      */
     dismiss(key: string): void;
-    #private;
 }
-export type Score = {
-    player: string;
-    score: number | bigint;
-    metadata?: unknown;
-    season?: string;
-};
-export type Ranking = {
-    board: string;
-    season: string;
-    of: number;
-};
-/**
- * The first rows of a ranking.
- */
-export type List = {
-    rows: Row[];
-    /**
-     * False while the stream reconnects: the rows may be old.
-     */
-    live: boolean;
-    /**
-     * The log entry that the rows reflect.
-     */
-    index: number;
-    season: string;
-    ended: boolean;
-    sealed: boolean;
-    ranking: "ordinal" | "competition" | "dense";
-};
-export type ReadOptions = {
-    season?: string;
-    signal?: AbortSignal;
-};
-export type WriteOptions = {
-    /**
-     * The idempotency key, to repeat a write whose outcome is unknown.
-     */
-    key?: string | undefined;
-    /**
-     * The `since` of the error that has this `key`.
-     */
-    since?: number | undefined;
-    signal?: AbortSignal | undefined;
-};
-export type QueryOptions = {
-    /**
-     * With `session`, the answer reflects all that this client has written or read.
-     */
-    consistency?: Consistency | undefined;
-    /**
-     * The answer also reflects this `index`, for example of another client's receipt.
-     */
-    minIndex?: number | undefined;
-    signal?: AbortSignal | undefined;
-};
-/**
- * An `etag`. If it is out of date, the write fails with `condition_failed`.
- */
-export type Condition = {
-    ifMatch?: string;
-};
-export type RequestOptions = WriteOptions & QueryOptions & Condition & {
-    body?: unknown;
-    ifNoneMatch?: string;
-    withEtag?: boolean;
-};
-export type Params = Record<string, string | number | boolean | undefined>;
-/**
- * A score in an outbox.
- */
-export type OutboxEntry = {
-    /**
-     * Its idempotency key, which identifies it in all tabs.
-     */
-    key: string;
-    board: string;
-    player: string;
-    score: number;
-    /**
-     * Milliseconds since 1970, by the device's clock.
-     */
-    madeAt: number;
-    /**
-     * What the caller has stored with it.
-     */
-    note: any;
-    /**
-     * Covers all attempts of all tabs.
-     */
-    state: "waiting" | "counted" | "refused" | "unknown" | "gone";
-    /**
-     * False if the score would not survive this page.
-     */
-    isStored: boolean;
-    /**
-     * Once it has counted.
-     */
-    receipt?: Receipt | undefined;
-    /**
-     * Of the answer with the receipt.
-     */
-    headers?: Headers | undefined;
-    /**
-     * Why the last attempt failed, perhaps that of the score before this one.
-     * Its `outcome` covers only that attempt.
-     */
-    error?: LeaderboardError | undefined;
-};
-export type OutboxOptions = {
-    /**
-     * Called for each new or stored score, and after each attempt.
-     */
-    onChange?: ((entry: OutboxEntry) => void) | undefined;
-    /**
-     * By default `localStorage`.
-     */
-    storage?: Pick<Storage, "length" | "key" | "getItem" | "setItem" | "removeItem"> | undefined;
-    /**
-     * Closes the outbox. Its scores stay for the next outbox of this owner.
-     */
-    signal?: AbortSignal | undefined;
-};
-export type StoredScore = {
-    board: string;
-    /**
-     * The whole body of the request.
-     */
-    body: {
-        player: string;
-        score: number;
-    };
-    /**
-     * Null until the first attempt.
-     */
-    since: number | null;
-    madeAt: number;
-    note: unknown;
-};
-export type HeldScore = StoredScore & Pick<OutboxEntry, "key" | "state"> & {
-    triedAt: number;
-};
-/**
- * The private state of one call of `follow`.
- */
 export type Follower = {
     /**
      * The stream.
@@ -605,19 +596,19 @@ export type Follower = {
      * A small read that has the ranking's `ETag`.
      */
     probe: string;
-    signal?: AbortSignal | undefined;
+    signal?: AbortSignal;
     streamsMax: number;
-    list?: List | undefined;
+    list?: List;
     /**
      * The list is at least as new as this tag.
      */
-    etag?: string | null | undefined;
+    etag?: string | null;
     /**
      * Whether the next stream continues from the list.
      */
     resumes: boolean;
     failures: number;
-    onBudgetChange?: (() => void) | undefined;
+    onBudgetChange?: () => void;
 };
 export type ErrorCode = "aborted" | "board_exists" | "board_not_empty" | "board_of_votes" | "body_too_large" | "change_in_progress" | "clocks_apart" | "condition_failed" | "conflicting_parameters" | "cross_origin" | "deadline_passed" | "disk_full" | "duplicate_parameter" | "head_too_large" | "idempotency_key_expired" | "idempotency_key_reused" | "incomplete_body" | "internal" | "interrupted" | "invalid_address" | "invalid_cursor" | "invalid_header" | "invalid_name" | "invalid_rules" | "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" | "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" | "missing_parameter" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" | "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "out_of_range" | "overloaded" | "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" | "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" | "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" | "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_cluster" | "wrong_type";
 export type Consistency = "linearizable" | "leader" | "session" | "stale";
@@ -949,3 +940,122 @@ export type RenamedPlayer = {
     player: string;
     boards: number;
 };
+/**
+ * @typedef {"aborted" | "board_exists" | "board_not_empty" | "board_of_votes" | "body_too_large" | "change_in_progress" |
+ *   "clocks_apart" | "condition_failed" | "conflicting_parameters" | "cross_origin" | "deadline_passed" | "disk_full" |
+ *   "duplicate_parameter" | "head_too_large" | "idempotency_key_expired" | "idempotency_key_reused" | "incomplete_body" |
+ *   "internal" | "interrupted" | "invalid_address" | "invalid_cursor" | "invalid_header" | "invalid_name" | "invalid_rules" |
+ *   "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" |
+ *   "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" |
+ *   "missing_parameter" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" |
+ *   "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "out_of_range" | "overloaded" |
+ *   "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" |
+ *   "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" |
+ *   "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" |
+ *   "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_cluster" |
+ *   "wrong_type"} ErrorCode
+ */
+/** @typedef {"linearizable" | "leader" | "session" | "stale"} Consistency */
+/** @typedef {{ season: string, kind: string, score: number, rank: number, of: number }} SeasonRank */
+/**
+ * @typedef {{ index: number, term: number, player: string, previous: number | null, score: number, improved: boolean, rank:
+ *   number | null, of: number, seasons?: Array<SeasonRank> }} Receipt
+ */
+/** @typedef {{ code: ErrorCode, title: string, detail: string }} Reason */
+/** @typedef {{ player: string | null, error: Reason }} Refusal */
+/**
+ * @typedef {{ rank: number, player: string | null, score: number, display_name?: string, metadata?: any, time_ms?: number }}
+ *   Row
+ */
+/** @typedef {{ board: string, season: string, of: number, rows: Array<Row>, next?: string | null }} Page */
+/**
+ * @typedef {{ board: string, season: string, of: number, rank: number, player: string | null, score: number, percentile:
+ *   number, display_name?: string, metadata?: any, time_ms?: number }} Standing
+ */
+/** @typedef {{ board: string, season: string, of: number, rows: Array<Row> }} Around */
+/**
+ * @typedef {{ rank: number, player: string | null, score: number, rank_among: number, display_name?: string, metadata?: any,
+ *   time_ms?: number }} Among
+ */
+/** @typedef {{ board: string, season: string, of: number, players: Array<Among>, unknown: Array<string> }} Group */
+/** @typedef {{ board: string, season: string, of: number, rows: Array<Row>, more: boolean }} FoundRows */
+/** @typedef {{ from: number, to: number, players: number }} Bucket */
+/** @typedef {{ percentile: number, score: number }} Percentile */
+/**
+ * @typedef {{ board: string, season: string, of: number, buckets: Array<Bucket>, percentiles: Array<Percentile> }}
+ *   Distribution
+ */
+/** @typedef {{ min: number, max: number }} Bounds */
+/**
+ * @typedef {{ board: string, operator: "best" | "latest" | "sum" | "min" | "max" | "first", order: "desc" | "asc", ranking:
+ *   "ordinal" | "competition" | "dense", capacity: number | null, bounds: Bounds, metadata_bytes_max: number, windows:
+ *   Array<"day" | "week" | "month">, season: string | null, seasons_kept: number, utc_offset_minutes: number, week_start:
+ *   "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday", season_until_ms: number | null,
+ *   seal_after_seconds: number | null, submission_bounds: Bounds, format: "number" | "time", decimals: number, players:
+ *   number, created_index: number, time_zone?: string }} Board
+ */
+/** @typedef {{ boards: Array<Board>, next?: string }} Boards */
+/**
+ * @typedef {{ board: string, operator: "best" | "latest" | "sum" | "min" | "max" | "first", order: "desc" | "asc", ranking:
+ *   "ordinal" | "competition" | "dense", capacity: number | null, bounds: Bounds, metadata_bytes_max: number, windows:
+ *   Array<"day" | "week" | "month">, season: string | null, seasons_kept: number, utc_offset_minutes: number, week_start:
+ *   "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday", season_until_ms: number | null,
+ *   seal_after_seconds: number | null, submission_bounds: Bounds, format: "number" | "time", decimals: number, players:
+ *   number, created_index: number, etag: string, time_zone?: string }} TaggedBoard
+ */
+/** @typedef {{ max?: number, min?: number }} Limits */
+/**
+ * @typedef {{ bounds?: Limits, capacity?: number | null, decimals?: number, format?: "number" | "time", metadata_bytes_max?:
+ *   number, operator?: "best" | "latest" | "sum" | "min" | "max" | "first", order?: "desc" | "asc", ranking?: "ordinal" |
+ *   "competition" | "dense", seal_after_seconds?: number | null, season?: string | null, season_until_ms?: number | null,
+ *   seasons_kept?: number, submission_bounds?: Limits, time_zone?: string | null, utc_offset_minutes?: number, week_start?:
+ *   "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday", windows?: Array<"day" | "week" |
+ *   "month"> }} Rules
+ */
+/** @typedef {{ board: string, created: boolean, discarded?: Array<string>, ended?: Array<string> }} BoardSet */
+/** @typedef {{ board: string, deleted: boolean }} BoardDeleted */
+/** @typedef {{ index: number, digest: string }} Seal */
+/**
+ * @typedef {{ season: string, kind: string, open: boolean, from_ms: number, until_ms: number | null, players: number, seal:
+ *   Seal | null }} Season
+ */
+/** @typedef {{ board: string, seasons: Array<Season> }} Seasons */
+/**
+ * @typedef {{ board: string, season: string, banned?: Array<string>, discarded?: Array<string>, ended?: Array<string> }}
+ *   SeasonChanged
+ */
+/** @typedef {{ reason: string, time_ms: number }} Hiding */
+/**
+ * @typedef {{ rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag: string,
+ *   banned: boolean, display_name?: string, hiding?: Hiding, metadata?: any, time_ms?: number }} ReviewedRow
+ */
+/**
+ * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
+ *   decimals: number, rows: Array<ReviewedRow>, hidden: Array<ReviewedRow>, seal_at_ms?: number }} Review
+ */
+/** @typedef {{ player: string, display_name: string | null }} NamedPlayer */
+/** @typedef {{ player: string, banned: boolean, hidden: boolean, display_name?: string }} FoundPlayer */
+/** @typedef {{ players: Array<FoundPlayer>, more: boolean }} FoundPlayers */
+/** @typedef {{ keep_scores: boolean, reason?: string, time_ms?: number }} Ban */
+/**
+ * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
+ *   decimals: number, rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag:
+ *   string, display_name?: string, hiding?: Hiding, metadata?: any, seal_at_ms?: number, time_ms?: number }} ProfileScore
+ */
+/**
+ * @typedef {{ player: string, banned: boolean, hidden: Hiding | null, scores: Array<ProfileScore>, next: string | null, ban?:
+ *   Ban, display_name?: string }} Profile
+ */
+/** @typedef {{ player: string, boards: number }} RemovedPlayer */
+/** @typedef {{ player: string, scores: number }} ScoresHidden */
+/** @typedef {{ player: string, boards: number }} PlayerHidden */
+/** @typedef {{ player: string, reason: string, time_ms: number, display_name?: string }} HiddenPlayer */
+/** @typedef {{ players: Array<HiddenPlayer>, next: string | null }} HiddenPlayers */
+/** @typedef {{ board: string, season: string, rank: number }} EndedRank */
+/** @typedef {{ player: string, boards: number, hidden_in?: Array<EndedRank>, still_ranked_in?: Array<EndedRank> }} Banned */
+/** @typedef {{ player: string }} Unbanned */
+/**
+ * @typedef {{ players: Array<string>, next: string | null, bans?: Record<string, any>, display_names?: Record<string, any> }}
+ *   Bans
+ */
+/** @typedef {{ player: string, boards: number }} RenamedPlayer */

@@ -20,17 +20,20 @@
 /** @typedef {{ season?: string, signal?: AbortSignal }} ReadOptions */
 /**
  * @typedef {object} WriteOptions
- * @property {string} [key] The idempotency key, to repeat a write whose outcome is unknown.
- * @property {number} [since] The `since` of the error that has this `key`.
- * @property {AbortSignal} [signal]
+ * @property {string | undefined} [key] The idempotency key, to repeat a write whose outcome is unknown.
+ * @property {number | undefined} [since] The `since` of the error that has this `key`.
+ * @property {AbortSignal | undefined} [signal]
  */
 /**
  * @typedef {object} QueryOptions
- * @property {Consistency} [consistency] With `session`, the answer reflects all that this client has written or read.
- * @property {number} [minIndex] The answer also reflects this `index`, for example of another client's receipt.
- * @property {AbortSignal} [signal]
+ * @property {Consistency | undefined} [consistency] With `session`, the answer reflects all that this client has written or read.
+ * @property {number | undefined} [minIndex] The answer also reflects this `index`, for example of another client's receipt.
+ * @property {AbortSignal | undefined} [signal]
  */
-/** @typedef {{ ifMatch?: string }} Condition An `etag`. If it is out of date, the write fails with `condition_failed`. */
+/**
+ * @typedef {object} Condition
+ * @property {string} [ifMatch] An `etag`. If it is out of date, the write fails with `condition_failed`.
+ */
 /** @typedef {WriteOptions & QueryOptions & Condition & { body?: unknown, ifNoneMatch?: string, withEtag?: boolean }} RequestOptions */
 /** @typedef {Record<string, string | number | boolean | undefined>} Params */
 /**
@@ -43,16 +46,16 @@
  * @property {any} note What the caller has stored with it.
  * @property {"waiting" | "counted" | "refused" | "unknown" | "gone"} state Covers all attempts of all tabs.
  * @property {boolean} isStored False if the score would not survive this page.
- * @property {Receipt} [receipt] Once it has counted.
- * @property {Headers} [headers] Of the answer with the receipt.
- * @property {LeaderboardError} [error] Why the last attempt failed, perhaps that of the score before this one.
+ * @property {Receipt | undefined} [receipt] Once it has counted.
+ * @property {Headers | undefined} [headers] Of the answer with the receipt.
+ * @property {LeaderboardError | undefined} [error] Why the last attempt failed, perhaps that of the score before this one.
  *   Its `outcome` covers only that attempt.
  */
 /**
  * @typedef {object} OutboxOptions
- * @property {(entry: OutboxEntry) => void} [onChange] Called for each new or stored score, and after each attempt.
- * @property {Pick<Storage, "length" | "key" | "getItem" | "setItem" | "removeItem">} [storage] By default `localStorage`.
- * @property {AbortSignal} [signal] Closes the outbox. Its scores stay for the next outbox of this owner.
+ * @property {((entry: OutboxEntry) => void) | undefined} [onChange] Called for each new or stored score, and after each attempt.
+ * @property {Pick<Storage, "length" | "key" | "getItem" | "setItem" | "removeItem"> | undefined} [storage] By default `localStorage`.
+ * @property {AbortSignal | undefined} [signal] Closes the outbox. Its scores stay for the next outbox of this owner.
  */
 
 const BACKOFF_FIRST_MS = 100;
@@ -140,12 +143,12 @@ export class Leaderboard {
   /**
    * @param {string | string[]} endpoints URLs of balancers or nodes of one cluster.
    * @param {object} [options]
-   * @param {string | (() => string | Promise<string>)} [options.token] An API key or player token,
+   * @param {string | (() => string | Promise<string>) | undefined} [options.token] An API key or player token,
    *   or a function that fetches one: it is called again when the service refuses its result.
-   * @param {number} [options.timeoutMs] The limit of a call with all its retries; default 30 s.
-   * @param {number} [options.attemptMs] The limit of one attempt; default 10 s.
-   * @param {number} [options.silenceMs] After this silence, a stream reconnects; default 8 s.
-   * @param {number} [options.streamsMax] How many lists of all tabs of a browser get a stream; default 2.
+   * @param {number | undefined} [options.timeoutMs] The limit of a call with all its retries; default 30 s.
+   * @param {number | undefined} [options.attemptMs] The limit of one attempt; default 10 s.
+   * @param {number | undefined} [options.silenceMs] After this silence, a stream reconnects; default 8 s.
+   * @param {number | undefined} [options.streamsMax] How many lists of all tabs of a browser get a stream; default 2.
    *   The others poll. Raise it only with HTTP/2.
    */
   constructor(endpoints, { token, timeoutMs = 30_000, attemptMs = 10_000, silenceMs = 8000, streamsMax = 2 } = {}) {

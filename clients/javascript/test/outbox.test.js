@@ -144,18 +144,18 @@ test("outbox_score_dismissed_in_other_tab_is_not_sent_again", async (t) => {
 for (const [name, onScore, state] of [["in_doubt", loseAnswer, "counted"], ["settled", pass, "gone"]]) {
   test(`outbox_score_${name}_in_other_tab_gets_no_later_index`, async (t) => {
     const device = await newDevice(t);
-    const resume = await new Promise((resolve) => {
-      device.onIndex = (...args) => resolve(() => pass(...args));
-      device.slow = device.openTab();
-      device.slow.outbox.add("default", name, 4);
-    });
+    const asked = Promise.withResolvers();
+    device.onIndex = (...args) => asked.resolve(() => pass(...args));
+    const slow = device.openTab();
+    slow.outbox.add("default", name, 4);
+    const resume = await asked.promise;
     Object.assign(device, { onIndex: pass, onScore });
     const quick = device.openTab();
     await until(() => quick.reports.length > 1);
     quick.close();
     device.onScore = pass;
     resume();
-    await device.slow.reaches(state);
+    await slow.reaches(state);
     assert.deepEqual([device.sent.length > 1, device.pairs().size], [state === "counted", 1]);
     assert.deepEqual([await scoreOf(name), device.storage.length], [4, 0]);
   });

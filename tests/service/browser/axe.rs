@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::LazyLock;
 
-const PACKAGE: &str = "axe-core@4.14.1";
+const PACKAGE: &str = "axe-core@4.14.2";
 const SCRIPT: &str = "node_modules/axe-core/axe.min.js";
 
 /// The script of axe, or why it is missing. Tests that run at the same time wait for one

@@ -1,4 +1,4 @@
-// Uses the types that openapi-typescript generates. `clients` compiles and runs this file beside them.
+// Uses the types that openapi-typescript generates. `clients` type-checks and runs this file beside them.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
