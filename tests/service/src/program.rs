@@ -13,7 +13,10 @@ use crate::worlds;
 
 /// The program that cargo builds for the tests of this package, under its usual name.
 pub static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
-    let directory = std::env::current_exe().unwrap().with_file_name("../under-test");
+    let test = std::env::current_exe().unwrap();
+    let built = test.ancestors().find(|it| it.join("leaderboard-under-test").exists());
+    let directory =
+        built.expect("cargo puts it into a directory above the test").join("under-test");
     let link = directory.join("leaderboard");
     std::fs::create_dir_all(directory).unwrap();
     match std::os::unix::fs::symlink("../leaderboard-under-test", &link) {
