@@ -1,7 +1,7 @@
 //! Traces one command through the logs of several nodes. This test has its own process, because a
 //! log filter applies to the whole process.
 
-use node_tests::logs::{capture_with_filter, count_lines_with};
+use node_tests::logs::{capture_with_filter, count_lines_with, lines_with};
 use node_tests::real::{Cluster, number_command, wait_for};
 
 #[test]
@@ -25,14 +25,18 @@ fn trace_follows_command_from_proposal_to_apply() {
     assert!(count_lines_with(&[&at(leader), &last, "proposed"]) > 0);
     assert_eq!(count_lines_with(&[&at(follower), &last, "proposed"]), 0);
     for node in 1..=3 {
-        let index = format!("last={}", position.index);
-        for (what, last) in [
-            ("writing", &last),
-            ("durable here", &index),
-            ("committed", &last),
-            ("applied here", &index),
-        ] {
-            wait_for(what, || (count_lines_with(&[&at(node), last, what]) > 0).then_some(()));
+        for what in ["writing", "durable here", "committed", "applied here"] {
+            let lines = || lines_with(&[&at(node), what]);
+            wait_for(what, || lines().into_iter().find(|line| covers(line, position.index.0)));
         }
     }
+}
+
+/// Whether a line is about this entry. The leader's own entries may share a batch with it.
+fn covers(line: &str, index: u64) -> bool {
+    let field = |name: &str| {
+        let (_, value) = line.split_once(name)?;
+        value.split(|it: char| !it.is_ascii_digit()).next()?.parse::<u64>().ok()
+    };
+    field("first=").is_none_or(|first| first <= index) && field("last=") >= Some(index)
 }

@@ -39,7 +39,13 @@ pub fn capture_with_filter(filter: &str) {
 
 /// The number of lines that contain all of these parts.
 pub fn count_lines_with(parts: &[&str]) -> usize {
+    lines_with(parts).len()
+}
+
+/// The captured lines that contain all these parts.
+pub fn lines_with(parts: &[&str]) -> Vec<String> {
     let lines = LINES.lock().unwrap_or_else(PoisonError::into_inner);
     let lines = String::from_utf8_lossy(&lines);
-    lines.lines().filter(|line| parts.iter().all(|part| line.contains(part))).count()
+    let has_parts = |line: &&str| parts.iter().all(|part| line.contains(part));
+    lines.lines().filter(has_parts).map(str::to_owned).collect()
 }

@@ -1,8 +1,11 @@
 //! Session consistency: the balancer tells each node which index a browser has seen. It leaves
 //! other clients alone.
 
+use std::collections::BTreeSet;
+
 use http::Response;
 use http_body_util::Full;
+use service_tests::polling::Polling;
 use service_tests::response::TestResponse;
 
 use super::fake::{Action, Node};
@@ -96,7 +99,10 @@ async fn leader_consistency_read_is_routed_to_leader(way: Transport) {
         let level = [("consistency", "leader")];
         assert_eq!(front.request("GET", "/top_n_scores", &level, "").await.text(), "2");
     }
-    let others = front.get("/top_n_scores?consistency=stale").await;
-    let next = front.get("/top_n_scores?consistency=stale").await;
-    assert_ne!(others.text(), next.text(), "all others go round");
+    // A node that a busy machine delays may miss its turn.
+    let (polling, mut readers) = (Polling::start(), BTreeSet::new());
+    while readers.len() < nodes.len() {
+        readers.insert(front.get("/top_n_scores?consistency=stale").await.text().to_owned());
+        polling.sleep_or_fail("other reads go to all nodes").await.unwrap();
+    }
 }
