@@ -10,7 +10,6 @@ use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
@@ -54,7 +53,9 @@ fn bearer_token(key: &hmac::Key, player: usize) -> String {
 
 /// Resumes no session, because each connection stands for another player.
 pub fn tls_connector(protocol: &str) -> Result<TlsConnector, Failure> {
-    let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
+    let provider = tokio_rustls::rustls::crypto::ring::default_provider();
+    let mut config = ClientConfig::builder_with_provider(Arc::new(provider))
         .with_safe_default_protocol_versions()?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(NoVerification))
