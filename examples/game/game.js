@@ -58,7 +58,7 @@ function warn(error) {
 
 /** @param {LeaderboardError} [error] Whether it is the developer's to mend, such as a missing board or a wrong key for tokens. */
 function isSetupMistake(error) {
-  return [400, 401, 403, 404].includes(error?.status ?? 0);
+  return error?.code !== "unexpected_response" && [400, 401, 403, 404].includes(error?.status ?? 0);
 }
 
 /** @param {number} ms */
@@ -158,7 +158,7 @@ async function showAround() {
     const lastRefusal = load(lastRefusalKey());
     $("#notice").textContent = lastRefusal === "player_banned" ? BANNED : "";
     // Only for a newcomer: a player whose rounds count may be hidden, and is not to learn that.
-    $("#standing").textContent = lastRefusal === undefined ? "Play a round to get a rank." : "";
+    $("#standing").textContent = lastRefusal === "" || lastRefusal === "player_banned" ? "" : "Play a round to get a rank.";
   }
 }
 

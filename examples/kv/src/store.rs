@@ -27,7 +27,7 @@ const CLUSTER: TableDefinition<'_, (), u128> = TableDefinition::new("cluster");
 const CACHE_BYTES: usize = 256 << 20;
 
 /// How many bytes may be written to the database until it is synced. A restart may have to apply their
-/// commands again, and the database reuses no space meanwhile.
+/// commands again, and `redb` keeps their pages in memory meanwhile.
 const UNSYNCED_MAX: usize = 64 << 20;
 /// The size of a batch in the database, beside the commands.
 const BATCH_BYTES: usize = 16 << 10;
@@ -188,7 +188,8 @@ impl StateMachine for Store {
         self.check_free_space(bytes).inspect_err(|_| self.batch.clear())?;
         // The log has the commands already, so most batches need no sync of their own.
         self.unsynced += bytes;
-        let is_due = self.unsynced >= UNSYNCED_MAX;
+        // On a disk that is nearly full, no pages may wait: `check_free_space` does not see them.
+        let is_due = self.unsynced >= UNSYNCED_MAX || self.check_free_space(UNSYNCED_MAX).is_err();
         self.commit_batch(applied, is_due).map_err(io::Error::other)?;
         self.batch.clear();
         if is_due {
@@ -236,8 +237,10 @@ impl StateMachine for Store {
             let read = self.database.begin_read()?;
             Ok((read.open_table(VALUES)?, read.open_table(SAVED)?))
         };
-        let state = open();
+        let (state, database) = (open(), Arc::clone(&self.database));
         Capture::new(move |to| {
+            // The tables can be read only while the database is open, and the node may have stopped.
+            let _database = database;
             let (values, saved) = state.map_err(io::Error::other)?;
             let at = saved.get(()).map_err(io::Error::other)?.map_or((0, 0), |saved| saved.value());
             to.write_all(&at.0.to_be_bytes())?;

@@ -5,7 +5,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 
 /// A secret, and the only algorithm with which it is used (RFC 8725 §3.1).
@@ -68,7 +68,7 @@ impl<'a> Unverified<'a> {
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, payload) = signed.split_once('.')?;
         let decode = |part| URL_SAFE_NO_PAD.decode(part).ok();
-        let header: Header = serde_json::from_slice(&decode(header)?).ok()?;
+        let header: Header = parse_object(&decode(header)?)?;
         let (payload, signature) = (decode(payload)?, decode(signature)?);
         (header.alg != "none").then_some(Self { header, signed, payload, signature })
     }
@@ -84,6 +84,11 @@ impl<'a> Unverified<'a> {
             && hmac::verify(&key.key, self.signed.as_bytes(), &self.signature).is_ok();
         is_signed.then_some(&self.payload)
     }
+}
+
+/// Serde would also take an array for a struct.
+pub(super) fn parse_object<T: DeserializeOwned>(json: &[u8]) -> Option<T> {
+    serde_json::from_slice(json).ok().filter(|_| json.trim_ascii_start().starts_with(b"{"))
 }
 
 /// Reads an optional field without taking `null` for its absence.
@@ -156,7 +161,8 @@ mod tests {
     #[test]
     fn header_that_names_another_algorithm_is_refused_despite_its_signature() {
         let key = HmacKey::new("HS256", SECRET).unwrap();
-        for header in [r#"{"alg":"none"}"#, r#"{"alg":"RS256"}"#, r#"{"alg":"hs256"}"#, "{}"] {
+        let others = ["none", "RS256", "hs256"].map(|it| format!(r#"{{"alg":"{it}"}}"#));
+        for header in others.iter().map(String::as_str).chain(["{}", r#"["HS256"]"#]) {
             assert_eq!(payload_of(&key.sign_with_header(header, PAYLOAD), &key), None, "{header}");
         }
     }

@@ -12,7 +12,7 @@ use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::jws::{HmacKey, Unverified, present};
+use super::jws::{HmacKey, Unverified, parse_object, present};
 use super::keys::validate_name;
 use crate::hex;
 
@@ -129,9 +129,7 @@ impl SigningKeys {
         let (key, payload) = (self.0.iter())
             .find_map(|key| Some((key, token.verify(&key.hmac)?)))
             .ok_or("is not signed with a secret of --token-keys and the algorithm of that line")?;
-        // Serde would also take an array for a struct.
-        let object = Some(payload).filter(|it| it.trim_ascii_start().starts_with(b"{"));
-        let claims = object.and_then(|it| serde_json::from_slice(it).ok()).ok_or(
+        let claims = parse_object(payload).ok_or(
             "needs `sub` (a string), `boards` (an array of strings) and `exp` (a number). If it \
             has them, `read_only` must be true or false, `board_prefixes` an array of strings, \
             `nbf` must be a number, and `aud` a string or an array of strings",
