@@ -116,7 +116,8 @@ async fn hidden_score_names_its_causes_and_offers_next_step(
     page.reload().await?;
     page.click("[data-season=all] [data-action=unhide-score]").await?;
     page.wait_for_text("[data-effect=stays]", "Stays hidden until the ban is lifted").await?;
-    page.wait_for_text("[data-effect=stays] li", "1:12.000, would be rank").await?;
+    page.wait_for_text("[data-effect=stays] li", "monza · All time\n1:12.000, would be rank 2")
+        .await?;
     confirm(page).await?;
     let told = "Kenji has 1:12.000 in monza · All time. Hidden until the ban is lifted.";
     page.wait_for_text("#outcome", told).await?;
