@@ -160,7 +160,8 @@ impl LaneLimits {
     fn make_room_to_wait(&self, queue: &Queue, count: usize, has_long_body: bool) -> bool {
         sim::probe("a request waits for a place");
         let lacks_connections = self.busy_connections() > self.requests_max;
-        let lacks_room = has_long_body && self.bodies.is_nearly_full();
+        let lacks_room = (has_long_body && self.bodies.is_nearly_full())
+            || sim::buggify("waiting requests hold the room for bodies", 1);
         let has_evicted = (lacks_connections || lacks_room) && queue.evict(count);
         has_evicted || !lacks_connections
     }

@@ -57,7 +57,11 @@ impl Discipline {
         self.order != Order::OldestFirst
     }
 
-    pub(super) const fn record_arrival(&mut self) {
+    pub(super) fn record_arrival(&mut self) {
+        // A simulation has too few clients to fill a sample.
+        if sim::buggify("a queue stands", 2) {
+            self.order = Order::NewestFirst;
+        }
         if let Some(sample) = &mut self.sample {
             sample.arrived += 1;
         }
@@ -86,7 +90,6 @@ impl Discipline {
         if arrived < served && !self.stands() {
             return Order::OldestFirst;
         }
-        sim::probe("a queue stands");
         if arrived > served + served / FLOOD_SHARE {
             Order::NewestFirst
         } else {
