@@ -160,8 +160,9 @@ impl LaneLimits {
     fn make_room_to_wait(&self, queue: &Queue, count: usize, has_long_body: bool) -> bool {
         sim::probe("a request waits for a place");
         let lacks_connections = self.busy_connections() > self.requests_max;
-        let lacks_room = (has_long_body && self.bodies.is_nearly_full())
-            || sim::buggify("waiting requests hold the room for bodies", 1);
+        // With the name in the queue, so that the same runs take both branches.
+        let lacks_room =
+            (has_long_body && self.bodies.is_nearly_full()) || sim::buggify("a queue stands", 1);
         let has_evicted = (lacks_connections || lacks_room) && queue.evict(count);
         has_evicted || !lacks_connections
     }

@@ -59,7 +59,7 @@ impl Discipline {
 
     pub(super) fn record_arrival(&mut self) {
         // A simulation has too few clients to fill a sample.
-        if sim::buggify("a queue stands", 2) {
+        if sim::buggify("a queue stands", 1) {
             self.order = Order::NewestFirst;
         }
         if let Some(sample) = &mut self.sample {
