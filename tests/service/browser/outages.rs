@@ -38,8 +38,7 @@ async fn drill_after_outage_of_all_nodes_goes_on(page: &Page, url: &str) -> Resu
     let bottom = "document.getElementById('victims').getBoundingClientRect().bottom + scrollY";
     let bottom = page.evaluate(bottom).await?.as_f64().ok_or("no number")?;
     assert!(bottom <= 800.0, "the buttons end at {bottom}");
-    let summary = page.evaluate("document.getElementById('summary').textContent").await?;
-    assert!(!summary.to_string().contains("3\u{a0}of\u{a0}3"), "{summary}");
+    page.wait_for_text_containing("#summary", "2 of 3 take part").await?;
     page.check_screen_sizes("cut-off").await?;
     order("reconnect", cut).await?;
 

@@ -67,18 +67,20 @@ async fn change_after_decision_of_colleague_leaves_it_in_force(
     page.click("[data-action=unban]").await?;
     let told = "Not done: another decision is in force, with the reason “Again”.";
     overtaken("PUT", "bans/u1", json!({ "reason": "Again" }), told).await?;
+    // The profile is drawn again after the outcome, and a click during that would be lost.
+    page.wait_for_text("#profile q", "Again").await?;
     page.click("[data-action=unban]").await?;
     let told = "Not done: something has changed meanwhile. Kenji is neither banned nor hidden.";
     overtaken("DELETE", "bans/u1", Value::Null, told).await?;
 
-    page.click("[data-action=hide]").await?;
+    page.click("#profile:not([data-banned]) [data-action=hide]").await?;
     page.fill("#reason", "A bot").await?;
     let told = "Not done: another decision is in force, with the reason “Odd”. \
                 Kenji is hidden.";
     overtaken("PUT", "hidden/u1", json!({ "reason": "Odd" }), told).await?;
 
     // A ban whose answer is lost is the moderator's own.
-    page.click("[data-action=ban]").await?;
+    page.click("#profile[data-hidden] [data-action=ban]").await?;
     page.fill("#reason", "A bot").await?;
     page.lose_next_write_response().await?;
     confirm(page).await?;

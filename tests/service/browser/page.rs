@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use service_tests::Result;
 use tokio::time::{Instant, sleep};
 
-use super::web_driver::{Element, Session, TAB};
+use super::web_driver::{CommandError, Element, Session, TAB};
 
 /// The timeout for anything to appear. It is far more than needed, so only a failure waits so long.
 const SEE_TIMEOUT: Duration = Duration::from_secs(40);
@@ -69,19 +69,31 @@ impl Page {
 
     /// Waits until an element matches the selector.
     pub(crate) async fn wait_for(&self, css: &str) -> Result<()> {
-        self.element(css).await.map(drop)
+        self.with_element(css, async |_| Ok(())).await
     }
 
-    /// The first element that matches the selector, as soon as there is one.
-    async fn element(&self, css: &str) -> Result<Element<'_>> {
+    /// Waits for the first element that matches the selector, and runs `action` on it. The pages
+    /// redraw by themselves, so an action that has missed its element runs again on the new one.
+    async fn with_element<T>(
+        &self,
+        css: &str,
+        action: impl AsyncFn(Element<'_>) -> Result<T>,
+    ) -> Result<T> {
         let deadline = Instant::now() + SEE_TIMEOUT;
         loop {
-            if let Some(element) = self.session.find(css).await? {
-                return Ok(element);
-            }
-            if Instant::now() > deadline {
-                let instead = self.dump_states().await;
-                return Err(format!("never saw {css}; instead there was {instead}").into());
+            let is_late = Instant::now() > deadline;
+            match self.session.find(css).await? {
+                Some(element) => match action(element).await {
+                    Err(error)
+                        if !is_late
+                            && error.downcast_ref().is_some_and(CommandError::missed_element) => {}
+                    result => return result,
+                },
+                None if is_late => {
+                    let instead = self.dump_states().await;
+                    return Err(format!("never saw {css}; instead there was {instead}").into());
+                }
+                None => {}
             }
             sleep(POLL).await;
         }
@@ -99,7 +111,7 @@ impl Page {
 
     /// Waits for an element with this attribute, and returns its value.
     pub(crate) async fn attribute(&self, css: &str, name: &str) -> Result<String> {
-        let value = self.element(css).await?.attribute(name).await?;
+        let value = self.with_element(css, async |element| element.attribute(name).await).await?;
         Ok(value.ok_or_else(|| format!("{css} has no {name}"))?)
     }
 
@@ -267,28 +279,18 @@ impl Page {
 
     /// Waits for an element and clicks it.
     pub(crate) async fn click(&self, css: &str) -> Result<()> {
-        self.wait_for(css).await?;
-        // With smooth scrolling the click would go to the element's old place.
-        let scroll = "document.querySelector(arguments[0]).scrollIntoView({ behavior: 'instant', block: 'center' })";
-        let deadline = Instant::now() + SEE_TIMEOUT;
-        loop {
-            self.session.execute_script(scroll, json!([css])).await?;
-            match self.element(css).await?.click().await {
-                // The page's own scrolling may go on. An intercepted click has had no effect.
-                Err(error)
-                    if error.to_string().contains("click intercepted")
-                        && Instant::now() < deadline => {}
-                result => return result,
-            }
-        }
+        self.with_element(css, async |element| {
+            // With smooth scrolling the click would go to the element's old place.
+            element.scroll_into_view().await?;
+            element.click().await
+        })
+        .await
     }
 
     /// Presses a button by keyboard. A click can miss while news moves the button.
     pub(crate) async fn activate(&self, css: &str) -> Result<()> {
-        self.wait_for(&format!("{css}:enabled")).await?;
-        let focus = "document.querySelector(arguments[0]).focus()";
-        self.session.execute_script(focus, json!([css])).await?;
-        self.press_keys(" ").await
+        let enabled = format!("{css}:enabled");
+        self.with_element(&enabled, async |button| button.send_keys(" ").await).await
     }
 
     /// Presses the browser's back button.
@@ -298,20 +300,33 @@ impl Page {
 
     /// Chooses a file in a field for files.
     pub(crate) async fn choose_file(&self, css: &str, file: &Path) -> Result<()> {
-        let field = self.element(css).await?;
-        field.send_keys(&file.display().to_string()).await
+        let file = file.display().to_string();
+        self.with_element(css, async |field| field.send_keys(&file).await).await
     }
 
     /// Waits until the text of an element begins like this.
     pub(crate) async fn wait_for_text(&self, css: &str, begin: &str) -> Result<()> {
+        self.wait_for_match(css, begin, |text| text.starts_with(begin)).await
+    }
+
+    pub(crate) async fn wait_for_text_containing(&self, css: &str, part: &str) -> Result<()> {
+        self.wait_for_match(css, part, |text| text.contains(part)).await
+    }
+
+    async fn wait_for_match(
+        &self,
+        css: &str,
+        expected: &str,
+        matches: impl Fn(&str) -> bool,
+    ) -> Result<()> {
         let deadline = Instant::now() + SEE_TIMEOUT;
         loop {
-            let text = self.element(css).await?.text().await?;
-            if text.starts_with(begin) {
+            let text = self.with_element(css, async |element| element.text().await).await?;
+            if matches(&text) {
                 return Ok(());
             }
             if Instant::now() > deadline {
-                return Err(format!("{css} says {text:?}, not {begin:?}").into());
+                return Err(format!("{css} says {text:?}, not {expected:?}").into());
             }
             sleep(POLL).await;
         }
@@ -319,9 +334,11 @@ impl Page {
 
     /// Waits for a field and replaces its text.
     pub(crate) async fn fill(&self, css: &str, text: &str) -> Result<()> {
-        let field = self.element(css).await?;
-        field.clear().await?;
-        field.send_keys(text).await
+        self.with_element(css, async |field| {
+            field.clear().await?;
+            field.send_keys(text).await
+        })
+        .await
     }
 
     /// Fails if the page is wider than a screen. With `LEADERBOARD_PICTURES=1` it also takes a

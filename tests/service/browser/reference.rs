@@ -6,7 +6,7 @@ use std::process::Stdio;
 use serde_json::json;
 use service_tests::Result;
 use service_tests::cluster::{Cluster, free_address_array};
-use service_tests::polling::with_timeout;
+use service_tests::polling::{Polling, with_timeout};
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 
@@ -19,10 +19,6 @@ pub(super) const TESTS: &[(&str, Test)] = tests![
 
 /// The address of the new node in the examples. The test gives that node a free one.
 const NEW_NODE: &str = "127.0.0.1:7084";
-
-/// A leader abandons a transfer after one election timeout, which a busy machine can exceed. An
-/// answer that asks for another attempt is no fault of the example.
-const ATTEMPTS_MAX: usize = 5;
 
 /// Fetches each link of the page, and lists those without a target.
 const DEAD_LINKS: &str = "(async () => {
@@ -84,16 +80,18 @@ async fn run(example: &str, directory: &Path) -> Result<()> {
         let is_problem = with_timeout("an event", first).await? == b'{';
         return if is_problem { Err("it got no stream".into()) } else { Ok(()) };
     }
-    let mut told = String::new();
-    for _ in 0..ATTEMPTS_MAX {
+    // A leader abandons a transfer after one election timeout, which a busy machine can exceed. An
+    // answer that asks for another attempt is no fault of the example.
+    let polling = Polling::start();
+    loop {
         let output = shell.output().await?;
         if output.status.success() {
             return Ok(());
         }
-        told = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        let told = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         if told.contains(r#""retry":"never""#) {
-            break;
+            return Err(told.into());
         }
+        polling.sleep_or_fail(told).await?;
     }
-    Err(told.into())
 }

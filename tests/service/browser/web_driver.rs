@@ -26,7 +26,28 @@ pub(crate) struct Session {
 /// An element of the page that the browser shows.
 pub(crate) struct Element<'a> {
     session: &'a Session,
+    id: String,
+}
+
+/// A command that the driver has refused.
+#[derive(Debug, thiserror::Error)]
+#[error("{path}: {message}")]
+pub(crate) struct CommandError {
     path: String,
+    /// The protocol's name of the error.
+    code: String,
+    message: String,
+}
+
+impl CommandError {
+    /// Whether the command has missed its element, and so has had no effect: the page has replaced
+    /// the element since it was found, does not show it yet, or is scrolling another one over it.
+    pub(crate) fn missed_element(&self) -> bool {
+        matches!(
+            self.code.as_str(),
+            "stale element reference" | "element not interactable" | "element click intercepted"
+        )
+    }
 }
 
 impl Session {
@@ -71,7 +92,7 @@ impl Session {
 
     fn element(&self, reference: &Value) -> Result<Element<'_>> {
         let id = reference[ELEMENT].as_str().ok_or_else(|| format!("{reference} is no element"))?;
-        Ok(Element { session: self, path: format!("element/{id}") })
+        Ok(Element { session: self, id: id.to_owned() })
     }
 
     async fn request(&self, method: Method, path: &str, body: &Value) -> Result<Value> {
@@ -79,13 +100,21 @@ impl Session {
         let request = Request::builder().method(method).uri(format!("{}{path}", self.path));
         let (status, mut answer) = self.http.json(self.driver, request.body(body.into())?).await?;
         if status != StatusCode::OK {
-            return Err(format!("{path}: {}", answer["value"]["message"]).into());
+            let text = |name| answer["value"][name].as_str().unwrap_or_default().to_owned();
+            let (code, message) = (text("error"), text("message"));
+            return Err(CommandError { path: path.to_owned(), code, message }.into());
         }
         Ok(answer["value"].take())
     }
 }
 
 impl Element<'_> {
+    /// Scrolls the element to the middle of the window, at once.
+    pub(crate) async fn scroll_into_view(&self) -> Result<()> {
+        let scroll = "arguments[0].scrollIntoView({ behavior: 'instant', block: 'center' })";
+        self.session.execute_script(scroll, json!([{ ELEMENT: self.id }])).await.map(drop)
+    }
+
     pub(crate) async fn click(&self) -> Result<()> {
         self.post_action("click", json!({})).await
     }
@@ -101,16 +130,16 @@ impl Element<'_> {
     }
 
     pub(crate) async fn text(&self) -> Result<String> {
-        let text = self.session.get(&format!("{}/text", self.path)).await?;
+        let text = self.session.get(&format!("element/{}/text", self.id)).await?;
         Ok(text.as_str().unwrap_or_default().to_owned())
     }
 
     pub(crate) async fn attribute(&self, name: &str) -> Result<Option<String>> {
-        let value = self.session.get(&format!("{}/attribute/{name}", self.path)).await?;
+        let value = self.session.get(&format!("element/{}/attribute/{name}", self.id)).await?;
         Ok(value.as_str().map(str::to_owned))
     }
 
     async fn post_action(&self, action: &str, parameters: Value) -> Result<()> {
-        self.session.post(&format!("{}/{action}", self.path), parameters).await.map(drop)
+        self.session.post(&format!("element/{}/{action}", self.id), parameters).await.map(drop)
     }
 }
