@@ -45,6 +45,8 @@ const problem = (status, code, retry = "safe") => (route) => route.fulfill({
 });
 const cut = (route) => route.abort();
 const loseAnswer = async (route) => (await route.fetch(), route.abort());
+// Waits for the handlers that are running, which would otherwise fail on a request that has gone on.
+const endFaults = (page) => page.unrouteAll({ behavior: "wait" });
 const scoreOf = async (board, name) => (await admin.search(board, name)).rows.map((it) => it.score);
 
 async function newTab(t) {
@@ -130,7 +132,7 @@ test("page_opened_in_outage_recovers_and_opens_first_board_but_not_that_of_drill
   await page.route("**/v1/**", problem(503, "overloaded"));
   await page.goto(cluster.balancer);
   await sees(page, "The service is busy.");
-  await page.unrouteAll();
+  await endFaults(page);
   await sees(page, "Nobody is on the board yet.");
   assert.equal(new URL(page.url()).search, "?board=dots");
   await cluster.createBoard("fresh");
@@ -165,7 +167,7 @@ test("page_scores_in_doubt_survive_their_tab_and_count_once", async (t) => {
   await sees(next, "Not confirmed yet.");
   await expireStoredScores(next);
   await next.goto("about:blank");
-  await next.unrouteAll();
+  await endFaults(next);
   await next.goto(`${cluster.balancer}/?board=votes`);
   await sees(next, "It may have counted, but the service can no longer tell.");
   for (const [score, total] of [[1, 23], [2, 25], [3, 28], [4, 32]]) {
@@ -195,7 +197,7 @@ test("page_scores_go_only_with_credential_of_owner_and_not_after_403_or_stop", a
   await sees(page.locator("#receipt"), "Not confirmed yet.");
   await useKey(cluster.adminKey);
   await sees(page.locator("#receipt"), "It is sent again when you sign in as before.");
-  await page.unrouteAll();
+  await endFaults(page);
   await add(page, "zoë", "2");
   await page.locator("#receipt[data-total='13']").waitFor();
   await useKey(token);
@@ -234,7 +236,7 @@ test("page_find_takes_any_spelling_and_tells_of_outage", async (t) => {
   await find(page, "maxi");
   await page.getByText("Maximilian cannot be looked up.").first().waitFor();
   assert.equal(await page.locator("#spread-words").textContent(), "");
-  await page.unrouteAll();
+  await endFaults(page);
   await sees(page, "Maximilian has rank 62 of 64");
   await page.goto(`${cluster.balancer}/?board=default`);
   await page.getByText("No score for Maximilian was found here.").waitFor();
@@ -295,7 +297,7 @@ test("game_opened_in_outage_recovers_and_keeps_rounds_until_settled", async (t) 
   await play(page, "Kim");
   await sees(page, "You caught 1. The server has not confirmed it yet. It stays on this device");
   await checkPhone(page, "game-waiting");
-  await page.unrouteAll();
+  await endFaults(page);
   await sees(page, "You caught 1. This week: 1,");
   await sees(page, "Live");
 
@@ -305,7 +307,7 @@ test("game_opened_in_outage_recovers_and_keeps_rounds_until_settled", async (t) 
   await play(page, "Kimberly Wolkenstein");
   await sees(page, "You caught 1 earlier. The server has not confirmed it yet.");
   await page.goto("about:blank");
-  await page.unrouteAll();
+  await endFaults(page);
   await page.goto(game);
   await sees(page, "You caught 1. This week: 3,");
   await sees(page, /You caught 1 earlier. (This week|Total): 2,/);
@@ -316,7 +318,7 @@ test("game_opened_in_outage_recovers_and_keeps_rounds_until_settled", async (t) 
   await sees(page, "not confirmed");
   await expireStoredScores(page);
   await page.goto("about:blank");
-  await page.unrouteAll();
+  await endFaults(page);
   await page.goto(game);
   await sees(page, "You caught 1. It may have counted, but the server can no longer tell.");
   assert.deepEqual(await scoreOf("dots", "Kim"), [3]);
@@ -394,7 +396,7 @@ test("game_in_frame_of_other_site_keeps_round_or_says_what_browser_forbids", asy
   await play(page, "Zoë", frame);
   await sees(frame, "It stays on this device");
   await page.goto("about:blank");
-  await page.unrouteAll();
+  await endFaults(page);
   await page.goto(portal);
   await sees(frame, "You caught 1. This week: 1,");
   assert.equal(await frame.locator("#warning").textContent(), "");
@@ -428,7 +430,7 @@ test("week_turns_while_game_and_page_are_open_both_show_new_week", async (t) => 
 
   setClock(aheadS + WEEK_S);
   await playing.locator("body:has(#top:empty):has(#around:empty)").waitFor();
-  await watching.unrouteAll();
+  await endFaults(watching);
   await sees(watching, "Not counted. The season has ended.");
   await sees(watching, "Nobody is on the board yet.");
   await play(playing, "Ravi");

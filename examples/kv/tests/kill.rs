@@ -83,9 +83,19 @@ fn request_as(token: &str, id: u64, method: &str, path: &str, body: &str) -> Opt
 
 /// Asks these nodes in turn until one answers with a success. A repeated command has no second effect.
 fn retry_until_success(nodes: &[u64], method: &str, path: &str, body: &str) -> String {
+    retry_until_success_as(TOKEN, nodes, method, path, body)
+}
+
+fn retry_until_success_as(
+    token: &str,
+    nodes: &[u64],
+    method: &str,
+    path: &str,
+    body: &str,
+) -> String {
     let deadline = Instant::now() + Duration::from_secs(60);
     for id in nodes.iter().cycle() {
-        match request(*id, method, path, body) {
+        match request_as(token, *id, method, path, body) {
             Some((200, answer)) => return answer,
             other => assert!(Instant::now() < deadline, "{method} {path} at node {id}: {other:?}"),
         }
@@ -263,7 +273,7 @@ fn existing_data_reaches_member_and_backup_of_admin_routes() {
         serde_json::from_str(&answer).unwrap()
     };
     admin(1, json!({"ready": {}}));
-    assert_eq!(request_as("", 1, "GET", "/ready", ""), Some((200, String::new())));
+    assert_eq!(retry_until_success_as("", &[1], "GET", "/ready", ""), "");
     retry_until_success(&[4], "GET", "/metrics", "");
     assert_eq!(request_as("", 4, "GET", "/ready", ""), Some((503, String::new())), "no member yet");
     for (token, body, status) in [

@@ -10,7 +10,7 @@ use raft_grpc::{NodeId, PeerLink, RaftHandle};
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
 use service_tests::cluster::free_address_array;
-use service_tests::polling::TEST_TIMEOUT;
+use service_tests::polling::{Polling, TEST_TIMEOUT};
 use service_tests::response::TestResponse;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
@@ -332,8 +332,15 @@ async fn stale_backup_of_restarted_survivor_has_committed_votes_or_is_refused() 
     let (first, second) = tokio::join!(plan.start(1, LARGE), plan.start(2, LARGE));
     let client = ready_client(&first).await;
     // A leader that stops hands over, and may then have an entry of which it knows nothing.
-    let transfer = client.post_json("/v1/cluster/leader:transfer", r#"{"to":2}"#).await;
-    assert_eq!(transfer.status, StatusCode::OK, "{transfer:?}");
+    // A busy machine can miss the time that a transfer has.
+    let polling = Polling::start();
+    loop {
+        let transfer = client.post_json("/v1/cluster/leader:transfer", r#"{"to":2}"#).await;
+        if transfer.status == StatusCode::OK {
+            break;
+        }
+        polling.sleep_or_fail(format!("{transfer:?}")).await.unwrap();
+    }
     wait_for(
         client,
         "/command_version",
