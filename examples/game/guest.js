@@ -52,7 +52,7 @@ export function save(key, value) {
  */
 export async function logIn(login, name) {
   const url = new URL(login, location.href);
-  // Games can share an origin, and one game's login must not get the secret of another.
+  // Games can share an origin, and each has its own guest.
   const key = `guest ${url.origin}${url.pathname}`;
   const known = load(key);
   const posted = known ?? newSecret();

@@ -18,13 +18,13 @@ import time
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import parse_qs, quote, urlsplit
 
 TOKEN_SECONDS = 3600
 # The longest life that browsers give a cookie.
 COOKIE_SECONDS = 400 * 86400
 # Browsers let no other host, and no page without HTTPS, set a cookie with this prefix.
-HTTPS_COOKIE = "__Host-guest"
+HTTPS_COOKIE_PREFIX = "__Host-guest-"
 HTTP_COOKIE = "guest"
 SECRET = r"[0-9A-Za-z_-]{32,128}"
 BODY_BYTES_MAX = 1024
@@ -39,6 +39,10 @@ class Server(ThreadingHTTPServer):
     board: str
     token_keys: Path
     token_secret: str
+
+    def https_cookie(self) -> str:
+        """Such a cookie is the whole host's, so the board in its name keeps the guests of two games apart."""
+        return HTTPS_COOKIE_PREFIX + quote(self.board, safe="")
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -88,7 +92,8 @@ class Handler(BaseHTTPRequestHandler):
             raise ValueError("The body must be a JSON object with a `secret`.") from None
         # A guest who has only the plain cookie stays the same guest under HTTPS. The price: a sibling
         # host can choose the secret of a device that has never been here.
-        patterns = (rf"(?:^|; *){name}=({SECRET})(?:;|$)" for name in (HTTPS_COOKIE, HTTP_COOKIE))
+        names = (self.server.https_cookie(), HTTP_COOKIE)
+        patterns = (rf"(?:^|; *){re.escape(name)}=({SECRET})(?:;|$)" for name in names)
         cookie = next(filter(None, (re.search(it, self.headers.get("Cookie", "")) for it in patterns)), None)
         return (cookie[1], True) if cookie and not body.get("stored") else (posted, False)
 
@@ -97,8 +102,10 @@ class Handler(BaseHTTPRequestHandler):
         scheme, _, host = self.headers.get("Origin", "").partition("://")
         if self.headers["Sec-Fetch-Site"] != "same-origin" and not (host and host == self.headers["Host"]):
             return None
-        name, secure = (HTTPS_COOKIE, "; Secure") if scheme == "https" else (HTTP_COOKIE, "")
-        return f"{name}={secret}; Path=/; Max-Age={COOKIE_SECONDS}; HttpOnly; SameSite=Strict{secure}"
+        attributes = f"Max-Age={COOKIE_SECONDS}; HttpOnly; SameSite=Strict"
+        if scheme == "https":
+            return f"{self.server.https_cookie()}={secret}; Path=/; {attributes}; Secure"
+        return f"{HTTP_COOKIE}={secret}; {attributes}"
 
     def token_secret(self) -> str:
         """Follows a rotation. While the file is unusable, the last secret stays, as it does in the nodes."""

@@ -42,16 +42,26 @@ class LoginTest(unittest.TestCase):
     def test_login_after_loss_of_storage_returns_guest_and_renews_cookie(self) -> None:
         _, cookie = self.log_in(OWN, secret=OLD)
         self.assertEqual(
-            cookie, f"__Host-guest={OLD}; Path=/; Max-Age=34560000; HttpOnly; SameSite=Strict; Secure"
+            cookie, f"__Host-guest-dots={OLD}; Path=/; Max-Age=34560000; HttpOnly; SameSite=Strict; Secure"
         )
-        for sent in (f"__Host-guest={OLD}", f"other=1; guest={OLD}", f"guest={NEW}; __Host-guest={OLD}"):
+        for sent in (f"__Host-guest-dots={OLD}", f"other=1; guest={OLD}", f"guest={NEW}; __Host-guest-dots={OLD}"):
             login, renewed = self.log_in(OWN | {"Cookie": sent}, secret=NEW)
             self.assertEqual((login["player"], login["secret"], renewed), (guest_id(OLD), OLD, cookie))
 
     def test_login_with_stored_secret_replaces_cookie(self) -> None:
         login, cookie = self.log_in(OWN | {"Cookie": f"guest={OLD}"}, secret=NEW, stored=True)
         self.assertEqual((login["player"], login.get("secret")), (guest_id(NEW), None))
-        self.assertRegex(cookie or "", f"^__Host-guest={NEW};")
+        self.assertRegex(cookie or "", f"^__Host-guest-dots={NEW};")
+
+    def test_login_for_other_board_on_same_host_keeps_its_own_guest(self) -> None:
+        _, dots = self.log_in(OWN, secret=OLD)
+        self.server.board = "snake; läuft=1"
+        jar = str(dots).partition(";")[0]
+        login, snake = self.log_in(OWN | {"Cookie": jar}, secret=NEW)
+        self.assertEqual(login["player"], guest_id(NEW))
+        jar += "; " + str(snake).partition(";")[0]
+        login, _ = self.log_in(OWN | {"Cookie": jar}, secret="x" * 32)
+        self.assertEqual(login["player"], guest_id(NEW))
 
     def test_login_sets_cookie_only_for_own_origin(self) -> None:
         for headers, has_cookie in [
@@ -65,7 +75,7 @@ class LoginTest(unittest.TestCase):
             with self.subTest(headers):
                 login, cookie = self.log_in(headers, secret=NEW)
                 self.assertEqual((login["player"], cookie is not None), (guest_id(NEW), has_cookie))
-                self.assertNotRegex(cookie or "", "Secure|__Host-")
+                self.assertNotRegex(cookie or "", "Secure|__Host-|Path")
 
     def test_login_with_invalid_secret_sets_no_cookie(self) -> None:
         login, cookie = self.log_in(OWN, secret=f"{NEW}; Domain=example")
