@@ -494,7 +494,9 @@ impl<S: StateMachine> RaftHandle<S> {
         // This node may lag behind the members.
         let read = self.read_within(Consistency::Linearizable, timeout).await.map(drop);
         read.map_err(|error| match error {
-            ReadError::Busy | ReadError::Timeout => OrderError::Busy,
+            ReadError::Busy => OrderError::Busy,
+            // Not `Timeout`, which would leave open whether the members have changed.
+            ReadError::Timeout => OrderError::NotLeader { leader: None },
             ReadError::ShuttingDown | ReadError::LogMissing => OrderError::ShuttingDown,
             _ => OrderError::NotLeader { leader: self.leader() },
         })?;

@@ -361,7 +361,7 @@ fn replace_without_majority_does_not_call_a_member_unknown() {
         let replace =
             async |node: RaftHandle<_>| node.replace_member(n(33), n(4), "n4:7081", ms(9000)).await;
         let end = cluster.call(n(1), replace).await.unwrap();
-        assert!(matches!(end, Err(OrderError::NotLeader { .. } | OrderError::Busy)), "{end:?}");
+        assert!(matches!(end, Err(OrderError::NotLeader { .. })), "{end:?}");
     });
 }
 
