@@ -470,7 +470,6 @@ fn key_sign_with_decomposed_player_warns() {
 }
 
 #[test]
-#[ignore = "slow: left to the gate"]
 fn ban_without_options_keeps_scores() {
     let desk = Desk::start();
     let before = desk.moderator("top laps");

@@ -27,7 +27,6 @@ fn assert_planned_upgrade_replays_nothing(cluster: &Cluster) {
 }
 
 #[test]
-#[ignore = "slow: left to the gate"]
 fn upgrade_after_graceful_stop_replays_nothing() {
     simulate(|| assert_planned_upgrade_replays_nothing(&Cluster::new()));
 }

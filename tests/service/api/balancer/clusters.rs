@@ -117,7 +117,6 @@ async fn wrong_cluster_node_is_flagged_and_gets_no_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: left to the gate"]
 async fn balancer_whose_nodes_change_cluster_refuses_until_its_restart() {
     let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
     let addresses =

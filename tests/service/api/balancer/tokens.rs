@@ -298,7 +298,6 @@ async fn expired_unsigned_or_foreign_token_is_rejected() {
 }
 
 #[test]
-#[ignore = "slow: left to the gate"]
 fn rotation_accepts_both_keys_and_removal_ends_streams() {
     simulate(async {
         let service = Service::start().await;

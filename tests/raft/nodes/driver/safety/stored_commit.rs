@@ -69,7 +69,6 @@ fn shutdown_stores_commit_index_at_once() {
 }
 
 #[test]
-#[ignore = "slow: left to the gate"]
 fn restarted_survivor_stops_with_its_entries() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);

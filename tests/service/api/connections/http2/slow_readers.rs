@@ -7,7 +7,6 @@ use tokio::time::{Instant, sleep};
 use super::*;
 
 both_roles![simulate:
-    #[ignore = "slow: left to the gate"]
     stalled_readers_are_bounded_and_give_way,
     #[ignore = "slow: left to the gate"]
     slow_reader_keeps_its_answer_while_there_is_room,
