@@ -70,7 +70,7 @@ impl SigningKey {
 /// All signing keys that are valid.
 pub(super) struct SigningKeys(Vec<Arc<SigningKey>>);
 
-/// The claims that the service uses. A malformed one does not pass for absent.
+/// The claims that the service uses. A malformed one does not pass for absent, except `nbf: null`.
 #[derive(Deserialize)]
 struct Claims {
     sub: String,
