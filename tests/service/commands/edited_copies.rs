@@ -92,6 +92,23 @@ fn list_of_refused_rows_passes_as_it_shrinks_but_not_when_edited() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
+fn list_with_whole_block_of_file_passes_but_file_with_two_corrections_is_stopped() {
+    let site = Site::start();
+    run_cli_ok("boards set b --operator sum --submission-bounds 0..90", &site.at);
+    let rows = (0..40).map(|row| format!("p{row},{}\n", 110 - row));
+    let file = format!("player,score\n{}", String::from_iter(rows));
+    assert!(site.import("b", "a.csv", &file));
+    assert!(!site.import("b", "b.csv", &file.replace(",105", ",5").replace(",75", ",6")));
+
+    run_cli_ok("boards set b --submission-bounds 0..200", &site.at);
+    let name = "a.csv.refused.csv";
+    assert!(site.import("b", name, &fs::read_to_string(site.path(name)).unwrap()));
+    let export = run_cli_ok("export b", &site.at);
+    assert!(export.contains(",110\n") && export.contains(",71\n"), "{export}");
+}
+
+#[test]
 fn short_file_with_several_refused_rows_corrected_in_place_is_stopped() {
     let site = Site::start();
     let file = |a, b, c| format!("player,score\na,{a}\nd,5\nb,{b}\ne,6\nc,{c}\n");

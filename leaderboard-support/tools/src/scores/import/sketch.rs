@@ -1,12 +1,14 @@
 //! The sketch of a file: a few hashes, of which an edited copy shares one, and another file none.
 //!
-//! Each is the hash of a set of rows, and one match is enough. So no set is small, unless it is
-//! nearly the whole file: two weeks' results have some equal rows by chance.
+//! Each is the hash of a set of rows, and one match is enough. Two weeks' results have some equal
+//! rows by chance, so a small set is either nearly the whole file, or has many different scores.
 //!
 //! | hash of | survives |
 //! |---|---|
 //! | all rows | sorting, and saving in another format |
 //! | all rows but one, in a short file | a change, addition or deletion of one row |
+//! | all rows but two stripes, in a file of fewer than three blocks | a change of two rows |
+//! | each of the first blocks | changes of fewer rows than there are blocks |
 //! | the first rows; the last rows | any edit elsewhere, also many new rows |
 //! | each band of a `MinHash` | sorting, together with edits of up to about one row in twenty |
 
@@ -21,6 +23,16 @@ const RUN: usize = 16;
 /// A file with more rows has one of both runs left after any single edit.
 const SHORT_MAX: usize = 2 * RUN;
 
+/// The rows of a block, and the number of blocks. A longer file has enough rows for the bands.
+const BLOCK: usize = 8;
+const BLOCKS_MAX: usize = 24;
+
+/// Row `n` is in the stripe `n % STRIPES`.
+const STRIPES: usize = 8;
+
+/// The fewest different scores, apart from 0, in a small set. Wins and draws repeat by chance.
+const SCORES_MIN: usize = 6;
+
 /// The fewest equal rows that make a copy of a longer file, or of a shorter one.
 const EQUAL_MIN: usize = 2;
 
@@ -31,10 +43,16 @@ const PREFIX_MIN: usize = 3;
 const BANDS: usize = 12;
 const BAND_WIDTH: usize = 12;
 
+#[derive(Clone, Copy)]
+struct HashedRow {
+    hash: u64,
+    score: i64,
+}
+
 pub(crate) struct Sketch {
     count: usize,
     sum: u64,
-    first: Vec<u64>,
+    first: Vec<HashedRow>,
     /// The runs and the bands lack scores of 0: each week's results may have the same idle players.
     first_run: Vec<u64>,
     last_run: VecDeque<u64>,
@@ -60,8 +78,8 @@ impl Sketch {
         let hash = parts.iter().fold(row.other_cells, |seed, it| xxh3_64_with_seed(it, seed));
         self.count += 1;
         self.sum = self.sum.wrapping_add(hash);
-        if self.first.len() < SHORT_MAX {
-            self.first.push(hash);
+        if self.first.len() < BLOCKS_MAX * BLOCK {
+            self.first.push(HashedRow { hash, score: row.score.get() });
         }
         if row.score.get() == 0 {
             return;
@@ -85,8 +103,12 @@ impl Sketch {
     pub(super) fn hashes(&self) -> BTreeSet<u64> {
         let mut hashes = BTreeSet::from_iter(self.hash_of_all());
         if (EQUAL_MIN + 1..=SHORT_MAX).contains(&self.count) {
-            hashes.extend(self.first.iter().map(|row| self.sum.wrapping_sub(*row)));
+            hashes.extend(self.first.iter().map(|row| self.sum.wrapping_sub(row.hash)));
         }
+        if self.count < 3 * BLOCK {
+            hashes.extend(self.without_two_stripes());
+        }
+        hashes.extend(self.first.as_chunks::<BLOCK>().0.iter().filter_map(|it| sum_if_varied(it)));
         if self.first_run.len() == RUN {
             hashes.extend([sum(&self.first_run), sum(&self.last_run)]);
             hashes.extend(self.bands());
@@ -96,10 +118,20 @@ impl Sketch {
 
     /// The hashes that an earlier import has left, if this file is an edited copy of its file.
     pub(super) fn hashes_of_originals(&self) -> BTreeSet<u64> {
-        let prefixes = (PREFIX_MIN..self.count.min(RUN)).map(|count| sum(&self.first[..count]));
+        let first = Vec::from_iter(self.first.iter().take(RUN).map(|row| row.hash));
+        let prefixes = (PREFIX_MIN..first.len()).map(|count| sum(&first[..count]));
         // The other one may have been refused, and is corrected now.
-        let one_of_two = self.first.iter().copied().filter(|_| self.count == 2);
+        let one_of_two = first.iter().copied().filter(|_| self.count == 2);
         self.hashes().into_iter().chain(prefixes).chain(one_of_two).collect()
+    }
+
+    fn without_two_stripes(&self) -> impl Iterator<Item = u64> {
+        let pairs = (0..STRIPES).flat_map(|one| (0..one).map(move |other| [one, other]));
+        pairs.filter_map(|left_out| {
+            let rows = self.first.iter().enumerate();
+            let kept = rows.filter(|(at, _)| !left_out.contains(&(at % STRIPES)));
+            sum_if_varied(&Vec::from_iter(kept.map(|(_, row)| *row)))
+        })
     }
 
     /// Without those that have too few rows to tell files apart.
@@ -113,6 +145,11 @@ impl Sketch {
 
 fn sum<'a>(rows: impl IntoIterator<Item = &'a u64>) -> u64 {
     rows.into_iter().copied().fold(0, u64::wrapping_add)
+}
+
+fn sum_if_varied(rows: &[HashedRow]) -> Option<u64> {
+    let scores = BTreeSet::from_iter(rows.iter().map(|row| row.score).filter(|score| *score != 0));
+    (scores.len() >= SCORES_MIN).then(|| sum(rows.iter().map(|row| &row.hash)))
 }
 
 #[cfg(test)]
@@ -166,6 +203,30 @@ mod tests {
     }
 
     #[test]
+    fn file_with_varied_scores_and_any_two_changes_is_copy() {
+        for count in [10, 16, 23, 24, 40] {
+            let original = results(&mut Rng::with_seed(1), count, 100_000);
+            for (one, other) in (0..count).flat_map(|one| (0..one).map(move |other| (one, other))) {
+                let mut copy = original.clone();
+                (copy[one].1, copy[other].0) = (-1, 999);
+                assert!(is_copy(&copy, &original), "rows {one} and {other} of {count}");
+            }
+        }
+    }
+
+    #[test]
+    fn file_with_varied_scores_and_changes_in_all_blocks_but_one_is_copy() {
+        let original = results(&mut Rng::with_seed(1), 100, 100_000);
+        for whole in 0..100 / BLOCK {
+            let mut copy = original.clone();
+            for (at, block) in copy.chunks_mut(BLOCK).enumerate() {
+                block[0].1 += i64::from(at != whole);
+            }
+            assert!(is_copy(&copy, &original), "block {whole}");
+        }
+    }
+
+    #[test]
     fn two_rows_are_copy_of_one_but_not_of_two_with_one_equal() {
         let file = vec![(1, 1, 0), (2, 2, 0)];
         assert!(is_copy(&file, &vec![(2, 2, 0)]) && !is_copy(&file, &vec![(1, 1, 0), (2, 3, 0)]));
@@ -194,11 +255,13 @@ mod tests {
 
     #[test]
     fn weekly_results_of_same_players_are_no_copies() {
-        for count in [1, 2, 20, 60, 300] {
+        let few_scores = [20, 60, 300].map(|count| (count, 4));
+        let more_scores = [10, 20, 60, 300].map(|count| (count, 20));
+        let pairs = [(1, 100_000), (2, 100_000)];
+        for (count, scores) in pairs.into_iter().chain(few_scores).chain(more_scores) {
             let rng = &mut Rng::with_seed(count as u64);
             let mut known = BTreeSet::new();
             for week in 0..52 {
-                let scores = if count > 2 { 4 } else { 100_000 };
                 let sketch = sketch(&results(rng, count, scores));
                 assert!(sketch.hashes_of_originals().is_disjoint(&known), "{count}, week {week}");
                 known.extend(sketch.hashes());
