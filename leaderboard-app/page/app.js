@@ -34,7 +34,8 @@
 //                                  #sign shows #key-form, or drops the key
 //   #export, #import, #import-file the ranking as a file, and scores from one; #file-told says what
 //                                  became of it, with a [data-option] for each answer to a question;
-//                                  #import-anyway accepts namesakes; #import-offer is hidden with #add
+//                                  #import-anyway accepts a notice of namesakes or of sums;
+//                                  #import-offer is hidden with #add
 //   #key-form, #key                visible when the service wants an API key; where it is given
 //   #nodes-line[data-answer]       the link to /cluster; how many nodes answer
 //

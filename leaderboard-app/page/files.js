@@ -1,6 +1,6 @@
 // The ranking as a file, and scores from a file.
 
-import { ending, pathOf, view } from "./boards.js";
+import { ending, pathOf, rules, view } from "./boards.js";
 import { reason } from "./reasons.js";
 import { ask, askWithKey, download, makeKey, Problem } from "./service.js";
 import { $, plural, setData, setText } from "./words.js";
@@ -9,6 +9,7 @@ import { $, plural, setData, setText } from "./words.js";
  * @typedef {object} Upload
  * @property {File} file
  * @property {string} board
+ * @property {boolean} sums Whether the board adds scores up.
  * @property {{ key: string, triesInDoubt: number }} write
  * @property {() => void} settle
  */
@@ -49,18 +50,18 @@ function uploadOf(file, board) {
   const settle = () => {
     if (unanswered.get(about) === write) unanswered.delete(about);
   };
-  return { file, board, write, settle };
+  return { file, board, sums: rules().operator === "sum", write, settle };
 }
 
 /**
- * Sends a file. If it has two readings, or namesakes that are not yet accepted, nothing counts, and
- * the options that the service names become buttons.
+ * Sends a file. Nothing counts if it has two readings, or a notice that is not yet accepted. The
+ * options that the service names then become buttons.
  * @param {Upload} upload
  * @param {Record<string, string>} options
  */
-async function importFile(upload, options, acceptsNamesakes = false) {
+async function importFile(upload, options, isAccepted = false) {
   if (ending().over) return;
-  const { file, board, write, settle } = upload;
+  const { file, board, sums, write, settle } = upload;
   const path = (more = {}) => `${pathOf(board)}/import?${new URLSearchParams({ ...options, ...more })}`;
   const request = {
     method: "POST",
@@ -70,10 +71,15 @@ async function importFile(upload, options, acceptsNamesakes = false) {
   };
   /** @type {string | undefined} */
   let namesakes;
+  let notice = "";
+  // The cluster cannot tell a file from an earlier one, unless this is a retry with its key.
+  const mayDouble = sums && write.triesInDoubt === 0;
   const problem = await tellOf(async () => {
-    if (!acceptsNamesakes) {
-      ({ namesakes } = (await ask(path({ dry_run: true }), request)).body);
-      if (namesakes) return `${namesakes}\nChoose how to import the file.`;
+    if (!isAccepted) {
+      const { body } = await ask(path({ dry_run: true }), request);
+      ({ namesakes } = body);
+      notice = [namesakes, mayDouble && sumWords(body)].filter(Boolean).join("\n");
+      if (notice) return namesakes ? `${notice}\nChoose how to import the file.` : notice;
     }
     const { body } = await askWithKey(write, path(), request);
     settle();
@@ -93,10 +99,16 @@ async function importFile(upload, options, acceptsNamesakes = false) {
     const button = offer(`Use ${option}`, () => importFile(upload, { ...options, [name]: value }));
     setData(button, { option });
   }
-  if (namesakes) {
-    offer("Count each name as one player", () => importFile(upload, options, true))
-      .id = "import-anyway";
+  if (notice) {
+    const words = namesakes ? "Count each name as one player" : "Add them";
+    offer(words, () => importFile(upload, options, true)).id = "import-anyway";
   }
+}
+
+/** @param {{ counted: number }} dryRun */
+function sumWords({ counted }) {
+  return `Nothing is added yet. The file has ${plural(counted, "score", "scores")}, and this board adds `
+    + "scores up: a row that was in an earlier file would count twice.";
 }
 
 /**

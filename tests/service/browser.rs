@@ -394,9 +394,17 @@ async fn file_import_adds_scores_and_reports_bad_rows(
     std::fs::write(file.path(), "Name;Points\nalice;7\nbob;many\n")?;
     page.open(&cluster.url()).await?;
     page.choose_file("#import-file", file.path()).await?;
+    page.click("#import-anyway").await?;
     page.wait_for("#rows > [data-player=alice][data-score='7']").await?;
     page.wait_for_text("#file-told", "1 score counts. 1 row was refused: line 3: ").await?;
     page.check_screen_sizes("file").await?;
+
+    // The board sums, so the same file counts again only if that is confirmed.
+    page.choose_file("#import-file", file.path()).await?;
+    page.wait_for_text("#file-told", "Nothing is added yet. The file has 1 score, and").await?;
+    page.check_screen_sizes("file-again").await?;
+    page.add_score("alice", "1").await?;
+    page.wait_for("#receipt[data-state=committed][data-total='8']").await?;
     page.click("#export").await?;
     page.wait_for_text("#file-told", "default.csv has ").await
 }
@@ -414,6 +422,8 @@ async fn file_with_namesakes_counts_only_after_notice(
     page.wait_for_text("#file-told", "1 of 2 rows repeats a name").await?;
     page.check_screen_sizes("namesakes").await?;
     page.click("#file-told [data-option]").await?;
+    page.wait_for_text("#file-told", "Nothing is added yet.").await?;
+    page.click("#import-anyway").await?;
     page.wait_for("#rows > [data-player='jo North'][data-score='7']").await?;
     page.choose_file("#import-file", file.path()).await?;
     page.wait_for("#import-anyway").await?;
@@ -434,6 +444,7 @@ async fn unanswered_file_counts_once_after_another_was_chosen(
     page.open(&cluster.url()).await?;
     page.lose_next_write_response().await?;
     page.choose_file("#import-file", &file).await?;
+    page.click("#import-anyway").await?;
     page.wait_for_text("#file-told", "The service does not answer. The rows of this file may")
         .await?;
     page.choose_file("#import-file", &other).await?;
