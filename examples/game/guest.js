@@ -107,8 +107,10 @@ function newSecret() {
 function post(login, name, guest) {
   const url = new URL(login);
   url.searchParams.set("name", name);
+  // The path names the cookie, and a proxy may hide it from the login.
+  const body = JSON.stringify({ ...guest, path: url.pathname });
   // A redirect would take the secret elsewhere.
-  return fetch(url, { method: "POST", body: JSON.stringify(guest), redirect: "error", signal: AbortSignal.timeout(LOGIN_MS) }).catch(() => {
+  return fetch(url, { method: "POST", body, redirect: "error", signal: AbortSignal.timeout(LOGIN_MS) }).catch(() => {
     throw new Error(`The login at ${url.origin}${url.pathname} does not answer.`);
   });
 }

@@ -6,6 +6,7 @@ is its hash. If your game has accounts, replace `Handler.guest_secret` and `gues
 Browsers keep a server's cookie longer than a page's storage, so each login from the login's own origin
 copies the secret to a cookie. The cookie wins over the posted secret, and the answer then has
 its `secret`. A page that has a stored secret overrules the cookie with `{"secret": "…", "stored": true}`.
+A page that knows the login under another path than `/login` adds that `path`.
 """
 
 import argparse
@@ -18,14 +19,13 @@ import time
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from urllib.parse import parse_qs, quote, urlsplit
+from urllib.parse import parse_qs, urlsplit
 
 TOKEN_SECONDS = 3600
 # The longest life that browsers give a cookie.
 COOKIE_SECONDS = 400 * 86400
 # Browsers let no other host, and no page without HTTPS, set a cookie with this prefix.
-HTTPS_COOKIE_PREFIX = "__Host-guest-"
-HTTP_COOKIE = "guest"
+HTTPS_PREFIX = "__Host-"
 SECRET = r"[0-9A-Za-z_-]{32,128}"
 BODY_BYTES_MAX = 1024
 NAME_LENGTH_MAX = 20
@@ -39,10 +39,6 @@ class Server(ThreadingHTTPServer):
     board: str
     token_keys: Path
     token_secret: str
-
-    def https_cookie(self) -> str:
-        """Such a cookie is the whole host's, so the board in its name keeps the guests of two games apart."""
-        return HTTPS_COOKIE_PREFIX + quote(self.board, safe="")
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -66,7 +62,8 @@ class Handler(BaseHTTPRequestHandler):
         if url.path != "/login":
             return self.refuse(404, "The login is at /login.")
         try:
-            secret, is_from_cookie = self.guest_secret()
+            body = self.read_body()
+            secret, is_from_cookie = self.guest_secret(body)
             player = guest_id(secret)
         except ValueError as error:
             return self.refuse(400, str(error))
@@ -78,34 +75,41 @@ class Handler(BaseHTTPRequestHandler):
         login = {"service": self.server.service, "board": self.server.board, "player": player, "token": token}
         if is_from_cookie:
             login["secret"] = str(secret)
-        self.answer(200, "application/json", json.dumps(login).encode(), self.cookie(str(secret)))
+        self.answer(200, "application/json", json.dumps(login).encode(), self.cookie(body, str(secret)))
 
-    def guest_secret(self) -> tuple[object, bool]:
-        """The secret, and whether it is from the cookie, which no page can read by itself."""
+    def read_body(self) -> dict[str, object]:
         length = self.headers.get("Content-Length", "0")
         if not re.fullmatch(r"[0-9]{1,9}", length) or int(length) > BODY_BYTES_MAX:
             raise ValueError(f"The body may have up to {BODY_BYTES_MAX} bytes.")
-        try:
+        with suppress(ValueError, RecursionError):
             body = json.loads(self.rfile.read(int(length)))
-            posted = body["secret"]
-        except (ValueError, LookupError, TypeError, RecursionError):
-            raise ValueError("The body must be a JSON object with a `secret`.") from None
-        # A guest who has only the plain cookie stays the same guest under HTTPS. The price: a sibling
-        # host can choose the secret of a device that has never been here.
-        names = (self.server.https_cookie(), HTTP_COOKIE)
-        patterns = (rf"(?:^|; *){re.escape(name)}=({SECRET})(?:;|$)" for name in names)
-        cookie = next(filter(None, (re.search(it, self.headers.get("Cookie", "")) for it in patterns)), None)
-        return (cookie[1], True) if cookie and not body.get("stored") else (posted, False)
+            if isinstance(body, dict) and "secret" in body:
+                return body
+        raise ValueError("The body must be a JSON object with a `secret`.")
 
-    def cookie(self, secret: str) -> str | None:
+    def guest_secret(self, body: dict[str, object]) -> tuple[object, bool]:
+        """The secret, and whether it is from the cookie, which no page can read by itself."""
+        # A guest who has only a cookie without the prefix, or the `guest` of an earlier login, stays the same
+        # guest. The price: a sibling host can choose the secret of a device that has never been here.
+        name = self.cookie_name(body)
+        patterns = (rf"(?:^|; *){it}=({SECRET})(?:;|$)" for it in (HTTPS_PREFIX + name, name, "guest"))
+        cookie = next(filter(None, (re.search(it, self.headers.get("Cookie", "")) for it in patterns)), None)
+        return (cookie[1], True) if cookie and not body.get("stored") else (body["secret"], False)
+
+    def cookie_name(self, body: dict[str, object]) -> str:
+        """All ports and paths of a host share its cookies, so the name tells one game's login from another's."""
+        host = self.headers.get("Origin", "").partition("://")[2]
+        login = f"{host}{body.get('path', '/login')}".encode(errors="replace")
+        return f"guest-{hashlib.sha256(login).hexdigest()[:16]}"
+
+    def cookie(self, body: dict[str, object], secret: str) -> str | None:
         """None for other origins, or another site's form could replace the guest with one that it knows."""
         scheme, _, host = self.headers.get("Origin", "").partition("://")
         if self.headers["Sec-Fetch-Site"] != "same-origin" and not (host and host == self.headers["Host"]):
             return None
-        attributes = f"Max-Age={COOKIE_SECONDS}; HttpOnly; SameSite=Strict"
-        if scheme == "https":
-            return f"{self.server.https_cookie()}={secret}; Path=/; {attributes}; Secure"
-        return f"{HTTP_COOKIE}={secret}; {attributes}"
+        prefix, secure = (HTTPS_PREFIX, "; Secure") if scheme == "https" else ("", "")
+        attributes = f"Path=/; Max-Age={COOKIE_SECONDS}; HttpOnly; SameSite=Strict{secure}"
+        return f"{prefix}{self.cookie_name(body)}={secret}; {attributes}"
 
     def token_secret(self) -> str:
         """Follows a rotation. While the file is unusable, the last secret stays, as it does in the nodes."""

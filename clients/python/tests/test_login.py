@@ -14,6 +14,8 @@ from server import Handler, Server, guest_id, sign
 
 OLD, NEW = "Old_-" * 8, "n" * 32
 OWN = {"Host": "game.example", "Origin": "https://game.example"}
+# Devices keep their guests under this name.
+NAME = "guest-dedc99f5c08476e4"
 
 
 class QuietHandler(Handler):
@@ -41,27 +43,33 @@ class LoginTest(unittest.TestCase):
 
     def test_login_after_loss_of_storage_returns_guest_and_renews_cookie(self) -> None:
         _, cookie = self.log_in(OWN, secret=OLD)
-        self.assertEqual(
-            cookie, f"__Host-guest-dots={OLD}; Path=/; Max-Age=34560000; HttpOnly; SameSite=Strict; Secure"
-        )
-        for sent in (f"__Host-guest-dots={OLD}", f"other=1; guest={OLD}", f"guest={NEW}; __Host-guest-dots={OLD}"):
+        own = f"__Host-{NAME}={OLD}"
+        self.assertEqual(cookie, f"{own}; Path=/; Max-Age=34560000; HttpOnly; SameSite=Strict; Secure")
+        self.server.board = "renamed"
+        for sent in (own, f"other=1; guest={OLD}", f"guest={NEW}; {NAME}={OLD}", f"{NAME}={NEW}; {own}"):
             login, renewed = self.log_in(OWN | {"Cookie": sent}, secret=NEW)
             self.assertEqual((login["player"], login["secret"], renewed), (guest_id(OLD), OLD, cookie))
 
     def test_login_with_stored_secret_replaces_cookie(self) -> None:
         login, cookie = self.log_in(OWN | {"Cookie": f"guest={OLD}"}, secret=NEW, stored=True)
         self.assertEqual((login["player"], login.get("secret")), (guest_id(NEW), None))
-        self.assertRegex(cookie or "", f"^__Host-guest-dots={NEW};")
+        self.assertRegex(cookie or "", f"^__Host-{NAME}={NEW};")
 
-    def test_login_for_other_board_on_same_host_keeps_its_own_guest(self) -> None:
-        _, dots = self.log_in(OWN, secret=OLD)
-        self.server.board = "snake; läuft=1"
-        jar = str(dots).partition(";")[0]
-        login, snake = self.log_in(OWN | {"Cookie": jar}, secret=NEW)
-        self.assertEqual(login["player"], guest_id(NEW))
-        jar += "; " + str(snake).partition(";")[0]
-        login, _ = self.log_in(OWN | {"Cookie": jar}, secret="x" * 32)
-        self.assertEqual(login["player"], guest_id(NEW))
+    def test_logins_at_other_ports_and_paths_keep_their_own_guests(self) -> None:
+        logins = [
+            (OWN, "/login"),
+            (OWN, "/snake/login"),
+            ({"Host": "game.example:3000", "Origin": "http://game.example:3000"}, "/login"),
+            ({"Host": "game.example:3001", "Origin": "http://game.example:3001"}, "/login"),
+        ]
+        jar: list[str] = []
+        for is_storage_lost in (False, True):
+            for number, (headers, path) in enumerate(logins):
+                secret = str(number) * 32
+                posted = NEW if is_storage_lost else secret
+                login, cookie = self.log_in(headers | {"Cookie": "; ".join(jar)}, secret=posted, path=path)
+                self.assertEqual(login["player"], guest_id(secret))
+                jar.append(str(cookie).partition(";")[0])
 
     def test_login_sets_cookie_only_for_own_origin(self) -> None:
         for headers, has_cookie in [
@@ -75,7 +83,7 @@ class LoginTest(unittest.TestCase):
             with self.subTest(headers):
                 login, cookie = self.log_in(headers, secret=NEW)
                 self.assertEqual((login["player"], cookie is not None), (guest_id(NEW), has_cookie))
-                self.assertNotRegex(cookie or "", "Secure|__Host-|Path")
+                self.assertNotRegex(cookie or "", "Secure|__Host-")
 
     def test_login_with_invalid_secret_sets_no_cookie(self) -> None:
         login, cookie = self.log_in(OWN, secret=f"{NEW}; Domain=example")
