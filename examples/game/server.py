@@ -97,7 +97,7 @@ class Handler(BaseHTTPRequestHandler):
         return (cookie[1], True) if cookie and not body.get("stored") else (body["secret"], False)
 
     def cookie_name(self, body: dict[str, object]) -> str:
-        """All ports and paths of a host share its cookies, so the name tells one game's login from another's."""
+        """All ports and paths of a host share its cookies, so the name tells the logins of games apart."""
         host = self.headers.get("Origin", "").partition("://")[2]
         login = f"{host}{body.get('path', '/login')}".encode(errors="replace")
         return f"guest-{hashlib.sha256(login).hexdigest()[:16]}"
