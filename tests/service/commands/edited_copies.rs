@@ -109,6 +109,16 @@ fn list_with_whole_block_of_file_passes_but_file_with_two_corrections_is_stopped
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
+fn file_with_corrections_of_refused_and_of_counted_row_is_stopped() {
+    let site = Site::start();
+    let rows = (0..20).map(|row| format!("p{row},{}\n", 1000 - row));
+    let file = format!("player,score\n{}", String::from_iter(rows));
+    assert!(site.import("default", "a.csv", &file.replace(",998", ",99B")));
+    assert!(!site.import("default", "a.csv", &file.replace(",988", ",5")));
+}
+
+#[test]
 fn short_file_with_several_refused_rows_corrected_in_place_is_stopped() {
     let site = Site::start();
     let file = |a, b, c| format!("player,score\na,{a}\nd,5\nb,{b}\ne,6\nc,{c}\n");

@@ -1,13 +1,13 @@
 //! The sketch of a file: a few hashes, of which an edited copy shares one, and another file none.
 //!
 //! Each is the hash of a set of rows, and one match is enough. Two weeks' results have some equal
-//! rows by chance, so a small set is either nearly the whole file, or has many different scores.
+//! rows by chance, so a set is either nearly the whole file, or has a dozen rows or more.
 //!
 //! | hash of | survives |
 //! |---|---|
 //! | all rows | sorting, and saving in another format |
 //! | all rows but one, in a short file | a change, addition or deletion of one row |
-//! | all rows but two stripes, in a file of fewer than three blocks | a change of two rows |
+//! | all rows but two stripes, unless the file is long | a change of two rows |
 //! | each of the first blocks | changes of fewer rows than there are blocks |
 //! | the first rows; the last rows | any edit elsewhere, also many new rows |
 //! | each band of a `MinHash` | sorting, together with edits of up to about one row in twenty |
@@ -23,15 +23,19 @@ const RUN: usize = 16;
 /// A file with more rows has one of both runs left after any single edit.
 const SHORT_MAX: usize = 2 * RUN;
 
-/// The rows of a block, and the number of blocks. A longer file has enough rows for the bands.
-const BLOCK: usize = 8;
-const BLOCKS_MAX: usize = 24;
+/// The rows of a block.
+const BLOCK: usize = 16;
+
+/// Blocks and stripes have so many of the first rows. A longer file has enough rows for the bands.
+const FIRST_MAX: usize = 12 * BLOCK;
 
 /// Row `n` is in the stripe `n % STRIPES`.
 const STRIPES: usize = 8;
 
-/// The fewest different scores, apart from 0, in a small set. Wins and draws repeat by chance.
-const SCORES_MIN: usize = 6;
+/// The fewest scores other than 0 that make blocks or stripes count, and the fewest different ones.
+/// Wins and draws repeat by chance, and so do the points of the first places.
+const SCORES_MIN: usize = 12;
+const DISTINCT_SCORES_MIN: usize = 6;
 
 /// The fewest equal rows that make a copy of a longer file, or of a shorter one.
 const EQUAL_MIN: usize = 2;
@@ -78,7 +82,7 @@ impl Sketch {
         let hash = parts.iter().fold(row.other_cells, |seed, it| xxh3_64_with_seed(it, seed));
         self.count += 1;
         self.sum = self.sum.wrapping_add(hash);
-        if self.first.len() < BLOCKS_MAX * BLOCK {
+        if self.first.len() < FIRST_MAX {
             self.first.push(HashedRow { hash, score: row.score.get() });
         }
         if row.score.get() == 0 {
@@ -95,7 +99,7 @@ impl Sketch {
         *minimum = hash.min(*minimum);
     }
 
-    pub(super) fn hash_of_all(&self) -> Option<u64> {
+    fn hash_of_all(&self) -> Option<u64> {
         (self.count > 0).then_some(self.sum)
     }
 
@@ -105,7 +109,7 @@ impl Sketch {
         if (EQUAL_MIN + 1..=SHORT_MAX).contains(&self.count) {
             hashes.extend(self.first.iter().map(|row| self.sum.wrapping_sub(row.hash)));
         }
-        if self.count < 3 * BLOCK {
+        if self.count <= FIRST_MAX {
             hashes.extend(self.without_two_stripes());
         }
         hashes.extend(self.first.as_chunks::<BLOCK>().0.iter().filter_map(|it| sum_if_varied(it)));
@@ -148,8 +152,10 @@ fn sum<'a>(rows: impl IntoIterator<Item = &'a u64>) -> u64 {
 }
 
 fn sum_if_varied(rows: &[HashedRow]) -> Option<u64> {
-    let scores = BTreeSet::from_iter(rows.iter().map(|row| row.score).filter(|score| *score != 0));
-    (scores.len() >= SCORES_MIN).then(|| sum(rows.iter().map(|row| &row.hash)))
+    let scores = Vec::from_iter(rows.iter().map(|row| row.score).filter(|score| *score != 0));
+    let is_varied =
+        scores.len() >= SCORES_MIN && BTreeSet::from_iter(scores).len() >= DISTINCT_SCORES_MIN;
+    is_varied.then(|| sum(rows.iter().map(|row| &row.hash)))
 }
 
 #[cfg(test)]
@@ -204,7 +210,7 @@ mod tests {
 
     #[test]
     fn file_with_varied_scores_and_any_two_changes_is_copy() {
-        for count in [10, 16, 23, 24, 40] {
+        for count in [16, 24, 40] {
             let original = results(&mut Rng::with_seed(1), count, 100_000);
             for (one, other) in (0..count).flat_map(|one| (0..one).map(move |other| (one, other))) {
                 let mut copy = original.clone();
@@ -267,6 +273,15 @@ mod tests {
                 known.extend(sketch.hashes());
             }
         }
+    }
+
+    #[test]
+    fn points_by_place_with_two_swaps_are_no_copy() {
+        let points = [25, 18, 15, 12, 10, 8, 6, 4, 2, 1, 0, 0, 0, 0, 0, 0];
+        let first = Vec::from_iter(points.iter().enumerate().map(|(at, points)| (at, *points, 0)));
+        let mut second = first.clone();
+        (second[0].0, second[1].0, second[8].0, second[9].0) = (1, 0, 9, 8);
+        assert!(!is_copy(&second, &first));
     }
 
     #[test]
