@@ -78,7 +78,7 @@ async function importFile(upload, options, isAccepted = false) {
     if (!isAccepted) {
       const { body } = await ask(path({ dry_run: true }), request);
       ({ namesakes } = body);
-      notice = [namesakes, mayDouble && sumWords(body)].filter(Boolean).join("\n");
+      notice = [namesakes, mayDouble && sumWords(upload, body)].filter(Boolean).join("\n");
       if (notice) return namesakes ? `${notice}\nChoose how to import the file.` : notice;
     }
     const { body } = await askWithKey(write, path(), request);
@@ -100,15 +100,19 @@ async function importFile(upload, options, isAccepted = false) {
     setData(button, { option });
   }
   if (notice) {
-    const words = namesakes ? "Count each name as one player" : "Add them";
+    const words = namesakes ? "Count each name as one player" : "Add the scores";
     offer(words, () => importFile(upload, options, true)).id = "import-anyway";
   }
 }
 
-/** @param {{ counted: number }} dryRun */
-function sumWords({ counted }) {
-  return `Nothing is added yet. The file has ${plural(counted, "score", "scores")}, and this board adds `
-    + "scores up: a row that was in an earlier file would count twice.";
+/**
+ * Names the board, because the page may show another one by the time of the answer.
+ * @param {Upload} upload
+ * @param {{ counted: number }} dryRun
+ */
+function sumWords({ file, board }, { counted }) {
+  return `Nothing is added yet. ${file.name} has ${plural(counted, "score", "scores")}, and the board `
+    + `“${board}” adds scores up: a row that was in an earlier file would count twice.`;
 }
 
 /**

@@ -401,7 +401,8 @@ async fn file_import_adds_scores_and_reports_bad_rows(
 
     // The board sums, so the same file counts again only if that is confirmed.
     page.choose_file("#import-file", file.path()).await?;
-    page.wait_for_text("#file-told", "Nothing is added yet. The file has 1 score, and").await?;
+    page.wait_for_text_containing("#file-told", "has 1 score, and the board “default” adds")
+        .await?;
     page.check_screen_sizes("file-again").await?;
     page.add_score("alice", "1").await?;
     page.wait_for("#receipt[data-state=committed][data-total='8']").await?;
