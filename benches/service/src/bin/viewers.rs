@@ -181,7 +181,7 @@ async fn open_stream(
         spawn_local(connection);
         let request = http::Request::get(format!("https://localhost{TARGET}")).body(())?;
         let (head, mut body) = sender.send_request(request, true)?.0.await?.into_parts();
-        let (events, mut pipe) = tokio::io::simplex(4096);
+        let (events, mut pipe) = tokio::io::duplex(4096);
         spawn_local(async move {
             while let Some(Ok(data)) = body.data().await
                 && body.flow_control().release_capacity(data.len()).is_ok()
