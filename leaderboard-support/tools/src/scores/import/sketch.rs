@@ -226,7 +226,8 @@ mod tests {
         for whole in 0..100 / BLOCK {
             let mut copy = original.clone();
             for (at, block) in copy.chunks_mut(BLOCK).enumerate() {
-                block[0].1 += i64::from(at != whole);
+                // In different stripes, or those would find the copy.
+                block[at % block.len()].1 += i64::from(at != whole);
             }
             assert!(is_copy(&copy, &original), "block {whole}");
         }
