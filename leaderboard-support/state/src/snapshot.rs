@@ -104,6 +104,8 @@
 //! |---|---|
 //! | 8, 8 | after the timeline: index and time of the [`ErasureMark`] |
 //!
+//! Version 10 is version 9. A node writes it once the log has raised the version of commands to 10.
+//!
 //! Version 1 had no rules, no seasons and no metadata: a board had its name and one ranking.
 //!
 //! No bytes follow. The digest covers the records; the hash at the end also covers the limits, the
@@ -157,6 +159,8 @@ const VERSION_7: u8 = 7;
 const VERSION_8: u8 = 8;
 /// The version with the mark of the last erasure.
 const VERSION_9: u8 = 9;
+/// With commands of version 10.
+const VERSION_10: u8 = 10;
 /// The first version, which is still readable.
 const VERSION_1: u8 = 1;
 const HASH_BYTES: usize = size_of::<u128>();
@@ -298,7 +302,9 @@ impl Captured {
 
     /// The oldest version that can hold the state, so that older releases read it if they can.
     fn min_format_version(&self) -> u8 {
-        if self.commands.marks_erasures() {
+        if self.commands >= Version::V10 {
+            VERSION_10
+        } else if self.commands.marks_erasures() {
             VERSION_9
         } else if self.commands.records_undos_and_bans() {
             VERSION_8

@@ -10,6 +10,7 @@ use raft_state_machine::{LogIndex, LogPosition, Term, Timestamp};
 use super::source::Source;
 use super::{
     VERSION_1, VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9,
+    VERSION_10,
 };
 use crate::bans::{Ban, Bans};
 use crate::board::{ApplyContext, BoardState, Effects, Seal, SeasonEnd, SeasonKind, SeasonState};
@@ -125,7 +126,7 @@ impl<'a> Decoder<'a> {
     /// Reads the state before the digest.
     pub(super) fn decode_state(&mut self) -> Result<Leaderboard, DecodeError> {
         self.version = match self.source.read_record(Reader::u8)? {
-            version @ VERSION_1..=VERSION_9 => version,
+            version @ VERSION_1..=VERSION_10 => version,
             version => return Err(DecodeError::UnknownVersion(version)),
         };
         let has_time = self.version >= VERSION_3;
@@ -282,6 +283,7 @@ impl<'a> Decoder<'a> {
             return Ok((Version::BASE, LogIndex(0)));
         }
         let expected: &[Version] = match self.version {
+            VERSION_10 => &[Version::V10],
             VERSION_9 => &[Version::V9],
             VERSION_8 => &[Version::V7, Version::V8],
             _ => &[Version::V6],
