@@ -1,10 +1,11 @@
 //! TLS from end to end, as an operator sets it up: `leaderboard certs`, a node, a balancer, and
 //! commands to both.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
+use std::sync::{Arc, Mutex};
 
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -28,6 +29,65 @@ fn start_balancer(balancer: Command) -> (ChildProcess, String) {
     let port = line.split("127.0.0.1:").nth(1).unwrap();
     let port: String = port.chars().take_while(char::is_ascii_digit).collect();
     (balancer, format!("127.0.0.1:{port}"))
+}
+
+/// Starts a relay to this server. Returns its address, and all that clients have sent through it.
+fn start_wiretap(server: String) -> (String, Arc<Mutex<String>>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, heard) = (listener.local_addr().unwrap().to_string(), Arc::default());
+    let record: Arc<Mutex<String>> = Arc::clone(&heard);
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let Ok(mut server) = TcpStream::connect(&server) else { return };
+            let mut back = (server.try_clone().unwrap(), client.try_clone().unwrap());
+            std::thread::spawn(move || {
+                let _ = std::io::copy(&mut back.0, &mut back.1);
+                back.1.shutdown(std::net::Shutdown::Write)
+            });
+            let (record, mut bytes) = (Arc::clone(&record), [0; 4096]);
+            std::thread::spawn(move || {
+                while let Ok(count @ 1..) = client.read(&mut bytes) {
+                    record.lock().unwrap().push_str(&String::from_utf8_lossy(&bytes[..count]));
+                    let _ = server.write_all(&bytes[..count]);
+                }
+            });
+        }
+    });
+    (address, heard)
+}
+
+#[test]
+fn forgotten_https_in_command_or_balancer_sends_no_key() {
+    const KEY: &str = "lbk_never_in_plaintext";
+    let dir = tempfile::tempdir().unwrap();
+    let mut certs = leaderboard_command(&["certs", "--http", "127.0.0.1", "--out"]);
+    certs.arg(dir.path());
+    assert_eq!(run(certs).0, Some(0));
+    let mut node = node_command(&dir.path().join("data"));
+    node.args("--http-tls-cert http.pem --http-tls-key http.key".split(' ')).current_dir(&dir);
+    let mut node = ChildProcess::start(node);
+    let (plain, heard) = start_wiretap(node.http_address().to_string());
+
+    for words in ["status", "top default", "boards set cup", "watch default"] {
+        let mut command = leaderboard_command(&Vec::from_iter(words.split(' ')));
+        let done = command.args(["--endpoints", &plain, "--api-key", KEY]).output().unwrap();
+        let said = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
+        assert!(!done.status.success() && said.contains("use https://"), "{words}: {said}");
+    }
+    let (_balancer, front) = start_balancer(leaderboard_command(&[
+        "balancer",
+        "--listen=127.0.0.1:0",
+        &format!("--nodes={plain}"),
+        &format!("--nodes-key={KEY}"),
+    ]));
+    let through_balancer =
+        ["top", "default", "--timeout=1s", "--endpoints", &front, "--api-key", KEY];
+    assert_eq!(run(leaderboard_command(&through_balancer)).0, Some(1));
+    let status = request(&front, "GET /lb/status").text().to_owned();
+    assert!(status.contains("https://"), "{status}");
+
+    let heard = heard.lock().unwrap();
+    assert!(heard.contains("/readyz") && !heard.contains(KEY), "{heard}");
 }
 
 #[test]

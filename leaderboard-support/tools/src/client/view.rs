@@ -41,6 +41,16 @@ impl Refusal {
         }
     }
 
+    /// The refusal of a first probe in plaintext. The request itself was not sent.
+    pub(crate) fn tls_required() -> Self {
+        Self {
+            code: "tls_required".to_owned(),
+            detail: "The request was not sent: use https:// instead of http://.".to_owned(),
+            is_final: true,
+            ..Self::from_response(StatusCode::BAD_REQUEST, &Value::Null)
+        }
+    }
+
     pub(crate) fn is_from_stranger(&self) -> bool {
         self.code == NOT_A_NODE
     }
