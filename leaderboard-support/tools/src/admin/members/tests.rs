@@ -184,11 +184,21 @@ async fn change_at(nodes: &[MockNode]) -> Vec<(Result<(), Failure>, Vec<&'static
 }
 
 #[tokio::test]
-async fn change_at_outnumbered_cluster_is_refused() {
-    let nodes = [leader("other"), follower("empty", 0), follower("own", 5), leader("own")];
-    for (result, reached) in change_at(&nodes).await {
-        assert!(reached.is_empty(), "{reached:?}");
-        assert!(result.unwrap_err().message.contains("different clusters"));
+async fn change_at_outnumbered_or_tied_cluster_is_refused() {
+    let hung = MockNode { hangs: true, ..MockNode::default() };
+    let unconfirmed = MockNode { is_unconfirmed: true, ..leader("own") };
+    for rest in [
+        &[follower("empty", 0), follower("own", 5), leader("own")][..],
+        &[leader("own")],
+        &[leader("own"), hung],
+        &[leader("own"), unconfirmed],
+        &[leader("own"), leader("third")],
+        &[follower("other", 5), follower("own", 5), leader("own")],
+    ] {
+        for (result, reached) in change_at(&[&[leader("other")], rest].concat()).await {
+            assert!(reached.is_empty(), "{reached:?}");
+            assert!(result.unwrap_err().message.contains("different clusters"));
+        }
     }
 }
 
@@ -209,13 +219,12 @@ async fn change_at_narrowed_endpoints_is_checked_against_all() {
 }
 
 #[tokio::test]
-async fn change_at_first_cluster_that_none_outnumbers_is_sent() {
+async fn change_at_first_cluster_that_outnumbers_others_is_sent() {
     let hung = MockNode { hangs: true, ..MockNode::default() };
     let unconfirmed = MockNode { is_unconfirmed: true, ..leader("other") };
     for [second, third] in [
         [leader("other"), follower("own", 5)],
-        [leader("other"), leader("third")],
-        [leader("other"), unconfirmed],
+        [unconfirmed; 2],
         [follower("empty", 0); 2],
         [hung, follower("own", 5)],
         [hung; 2],
@@ -228,11 +237,11 @@ async fn change_at_first_cluster_that_none_outnumbers_is_sent() {
 }
 
 #[tokio::test]
-async fn change_at_default_endpoints_goes_to_first_cluster() {
-    let (mut client, changes) = start(&[leader("own"), leader("other"), leader("other")]).await;
+async fn change_at_default_endpoints_of_two_clusters_is_refused() {
+    let (mut client, changes) = start(&[leader("own"), leader("other")]).await;
     client.guessing = true;
-    promote(&client, 4).await.unwrap();
-    assert_eq!(changes.try_recv().unwrap().at, "own");
+    assert!(promote(&client, 4).await.unwrap_err().message.contains("--endpoints"));
+    assert!(changes.try_recv().is_err());
 }
 
 /// A named cluster would override the balancer's own refusal.
