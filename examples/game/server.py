@@ -89,27 +89,25 @@ class Handler(BaseHTTPRequestHandler):
 
     def guest_secret(self, body: dict[str, object]) -> tuple[object, bool]:
         """The secret, and whether it is from the cookie, which no page can read by itself."""
-        # A guest who has only a cookie without the prefix, or the `guest` of an earlier login, stays the same
-        # guest. The price: a sibling host can choose the secret of a device that has never been here.
-        name = self.cookie_name(body)
-        patterns = (rf"(?:^|; *){it}=({SECRET})(?:;|$)" for it in (HTTPS_PREFIX + name, name, "guest"))
-        cookie = next(filter(None, (re.search(it, self.headers.get("Cookie", "")) for it in patterns)), None)
+        pattern = rf"(?:^|; *){self.cookie_name(body)}=({SECRET})(?:;|$)"
+        cookie = re.search(pattern, self.headers.get("Cookie", ""))
         return (cookie[1], True) if cookie and not body.get("stored") else (body["secret"], False)
 
     def cookie_name(self, body: dict[str, object]) -> str:
         """All ports and paths of a host share its cookies, so the name tells the logins of games apart."""
-        host = self.headers.get("Origin", "").partition("://")[2]
+        scheme, _, host = self.headers.get("Origin", "").partition("://")
         login = f"{host}{body.get('path', '/login')}".encode(errors="replace")
-        return f"guest-{hashlib.sha256(login).hexdigest()[:16]}"
+        prefix = "" if scheme == "http" else HTTPS_PREFIX
+        return f"{prefix}guest-{hashlib.sha256(login).hexdigest()[:16]}"
 
     def cookie(self, body: dict[str, object], secret: str) -> str | None:
         """None for other origins, or another site's form could replace the guest with one that it knows."""
         scheme, _, host = self.headers.get("Origin", "").partition("://")
         if self.headers["Sec-Fetch-Site"] != "same-origin" and not (host and host == self.headers["Host"]):
             return None
-        prefix, secure = (HTTPS_PREFIX, "; Secure") if scheme == "https" else ("", "")
+        secure = "" if scheme == "http" else "; Secure"
         attributes = f"Path=/; Max-Age={COOKIE_SECONDS}; HttpOnly; SameSite=Strict{secure}"
-        return f"{prefix}{self.cookie_name(body)}={secret}; {attributes}"
+        return f"{self.cookie_name(body)}={secret}; {attributes}"
 
     def token_secret(self) -> str:
         """Follows a rotation. While the file is unusable, the last secret stays, as it does in the nodes."""

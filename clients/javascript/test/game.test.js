@@ -103,16 +103,13 @@ test("game_without_storage_keeps_guest_until_reload", async (t) => {
   await play(page, "Max", 1);
 });
 
-test("guest_with_cookie_keeps_id_also_after_its_end", async (t) => {
-  const [page, secret] = [await newDevice(t), newSecret()];
-  const setCookie = (value) => page.context().addCookies([{ name: "guest", value, url: "https://game.example", httpOnly: true, sameSite: "Strict" }]);
-  await setCookie(secret);
+test("guest_with_cookie_of_sibling_host_gets_own_id", async (t) => {
+  const [page, planted] = [await newDevice(t), newSecret()];
+  const names = ["guest", "guest-dedc99f5c08476e4"];
+  await page.context().addCookies(names.map((name) => ({ name, value: planted, domain: ".game.example", path: "/" })));
   await page.goto("https://game.example");
   await play(page, "Ann", 1);
-  await setCookie(newSecret());
-  await page.reload();
-  await play(page, "Ann", 2);
-  assert.deepEqual((await rowsOf("Ann")).map((it) => it.player), [idOf(secret)]);
+  assert.deepEqual((await rowsOf("Ann")).map((it) => it.player === idOf(planted)), [false]);
 });
 
 test("game_on_static_host_without_login_says_so", async (t) => {

@@ -46,12 +46,17 @@ class LoginTest(unittest.TestCase):
         own = f"__Host-{NAME}={OLD}"
         self.assertEqual(cookie, f"{own}; Path=/; Max-Age=34560000; HttpOnly; SameSite=Strict; Secure")
         self.server.board = "renamed"
-        for sent in (own, f"other=1; guest={OLD}", f"guest={NEW}; {NAME}={OLD}", f"{NAME}={NEW}; {own}"):
+        for sent in (own, f"other=1; {own}", f"{NAME}={NEW}; {own}; guest={NEW}"):
             login, renewed = self.log_in(OWN | {"Cookie": sent}, secret=NEW)
             self.assertEqual((login["player"], login["secret"], renewed), (guest_id(OLD), OLD, cookie))
 
+    def test_login_under_https_ignores_cookie_that_another_host_can_set(self) -> None:
+        for name in ("guest", NAME, f"x__Host-{NAME}"):
+            login, _ = self.log_in(OWN | {"Cookie": f"{name}={OLD}"}, secret=NEW)
+            self.assertEqual((login["player"], login.get("secret")), (guest_id(NEW), None))
+
     def test_login_with_stored_secret_replaces_cookie(self) -> None:
-        login, cookie = self.log_in(OWN | {"Cookie": f"guest={OLD}"}, secret=NEW, stored=True)
+        login, cookie = self.log_in(OWN | {"Cookie": f"__Host-{NAME}={OLD}"}, secret=NEW, stored=True)
         self.assertEqual((login["player"], login.get("secret")), (guest_id(NEW), None))
         self.assertRegex(cookie or "", f"^__Host-{NAME}={NEW};")
 
