@@ -148,14 +148,16 @@ export declare class Leaderboard {
      * @param {object} [options]
      * @param {string | (() => string | Promise<string>) | undefined} [options.token] An API key or player token,
      *   or a function that fetches one: it is called again when the service refuses its result.
+     * @param {boolean | undefined} [options.allowPlaintext] Lets an API key go over `http://` to another machine.
      * @param {number | undefined} [options.timeoutMs] The limit of a call with all its retries; default 30 s.
      * @param {number | undefined} [options.attemptMs] The limit of one attempt; default 10 s.
      * @param {number | undefined} [options.silenceMs] After this silence, a stream reconnects; default 8 s.
      * @param {number | undefined} [options.streamsMax] How many lists of all tabs of a browser get a stream; default 2.
      *   The others poll. Raise it only with HTTP/2.
      */
-    constructor(endpoints: string | string[], { token, timeoutMs, attemptMs, silenceMs, streamsMax }?: {
+    constructor(endpoints: string | string[], { token, allowPlaintext, timeoutMs, attemptMs, silenceMs, streamsMax }?: {
         token?: string | (() => string | Promise<string>) | undefined;
+        allowPlaintext?: boolean | undefined;
         timeoutMs?: number | undefined;
         attemptMs?: number | undefined;
         silenceMs?: number | undefined;

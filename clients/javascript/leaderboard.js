@@ -136,6 +136,8 @@ export class Leaderboard {
   #token;
   /** @type {Promise<string> | undefined} */
   #cachedToken;
+  /** Whether an API key would cross a network in plaintext, although the caller has not allowed that. */
+  #exposesKey;
   #timeoutMs;
   #attemptMs;
   #silenceMs;
@@ -145,19 +147,21 @@ export class Leaderboard {
    * @param {object} [options]
    * @param {string | (() => string | Promise<string>) | undefined} [options.token] An API key or player token,
    *   or a function that fetches one: it is called again when the service refuses its result.
+   * @param {boolean | undefined} [options.allowPlaintext] Lets an API key go over `http://` to another machine.
    * @param {number | undefined} [options.timeoutMs] The limit of a call with all its retries; default 30 s.
    * @param {number | undefined} [options.attemptMs] The limit of one attempt; default 10 s.
    * @param {number | undefined} [options.silenceMs] After this silence, a stream reconnects; default 8 s.
    * @param {number | undefined} [options.streamsMax] How many lists of all tabs of a browser get a stream; default 2.
    *   The others poll. Raise it only with HTTP/2.
    */
-  constructor(endpoints, { token, timeoutMs = 30_000, attemptMs = 10_000, silenceMs = 8000, streamsMax = 2 } = {}) {
+  constructor(endpoints, { token, allowPlaintext = false, timeoutMs = 30_000, attemptMs = 10_000, silenceMs = 8000, streamsMax = 2 } = {}) {
     this.#endpoints = [endpoints].flat().map(parseEndpoint);
     if (this.#endpoints.length === 0) throw new TypeError("Give at least one endpoint.");
     if (!(timeoutMs > 0 && attemptMs > 0 && silenceMs > 0)) throw new RangeError("Time limits must be positive.");
     if (!(streamsMax >= 0)) throw new RangeError("`streamsMax` must be 0 or more.");
     this.#streamsMax = streamsMax;
-    this.#token = typeof token === "string" ? checkToken(token) : token;
+    this.#exposesKey = !allowPlaintext && this.#endpoints.some(isPlaintextNetwork);
+    this.#token = typeof token === "string" ? checkToken(token, this.#exposesKey) : token;
     this.#timeoutMs = timeoutMs;
     this.#attemptMs = attemptMs;
     this.#silenceMs = silenceMs;
@@ -563,7 +567,7 @@ export class Leaderboard {
   #fetchToken() {
     const token = this.#token;
     if (token === undefined) return undefined;
-    return (this.#cachedToken ??= (async () => checkToken(typeof token === "function" ? await token() : token))());
+    return (this.#cachedToken ??= (async () => checkToken(typeof token === "function" ? await token() : token, this.#exposesKey))());
   }
 
   /** @param {Promise<string> | undefined} token Another request may have replaced it already. */
@@ -1373,10 +1377,23 @@ function parseEndpoint(endpoint) {
   throw new TypeError("An endpoint is a URL such as http://localhost:8080.");
 }
 
-/** @param {unknown} token The error leaves it out, because it is secret. */
-function checkToken(token) {
-  if (typeof token === "string" && /^[!-~]+$/.test(token.trim())) return token.trim();
-  throw new TypeError("A token is a string of printable ASCII characters.");
+/** @param {string} endpoint */
+function isPlaintextNetwork(endpoint) {
+  const { protocol, hostname } = new URL(endpoint);
+  return protocol === "http:" && !/^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname);
+}
+
+/**
+ * @param {unknown} token The errors leave it out, because it is secret.
+ * @param {boolean} exposesKey
+ */
+function checkToken(token, exposesKey) {
+  if (typeof token !== "string" || !/^[!-~]+$/.test(token.trim())) throw new TypeError("A token is a string of printable ASCII characters.");
+  // As for the service, a player token is one with three parts.
+  if (exposesKey && token.split(".").length !== 3) {
+    throw new TypeError("An API key goes over http:// only to this machine. Use https://, or set `allowPlaintext: true` on a network that you trust.");
+  }
+  return token.trim();
 }
 
 /** @param {number | bigint} score */

@@ -50,7 +50,8 @@ export function open() {
   const token = credentials().Authorization?.replace("Bearer ", "");
   // The service keeps idempotency keys apart for each token's player, and together for all API keys.
   // So a score counts once only among the credentials of one owner. An outbox never changes its credential.
-  const opened = new Leaderboard(SERVICE_URL, { token })
+  // The service has sent this page over the same scheme, so plaintext is its operator's choice.
+  const opened = new Leaderboard(SERVICE_URL, { token, allowPlaintext: true })
     .outbox(tokenPlayer(), { onChange: (entry) => update(entry, opened), signal: closing.signal });
   outbox = opened;
   return opened;

@@ -260,6 +260,17 @@ test("large_integer_alone_at_any_place_of_an_answer_is_exact", async (t) => {
   }
 });
 
+test("api_key_over_http_to_other_machine_needs_consent", async (t) => {
+  const fetched = t.mock.method(globalThis, "fetch", () => Promise.reject(new TypeError("not sent")));
+  for (const endpoints of ["http://game.example", "HTTP://127.0.0.1.example", [balancer, "http://192.0.2.1"]]) {
+    assert.throws(() => connect(endpoints), (error) => error.message.includes("allowPlaintext") && !inspect(error).includes(cluster.adminKey));
+    await assert.rejects(connect(endpoints, { token: () => cluster.adminKey, timeoutMs: 200 }).top("default"), { code: "no_token", message: /allowPlaintext/ });
+    for (const options of [{ allowPlaintext: true }, { token: cluster.sign("alice", "default") }, { token: undefined }]) connect(endpoints, options);
+  }
+  assert.equal(fetched.mock.callCount(), 0);
+  connect(["https://game.example", "http://LOCALHOST:8080", "http://127.1.2.3", "http://[::1]:8080"]);
+});
+
 test("arguments_invalid_are_refused_before_sending", async () => {
   for (const endpoints of [[], "localhost:8080", "http://user:secret@localhost"]) assert.throws(() => connect(endpoints), TypeError);
   for (const endpoint of ["http://user:hunter2", "http://user:hunter2/x@localhost"]) {

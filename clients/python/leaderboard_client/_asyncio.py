@@ -68,6 +68,7 @@ class AsyncLeaderboard(AsyncMethods):
         endpoints: str | Iterable[str],
         *,
         token: str | Callable[[], str | Awaitable[str]] | None = None,
+        allow_plaintext: bool = False,
         timeout: float = 30,
         attempt_timeout: float = 10,
         silence_timeout: float = 8,
@@ -78,6 +79,7 @@ class AsyncLeaderboard(AsyncMethods):
         self._client = Leaderboard(
             endpoints,
             token=(lambda: _resolve(token(), attempt_timeout)) if callable(token) else token,
+            allow_plaintext=allow_plaintext,
             timeout=timeout,
             attempt_timeout=attempt_timeout,
             silence_timeout=silence_timeout,

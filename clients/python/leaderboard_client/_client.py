@@ -19,6 +19,7 @@ from collections.abc import Callable, Generator, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from http.client import HTTPException, HTTPMessage, HTTPResponse
+from ipaddress import ip_address
 from typing import Any, Literal, TypeVar, cast
 from urllib.parse import SplitResult, urlsplit
 
@@ -75,9 +76,9 @@ class Leaderboard(Methods):
     """A client for balancers or nodes of one cluster. Threads may share it.
 
     `token` is an API key or player token, or a function that fetches one: it runs in a thread of its own,
-    and is called again when the service refuses its result. In seconds, `timeout` limits a call with that
-    function and all retries, and `attempt_timeout` each wait for the network; after `silence_timeout`, a
-    silent stream reconnects.
+    and is called again when the service refuses its result. `allow_plaintext` lets an API key go over
+    `http://` to another machine. In seconds, `timeout` limits a call with that function and all retries, and
+    `attempt_timeout` each wait for the network; after `silence_timeout`, a silent stream reconnects.
     """
 
     def __init__(
@@ -85,6 +86,7 @@ class Leaderboard(Methods):
         endpoints: str | Iterable[str],
         *,
         token: str | Callable[[], str] | None = None,
+        allow_plaintext: bool = False,
         timeout: float = 30,
         attempt_timeout: float = 10,
         silence_timeout: float = 8,
@@ -102,7 +104,8 @@ class Leaderboard(Methods):
         self._session_index = 0
         self._index: int | None = None
         self._index_seen_at = 0.0
-        self._tokens = TokenSource(token, timeout)
+        exposes_key = not allow_plaintext and any(map(_is_plaintext_network, self._endpoints))
+        self._tokens = TokenSource(token, timeout, exposes_key)
         self._timeout = timeout
         self._attempt_timeout = attempt_timeout
         self._silence_timeout = silence_timeout
@@ -440,6 +443,14 @@ def _parse_endpoint(endpoint: str) -> SplitResult:
         if re.fullmatch(r"(?ai)https?://[\w.:\[\]-]+(/[\w./%~-]*)?", endpoint) and url.port != 0:
             return url
     raise ValueError("An endpoint is a URL such as http://localhost:8080.")
+
+
+def _is_plaintext_network(url: SplitResult) -> bool:
+    try:
+        is_loopback = ip_address(url.hostname or "").is_loopback
+    except ValueError:
+        is_loopback = url.hostname == "localhost"
+    return url.scheme == "http" and not is_loopback
 
 
 def _parse_index(text: str | None) -> int | None:

@@ -25,11 +25,15 @@ class _Fetch:
 
 
 class TokenSource:
-    """A fixed token, or the latest one of a function. A run that exceeds `timeout` is taken for hung."""
+    """A fixed token, or the latest one of a function. A run that exceeds `timeout` is taken for hung.
 
-    def __init__(self, token: str | Callable[[], str] | None, timeout: float) -> None:
+    With `exposes_key`, the connection is not fit for an API key, so only player tokens are accepted.
+    """
+
+    def __init__(self, token: str | Callable[[], str] | None, timeout: float, exposes_key: bool) -> None:
         self._function = token if callable(token) else None
-        self._token = None if token is None or callable(token) else _check_token(token)
+        self._token = None if token is None or callable(token) else _check_token(token, exposes_key)
+        self._exposes_key = exposes_key
         self._timeout = timeout
         self._fetch = PerProcess(_Fetch)
 
@@ -64,7 +68,7 @@ class TokenSource:
 
         def run() -> None:
             try:
-                token = _check_token(function())
+                token = _check_token(function(), self._exposes_key)
             except BaseException as error:
                 result.set_exception(error)
                 return
@@ -90,8 +94,14 @@ def _wait(result: Future[str], deadline: float) -> str:
     return result.result()
 
 
-def _check_token(token: object) -> str:
-    if isinstance(token, str) and re.fullmatch(r"[!-~]+", token.strip()):
-        return token.strip()
-    # The token is secret, so the error leaves it out.
-    raise ValueError("A token is a string of printable ASCII characters.")
+def _check_token(token: object, exposes_key: bool) -> str:
+    """The token is secret, so the errors leave it out."""
+    if not isinstance(token, str) or not re.fullmatch(r"[!-~]+", token.strip()):
+        raise ValueError("A token is a string of printable ASCII characters.")
+    # As for the service, a player token is one with three parts.
+    if exposes_key and token.count(".") != 2:
+        raise ValueError(
+            "An API key goes over http:// only to this machine. "
+            "Use https://, or set `allow_plaintext=True` on a network that you trust."
+        )
+    return token.strip()

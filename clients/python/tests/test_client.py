@@ -259,6 +259,19 @@ class ClientTest(unittest.TestCase):
         params = {"board": "cup/players/al"}
         self.fails(lambda: client.request("DELETE", "/v1/boards/{board}", params), code="unexpected_response")
 
+    def test_api_key_over_http_to_other_machine_needs_consent(self) -> None:
+        key = CLUSTER.admin_key
+        for endpoints in ("http://game.example", "HTTP://127.0.0.1.example", [CLUSTER.balancer, "http://a"]):
+            for kind in (Leaderboard, AsyncLeaderboard):
+                self.assertRaisesRegex(ValueError, "allow_plaintext", kind, endpoints, token=key)
+                kind(endpoints, token=key, allow_plaintext=True)
+                kind(endpoints, token=CLUSTER.sign("alice"))
+                kind(endpoints)
+        fetching = connect([CLUSTER.balancer, "http://a"], token=lambda: key)
+        with mock.patch("socket.create_connection", side_effect=AssertionError("not to be sent")):
+            self.fails(lambda: fetching.top("default"), code="no_token")
+        connect(["https://game.example", "http://LOCALHOST:8080", "http://127.1.2.3", "http://[::1]:8080"])
+
     def test_arguments_invalid_are_refused(self) -> None:
         for endpoints in ([], "localhost:8080", "http://user:secret@localhost", "http://localhost:x"):
             self.assertRaises(ValueError, connect, endpoints)
