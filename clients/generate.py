@@ -6,6 +6,7 @@ Invariant: fields, parameters and error codes come from the service, and only `M
 
 import json
 import re
+import subprocess
 import sys
 import textwrap
 from dataclasses import dataclass
@@ -340,20 +341,23 @@ from ._schema import {", ".join(types.definitions)}
     )
 
 
-def write_javascript(file: Path, methods: list[Method], types: Types) -> None:
-    """Replaces the marked parts. The client is one file, so that a page needs no bundler."""
+def write_javascript(package: Path, methods: list[Method], types: Types) -> None:
+    """Replaces the marked parts of the modules, and joins the modules into one file."""
     parts = {"methods": "\n".join(javascript_method(it, types) for it in methods)}
     parts["types"] = "\n".join(types.definitions.values()) + "\n"
+    parts["imports"] = f'/** @import {{ {", ".join(types.definitions)} }} from "./schema.js" */\n'
     marked = rf"(?s)(// #region {NOTICE}: (\w+)\n).*?( *// #endregion)"
-    text = re.sub(marked, lambda it: it[1] + parts[it[2]] + it[3], file.read_text(encoding="utf-8"))
-    file.write_text(text, encoding="utf-8")
+    for file in (package / "src/methods.js", package / "src/schema.js"):
+        text = re.sub(marked, lambda it: it[1] + parts[it[2]] + it[3], file.read_text(encoding="utf-8"))
+        file.write_text(text, encoding="utf-8")
+    subprocess.run([package / "concatenate"], check=True)
 
 
 def main(description: str, clients: str) -> None:
     api = json.loads(Path(description).read_bytes())
     schemas, methods = read_schemas(api), [read_method(api, *it) for it in METHODS]
     write_python(Path(clients, "python/leaderboard_client"), methods, Types(schemas, is_js=False))
-    write_javascript(Path(clients, "javascript/leaderboard.js"), methods, Types(schemas, is_js=True))
+    write_javascript(Path(clients, "javascript"), methods, Types(schemas, is_js=True))
 
 
 if __name__ == "__main__":

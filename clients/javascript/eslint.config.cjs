@@ -5,7 +5,7 @@ const globals = require("globals");
 module.exports = [
   js.configs.recommended,
   { rules: { eqeqeq: "error", "no-var": "error", "prefer-const": "error" } },
-  { files: ["**/leaderboard.js"], languageOptions: { globals: globals["shared-node-browser"] } },
+  { files: ["**/leaderboard.js", "**/javascript/src/*.js"], languageOptions: { globals: globals["shared-node-browser"] } },
   { files: ["**/game/{game,guest}.js", "**/{browser,game,players}.test.js", "**/{page,reference}/*.js"], languageOptions: { globals: globals.browser } },
   { files: ["**/test/*.js"], languageOptions: { globals: globals.nodeBuiltin } },
 ];

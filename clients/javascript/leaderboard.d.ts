@@ -1,119 +1,3 @@
-export type Score = {
-    player: string;
-    score: number | bigint;
-    metadata?: unknown;
-    season?: string;
-};
-export type Ranking = {
-    board: string;
-    season: string;
-    of: number;
-};
-export type List = {
-    rows: Row[];
-    /**
-     * False while the stream reconnects: the rows may be old.
-     */
-    live: boolean;
-    /**
-     * The log entry that the rows reflect.
-     */
-    index: number;
-    season: string;
-    ended: boolean;
-    sealed: boolean;
-    ranking: "ordinal" | "competition" | "dense";
-};
-export type ReadOptions = {
-    season?: string;
-    signal?: AbortSignal;
-};
-export type WriteOptions = {
-    /**
-     * The idempotency key, to repeat a write whose outcome is unknown.
-     */
-    key?: string | undefined;
-    /**
-     * The `since` of the error that has this `key`.
-     */
-    since?: number | undefined;
-    signal?: AbortSignal | undefined;
-};
-export type QueryOptions = {
-    /**
-     * With `session`, the answer reflects all that this client has written or read.
-     */
-    consistency?: Consistency | undefined;
-    /**
-     * The answer also reflects this `index`, for example of another client's receipt.
-     */
-    minIndex?: number | undefined;
-    signal?: AbortSignal | undefined;
-};
-export type Condition = {
-    /**
-     * An `etag`. If it is out of date, the write fails with `condition_failed`.
-     */
-    ifMatch?: string;
-};
-export type RequestOptions = WriteOptions & QueryOptions & Condition & {
-    body?: unknown;
-    ifNoneMatch?: string;
-    withEtag?: boolean;
-};
-export type Params = Record<string, string | number | boolean | undefined>;
-export type OutboxEntry = {
-    /**
-     * Its idempotency key, which identifies it in all tabs.
-     */
-    key: string;
-    board: string;
-    player: string;
-    score: number;
-    /**
-     * Milliseconds since 1970, by the device's clock.
-     */
-    madeAt: number;
-    /**
-     * What the caller has stored with it.
-     */
-    note: any;
-    /**
-     * Covers all attempts of all tabs.
-     */
-    state: "waiting" | "counted" | "refused" | "unknown" | "gone";
-    /**
-     * False if the score would not survive this page.
-     */
-    isStored: boolean;
-    /**
-     * Once it has counted.
-     */
-    receipt?: Receipt | undefined;
-    /**
-     * Of the answer with the receipt.
-     */
-    headers?: Headers | undefined;
-    /**
-     * Why the last attempt failed, perhaps that of the score before this one.
-     * Its `outcome` covers only that attempt.
-     */
-    error?: LeaderboardError | undefined;
-};
-export type OutboxOptions = {
-    /**
-     * Called for each new or stored score, and after each attempt.
-     */
-    onChange?: ((entry: OutboxEntry) => void) | undefined;
-    /**
-     * By default `localStorage`.
-     */
-    storage?: Pick<Storage, "length" | "key" | "getItem" | "setItem" | "removeItem"> | undefined;
-    /**
-     * Closes the outbox. Its scores stay for the next outbox of this owner.
-     */
-    signal?: AbortSignal | undefined;
-};
 /** A request that was refused, or did not succeed in time. */
 export declare class LeaderboardError extends Error {
     /** A code of `docs/errors.md`, or `no_answer`, `unexpected_response`, `no_token` or `aborted`. */
@@ -141,92 +25,12 @@ export declare class LeaderboardError extends Error {
         cause?: unknown;
     });
 }
-export declare class Leaderboard {
+declare class Methods {
     #private;
-    /**
-     * @param {string | string[]} endpoints URLs of balancers or nodes of one cluster.
-     * @param {object} [options]
-     * @param {string | (() => string | Promise<string>) | undefined} [options.token] An API key or player token,
-     *   or a function that fetches one: it is called again when the service refuses its result.
-     * @param {boolean | undefined} [options.allowPlaintext] Lets an API key go over `http://` to another machine.
-     * @param {number | undefined} [options.timeoutMs] The limit of a call with all its retries; default 30 s.
-     * @param {number | undefined} [options.attemptMs] The limit of one attempt; default 10 s.
-     * @param {number | undefined} [options.silenceMs] After this silence, a stream reconnects; default 8 s.
-     * @param {number | undefined} [options.streamsMax] How many lists of all tabs of a browser get a stream; default 2.
-     *   The others poll. Raise it only with HTTP/2.
-     */
-    constructor(endpoints: string | string[], { token, allowPlaintext, timeoutMs, attemptMs, silenceMs, streamsMax }?: {
-        token?: string | (() => string | Promise<string>) | undefined;
-        allowPlaintext?: boolean | undefined;
-        timeoutMs?: number | undefined;
-        attemptMs?: number | undefined;
-        silenceMs?: number | undefined;
-        streamsMax?: number | undefined;
-    });
-    /**
-     * Submits a score, which counts at most once.
-     * @param {string} board
-     * @param {string} player
-     * @param {number | bigint} score
-     * @param {WriteOptions & Condition & { metadata?: unknown, season?: string, seasonRanks?: boolean }} [options]
-     *   With `seasonRanks`, the receipt also has the ranks in the open seasons.
-     * @returns {Promise<Receipt>}
-     */
-    submit(board: string, player: string, score: number | bigint, { metadata, season, seasonRanks, ifMatch, key, since, signal }?: WriteOptions & Condition & {
-        metadata?: unknown;
-        season?: string;
-        seasonRanks?: boolean;
-    }): Promise<Receipt>;
-    /**
-     * Submits up to 1,000 scores. Each has its own result, in the same order.
-     * @param {string} board
-     * @param {Score[]} scores
-     * @param {WriteOptions & Condition & { season?: string, seasonRanks?: boolean }} [options]
-     * @returns {Promise<(Receipt | Refusal)[]>}
-     */
-    submitMany(board: string, scores: Score[], { season, seasonRanks, ifMatch, key, since, signal }?: WriteOptions & Condition & {
-        season?: string;
-        seasonRanks?: boolean;
-    }): Promise<(Receipt | Refusal)[]>;
-    /**
-     * Opens an outbox, which keeps scores on the device, and repeats each until it is settled.
-     * @param {string} owner The player who is logged in. The stored scores of other owners are left alone.
-     *   An owner must never switch between a player token and an API key, or a score could count twice.
-     * @param {OutboxOptions} [options]
-     */
-    outbox(owner: string, options?: OutboxOptions): Outbox;
-    /**
-     * Yields a whole ranking, in pages of `n` rows.
-     * @param {string} board
-     * @param {QueryOptions & { season?: string, n?: number }} [options]
-     * @returns {AsyncGenerator<Page, void, void>}
-     */
-    pages(board: string, options?: QueryOptions & {
-        season?: string;
-        n?: number;
-    }): AsyncGenerator<Page, void, void>;
-    /**
-     * Calls any route that takes and returns JSON.
-     * @param {string} method
-     * @param {string} route As in `docs/interface.md`, such as `/v1/bans/{player}`.
-     * @param {RequestOptions & { params?: Params }} [options] `params` fill the route;
-     *   the others go into the query. `withEtag` adds the field `etag` to the answer.
-     * @returns {Promise<any>} `null` if a read still has the tag in `ifNoneMatch`.
-     */
-    request(method: string, route: string, { params, body, key, since, signal, consistency, minIndex, ifMatch, ifNoneMatch, withEtag }?: RequestOptions & {
+    /** @param {(method: string, route: string, options: RequestOptions & { params?: Params }) => Promise<any>} request */
+    constructor(request: (method: string, route: string, options: RequestOptions & {
         params?: Params;
-    }): Promise<any>;
-    /**
-     * Yields the first `n` rows whenever they change, until `signal` aborts or the loop is left.
-     * Once it has a list, it reconnects without a time limit, and throws only if it is refused for good.
-     * @param {string} board
-     * @param {ReadOptions & { n?: number, metadata?: boolean }} [options]
-     * @returns {AsyncGenerator<List, void, void>}
-     */
-    follow(board: string, { signal, ...query }?: ReadOptions & {
-        n?: number;
-        metadata?: boolean;
-    }): AsyncGenerator<List, void, void>;
+    }) => Promise<any>);
     /**
      * Reads the first `n` rows. With a page's `next` as `cursor`, reads on.
      * @param {string} board
@@ -527,6 +331,232 @@ export declare class Leaderboard {
      */
     erasePlayer(player: string, options?: WriteOptions & Condition): Promise<RemovedPlayer>;
 }
+export type Score = {
+    player: string;
+    score: number | bigint;
+    metadata?: unknown;
+    season?: string;
+};
+export type Ranking = {
+    board: string;
+    season: string;
+    of: number;
+};
+export declare class Leaderboard extends Methods {
+    #private;
+    /**
+     * @param {string | string[]} endpoints URLs of balancers or nodes of one cluster.
+     * @param {object} [options]
+     * @param {string | (() => string | Promise<string>) | undefined} [options.token] An API key or player token,
+     *   or a function that fetches one: it is called again when the service refuses its result.
+     * @param {boolean | undefined} [options.allowPlaintext] Lets an API key go over `http://` to another machine.
+     * @param {number | undefined} [options.timeoutMs] The limit of a call with all its retries; default 30 s.
+     * @param {number | undefined} [options.attemptMs] The limit of one attempt; default 10 s.
+     * @param {number | undefined} [options.silenceMs] After this silence, a stream reconnects; default 8 s.
+     * @param {number | undefined} [options.streamsMax] How many lists of all tabs of a browser get a stream; default 2.
+     *   The others poll. Raise it only with HTTP/2.
+     */
+    constructor(endpoints: string | string[], { token, allowPlaintext, timeoutMs, attemptMs, silenceMs, streamsMax }?: {
+        token?: string | (() => string | Promise<string>) | undefined;
+        allowPlaintext?: boolean | undefined;
+        timeoutMs?: number | undefined;
+        attemptMs?: number | undefined;
+        silenceMs?: number | undefined;
+        streamsMax?: number | undefined;
+    });
+    /**
+     * Submits a score, which counts at most once.
+     * @param {string} board
+     * @param {string} player
+     * @param {number | bigint} score
+     * @param {WriteOptions & Condition & { metadata?: unknown, season?: string, seasonRanks?: boolean }} [options]
+     *   With `seasonRanks`, the receipt also has the ranks in the open seasons.
+     * @returns {Promise<Receipt>}
+     */
+    submit(board: string, player: string, score: number | bigint, { metadata, season, seasonRanks, ifMatch, key, since, signal }?: WriteOptions & Condition & {
+        metadata?: unknown;
+        season?: string;
+        seasonRanks?: boolean;
+    }): Promise<Receipt>;
+    /**
+     * Submits up to 1,000 scores. Each has its own result, in the same order.
+     * @param {string} board
+     * @param {Score[]} scores
+     * @param {WriteOptions & Condition & { season?: string, seasonRanks?: boolean }} [options]
+     * @returns {Promise<(Receipt | Refusal)[]>}
+     */
+    submitMany(board: string, scores: Score[], { season, seasonRanks, ifMatch, key, since, signal }?: WriteOptions & Condition & {
+        season?: string;
+        seasonRanks?: boolean;
+    }): Promise<(Receipt | Refusal)[]>;
+    /**
+     * Opens an outbox, which keeps scores on the device, and repeats each until it is settled.
+     * @param {string} owner The player who is logged in. The stored scores of other owners are left alone.
+     *   An owner must never switch between a player token and an API key, or a score could count twice.
+     * @param {OutboxOptions} [options]
+     */
+    outbox(owner: string, options?: OutboxOptions): Outbox;
+    /**
+     * Yields a whole ranking, in pages of `n` rows.
+     * @param {string} board
+     * @param {QueryOptions & { season?: string, n?: number }} [options]
+     * @returns {AsyncGenerator<Page, void, void>}
+     */
+    pages(board: string, options?: QueryOptions & {
+        season?: string;
+        n?: number;
+    }): AsyncGenerator<Page, void, void>;
+    /**
+     * Calls any route that takes and returns JSON.
+     * @param {string} method
+     * @param {string} route As in `docs/interface.md`, such as `/v1/bans/{player}`.
+     * @param {RequestOptions & { params?: Params }} [options] `params` fill the route;
+     *   the others go into the query. `withEtag` adds the field `etag` to the answer.
+     * @returns {Promise<any>} `null` if a read still has the tag in `ifNoneMatch`.
+     */
+    request(method: string, route: string, { params, body, key, since, signal, consistency, minIndex, ifMatch, ifNoneMatch, withEtag }?: RequestOptions & {
+        params?: Params;
+    }): Promise<any>;
+    /**
+     * Yields the first `n` rows whenever they change, until `signal` aborts or the loop is left.
+     * Once it has a list, it reconnects without a time limit, and throws only if it is refused for good.
+     * @param {string} board
+     * @param {ReadOptions & { n?: number, metadata?: boolean }} [options]
+     * @returns {AsyncGenerator<List, void, void>}
+     */
+    follow(board: string, { signal, ...query }?: ReadOptions & {
+        n?: number;
+        metadata?: boolean;
+    }): AsyncGenerator<List, void, void>;
+}
+export type ReadOptions = {
+    season?: string;
+    signal?: AbortSignal;
+};
+export type WriteOptions = {
+    /**
+     * The idempotency key, to repeat a write whose outcome is unknown.
+     */
+    key?: string | undefined;
+    /**
+     * The `since` of the error that has this `key`.
+     */
+    since?: number | undefined;
+    signal?: AbortSignal | undefined;
+};
+export type QueryOptions = {
+    /**
+     * With `session`, the answer reflects all that this client has written or read.
+     */
+    consistency?: Consistency | undefined;
+    /**
+     * The answer also reflects this `index`, for example of another client's receipt.
+     */
+    minIndex?: number | undefined;
+    signal?: AbortSignal | undefined;
+};
+export type Condition = {
+    /**
+     * An `etag`. If it is out of date, the write fails with `condition_failed`.
+     */
+    ifMatch?: string;
+};
+export type RequestOptions = WriteOptions & QueryOptions & Condition & {
+    body?: unknown;
+    ifNoneMatch?: string;
+    withEtag?: boolean;
+};
+export type Params = Record<string, string | number | boolean | undefined>;
+export type List = {
+    rows: Row[];
+    /**
+     * False while the stream reconnects: the rows may be old.
+     */
+    live: boolean;
+    /**
+     * The log entry that the rows reflect.
+     */
+    index: number;
+    season: string;
+    ended: boolean;
+    sealed: boolean;
+    ranking: "ordinal" | "competition" | "dense";
+};
+export type Follower = {
+    /**
+     * The stream.
+     */
+    target: string;
+    /**
+     * A small read that has the ranking's `ETag`.
+     */
+    probe: string;
+    signal?: AbortSignal;
+    streamsMax: number;
+    list?: List;
+    /**
+     * The list is at least as new as this tag.
+     */
+    etag?: string | null;
+    /**
+     * Whether the next stream continues from the list.
+     */
+    resumes: boolean;
+    failures: number;
+    onBudgetChange?: () => void;
+};
+export type OutboxEntry = {
+    /**
+     * Its idempotency key, which identifies it in all tabs.
+     */
+    key: string;
+    board: string;
+    player: string;
+    score: number;
+    /**
+     * Milliseconds since 1970, by the device's clock.
+     */
+    madeAt: number;
+    /**
+     * What the caller has stored with it.
+     */
+    note: any;
+    /**
+     * Covers all attempts of all tabs.
+     */
+    state: "waiting" | "counted" | "refused" | "unknown" | "gone";
+    /**
+     * False if the score would not survive this page.
+     */
+    isStored: boolean;
+    /**
+     * Once it has counted.
+     */
+    receipt?: Receipt | undefined;
+    /**
+     * Of the answer with the receipt.
+     */
+    headers?: Headers | undefined;
+    /**
+     * Why the last attempt failed, perhaps that of the score before this one.
+     * Its `outcome` covers only that attempt.
+     */
+    error?: LeaderboardError | undefined;
+};
+export type OutboxOptions = {
+    /**
+     * Called for each new or stored score, and after each attempt.
+     */
+    onChange?: ((entry: OutboxEntry) => void) | undefined;
+    /**
+     * By default `localStorage`.
+     */
+    storage?: Pick<Storage, "length" | "key" | "getItem" | "setItem" | "removeItem"> | undefined;
+    /**
+     * Closes the outbox. Its scores stay for the next outbox of this owner.
+     */
+    signal?: AbortSignal | undefined;
+};
 export type StoredScore = {
     board: string;
     /**
@@ -589,29 +619,6 @@ export declare class Outbox {
      */
     dismiss(key: string): void;
 }
-export type Follower = {
-    /**
-     * The stream.
-     */
-    target: string;
-    /**
-     * A small read that has the ranking's `ETag`.
-     */
-    probe: string;
-    signal?: AbortSignal;
-    streamsMax: number;
-    list?: List;
-    /**
-     * The list is at least as new as this tag.
-     */
-    etag?: string | null;
-    /**
-     * Whether the next stream continues from the list.
-     */
-    resumes: boolean;
-    failures: number;
-    onBudgetChange?: () => void;
-};
 export type ErrorCode = "aborted" | "board_exists" | "board_not_empty" | "board_of_votes" | "body_too_large" | "change_in_progress" | "clocks_apart" | "condition_failed" | "conflicting_parameters" | "cross_origin" | "deadline_passed" | "disk_full" | "duplicate_parameter" | "head_too_large" | "idempotency_key_expired" | "idempotency_key_reused" | "incomplete_body" | "internal" | "interrupted" | "invalid_address" | "invalid_cursor" | "invalid_header" | "invalid_name" | "invalid_rules" | "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" | "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" | "missing_parameter" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" | "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "out_of_range" | "overloaded" | "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" | "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" | "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" | "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_cluster" | "wrong_type";
 export type Consistency = "linearizable" | "leader" | "session" | "stale";
 export type SeasonRank = {
@@ -942,6 +949,7 @@ export type RenamedPlayer = {
     player: string;
     boards: number;
 };
+export {};
 /**
  * @typedef {"aborted" | "board_exists" | "board_not_empty" | "board_of_votes" | "body_too_large" | "change_in_progress" |
  *   "clocks_apart" | "condition_failed" | "conflicting_parameters" | "cross_origin" | "deadline_passed" | "disk_full" |
