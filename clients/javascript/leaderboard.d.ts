@@ -526,7 +526,7 @@ export type OutboxEntry = {
      */
     state: "waiting" | "counted" | "refused" | "unknown" | "gone";
     /**
-     * False if the score would not survive this page.
+     * Whether the score is on the device, and would survive this page and a crash of the browser.
      */
     isStored: boolean;
     /**
@@ -549,7 +549,7 @@ export type OutboxOptions = {
      */
     onChange?: ((entry: OutboxEntry) => void) | undefined;
     /**
-     * By default `localStorage`.
+     * Takes the place of IndexedDB.
      */
     storage?: Pick<Storage, "length" | "key" | "getItem" | "setItem" | "removeItem"> | undefined;
     /**
@@ -557,31 +557,18 @@ export type OutboxOptions = {
      */
     signal?: AbortSignal | undefined;
 };
-export type StoredScore = {
-    board: string;
-    /**
-     * The whole body of the request.
-     */
-    body: {
-        player: string;
-        score: number;
-    };
-    /**
-     * Null until the first attempt.
-     */
-    since: number | null;
-    madeAt: number;
-    note: unknown;
-};
-export type HeldScore = StoredScore & Pick<OutboxEntry, "key" | "state"> & {
+export type HeldScore = StoredScore & {
+    key: string;
+    state: OutboxEntry["state"];
     triedAt: number;
+    isWriting: boolean;
 };
 /**
  * Keeps each score on the device until its outcome is known. `Leaderboard.outbox` opens one.
  *
  * Invariant: a score's key and `Idempotency-Since` are stored before its first attempt, and never change.
  * So any tab may send any score at any time, and a tab may die at any point: the cluster counts at most one copy.
- * Each score is an item of its own in the storage, so tabs need no lock. No tab sends a score whose item is gone.
+ * A score that cannot be stored lives only in the page. No tab sends a score whose item is gone, or has become an outcome.
  */
 export declare class Outbox {
     #private;
@@ -597,7 +584,7 @@ export declare class Outbox {
         body?: string;
     }, read: (response: Response) => Promise<T>) => Promise<T>, { onChange, storage, signal }: OutboxOptions);
     /**
-     * Stores a score, and begins to send it. Throws a `RangeError` if the outbox is full.
+     * Begins to store a score, and then sends it. Throws a `RangeError` if the outbox is full.
      * @param {string} board
      * @param {string} player
      * @param {number | bigint} score
@@ -619,6 +606,54 @@ export declare class Outbox {
      */
     dismiss(key: string): void;
 }
+export type SendResult = Pick<OutboxEntry, "state" | "receipt" | "headers" | "error">;
+export type StoredScore = {
+    board: string;
+    /**
+     * The whole body of the request.
+     */
+    body: {
+        player: string;
+        score: number;
+    };
+    /**
+     * Null until the first attempt.
+     */
+    since: number | null;
+    madeAt: number;
+    note: unknown;
+    /**
+     * Of an item that the client of 0.2.0 has in `localStorage`.
+     */
+    isCopy?: true | undefined;
+};
+export type StoredOutcome = {
+    state: "counted" | "refused" | "gone";
+    settledAt: number;
+    receipt?: OutboxEntry["receipt"];
+    error?: ({
+        code: string;
+        detail: string;
+    } & Partial<Pick<LeaderboardError, "outcome" | "retry" | "status">>) | undefined;
+    /**
+     * Of the answer with the receipt or the error.
+     */
+    headers?: [string, string][] | undefined;
+};
+export type StoredItem = StoredScore | StoredOutcome;
+export type Change = (item: StoredItem | undefined) => StoredItem | undefined;
+export type ItemStore = {
+    /**
+     * Calls `use` as soon as it has them.
+     */
+    read: (use: (items: Map<string, StoredItem>) => void) => Promise<void>;
+    /**
+     * Goes on if the page is left.
+     */
+    write: (key: string, item: StoredItem) => Promise<unknown>;
+    update: (key: string, change: Change) => Promise<StoredItem | undefined>;
+    watch?: (onOutcome: () => void, signal: AbortSignal | undefined) => void;
+};
 export type ErrorCode = "aborted" | "board_exists" | "board_not_empty" | "board_of_votes" | "body_too_large" | "change_in_progress" | "clocks_apart" | "condition_failed" | "conflicting_parameters" | "cross_origin" | "deadline_passed" | "disk_full" | "duplicate_parameter" | "head_too_large" | "idempotency_key_expired" | "idempotency_key_reused" | "incomplete_body" | "internal" | "interrupted" | "invalid_address" | "invalid_cursor" | "invalid_header" | "invalid_name" | "invalid_rules" | "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" | "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" | "missing_parameter" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" | "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "out_of_range" | "overloaded" | "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" | "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" | "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" | "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_cluster" | "wrong_type";
 export type Consistency = "linearizable" | "leader" | "session" | "stale";
 export type SeasonRank = {

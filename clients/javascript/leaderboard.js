@@ -1312,7 +1312,7 @@ function isHidden() {
  * @property {number} madeAt Milliseconds since 1970, by the device's clock.
  * @property {any} note What the caller has stored with it.
  * @property {"waiting" | "counted" | "refused" | "unknown" | "gone"} state Covers all attempts of all tabs.
- * @property {boolean} isStored False if the score would not survive this page.
+ * @property {boolean} isStored Whether the score is on the device, and would survive this page and a crash of the browser.
  * @property {Receipt | undefined} [receipt] Once it has counted.
  * @property {Headers | undefined} [headers] Of the answer with the receipt.
  * @property {LeaderboardError | undefined} [error] Why the last attempt failed, perhaps that of the score before this one.
@@ -1321,11 +1321,12 @@ function isHidden() {
 /**
  * @typedef {object} OutboxOptions
  * @property {((entry: OutboxEntry) => void) | undefined} [onChange] Called for each new or stored score, and after each attempt.
- * @property {Pick<Storage, "length" | "key" | "getItem" | "setItem" | "removeItem"> | undefined} [storage] By default `localStorage`.
+ * @property {Pick<Storage, "length" | "key" | "getItem" | "setItem" | "removeItem"> | undefined} [storage] Takes the place of IndexedDB.
  * @property {AbortSignal | undefined} [signal] Closes the outbox. Its scores stay for the next outbox of this owner.
  */
+/** @typedef {StoredScore & { key: string, state: OutboxEntry["state"], triedAt: number, isWriting: boolean }} HeldScore */
 
-/** The codes that blame a score itself. Others with these statuses, such as `tls_required`, can come of the route or an older node. */
+/** The codes that blame a score itself. Others with their statuses, such as `tls_required`, can come of the route or an older node. */
 const INVALID_SCORE = ["malformed_json", "wrong_type", "body_too_large", "invalid_name", "metadata_too_long", "out_of_range"];
 const OUTBOX_SCORES_MAX = 100;
 /** An outbox never gives up, and a page may stay open for days. */
@@ -1333,35 +1334,29 @@ const OUTBOX_BACKOFF_MAX_MS = 15_000;
 /** How often an outbox looks for scores that another tab has left. */
 const OUTBOX_SCAN_MS = 10_000;
 
-/**
- * @typedef {object} StoredScore
- * @property {string} board
- * @property {{ player: string, score: number }} body The whole body of the request.
- * @property {number | null} since Null until the first attempt.
- * @property {number} madeAt
- * @property {unknown} note
- */
-/** @typedef {StoredScore & Pick<OutboxEntry, "key" | "state"> & { triedAt: number }} HeldScore */
-
-/** @type {Map<string, string>} The items of all outboxes that the storage has refused. They last as long as the page. */
-const unstored = new Map();
+/** @type {Map<string, Map<string, StoredItem>>} The items that the device has not taken, by prefix and key. They last as long as the page. */
+const unstoredItems = new Map();
 
 /**
  * Keeps each score on the device until its outcome is known. `Leaderboard.outbox` opens one.
  *
  * Invariant: a score's key and `Idempotency-Since` are stored before its first attempt, and never change.
  * So any tab may send any score at any time, and a tab may die at any point: the cluster counts at most one copy.
- * Each score is an item of its own in the storage, so tabs need no lock. No tab sends a score whose item is gone.
+ * A score that cannot be stored lives only in the page. No tab sends a score whose item is gone, or has become an outcome.
  */
 export class Outbox {
-  #prefix;
   #attempt;
   #onChange;
-  #storage;
+  /** @type {ItemStore} */
+  #store;
+  /** @type {Map<string, StoredItem>} Overrules the store. */
+  #unstored;
   #signal;
   /** @type {Map<string, HeldScore>} The scores that are waiting or unknown, by key. */
   #held = new Map();
-  #isSending = false;
+  #isRunning = false;
+  /** @type {HeldScore | undefined} */
+  #inFlight;
   /** Ends the pause between two attempts. */
   #pause = new AbortController();
 
@@ -1371,21 +1366,23 @@ export class Outbox {
    *   read: (response: Response) => Promise<T>) => Promise<T>} attempt Sends a request once.
    * @param {OutboxOptions} options
    */
-  constructor(prefix, attempt, { onChange, storage = IS_BROWSER ? unlessThrown(() => globalThis.localStorage) : undefined, signal }) {
-    this.#prefix = prefix;
+  constructor(prefix, attempt, { onChange, storage, signal }) {
     this.#attempt = attempt;
     this.#onChange = onChange;
-    this.#storage = storage;
+    this.#store = IS_BROWSER && storage === undefined ? new DatabaseStore(prefix) : new StorageStore(prefix, storage);
+    this.#unstored = unstoredItems.get(prefix) ?? new Map();
+    unstoredItems.set(prefix, this.#unstored);
     this.#signal = signal;
     if (signal?.aborted) return;
     const scans = IS_BROWSER ? setInterval(() => this.#scan(), OUTBOX_SCAN_MS) : undefined;
+    this.#store.watch?.(() => this.#scan(), signal);
     globalThis.addEventListener?.("online", () => this.retry(), { signal });
     signal?.addEventListener("abort", () => (clearInterval(scans), this.#pause.abort()));
-    this.#scan();
+    this.#run();
   }
 
   /**
-   * Stores a score, and begins to send it. Throws a `RangeError` if the outbox is full.
+   * Begins to store a score, and then sends it. Throws a `RangeError` if the outbox is full.
    * @param {string} board
    * @param {string} player
    * @param {number | bigint} score
@@ -1400,12 +1397,10 @@ export class Outbox {
     // Later than the others, even if the clock is set back.
     const madeAt = Math.max(Date.now(), ...Array.from(this.#held.values(), (it) => it.madeAt + 1));
     const body = { player, score: exactScore(score), metadata, season, season_ranks: seasonRanks };
-    const stored = parseStoredScore(JSON.stringify({ board, body, since: null, madeAt, note }));
-    if (!stored) throw new TypeError("A score needs the name of a board, and a player's id as a string.");
+    const item = parseItem(JSON.stringify({ board, body, since: null, madeAt, note }));
+    if (!item || isOutcome(item)) throw new TypeError("A score needs the name of a board, and a player's id as a string.");
     const key = randomKey();
-    this.#store(key, stored);
-    this.#hold(key, stored);
-    this.retry();
+    this.#insert(key, item);
     return key;
   }
 
@@ -1420,88 +1415,105 @@ export class Outbox {
    */
   dismiss(key) {
     this.#held.delete(key);
-    unstored.delete(this.#prefix + key);
-    try {
-      this.#storage?.removeItem(this.#prefix + key);
-    } catch {
-      // Hides the item from later scans.
-      unstored.set(this.#prefix + key, "");
-    }
-  }
-
-  /** Takes up the scores of earlier pages and other tabs. An item that is no score is left alone. */
-  #scan() {
-    const storage = this.#storage;
-    const names = unlessThrown(() => Array.from({ length: storage?.length ?? 0 }, (_, at) => storage?.key(at) ?? "")) ?? [];
-    for (const name of [...names, ...unstored.keys()]) {
-      const key = name.slice(this.#prefix.length);
-      if (!name.startsWith(this.#prefix) || !/^[0-9a-f]{32}$/.test(key) || this.#held.has(key)) continue;
-      const stored = unlessThrown(() => this.#load(key));
-      if (stored) this.#hold(key, stored);
-    }
-  }
-
-  /** @param {string} key Throws if the storage does. */
-  #load(key) {
-    return parseStoredScore(unstored.get(this.#prefix + key) ?? this.#storage?.getItem(this.#prefix + key));
-  }
-
-  /** @param {string} key A storage that throws tells nothing. */
-  #isGone(key) {
-    return unlessThrown(() => this.#load(key) === undefined) ?? false;
+    this.#settle(key, toOutcome("gone"));
   }
 
   /**
    * @param {string} key
-   * @param {StoredScore} stored
+   * @param {StoredScore} item
    */
-  #store(key, { board, body, since, madeAt, note }) {
-    const name = this.#prefix + key;
-    // Room for the index, which a storage that has filled up meanwhile must still take.
-    const room = since === null ? " ".repeat(String(Number.MAX_SAFE_INTEGER).length) : "";
-    const text = JSON.stringify({ board, body, since, madeAt, note }) + room;
+  async #insert(key, item) {
+    const score = this.#hold(key, item);
+    score.isWriting = true;
     try {
-      if (!this.#storage) throw new Error("There is no storage.");
-      this.#storage.setItem(name, text);
-      unstored.delete(name);
+      await this.#store.write(key, item);
     } catch {
-      // An item without its `since` would pass for unsent. If it cannot be removed either, nothing is sent.
-      if (since !== null && !unstored.has(name)) this.#storage?.removeItem(name);
-      unstored.set(name, text);
+      if (this.#held.has(key)) this.#unstored.set(key, item);
+    }
+    score.isWriting = false;
+    if (this.#held.has(key)) this.#report(score, { state: "waiting" });
+    this.retry();
+    this.#run();
+  }
+
+  /**
+   * @param {string} key
+   * @param {StoredOutcome} outcome
+   */
+  async #settle(key, outcome) {
+    const wasStored = !this.#unstored.has(key) || isOutcome(this.#unstored.get(key));
+    // Hides the score from scans, for as long as the store has it.
+    this.#unstored.set(key, outcome);
+    const isWritten = await this.#store.write(key, outcome).then(() => true, () => false);
+    if (isWritten || !wasStored) this.#unstored.delete(key);
+  }
+
+  /** Takes up the scores of earlier pages and other tabs, and learns their outcomes. */
+  async #scan() {
+    try {
+      await this.#store.read((items) => {
+        this.#takeUp(items);
+        for (const score of this.#held.values()) {
+          // An attempt brings a better answer.
+          const isBusy = score.isWriting || score === this.#inFlight;
+          if (!isBusy && !items.has(score.key) && !this.#unstored.has(score.key)) this.#report(score, { state: "gone" });
+        }
+      });
+    } catch {
+      // A store that fails tells nothing of its scores.
+      this.#takeUp(new Map());
+    }
+  }
+
+  /** @param {Map<string, StoredItem>} items */
+  #takeUp(items) {
+    for (const [key, item] of new Map([...items, ...this.#unstored])) {
+      const score = this.#held.get(key);
+      if (!isOutcome(item) && !score) {
+        this.#report(this.#hold(key, item), { state: "waiting" });
+        this.#run();
+      } else if (isOutcome(item) && score && (item.state !== "gone" || score !== this.#inFlight)) {
+        this.#report(score, fromOutcome(item));
+      }
     }
   }
 
   /**
    * @param {string} key
-   * @param {StoredScore} stored
+   * @param {StoredScore} item
    */
-  #hold(key, stored) {
+  #hold(key, item) {
     /** @type {HeldScore} */
-    const score = { ...stored, key, state: "waiting", triedAt: 0 };
+    const score = { ...item, key, state: "waiting", triedAt: 0, isWriting: false };
     this.#held.set(key, score);
-    this.#report(score, {});
-    if (this.#isSending) return;
-    this.#isSending = true;
-    // After the scan, which finds the scores in any order.
-    queueMicrotask(() => this.#sendAll());
+    return score;
   }
 
-  async #sendAll() {
-    for (let failures = 0, score; !this.#signal?.aborted && (score = this.#next()); ) {
+  /** Sends until no score is waiting. */
+  async #run() {
+    if (this.#isRunning) return;
+    this.#isRunning = true;
+    // After the caller, which may be a scan.
+    await undefined;
+    for (let failures = 0; !this.#signal?.aborted; ) {
       this.#pause = new AbortController();
+      await this.#scan();
+      const score = this.#next();
+      if (!score || this.#signal?.aborted) break;
       score.triedAt = performance.now();
-      const { state, ...result } = await this.#send(score);
+      this.#inFlight = score;
+      const result = await this.#send(score);
+      this.#inFlight = undefined;
       if (this.#signal?.aborted || !this.#held.has(score.key)) continue;
-      score.state = state;
-      if (state === "counted" || state === "refused") this.dismiss(score.key);
-      if (state === "gone") this.#held.delete(score.key);
+      const { state, error } = result;
+      if (state === "counted" || state === "refused") this.#settle(score.key, toOutcome(state, result));
       for (const it of state === "waiting" ? this.#queueOf(score) : [score]) this.#report(it, result);
       failures = state === "waiting" ? failures + 1 : 0;
       if (failures === 0) continue;
-      await sleep(retryAfterMs(result.error), this.#signal);
+      await sleep(retryAfterMs(error), this.#signal);
       await sleep(backoff(failures, OUTBOX_BACKOFF_MAX_MS), this.#pause.signal);
     }
-    this.#isSending = false;
+    this.#isRunning = false;
   }
 
   /** The queues take turns, so that a score that is stuck holds up no other player or board. */
@@ -1515,23 +1527,26 @@ export class Outbox {
    * @param {HeldScore} score
    */
   #queueOf({ board, body: { player } }) {
-    const queue = [...this.#held.values()].filter((it) => it.state === "waiting" && it.board === board && it.body.player === player);
-    return queue.sort((a, b) => a.madeAt - b.madeAt);
+    const waiting = [...this.#held.values()].filter((it) => it.state === "waiting" && !it.isWriting);
+    return waiting.filter((it) => it.board === board && it.body.player === player).sort((a, b) => a.madeAt - b.madeAt);
   }
 
   /**
    * @param {HeldScore} score
-   * @returns {Promise<Pick<OutboxEntry, "state" | "receipt" | "headers" | "error">>}
+   * @returns {Promise<SendResult>}
    */
   async #send(score) {
-    if (this.#isGone(score.key)) return { state: "gone" };
     try {
-      score.since ??= await this.#chooseSince(score);
+      if (score.since === null) {
+        const item = await this.#storeSince(score.key, await this.#fetchIndex());
+        if (isOutcome(item)) return fromOutcome(item);
+        if (!item || !this.#held.has(score.key)) return { state: "gone" };
+        score.since = item.since;
+      }
     } catch (cause) {
       const error = cause instanceof LeaderboardError ? cause : new LeaderboardError("no_answer", `The storage failed: ${cause}`, { cause });
       return { state: "waiting", error };
     }
-    if (score.since === null) return { state: "gone" };
     const headers = { "Content-Type": "application/json", "Idempotency-Key": score.key, "Idempotency-Since": String(score.since) };
     return this.#attempt(scoresPath(score.board), { method: "POST", headers, body: JSON.stringify(score.body) }, async (response) => {
       const receipt = parseJson(await response.text());
@@ -1540,33 +1555,56 @@ export class Outbox {
     }).catch((error) => ({ state: stateAfter(error), error }));
   }
 
-  /**
-   * The index comes from the service just before the first attempt, so a score that was made offline is never in doubt.
-   * @param {HeldScore} score
-   * @returns {Promise<number | null>} Null if the score is gone by then.
-   */
-  async #chooseSince(score) {
-    const index = await this.#attempt("/readyz?level=stale", { headers: {} }, async (response) => {
+  /** The index comes from the service just before the first attempt, so a score that was made offline is never in doubt. */
+  #fetchIndex() {
+    return this.#attempt("/readyz?level=stale", { headers: {} }, async (response) => {
       await response.text();
       const index = parseIndex(response.headers.get("Raft-Index"));
       if (index === undefined || response.headers.get("Raft-Cluster") === "unconfirmed") throw unexpected(response);
       return index;
     });
-    // Read after the index: if no tab has stored one by now, this index precedes every attempt.
-    const stored = this.#load(score.key);
-    if (!stored) return null;
-    if (stored.since === null) this.#store(score.key, { ...stored, since: index });
-    return stored.since ?? index;
   }
 
   /**
-   * @param {HeldScore} score
-   * @param {Pick<OutboxEntry, "receipt" | "headers" | "error">} result
+   * Reads the item after the index: if no tab has stored one by now, this index precedes every attempt.
+   * @param {string} key
+   * @param {number} index
+   * @returns {Promise<StoredItem | undefined>} The item as it is then.
    */
-  #report({ key, board, body: { player, score }, madeAt, note, state }, result) {
-    const isStored = Boolean(unlessThrown(() => this.#storage?.getItem(this.#prefix + key)));
+  async #storeSince(key, index) {
+    /** @param {StoredItem | undefined} item */
+    const withIndex = (item) => (isUnsent(item) ? { ...item, since: index } : item);
+    try {
+      const item = await this.#store.update(key, (it) => withIndex(it ?? this.#unstored.get(key)));
+      if (!isOutcome(this.#unstored.get(key))) this.#unstored.delete(key);
+      return item;
+    } catch {
+      /** @type {StoredItem | undefined} */
+      let item;
+      // An item without its `since` would pass for unsent. If a stored score cannot be removed either, it is not sent.
+      const kept = await this.#store.update(key, (it) => (isUnsent((item = it)) ? undefined : it)).catch((error) => {
+        if (!this.#unstored.has(key)) throw error;
+      });
+      if (kept) return kept;
+      item = withIndex(this.#unstored.get(key) ?? item);
+      if (item) this.#unstored.set(key, item);
+      return item;
+    }
+  }
+
+  /**
+   * Takes on the result's state, and tells the caller.
+   * @param {HeldScore} held
+   * @param {SendResult} result
+   */
+  #report(held, result) {
+    const { key, board, body: { player, score }, madeAt, note } = held;
+    held.state = result.state;
+    if (held.state !== "waiting" && held.state !== "unknown") this.#held.delete(key);
+    const isStored = this.#held.has(key) && !this.#unstored.has(key);
+    if (this.#signal?.aborted) return;
     // Later, so that the callback can use the outbox, and its exceptions stop no score.
-    queueMicrotask(() => this.#onChange?.({ key, board, player, score, madeAt, note, state, isStored, ...result }));
+    queueMicrotask(() => this.#onChange?.({ key, board, player, score, madeAt, note, isStored, ...result }));
   }
 }
 
@@ -1582,17 +1620,96 @@ function stateAfter({ code, headers }) {
   return INVALID_SCORE.includes(code) ? "refused" : "waiting";
 }
 
+// What a device keeps of a score: an item, whose name ends with the score's key, and whose value is JSON.
+
+/** @typedef {Pick<OutboxEntry, "state" | "receipt" | "headers" | "error">} SendResult */
+/**
+ * @typedef {object} StoredScore
+ * @property {string} board
+ * @property {{ player: string, score: number }} body The whole body of the request.
+ * @property {number | null} since Null until the first attempt.
+ * @property {number} madeAt
+ * @property {unknown} note
+ * @property {true | undefined} [isCopy] Of an item that the client of 0.2.0 has in `localStorage`.
+ */
+/**
+ * @typedef {object} StoredOutcome Takes the place of a score that no tab may send again.
+ * @property {"counted" | "refused" | "gone"} state
+ * @property {number} settledAt
+ * @property {OutboxEntry["receipt"]} [receipt]
+ * @property {{ code: string, detail: string } & Partial<Pick<LeaderboardError, "outcome" | "retry" | "status">> | undefined} [error]
+ * @property {[string, string][] | undefined} [headers] Of the answer with the receipt or the error.
+ */
+/** @typedef {StoredScore | StoredOutcome} StoredItem */
+/** @typedef {(item: StoredItem | undefined) => StoredItem | undefined} Change Without a result, the item is removed. */
+/**
+ * @typedef {object} ItemStore The items of one owner on the device, by key. A call that rejects has changed none.
+ * @property {(use: (items: Map<string, StoredItem>) => void) => Promise<void>} read Calls `use` as soon as it has them.
+ * @property {(key: string, item: StoredItem) => Promise<unknown>} write Goes on if the page is left.
+ * @property {(key: string, change: Change) => Promise<StoredItem | undefined>} update
+ * @property {(onOutcome: () => void, signal: AbortSignal | undefined) => void} [watch]
+ */
+
+/**
+ * @param {StoredItem | undefined} item
+ * @returns {item is StoredOutcome}
+ */
+function isOutcome(item) {
+  return item !== undefined && "state" in item;
+}
+
+/**
+ * @param {StoredItem | undefined} item
+ * @returns {item is StoredScore & { since: null }}
+ */
+function isUnsent(item) {
+  return item !== undefined && !isOutcome(item) && item.since === null;
+}
+
+/**
+ * @param {StoredOutcome["state"]} state
+ * @param {Omit<SendResult, "state">} [result]
+ * @returns {StoredOutcome}
+ */
+function toOutcome(state, { receipt, error, headers = error?.headers } = {}) {
+  const detail = error?.message.slice(`${error.code}: `.length) ?? "";
+  const plainError = error && { code: error.code, detail, outcome: error.outcome, retry: error.retry, status: error.status };
+  return { state, settledAt: Date.now(), receipt, error: plainError, headers: headers && [...headers] };
+}
+
+/**
+ * @param {StoredOutcome} outcome
+ * @returns {SendResult}
+ */
+function fromOutcome({ state, receipt, error, headers: pairs }) {
+  const headers = unlessThrown(() => new Headers(pairs));
+  if (error) return { state, error: new LeaderboardError(error.code, error.detail, { ...error, headers }) };
+  return receipt ? { state, receipt, headers } : { state };
+}
+
 /**
  * @param {string | null | undefined} text
- * @returns {StoredScore | undefined} Nothing if it cannot be sent.
+ * @returns {StoredItem | undefined} Nothing if it is damaged beyond use.
  */
-function parseStoredScore(text) {
-  const { board, body, since, madeAt, note } = unlessThrown(() => JSON.parse(text ?? "")) ?? {};
+function parseItem(text) {
+  const item = unlessThrown(() => JSON.parse(text ?? "")) ?? {};
+  if (["counted", "refused", "gone"].includes(item.state)) return item;
+  const { board, body, since, madeAt, note, isCopy } = item;
   const hasBoard = typeof board === "string" && unlessThrown(() => scoresPath(board));
   if (!hasBoard || typeof body?.player !== "string" || !Number.isSafeInteger(body.score)) return undefined;
   // 0 precedes every attempt.
   const isValid = since === null || (Number.isSafeInteger(since) && since >= 0);
-  return { board, body, since: isValid ? since : 0, madeAt: Number.isSafeInteger(madeAt) ? madeAt : 0, note };
+  return { board, body, since: isValid ? since : 0, madeAt: Number.isSafeInteger(madeAt) ? madeAt : 0, note, isCopy };
+}
+
+/**
+ * @param {string} prefix
+ * @param {string} name
+ * @returns {string[]} The key in the name, if it is that of an item.
+ */
+function keyIn(prefix, name) {
+  const key = name.slice(prefix.length);
+  return name.startsWith(prefix) && /^[0-9a-f]{32}$/.test(key) ? [key] : [];
 }
 
 /** @param {string} board */
@@ -1610,6 +1727,302 @@ function unlessThrown(action) {
     return action();
   } catch {
     return undefined;
+  }
+}
+
+// An outbox's items in IndexedDB, whose transactions order the tabs, and are on disk when they complete.
+//
+// `localStorage` reaches the disk up to a minute late, so a crash can undo any write or removal there. It has only these items:
+//
+//   PREFIX KEY          A score of the client of 0.2.0, whose tabs may still be open. It stays until the score is settled.
+//   PREFIX copied KEY   Is written after that item. If only the item is missing, such a tab has removed it, and no crash.
+//   PREFIX staged KEY   A write whose transaction has not ended. Leaving the page would abort that.
+//
+// Invariant: the database overrules these items, and keeps a score's outcome until their removal is on disk.
+
+const DATABASE = "leaderboard outbox";
+const OBJECT_STORE = "items";
+const [COPIED, STAGED] = ["copied ", "staged "];
+/** Ten times the delay of `localStorage`. */
+const OUTCOME_AGE_MIN_MS = 600_000;
+/** So many stay for longer, for tabs that sleep. */
+const OUTCOMES_KEPT = 100;
+
+/** @implements {ItemStore} */
+class DatabaseStore {
+  #prefix;
+
+  /** @param {string} prefix Of the names of its items. */
+  constructor(prefix) {
+    this.#prefix = prefix;
+  }
+
+  /** @param {(items: Map<string, StoredItem>) => void} use */
+  async read(use) {
+    /** @param {(items: Map<string, StoredItem>) => Map<string, Change>} plan */
+    const readAll = (plan) => this.#transact(globalThis.IDBKeyRange.bound(this.#prefix, `${this.#prefix}\uffff`), plan);
+    // A full disk must not hide the scores that the database has.
+    use(await readAll((items) => this.#planTidying(items)).catch(() => readAll(() => new Map())));
+  }
+
+  /**
+   * @param {string} key
+   * @param {StoredItem} item
+   */
+  write(key, item) {
+    const [name, text] = [this.#prefix + STAGED + key, JSON.stringify(item)];
+    unlessThrown(() => globalThis.localStorage.setItem(name, text));
+    return this.update(key, (stored) => furthest(stored, item)).finally(() => removeLocal(name, text));
+  }
+
+  /**
+   * @param {string} key
+   * @param {Change} change
+   */
+  async update(key, change) {
+    return (await this.#transact(this.#prefix + key, () => new Map([[key, change]]))).get(key);
+  }
+
+  /**
+   * @param {() => void} onOutcome
+   * @param {AbortSignal | undefined} signal
+   */
+  watch(onOutcome, signal) {
+    const channel = unlessThrown(() => new BroadcastChannel(this.#prefix));
+    channel?.addEventListener("message", onOutcome);
+    signal?.addEventListener("abort", () => channel?.close());
+  }
+
+  #announce() {
+    const channel = new BroadcastChannel(this.#prefix);
+    channel.postMessage(null);
+    channel.close();
+  }
+
+  /**
+   * Reads items, and changes those that `plan` names, in one transaction.
+   * @param {string | IDBKeyRange} names
+   * @param {(items: Map<string, StoredItem>) => Map<string, Change>} plan
+   * @returns {Promise<Map<string, StoredItem>>} The items as they are on disk then.
+   */
+  async #transact(names, plan) {
+    /** @type {Map<string, StoredItem>} */
+    const items = new Map();
+    const sequels = await readAndWrite(names, (records, store) => {
+      for (const { name, text } of records) {
+        const [[key], item] = [keyIn(this.#prefix, name), parseItem(text)];
+        if (key && item) items.set(key, item);
+      }
+      return Array.from(plan(items), ([key, change]) => this.#change(store, items, key, change));
+    });
+    for (const sequel of sequels) sequel();
+    return items;
+  }
+
+  /**
+   * Moves in what `localStorage` has, and drops old outcomes.
+   * @param {Map<string, StoredItem>} items
+   * @returns {Map<string, Change>}
+   */
+  #planTidying(items) {
+    const outcomes = [...items].flatMap(([key, item]) => (isOutcome(item) ? [{ key, age: Date.now() - item.settledAt }] : []));
+    const old = outcomes.sort((a, b) => a.age - b.age).slice(OUTCOMES_KEPT).filter((it) => it.age > OUTCOME_AGE_MIN_MS);
+    /** @type {Map<string, Change>} */
+    const plan = new Map(old.map(({ key }) => [key, () => undefined]));
+    for (const name of unlessThrown(() => Object.keys(globalThis.localStorage)) ?? []) {
+      for (const key of ["", COPIED, STAGED].flatMap((kind) => keyIn(this.#prefix + kind, name))) plan.set(key, (it) => it);
+    }
+    return plan;
+  }
+
+  /**
+   * @param {IDBObjectStore} store
+   * @param {Map<string, StoredItem>} items
+   * @param {string} key
+   * @param {Change} change Gets the item with all that `localStorage` adds to it.
+   * @returns {() => void} What remains to do when the transaction has completed.
+   */
+  #change(store, items, key, change) {
+    const [name, stagedName] = [this.#prefix + key, this.#prefix + STAGED + key];
+    const [before, staged, old] = [items.get(key), readLocal(stagedName), parseItem(readLocal(name))];
+    let item = change(this.#withOldItem(key, furthest(before, parseItem(staged)), old));
+    // Their removal has yet to reach the disk.
+    if (isOutcome(item) && (old || staged)) item = { ...item, settledAt: Date.now() };
+    // Before any attempt, or a tab of 0.2.0 would choose a later index.
+    if (isUnsent(old) && item && !isOutcome(item) && item.since !== null) {
+      globalThis.localStorage.setItem(name, JSON.stringify({ ...old, since: item.since }));
+    }
+    const text = JSON.stringify(item);
+    const isChanged = text !== JSON.stringify(before);
+    if (isChanged && item) store.put({ name, text });
+    if (isChanged && !item) store.delete(name);
+    if (item) items.set(key, item);
+    else items.delete(key);
+    return () => {
+      if (staged) removeLocal(stagedName, staged);
+      if (item ? isOutcome(item) : isChanged) for (const it of [name, this.#prefix + COPIED + key]) removeLocal(it);
+      if (isOutcome(item) && isChanged) unlessThrown(() => this.#announce());
+    };
+  }
+
+  /**
+   * Adds what the client of 0.2.0 has done with the score.
+   * @param {string} key
+   * @param {StoredItem | undefined} item
+   * @param {StoredItem | undefined} old That client's item.
+   * @returns {StoredItem | undefined}
+   */
+  #withOldItem(key, item, old) {
+    if (isOutcome(item)) return item;
+    const mark = this.#prefix + COPIED + key;
+    if (old && !isOutcome(old)) {
+      unlessThrown(() => globalThis.localStorage.setItem(mark, "1"));
+      return { ...(item ?? old), since: item?.since ?? old.since, isCopy: true };
+    }
+    if (!item?.isCopy) return item;
+    // Without the mark, the item is lost, perhaps with the index of an attempt. 0 precedes every attempt.
+    return readLocal(mark) ? toOutcome("gone") : { ...item, since: item.since ?? 0 };
+  }
+}
+
+/**
+ * Of two items of a score, the one that tells more. A score may count although it was dismissed.
+ * @param {StoredItem | undefined} stored
+ * @param {StoredItem | undefined} written
+ */
+function furthest(stored, written) {
+  if (isOutcome(stored) && stored.state !== "gone") return stored;
+  return isOutcome(written) ? written : (stored ?? written);
+}
+
+/** @param {string} name */
+function readLocal(name) {
+  return unlessThrown(() => globalThis.localStorage.getItem(name));
+}
+
+/**
+ * @param {string} name
+ * @param {string} [text] If the item has another value by now, it stays.
+ */
+function removeLocal(name, text) {
+  if (text === undefined || readLocal(name) === text) unlessThrown(() => globalThis.localStorage.removeItem(name));
+}
+
+/** @type {Promise<IDBDatabase> | undefined} All outboxes of a page share it, so their transactions run in the order of the calls. */
+let connection;
+
+/** @returns {Promise<IDBDatabase>} */
+function openDatabase() {
+  return new Promise((resolve, reject) => {
+    const request = globalThis.indexedDB.open(DATABASE, 1);
+    request.onupgradeneeded = () => request.result.createObjectStore(OBJECT_STORE, { keyPath: "name" });
+    request.onerror = () => reject(request.error);
+    request.onsuccess = () => {
+      const database = request.result;
+      database.onversionchange = database.onclose = () => (database.close(), (connection = undefined));
+      resolve(database);
+    };
+  });
+}
+
+/**
+ * Reads, and then writes, in one transaction. Resolves when that is on disk.
+ * @template T
+ * @param {string | IDBKeyRange} names
+ * @param {(records: { name: string, text: string }[], store: IDBObjectStore) => T} act
+ * @returns {Promise<T>}
+ */
+async function readAndWrite(names, act) {
+  const opening = (connection ??= openDatabase());
+  let transaction;
+  try {
+    transaction = (await opening).transaction(OBJECT_STORE, "readwrite", { durability: "strict" });
+  } catch (error) {
+    if (connection === opening) connection = undefined;
+    throw error;
+  }
+  const store = transaction.objectStore(OBJECT_STORE);
+  const request = store.getAll(names);
+  return new Promise((resolve, reject) => {
+    /** @type {unknown} */
+    let failure;
+    request.onsuccess = () => {
+      try {
+        const result = act(request.result, store);
+        transaction.oncomplete = () => resolve(result);
+      } catch (error) {
+        failure = error;
+        transaction.abort();
+      }
+    };
+    transaction.onabort = () => reject(failure ?? transaction.error);
+  });
+}
+
+// An outbox's items in its option `storage`.
+
+/**
+ * Each call has done its work when it returns. The storage keeps no outcomes: a settled score leaves it.
+ * @implements {ItemStore}
+ */
+class StorageStore {
+  #prefix;
+  #storage;
+
+  /**
+   * @param {string} prefix Of the names of its items.
+   * @param {OutboxOptions["storage"]} storage Without it, each score is refused.
+   */
+  constructor(prefix, storage) {
+    this.#prefix = prefix;
+    this.#storage = storage;
+  }
+
+  /** @param {(items: Map<string, StoredItem>) => void} use */
+  async read(use) {
+    const names = Array.from({ length: this.#storage?.length ?? 0 }, (_, at) => this.#storage?.key(at) ?? "");
+    const items = new Map();
+    for (const key of names.flatMap((name) => keyIn(this.#prefix, name))) {
+      const item = this.#load(key);
+      if (item) items.set(key, item);
+    }
+    use(items);
+  }
+
+  /**
+   * @param {string} key
+   * @param {StoredItem} item
+   */
+  async write(key, item) {
+    this.#save(key, item);
+  }
+
+  /**
+   * @param {string} key
+   * @param {Change} change
+   */
+  async update(key, change) {
+    const before = this.#load(key);
+    const item = change(before);
+    if (item !== before) this.#save(key, item);
+    return item;
+  }
+
+  /** @param {string} key */
+  #load(key) {
+    return parseItem(this.#storage?.getItem(this.#prefix + key));
+  }
+
+  /**
+   * @param {string} key
+   * @param {StoredItem | undefined} item
+   */
+  #save(key, item) {
+    if (!item || isOutcome(item)) return this.#storage?.removeItem(this.#prefix + key);
+    if (!this.#storage) throw new Error("There is no storage.");
+    // Room for the index, which a storage that has filled up meanwhile must still take.
+    const room = item.since === null ? " ".repeat(String(Number.MAX_SAFE_INTEGER).length) : "";
+    this.#storage.setItem(this.#prefix + key, JSON.stringify(item) + room);
   }
 }
 

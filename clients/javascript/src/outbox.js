@@ -1,7 +1,11 @@
 // The outbox, which sends the scores that a device keeps.
+import { DatabaseStore } from "./database-store.js";
 import { LeaderboardError, retryAfterMs, unexpected } from "./errors.js";
-import { exactScore, expandRoute, IS_BROWSER, parseIndex, parseJson, randomKey } from "./requests.js";
+import { fromOutcome, isOutcome, isUnsent, parseItem, scoresPath, toOutcome } from "./items.js";
+import { exactScore, IS_BROWSER, parseIndex, parseJson, randomKey } from "./requests.js";
+import { StorageStore } from "./storage-store.js";
 import { backoff, sleep } from "./time.js";
+/** @import { ItemStore, SendResult, StoredItem, StoredOutcome, StoredScore } from "./items.js" */
 /** @import { Receipt } from "./schema.js" */
 
 /**
@@ -13,7 +17,7 @@ import { backoff, sleep } from "./time.js";
  * @property {number} madeAt Milliseconds since 1970, by the device's clock.
  * @property {any} note What the caller has stored with it.
  * @property {"waiting" | "counted" | "refused" | "unknown" | "gone"} state Covers all attempts of all tabs.
- * @property {boolean} isStored False if the score would not survive this page.
+ * @property {boolean} isStored Whether the score is on the device, and would survive this page and a crash of the browser.
  * @property {Receipt | undefined} [receipt] Once it has counted.
  * @property {Headers | undefined} [headers] Of the answer with the receipt.
  * @property {LeaderboardError | undefined} [error] Why the last attempt failed, perhaps that of the score before this one.
@@ -22,11 +26,12 @@ import { backoff, sleep } from "./time.js";
 /**
  * @typedef {object} OutboxOptions
  * @property {((entry: OutboxEntry) => void) | undefined} [onChange] Called for each new or stored score, and after each attempt.
- * @property {Pick<Storage, "length" | "key" | "getItem" | "setItem" | "removeItem"> | undefined} [storage] By default `localStorage`.
+ * @property {Pick<Storage, "length" | "key" | "getItem" | "setItem" | "removeItem"> | undefined} [storage] Takes the place of IndexedDB.
  * @property {AbortSignal | undefined} [signal] Closes the outbox. Its scores stay for the next outbox of this owner.
  */
+/** @typedef {StoredScore & { key: string, state: OutboxEntry["state"], triedAt: number, isWriting: boolean }} HeldScore */
 
-/** The codes that blame a score itself. Others with these statuses, such as `tls_required`, can come of the route or an older node. */
+/** The codes that blame a score itself. Others with their statuses, such as `tls_required`, can come of the route or an older node. */
 const INVALID_SCORE = ["malformed_json", "wrong_type", "body_too_large", "invalid_name", "metadata_too_long", "out_of_range"];
 const OUTBOX_SCORES_MAX = 100;
 /** An outbox never gives up, and a page may stay open for days. */
@@ -34,35 +39,29 @@ const OUTBOX_BACKOFF_MAX_MS = 15_000;
 /** How often an outbox looks for scores that another tab has left. */
 const OUTBOX_SCAN_MS = 10_000;
 
-/**
- * @typedef {object} StoredScore
- * @property {string} board
- * @property {{ player: string, score: number }} body The whole body of the request.
- * @property {number | null} since Null until the first attempt.
- * @property {number} madeAt
- * @property {unknown} note
- */
-/** @typedef {StoredScore & Pick<OutboxEntry, "key" | "state"> & { triedAt: number }} HeldScore */
-
-/** @type {Map<string, string>} The items of all outboxes that the storage has refused. They last as long as the page. */
-const unstored = new Map();
+/** @type {Map<string, Map<string, StoredItem>>} The items that the device has not taken, by prefix and key. They last as long as the page. */
+const unstoredItems = new Map();
 
 /**
  * Keeps each score on the device until its outcome is known. `Leaderboard.outbox` opens one.
  *
  * Invariant: a score's key and `Idempotency-Since` are stored before its first attempt, and never change.
  * So any tab may send any score at any time, and a tab may die at any point: the cluster counts at most one copy.
- * Each score is an item of its own in the storage, so tabs need no lock. No tab sends a score whose item is gone.
+ * A score that cannot be stored lives only in the page. No tab sends a score whose item is gone, or has become an outcome.
  */
 export class Outbox {
-  #prefix;
   #attempt;
   #onChange;
-  #storage;
+  /** @type {ItemStore} */
+  #store;
+  /** @type {Map<string, StoredItem>} Overrules the store. */
+  #unstored;
   #signal;
   /** @type {Map<string, HeldScore>} The scores that are waiting or unknown, by key. */
   #held = new Map();
-  #isSending = false;
+  #isRunning = false;
+  /** @type {HeldScore | undefined} */
+  #inFlight;
   /** Ends the pause between two attempts. */
   #pause = new AbortController();
 
@@ -72,21 +71,23 @@ export class Outbox {
    *   read: (response: Response) => Promise<T>) => Promise<T>} attempt Sends a request once.
    * @param {OutboxOptions} options
    */
-  constructor(prefix, attempt, { onChange, storage = IS_BROWSER ? unlessThrown(() => globalThis.localStorage) : undefined, signal }) {
-    this.#prefix = prefix;
+  constructor(prefix, attempt, { onChange, storage, signal }) {
     this.#attempt = attempt;
     this.#onChange = onChange;
-    this.#storage = storage;
+    this.#store = IS_BROWSER && storage === undefined ? new DatabaseStore(prefix) : new StorageStore(prefix, storage);
+    this.#unstored = unstoredItems.get(prefix) ?? new Map();
+    unstoredItems.set(prefix, this.#unstored);
     this.#signal = signal;
     if (signal?.aborted) return;
     const scans = IS_BROWSER ? setInterval(() => this.#scan(), OUTBOX_SCAN_MS) : undefined;
+    this.#store.watch?.(() => this.#scan(), signal);
     globalThis.addEventListener?.("online", () => this.retry(), { signal });
     signal?.addEventListener("abort", () => (clearInterval(scans), this.#pause.abort()));
-    this.#scan();
+    this.#run();
   }
 
   /**
-   * Stores a score, and begins to send it. Throws a `RangeError` if the outbox is full.
+   * Begins to store a score, and then sends it. Throws a `RangeError` if the outbox is full.
    * @param {string} board
    * @param {string} player
    * @param {number | bigint} score
@@ -101,12 +102,10 @@ export class Outbox {
     // Later than the others, even if the clock is set back.
     const madeAt = Math.max(Date.now(), ...Array.from(this.#held.values(), (it) => it.madeAt + 1));
     const body = { player, score: exactScore(score), metadata, season, season_ranks: seasonRanks };
-    const stored = parseStoredScore(JSON.stringify({ board, body, since: null, madeAt, note }));
-    if (!stored) throw new TypeError("A score needs the name of a board, and a player's id as a string.");
+    const item = parseItem(JSON.stringify({ board, body, since: null, madeAt, note }));
+    if (!item || isOutcome(item)) throw new TypeError("A score needs the name of a board, and a player's id as a string.");
     const key = randomKey();
-    this.#store(key, stored);
-    this.#hold(key, stored);
-    this.retry();
+    this.#insert(key, item);
     return key;
   }
 
@@ -121,88 +120,105 @@ export class Outbox {
    */
   dismiss(key) {
     this.#held.delete(key);
-    unstored.delete(this.#prefix + key);
-    try {
-      this.#storage?.removeItem(this.#prefix + key);
-    } catch {
-      // Hides the item from later scans.
-      unstored.set(this.#prefix + key, "");
-    }
-  }
-
-  /** Takes up the scores of earlier pages and other tabs. An item that is no score is left alone. */
-  #scan() {
-    const storage = this.#storage;
-    const names = unlessThrown(() => Array.from({ length: storage?.length ?? 0 }, (_, at) => storage?.key(at) ?? "")) ?? [];
-    for (const name of [...names, ...unstored.keys()]) {
-      const key = name.slice(this.#prefix.length);
-      if (!name.startsWith(this.#prefix) || !/^[0-9a-f]{32}$/.test(key) || this.#held.has(key)) continue;
-      const stored = unlessThrown(() => this.#load(key));
-      if (stored) this.#hold(key, stored);
-    }
-  }
-
-  /** @param {string} key Throws if the storage does. */
-  #load(key) {
-    return parseStoredScore(unstored.get(this.#prefix + key) ?? this.#storage?.getItem(this.#prefix + key));
-  }
-
-  /** @param {string} key A storage that throws tells nothing. */
-  #isGone(key) {
-    return unlessThrown(() => this.#load(key) === undefined) ?? false;
+    this.#settle(key, toOutcome("gone"));
   }
 
   /**
    * @param {string} key
-   * @param {StoredScore} stored
+   * @param {StoredScore} item
    */
-  #store(key, { board, body, since, madeAt, note }) {
-    const name = this.#prefix + key;
-    // Room for the index, which a storage that has filled up meanwhile must still take.
-    const room = since === null ? " ".repeat(String(Number.MAX_SAFE_INTEGER).length) : "";
-    const text = JSON.stringify({ board, body, since, madeAt, note }) + room;
+  async #insert(key, item) {
+    const score = this.#hold(key, item);
+    score.isWriting = true;
     try {
-      if (!this.#storage) throw new Error("There is no storage.");
-      this.#storage.setItem(name, text);
-      unstored.delete(name);
+      await this.#store.write(key, item);
     } catch {
-      // An item without its `since` would pass for unsent. If it cannot be removed either, nothing is sent.
-      if (since !== null && !unstored.has(name)) this.#storage?.removeItem(name);
-      unstored.set(name, text);
+      if (this.#held.has(key)) this.#unstored.set(key, item);
+    }
+    score.isWriting = false;
+    if (this.#held.has(key)) this.#report(score, { state: "waiting" });
+    this.retry();
+    this.#run();
+  }
+
+  /**
+   * @param {string} key
+   * @param {StoredOutcome} outcome
+   */
+  async #settle(key, outcome) {
+    const wasStored = !this.#unstored.has(key) || isOutcome(this.#unstored.get(key));
+    // Hides the score from scans, for as long as the store has it.
+    this.#unstored.set(key, outcome);
+    const isWritten = await this.#store.write(key, outcome).then(() => true, () => false);
+    if (isWritten || !wasStored) this.#unstored.delete(key);
+  }
+
+  /** Takes up the scores of earlier pages and other tabs, and learns their outcomes. */
+  async #scan() {
+    try {
+      await this.#store.read((items) => {
+        this.#takeUp(items);
+        for (const score of this.#held.values()) {
+          // An attempt brings a better answer.
+          const isBusy = score.isWriting || score === this.#inFlight;
+          if (!isBusy && !items.has(score.key) && !this.#unstored.has(score.key)) this.#report(score, { state: "gone" });
+        }
+      });
+    } catch {
+      // A store that fails tells nothing of its scores.
+      this.#takeUp(new Map());
+    }
+  }
+
+  /** @param {Map<string, StoredItem>} items */
+  #takeUp(items) {
+    for (const [key, item] of new Map([...items, ...this.#unstored])) {
+      const score = this.#held.get(key);
+      if (!isOutcome(item) && !score) {
+        this.#report(this.#hold(key, item), { state: "waiting" });
+        this.#run();
+      } else if (isOutcome(item) && score && (item.state !== "gone" || score !== this.#inFlight)) {
+        this.#report(score, fromOutcome(item));
+      }
     }
   }
 
   /**
    * @param {string} key
-   * @param {StoredScore} stored
+   * @param {StoredScore} item
    */
-  #hold(key, stored) {
+  #hold(key, item) {
     /** @type {HeldScore} */
-    const score = { ...stored, key, state: "waiting", triedAt: 0 };
+    const score = { ...item, key, state: "waiting", triedAt: 0, isWriting: false };
     this.#held.set(key, score);
-    this.#report(score, {});
-    if (this.#isSending) return;
-    this.#isSending = true;
-    // After the scan, which finds the scores in any order.
-    queueMicrotask(() => this.#sendAll());
+    return score;
   }
 
-  async #sendAll() {
-    for (let failures = 0, score; !this.#signal?.aborted && (score = this.#next()); ) {
+  /** Sends until no score is waiting. */
+  async #run() {
+    if (this.#isRunning) return;
+    this.#isRunning = true;
+    // After the caller, which may be a scan.
+    await undefined;
+    for (let failures = 0; !this.#signal?.aborted; ) {
       this.#pause = new AbortController();
+      await this.#scan();
+      const score = this.#next();
+      if (!score || this.#signal?.aborted) break;
       score.triedAt = performance.now();
-      const { state, ...result } = await this.#send(score);
+      this.#inFlight = score;
+      const result = await this.#send(score);
+      this.#inFlight = undefined;
       if (this.#signal?.aborted || !this.#held.has(score.key)) continue;
-      score.state = state;
-      if (state === "counted" || state === "refused") this.dismiss(score.key);
-      if (state === "gone") this.#held.delete(score.key);
+      const { state, error } = result;
+      if (state === "counted" || state === "refused") this.#settle(score.key, toOutcome(state, result));
       for (const it of state === "waiting" ? this.#queueOf(score) : [score]) this.#report(it, result);
       failures = state === "waiting" ? failures + 1 : 0;
       if (failures === 0) continue;
-      await sleep(retryAfterMs(result.error), this.#signal);
+      await sleep(retryAfterMs(error), this.#signal);
       await sleep(backoff(failures, OUTBOX_BACKOFF_MAX_MS), this.#pause.signal);
     }
-    this.#isSending = false;
+    this.#isRunning = false;
   }
 
   /** The queues take turns, so that a score that is stuck holds up no other player or board. */
@@ -216,23 +232,26 @@ export class Outbox {
    * @param {HeldScore} score
    */
   #queueOf({ board, body: { player } }) {
-    const queue = [...this.#held.values()].filter((it) => it.state === "waiting" && it.board === board && it.body.player === player);
-    return queue.sort((a, b) => a.madeAt - b.madeAt);
+    const waiting = [...this.#held.values()].filter((it) => it.state === "waiting" && !it.isWriting);
+    return waiting.filter((it) => it.board === board && it.body.player === player).sort((a, b) => a.madeAt - b.madeAt);
   }
 
   /**
    * @param {HeldScore} score
-   * @returns {Promise<Pick<OutboxEntry, "state" | "receipt" | "headers" | "error">>}
+   * @returns {Promise<SendResult>}
    */
   async #send(score) {
-    if (this.#isGone(score.key)) return { state: "gone" };
     try {
-      score.since ??= await this.#chooseSince(score);
+      if (score.since === null) {
+        const item = await this.#storeSince(score.key, await this.#fetchIndex());
+        if (isOutcome(item)) return fromOutcome(item);
+        if (!item || !this.#held.has(score.key)) return { state: "gone" };
+        score.since = item.since;
+      }
     } catch (cause) {
       const error = cause instanceof LeaderboardError ? cause : new LeaderboardError("no_answer", `The storage failed: ${cause}`, { cause });
       return { state: "waiting", error };
     }
-    if (score.since === null) return { state: "gone" };
     const headers = { "Content-Type": "application/json", "Idempotency-Key": score.key, "Idempotency-Since": String(score.since) };
     return this.#attempt(scoresPath(score.board), { method: "POST", headers, body: JSON.stringify(score.body) }, async (response) => {
       const receipt = parseJson(await response.text());
@@ -241,33 +260,56 @@ export class Outbox {
     }).catch((error) => ({ state: stateAfter(error), error }));
   }
 
-  /**
-   * The index comes from the service just before the first attempt, so a score that was made offline is never in doubt.
-   * @param {HeldScore} score
-   * @returns {Promise<number | null>} Null if the score is gone by then.
-   */
-  async #chooseSince(score) {
-    const index = await this.#attempt("/readyz?level=stale", { headers: {} }, async (response) => {
+  /** The index comes from the service just before the first attempt, so a score that was made offline is never in doubt. */
+  #fetchIndex() {
+    return this.#attempt("/readyz?level=stale", { headers: {} }, async (response) => {
       await response.text();
       const index = parseIndex(response.headers.get("Raft-Index"));
       if (index === undefined || response.headers.get("Raft-Cluster") === "unconfirmed") throw unexpected(response);
       return index;
     });
-    // Read after the index: if no tab has stored one by now, this index precedes every attempt.
-    const stored = this.#load(score.key);
-    if (!stored) return null;
-    if (stored.since === null) this.#store(score.key, { ...stored, since: index });
-    return stored.since ?? index;
   }
 
   /**
-   * @param {HeldScore} score
-   * @param {Pick<OutboxEntry, "receipt" | "headers" | "error">} result
+   * Reads the item after the index: if no tab has stored one by now, this index precedes every attempt.
+   * @param {string} key
+   * @param {number} index
+   * @returns {Promise<StoredItem | undefined>} The item as it is then.
    */
-  #report({ key, board, body: { player, score }, madeAt, note, state }, result) {
-    const isStored = Boolean(unlessThrown(() => this.#storage?.getItem(this.#prefix + key)));
+  async #storeSince(key, index) {
+    /** @param {StoredItem | undefined} item */
+    const withIndex = (item) => (isUnsent(item) ? { ...item, since: index } : item);
+    try {
+      const item = await this.#store.update(key, (it) => withIndex(it ?? this.#unstored.get(key)));
+      if (!isOutcome(this.#unstored.get(key))) this.#unstored.delete(key);
+      return item;
+    } catch {
+      /** @type {StoredItem | undefined} */
+      let item;
+      // An item without its `since` would pass for unsent. If a stored score cannot be removed either, it is not sent.
+      const kept = await this.#store.update(key, (it) => (isUnsent((item = it)) ? undefined : it)).catch((error) => {
+        if (!this.#unstored.has(key)) throw error;
+      });
+      if (kept) return kept;
+      item = withIndex(this.#unstored.get(key) ?? item);
+      if (item) this.#unstored.set(key, item);
+      return item;
+    }
+  }
+
+  /**
+   * Takes on the result's state, and tells the caller.
+   * @param {HeldScore} held
+   * @param {SendResult} result
+   */
+  #report(held, result) {
+    const { key, board, body: { player, score }, madeAt, note } = held;
+    held.state = result.state;
+    if (held.state !== "waiting" && held.state !== "unknown") this.#held.delete(key);
+    const isStored = this.#held.has(key) && !this.#unstored.has(key);
+    if (this.#signal?.aborted) return;
     // Later, so that the callback can use the outbox, and its exceptions stop no score.
-    queueMicrotask(() => this.#onChange?.({ key, board, player, score, madeAt, note, state, isStored, ...result }));
+    queueMicrotask(() => this.#onChange?.({ key, board, player, score, madeAt, note, isStored, ...result }));
   }
 }
 
@@ -281,35 +323,4 @@ function stateAfter({ code, headers }) {
   if (headers?.get("Idempotency-Recorded") === "true") return "refused";
   // All copies have the same content. Any other refusal, such as that of a token, can pass.
   return INVALID_SCORE.includes(code) ? "refused" : "waiting";
-}
-
-/**
- * @param {string | null | undefined} text
- * @returns {StoredScore | undefined} Nothing if it cannot be sent.
- */
-function parseStoredScore(text) {
-  const { board, body, since, madeAt, note } = unlessThrown(() => JSON.parse(text ?? "")) ?? {};
-  const hasBoard = typeof board === "string" && unlessThrown(() => scoresPath(board));
-  if (!hasBoard || typeof body?.player !== "string" || !Number.isSafeInteger(body.score)) return undefined;
-  // 0 precedes every attempt.
-  const isValid = since === null || (Number.isSafeInteger(since) && since >= 0);
-  return { board, body, since: isValid ? since : 0, madeAt: Number.isSafeInteger(madeAt) ? madeAt : 0, note };
-}
-
-/** @param {string} board */
-function scoresPath(board) {
-  return expandRoute("/v1/boards/{board}/scores", { board });
-}
-
-/**
- * Browsers throw at any use of a storage that they deny.
- * @template T
- * @param {() => T} action
- */
-function unlessThrown(action) {
-  try {
-    return action();
-  } catch {
-    return undefined;
-  }
 }

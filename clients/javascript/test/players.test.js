@@ -80,12 +80,20 @@ async function play(page, name, frame = page) {
   await page.clock.fastForward(10_000);
 }
 
+/** Adds `change` to each score that the device keeps, and counts them. */
+const storedScores = (page, change = {}) => page.evaluate((change) => new Promise((resolve) => {
+  indexedDB.open("leaderboard outbox").onsuccess = ({ target }) => {
+    const store = target.result.transaction("items", "readwrite").objectStore("items");
+    store.getAll().onsuccess = ({ target }) => {
+      const scores = target.result.filter((it) => JSON.parse(it.text).body);
+      for (const { name, text } of scores) store.put({ name, text: JSON.stringify({ ...JSON.parse(text), ...change }) });
+      store.transaction.oncomplete = () => resolve(scores.length);
+    };
+  };
+}), change);
+
 /** As if the cluster had dropped their keys: it answers the same for an index that it has not reached. */
-const expireStoredScores = (page) => page.evaluate(() => {
-  for (const [name, text] of Object.entries(localStorage)) {
-    if (name.includes("outbox")) localStorage.setItem(name, JSON.stringify({ ...JSON.parse(text), since: 1e12 }));
-  }
-});
+const expireStoredScores = (page) => storedScores(page, { since: 1e12 });
 
 const signIn = (page) => page.context().addInitScript((key) => location.host && sessionStorage.setItem("api-key", key), cluster.adminKey);
 
@@ -175,7 +183,7 @@ test("page_scores_in_doubt_survive_their_tab_and_count_once", async (t) => {
     await next.locator(`#receipt[data-total='${total}']`).waitFor();
   }
   await next.getByRole("button", { name: "Dismiss" }).click();
-  assert.deepEqual(await next.evaluate(() => Object.keys(localStorage).filter((it) => it.includes("outbox"))), []);
+  assert.equal(await storedScores(next), 0);
 });
 
 test("page_scores_go_only_with_credential_of_owner_and_not_after_403_or_stop", async (t) => {
@@ -185,12 +193,11 @@ test("page_scores_go_only_with_credential_of_owner_and_not_after_403_or_stop", a
     document.querySelector("#key").value = key;
     document.querySelector("#key-form").requestSubmit();
   }, key);
-  const storedScores = () => page.evaluate(() => Object.keys(localStorage).filter((it) => it.includes("outbox")).length);
   await page.locator("#player").waitFor();
   await useKey(token);
   await add(page, "bob", "100");
   await sees(page.locator("#receipt"), "Refused. Your key does not allow this.");
-  assert.equal(await storedScores(), 0);
+  assert.equal(await storedScores(page), 0);
 
   await page.route("**/scores", (route) => (route.request().postDataJSON().score === 10 ? loseAnswer(route) : route.continue()));
   await add(page, "zoë", "10");
@@ -207,7 +214,7 @@ test("page_scores_go_only_with_credential_of_owner_and_not_after_403_or_stop", a
   await add(page, "zoë", "3");
   await page.getByRole("button", { name: "Stop sending" }).click();
   await sees(page.locator("#receipt"), "It is not sent again, but it may have counted.");
-  assert.deepEqual([await storedScores(), await scoreOf("owners", "zoë"), await scoreOf("owners", "bob")], [0, [13], [1]]);
+  assert.deepEqual([await storedScores(page), await scoreOf("owners", "zoë"), await scoreOf("owners", "bob")], [0, [13], [1]]);
 });
 
 test("page_file_fails_for_good_stops_reloading_and_says_so", async (t) => {
@@ -366,7 +373,7 @@ test("game_player_hidden_or_banned_after_round_gets_no_advice_to_play", async (t
   }
 });
 
-test("game_round_settled_by_other_tab_points_to_ranking", async (t) => {
+test("game_round_settled_by_other_tab_shows_its_outcome", async (t) => {
   const page = await newTab(t);
   await page.route("**/readyz?*", cut);
   await page.goto(game);
@@ -375,8 +382,59 @@ test("game_round_settled_by_other_tab_points_to_ranking", async (t) => {
   const other = await page.context().newPage();
   await other.goto(game);
   await sees(other, "You caught 1. This week: 1,");
-  await sees(page, "You caught 1. Another tab of this game has probably taken care of it. Look at the ranking.");
+  await sees(page, "You caught 1. This week: 1,");
   assert.deepEqual(await scoreOf("dots", "Tom"), [1]);
+  await admin.ban((await admin.search("dots", "Tom")).rows[0].player);
+  await play(page, "Tom");
+  await sees(page, "not confirmed");
+  await other.reload();
+  await sees(page, "You caught 1. It does not count. You are banned");
+});
+
+test("game_reloaded_while_login_is_down_shows_waiting_round", async (t) => {
+  const page = await newTab(t);
+  await page.route("**/readyz?*", cut);
+  await page.goto(game);
+  await play(page, "Uma");
+  await sees(page, "not confirmed");
+  await page.route("**/login?*", cut);
+  await page.reload();
+  await sees(page, "The game cannot reach its server.");
+  await sees(page, "You caught 1. The server has not confirmed it yet. It stays on this device");
+  await checkPhone(page, "game-login-down");
+  await endFaults(page);
+  await sees(page, "You caught 1. This week: 1,");
+  assert.deepEqual(await scoreOf("dots", "Uma"), [1]);
+});
+
+test("game_player_overtaken_has_one_rank_in_both_tables", async (t) => {
+  const page = await newTab(t);
+  // Only the list may refresh the ranks.
+  await page.addInitScript(() => (window.setInterval = () => {}));
+  await page.goto(game);
+  await play(page, "Vic");
+  const rankIn = (table) => page.locator(`${table} .me td`).first().textContent();
+  const before = Number(await rankIn("#around"));
+  await admin.submit("dots", "rival", 50);
+  await until(async () => (await Promise.all(["#top", "#around"].map(rankIn))).every((it) => it === `${before + 1}`));
+});
+
+test("game_name_that_ranking_does_not_take_is_told_and_held_key_catches_once", async (t) => {
+  const page = await newTab(t);
+  await page.goto(game);
+  await play(page, "a\u200bb");
+  await sees(page, "The ranking does not take this name.");
+  await checkPhone(page, "game-name");
+  await page.getByLabel("Your name").fill("\u200fשרה");
+  await page.getByRole("button", { name: "Play" }).click();
+  await page.getByLabel("The dot").focus();
+  for (let repeats = 0; repeats < 5; repeats++) await page.keyboard.down("Enter");
+  await page.keyboard.up("Enter");
+  await page.keyboard.press("Enter");
+  await page.clock.fastForward(10_000);
+  await sees(page, "You caught 2. This week: 3,");
+  await page.locator("#around .me").getByText("שרה").waitFor();
+  assert.equal(await page.locator("#notice").textContent(), "");
 });
 
 test("game_in_frame_of_other_site_keeps_round_or_says_what_browser_forbids", async (t) => {
@@ -430,6 +488,10 @@ test("week_turns_while_game_and_page_are_open_both_show_new_week", async (t) => 
 
   setClock(aheadS + WEEK_S);
   await playing.locator("body:has(#top:empty):has(#around:empty)").waitFor();
+  await sees(playing, "You caught 1. In a week that is over: 1,");
+  await sees(playing, "Play a round to get a rank.");
+  await playing.reload();
+  await sees(playing, "Play a round to get a rank.");
   await endFaults(watching);
   await sees(watching, "Not counted. The season has ended.");
   await sees(watching, "Nobody is on the board yet.");

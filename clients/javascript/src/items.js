@@ -1,0 +1,114 @@
+// What a device keeps of a score: an item, whose name ends with the score's key, and whose value is JSON.
+import { LeaderboardError } from "./errors.js";
+import { expandRoute } from "./requests.js";
+/** @import { OutboxEntry } from "./outbox.js" */
+
+/** @typedef {Pick<OutboxEntry, "state" | "receipt" | "headers" | "error">} SendResult */
+/**
+ * @typedef {object} StoredScore
+ * @property {string} board
+ * @property {{ player: string, score: number }} body The whole body of the request.
+ * @property {number | null} since Null until the first attempt.
+ * @property {number} madeAt
+ * @property {unknown} note
+ * @property {true | undefined} [isCopy] Of an item that the client of 0.2.0 has in `localStorage`.
+ */
+/**
+ * @typedef {object} StoredOutcome Takes the place of a score that no tab may send again.
+ * @property {"counted" | "refused" | "gone"} state
+ * @property {number} settledAt
+ * @property {OutboxEntry["receipt"]} [receipt]
+ * @property {{ code: string, detail: string } & Partial<Pick<LeaderboardError, "outcome" | "retry" | "status">> | undefined} [error]
+ * @property {[string, string][] | undefined} [headers] Of the answer with the receipt or the error.
+ */
+/** @typedef {StoredScore | StoredOutcome} StoredItem */
+/** @typedef {(item: StoredItem | undefined) => StoredItem | undefined} Change Without a result, the item is removed. */
+/**
+ * @typedef {object} ItemStore The items of one owner on the device, by key. A call that rejects has changed none.
+ * @property {(use: (items: Map<string, StoredItem>) => void) => Promise<void>} read Calls `use` as soon as it has them.
+ * @property {(key: string, item: StoredItem) => Promise<unknown>} write Goes on if the page is left.
+ * @property {(key: string, change: Change) => Promise<StoredItem | undefined>} update
+ * @property {(onOutcome: () => void, signal: AbortSignal | undefined) => void} [watch]
+ */
+
+/**
+ * @param {StoredItem | undefined} item
+ * @returns {item is StoredOutcome}
+ */
+function isOutcome(item) {
+  return item !== undefined && "state" in item;
+}
+
+/**
+ * @param {StoredItem | undefined} item
+ * @returns {item is StoredScore & { since: null }}
+ */
+function isUnsent(item) {
+  return item !== undefined && !isOutcome(item) && item.since === null;
+}
+
+/**
+ * @param {StoredOutcome["state"]} state
+ * @param {Omit<SendResult, "state">} [result]
+ * @returns {StoredOutcome}
+ */
+function toOutcome(state, { receipt, error, headers = error?.headers } = {}) {
+  const detail = error?.message.slice(`${error.code}: `.length) ?? "";
+  const plainError = error && { code: error.code, detail, outcome: error.outcome, retry: error.retry, status: error.status };
+  return { state, settledAt: Date.now(), receipt, error: plainError, headers: headers && [...headers] };
+}
+
+/**
+ * @param {StoredOutcome} outcome
+ * @returns {SendResult}
+ */
+function fromOutcome({ state, receipt, error, headers: pairs }) {
+  const headers = unlessThrown(() => new Headers(pairs));
+  if (error) return { state, error: new LeaderboardError(error.code, error.detail, { ...error, headers }) };
+  return receipt ? { state, receipt, headers } : { state };
+}
+
+/**
+ * @param {string | null | undefined} text
+ * @returns {StoredItem | undefined} Nothing if it is damaged beyond use.
+ */
+function parseItem(text) {
+  const item = unlessThrown(() => JSON.parse(text ?? "")) ?? {};
+  if (["counted", "refused", "gone"].includes(item.state)) return item;
+  const { board, body, since, madeAt, note, isCopy } = item;
+  const hasBoard = typeof board === "string" && unlessThrown(() => scoresPath(board));
+  if (!hasBoard || typeof body?.player !== "string" || !Number.isSafeInteger(body.score)) return undefined;
+  // 0 precedes every attempt.
+  const isValid = since === null || (Number.isSafeInteger(since) && since >= 0);
+  return { board, body, since: isValid ? since : 0, madeAt: Number.isSafeInteger(madeAt) ? madeAt : 0, note, isCopy };
+}
+
+/**
+ * @param {string} prefix
+ * @param {string} name
+ * @returns {string[]} The key in the name, if it is that of an item.
+ */
+function keyIn(prefix, name) {
+  const key = name.slice(prefix.length);
+  return name.startsWith(prefix) && /^[0-9a-f]{32}$/.test(key) ? [key] : [];
+}
+
+/** @param {string} board */
+function scoresPath(board) {
+  return expandRoute("/v1/boards/{board}/scores", { board });
+}
+
+/**
+ * Browsers throw at any use of a storage that they deny.
+ * @template T
+ * @param {() => T} action
+ */
+function unlessThrown(action) {
+  try {
+    return action();
+  } catch {
+    return undefined;
+  }
+}
+
+export { fromOutcome, isOutcome, isUnsent, keyIn, parseItem, scoresPath, toOutcome, unlessThrown };
