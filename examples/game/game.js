@@ -1,22 +1,37 @@
 // A game with a login, a live top 10 of the week, and the ranks around the player. `docs/one-machine.md` puts it online.
 // Players read only the sentences of this file. The messages of errors go to the console.
-import { load, logIn, save } from "./guest.js";
+import { lastSession, load, logIn, save } from "./guest.js";
 
-/** @import { LeaderboardError, OutboxEntry, Row } from "./leaderboard.js" */
+/** @import { Session } from "./guest.js" */
+/** @import { LeaderboardError, OutboxEntry, Row, SeasonRank } from "./leaderboard.js" */
 
 const ROUND_MS = 10_000;
 const AROUND_REFRESH_MS = 15_000;
+const AROUND_GAP_MS = 500;
+const TOP = 10;
 const RETRY_MS_MAX = 15_000;
 const BANNED = "Your last round was refused: you were banned from this ranking.";
+const BAD_NAME = "The ranking does not take this name. Type it again, or choose another one.";
 const NOT_SET_UP = "The ranking is not set up yet.";
 /** @type {Record<string, string>} Why a round was refused, by the code of the error. */
-const REFUSALS = { player_banned: "You are banned from this ranking.", score_out_of_bounds: "The ranking does not take such a score." };
+const REFUSALS = {
+  invalid_name: BAD_NAME,
+  player_banned: "You are banned from this ranking.",
+  score_out_of_bounds: "The ranking does not take such a score.",
+};
 
 /** @type {(selector: string) => any} */
 const $ = (selector) => document.querySelector(selector);
 let catches = 0;
 /** @type {Map<string, OutboxEntry>} The rounds that the page shows, by key. */
 const rounds = new Map();
+/** @type {string | undefined} The season of the live list, such as 2026-W51. */
+let shownSeason;
+/** @type {Row[]} */
+let rowsAround = [];
+const aroundRefresh = { isRunning: false, isDue: false };
+/** @type {string | undefined} The name with which a round has counted, so that the ranking should show it. */
+let sentName;
 const loginUrl = new URL($("meta[name=login]").content, location.href);
 let unreachable = "The game cannot reach its server. It keeps trying, and then you can play.";
 // To a script, a request that the host's `connect-src` forbids looks like an outage.
@@ -27,8 +42,11 @@ document.addEventListener("securitypolicyviolation", ({ disposition, blockedURI 
 
 $("input").value = load("name") ?? "";
 $("#notice").textContent = "Connecting…";
-let session = await untilDone(() => logIn(loginUrl.href, load("name") ?? ""), () => ($("#notice").textContent = unreachable));
 let closing = new AbortController();
+// Until the login answers, the player sees what is waiting.
+const earlier = lastSession(loginUrl.href);
+earlier?.client.outbox(earlier.owner, { onChange: (round) => showRound(round, earlier), signal: closing.signal });
+let session = await untilDone(() => logIn(loginUrl.href, load("name") ?? ""), () => ($("#notice").textContent = unreachable));
 let outbox = openOutbox();
 
 /**
@@ -71,11 +89,12 @@ function openOutbox() {
   closing.abort();
   closing = new AbortController();
   rounds.clear();
-  return session.client.outbox(session.player, { onChange: updateRound, signal: closing.signal });
+  return session.client.outbox(session.owner, { onChange: updateRound, signal: closing.signal });
 }
 
 async function play() {
-  const name = $("input").value.trim();
+  // Text that is copied from a page in Hebrew or Arabic often brings marks of its direction.
+  const name = $("input").value.replace(/\p{Bidi_Control}/gu, "").trim().normalize();
   save("name", name);
   if (name !== session.name) {
     session = session.withName(name);
@@ -84,7 +103,7 @@ async function play() {
   for (const { key, state } of rounds.values()) {
     if (state === "waiting") continue;
     // The player has seen its outcome.
-    outbox.dismiss(key);
+    if (state === "unknown") outbox.dismiss(key);
     rounds.delete(key);
   }
   catches = 0;
@@ -92,6 +111,8 @@ async function play() {
   $("#dot").hidden = false;
   // Nothing above the field may move during a round.
   $("#rounds").hidden = true;
+  sentName = undefined;
+  if ($("#notice").textContent === BAD_NAME) $("#notice").textContent = "";
   $("#field").scrollIntoView({ block: "nearest" });
   $("#time").animate({ scale: ["1 1", "0 1"] }, ROUND_MS);
   await sleep(ROUND_MS);
@@ -99,7 +120,7 @@ async function play() {
   $("#rounds").hidden = false;
   $("#message").textContent = "";
   try {
-    outbox.add(session.board, session.player, catches, { seasonRanks: true });
+    outbox.add(session.board, session.player, catches, { seasonRanks: true, note: { name } });
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
     $("#message").textContent = `You caught ${catches}. Not saved: too many rounds are waiting already.`;
@@ -114,62 +135,118 @@ function moveDot() {
 
 /** @param {OutboxEntry} round */
 function updateRound(round) {
-  if (round.error) warn(round.error);
-  rounds.set(round.key, round);
-  const newestFirst = [...rounds.values()].sort((a, b) => b.madeAt - a.madeAt);
-  const lines = newestFirst.map((it) => `You caught ${it.score}${it === newestFirst[0] ? "" : " earlier"}. ${outcomeOf(it)}`);
-  $("#rounds").replaceChildren(...lines.map((textContent) => Object.assign(document.createElement("p"), { textContent })));
-  if (round.state === "counted" || round.state === "refused") save(lastRefusalKey(), round.error?.code ?? "");
-  if (round.state !== "waiting") showAround();
-}
-
-/** A token cannot read bans, so the device remembers why the player's last round was refused. The value is empty if it counted. */
-function lastRefusalKey() {
-  return `last refusal ${session.board} ${session.player}`;
-}
-
-/** @param {OutboxEntry} round */
-function outcomeOf({ state, receipt, error, isStored }) {
+  const { state, player, note, receipt, headers, error } = round;
+  if (error) warn(error);
+  showRound(round, session);
+  if (state === "counted" || state === "refused") save(memoKey("last refusal", player), error?.code ?? "");
   if (receipt) {
-    const week = receipt.seasons?.find((it) => it.kind === session.season);
+    save(memoKey("last season", player), weekOf(round, session)?.season ?? shownSeason ?? "");
+    if (note?.name === session.name && headers?.get("Idempotency-Replayed") !== "true") sentName = session.name;
+  }
+  if (state !== "waiting") refreshAround();
+}
+
+/**
+ * A token cannot read bans, so the device remembers why a player's last round was refused, and in which season one has counted.
+ * @param {"last refusal" | "last season"} what
+ * @param {string} player
+ */
+function memoKey(what, player) {
+  return `${what} ${session.board} ${player}`;
+}
+
+/**
+ * @param {OutboxEntry} round
+ * @param {Session} viewer
+ */
+function showRound(round, viewer) {
+  rounds.set(round.key, round);
+  showRounds(viewer);
+}
+
+/** @param {Session} viewer */
+function showRounds(viewer) {
+  const newestFirst = [...rounds.values()].sort((a, b) => b.madeAt - a.madeAt);
+  const lines = newestFirst.map((it, at) =>
+    `${it.player === viewer.player ? "You" : it.player} caught ${it.score}${at === 0 ? "" : " earlier"}. ${outcomeOf(it, viewer)}`);
+  $("#rounds").replaceChildren(...lines.map((textContent) => Object.assign(document.createElement("p"), { textContent })));
+}
+
+/** @type {(round: OutboxEntry, viewer: Session) => SeasonRank | undefined} */
+function weekOf({ receipt }, viewer) {
+  return receipt?.seasons?.find((it) => it.kind === viewer.season);
+}
+
+/**
+ * @param {OutboxEntry} round
+ * @param {Session} viewer
+ */
+function outcomeOf(round, viewer) {
+  const { state, receipt, error, isStored } = round;
+  if (receipt) {
+    const week = weekOf(round, viewer);
     const { score, rank, of } = week ?? receipt;
-    return rank === null ? "That is not enough for a place in the ranking." : `${week ? "This week" : "Total"}: ${score}, rank ${rank} of ${of}.`;
+    // The names of weeks sort by time.
+    const period = !week ? "Total" : week.season < (shownSeason ?? "") ? "In a week that is over" : "This week";
+    return rank === null ? "That is not enough for a place in the ranking." : `${period}: ${score}, rank ${rank} of ${of}.`;
   }
   if (state === "refused") return `It does not count. ${REFUSALS[error?.code ?? ""] ?? (isSetupMistake(error) ? NOT_SET_UP : "The ranking has refused it.")}`;
   if (state === "unknown") return "It may have counted, but the server can no longer tell.";
-  if (state === "gone") return "Another tab of this game has probably taken care of it. Look at the ranking.";
+  if (state === "gone") return "It is not sent again, and may have counted. Look at the ranking.";
   if (!error) return "Saving…";
   return `The server has not confirmed it yet. ${isStored ? "It stays on this device" : "Keep this page open"}, and the game keeps trying.`;
 }
 
+/** One request at a time, with a gap, so that a busy list leaves the token's rate to the scores. */
+async function refreshAround() {
+  aroundRefresh.isDue = true;
+  if (aroundRefresh.isRunning) return;
+  aroundRefresh.isRunning = true;
+  while (aroundRefresh.isDue) {
+    aroundRefresh.isDue = false;
+    await showAround();
+    await sleep(AROUND_GAP_MS);
+  }
+  aroundRefresh.isRunning = false;
+}
+
 async function showAround() {
-  const { client, board, season, player } = session;
+  const { client, board, season, player, name } = session;
   if (!player) return;
+  const isNameSent = sentName === name;
   try {
-    showRows($("#around"), (await client.around(board, player, { season, above: 2, below: 2 })).rows);
-    $("#standing").textContent = $("#notice").textContent = "";
+    rowsAround = (await client.around(board, player, { season, above: 2, below: 2 })).rows;
+    // The service counts a round even if it does not take the name.
+    const isNamed = rowsAround.some((it) => it.player === player && (it.display_name ?? player) === name);
+    $("#notice").textContent = isNameSent && !isNamed ? BAD_NAME : "";
+    $("#standing").textContent = "";
   } catch (/** @type {any} */ error) {
     if (error.code !== "unknown_player") {
       warn(error);
       $("#standing").textContent = isSetupMistake(error) ? NOT_SET_UP : "Your rank cannot be updated at the moment.";
       return;
     }
-    showRows($("#around"), []);
-    const lastRefusal = load(lastRefusalKey());
+    rowsAround = [];
+    const lastRefusal = load(memoKey("last refusal", player));
     $("#notice").textContent = lastRefusal === "player_banned" ? BANNED : "";
-    // Only for a newcomer: a player whose rounds count may be hidden, and is not to learn that.
-    $("#standing").textContent = lastRefusal === "" || lastRefusal === "player_banned" ? "" : "Play a round to get a rank.";
+    // A player whose round has counted in this season may be hidden, and is not to learn that.
+    const hasCounted = lastRefusal === "" && (!shownSeason || load(memoKey("last season", player)) === shownSeason);
+    $("#standing").textContent = hasCounted || lastRefusal === "player_banned" ? "" : "Play a round to get a rank.";
   }
+  showRows($("#around"), rowsAround);
 }
 
 async function followTop() {
-  let shownSeason;
-  for await (const { rows, live, season } of session.client.follow(session.board, { n: 10, season: session.season })) {
+  for await (const { rows, live, season } of session.client.follow(session.board, { n: TOP, season: session.season })) {
     $("#connection").textContent = live ? "Live" : "Reconnecting…";
     showRows($("#top"), rows);
     // The first list, or a new week.
-    if (season !== shownSeason) showAround();
+    const isNewSeason = season !== shownSeason;
     shownSeason = season;
+    if (isNewSeason) showRounds(session);
+    // Only where the tables overlap: otherwise each change would cost a request of every player.
+    const overlaps = rowsAround[0]?.rank <= TOP || rows.some((row) => [session, ...rowsAround].some((it) => it.player === row.player));
+    if (isNewSeason || (live && overlaps)) refreshAround();
   }
 }
 
@@ -191,6 +268,8 @@ $("#dot").addEventListener("click", () => {
   catches += 1;
   moveDot();
 });
+// A key that is held down would click at each repeat.
+$("#dot").addEventListener("keydown", (/** @type {KeyboardEvent} */ event) => event.repeat && event.key === "Enter" && event.preventDefault());
 // Not the form's `submit`, which a sandboxed frame may block. The Enter key clicks too.
 $("#play").addEventListener("click", async (/** @type {Event} */ event) => {
   event.preventDefault();
@@ -203,7 +282,7 @@ $("#notice").textContent = "";
 $("#warning").textContent = session.warning;
 $("#connection").textContent = "Connecting…";
 if (session.season === "week") $("#title").textContent = "Top 10 this week";
-setInterval(() => document.hidden || showAround(), AROUND_REFRESH_MS);
+setInterval(() => document.hidden || refreshAround(), AROUND_REFRESH_MS);
 await untilDone(followTop, (error) => {
   $("#connection").textContent = `${isSetupMistake(error) ? NOT_SET_UP : "The ranking cannot be reached."} The game keeps trying.`;
 });

@@ -39,6 +39,7 @@ export function save(key, value) {
  * @property {string} board
  * @property {string} season
  * @property {string} player
+ * @property {string} owner Of the outbox.
  * @property {string} name
  * @property {string} warning Tells the player when this browser will forget the guest. Otherwise it is empty.
  * @property {(name: string) => Session} withName Needs no answer: the new client logs in at its first request.
@@ -52,8 +53,7 @@ export function save(key, value) {
  */
 export async function logIn(login, name) {
   const url = new URL(login, location.href);
-  // Games can share an origin, and each has its own guest.
-  const key = `guest ${url.origin}${url.pathname}`;
+  const key = keyOf("guest", url);
   const known = load(key);
   const posted = known ?? newSecret();
   // A device that has lost its secret may have it in a cookie, which the answer then hands over.
@@ -63,23 +63,50 @@ export async function logIn(login, name) {
   // Another tab was quicker.
   if (load(key) !== known) return logIn(login, name);
   const warning = warningOf(save(key, secret), url);
+  save(keyOf("last login", url), JSON.stringify({ service, board, player }));
   /** @type {(name: string, unused?: string[]) => Session} */
   const withName = (name, unused = []) => {
     // The token carries the name. The client calls this function again when the token has expired.
     const renew = async () => unused.pop() ?? (await read(await post(url, name, { secret, stored: true }))).token;
-    return { client: new Leaderboard(service, { token: renew }), board, season: "week", player, name, warning, withName };
+    return { client: new Leaderboard(service, { token: renew }), board, season: "week", player, owner: player, name, warning, withName };
   };
   return withName(name, [token]);
 }
 
 /**
- * A first trial, with a local cluster that has no keys.
+ * The session of the last visit, if there was one. Its client has no token, so its outbox shows scores, but sends none.
+ * @param {string} login The URL of the login.
+ * @returns {Session | undefined}
+ */
+export function lastSession(login) {
+  try {
+    const { service, board, player } = JSON.parse(load(keyOf("last login", new URL(login, location.href))) ?? "");
+    const client = new Leaderboard(service, { token: () => Promise.reject(new Error("The login has not answered yet.")) });
+    /** @type {Session} */
+    const session = { client, board, season: "week", player, owner: `${player}`, name: "", warning: "", withName: () => session };
+    return session;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Games can share an origin, and each has its own guest.
+ * @param {string} what
+ * @param {URL} login
+ */
+function keyOf(what, login) {
+  return `${what} ${login.origin}${login.pathname}`;
+}
+
+/**
+ * A first trial, with a local cluster that has no keys. Each name is a player, and all share one outbox.
  * @param {string} name
  * @returns {Session}
  */
 function trial(name) {
   const client = new Leaderboard("http://localhost:8080");
-  return { client, board: "default", season: "all", player: name, name, warning: "", withName: trial };
+  return { client, board: "default", season: "all", player: name, owner: "", name, warning: "", withName: trial };
 }
 
 /**

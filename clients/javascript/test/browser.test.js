@@ -111,6 +111,25 @@ test("game_leader_and_balancer_killed_saves_score_and_shows_top", async (t) => {
   assert.deepEqual(await page.locator("#top td").allTextContents(), rows.flatMap((row) => [`${row.rank}`, row.player, `${row.score}`]));
 });
 
+test("game_in_trial_under_new_name_keeps_round_of_earlier_name", async (t) => {
+  const { cluster, page, origin } = await setUp(t, { size: 1, isOpen: true });
+  await cluster.kill([cluster.balancer]);
+  await page.clock.install();
+  await page.goto(origin);
+  for (const name of ["Tina", "Tom"]) {
+    await page.getByLabel("Your name").fill(name);
+    await page.getByRole("button", { name: "Play" }).click();
+    await page.getByLabel("The dot").dispatchEvent("click");
+    await page.clock.fastForward(10_000);
+    await page.getByText("You caught 1. The server has not confirmed it yet.").waitFor();
+  }
+  await page.reload();
+  await page.getByText("Tina caught 1 earlier.").waitFor();
+  await cluster.start([cluster.balancer]);
+  await page.getByText("Tina caught 1 earlier. Total: 1,").waitFor({ timeout: 60_000 });
+  await page.getByText("You caught 1. Total: 1,").waitFor();
+});
+
 test("game_with_login_shows_week_and_ranks_around_player", async (t) => {
   const cluster = new Cluster({ size: 1 });
   const page = await browser.newPage();
