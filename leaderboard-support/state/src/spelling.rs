@@ -12,6 +12,18 @@ const VIRAMA: u8 = 9;
 /// Why a new board or player cannot have this name, though it is valid.
 #[must_use]
 pub fn confusable_reason(name: &str) -> Option<String> {
+    // Browsers resolve such steps, and so do some proxies after they have decoded the slashes.
+    if name.split(['/', '\\']).any(|segment| matches!(segment, "." | "..")) {
+        return Some(
+            "would be a step in an address: `.` or `..`, alone or beside a slash".to_owned(),
+        );
+    }
+    lookalike_reason(name)
+}
+
+/// Why people may take this text for another one.
+#[must_use]
+pub fn lookalike_reason(name: &str) -> Option<String> {
     if name.is_ascii() && !name.starts_with(' ') && !name.ends_with(' ') {
         return None;
     }

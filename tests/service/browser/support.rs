@@ -184,7 +184,7 @@ async fn ban_names_its_effects_before_it_has_them(page: &Page, studio: &Studio) 
 }
 
 async fn markup_in_names_and_reasons_stays_text(page: &Page, studio: &Studio) -> Result<()> {
-    let (id, name) = ("../<b>&x=#+%", "<b><img src=x onerror=alert(1)>");
+    let (id, name) = (".../<b>&x=#+%", "<b><img src=x onerror=alert(1)>");
     let reason = format!("\"></q><b>{}", "W".repeat(150));
     studio.lap("monza", id, 1000).await?;
     open_desk(page, studio, "").await?;

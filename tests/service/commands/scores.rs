@@ -360,13 +360,13 @@ fn board_name_that_a_proxy_would_normalise_is_not_sent() {
 fn names_with_url_syntax_reach_their_board_and_player() {
     let data = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(data.path());
-    run_cli_ok("boards create ../b", &at);
-    for name in ["..", "-", "a/../b", "a+b&c=%", "zoe\u{308}"] {
-        run_cli_ok(&format!("players set ../b {name} 7"), &at);
-        run_cli_ok(&format!("rank ../b {name} --around 1"), &at);
+    run_cli_ok("boards create a/b", &at);
+    for name in ["...", "-", "a//b", "a+b&c=%", "zoe\u{308}"] {
+        run_cli_ok(&format!("players set a/b {name} 7"), &at);
+        run_cli_ok(&format!("rank a/b {name} --around 1"), &at);
         run_cli_ok(&format!("players ban {name}"), &at);
     }
-    assert_eq!(run_cli_ok("players bans", &at), "-\n..\na+b&c=%\na/../b\nzoë\n");
+    assert_eq!(run_cli_ok("players bans", &at), "-\n...\na+b&c=%\na//b\nzoë\n");
 }
 
 #[test]

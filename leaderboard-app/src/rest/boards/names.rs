@@ -91,6 +91,13 @@ mod tests {
             "zoe\u{308}",
             "👨\u{200d}",
             "\u{200d}👨",
+            ".",
+            "..",
+            "../boards/cup",
+            "a/./b",
+            "a/..",
+            "..\\boards",
+            "a\\../b",
         ] {
             assert!(confusable_reason(name).is_some(), "{name:?}");
         }
@@ -101,6 +108,9 @@ mod tests {
         for name in [
             "anna",
             "anna k.",
+            "...",
+            "AC/DC",
+            "a../.b",
             "zoë",
             "安娜",
             "田中\u{3000}太郎",

@@ -1,7 +1,7 @@
 //! Display names as people type them.
 
 use leaderboard_app_state::ranking::names::DISPLAY_NAME_BYTES_MAX;
-use leaderboard_app_state::spelling::confusable_reason;
+use leaderboard_app_state::spelling::lookalike_reason;
 use leaderboard_app_state::types::is_line;
 use unicode_normalization::UnicodeNormalization as _;
 
@@ -17,5 +17,5 @@ pub(crate) fn display_name(text: &str) -> Result<String, String> {
     let Some(name) = name.filter(|name| is_line(name, DISPLAY_NAME_BYTES_MAX)) else {
         return Err(format!("must be one line of 1 to {DISPLAY_NAME_BYTES_MAX} bytes of UTF-8"));
     };
-    confusable_reason(&name).map_or(Ok(name), Err)
+    lookalike_reason(&name).map_or(Ok(name), Err)
 }

@@ -1,6 +1,9 @@
 //! Parts of a ranking are read by rank, by page and around a player.
 
 use http::StatusCode;
+use leaderboard_app_state::log::command::{Action, Command};
+use leaderboard_app_state::types::Score;
+use leaderboard_app_state::version::Version;
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
 
@@ -149,9 +152,13 @@ async fn distribution_counts_each_player_once() {
 
 /// Browsers and proxies remove these names from a path.
 #[tokio::test(flavor = "multi_thread")]
-async fn dot_segment_names_are_reachable_by_query_parameter() {
+async fn dot_segment_names_of_earlier_players_are_reachable_by_query_parameter() {
     let server = Server::start().await;
     let client = server.client;
+    for player in [".", ".."] {
+        let vote = Action::Vote { board: "default", player, delta: Score::new(1).unwrap() };
+        server.node.raft().propose(Command::from(vote).encode(Version::NEWEST)).await.unwrap();
+    }
     let names = [(".", 3), ("..", 2), ("-", 1)].map(|(name, score)| (name.to_owned(), score));
     create_board(client, json!({}), names.into_iter()).await;
     for (target, player) in [
