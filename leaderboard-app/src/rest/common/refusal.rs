@@ -3,7 +3,7 @@
 use leaderboard_app_state::bans::BANS_MAX;
 use leaderboard_app_state::hiding::HIDDEN_PLAYERS_MAX;
 use leaderboard_app_state::outcome::Refusal;
-use leaderboard_app_state::types::BoardId;
+use leaderboard_app_state::types::{BoardId, Score};
 
 use super::problem::{Code, Problem};
 
@@ -27,20 +27,7 @@ pub(crate) fn refusal_to_problem(refusal: Refusal, board: &BoardId) -> Problem {
                  `seasons` lists it."
             ),
         ),
-        R::OutOfBounds { score, delta } => {
-            // The record has 0 also for a player without a score.
-            let kept = match score.get() {
-                0 => "",
-                _ => &format!(" In the ranking that has refused it, the score stays {score}."),
-            };
-            (
-                Code::ScoreOutOfBounds,
-                format!(
-                    "{delta} is too low or too high for `bounds` or `submission_bounds` of the board. \
-                     They hold for all time and in each open season.{kept}"
-                ),
-            )
-        }
+        R::OutOfBounds { score, delta } => (Code::ScoreOutOfBounds, explain_bounds(score, delta)),
         R::TooManyHidden => (
             Code::TooManyPlayers,
             format!("{HIDDEN_PLAYERS_MAX} players are hidden; unhide one first."),
@@ -55,6 +42,26 @@ pub(crate) fn refusal_to_problem(refusal: Refusal, board: &BoardId) -> Problem {
         },
     };
     Problem::client_error(code, detail)
+}
+
+fn explain_bounds(score: Score, delta: Score) -> String {
+    // The record has 0 also for a player without a score.
+    let kept = match score.get() {
+        0 => "",
+        _ => &format!(" In the ranking that has refused it, the score stays {score}."),
+    };
+    // The record does not say whether the board sums.
+    if score.checked_add(delta).is_none() {
+        let most = Score::MAX;
+        return format!(
+            "{delta} is too low or too high: no score or sum can pass ±{most}, nor the bounds of a \
+             board that has any.{kept}"
+        );
+    }
+    format!(
+        "{delta} is too low or too high for `bounds` or `submission_bounds` of the board. They hold \
+         for all time and in each open season.{kept}"
+    )
 }
 
 /// The problem for a result that does not fit its request. Newer nodes may have understood that.
@@ -77,8 +84,7 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
         ),
         R::InvalidRules => (
             Code::InvalidRules,
-            "`season_until_ms` needs a `season`, and a future time in milliseconds. A PUT must \
-             name each rule whose default would end or discard a season.",
+            "`season_until_ms` needs a `season`, and a future time in milliseconds.",
         ),
         R::TooManyEvictions => (
             Code::TooManyPlayers,
