@@ -52,7 +52,7 @@ pub(crate) async fn renew_when_due(
         let in_use = |state: &Leaderboard| {
             (
                 Vec::from_iter(state.boards().filter_map(Board::zone).cloned()),
-                state.command_version(),
+                state.command_version().written(),
             )
         };
         let Ok((zones, version)) = raft.query(Consistency::Stale, in_use).await else { continue };

@@ -99,6 +99,12 @@ impl Bans {
         has_room
     }
 
+    /// Returns whether the player has a ban that had a reason.
+    pub(crate) fn clear_reason(&mut self, player: &str) -> bool {
+        let Some(ban) = self.get(player).filter(|it| it.reason.is_some()) else { return false };
+        self.insert(player, Ban { reason: None, ..*ban })
+    }
+
     pub(crate) fn remove(&mut self, player: &str) -> Option<Ban> {
         let ban = self.players.get(player)?;
         self.digest.remove(&digest_bytes(player, ban));

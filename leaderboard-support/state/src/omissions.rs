@@ -1,5 +1,6 @@
-//! The rules that a replacement of a board's rules leaves out, and whose defaults would end or discard
-//! seasons. `apply` refuses such a command, so **what this file decides must never change**.
+//! In version 9 of commands, a replacement of a board's rules lists those that its request has left out.
+//! `apply` refuses it if their defaults would end or discard seasons. No node writes such a command,
+//! but logs have them, so **what this file decides must never change**.
 
 use crate::board::{Board, Season, SeasonKind};
 use crate::calendar::Window;
@@ -18,53 +19,26 @@ enum Rule {
     WeekStart,
 }
 
-/// Each rule, with its name in a request.
-const RULES: [(Rule, &str); 7] = [
-    (Rule::Season, "season"),
-    (Rule::Windows, "windows"),
-    (Rule::SeasonsKept, "seasons_kept"),
-    (Rule::SealAfter, "seal_after_seconds"),
-    (Rule::Zone, "time_zone"),
-    (Rule::UtcOffset, "utc_offset_minutes"),
-    (Rule::WeekStart, "week_start"),
+const RULES: [Rule; 7] = [
+    Rule::Season,
+    Rule::Windows,
+    Rule::SeasonsKept,
+    Rule::SealAfter,
+    Rule::Zone,
+    Rule::UtcOffset,
+    Rule::WeekStart,
 ];
 
-/// A set of rules that a request has left out. The log has a bit for each, the lowest first: `season`,
-/// `windows`, `seasons_kept`, `seal_after_seconds`, `time_zone`, `utc_offset_minutes`, `week_start`.
+/// A set of rules that a request has left out, with a bit for each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct OmittedRules(u8);
+pub(crate) struct OmittedRules(u8);
 
 impl OmittedRules {
-    /// The omissions of a request that has `named` only these rules.
-    #[must_use]
-    pub fn of(named: &RulesChange) -> Self {
-        let is_omitted = |rule| match rule {
-            Rule::Season => named.season.is_none(),
-            Rule::Windows => named.windows.is_none(),
-            Rule::SeasonsKept => named.seasons_kept.is_none(),
-            Rule::SealAfter => named.seal_after_seconds.is_none(),
-            // A fixed offset replaces a zone.
-            Rule::Zone => named.zone.is_none() && named.utc_offset_minutes.is_none(),
-            Rule::UtcOffset => named.utc_offset_minutes.is_none(),
-            Rule::WeekStart => named.week_start.is_none(),
-        };
-        Self(RULES.iter().map(|&(rule, _)| u8::from(is_omitted(rule)) << rule as u8).sum())
-    }
-
-    /// The names of those that would cost this board a season, if it got this change.
-    #[must_use]
-    pub fn harmful_to(self, board: Board<'_>, change: &RulesChange) -> Vec<&'static str> {
+    /// Whether one of them would cost this board a season, if it got this change.
+    pub(crate) fn would_harm(self, board: Board<'_>, change: &RulesChange) -> bool {
         let new = change.applied_to(board.rules());
-        let omitted = RULES.into_iter().filter(|&(rule, _)| self.0 & 1 << rule as u8 != 0);
-        omitted.filter(|&(rule, _)| costs_season(rule, board, &new)).map(|it| it.1).collect()
-    }
-
-    pub(crate) const fn is_empty(self) -> bool {
-        self.0 == 0
-    }
-
-    pub(crate) const fn to_byte(self) -> u8 {
-        self.0
+        let mut omitted = RULES.into_iter().filter(|&rule| self.0 & 1 << rule as u8 != 0);
+        omitted.any(|rule| costs_season(rule, board, &new))
     }
 
     pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {

@@ -25,7 +25,7 @@ use super::view::{ALL, find_season, with_season_param};
 use crate::rest::common::api::Api;
 use crate::rest::common::path;
 use crate::rest::common::problem::{Code, Problem};
-use crate::rest::common::write::{Veto, WriteOptions};
+use crate::rest::common::write::{Veto, WriteOptions, WriteResult};
 
 /// `PUT /v1/boards/{board}/players/{player}`: sets the player's score in one ranking.
 pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
@@ -105,6 +105,9 @@ struct Removed<'a> {
     player: &'a str,
     /// The number of boards that had the player.
     boards: u64,
+    /// After a removal from all boards: the id stays in the list of bans. Missing if it is not there.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    banned: bool,
 }
 
 /// `DELETE /v1/boards/{board}/players/{player}`: removes the player from the board and its seasons,
@@ -126,7 +129,9 @@ pub(super) async fn remove_from_board(
         }
         Some(season) => Action::RemoveFromSeason { board: name, season, player },
     };
-    propose_removal(&api, &writing, &board, player, action).await
+    let decided = writing.propose(&api, action).await?;
+    let boards = boards_of_removal(&decided, &board)?;
+    Ok(decided.respond(&Removed { player, boards, banned: false }))
 }
 
 /// `DELETE /v1/players/{player}`: removes the player from all boards.
@@ -138,22 +143,22 @@ pub(super) async fn remove_from_all_boards(
     let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
     let player = player.as_str();
     let action = Action::RemovePlayer { board: None, player };
-    propose_removal(&api, &writing, &BoardId::default(), player, action).await
+    let decided = writing.propose(&api, action).await?;
+    let banned = writing.read_after(&api, &decided).await.is_some_and(|it| it.is_banned(player));
+    match boards_of_removal(&decided, &BoardId::default()) {
+        Ok(boards) => Ok(decided.respond(&Removed { player, boards, banned })),
+        Err(problem) if banned => {
+            Err(problem.append_detail("The id stays in the list of bans until you lift the ban."))
+        }
+        Err(problem) => Err(problem),
+    }
 }
 
-async fn propose_removal(
-    api: &Api,
-    writing: &WriteOptions,
-    board: &BoardId,
-    player: &str,
-    action: Action<'_>,
-) -> Result<Response, Problem> {
-    let decided = writing.propose(api, action).await?;
-    let boards = decided.applied(board, |applied| match applied {
+fn boards_of_removal(decided: &WriteResult, board: &BoardId) -> Result<u64, Problem> {
+    decided.applied(board, |applied| match applied {
         Applied::PlayerRemoved(boards) => Some(boards),
         _ => None,
-    })?;
-    Ok(decided.respond(&Removed { player, boards }))
+    })
 }
 
 /// A renamed player.
@@ -240,7 +245,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
 }
 
 fn describe_removals(document: &mut Document, name: &serde_json::Value) {
-    let removed = Removed { player: "alice", boards: 1 };
+    let removed = Removed { player: "alice", boards: 1, banned: false };
     let season = "Remove the player only from this season: `day`, `week`, `month`, `current`, or a \
         season's name.";
     document
@@ -265,7 +270,7 @@ fn describe_removals(document: &mut Document, name: &serde_json::Value) {
             "removePlayerEverywhere",
             "Remove a player from all boards",
         )
-        .with_description("Also from seasons that have ended. In a sealed one the row stays, without name and metadata.")
+        .with_description("Also from seasons that have ended. In a sealed one the row stays, without name and metadata. A ban stays, with the id and without its reason.")
         .conditional_write()
         .problem_codes(&[Code::CrossOrigin])
         .json_response(StatusCode::OK, "The player was removed", &removed)

@@ -6,14 +6,14 @@ use std::ops::RangeInclusive;
 use leaderboard_app_state::calendar::{WeekStart, Window};
 use leaderboard_app_state::rules::{
     Bounds, DECIMALS_MAX, METADATA_BYTES_MAX, OPERATORS, ORDERS, RANKINGS, Rules, RulesChange,
-    SEAL_AFTER_MAX, SEASONS_KEPT_MAX, ScoreFormat, SeasonName,
+    SEAL_AFTER_MAX, SEASONS_KEPT_MAX, ScoreFormat, SeasonName, Windows,
 };
-use leaderboard_app_state::types::{NAME_BYTES_MAX, Score};
+use leaderboard_app_state::types::{BoardId, NAME_BYTES_MAX, Score};
 use leaderboard_app_state::zone::{UTC_OFFSETS, Zone};
 use raft_grpc::Timestamp;
-use serde::Deserialize;
 use serde::de::IntoDeserializer as _;
 use serde::de::value::Error;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::rest::common::params::Params;
@@ -41,9 +41,18 @@ pub(super) const NAMES: &[&str] = &[
     "time_zone",
 ];
 
+/// The rules that `null` stands for.
+pub(super) fn defaults_of(board: &BoardId) -> Rules {
+    if *board == BoardId::default() { Rules::of_votes() } else { Rules::default() }
+}
+
 /// Parses the rules that are given; `now` decides which offsets of a time zone go into the log.
-pub(super) fn parse(params: &mut Params, now: Timestamp) -> Result<RulesChange, Problem> {
-    let change = parse_rules(params, now)?;
+pub(super) fn parse(
+    params: &mut Params,
+    defaults: &Rules,
+    now: Timestamp,
+) -> Result<RulesChange, Problem> {
+    let change = parse_rules(params, defaults, now)?;
     if matches!(change.zone, Some(Some(_))) && change.utc_offset_minutes.is_some_and(|it| it != 0) {
         return Err(Problem::client_error(
             Code::InvalidRules,
@@ -53,61 +62,98 @@ pub(super) fn parse(params: &mut Params, now: Timestamp) -> Result<RulesChange, 
     Ok(change)
 }
 
-fn zone_param(params: &mut Params, now: Timestamp) -> Result<Option<Option<Zone>>, Problem> {
-    if params.take_null("time_zone") {
-        return Ok(Some(None));
+fn parse_rules(
+    params: &mut Params,
+    defaults: &Rules,
+    now: Timestamp,
+) -> Result<RulesChange, Problem> {
+    let change = &mut Nullable(params);
+    Ok(RulesChange {
+        operator: change.rule("operator", defaults.operator, enum_param)?,
+        order: change.rule("order", defaults.order, enum_param)?,
+        ranking: change.rule("ranking", defaults.ranking, enum_param)?,
+        capacity: change
+            .number("capacity", None, 1..=Score::MAX.get(), |it| NonZeroU64::new(it as u64))?,
+        bounds: change.rule("bounds", defaults.bounds, bounds_param)?,
+        metadata_bytes_max: change.number(
+            "metadata_bytes_max",
+            defaults.metadata_bytes_max,
+            0..=METADATA_BYTES_MAX.into(),
+            |it| it as u16,
+        )?,
+        windows: change.rule("windows", defaults.windows, windows_param)?,
+        season: change.rule("season", None, season_param)?,
+        seasons_kept: change.number(
+            "seasons_kept",
+            defaults.seasons_kept,
+            0..=SEASONS_KEPT_MAX.into(),
+            |it| it as u16,
+        )?,
+        utc_offset_minutes: change.number("utc_offset_minutes", 0, UTC_OFFSETS, |it| it as i16)?,
+        week_start: change.rule("week_start", defaults.week_start, enum_param)?,
+        season_until_ms: change
+            .number("season_until_ms", None, 0..=Score::MAX.get(), |it| Some(it as u64))?,
+        seal_after_seconds: change.number(
+            "seal_after_seconds",
+            None,
+            0..=SEAL_AFTER_MAX,
+            |it| Some(it as u32),
+        )?,
+        submission_bounds: change.rule(
+            "submission_bounds",
+            defaults.submission_bounds,
+            bounds_param,
+        )?,
+        format: change.rule("format", defaults.format, enum_param)?,
+        decimals: change.number("decimals", defaults.decimals, 0..=DECIMALS_MAX, |it| it as u8)?,
+        zone: change.rule("time_zone", None, |params, name| zone_param(params, name, now))?,
+        resets_extra: false,
+    })
+}
+
+/// Parameters of which each stands for its default if it is `null`, and is `None` if it is missing.
+struct Nullable<'a>(&'a mut Params);
+
+impl Nullable<'_> {
+    fn rule<T>(
+        &mut self,
+        name: &'static str,
+        default: T,
+        parse: impl FnOnce(&mut Params, &'static str) -> Result<Option<T>, Problem>,
+    ) -> Result<Option<T>, Problem> {
+        if self.0.take_null(name) { Ok(Some(default)) } else { parse(self.0, name) }
     }
-    let Some(name) = params.text("time_zone")? else { return Ok(None) };
+
+    fn number<T>(
+        &mut self,
+        name: &'static str,
+        default: T,
+        range: RangeInclusive<i64>,
+        convert: impl FnOnce(i64) -> T,
+    ) -> Result<Option<T>, Problem> {
+        self.rule(name, default, |params, name| Ok(params.integer(name, range)?.map(convert)))
+    }
+}
+
+fn zone_param(
+    params: &mut Params,
+    name: &str,
+    now: Timestamp,
+) -> Result<Option<Option<Zone>>, Problem> {
+    let Some(name) = params.text(name)? else { return Ok(None) };
     let detail = "`time_zone` must be a name from the IANA database, such as Europe/Berlin.";
     let zone = time_zones::look_up(&name, now)
         .ok_or_else(|| Problem::client_error(Code::InvalidRules, detail))?;
     Ok(Some(Some(zone)))
 }
 
-fn parse_rules(params: &mut Params, now: Timestamp) -> Result<RulesChange, Problem> {
-    let capacity = nullable_u64_param(params, "capacity", 1..=Score::MAX.get())?
-        .map(|it| NonZeroU64::new(it?));
-    let season = if params.take_null("season") {
-        Some(None)
-    } else {
-        params.text("season")?.map(|name| season_name(params, &name)).transpose()?.map(Some)
-    };
-    let windows = params.string_list("windows", 0..=Window::ALL.len())?.map(|windows| {
-        windows.iter().map(|(name, window)| parse_enum(name, window)).collect::<Result<_, _>>()
-    });
-    Ok(RulesChange {
-        operator: enum_param(params, "operator")?,
-        order: enum_param(params, "order")?,
-        ranking: enum_param(params, "ranking")?,
-        capacity,
-        bounds: bounds_param(params, "bounds")?,
-        metadata_bytes_max: u16_param(params, "metadata_bytes_max", METADATA_BYTES_MAX)?,
-        windows: windows.transpose()?,
-        season,
-        seasons_kept: u16_param(params, "seasons_kept", SEASONS_KEPT_MAX)?,
-        utc_offset_minutes: params.integer("utc_offset_minutes", UTC_OFFSETS)?.map(|it| it as i16),
-        week_start: enum_param(params, "week_start")?,
-        season_until_ms: nullable_u64_param(params, "season_until_ms", 0..=Score::MAX.get())?,
-        seal_after_seconds: nullable_u64_param(params, "seal_after_seconds", 0..=SEAL_AFTER_MAX)?
-            .map(|it| it.map(|seconds| seconds as u32)),
-        submission_bounds: bounds_param(params, "submission_bounds")?,
-        format: enum_param(params, "format")?,
-        decimals: params.integer("decimals", 0..=DECIMALS_MAX)?.map(|it| it as u8),
-        zone: zone_param(params, now)?,
-        resets_extra: false,
-    })
-}
-
-/// A number that is not negative, or `null`.
-fn nullable_u64_param(
-    params: &mut Params,
-    name: &str,
-    range: RangeInclusive<i64>,
-) -> Result<Option<Option<u64>>, Problem> {
-    if params.take_null(name) {
-        return Ok(Some(None));
-    }
-    Ok(params.integer(name, range)?.map(|number| Some(number.unsigned_abs())))
+fn windows_param(params: &mut Params, name: &'static str) -> Result<Option<Windows>, Problem> {
+    let Some(windows) = params.string_list(name, 0..=Window::ALL.len())? else { return Ok(None) };
+    windows
+        .iter()
+        .map(|(name, window)| parse_enum::<Window>(name, window))
+        .collect::<Result<_, _>>()
+        .map(Some)
 }
 
 fn enum_param<T: for<'a> Deserialize<'a>>(
@@ -123,16 +169,8 @@ fn parse_enum<T: for<'a> Deserialize<'a>>(name: &str, word: &str) -> Result<T, P
     })
 }
 
-fn u16_param(params: &mut Params, name: &str, max: u16) -> Result<Option<u16>, Problem> {
-    let number = params.integer(name, 0..=max.into())?;
-    Ok(number.map(|number| u16::try_from(number).expect("it was checked against the most")))
-}
-
 /// A missing end is no limit.
 fn bounds_param(params: &mut Params, name: &'static str) -> Result<Option<Bounds>, Problem> {
-    if params.take_null(name) {
-        return Ok(Some(Bounds::default()));
-    }
     let Some(mut given) = params.object(name, &["min", "max"])? else { return Ok(None) };
     let (min, max) =
         (given.score("min")?.unwrap_or(Score::MIN), given.score("max")?.unwrap_or(Score::MAX));
@@ -143,14 +181,16 @@ fn bounds_param(params: &mut Params, name: &'static str) -> Result<Option<Bounds
     Ok(Some(Bounds { min, max }))
 }
 
-fn season_name(params: &Params, name: &str) -> Result<SeasonName, Problem> {
-    SeasonName::new(name).map_err(|error| {
-        let detail = format!("`{}` {error}.", params.qualified_name("season"));
+fn season_param(params: &mut Params, name: &str) -> Result<Option<Option<SeasonName>>, Problem> {
+    let Some(text) = params.text(name)? else { return Ok(None) };
+    let season = SeasonName::new(&text).map_err(|error| {
+        let detail = format!("`{}` {error}.", params.qualified_name(name));
         Problem::client_error(Code::InvalidName, detail)
-    })
+    })?;
+    Ok(Some(Some(season)))
 }
 
-/// The schema of the object that [`read`] parses.
+/// The schema of the object that [`parse`] takes.
 pub(super) fn schema() -> Value {
     let score = json!({ "type": "integer", "minimum": Score::MIN, "maximum": Score::MAX });
     let bounds = json!({
@@ -158,22 +198,20 @@ pub(super) fn schema() -> Value {
         "properties": { "min": score, "max": score },
         "additionalProperties": false,
     });
-    let windows =
-        json!({ "type": "array", "items": { "enum": Window::ALL }, "maxItems": Window::ALL.len() });
+    let windows = json!({ "type": ["array", "null"], "items": { "enum": Window::ALL }, "maxItems": Window::ALL.len() });
     let season = json!({
         "type": ["string", "null"],
         "minLength": 1,
         "maxLength": NAME_BYTES_MAX,
         "pattern": r"^[^\x00-\x1f\x7f-\x9f0-9][^\x00-\x1f\x7f-\x9f]*$",
     });
-    let number = |range: RangeInclusive<i64>| json!({ "type": "integer", "minimum": range.start(), "maximum": range.end() });
-    let or_null = |min, max| json!({ "type": ["integer", "null"], "minimum": min, "maximum": max });
+    let number = |range: RangeInclusive<i64>| json!({ "type": ["integer", "null"], "minimum": range.start(), "maximum": range.end() });
     let rules = [
-        (json!({ "enum": OPERATORS }), "How a new score changes the player's score."),
-        (json!({ "enum": ORDERS }), "`desc`: high scores first. `asc`: low scores first."),
-        (json!({ "enum": RANKINGS }), "How equal scores are ranked: 1234, 1224 or 1223."),
+        (word_or_null(OPERATORS), "How a new score changes the player's score."),
+        (word_or_null(ORDERS), "`desc`: high scores first. `asc`: low scores first."),
+        (word_or_null(RANKINGS), "How equal scores are ranked: 1234, 1224 or 1223."),
         (
-            or_null(1, Score::MAX.get()),
+            number(1..=Score::MAX.get()),
             "Keep only this many of the best players. Others are forgotten, and start again from nothing.",
         ),
         (
@@ -188,15 +226,15 @@ pub(super) fn schema() -> Value {
             "How many ended seasons of each kind stay; older ones are discarded, even if sealed.",
         ),
         (number(UTC_OFFSETS), "A fixed offset east of UTC, instead of `time_zone`: 540 for Tokyo."),
-        (json!({ "enum": WeekStart::ALL }), "The first day of a week."),
-        (or_null(0, Score::MAX.get()), "When `season` ends by itself, in milliseconds since 1970."),
+        (word_or_null(WeekStart::ALL), "The first day of a week."),
+        (number(0..=Score::MAX.get()), "When `season` ends by itself, in milliseconds since 1970."),
         (
-            or_null(0, SEAL_AFTER_MAX),
+            number(0..=SEAL_AFTER_MAX),
             "Seal each season this long after its end, also those that have ended already.",
         ),
         (bounds, "The range of one submitted score."),
         (
-            json!({ "enum": [ScoreFormat::Number, ScoreFormat::Time] }),
+            word_or_null([ScoreFormat::Number, ScoreFormat::Time]),
             "How pages and commands show a score; a `time` is in seconds.",
         ),
         (
@@ -214,6 +252,11 @@ pub(super) fn schema() -> Value {
         (*name, schema)
     });
     json!({ "type": "object", "properties": Value::from_iter(properties), "additionalProperties": false })
+}
+
+fn word_or_null(words: impl IntoIterator<Item: Serialize>) -> Value {
+    let values = words.into_iter().map(|word| json!(word)).chain([Value::Null]);
+    json!({ "type": ["string", "null"], "enum": Value::from_iter(values) })
 }
 
 pub(super) fn openapi_examples() -> Value {
@@ -249,9 +292,11 @@ mod tests {
             there.sort_unstable();
             assert_eq!(there, names);
         }
-        let mut params = Params::new(NAMES);
-        params.add_json(rules.to_string().as_bytes()).unwrap();
-        let change = parse_rules(&mut params, Timestamp(0)).unwrap();
+        let parse = |rules: Value| {
+            let mut params = Params::new(NAMES);
+            params.add_json(rules.to_string().as_bytes()).unwrap();
+            parse_rules(&mut params, &Rules::default(), Timestamp(0)).unwrap()
+        };
         let all = RulesChange {
             utc_offset_minutes: Some(0),
             week_start: Some(WeekStart::Monday),
@@ -264,6 +309,8 @@ mod tests {
             resets_extra: false,
             ..RulesChange::default().replacing(&Rules::default())
         };
-        assert_eq!(change, all, "what is told can be sent");
+        assert_eq!(parse(rules), all, "what is told can be sent");
+        assert_eq!(parse(NAMES.iter().map(|name| (*name, Value::Null)).collect()), all);
+        assert_eq!(parse(json!({})), RulesChange::default());
     }
 }

@@ -15,7 +15,6 @@ use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::command::{Action, Command};
 use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::log::response::{self, Outcomes};
-use leaderboard_app_state::omissions::OmittedRules;
 use leaderboard_app_state::outcome::{Applied, Outcome, Refusal};
 use leaderboard_app_state::types::{self, BoardId};
 use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard};
@@ -42,7 +41,6 @@ pub(crate) struct WriteOptions {
     pub(crate) key: Option<IdempotencyKey>,
     since: Option<Since>,
     pub(crate) condition: Condition,
-    pub(crate) omitted: OmittedRules,
     pub(crate) deadline: Deadline,
     token: Option<Arc<PlayerToken>>,
     pub(crate) audit: Audit,
@@ -114,8 +112,8 @@ impl WriteOptions {
             .filter(|_| key.is_some())
             .map(|index| Since::new(index, 1));
         let audit = head.extensions.get().cloned().unwrap_or_default();
-        let (condition, omitted) = (etag::parse_if_match(headers)?, OmittedRules::default());
-        Ok(Self { key, since, condition, omitted, deadline, token, audit })
+        let condition = etag::parse_if_match(headers)?;
+        Ok(Self { key, since, condition, deadline, token, audit })
     }
 
     /// The options for a request with up to so many scores.
@@ -159,7 +157,7 @@ impl WriteOptions {
         let mut command = Command::from(action);
         (command.key, command.since) = (self.key.as_ref().map(IdempotencyKey::as_str), self.since);
         command.condition = self.condition.clone();
-        (command.provenance, command.omitted) = (self.audit.provenance(), self.omitted);
+        command.provenance = self.audit.provenance();
         command
     }
 

@@ -66,7 +66,9 @@ impl Leaderboard {
             Action::SetScore { board, season, ref score, keeps_metadata } => {
                 self.set_score((board, season), score, keeps_metadata, by)
             }
-            Action::RemovePlayer { board, player } => self.remove_player(board, player, by),
+            Action::RemovePlayer { board, player } => {
+                self.remove_player(board, player, version, by)
+            }
             Action::RemoveFromSeason { board, season, player } => {
                 self.board_for_write(board, by).and_then(|(board, names, _)| {
                     board.remove_from_season(season, names.number_of(player), player, by)
@@ -307,12 +309,21 @@ impl Leaderboard {
         board.set_score_keeping_metadata(names, season, score, by)
     }
 
-    fn remove_player(&mut self, board: Option<&str>, player: &str, by: ApplyContext) -> Outcome {
+    fn remove_player(
+        &mut self,
+        board: Option<&str>,
+        player: &str,
+        version: Version,
+        by: ApplyContext,
+    ) -> Outcome {
         if board.is_some_and(|board| !self.boards.contains_key(board)) {
             return Err(Refusal::UnknownBoard);
         }
         let number = self.names.number_of(player);
         let was_hidden = board.is_none() && self.hidden.remove(player).is_some();
+        // A node that lags may write an older version than the cluster has.
+        let erases_reason = board.is_none() && version.max(by.cluster).erases_ban_reasons();
+        let had_reason = erases_reason && self.bans.clear_reason(player);
         let is_chosen = |it: &BoardState| board.is_none_or(|board| board == it.id.as_str());
         let boards = self.boards.filter_mut(|it| is_chosen(it) && it.is_affected(number, by));
         let boards = boards.filter_map(|board| {
@@ -320,7 +331,7 @@ impl Leaderboard {
             number.filter(|number| board.erase_player(&mut self.names, (*number, player), by))
         });
         match boards.count() as u64 {
-            0 if !was_hidden => Err(Refusal::UnknownPlayer),
+            0 if !was_hidden && !had_reason => Err(Refusal::UnknownPlayer),
             boards => Ok(Applied::PlayerRemoved(boards)),
         }
     }

@@ -5,6 +5,7 @@ use raft_state_machine::{LogIndex, Timestamp};
 
 use super::Leaderboard;
 use super::test_cluster::*;
+use crate::bans::Ban;
 use crate::board::{Board, Season, SeasonAction, Submission};
 use crate::log::command::{ALL_TIME_ONLY, Action, Command, Presence, RestoreStep};
 use crate::log::condition::Condition;
@@ -498,4 +499,42 @@ fn ban_that_keeps_scores_outlasts_reopening_and_follows_new_id() {
     assert!(!is_ranked(&cluster));
     cluster.apply(Action::Unban { player: "eve" }).unwrap();
     assert!(is_ranked(&cluster));
+}
+
+#[test]
+fn erasure_keeps_ban_and_clears_its_reason_from_version_10_on() {
+    let (old, new) = (Version::V9, Version::V10);
+    for (raised, written, reason) in
+        [(old, old, Some("why")), (old, new, None), (new, old, None), (new, new, None)]
+    {
+        let mut cluster = Cluster::in_version(raised);
+        cluster
+            .apply(Action::Ban { player: "eve", reason: Some("why"), keeps_scores: true })
+            .unwrap();
+        let ban = cluster.state.ban_of("eve").unwrap().clone();
+        let mut remove =
+            |board| cluster.apply_in(written, Action::RemovePlayer { board, player: "eve" });
+        assert_eq!(remove(Some("b")), Err(Refusal::UnknownPlayer));
+        assert_eq!(remove(None).is_ok(), reason.is_none(), "{raised:?} {written:?}");
+        assert_eq!(remove(None), Err(Refusal::UnknownPlayer));
+        assert_eq!(
+            cluster.state.ban_of("eve"),
+            Some(&Ban { reason: reason.map(Into::into), ..ban })
+        );
+    }
+}
+
+#[test]
+fn erasure_leaves_no_reason_in_snapshot() {
+    let (mut cluster, player, reason) = (Cluster::new(), "ann", "told on the phone");
+    cluster.apply(Action::HideScores { board: "b", season: None, player, reason }).unwrap();
+    cluster.apply(change_season("summer", SeasonAction::ALL[0])).unwrap();
+    cluster.apply(change_season("summer", SeasonAction::Seal)).unwrap();
+    cluster.apply(Action::HidePlayer { player, reason }).unwrap();
+    cluster.apply(Action::Ban { player, reason: Some(reason), keeps_scores: true }).unwrap();
+    let has_reason =
+        |it: &Cluster| String::from_utf8_lossy(&it.state.to_snapshot()).contains(reason);
+    assert!(has_reason(&cluster));
+    cluster.apply(Action::RemovePlayer { board: None, player }).unwrap();
+    assert!(!has_reason(&cluster));
 }

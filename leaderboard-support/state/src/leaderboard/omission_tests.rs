@@ -1,11 +1,12 @@
 //! Version 9 of commands: what a request leaves out stays, and erasures leave a mark.
 
+use bytes::Bytes;
+
 use super::test_cluster::*;
 use crate::board::Submission;
 use crate::erasure_mark::ErasureMark;
 use crate::log::codec::Logged;
 use crate::log::command::{Action, Command, Presence};
-use crate::omissions::OmittedRules;
 use crate::outcome::{Applied, Refusal};
 use crate::rules::RulesChange;
 use crate::types::Score;
@@ -23,12 +24,14 @@ fn ann(cluster: &Cluster, season: Option<&str>) -> (i64, Option<String>) {
     (row.place.score.get(), row.metadata.map(str::to_owned))
 }
 
-/// Replaces the rules by the same ones, but without the named season.
-fn drop_season(cluster: &Cluster, is_named: bool) -> Command<'static> {
+/// Replaces the rules by the same ones without the named season, and lists these bits as omitted.
+fn drop_season(cluster: &Cluster, version: u8, omitted: u8) -> Bytes {
     let rules = cluster.state.board(&id("b")).unwrap().rules();
-    let named = RulesChange { season: is_named.then_some(None), ..RulesChange::basic_of(rules) };
-    let (omitted, rules) = (OmittedRules::of(&named), named.replacing(&Default::default()));
-    Command { omitted, ..Action::SetBoard { board: "b", presence: Presence::Either, rules }.into() }
+    let rules =
+        RulesChange { season: Some(None), resets_extra: true, ..RulesChange::basic_of(rules) };
+    let action = Action::SetBoard { board: "b", presence: Presence::Either, rules };
+    let plain = Command::from(action).encode(Version::V9);
+    [&[version, 3, 0, 0, 0, 0x20, omitted], &plain[6..]].concat().into()
 }
 
 #[test]
@@ -62,32 +65,36 @@ fn correction_that_keeps_metadata_is_refused_before_version_9() {
 
 #[test]
 fn replacement_of_rules_ends_season_only_if_it_names_it() {
-    let mut cluster = Cluster::new();
-    assert_eq!(cluster.apply(drop_season(&cluster, false)), Err(Refusal::InvalidRules));
-    assert_eq!(cluster.apply(drop_season(&cluster, true)), Ok(Applied::BoardChanged));
-    assert_eq!(cluster.apply(drop_season(&cluster, false)), Ok(Applied::BoardChanged));
+    let (with_season, without) = (0x78, 0x79);
+    let mut cluster = Cluster::in_version(Version::V9);
+    for (omitted, outcome) in [
+        (without, Err(Refusal::InvalidRules)),
+        (with_season, Ok(Applied::BoardChanged)),
+        (without, Ok(Applied::BoardChanged)),
+    ] {
+        assert_eq!(cluster.apply_bytes(drop_season(&cluster, 9, omitted)), outcome);
+    }
 }
 
 #[test]
-fn omissions_round_trip_and_are_same_request_as_in_version_8() {
-    let put = drop_season(&Cluster::new(), false);
-    let older_put = Command { omitted: OmittedRules::default(), ..put.clone() };
-    assert_eq!(put.encode(Version::V8), older_put.encode(Version::V8));
-    for (new, old) in [(put, older_put), (correct(None, true).into(), correct(None, false).into())]
-    {
-        let [new, old] = [new, old].map(|it| Command { key: Some("k"), ..it });
-        let bytes = [new.encode(Version::V9), old.encode(Version::V8)];
-        let [read, old] = bytes.each_ref().map(|it| Logged::decode(it).unwrap());
-        assert_eq!((&read.command, read.asked()), (&new, old.asked()));
-    }
+fn omitted_rules_are_readable_only_in_version_9() {
+    let cluster = Cluster::new();
+    let is_readable = [8, 9, 10].map(|it| Logged::decode(&drop_season(&cluster, it, 1)).is_ok());
+    assert_eq!(is_readable, [false, true, false]);
+}
+
+#[test]
+fn kept_metadata_round_trips_and_is_same_request_as_in_version_8() {
+    let [new, old] = [true, false].map(|it| Command { key: Some("k"), ..correct(None, it).into() });
+    let bytes = [new.encode(Version::V9), old.encode(Version::V8)];
+    let [read, old] = bytes.each_ref().map(|it| Logged::decode(it).unwrap());
+    assert_eq!((&read.command, read.asked()), (&new, old.asked()));
 }
 
 #[test]
 fn version_9_has_fixed_bytes() {
     let bytes = b"\x09\x09\x00\x00\x00\x00\x01b\x00\x03ann\x02\0\0\0\0\0\0\0\x00\x01";
     assert_eq!(&Command::from(correct(None, true)).encode(Version::V9)[..], bytes);
-    let head = b"\x09\x03\x00\x00\x00\x20\x79\x01b";
-    assert!(drop_season(&Cluster::new(), false).encode(Version::V9).starts_with(head));
 }
 
 #[test]

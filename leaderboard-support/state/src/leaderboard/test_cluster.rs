@@ -1,5 +1,6 @@
 //! A state with seasons for tests, which goes through a snapshot at each entry.
 
+use bytes::Bytes;
 use proptest::prelude::*;
 use raft_state_machine::{AppliedEntry, LogIndex, LogPosition, Term, Timestamp};
 
@@ -49,15 +50,18 @@ impl Cluster {
         self.apply_in(Version::NEWEST, command)
     }
 
-    /// A node that has just restored a snapshot must agree.
     pub(super) fn apply_in<'a>(
         &mut self,
         version: Version,
         command: impl Into<Command<'a>>,
     ) -> Outcome {
+        self.apply_bytes(command.into().encode(version))
+    }
+
+    /// A node that has just restored a snapshot must agree.
+    pub(super) fn apply_bytes(&mut self, command: Bytes) -> Outcome {
         (self.index, self.now) = (self.index + 1, self.now + 1000);
         let position = LogPosition::new(Term(1), LogIndex(self.index));
-        let command = command.into().encode_as(version);
         let entry = AppliedEntry::new(position, Timestamp(self.now), command);
         let snapshot = self.state.to_snapshot();
         assert_eq!(crate::snapshot::check(&mut &*snapshot).unwrap().digest, self.state.digest());
@@ -152,7 +156,11 @@ pub(super) fn any_action() -> impl Strategy<Value = Action<'static>> {
     (0..22, 0..PLAYERS.len(), 0..3_usize).prop_map(|(kind, player, other)| {
         let (player, season) = (PLAYERS[player], SEASONS[other]);
         match kind {
-            0 => Action::Ban { player, reason: None, keeps_scores: other == 0 },
+            0 => Action::Ban {
+                player,
+                reason: (other < 2).then_some("why"),
+                keeps_scores: other == 0,
+            },
             1 => Action::Unban { player },
             2 => Action::RemovePlayer { board: None, player },
             3 => Action::RenamePlayer { player, to: PLAYERS[other + 2] },

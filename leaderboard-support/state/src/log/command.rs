@@ -11,7 +11,6 @@ use super::undo::UndoRecord;
 use crate::board::{SeasonAction, Submission};
 use crate::encoding::digest::Mark;
 use crate::idempotency::watermarks::Since;
-use crate::omissions::OmittedRules;
 use crate::outcome::Refusal;
 use crate::rules::RulesChange;
 use crate::types::Score;
@@ -44,8 +43,6 @@ pub struct Command<'a> {
     /// The display name in the token that has submitted a score. It is no part of the request: a retry
     /// may have a newer token. Versions before 6 lack this.
     pub claimed_name: Option<&'a str>,
-    /// The rules that the request to set a board has left out. Versions before 9 lack this.
-    pub omitted: OmittedRules,
 }
 
 /// Where an administrator's change or an import comes from. It has no effect on the state.
@@ -87,7 +84,6 @@ impl<'a> From<Action<'a>> for Command<'a> {
             veto: None,
             provenance,
             claimed_name: None,
-            omitted: OmittedRules::default(),
         }
     }
 }

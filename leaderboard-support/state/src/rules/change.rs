@@ -37,7 +37,7 @@ pub struct RulesChange {
 
 impl RulesChange {
     /// The same change, but no rule stays: a basic one that is not given is that of `defaults`,
-    /// and any other gets its default.
+    /// and any other gets its default. Releases up to 0.2.0 have logged each `PUT` in this form.
     #[must_use]
     pub fn replacing(self, defaults: &Rules) -> Self {
         let rules = self.applied_to(defaults);

@@ -247,6 +247,9 @@ pub(crate) async fn players(args: &PlayersArgs) -> Result<(), Failure> {
                     }
                     None => "That is for all boards, and final: no undo brings the scores back.",
                 });
+                if answer["banned"] == true {
+                    print_progress("The id stays in the list of bans until `players unban`.");
+                }
             }
             Ok(())
         }

@@ -47,8 +47,7 @@ async fn boards_are_created_changed_and_deleted() {
         (&json!("default"), &json!("sum"))
     );
 
-    // Omitted settings have their defaults.
-    assert_eq!(client.put("/v1/boards/b", &json!({})).await.status, StatusCode::OK);
+    assert_eq!(client.put("/v1/boards/b", &json!({ "order": null })).await.status, StatusCode::OK);
     assert_eq!(client.get("/v1/boards/b").await.json()["order"], "desc");
     assert_eq!(client.put("/v1/boards/default", &json!({})).await.status, StatusCode::OK);
     let only_new = [JSON, ("if-none-match", "*")];
@@ -579,9 +578,9 @@ async fn etag_changes_with_answer_although_board_digest_does_not() {
 async fn percent_encoded_names_work_in_paths() {
     let server = Server::start().await;
     let client = server.client;
-    let (board, player) = ("/v1/boards/a%2Fb%20%C3%BC%3F", "players/..%2F%25%23+x");
+    let (board, player) = ("/v1/boards/a%2Fb%20%C3%BC%3F", "players/...%2F%25%23+x");
     assert_eq!(client.put(board, &json!({})).await.json()["board"], "a/b ü?");
-    let body = json!({ "player": "../%#+x", "score": 1 }).to_string();
+    let body = json!({ "player": ".../%#+x", "score": 1 }).to_string();
     for other in [&*body, r#"{"player":"b","score":1}"#] {
         assert_eq!(
             client.post_json(&format!("{board}/scores"), other).await.status,
@@ -589,7 +588,7 @@ async fn percent_encoded_names_work_in_paths() {
         );
     }
     let one = client.get(&format!("{board}/{player}")).await.json();
-    assert_eq!((&one["player"], &one["rank"]), (&json!("../%#+x"), &json!(1)));
+    assert_eq!((&one["player"], &one["rank"]), (&json!(".../%#+x"), &json!(1)));
     let top = format!("{board}/top?n=1");
     let next = client.get(&top).await.json()["next"].clone();
     assert_eq!(
@@ -670,13 +669,54 @@ async fn new_names_are_normalized_and_confusables_rejected() {
     assert_eq!((&both["player"], &both["score"]), (&json!("zoë"), &json!(9)));
     let vote = client.post_json("/add_vote", r#"{"player":" anna"}"#).await;
     assert_rejected(&vote, 422, "invalid_name");
-    for board in ["race%20", "%2e%2e"] {
+    for board in ["race%20", "%2e%2e", "..%2Fplayers"] {
         assert_rejected(
             &client.put(&format!("/v1/boards/{board}"), &json!({})).await,
             422,
             "invalid_name",
         );
     }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_id_with_dot_segment_is_refused_on_every_route() {
+    let server = Server::start().await;
+    let client = server.client;
+    client.vote("ann", 1).await;
+    for (method, target, body) in [
+        ("POST", "/add_vote", r#"{"player":"../boards/cup"}"#),
+        ("POST", "/v1/boards/default/scores", r#"{"player":"a\\..\\b","score":1}"#),
+        ("PUT", "/v1/boards/default/players/-?player=..", r#"{"score":1}"#),
+        ("PATCH", "/v1/players/ann", r#"{"player":"a/./b"}"#),
+        ("PUT", "/v1/players/-/name?player=a/..", r#"{"display_name":"A"}"#),
+        ("PUT", "/v1/bans/-?player=./a", "{}"),
+    ] {
+        assert_rejected(&client.send(method, target, &[JSON], body).await, 422, "invalid_name");
+    }
+    let (csv, file) = ([("content-type", "text/csv")], "player,score\n../a,1\n.../a,2\n");
+    client.put("/v1/boards/b", &json!({})).await;
+    client.send("POST", "/v1/boards/b/import", &csv, file).await;
+    let top = client.get("/v1/boards/b/top").await.json();
+    assert_eq!((&top["of"], &top["rows"][0]["player"]), (&json!(1), &json!(".../a")));
+    let shown = client.put("/v1/players/ann/name", &json!({ "display_name": "../a" })).await;
+    assert_eq!(shown.status, StatusCode::OK);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sum_beyond_range_of_scores_is_refused_with_that_range() {
+    let server = Server::start().await;
+    let client = server.client;
+    let submit = async |score: i64| {
+        let body = json!({ "player": "ann", "score": score }).to_string();
+        client.post_json("/v1/boards/b/scores", &body).await
+    };
+    client.put("/v1/boards/b", &json!({ "operator": "sum" })).await;
+    assert_eq!(submit((1 << 53) - 1).await.status, StatusCode::OK);
+    assert!(submit(1).await.text().contains("sum can pass ±9007199254740991"));
+    client.put("/v1/boards/b", &json!({ "submission_bounds": { "min": 0 } })).await;
+    assert!(submit(-1).await.text().contains("`submission_bounds` of the board"));
     server.stop().await;
 }
 

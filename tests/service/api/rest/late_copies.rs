@@ -44,7 +44,7 @@ async fn drop_all_keys(server: &Server) {
 async fn late_copy_of_any_write_has_no_effect() {
     let server = Server::start().await;
     let client = server.client;
-    assert_eq!(client.get("/v1/cluster").await.json()["command_version"], 9);
+    assert_eq!(client.get("/v1/cluster").await.json()["command_version"], Version::NEWEST.get());
     let mut index = client.get("/v1/boards").await.raft_index();
     for (number, request) in WRITES.into_iter().enumerate() {
         let (key, since) = (number.to_string(), index.to_string());

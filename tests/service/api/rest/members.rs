@@ -97,7 +97,7 @@ async fn silent_members_hold_back_no_version() {
     first.stop().await.unwrap();
     let first = plan.start(1, LARGE).await;
     let client = ready_client(&first).await;
-    assert_eq!(client.get("/v1/cluster").await.json()["command_version"], 9);
+    assert_eq!(client.get("/v1/cluster").await.json()["command_version"], Version::NEWEST.get());
     assert_eq!(client.send("PUT", "/v1/bans/a", &[], "").await.status, StatusCode::OK);
     first.stop().await.unwrap();
 }
@@ -119,7 +119,7 @@ async fn version_rises_once_old_voter_is_upgraded() {
     assert_eq!(client.get("/v1/cluster").await.json()["outdated_members"], json!([2]));
     let second = plan.start(2, LARGE).await;
     for client in [client, Endpoint(second.http_address())] {
-        wait_for(client, "/command_version", json!(9)).await;
+        wait_for(client, "/command_version", json!(Version::NEWEST.get())).await;
     }
     first.stop().await.unwrap();
     second.stop().await.unwrap();
@@ -148,7 +148,7 @@ async fn omission_beside_old_voter_is_refused_and_retry_keeps_its_first_answer()
 
     old.shutdown().await;
     let second = plan.start(2, LARGE).await;
-    wait_for(client, "/command_version", json!(9)).await;
+    wait_for(client, "/command_version", json!(Version::NEWEST.get())).await;
     assert_eq!(correct("one", r#"{"score":1}"#).await.raft_index(), accepted);
     assert_eq!(correct("four", r#"{"score":4}"#).await.status, StatusCode::OK);
     let row = client.get("/v1/boards/default/players/a").await.json();
@@ -174,7 +174,7 @@ async fn voter_before_oldest_written_version_is_refused() {
         assert!(Instant::now() < deadline, "{:?}", first.raft().status().peers);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    wait_for(client, "/command_version", json!(9)).await;
+    wait_for(client, "/command_version", json!(Version::NEWEST.get())).await;
     assert_eq!(client.send("PUT", "/v1/bans/a", &[], "").await.status, StatusCode::OK);
     old.shutdown().await;
     first.stop().await.unwrap();
@@ -211,7 +211,7 @@ async fn import_repeated_after_upgrade_counts_once() {
         let score = Submission { player: "a", score: Score::new(1).unwrap(), metadata: None };
         let part = Action::Submit { board: "default", season: None, scores: vec![score; 1000] };
         let part = Command { key: Some(&key), ..part.into() };
-        old.propose_within(part.encode(Version::BASE), TEST_TIMEOUT).await.unwrap();
+        old.propose_within(part.encode(Version::new(7)), TEST_TIMEOUT).await.unwrap();
     }
     old.shutdown().await;
     let first = plan.start(1, LARGE).await;
@@ -224,7 +224,7 @@ async fn import_repeated_after_upgrade_counts_once() {
     let reused = import(&unpadded_key(2), 1).await;
     assert_eq!(reused["code"], "idempotency_key_reused");
     assert!(reused["detail"].as_str().unwrap().contains("may have counted"), "{reused}");
-    wait_for(client, "/command_version", json!(9)).await;
+    wait_for(client, "/command_version", json!(Version::NEWEST.get())).await;
     assert_eq!(import("k", 3000).await["counted"], 3000);
     assert_eq!(client.get("/v1/boards/default/players/a").await.json()["score"], 3000);
     first.stop().await.unwrap();

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use leaderboard_app_state::log::command::{Action, Command, Presence};
+use leaderboard_app_state::rules::{Rules, RulesChange};
+use leaderboard_app_state::version::Version;
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
 
@@ -209,48 +212,79 @@ async fn create_only_correction_overwrites_no_score() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn board_put_that_omits_rule_of_season_is_refused_until_it_names_it() {
+async fn board_put_keeps_each_rule_that_it_omits_and_resets_it_for_null() {
     let server = Server::start().await;
     let client = server.client;
-    let weekly = json!({ "windows": ["week"] });
-    for (rule, value, others) in [
-        ("season", json!("spring"), &json!({})),
-        ("windows", json!(["week"]), &json!({})),
-        ("time_zone", json!("Asia/Tokyo"), &weekly),
-        ("utc_offset_minutes", json!(540), &weekly),
-        ("week_start", json!("sunday"), &weekly),
+    let rules = async || client.get(BOARD).await.json();
+    client.put(BOARD, &json!({})).await;
+    let defaults = rules().await;
+    for (rule, value) in [
+        ("operator", json!("sum")),
+        ("order", json!("asc")),
+        ("ranking", json!("dense")),
+        ("capacity", json!(5)),
+        ("bounds", json!({ "min": 0, "max": 9 })),
+        ("metadata_bytes_max", json!(7)),
+        ("windows", json!(["week"])),
+        ("season", json!("spring")),
+        ("seasons_kept", json!(52)),
+        ("utc_offset_minutes", json!(540)),
+        ("week_start", json!("sunday")),
+        ("seal_after_seconds", json!(3600)),
+        ("submission_bounds", json!({ "min": 0, "max": 9 })),
+        ("format", json!("time")),
+        ("decimals", json!(3)),
+        ("time_zone", json!("Asia/Tokyo")),
     ] {
-        let mut all = others.clone();
-        all[rule] = value;
-        client.put(BOARD, &all).await;
-        submit_lap_time(client, "ann", 1).await;
-        let refused = client.put(BOARD, others).await;
-        refused.assert_problem(422, "invalid_rules", "not_applied", "never");
-        assert!(refused.text().contains(&format!("Name `{rule}`,")), "{refused:?}");
-        assert_eq!(client.put(BOARD, &all).await.status, 200, "{rule}");
-        client.delete(BOARD).await;
+        for body in [json!({ rule: value }), json!({})] {
+            assert_eq!(client.put(BOARD, &body).await.status, 200, "{rule}");
+            assert_eq!(rules().await[rule], value);
+        }
+        client.put(BOARD, &json!({ rule: null })).await;
+        assert_eq!(rules().await, defaults, "{rule}");
     }
+    let of_votes = client.put("/v1/boards/default", &json!({ "operator": null })).await;
+    assert_eq!(of_votes.status, 200);
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: left to the gate"]
-async fn board_put_that_omits_retention_is_refused_only_if_seasons_would_go() {
+async fn board_put_that_earlier_release_has_logged_is_replayed() {
     let server = Server::start().await;
     let client = server.client;
-    for rules in [json!({ "seasons_kept": 52 }), json!({ "seal_after_seconds": 3600 })] {
-        for (seasons, status, left) in [(10, 200, 10), (11, 422, 11)] {
-            client.put(BOARD, &rules).await;
-            for season in (0..seasons).map(|it| json!(format!("s{it}"))).chain([Value::Null]) {
-                submit_lap_time(client, "ann", 1).await;
-                request_json(client, "PATCH", "", json!({ "season": season })).await;
-            }
-            assert_eq!(client.put(BOARD, &json!({})).await.status, status, "{rules}");
-            let listed = request_json(client, "GET", "seasons", Value::Null).await;
-            let listed = listed["seasons"].as_array().unwrap();
-            assert_eq!(listed.iter().filter(|it| it["kind"] == "named").count(), left);
-            client.delete(BOARD).await;
-        }
+    client.put(BOARD, &json!({})).await;
+    let named = RulesChange { decimals: Some(2), ..RulesChange::default() };
+    let rules = named.replacing(&Rules::default());
+    let action = Action::SetBoard { board: "race", presence: Presence::Either, rules };
+    let command = Command { key: Some("k"), ..action.into() }.encode(Version::new(9));
+    let first = server.node.raft().propose(command).await.unwrap().position.index.0;
+    client.put(BOARD, &json!({ "decimals": 3 })).await;
+
+    let headers = [("content-type", "application/json"), ("idempotency-key", "k")];
+    let retry = client.send("PUT", BOARD, &headers, r#"{"decimals":2}"#).await;
+    assert_eq!((retry.status.as_u16(), retry.raft_index()), (200, first));
+    let other = client.send("PUT", BOARD, &headers, r#"{"decimals":1}"#).await;
+    assert_eq!(other.json()["code"], "idempotency_key_reused");
+    assert_eq!(client.get(BOARD).await.json()["decimals"], 3);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn erasure_of_banned_player_clears_reason_and_says_that_id_stays() {
+    let server = Server::start().await;
+    let client = server.client;
+    let erase =
+        async |id| request_json(client, "DELETE", &format!("/players/{id}"), Value::Null).await;
+    client.vote("bea", 1).await;
+    assert_eq!(erase("bea").await, json!({ "player": "bea", "boards": 1 }));
+    client.put("/v1/bans/ann", &json!({ "reason": "why" })).await;
+    assert_eq!(erase("ann").await, json!({ "player": "ann", "boards": 0, "banned": true }));
+    let bans = client.get("/v1/bans").await.json();
+    assert_eq!((&bans["players"], bans["bans"]["ann"].get("reason")), (&json!(["ann"]), None));
+    for (id, stays) in [("ann", true), ("bea", false)] {
+        let again = erase(id).await;
+        assert_eq!(again["code"], "unknown_player");
+        assert_eq!(again["detail"].as_str().unwrap().contains("The id stays"), stays);
     }
     server.stop().await;
 }

@@ -28,7 +28,7 @@ pub(super) fn defer(
         if change.version_needed() > Version::V6 {
             return false;
         }
-        staging.defer(by, &Command::from(change).encode_as(Version::V6));
+        staging.defer(by, &Command::from(change).encode(Version::V6));
     }
     true
 }

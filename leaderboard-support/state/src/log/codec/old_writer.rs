@@ -13,7 +13,7 @@ impl Command<'_> {
     pub(crate) fn encode_in_cluster(&self, cluster: Version) -> Bytes {
         // Up to version 5, no version has all kinds.
         match self.action {
-            _ if cluster > Version::V5 => self.encode_as(cluster),
+            _ if cluster > Version::V5 => self.encode(cluster),
             Action::Vote { .. } => self.encode_old(Version::V1),
             Action::Submit { .. } => self.encode_old(Version::V2),
             Action::TrimKeys { .. } => self.encode_old(Version::V4),

@@ -20,7 +20,7 @@ const ENDS: [Version; 2] = [Version::V1, Version::NEWEST];
 impl Command<'_> {
     /// Encodes the command in exactly this version, which must have its kind.
     pub(crate) fn encode_in(&self, version: Version) -> Bytes {
-        if version > Version::V5 { self.encode_as(version) } else { self.encode_old(version) }
+        if version > Version::V5 { self.encode(version) } else { self.encode_old(version) }
     }
 }
 
@@ -214,7 +214,8 @@ proptest! {
 
 #[test]
 fn command_for_an_older_cluster_is_in_the_oldest_written_version() {
-    let written = [5, 6, 7, 8].map(|it| Command::from(Action::Turn).encode(Version(it))[0]);
+    let written =
+        [5, 6, 7, 8].map(|it| Command::from(Action::Turn).encode(Version(it).written())[0]);
     assert_eq!(written, [7, 7, 7, 8]);
 }
 
@@ -237,7 +238,7 @@ fn v1_vote_stays_readable() {
 
 #[test]
 fn kind_is_known_only_in_its_versions() {
-    assert_eq!(Logged::decode(b"\x0a\x01").unwrap_err(), DecodeError::UnknownVersion(10));
+    assert_eq!(Logged::decode(b"\x0b\x01").unwrap_err(), DecodeError::UnknownVersion(11));
     assert_eq!(Logged::decode(b"\x02\x01").unwrap_err(), DecodeError::UnknownKind(1));
     assert_eq!(Logged::decode(b"\x01\x0c").unwrap_err(), DecodeError::UnknownKind(12));
     for (command, known) in [

@@ -9,6 +9,7 @@ use leaderboard_app_state::log::command::{Action, Command};
 use leaderboard_app_state::log::response::Response;
 use leaderboard_app_state::outcome::Refusal;
 use leaderboard_app_state::text::pluralize;
+use leaderboard_app_state::version::Version;
 use raft_grpc::{AppliedEntry, Timestamp};
 
 use super::manifest::Span;
@@ -64,7 +65,8 @@ pub(crate) fn apply_later_erasures(source: &Source, past: &mut Replay) -> Vec<St
 
 /// Returns whether it has changed the state.
 fn apply(Replay { state, last, .. }: &mut Replay, action: Action<'_>) -> bool {
-    let command = Command::from(action).encode(state.command_version());
+    // In this version, an erasure clears the reason of a ban, however old the state is.
+    let command = Command::from(action).encode(Version::V10);
     let entry = AppliedEntry::new(last.position(), Timestamp(last.time_ms), command);
     state.apply_entry(&entry).outcome().is_ok()
 }

@@ -146,7 +146,7 @@ impl World {
         first_rules.operator = rng.choice(operators);
         first_rules.order = rng.choice([Order::Desc, Order::Asc]);
         first_rules.season_until_ms = None;
-        let version = if seed % 4 < 2 { Version::NEWEST } else { VERSION_7 };
+        let version = [Version::NEWEST, Version::new(9), VERSION_7, VERSION_7][seed as usize % 4];
         Self::with_rules(seed, rng, kinds, first_rules, version)
     }
 
@@ -203,7 +203,7 @@ impl World {
     }
 
     pub(super) fn propose<'a>(&mut self, command: impl Into<Command<'a>>) -> Outcome {
-        self.append(command.into().encode_as(self.version))
+        self.append(command.into().encode(self.version))
     }
 
     fn append(&mut self, bytes: Bytes) -> Outcome {
@@ -237,7 +237,7 @@ impl World {
     fn turned(&self) -> Leaderboard {
         let mut state = self.state.clone();
         let id = EntryId { index: self.log.len() as u64 + 1, term: 1, time_ms: self.now };
-        apply(&mut state, id, Command::from(Action::Turn).encode_as(self.version));
+        apply(&mut state, id, Command::from(Action::Turn).encode(self.version));
         state
     }
 
