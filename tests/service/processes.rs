@@ -158,7 +158,7 @@ fn stored_data_trials() -> Vec<Trial> {
     ]
 }
 
-/// The data that the last release has stored.
+/// The data that the last two releases have stored.
 fn last_release_trials() -> Vec<Trial> {
     vec![
         trial("release_0_1_7_directories_open_whole", |cluster, _| {
@@ -172,6 +172,21 @@ fn last_release_trials() -> Vec<Trial> {
         }),
         trial("release_0_1_7_archive_restores_whole", |cluster, _| {
             Box::pin(released::archive_restores_whole(cluster, "0.1.7"))
+        }),
+        trial("release_0_2_0_directories_open_whole", |cluster, _| {
+            Box::pin(released::directories_open_whole(cluster, "0.2.0"))
+        }),
+        trial("release_0_2_0_directories_take_writes_with_a_voter_down", |cluster, _| {
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.2.0", 9))
+        }),
+        trial("release_0_2_0_small_files_keep_their_meaning", |cluster, _| {
+            Box::pin(released::small_files_keep_their_meaning(cluster, "0.2.0"))
+        }),
+        trial("release_0_2_0_backup_restores_whole", |cluster, _| {
+            Box::pin(released::backup_restores_whole(cluster, "0.2.0"))
+        }),
+        trial("release_0_2_0_archive_restores_whole", |cluster, _| {
+            Box::pin(released::archive_restores_whole(cluster, "0.2.0"))
         }),
     ]
 }

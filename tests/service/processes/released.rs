@@ -26,17 +26,23 @@
 //!
 //! **0.1.7** (commit ad55d24b, commands of version 8) has the writes of 0.1.3 without imports and undos.
 //! Snapshot and log each have the renames of two banned players: one is refused, which version 7 allowed.
+//!
+//! **0.2.0** (commit 386857ab, version 9 of snapshots and commands) has the writes of 0.1.7, and the boards
+//! `rules-a` in the snapshot and `rules-b` in the log. Each had a `PUT` that was refused for an omitted
+//! season, one that reset other rules, a correction that kept its metadata, an id with `../`, and the
+//! erasure of a player whose ban kept its reason. The directories have `COMMITTED` and the stored times.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::UNIX_EPOCH;
 
 use http::{Request, StatusCode};
 use serde_json::{Value, json};
 use service_tests::Result;
 use service_tests::client::Client;
 use service_tests::cluster::Cluster;
-use service_tests::polling::Polling;
+use service_tests::polling::{Polling, wait_until};
 use service_tests::program::{ChildProcess, command_under, leaderboard_command};
 use tempfile::TempDir;
 
@@ -90,6 +96,39 @@ pub(crate) async fn directories_take_writes_with_a_voter_down(
         })
         .await?;
     cluster.wait_for_equal_digests(&NODES).await?;
+    Ok(())
+}
+
+/// The files beside the log: `COMMITTED`, `backup-seen-…` and `unpurged-since-…`.
+pub(crate) async fn small_files_keep_their_meaning(
+    cluster: &mut Cluster,
+    release: &str,
+) -> Result<()> {
+    let files = unpack(release)?;
+    replace_directories(cluster, files.path()).await?;
+    let directory = cluster.directory_of(1);
+    let stored_time = |prefix: &str| -> Result<Option<PathBuf>> {
+        let mut paths = std::fs::read_dir(&directory)?.flatten();
+        Ok(paths
+            .find(|it| it.file_name().to_string_lossy().starts_with(prefix))
+            .map(|it| it.path()))
+    };
+    // A node forgets a backup that has been silent for a week.
+    let seen = stored_time("backup-seen-")?.ok_or("no backup was seen")?;
+    let now = UNIX_EPOCH.elapsed()?.as_millis();
+    std::fs::rename(seen, directory.join(format!("backup-seen-{now}")))?;
+    let unpurged = stored_time("unpurged-since-")?.ok_or("no purge is due")?;
+
+    cluster.restart(1)?;
+    // Without a majority, only `COMMITTED` tells that this entry after the snapshot counts.
+    let read = json!({
+        "method": "GET", "path": "/v1/boards/rules-b/players/ann?consistency=stale",
+        "status": 200, "answer": {"score": 6, "metadata": {"lap": 1}},
+    });
+    check_exchange(&Client::new(), cluster.address_of(1), &read).await?;
+    cluster.restart(2)?;
+    cluster.wait_for_view(1, "expected backup", |it| it["backup_age_seconds"].is_u64()).await?;
+    wait_until("the overdue purge", || !unpurged.exists()).await;
     Ok(())
 }
 
