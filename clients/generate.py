@@ -169,6 +169,7 @@ def read_schemas(api: Schema) -> dict[str, Schema]:
     rules = schemas["Rules"] = content(api["paths"][BOARD]["put"]["requestBody"])
     schemas["Limits"] = rules["properties"]["bounds"]
     rules["properties"].update(bounds=ref("Limits"), submission_bounds=ref("Limits"))
+    rules["properties"]["windows"] = {"anyOf": [rules["properties"]["windows"], {"type": "null"}]}
     board = schemas["Board"]
     schemas["TaggedBoard"] = {
         "properties": {**board["properties"], "etag": STRING},

@@ -66,12 +66,12 @@
  */
 /** @typedef {{ max?: number, min?: number }} Limits */
 /**
- * @typedef {{ bounds?: Limits, capacity?: number | null, decimals?: number, format?: "number" | "time", metadata_bytes_max?:
- *   number, operator?: "best" | "latest" | "sum" | "min" | "max" | "first", order?: "desc" | "asc", ranking?: "ordinal" |
- *   "competition" | "dense", seal_after_seconds?: number | null, season?: string | null, season_until_ms?: number | null,
- *   seasons_kept?: number, submission_bounds?: Limits, time_zone?: string | null, utc_offset_minutes?: number, week_start?:
- *   "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday", windows?: Array<"day" | "week" |
- *   "month"> }} Rules
+ * @typedef {{ bounds?: Limits, capacity?: number | null, decimals?: number | null, format?: "number" | "time" | null,
+ *   metadata_bytes_max?: number | null, operator?: "best" | "latest" | "sum" | "min" | "max" | "first" | null, order?: "desc"
+ *   | "asc" | null, ranking?: "ordinal" | "competition" | "dense" | null, seal_after_seconds?: number | null, season?: string
+ *   | null, season_until_ms?: number | null, seasons_kept?: number | null, submission_bounds?: Limits, time_zone?: string |
+ *   null, utc_offset_minutes?: number | null, week_start?: "monday" | "sunday" | "saturday" | "friday" | "thursday" |
+ *   "wednesday" | "tuesday" | null, windows?: Array<"day" | "week" | "month"> | null }} Rules
  */
 /** @typedef {{ board: string, created: boolean, discarded?: Array<string>, ended?: Array<string> }} BoardSet */
 /** @typedef {{ board: string, deleted: boolean }} BoardDeleted */
@@ -107,7 +107,7 @@
  * @typedef {{ player: string, banned: boolean, hidden: Hiding | null, scores: Array<ProfileScore>, next: string | null, ban?:
  *   Ban, display_name?: string }} Profile
  */
-/** @typedef {{ player: string, boards: number }} RemovedPlayer */
+/** @typedef {{ player: string, boards: number, banned?: boolean }} RemovedPlayer */
 /** @typedef {{ player: string, scores: number }} ScoresHidden */
 /** @typedef {{ player: string, boards: number }} PlayerHidden */
 /** @typedef {{ player: string, reason: string, time_ms: number, display_name?: string }} HiddenPlayer */

@@ -204,20 +204,21 @@ test("token_function_failed_or_refused_is_called_again", async () => {
 test("names_with_url_syntax_reach_their_player", async () => {
   const board = "a/b %?";
   await cluster.createBoard(board);
-  for (const [at, name] of [".", "..", "-", "/", "%", "%2e", "a/../b", "a+b c", "?x=1#&", "\\", "{board}", "$&", "zoë🎲"].entries()) {
+  for (const [at, name] of ["...", "-", "/", "%", "%2e", "a//b", "a+b c", "?x=1#&", "\\", "{board}", "$&", "zoë🎲"].entries()) {
     await admin.submit(board, name, at);
     const { player, score } = await admin.player(board, name, { season: "all" });
     assert.deepEqual([player, score], [name, at]);
   }
-  await admin.request("DELETE", "/v1/boards/{board}/players/{player}", { params: { board, player: ".." } });
-  await assert.rejects(admin.player(board, ".."), { code: "unknown_player" });
+  await admin.request("DELETE", "/v1/boards/{board}/players/{player}", { params: { board, player: "/" } });
+  for (const name of ["/", ".."]) await assert.rejects(admin.player(board, name), { code: "unknown_player" });
+  await assert.rejects(admin.submit(board, "a/../b", 1), { code: "invalid_name" });
 });
 
 test("player_name_on_every_route_stays_out_of_the_path", async (t) => {
   const paths = [];
   const record = (outgoing, forward) => (paths.push(outgoing.req.url.split("?")[0]), pass(outgoing, forward));
   const client = connect((await proxy(t, balancer, record)).url);
-  const params = { player: "../boards/zoe\u0308" };
+  const params = { player: "a/boards/zoe\u0308" };
   const onBoard = { params: { ...params, board: "default" } };
   await client.request("PUT", "/v1/boards/{board}/players/{player}", { ...onBoard, body: { score: 1 } });
   await client.request("GET", "/v1/boards/{board}/players/{player}/around", onBoard);

@@ -333,21 +333,21 @@ class Limits(TypedDict, total=False):
 class Rules(TypedDict, total=False):
     bounds: Limits
     capacity: int | None
-    decimals: int
-    format: Literal["number", "time"]
-    metadata_bytes_max: int
-    operator: Literal["best", "latest", "sum", "min", "max", "first"]
-    order: Literal["desc", "asc"]
-    ranking: Literal["ordinal", "competition", "dense"]
+    decimals: int | None
+    format: Literal["number", "time", None]
+    metadata_bytes_max: int | None
+    operator: Literal["best", "latest", "sum", "min", "max", "first", None]
+    order: Literal["desc", "asc", None]
+    ranking: Literal["ordinal", "competition", "dense", None]
     seal_after_seconds: int | None
     season: str | None
     season_until_ms: int | None
-    seasons_kept: int
+    seasons_kept: int | None
     submission_bounds: Limits
     time_zone: str | None
-    utc_offset_minutes: int
-    week_start: Literal["monday", "sunday", "saturday", "friday", "thursday", "wednesday", "tuesday"]
-    windows: list[Literal["day", "week", "month"]]
+    utc_offset_minutes: int | None
+    week_start: Literal["monday", "sunday", "saturday", "friday", "thursday", "wednesday", "tuesday", None]
+    windows: list[Literal["day", "week", "month"]] | None
 
 
 class _BoardSet(TypedDict, total=False):
@@ -496,7 +496,11 @@ class Profile(_Profile):
     next: str | None
 
 
-class RemovedPlayer(TypedDict):
+class _RemovedPlayer(TypedDict, total=False):
+    banned: bool
+
+
+class RemovedPlayer(_RemovedPlayer):
     player: str
     boards: int
 

@@ -123,7 +123,7 @@ class GeneratedClient(unittest.TestCase):
 
     def test_sealed_season_is_listed_and_read(self) -> None:
         name = "py-seasons"
-        self.create(name, models.SetBoardBody(season="spring", windows=[models.SetBoardBodyWindowsItem.WEEK]))
+        self.create(name, models.SetBoardBody(season="spring", windows=[models.SetBoardBodyWindowsType0Item.WEEK]))
         expect(models.Receipt, self.submit(name, "ann", 10))
         expect(models.SeasonChanged, end_season.sync(name, "spring", client=CLIENT))
         expect(models.SeasonChanged, seal_season.sync(name, "spring", client=CLIENT))
