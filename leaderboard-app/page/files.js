@@ -62,7 +62,9 @@ function uploadOf(file, board) {
 async function importFile(upload, options, isAccepted = false) {
   if (ending().over) return;
   const { file, board, sums, write, settle } = upload;
-  const path = (more = {}) => `${pathOf(board)}/import?${new URLSearchParams({ ...options, ...more })}`;
+  // The page itself asks before it adds to a board that sums.
+  const query = sums ? { ...options, add: "true" } : options;
+  const path = (more = {}) => `${pathOf(board)}/import?${new URLSearchParams({ ...query, ...more })}`;
   const request = {
     method: "POST",
     body: file,

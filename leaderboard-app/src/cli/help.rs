@@ -17,8 +17,8 @@ Example: start three nodes, then use them from a second terminal.
 LEADERBOARD_… variables, then the file of --config.
 
 Exit codes: 0 done, 1 failed, 2 bad usage, 3 refused for safety (foreign data
-directory, damaged log), 4 disk failure. After 1, the outcome of a change may be
-unknown.";
+directory, damaged log), 4 disk failure, 5 an import had counted before. After 1, the
+outcome of a change may be unknown.";
 
 /// The end of the help of each command that changes a cluster.
 const UNKNOWN_OUTCOME: &str = "\

@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
-use xxhash_rust::xxh3::xxh3_64;
-
 use super::headings::{
     IDS, PLAYER, SCORE, WEAK, WEAK_SCORES, is_known_column, is_neither, normalize_name,
     normalize_names,
@@ -239,16 +237,6 @@ impl Columns {
     /// Whether no row is refused because it lacks a part of this join.
     pub(crate) fn can_join(&self, parts: &[usize]) -> bool {
         parts.len() == 1 || !parts.iter().any(|at| self.optional.contains(at))
-    }
-
-    /// The same in any order of the columns, and without empty cells.
-    pub(crate) fn hash_other_cells(&self, record: &Record) -> u64 {
-        let is_read = |at| {
-            at == self.score || self.metadata == Some(at) || self.player_parts().any(|it| it == at)
-        };
-        let others = record.cells.iter().enumerate().filter(|(at, _)| !is_read(*at));
-        let texts = others.map(|(_, cell)| cell.text.trim()).filter(|it| !it.is_empty());
-        texts.map(|it| xxh3_64(it.as_bytes())).fold(0, u64::wrapping_add)
     }
 
     pub(crate) fn player_parts(&self) -> impl Iterator<Item = usize> {

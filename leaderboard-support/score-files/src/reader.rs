@@ -146,7 +146,7 @@ impl<R> Reader<R> {
                 return BadRow { player: String::new(), ..cells.row }.reject(&why);
             }
         }
-        let Cells { row, mark, record, .. } = cells;
+        let Cells { row, mark, .. } = cells;
         let score = read_score(&row, mark, &self.plan.options)?;
         if let Err(error) = types::checked(&row.player) {
             return row.reject(&format!("the name {error}"));
@@ -167,7 +167,6 @@ impl<R> Reader<R> {
             },
         };
         let unscaled = self.scale().map(|_| row.score.into());
-        let other_cells = self.columns().map_or(0, |it| it.hash_other_cells(&record));
-        Ok(Row { line: row.line, player: row.player, score, unscaled, metadata, other_cells })
+        Ok(Row { line: row.line, player: row.player, score, unscaled, metadata })
     }
 }

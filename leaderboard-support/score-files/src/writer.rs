@@ -15,6 +15,7 @@ use super::{BadRow, Format, Scale};
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 /// Writes the rows of one file into buffers.
+#[derive(Clone)]
 pub struct Writer {
     format: Format,
     /// Whether the table has a column with metadata.

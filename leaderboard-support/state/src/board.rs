@@ -482,6 +482,12 @@ impl<'a> Board<'a> {
         Scores::new(&self.state.all_time, self.names)
     }
 
+    /// Whether any ranking has a row, be it a hidden one.
+    #[must_use]
+    pub fn has_rows(self) -> bool {
+        self.state.all_rankings().any(Standings::has_rows)
+    }
+
     /// The seasons: first the open ones, then the ended ones, the latest first.
     pub fn seasons(self) -> impl Iterator<Item = Season<'a>> {
         let seasons = self.state.open.iter().chain(self.state.ended.iter().rev());

@@ -241,7 +241,8 @@ impl IdempotencyTable {
     }
 
     /// Whether the key of such a request may have been dropped.
-    pub(crate) fn may_have_dropped(&self, since: Since) -> bool {
+    #[must_use]
+    pub fn may_have_dropped(&self, since: Since) -> bool {
         self.watermarks()[..=since.room as usize].iter().any(|it| since.index < it.dropped)
     }
 

@@ -10,6 +10,8 @@ pub const BAD_USAGE: u8 = 2;
 pub const REFUSED_FOR_SAFETY: u8 = 3;
 /// The disk has failed.
 pub const DISK_FAILURE: u8 = 4;
+/// An import has changed nothing, because an earlier one has counted all its rows.
+pub const ALREADY_COUNTED: u8 = 5;
 
 /// Why a command ended without success.
 #[derive(Debug)]

@@ -127,7 +127,7 @@ fn directory_sync_that_is_not_offered_is_tolerated_but_io_error_fails() {
         ["fsync:error=EINVAL", "fsync:error=EOPNOTSUPP", "openat:error=EACCES", "fsync:error=EIO"];
     for (number, fault) in (1..).zip(faults) {
         for line in [
-            format!("import default {dir}/a.csv --again --endpoints {at}"),
+            format!("import default {dir}/a.csv --again --add --endpoints {at}"),
             format!("export default {dir}/{number}.csv --endpoints {at}"),
             format!("backup save {dir}/{number}.backup --endpoints {at}"),
             format!("certs --out {dir} --nodes {number}"),

@@ -65,8 +65,9 @@ fn import_lists_bad_rows_for_correction() {
     assert_eq!(run_cli_ok("export b", &at), "player,score\n'=eve,10\nann,5\nbob,3\ncat,2\n");
 
     // The same rows again count once; what is ambiguous is asked for.
-    let (_, _, stderr) = run_cli(&format!("import b {}", path("b.csv")), std::slice::from_ref(&at));
-    assert!(stderr.contains("3 of the rows had counted in an earlier import"), "{stderr}");
+    let (code, _, stderr) =
+        run_cli(&format!("import b {}", path("b.csv")), std::slice::from_ref(&at));
+    assert!(code == Some(5) && stderr.contains("every row had counted"), "{stderr}");
     fs::write(path("c.csv"), "Name;Points\nann;5.000\n").unwrap();
     let (code, _, stderr) =
         run_cli(&format!("import b {}", path("c.csv")), std::slice::from_ref(&at));
@@ -86,14 +87,15 @@ fn reimport_of_corrected_file_applies_no_row_twice() {
     run_cli_ok("boards set sums --operator sum", &at);
     fs::write(path("a.csv"), "Name;Points\na;1.500\nb;10\n").unwrap();
     let with_mark =
-        |mark: &str| format!("import sums {} --scale 1 --decimal-mark {mark}", path("a.csv"));
+        |mark: &str| format!("import sums {} --add --scale 1 --decimal-mark {mark}", path("a.csv"));
     assert!(run_cli_ok(&with_mark("."), &at).ends_with("1 counted, 1 refused\n"));
     let (code, _, stderr) = run_cli(&with_mark(","), std::slice::from_ref(&at));
     assert!(code == Some(1) && stderr.contains("with other options"), "{stderr}");
     assert!(stderr.contains("undo that import") && stderr.contains("delete the board"), "{stderr}");
     let list = fs::read_to_string(path("a.csv.refused.csv")).unwrap();
     assert!(list.contains("a,1.500"), "the refused attempt leaves it: {list}");
-    assert!(run_cli_ok(&with_mark("."), &at).ends_with("0 counted, 1 refused\n"));
+    let (code, stdout, _) = run_cli(&with_mark("."), std::slice::from_ref(&at));
+    assert!(code == Some(5) && stdout.ends_with("0 counted, 1 refused\n"), "{stdout}");
     assert_eq!(run_cli_ok("export sums", &at), "player,score\nb,10\n");
 
     // The first batch reads the same in both ways.
@@ -117,7 +119,7 @@ fn reimport_of_corrected_file_applies_no_row_twice() {
             .unwrap()
             .replace(&format!(",{word},"), &format!(",{number},"));
         fs::write(&list, corrected).unwrap();
-        assert!(run_cli_ok(&format!("import sums {list}"), &at).contains("1 counted"));
+        assert!(run_cli_ok(&format!("import sums {list} --add"), &at).contains("1 counted"));
     }
     assert_eq!(run_cli_ok("export sums", &at), "player,score\nd,2\nc,1\n");
 }
@@ -243,7 +245,7 @@ fn import_resumes_after_client_and_node_crash() {
     assert_eq!(run_cli_ok("export default", &at), rows);
     assert!(!directory.path().join("a.csv.import").exists());
     let (code, stderr) = run(import());
-    assert_eq!(code, Some(0), "{stderr}");
+    assert_eq!(code, Some(5), "{stderr}");
     assert_eq!(run_cli_ok("export default", &at), rows, "a repetition counts nothing");
 }
 
@@ -261,16 +263,16 @@ fn import_piped(input: &str, options: &[&str], at: &str) -> (Option<i32>, String
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn piped_input_counts_once_if_repeated_and_in_full_if_grown_and_forced() {
+fn piped_input_counts_once_if_repeated_and_in_full_if_grown_and_added() {
     let directory = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(directory.path());
     run_cli_ok("boards set sums --operator sum", &at);
     let ones = |rows: u32| (0..rows).map(|n| format!("p{n};1\n")).collect::<String>();
     for (rows, options, exit_code, told) in [
         (1500, &[][..], 0, "1500 counted"),
-        (1500, &[], 0, ": 0 counted"),
-        (1600, &[], 1, "edited copy"),
-        (1600, &["--again"], 0, "1600 counted"),
+        (1500, &[], 5, ": 0 counted"),
+        (1600, &[], 1, "needs --add"),
+        (1600, &["--add"], 0, "1600 counted"),
     ] {
         let (code, said) = import_piped(&format!("player;score\n{}", ones(rows)), options, &at);
         assert!(code == Some(exit_code) && said.contains(told), "{said}");
@@ -279,7 +281,8 @@ fn piped_input_counts_once_if_repeated_and_in_full_if_grown_and_forced() {
         assert!(run_cli_ok(&format!("rank sums {player}"), &at).contains(" has 2,"), "{player}");
     }
     let ambiguous = format!("Name;Points\n{}x;1.500\ny;10\n", ones(1000).replace('p', "q"));
-    let with_mark = |mark| import_piped(&ambiguous, &["--scale=1", "--decimal-mark", mark], &at);
+    let with_mark =
+        |mark| import_piped(&ambiguous, &["--add", "--scale=1", "--decimal-mark", mark], &at);
     assert_eq!(with_mark(".").0, Some(0));
     assert!(with_mark(",").1.contains("with other options"));
     assert!(run_cli_ok("rank sums y", &at).contains("y has 10,"));
@@ -298,7 +301,7 @@ fn piped_input_that_an_older_release_has_imported_is_refused() {
     run_cli_ok(&format!("submit sums ann 1 --idempotency-key import-{key:032x}"), &at);
     // That release refuses the row with `E`, so its batch is the same.
     for input in ["player,score\nann,1\n", "player,score\nann,+1\nbo,E\n"] {
-        let (code, said) = import_piped(input, &[], &at);
+        let (code, said) = import_piped(input, &["--add"], &at);
         assert!(code == Some(1) && said.contains("an older program has imported"), "{said}");
     }
     assert!(run_cli_ok("rank sums ann", &at).contains("ann has 1,"));
@@ -314,9 +317,9 @@ fn import_refused_before_its_season_counts_once_after_it_has_begun() {
     let (code, said) = import();
     assert!(code == Some(1) && said.contains("has no season spring"), "{said}");
     run_cli_ok("boards set sums --season spring", &at);
-    assert_eq!((import().0, import().0), (Some(0), Some(0)));
+    assert_eq!((import().0, import().0), (Some(0), Some(5)));
     run_cli_ok("boards set sums --season summer", &at);
-    assert_eq!(import().0, Some(0), "it is recognised after the season too");
+    assert_eq!(import().0, Some(5), "it is recognised after the season too");
     assert!(run_cli_ok("rank sums ann", &at).contains("ann has 1,"));
 }
 
@@ -351,7 +354,7 @@ fn import_whose_board_is_deleted_meanwhile_names_line_to_continue_from() {
     run_cli_ok("boards set sums --operator sum", &at);
     run_cli_ok(&format!("backup save {backup}"), &at);
     let rows = format!("player,score\n{}", format!("ann,1{:50}\n", "").repeat(3_000));
-    let mut command = leaderboard_command(&["import", "sums", "-", "--endpoints", &at]);
+    let mut command = leaderboard_command(&["import", "sums", "-", "--add", "--endpoints", &at]);
     command.stdin(Stdio::piped());
     let mut import = ChildProcess::start(command);
     let mut input = import.child.stdin.take().unwrap();

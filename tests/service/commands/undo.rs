@@ -146,7 +146,7 @@ fn deleted_board_comes_back_from_archive_file_and_stopped_node() {
 #[ignore = "slow: left to the gate"]
 fn undone_import_keeps_later_scores_that_only_the_cluster_has() {
     let mut studio = Studio::open();
-    studio.ok("import b wrong.csv; submit b ann 10");
+    studio.ok("import b wrong.csv --add; submit b ann 10");
     let index = studio.change("imported 2501 scores")["index"].take();
     studio.backup = None;
     studio.ok(&format!("submit b dan 2; backup restore-board archive b --undo {index} --replace"));
@@ -159,7 +159,7 @@ fn undone_import_keeps_later_scores_that_only_the_cluster_has() {
 #[ignore = "slow: left to the gate"]
 fn undo_is_in_history_and_stays_undone_until_it_is_undone_itself() {
     let studio = Studio::open();
-    studio.ok("players ban --delete-scores cat; import b wrong.csv");
+    studio.ok("players ban --delete-scores cat; import b wrong.csv --add");
     let [ban, import] = ["banned cat, who was on 1 board", "imported 2501 scores"]
         .map(|it| studio.change(it)["index"].take());
     let undo = |index: &Value| format!("backup restore-board archive b --undo {index} --replace");
@@ -235,7 +235,7 @@ fn backup_with_ban_that_is_lifted_by_now_needs_force_and_then_shows_player() {
 #[ignore = "slow: left to the gate"]
 fn row_hidden_on_deleted_board_blocks_undo_until_its_player_is_hidden() {
     let studio = Studio::open();
-    studio.ok("import b wrong.csv; players hide p1 --board b --reason why; submit b p1 5; boards delete b");
+    studio.ok("import b wrong.csv --add; players hide p1 --board b --reason why; submit b p1 5; boards delete b");
     let [import, deletion] = ["imported 2501 scores", "deleted the board, with 2502 players"]
         .map(|it| studio.change(it)["index"].take());
     let undo = format!("backup restore-board archive b --undo {import},{deletion}");
@@ -254,7 +254,8 @@ fn hidden_row_that_the_board_has_lost_since_still_blocks_undo() {
         ),
     ] {
         let studio = Studio::open();
-        studio.ok("import b wrong.csv; players hide p1 --board b --reason why; submit b p1 5");
+        studio
+            .ok("import b wrong.csv --add; players hide p1 --board b --reason why; submit b p1 5");
         let import = studio.change("imported 2501 scores")["index"].to_string();
         studio.ok(&loss.replace('X', &import));
         let undo = format!(
@@ -269,7 +270,7 @@ fn hidden_row_that_the_board_has_lost_since_still_blocks_undo() {
 #[ignore = "slow: left to the gate"]
 fn index_in_a_file_takes_no_whole_import() {
     let studio = Studio::open();
-    studio.ok("import b wrong.csv");
+    studio.ok("import b wrong.csv --add");
     fs::write(
         studio.dir.path().join("bad"),
         studio.change("imported 2501 scores")["index"].to_string(),
@@ -431,10 +432,10 @@ fn scope_backup_reads_the_log_and_changes_nothing() {
 fn import_for_all_time_only_counts_in_no_season() {
     let studio = Studio::open();
     let season = studio.ok("export b --season summer");
-    studio.ok("import b wrong.csv --all-time-only");
+    studio.ok("import b wrong.csv --add --all-time-only");
     assert_eq!(studio.ok("export b --season summer"), season);
     assert!(studio.ok("rank b ann").contains("906"));
-    studio.fails("import b wrong.csv", 0, 1, "with other options");
+    studio.fails("import b wrong.csv --add", 0, 1, "with other options");
 }
 
 #[test]
@@ -458,9 +459,8 @@ fn undo_that_costs_score_or_seal_needs_force() {
 #[ignore = "slow: left to the gate"]
 fn import_repeated_after_restore_counts_once() {
     let studio = Studio::open();
-    studio.ok(
-        "import b wrong.csv; boards delete b; backup restore-board archive b; import b wrong.csv",
-    );
+    studio.ok("import b wrong.csv --add; boards delete b; backup restore-board archive b");
+    studio.fails("import b wrong.csv --add", 0, 5, "had counted");
     assert!(studio.ok("rank b ann").contains("has 906"));
 }
 
@@ -483,7 +483,8 @@ fn undone_deletion_merges_recreated_board_once() {
     let index = &studio.change("deleted the board, with 3 players")["index"];
     let undo = format!("backup restore-board archive b --undo {index} --replace");
     studio.fails(&undo, 0, 1, "other rules");
-    studio.ok(&format!("{undo} --force; import b wrong.csv"));
+    studio.ok(&format!("{undo} --force"));
+    studio.fails("import b wrong.csv --add", 0, 5, "had counted");
     assert!(studio.ok("rank b ann").contains("has 906"));
 }
 
@@ -503,7 +504,7 @@ fn board_deleted_twice_after_archive_ends_comes_back_as_it_was_last() {
 #[ignore = "slow: left to the gate"]
 fn undo_from_middle_of_import_needs_force() {
     let studio = Studio::open();
-    studio.ok("import b wrong.csv");
+    studio.ok("import b wrong.csv --add");
     studio.change("imported 2501 scores");
     let index_of = |player: &str| {
         let lines = studio.ok(&format!("backup history archive --player {player} -o json"));

@@ -155,7 +155,7 @@ async fn assert_has_only_balancer_files(engine: &Engine, at: usize) -> Result<()
 }
 
 async fn import_and_export(engine: &Engine) -> Result<()> {
-    let import = r"printf 'player,score\nalice,10\n,5\n' | leaderboard import default -";
+    let import = r"printf 'player,score\nalice,10\n,5\n' | leaderboard import default - --add";
     let refused = engine.exec(0, &format!("{import} >&2 || true; cat import.refused.csv")).await?;
     assert!(refused.contains(",5"), "{refused}");
     let rows = engine.exec(0, "leaderboard export default -").await?;

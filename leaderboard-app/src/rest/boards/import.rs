@@ -13,8 +13,9 @@ use leaderboard_app_score_files::{
     BadRow, Input, Options, PREVIEW_ROWS, Row, Scale, Survey, is_failure, metadata,
     with_parameter_names,
 };
-use leaderboard_app_state::board::{Board, Submission};
+use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::command::{Action, SCORES_MAX};
+use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::rules::ScoreFormat;
 use leaderboard_app_state::types::{BoardId, Player};
 use raft_env::sim;
@@ -38,6 +39,7 @@ use crate::rest::common::response::json as json_response;
 use crate::rest::common::write::{WriteOptions, WriteResult, mark_idempotency_unrecorded};
 use crate::rest::common::{path, request};
 
+mod adding;
 mod packed_rows;
 use packed_rows::PackedRows;
 
@@ -70,6 +72,7 @@ const PARAMETERS: &[&str] = &[
     "header_lines",
     "season",
     "all_time_only",
+    "add",
     "dry_run",
     "strict",
 ];
@@ -131,9 +134,10 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let mut params = Params::from_query(head.uri.query(), PARAMETERS)?;
     let mut options = reading_options(&mut params, parse_upload_charset(&head.headers)?)?;
     let (is_dry_run, is_strict) = (params.flag("dry_run")?, params.flag("strict")?);
+    let may_add = params.flag("add")?;
     let season = target_season(params.text("season")?, params.flag("all_time_only")?)?;
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
-    add_board_rules(&api, &board, writing.deadline, &mut options).await?;
+    let condition = read_board(&api, &board, &writing, may_add, &mut options).await?;
     let ((rows, bad, survey), _slot) = parse_in_slot(&api, file, options).await?;
     let (rows, refused) = normalize_player_names(&api, writing.deadline, rows).await?;
     let bad = bad.merge(refused);
@@ -162,11 +166,13 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         // The last part may be short, and then its key is dropped by other rules than the first one's.
         let may_skip =
             last.as_ref().is_some_and(|it| it.response.replayed) && indexes.len() + 1 < part_count;
-        let decided = decide_part(&api, &writing, action, &indexes, may_skip).await;
+        let condition = condition.as_ref().filter(|_| counted == 0);
+        let decided = decide_part(&api, &writing, action, condition, &indexes, may_skip).await;
         let first = indexes.first().copied().filter(|_| has_key);
         let decided = decided.map_err(|problem| partial_import_problem(problem, counted, first))?;
         // The same request would be refused again, or count twice.
         let outcomes = decided.per_score(&board).map_err(|problem| {
+            let problem = adding::explain_condition(problem, &writing);
             decided.add_position_to_problem(partial_import_problem(problem, counted, None))
         })?;
         for (row, outcome) in rows.iter().zip(outcomes) {
@@ -214,10 +220,14 @@ async fn decide_part(
     api: &Api,
     writing: &WriteOptions,
     action: Action<'_>,
+    condition: Option<&Condition>,
     earlier: &[LogIndex],
     may_skip: bool,
 ) -> Result<WriteResult, Problem> {
-    let part = writing.for_part(api, earlier).await?;
+    let mut part = writing.for_part(api, earlier).await?;
+    if let Some(condition) = condition {
+        part.condition = condition.clone();
+    }
     if may_skip && let Some(recorded) = part.recall(api, action.clone()).await {
         sim::probe("the retry of an import skips a part");
         yield_now().await;
@@ -226,19 +236,22 @@ async fn decide_part(
     part.propose(api, action).await
 }
 
-async fn add_board_rules(
+/// Adds the board's rules to the options. Returns the condition of the parts until a row has counted.
+async fn read_board(
     api: &Api,
     board: &BoardId,
-    deadline: Deadline,
+    writing: &WriteOptions,
+    may_add: bool,
     options: &mut Options,
-) -> Result<(), Problem> {
+) -> Result<Option<Condition>, Problem> {
+    let deadline = writing.deadline;
     let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
     let state = state.map_err(Problem::from_read_error)?;
-    if let Some(rules) = state.board(board).map(Board::rules) {
-        options.board_scale = Scale::of_board(rules.format, rules.decimals);
-        options.expects_times = rules.format == ScoreFormat::Time;
-    }
-    Ok(())
+    let Some(board) = state.board(board) else { return Ok(None) };
+    let rules = board.rules();
+    options.board_scale = Scale::of_board(rules.format, rules.decimals);
+    options.expects_times = rules.format == ScoreFormat::Time;
+    if may_add { Ok(None) } else { adding::condition_without_add(&state, board, writing) }
 }
 
 fn reading_options(params: &mut Params, charset: Option<String>) -> Result<Options, Problem> {
@@ -434,9 +447,10 @@ pub(super) fn add_to_openapi(document: &mut Document) {
     reading_parameters()
         .iter()
         .fold(operation, |it, (name, about, schema)| it.query(name, about, schema))
+        .query("add", "Needed if the board sums and has scores, except in a retry.", &flag)
         .query(
             "dry_run",
-            "Only read the file; of the rules, only `format` and `decimals` apply.",
+            "Only read the file, and check `add`; of the rules, only `format` and `decimals` apply.",
             &flag,
         )
         .query("strict", "Fail if any row is refused, not only if all are.", &flag)
@@ -446,6 +460,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .idempotent_write()
         .problem_codes(&[
             Code::UnclearFile,
+            Code::BoardNotEmpty,
             Code::SeasonOver,
             Code::NodesDiffer,
             Code::ConflictingParameters,

@@ -142,6 +142,12 @@ impl WriteOptions {
         Ok(later)
     }
 
+    /// Whether an earlier copy of the request was decided, or may have been under a dropped key.
+    pub(crate) fn may_be_retry(&self, state: &Leaderboard) -> bool {
+        self.key.as_ref().is_some_and(|key| state.keys().knows(key))
+            || self.since.is_some_and(|since| state.keys().may_have_dropped(since))
+    }
+
     /// The result that this node has recorded for an earlier copy of the action, if any.
     ///
     /// The log does not see this copy, so it cannot refuse a further one when the key is dropped. An

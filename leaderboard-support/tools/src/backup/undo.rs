@@ -210,7 +210,7 @@ fn report(name: &BoardId, restored: &Restored, is_own: bool, forces: bool) {
     print_line(&sanitize(&format!("{name} is restored {summary}")));
     if *has_import && accepted.is_empty() && late.is_empty() {
         print_line(
-            "To count the same file after all, check that none of its scores is left, delete FILE.import if it exists, and import with --again.",
+            "To count the same file after all, check that none of its scores is left, delete FILE.import if it exists, and import with --again --add.",
         );
     }
     let way_back = if *has_replaced && is_own { ", which --undo can take back" } else { "" };

@@ -10,6 +10,8 @@ use leaderboard_app_http::headers::{
     IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, IMPORT_ID, IMPORT_OFFSET, RAFT_CLUSTER, RAFT_INDEX,
 };
 
+use super::Client;
+
 /// The highest log index in the answers of a cluster; 0 before any is known.
 #[derive(Debug, Default)]
 pub(super) struct LatestIndex(AtomicU64);
@@ -24,6 +26,13 @@ impl LatestIndex {
         } else if let Some(index) = number(RAFT_INDEX).filter(|_| !is_unconfirmed) {
             self.0.fetch_max(index, Relaxed);
         }
+    }
+}
+
+impl Client {
+    /// The highest log index in the answers so far.
+    pub(crate) fn latest_index(&self) -> u64 {
+        self.latest_index.0.load(Relaxed)
     }
 }
 

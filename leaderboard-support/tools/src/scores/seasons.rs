@@ -156,16 +156,6 @@ pub(crate) async fn seasons(args: &SeasonsArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The names of the seasons of the board with this path.
-pub(super) async fn fetch_season_names(
-    client: &Client,
-    board_path: &str,
-) -> Result<Vec<String>, Failure> {
-    let path = format!("{board_path}/seasons");
-    let Seasons { seasons } = client.request_typed(&Method::GET, &path, None, None).await?;
-    Ok(seasons.into_iter().map(|it| it.season).collect())
-}
-
 pub(super) async fn list_seasons(
     client: &Client,
     board: &str,

@@ -260,7 +260,12 @@ async fn fully_invalid_batch_does_not_consume_idempotency_key() {
     let scores = r#"{"scores":[{"player":"NAME","score":1}]}"#;
     for (path, media, body, refusal) in [
         ("scores", JSON.1, scores, (StatusCode::OK, Some("false"))),
-        ("import", "text/csv", "player,score\nNAME,1\n", (StatusCode::UNPROCESSABLE_ENTITY, None)),
+        (
+            "import?add=true",
+            "text/csv",
+            "player,score\nNAME,1\n",
+            (StatusCode::UNPROCESSABLE_ENTITY, None),
+        ),
     ] {
         let target = format!("/v1/boards/default/{path}");
         let headers = [("content-type", media), ("idempotency-key", path)];

@@ -33,22 +33,22 @@ async fn import_is_idempotent_and_lists_bad_rows() {
     assert_eq!((&best["of"], &best["rows"][0]["score"]), (&json!(2500), &json!(2499)));
 
     for (target, file, status, code) in [
-        ("/v1/boards/default/import", "player;score\na;1.234\n", 422, "unclear_file"),
-        ("/v1/boards/default/import", "player,score\na,x\n", 422, "unclear_file"),
-        ("/v1/boards/default/import?strict=true", "player,score\na,x\nb,1\n", 422, "unclear_file"),
-        ("/v1/boards/default/import?scale=3", "a,1\n", 400, "wrong_type"),
-        ("/v1/boards/default/import", "", 422, "unclear_file"),
-        ("/v1/boards/default/import?format=xml", "player,score\n", 400, "wrong_type"),
-        ("/v1/boards/none/import", "player,score\na,1\n", 404, "unknown_board"),
+        ("default/import?add=true", "player;score\na;1.234\n", 422, "unclear_file"),
+        ("default/import?add=true", "player,score\na,x\n", 422, "unclear_file"),
+        ("default/import?add=true&strict=true", "player,score\na,x\nb,1\n", 422, "unclear_file"),
+        ("default/import?scale=3", "a,1\n", 400, "wrong_type"),
+        ("default/import?add=true", "", 422, "unclear_file"),
+        ("default/import?format=xml", "player,score\n", 400, "wrong_type"),
+        ("none/import", "player,score\na,1\n", 404, "unknown_board"),
     ] {
-        let answer = client.send("POST", target, &[CSV], file).await;
+        let answer = client.send("POST", &format!("/v1/boards/{target}"), &[CSV], file).await;
         assert_eq!(
             (answer.status.as_u16(), &answer.json()["code"]),
             (status, &json!(code)),
             "{file}"
         );
     }
-    let dry = "/v1/boards/default/import?dry_run=true&scale=100";
+    let dry = "/v1/boards/default/import?add=true&dry_run=true&scale=100";
     let said = client.send("POST", dry, &[CSV], "ada: 1.5\n").await.json();
     assert_eq!(said["preview"], json!([["ada", 150]]));
     let joined = format!("{dry}&player_column=A%2BB&round=true");
@@ -57,13 +57,63 @@ async fn import_is_idempotent_and_lists_bad_rows() {
     assert_eq!(client.get("/v1/boards/default/top?n=1").await.json()["of"], 2500);
     let asked = import(client, "/v1/boards/default/import", "player;score\na;1.234\n").await.json();
     assert!(asked["detail"].as_str().unwrap().contains("decimal_mark="), "{asked}");
-    let target = "/v1/boards/default/import?decimal_mark=,";
+    let target = "/v1/boards/default/import?decimal_mark=,&add=true";
     let said = client.send("POST", target, &[CSV], "player;score\na;1.234\n").await.json();
     assert_eq!(said["counted"], 1);
     // A page of another site can send such a request without asking.
     let plain =
         client.send("POST", target, &[("content-type", "text/plain")], "player,score\na,1\n");
     assert_eq!(plain.await.status, StatusCode::UNSUPPORTED_MEDIA_TYPE);
+}
+
+async fn import_with_key(client: Endpoint, query: &str, key: &str, file: &str) -> TestResponse {
+    let target = format!("/v1/boards/default/import{query}");
+    client.send("POST", &target, &[CSV, ("idempotency-key", key)], file.to_owned()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_into_sum_with_scores_needs_add_except_in_retry() {
+    let server = Server::start().await;
+    let send = |query, key| import_with_key(server.client, query, key, "player,score\na,1\nb,1\n");
+    for query in ["?dry_run=true", "", "", "?dry_run=true"] {
+        assert_eq!(send(query, "first").await.json()["counted"], 2, "{query}");
+    }
+    for query in ["", "?dry_run=true"] {
+        let refusal = send(query, "second").await.json();
+        assert_eq!(refusal["code"], "board_not_empty");
+        assert!(refusal["detail"].as_str().unwrap().contains("add=true"), "{refusal}");
+    }
+    for (query, replayed) in [("?add=true", None), ("", Some("true"))] {
+        let answer = send(query, "second").await;
+        assert_eq!(
+            (answer.status, answer.header("idempotency-replayed")),
+            (StatusCode::OK, replayed)
+        );
+    }
+    assert_eq!(server.client.get("/v1/boards/default/players/a").await.json()["score"], 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_without_add_goes_on_after_part_without_counted_row() {
+    let server = Server::start().await;
+    assert!(server.client.send("PUT", "/v1/bans/cheat", &[], "").await.status.is_success());
+    let file = format!("player,score\n{}{}", "cheat,1\n".repeat(1000), "a,1\n".repeat(1001));
+    for _ in 0..2 {
+        assert_eq!(import_with_key(server.client, "", "k", &file).await.json()["counted"], 1001);
+    }
+    assert_eq!(server.client.get("/v1/boards/default/players/a").await.json()["score"], 1001);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn imports_at_once_into_empty_sum_count_once() {
+    let server = Server::start().await;
+    let send = |key| import_with_key(server.client, "", key, "player,score\na,1\n");
+    let answers = <[_; 3]>::from(tokio::join!(send("a"), send("b"), send("c")));
+    for refused in answers.iter().filter(|it| it.status != StatusCode::OK) {
+        let code = &refused.json()["code"];
+        assert!(code == "board_not_empty" || code == "overloaded", "{code}");
+    }
+    assert_eq!(server.client.get("/v1/boards/default/players/a").await.json()["score"], 1);
 }
 
 /// The page shows this notice before the rows count, while they can still be told apart.
@@ -111,8 +161,12 @@ async fn imports_with_similar_short_keys_both_count() {
     // Unpadded, the third part of the one has the key of the second part of the other.
     for key in ["ak656", "bk655"] {
         let headers = [CSV, ("idempotency-key", key)];
-        let answer =
-            server.client.send("POST", "/v1/boards/default/import", &headers, file.clone());
+        let answer = server.client.send(
+            "POST",
+            "/v1/boards/default/import?add=true",
+            &headers,
+            file.clone(),
+        );
         assert_eq!(answer.await.json()["counted"], 3000);
     }
     assert_eq!(server.client.get("/v1/boards/default/players/a").await.json()["score"], 6000);

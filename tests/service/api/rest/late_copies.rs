@@ -16,7 +16,7 @@ const WRITES: [&str; 13] = [
     r#"POST /add_vote {"player":"a"}"#,
     r#"POST /v1/boards/b/scores {"player":"a","score":1}"#,
     r#"POST /v1/boards/b/scores {"scores":[{"player":"a","score":1},{"player":"b","score":1}]}"#,
-    "POST /v1/boards/b/import player,score\na,1\nc,1\n",
+    "POST /v1/boards/b/import?add=true player,score\na,1\nc,1\n",
     r#"PUT /v1/boards/b/players/a {"score":7}"#,
     r#"PATCH /v1/players/c {"player":"d"}"#,
     "DELETE /v1/boards/b/players/d?season=spring",
@@ -30,7 +30,7 @@ const WRITES: [&str; 13] = [
 async fn send(client: Endpoint, request: &str, key: &str, since: &str) -> TestResponse {
     let mut words = request.splitn(3, ' ');
     let [method, target, body] = [(); 3].map(|()| words.next().unwrap_or_default());
-    let kind = if target.ends_with("import") { "text/csv" } else { "application/json" };
+    let kind = if target.contains("/import") { "text/csv" } else { "application/json" };
     let headers = [("content-type", kind), ("idempotency-key", key), ("idempotency-since", since)];
     client.send(method, target, &headers, body.to_owned()).await
 }

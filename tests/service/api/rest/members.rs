@@ -219,7 +219,7 @@ async fn import_repeated_after_upgrade_counts_once() {
     let import = async |key: &str, rows| {
         let headers = [("content-type", "text/csv"), ("idempotency-key", key)];
         let file = format!("player,score\n{}", "a,1\n".repeat(rows));
-        client.send("POST", "/v1/boards/default/import", &headers, file).await.json()
+        client.send("POST", "/v1/boards/default/import?add=true", &headers, file).await.json()
     };
     let reused = import(&unpadded_key(2), 1).await;
     assert_eq!(reused["code"], "idempotency_key_reused");

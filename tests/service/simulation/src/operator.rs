@@ -19,6 +19,9 @@ const VOTERS_MAX: usize = 5;
 /// The number of the learner that is never promoted. No other node gets it.
 const FORGOTTEN_LEARNER: u64 = 7;
 
+/// The exit code of an import whose earlier run has counted every row.
+const ALREADY_COUNTED: u8 = 5;
+
 /// `TimeoutStopSec` of the systemd units.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -168,7 +171,8 @@ impl Operator {
         let import = async |board: &str, content| {
             fs::write(site.files.path().join(&name), content).expect("the directory exists");
             for _ in 0..4 {
-                if self.try_command(cluster, &format!("import {board} $FILES/{name}")).await {
+                let line = format!("import {board} $FILES/{name} --add");
+                if let Some(0 | ALREADY_COUNTED) = self.exit_code_of(cluster, &line).await {
                     return true;
                 }
                 // Without its checkpoint, only the key keeps the first batch from counting twice.
@@ -416,6 +420,11 @@ impl Operator {
     /// Runs a command against a balancer or the nodes, perhaps only halfway. Returns whether it has
     /// succeeded.
     async fn try_command(&self, cluster: &Cluster, line: &str) -> bool {
+        self.exit_code_of(cluster, line).await == Some(0)
+    }
+
+    /// `None` if the operator has interrupted the command.
+    async fn exit_code_of(&self, cluster: &Cluster, line: &str) -> Option<u8> {
         let site = &self.site;
         let servers = if site.one_in(2) {
             cluster.balancers.borrow().clone()
@@ -428,7 +437,7 @@ impl Operator {
         if ended.is_none() {
             site.count_event(Kind::Interrupted);
         }
-        ended.is_some_and(|it| it.exit_code == 0)
+        ended.map(|it| it.exit_code)
     }
 
     /// Stops a process as systemd does. The supervisor starts the next one.

@@ -63,6 +63,7 @@ impl Requests {
         let query = match (self.row.ask, self.row.data) {
             (Ask::Query(query), _) => query.into(),
             (Ask::Rows(name), _) => format!("{name}={}", random.usize(900..=ROWS_MAX)),
+            (Ask::File, _) => "add=true".into(),
             (Ask::Ranks, _) => {
                 let from = random.usize(1..=LONG_PLAYERS - ROWS_MAX);
                 format!("from={from}&to={}", from + ROWS_MAX - 1)

@@ -50,6 +50,5 @@ fn unpack(bytes: &mut &[u8]) -> Option<Row> {
         score: Score::new(score).expect("it was a score"),
         unscaled: unscaled.map(Box::from),
         metadata: metadata.map(str::to_owned),
-        other_cells: 0,
     })
 }

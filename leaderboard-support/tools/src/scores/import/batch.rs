@@ -5,7 +5,7 @@ use leaderboard_app_score_files::{Format, Row, Writer};
 use leaderboard_app_state::log::command::{ALL_TIME_ONLY, SCORES_MAX};
 use raft_env::sim;
 use serde_json::json;
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::checkpoint::Checkpoint;
 
@@ -49,17 +49,21 @@ impl Batch {
             || self.json.len() >= BATCH_BYTES_MAX
     }
 
-    /// The rows, and the request with them.
-    pub(super) fn finish(self, season: Option<&str>) -> (Vec<Row>, Bytes) {
-        let Self { rows, mut json, writer } = self;
-        writer.finish(&mut json);
+    pub(super) fn first_line(&self) -> u64 {
+        self.rows.first().map_or(1, |row| row.line)
+    }
+
+    /// The request with these rows.
+    pub(super) fn request(&self, season: Option<&str>) -> Bytes {
+        let mut json = self.json.clone();
+        self.writer.clone().finish(&mut json);
         if season == Some(ALL_TIME_ONLY) {
             json.extend_from_slice(b",\"all_time_only\":true");
         } else if let Some(season) = season {
             json.extend_from_slice(format!(",\"season\":{}", json!(season)).as_bytes());
         }
         json.push(b'}');
-        (rows, json.into())
+        json.into()
     }
 }
 
@@ -79,5 +83,10 @@ impl Checkpoint {
 
     pub(super) fn idempotency_key(&self) -> String {
         format!("import-{}", self.hash)
+    }
+
+    /// The key of the batch after the cluster has recorded under the first one that it needs `--add`.
+    pub(super) fn second_key(&self) -> String {
+        format!("import-{:032x}", xxh3_128(self.hash.as_bytes()))
     }
 }

@@ -1,8 +1,7 @@
 //! How far an import has come: a small file beside the imported one, until all of it has counted.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use leaderboard_app_score_files::{BadRow, Scale, bad_rows_header};
@@ -12,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::client::download::ORDINARY;
 use crate::exit::{FAILED, Failure};
 
-/// Nobody corrects more rows by hand.
-const LISTED_LINES_MAX: usize = 100_000;
+/// The end of the name of the file.
+pub(super) const NOTE: &str = ".import";
 
 /// The place of an import in its file. The file is not needed if it is still the same up to here.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +28,7 @@ pub(super) struct Checkpoint {
 /// An import that has begun.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ImportProgress {
-    /// The board and the season as a hash, and that of the file or a random text.
+    /// The hash of the board, and that of the file or a random text.
     pub(super) target: String,
     pub(super) from_line: u64,
     pub(super) place: Checkpoint,
@@ -53,7 +52,12 @@ pub(super) fn file_failure(file: &Path, error: &io::Error) -> Failure {
 }
 
 impl ImportProgress {
-    pub(super) fn read(from: &Path) -> Result<Option<Self>, Failure> {
+    /// The import that a run with this `--from-line` would continue.
+    pub(super) fn read(from: &Path, from_line: Option<u64>) -> Result<Option<Self>, Failure> {
+        Ok(Self::read_any(from)?.filter(|it| from_line.is_none_or(|line| line == it.from_line)))
+    }
+
+    fn read_any(from: &Path) -> Result<Option<Self>, Failure> {
         match fs::read(from) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(file_failure(from, &error)),
@@ -108,13 +112,6 @@ pub(super) struct BadRowsFile {
 impl BadRowsFile {
     pub(super) const fn new(path: PathBuf) -> Self {
         Self { path, scale: None, file: None, has_unsynced_rows: false, earlier: None }
-    }
-
-    /// The first lines that an earlier import has listed here, if there is such a file.
-    pub(super) fn listed_lines(&self) -> BTreeSet<u64> {
-        let rows = File::open(&self.path).into_iter().flat_map(|it| BufReader::new(it).lines());
-        let rows = rows.map_while(Result::ok).take(LISTED_LINES_MAX);
-        rows.filter_map(|row| row.split([',', ';']).next()?.parse().ok()).collect()
     }
 
     /// Adds a row, after the ones that `so_far` knows of.

@@ -1,10 +1,11 @@
 //! The evidence that a file was read right: its number of players, and its best and worst rows. A misread
 //! row is most often among those.
 
-use leaderboard_app_score_files::{Row, Survey};
+use leaderboard_app_score_files::{Row, Survey, is_failure};
 use leaderboard_app_state::rules::Order;
 use leaderboard_app_state::text::pluralize;
 
+use crate::exit::{FAILED, Failure};
 use crate::output::escape::sanitize;
 use crate::output::print_progress;
 use crate::scores::style::ScoreStyle;
@@ -18,6 +19,14 @@ pub(super) fn print_players(survey: &Survey) {
     let repeat = repeat
         .map(|(line, name)| format!("; the first name that repeats is {name}, in line {line}"));
     print_progress(&sanitize(&format!("{players} in {rows}{}", repeat.unwrap_or_default())));
+}
+
+pub(super) fn check_refusals(counted: u64, refused: u64, is_strict: bool) -> Result<(), Failure> {
+    if !is_failure(counted, refused, is_strict) {
+        return Ok(());
+    }
+    let why = if counted == 0 { "all rows are refused" } else { "--strict allows no refused row" };
+    Err(Failure { exit_code: FAILED, message: why.to_owned() })
 }
 
 pub(super) struct Extremes {

@@ -157,7 +157,7 @@ impl Client<'_> {
     async fn import(&mut self) {
         let count = self.rng.usize(2..30);
         let players = self.history.new_players(count, WriteOutcome::Unknown);
-        let path = format!("{}/import", self.history.tally_board());
+        let path = format!("{}/import?add=true", self.history.tally_board());
         let outcome = self.write("POST", &path, None, score_file(&players)).await;
         self.history.settle(&players, outcome, "import");
     }
@@ -190,7 +190,7 @@ impl Client<'_> {
 
     async fn attempt(&mut self, write: &Write) -> Result<Response<Bytes>, Failure> {
         let Write { method, path, bearer, key, since, body } = write;
-        let media = if path.ends_with("/import") { "text/csv" } else { "application/json" };
+        let media = if path.contains("/import") { "text/csv" } else { "application/json" };
         let mut connection = self.connect();
         let request = (self.history.request(method, &connection.endpoint, path, bearer.as_deref()))
             .header("content-type", media)
