@@ -42,7 +42,8 @@ export function drawForm() {
   setText(field.labels[0], format === "time" ? "Time" : label);
   // Only a vote has a usual value. What was typed stays.
   field.defaultValue = kind === "votes" ? "1" : "";
-  field.type = whole ? "number" : "text";
+  // Some numeric keypads have neither a sign nor a colon.
+  field.inputMode = kind === "votes" ? "numeric" : "text";
   field.placeholder = whole ? "" : scoreText(0, rules());
   setData($("add"), { wide: whole ? null : "true" });
 }
@@ -106,7 +107,7 @@ function doubt(found, at) {
 function mistake(name, score) {
   if (name === "") return ["player", "Say who the points are for."];
   if (/\p{Cc}/u.test(name)) return ["player", "A name cannot hold control characters."];
-  if (!Number.isSafeInteger(score)) return ["score", howToWrite(rules())];
-  if (rules().format === "time" && score < 0) return ["score", "A time cannot be negative."];
+  if (!Number.isSafeInteger(score)) return ["score", howToWrite($("score").value, rules())];
+  if (rules().format === "time" && score <= 0) return ["score", "A time must be more than zero."];
   return ["", ""];
 }

@@ -86,9 +86,10 @@ function correct(profile, score, text = scoreText(score.score, score)) {
   const field = textField("new-score", score.format === "time" ? "Correct time" : "Correct score", text);
   const preview = element("output", { id: "preview", for: "new-score" });
   const value = () => parseScore(withoutGrouping(field.input.value, score), score);
+  const advice = () => howToWrite(field.input.value, score);
   const update = () => {
     const isValid = Number.isSafeInteger(value());
-    preview.value = isValid ? `${before} → ${scoreText(value(), score)}` : howToWrite(score);
+    preview.value = isValid ? `${before} → ${scoreText(value(), score)}` : advice();
     preview.className = isValid ? "change" : "sub";
   };
   field.input.addEventListener("input", update);
@@ -108,7 +109,7 @@ function correct(profile, score, text = scoreText(score.score, score)) {
     async run(write) {
       if (!Number.isSafeInteger(value())) {
         preview.value = ""; // The error says the same.
-        throw field.invalid(howToWrite(score));
+        throw field.invalid(advice());
       }
       if (value() === score.score) throw field.invalid("That is the present score.");
       const path = route(["boards", board, "players", "-"], { player, season });

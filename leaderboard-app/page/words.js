@@ -34,10 +34,15 @@ function clock(seconds) {
   return `${Math.floor(minutes / 60)}:${two(minutes)}:${two(seconds)}`;
 }
 
-/** The score that somebody has typed; `NaN` if it is none, or has too many decimals. */
+/** Whether a text may be a score as the board shows it, or as the board stores it. 0 is both. */
+const hasTwoReadings = (text, decimals) => decimals > 0 && /^[-−+]?0*[1-9]\d*$/.test(text);
+const folded = (text) => text.normalize("NFKC").trim();
+
+/** The score that somebody has typed; `NaN` if it is none, has too many decimals, or two readings. */
 export function parseScore(text, { format, decimals = 0 }) {
   const [, sign, whole, fraction = ""] =
-    /^([-−+]?)(\d+(?::[0-5]\d){0,2})(?:\.(\d+))?$/.exec(text.normalize("NFKC").trim()) ?? [];
+    /^([-−+]?)(\d+(?::[0-5]\d){0,2})(?:\.(\d+))?$/.exec(folded(text)) ?? [];
+  if (hasTwoReadings(folded(text), decimals)) return NaN;
   if (whole === undefined || /[1-9]/.test(fraction.slice(decimals))) return NaN;
   if (format !== "time" && whole.includes(":")) return NaN;
   const units = whole.split(":").reduce((sum, part) => sum * 60 + Number(part), 0);
@@ -46,7 +51,13 @@ export function parseScore(text, { format, decimals = 0 }) {
 }
 
 /** The advice for a text that `parseScore` has refused. */
-export function howToWrite({ format, decimals = 0 }) {
+export function howToWrite(text, { format, decimals = 0 }) {
+  const digits = folded(text);
+  const readings = [decimals, 0].map((it) => parseScore(`${digits}.0`, { format, decimals: it }));
+  if (hasTwoReadings(digits, decimals) && readings.every(Number.isSafeInteger)) {
+    const [shown, stored] = readings.map((it) => scoreText(it, { format, decimals }).replaceAll(",", ""));
+    return `Write ${shown} or ${stored}: on this board, ${digits} could mean either.`;
+  }
   const most = scoreText(Number.MAX_SAFE_INTEGER, { decimals });
   if (format !== "time" && decimals === 0) return `Write a whole number from −${most} to ${most}.`;
   const example = scoreText(Math.trunc(71.255 * 10 ** decimals + 0.01), { format, decimals });

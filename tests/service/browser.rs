@@ -165,6 +165,8 @@ async fn score_survives_leader_kill(page: &Page, cluster: &mut Cluster) -> Resul
     page.wait_for("#status[data-state=live]").await?;
     page.wait_for("#empty:not([hidden])").await?;
     page.check_screen_sizes("empty").await?;
+    page.add_score("alice", "1,5").await?;
+    page.wait_for_text("#form-error", "Write a whole number").await?;
     page.add_score("alice", "10").await?;
     page.wait_for("#receipt[data-state=committed][data-player=alice][data-total='10']").await?;
     page.wait_for("#rows > [data-player=alice][data-rank='1'][data-score='10']").await?;
@@ -342,6 +344,10 @@ async fn race_shows_times_display_names_and_sealed_season(
     page.wait_for("#seasons a[href$='=day'] + a[href$='=week'] + a[href$='=month']").await?;
     page.add_score("bea", "1:71").await?;
     page.wait_for_text("#form-error", "Write a time like 1:11.255").await?;
+    page.add_score("bea", "83").await?;
+    page.wait_for_text("#form-error", "Write 1:23.000 or 0:00.083").await?;
+    page.add_score("bea", "0").await?;
+    page.wait_for_text("#form-error", "A time must be more than zero").await?;
     page.add_score("bea", "1:11.25").await?;
     page.wait_for("#rows > [data-player=bea][data-score='71250']").await?;
     page.wait_for_text("#rows > [data-player=u3] .score", "1:02:03.004").await?;

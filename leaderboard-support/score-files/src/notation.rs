@@ -13,10 +13,6 @@ pub(crate) use evidence::ColumnShapes;
 /// A time in the wrong unit is off by a factor of 60. The times of one race differ by far less.
 const TIMES_RATIO_MAX: i128 = 10;
 
-/// On a board of times with decimals, a whole number up to this may well be meant as seconds: twelve
-/// hours. Taken for a stored score, it would be a record that nobody can beat.
-pub const PLAUSIBLE_SECONDS_MAX: u32 = 12 * 60 * 60;
-
 /// Turns the cells of a column into the spelling that `number` reads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Notation {

@@ -46,6 +46,10 @@ impl Scale {
         (decimals > 0 || format == ScoreFormat::Time).then_some(Self(decimals.min(9)))
     }
 
+    pub(crate) const fn factor(self) -> i128 {
+        10_i128.pow(self.0 as u32)
+    }
+
     /// The stored score for a text such as `83.456` or `1:12.350`, on a board with this scale.
     /// `None` if it is malformed or too large, or would have to be rounded.
     pub fn parse_shown(scale: Option<Self>, text: &str) -> Option<Score> {
@@ -64,7 +68,7 @@ impl FromStr for Scale {
 
 impl fmt::Display for Scale {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        10_u32.pow(self.0.into()).fmt(to)
+        self.factor().fmt(to)
     }
 }
 
@@ -122,6 +126,12 @@ pub(crate) fn spell(value: i128, is_time: bool) -> String {
         }
         false => format!("{sign}{whole}{fraction}"),
     }
+}
+
+/// Writes billionths with as many decimals as the scale keeps.
+pub(crate) fn spell_with_decimals(value: i128, scale: Scale) -> String {
+    let (sign, width) = (if value < 0 { "-" } else { "" }, usize::from(scale.0));
+    format!("{sign}{}.{:0width$}", value.abs() / ONE, value.abs() % ONE * scale.factor() / ONE)
 }
 
 /// Whether a number is written with decimals, even if they are zeros. One with an exponent is not:

@@ -195,11 +195,11 @@ impl Findings {
             return Some(ReadingPlan { options, ..ReadingPlan::default() });
         }
         let columns = rows.columns();
-        let is_export = columns.is_some_and(Columns::are_of_export);
-        let may_have_written = is_export && self.totals.is_sorted()
+        let may_have_written = columns.is_some_and(Columns::are_of_export)
+            && self.totals.is_sorted()
             || columns.is_some_and(|columns| columns.metadata.is_some());
         let notation = note(questions, self.scores.notation(&options));
-        let scale = note(questions, self.scores.scale(&options, is_export));
+        let scale = note(questions, self.scores.scale(&options));
         let totals = note(questions, self.totals.lines(options.totals, may_have_written));
         options.scale = scale?;
         // Alone, this question is the reader's, at the first row that raises it.

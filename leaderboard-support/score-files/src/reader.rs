@@ -94,11 +94,10 @@ impl<R> Reader<R> {
     pub(crate) fn reading(&self) -> String {
         let options = &self.plan.options;
         let has_times = self.plan.notation.as_ref().is_some_and(|it| it.has_times);
-        let stored = options.board_scale.map(|it| format!("scores as in an export ({it} means 1)"));
         let parts = [
             Some(self.rows.reading()),
             has_times.then(|| "times in seconds".to_owned()),
-            options.scale.map(|scale| format!("scores multiplied by {scale}")).or(stored),
+            options.scale.map(|scale| format!("scores multiplied by {scale}")),
             options.round.then(|| "rounded".to_owned()),
             (self.skipped_totals > 0).then(|| {
                 format!(

@@ -124,6 +124,8 @@ async fn correction_that_meets_newer_score_asks_again(page: &Page, studio: &Stud
     page.click("#go").await?;
     page.wait_for_text("#confirm-error", "Write a time like").await?;
     page.wait_for("#confirm:has(#preview:empty)").await?;
+    page.fill("#new-score", "72").await?;
+    page.wait_for_text("#preview", "Write 1:12.000 or 0:00.072").await?;
     page.fill("#new-score", "1:12.350").await?;
     page.wait_for_text("#preview", "1:20.000 → 1:12.350").await?;
     // JavaScript's numbers cannot hold this id.

@@ -164,19 +164,18 @@ fn copy_by_spreadsheet_export_keeps_names_and_rules() {
     let rows = "player,score\nZoë,4\n007,3\n76500000000000001,2\n76500000000000002,1\n";
     fs::write(path("a.csv"), rows).unwrap();
     run_cli_ok("boards set a --rules {\"bounds\":{\"max\":4},\"decimals\":1}", &at);
-    run_cli_ok(&format!("import a {}", path("a.csv")), &at);
+    run_cli_ok(&format!("import a {} --scale 1", path("a.csv")), &at);
     run_cli_ok(&format!("export a {} --spreadsheet", path("b.csv")), &at);
     let file = fs::read_to_string(path("b.csv")).unwrap();
     assert!(file.starts_with("\u{feff}player,score\nZoë,4\n=\"007\",3\n"), "{file}");
     run_cli_ok("boards set b --like a", &at);
-    run_cli_ok(&format!("import b {} --strict", path("b.csv")), &at);
+    run_cli_ok(&format!("import b {} --strict --scale 1", path("b.csv")), &at);
     assert_eq!(run_cli_ok("export b", &at), rows);
-    fs::write(path("c.csv"), "player,score\nada,1\nbo,5\n").unwrap();
+    fs::write(path("c.csv"), "player,score\nada,0.1\nbo,0.5\n").unwrap();
     let import =
         || run_cli(&format!("import b {} --strict", path("c.csv")), std::slice::from_ref(&at));
     let (code, stdout, _) = import();
     assert!(code == Some(1) && stdout.ends_with("1 counted, 1 refused\n"), "{stdout}");
-    // Only in an export is it clear what a whole number means on a board with decimals.
     fs::write(path("c.csv"), "cy,1\n").unwrap();
     assert!(import().2.contains("--scale 10 "));
     fs::write(path("c.csv"), "cy,0.2\ndan,0.5\n").unwrap();
@@ -388,8 +387,11 @@ fn import_and_dry_run_show_best_and_worst_rows_by_rules_of_board() {
     let (_node, at) = start_single_node(directory.path());
     run_cli_ok(r#"boards set sums --order asc --rules {"format":"time","decimals":1}"#, &at);
     for mode in ["--dry-run", "--strict"] {
-        let (_, said) =
-            import_piped("Name,Time\nada,1:02.34\nbo,+4\n", &["--gaps=add", "--round", mode], &at);
+        let (_, said) = import_piped(
+            "Name,Time\nada,1:02.34\nbo,+4.0\n",
+            &["--gaps=add", "--round", mode],
+            &at,
+        );
         assert!(said.contains("best rows: ada (1:02.3)\nworst rows: bo (1:06.3)\n"), "{said}");
     }
 }

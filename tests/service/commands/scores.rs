@@ -217,7 +217,7 @@ fn scores_follow_format_and_decimals_except_in_json() {
         ("time", 3, 71_255, "1:11.255"),
     ] {
         run_cli_ok(&format!("boards set b --format {format} --decimals {decimals}"), &at);
-        let receipt = run_cli_ok(&format!("submit b ann {score}"), &at);
+        let receipt = run_cli_ok(&format!("submit b ann {score}e0"), &at);
         assert_eq!(receipt, format!("ann has {shown}, rank 1 of 1\n"));
     }
     assert_eq!(run_cli_ok("top b", &at), "RANK     SCORE  PLAYER\n1     1:11.255  ann\n");

@@ -16,7 +16,7 @@ fn score_with_point_or_colon_is_read_as_shown() {
         ("1:02:03", 3_723_000),
         ("-0.5", -500),
         ("83e0", 83),
-        ("83456", 83_456),
+        ("83456e0", 83_456),
         ("0", 0),
         ("1.25E7", 12_500_000),
     ] {
@@ -41,31 +41,6 @@ fn score_that_does_not_fit_board_is_usage_error() {
     }
     assert_eq!(run_cli_ok("top laps", &at), "");
     assert_eq!(run_cli("submit default ann 1:12", &[at]).0, Some(2));
-}
-
-#[test]
-#[ignore = "slow: left to the gate"]
-fn whole_number_on_board_with_decimals_is_explained() {
-    let data = tempfile::tempdir().unwrap();
-    let (_node, at) = start_single_node(data.path());
-    run_cli_ok("boards create laps --format time --decimals 3", &at);
-    for (words, code, is_explained) in [
-        ("submit laps ann 72e0", 0, true),
-        ("players set laps ann 72e0", 0, true),
-        ("boards set laps --bounds 72..", 0, true),
-        ("boards set laps --submission-bounds 1:00..", 0, false),
-        ("submit laps bob 72e0", 1, true),
-        ("submit laps bob 72.0", 0, false),
-        ("submit default bob 72", 0, false),
-    ] {
-        let (found, _, stderr) = run_cli(words, std::slice::from_ref(&at));
-        assert_eq!(found, Some(code), "{words}: {stderr}");
-        let note = "72 is read as 0:00.072";
-        assert!(
-            if is_explained { stderr.contains(note) } else { stderr.is_empty() },
-            "{words}: {stderr}"
-        );
-    }
 }
 
 #[test]
@@ -102,24 +77,45 @@ fn import_with_zero_fractions_is_read_as_shown() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn number_that_may_be_seconds_is_refused_only_on_board_of_times() {
+fn plain_digits_on_board_with_decimals_are_refused_by_every_command() {
     let data = tempfile::tempdir().unwrap();
-    let (_node, at) = start_single_node(&data.path().join("data"));
+    let (_node, at) = start_single_node(data.path());
     run_cli_ok("boards create laps --format time --decimals 3", &at);
-    run_cli_ok("boards create points --decimals 3", &at);
-    let file = data.path().join("a.csv");
-    for (board, score, is_taken) in
-        [("laps", 83, false), ("laps", 69_000, true), ("points", 83, true)]
-    {
-        std::fs::write(&file, format!("player,score\nann,{score}\n")).unwrap();
-        for (words, advice) in [
-            (format!("submit {board} ann {score}"), "83.0"),
-            (format!("players set {board} ann {score}"), "83.0"),
-            (format!("import {board} {}", file.display()), "--scale 1000"),
-        ] {
-            let (code, _, stderr) = run_cli(&words, std::slice::from_ref(&at));
-            assert_eq!(code == Some(0), is_taken, "{words}: {stderr}");
-            assert!(is_taken || stderr.contains(advice), "{words}: {stderr}");
-        }
+    run_cli_ok("boards create points --decimals 2", &at);
+    run_cli_ok("boards set default --decimals 1", &at);
+    for words in [
+        "submit laps ann 50000#",
+        "submit points ann 50000#",
+        "submit default ann 50000#",
+        "players set points ann 50000#",
+        "players set points ann 1.0 --if-score 50000#",
+        "boards set laps --bounds 0..50000#",
+        "boards set points --submission-bounds 50000#..",
+        "boards set a --decimals 2 --bounds 0..50000#",
+        "boards set b --like points --bounds 0..50000#",
+        "boards create c --decimals 2 --bounds 0..50000#",
+    ] {
+        let (code, _, stderr) = run_cli(&words.replace('#', ""), std::slice::from_ref(&at));
+        let has_both = stderr.contains("50000.0 ") && stderr.contains("50000e0 ");
+        assert!(code == Some(2) && has_both, "{words}: {stderr}");
+        run_cli_ok(&words.replace('#', ".0"), &at);
     }
+}
+
+#[test]
+fn export_of_board_with_decimals_is_imported_with_scale_that_it_names() {
+    let data = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(&data.path().join("node"));
+    run_cli_ok("boards create a --decimals 2", &at);
+    run_cli_ok("boards create b --decimals 2", &at);
+    run_cli_ok("submit a ann 690.0", &at);
+    let file = data.path().join("a.jsonl");
+    let file = file.display();
+    assert!(run_cli_ok(&format!("export a {file}"), &at).ends_with("with --scale 1\n"));
+    let (code, _, stderr) = run_cli(&format!("import b {file}"), std::slice::from_ref(&at));
+    assert!(code == Some(1) && stderr.contains("--scale 1 for 690.00"), "{stderr}");
+    run_cli_ok(&format!("import b {file} --scale 1"), &at);
+    let (_, rows, stderr) = run_cli("export b", std::slice::from_ref(&at));
+    assert!(rows == "player,score\nann,69000\n" && stderr.contains("--scale 1"), "{stderr}");
+    assert_eq!(run_cli("export default", &[at]).2, "");
 }

@@ -1,6 +1,6 @@
 //! The shapes of all cells of a column, and the notation or the question that follows from them.
 
-use super::{Notation, PLAUSIBLE_SECONDS_MAX, TIMES_RATIO_MAX, split_plus, two_parts};
+use super::{Notation, TIMES_RATIO_MAX, split_plus, two_parts};
 use crate::clock::{ClockTime, is_sexagesimal};
 use crate::number::{self, DecimalMark, NumberError, ONE, Scale};
 use crate::options::{Gaps, Options, Times};
@@ -16,9 +16,10 @@ const SECONDS_MAX: i128 = 1000 * ONE;
 #[derive(Default)]
 struct Shape {
     count: u64,
-    /// The line and the text of the first cell.
+    /// The line, the text and the value of the first cell.
     line: u64,
     text: String,
+    first: i128,
     /// The smallest and the largest magnitude, in billionths.
     min: i128,
     max: i128,
@@ -28,7 +29,7 @@ impl Shape {
     fn add(&mut self, cells: &Cells, value: i128) {
         if self.count == 0 {
             (self.line, self.text) = (cells.row.line, quoted(&cells.row.score));
-            self.min = value.abs();
+            (self.first, self.min) = (value, value.abs());
         }
         self.min = self.min.min(value.abs());
         self.count += 1;
@@ -76,7 +77,7 @@ pub(crate) struct ColumnShapes {
     has_time_cells: bool,
     hides_seconds: bool,
     large_numbers: Shape,
-    /// Fractions and times, which no export has, and all other numbers.
+    /// Fractions and times, and all other numbers but 0, which is the same in any unit.
     shown: Shape,
     whole: Shape,
     with_plus: Shape,
@@ -134,7 +135,11 @@ impl ColumnShapes {
             self.large_numbers.add(cells, value);
         }
         let is_shown = is_time || is_fraction || number::has_decimals(text, mark);
-        (if is_shown { &mut self.shown } else { &mut self.whole }).add(cells, value);
+        if is_shown {
+            self.shown.add(cells, value);
+        } else if value != 0 {
+            self.whole.add(cells, value);
+        }
         if has_plus {
             self.with_plus.add(cells, value);
         } else if value > 0 {
@@ -326,35 +331,44 @@ impl ColumnShapes {
         Ok(())
     }
 
-    /// Fractions and times are scores as the board shows them, and so are whole numbers of their
-    /// size among them. Whole numbers alone may be stored scores, as those of an export are.
-    pub(crate) fn scale(
-        &self,
-        options: &Options,
-        is_export: bool,
-    ) -> Result<Option<Scale>, RowError> {
+    /// Fractions and times are scores as the board shows them. On a board with decimals, a whole
+    /// number may as well be a stored score, so only the user can give its scale.
+    pub(crate) fn scale(&self, options: &Options) -> Result<Option<Scale>, RowError> {
         let Some(board) = options.board_scale else { return Ok(options.scale) };
-        let (shown, whole) = (&self.shown, &self.whole);
-        let ratio_max = if is_export { 0 } else { (10_i128.pow(board.0.into()) / 2).min(30) };
-        let may_be_seconds = options.expects_times
-            && (1..=i128::from(PLAUSIBLE_SECONDS_MAX) * ONE).contains(&whole.max);
-        let is_stored = is_export && !may_be_seconds;
         match options.scale {
-            Some(given) if given == board || given.0 == 0 && !self.has_times() => {
-                return Ok(Some(given));
+            Some(given) if given == board || given.0 == 0 && !self.has_times() => Ok(Some(given)),
+            None if board.0 == 0 => Ok(Some(board)),
+            None if !self.whole.occurs() => Ok(self.shown.occurs().then_some(board)),
+            None => self.ask_scale(board),
+            // A list of refused rows has the scale of its import, and takes no other.
+            Some(_) if self.is_excerpt => fatal_error(
+                self.shown.line.max(1),
+                "the scale in the header does not fit these scores on this board: copy them into \
+                 a file with the header player,score",
+            ),
+            Some(_) => {
+                let stored = ", or --scale 1 if they are stored scores";
+                let why = format!(
+                    "the scale does not fit this board: use --scale {board} if the scores are as \
+                     it shows them{}",
+                    if board.0 == 0 || self.has_times() { "" } else { stored }
+                );
+                fatal_error(self.whole.line.max(self.shown.line).max(1), why)
             }
-            None if board.0 == 0 || shown.occurs() && whole.max <= ratio_max * shown.max => {
-                return Ok(Some(board));
-            }
-            None if !shown.occurs() && (is_stored || !whole.occurs()) => return Ok(None),
-            _ => {}
         }
-        let stored = format!(", or --scale 1 if they are whole numbers in which {board} means 1");
-        let why = format!(
-            "the board has {} decimals: use --scale {board} if the scores are as it shows them{}",
-            board.0,
-            if board.0 > 0 { &stored } else { "" }
-        );
-        fatal_error(whole.line.max(shown.line).max(1), why)
+    }
+
+    /// The question about the first whole number, with both of its readings.
+    fn ask_scale<T>(&self, board: Scale) -> Result<T, RowError> {
+        let [shown, stored] = [self.whole.first, self.whole.first / board.factor()]
+            .map(|value| number::spell_with_decimals(value, board));
+        let other = match (self.has_times(), self.has_fractions) {
+            (true, _) => format!("write {stored} in the file"),
+            (false, true) => format!("--scale 1 for {stored}, which refuses the fractions"),
+            (false, false) => format!("--scale 1 for {stored}, as an export needs"),
+        };
+        self.whole.ask(&format!(
+            "has two readings on a board with decimals: use --scale {board} for {shown}, or {other}"
+        ))
     }
 }

@@ -8,14 +8,17 @@ use leaderboard_app_score_files::{Format, Input, Options, Survey};
 
 use super::input::parse_name;
 use super::requests::percent_encode;
+use super::style::ScoreStyle;
 use crate::client::args::EndpointArgs;
 use crate::client::download::{BUFFER_BYTES, ORDINARY, download, download_to_stdout};
 use crate::exit::{BAD_USAGE, FAILED, Failure};
+use crate::output::{print_line, print_progress};
 
 pub(crate) const EXPORT_HELP: &str = "\
 The file has all players at one moment, best first, also while scores come in.
 `leaderboard import` reads it again: the same players, scores and metadata, and the
-same order among equal scores.
+same order among equal scores. The scores are in stored units, so on a board with
+decimals the import needs --scale 1.
 
 Examples:
   leaderboard export race race.csv
@@ -78,12 +81,18 @@ pub(crate) async fn export(args: &ExportArgs) -> Result<(), Failure> {
         season.unwrap_or_default(),
         if args.spreadsheet { "&spreadsheet=true" } else { "" },
     );
-    let exported = if args.file == Path::new("-") {
+    let is_to_stdout = args.file == Path::new("-");
+    let exported = if is_to_stdout {
         download_to_stdout(&client, &path, true, args.buffer_bytes).await
     } else {
         download(&client, &path, &args.file, ORDINARY, |file| verify_export(file, format)).await
     };
-    exported.map_err(|request_error| request_error.into_failure(client.guessing))
+    exported.map_err(|request_error| request_error.into_failure(client.guessing))?;
+    if ScoreStyle::fetch(&client, &args.board).await.has_decimals() {
+        let print = if is_to_stdout { print_progress } else { print_line };
+        print("the scores are in stored units: import them with --scale 1");
+    }
+    Ok(())
 }
 
 /// Reads the file as an import would, and counts the players.

@@ -56,10 +56,10 @@ ranking changes: that of all time, or with --season that of a season, which may 
 ended. The score keeps its metadata, unless you give --metadata; `null` removes it.
 
 Examples:
-  leaderboard players set race alice 71250
+  leaderboard players set race alice 1:11.250
   leaderboard players set race alice 1:11.250 --if-score 0:11.250
-  leaderboard players set race alice 71250 --season week
-  leaderboard players set race alice 71250 --season 2026-W51";
+  leaderboard players set race alice 1:11.250 --season week
+  leaderboard players set race alice 1:11.250 --season 2026-W51";
 
 const RENAME_HELP: &str = "\
 Scores and places stay, also among equal scores and in seasons that have ended. No
@@ -296,10 +296,7 @@ async fn set_score(
     let mut body = new.metadata.as_ref().map_or_else(|| json!({}), |it| json!({ "metadata": it }));
     for (field, score) in [("score", Some(&new.score)), ("if_score", if_score)] {
         let Some(score) = score else { continue };
-        body[field] = score.resolve_unambiguous(style)?.into();
-        if output == Output::Text {
-            score.explain_unit(style);
-        }
+        body[field] = score.resolve(style)?.into();
     }
     let path = row_path(&new.board, "players", &new.player, season);
     let answer = send(client, Method::PUT, &path, Some(body), &new.player).await?;

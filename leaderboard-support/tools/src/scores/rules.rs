@@ -122,9 +122,7 @@ impl RulesArgs {
     ) -> Result<Value, Failure> {
         let style = current.with_rules(&rules);
         let end = |score: &Option<ScoreInput>, open: Score| {
-            let Some(score) = score else { return Ok(open.get()) };
-            score.explain_unit(style);
-            score.resolve(style)
+            score.as_ref().map_or(Ok(open.get()), |it| it.resolve(style))
         };
         for (name, bounds) in
             [("bounds", &self.bounds), ("submission_bounds", &self.submission_bounds)]

@@ -1,22 +1,21 @@
-//! A score as an argument. Its spelling decides the unit, and never its value: `83.000` is as the
-//! board shows it, like `83.456`, and `83` is as the board stores it, unless it is refused.
+//! A score as an argument. Its spelling decides the unit, and never its size: `83.0` is as the board
+//! shows it, `83e0` is as the board stores it, and `83` is refused where those two differ.
 
 use std::str::FromStr;
 
 use leaderboard_app_http::integer::parse_integer;
-use leaderboard_app_score_files::{PLAUSIBLE_SECONDS_MAX, Scale};
-use leaderboard_app_state::types::{BoardId, Score};
+use leaderboard_app_score_files::Scale;
+use leaderboard_app_state::types::Score;
 
 use super::style::ScoreStyle;
 use crate::exit::{BAD_USAGE, Failure};
-use crate::output::print_progress;
 
 #[derive(Clone, Debug)]
 pub(super) enum ScoreInput {
-    /// A whole number, also with an exponent, which no board shows.
+    /// A whole number with an exponent, which no board shows.
     Stored(i64),
-    /// The same, but in plain digits, and so small that it may be meant as seconds.
-    Small(i64),
+    /// A whole number in plain digits.
+    Digits(i64),
     /// A fraction or a time, whose value depends on the board's rules.
     Shown(String),
 }
@@ -32,11 +31,7 @@ impl FromStr for ScoreInput {
             return Ok(Self::Shown(text.to_owned()));
         }
         let score = parse_integer(text).ok().flatten().and_then(Score::new);
-        let small = 1..=u64::from(PLAUSIBLE_SECONDS_MAX);
-        let whole = |score: i64| match small.contains(&score.unsigned_abs()) {
-            true if !text.contains(['e', 'E']) => Self::Small(score),
-            _ => Self::Stored(score),
-        };
+        let whole = if text.contains(['e', 'E']) { Self::Stored } else { Self::Digits };
         score.map(|score| whole(score.get())).ok_or(
             "a score is a whole number within ±9007199254740991, or as the board shows it, such as \
              83.456 or 1:12.350",
@@ -45,35 +40,13 @@ impl FromStr for ScoreInput {
 }
 
 impl ScoreInput {
-    /// Whether the rules of this board must be read first. A vote replaces no score, so it waits for
-    /// no such read unless it has to.
-    pub(super) fn needs_style(&self, board: &str) -> bool {
-        match self {
-            Self::Stored(_) => false,
-            Self::Small(_) => board != BoardId::default().as_str(),
-            Self::Shown(_) => true,
-        }
-    }
-
-    /// [`Self::resolve`] for a player's new score, where the wrong unit would be a record.
-    pub(super) fn resolve_unambiguous(&self, style: ScoreStyle) -> Result<i64, Failure> {
-        match *self {
-            Self::Small(score) if style.is_time() && style.has_decimals() => {
-                let shown = style.format(score);
-                let message = format!(
-                    "{score} is unclear on a board of times: write {score}.0 for seconds, or \
-                     {score}e0 for stored units, which is {shown}"
-                );
-                Err(Failure { exit_code: BAD_USAGE, message })
-            }
-            _ => self.resolve(style),
-        }
-    }
-
     /// The score in stored units. Nothing is rounded.
     pub(super) fn resolve(&self, style: ScoreStyle) -> Result<i64, Failure> {
         let text = match self {
-            Self::Stored(score) | Self::Small(score) => return Ok(*score),
+            Self::Digits(digits) if *digits != 0 && style.has_decimals() => {
+                return Err(two_readings(*digits, style));
+            }
+            Self::Stored(score) | Self::Digits(score) => return Ok(*score),
             Self::Shown(text) => text,
         };
         Scale::parse_shown(style.scale(), text).map(Score::get).ok_or_else(|| {
@@ -85,17 +58,41 @@ impl ScoreInput {
             Failure { exit_code: BAD_USAGE, message }
         })
     }
+}
 
-    /// Says how a whole number is read, if the board gives it a second meaning.
-    pub(super) fn explain_unit(&self, style: ScoreStyle) {
-        if let Self::Stored(score) | Self::Small(score) = *self
-            && score != 0
-            && style.has_decimals()
-        {
-            let shown = style.format(score);
-            print_progress(&format!(
-                "{score} is read as {shown}: a number without a decimal point is in stored units"
-            ));
+fn two_readings(digits: i64, style: ScoreStyle) -> Failure {
+    let unit = if style.is_time() { "seconds" } else { "as the board shows it" };
+    let message = format!(
+        "{digits} has two readings on a board with decimals: write {digits}.0 for {digits} {unit}, \
+         or {digits}e0 for stored units, which is {}",
+        style.format(digits)
+    );
+    Failure { exit_code: BAD_USAGE, message }
+}
+
+#[cfg(test)]
+mod tests {
+    use leaderboard_app_state::rules::ScoreFormat::{Number, Time};
+
+    use super::*;
+
+    #[test]
+    fn plain_digits_on_board_with_decimals_are_refused_whatever_their_size() {
+        for format in [Number, Time] {
+            let resolve = |text: &str, decimals| {
+                let score: ScoreInput = text.parse().unwrap();
+                score.resolve(ScoreStyle::new(format, decimals)).map_err(|it| it.message)
+            };
+            for digits in [1, -83, 43_201, 9_000_000_000] {
+                let refusal = resolve(&digits.to_string(), 2).unwrap_err();
+                for (way_on, stored) in [(".0", digits * 100), ("e0", digits)] {
+                    let way_on = format!("{digits}{way_on}");
+                    assert!(refusal.contains(&way_on), "{refusal}");
+                    assert_eq!(resolve(&way_on, 2), Ok(stored));
+                }
+                assert_eq!(resolve(&digits.to_string(), 0), Ok(digits));
+            }
+            assert_eq!(resolve("0", 2), Ok(0));
         }
     }
 }

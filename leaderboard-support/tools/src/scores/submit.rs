@@ -16,7 +16,6 @@ use super::standing::player_label;
 use super::style::ScoreStyle;
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
-use crate::client::request_error::RequestError;
 use crate::exit::Failure;
 use crate::output::escape::sanitize;
 use crate::output::table::format_table;
@@ -27,15 +26,14 @@ The board's rules decide how the score counts: for instance it is added, or repl
 a lower one. The command returns when a majority of nodes has the score on disk. A
 lost response is retried, and the score still counts once.
 
-SCORE is as the board shows it, such as 1:11.255 or 71.255. A number without a decimal
-point is in stored units: with --decimals 3, 71255 is 71.255. A board of times with
-decimals refuses such a number up to 43200, which may be seconds: write 71.0 or 0.071.
+SCORE is as the board shows it, such as 1:11.255 or 71.255. On a board with decimals,
+plain digits other than 0 are refused: write 71.0, or stored units as in 71255e0.
 
 Examples:
   leaderboard submit default alice 10
   leaderboard submit race bob 1:11.255 --season-ranks
-  leaderboard submit race bob -- -3
-  leaderboard submit race bob 59140 --metadata '{\"car\":\"red\"}' \\
+  leaderboard submit race bob -- -3.0
+  leaderboard submit race bob 59.140 --metadata '{\"car\":\"red\"}' \\
       --season 2026-W51
 
 A script that repeats the command must give the same --idempotency-key each time, or
@@ -62,8 +60,8 @@ pub(crate) struct ScoreArgs {
     /// Id of the player
     #[arg(value_name = "PLAYER", value_parser = parse_name)]
     pub(crate) player: String,
-    /// The score as the board shows it, such as 83.456 or 1:12.350; or a whole number of stored
-    /// units, within ±9007199254740991
+    /// The score as the board shows it, such as 83.456 or 1:12.350; or in stored units, such as
+    /// 83456e0, within ±9007199254740991
     #[arg(value_name = "SCORE", allow_negative_numbers = true)]
     pub(super) score: ScoreInput,
     /// JSON to store with the score; the board limits its size. If the score changes and this
@@ -206,12 +204,8 @@ struct PlayerRank {
 pub(crate) async fn submit(args: &SubmitArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
     let ScoreArgs { board, player, score, .. } = &args.new;
-    let style = match score.needs_style(board) {
-        true => Some(ScoreStyle::try_fetch(&client, board).await?),
-        false => None,
-    };
-    let stored = score.resolve_unambiguous(style.unwrap_or_default())?;
-    let mut body = json!({ "player": player, "score": stored });
+    let style = ScoreStyle::try_fetch(&client, board).await?;
+    let mut body = json!({ "player": player, "score": score.resolve(style)? });
     if args.season_ranks {
         body["season_ranks"] = json!(true);
     }
@@ -223,17 +217,7 @@ pub(crate) async fn submit(args: &SubmitArgs) -> Result<(), Failure> {
     }
     let key = args.idempotency_key.clone().unwrap_or_else(new_idempotency_key);
     let path = format!("/v1/boards/{}/scores", percent_encode(board));
-    let answer = client.try_request(&Method::POST, &path, Some(&body), Some(&key)).await;
-    // The unit may also be the cause of a refusal.
-    let is_answered = answer.as_ref().err().is_none_or(RequestError::is_rejection);
-    let style = match style {
-        None if is_answered && args.output == Output::Text => {
-            ScoreStyle::fetch(&client, board).await
-        }
-        style => style.unwrap_or_default(),
-    };
-    score.explain_unit(style);
-    let answer: Value = answer.map_err(|error| error.into_failure(client.guessing))?;
+    let answer = client.request(&Method::POST, &path, Some(&body), Some(&key)).await?;
     if args.output == Output::Json {
         print_json(&answer);
         return Ok(());
