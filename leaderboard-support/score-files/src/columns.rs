@@ -372,11 +372,21 @@ impl Columns {
 }
 
 /// Asks for the columns, and lists those that there are.
-pub(crate) fn list_names<T: AsRef<str>>(names: &[T]) -> String {
+pub(crate) fn list_names<T: AsRef<str>>(names: &[T], options: &Options) -> String {
     let names: Vec<_> = names.iter().take(LISTED_MAX).map(|name| quoted(name.as_ref())).collect();
-    format!(
-        "the player and the score are not found among {}: choose them by name or number, as in \
-         --player-column 1 --score-column 2",
-        names.join(", ")
-    )
+    let (names, advice) = (names.join(", "), choose_columns(options));
+    format!("the player and the score are not found among {names}: {advice}")
+}
+
+/// Asks for the columns, with an example that leaves out what was given.
+pub(crate) fn choose_columns(options: &Options) -> String {
+    let given = [&options.player_column, &options.score_column];
+    let example: Vec<_> = (OPTIONS.iter().zip(["1", "2"]).zip(given))
+        .filter(|((_, number), given)| given.as_deref() != Some(number))
+        .map(|((option, number), _)| format!("{option} {number}"))
+        .collect();
+    match &*example {
+        [] => "choose others by name or number".to_owned(),
+        _ => format!("choose them by name or number, as in {}", example.join(" ")),
+    }
 }

@@ -103,7 +103,11 @@ impl Header {
         let mut columns =
             Columns::with_names(heading.map(Record::texts).unwrap_or_default(), options.quoting);
         let [player, score] = columns.named(options, width).or_else(|wanted| {
-            let why = format!("there is no column {}, so {}", quoted(wanted), list_names(&names));
+            let why = format!(
+                "there is no column {}, so {}",
+                quoted(wanted),
+                list_names(&names, options)
+            );
             fatal_error(first.line, why)
         })?;
         let mut all = candidates(heading, rows, width, [&player, &score]);
@@ -113,7 +117,7 @@ impl Header {
         let pairs =
             all[0].iter().take(2).flat_map(|one| all[1].iter().map(move |other| (*one, *other)));
         let Some(first_pair) = pairs.into_iter().find(|(one, other)| one != other) else {
-            return fatal_error(first.line, list_names(&names));
+            return fatal_error(first.line, list_names(&names, options));
         };
         (columns.player, columns.score) = first_pair;
         all[0].retain(|at| *at != columns.player);

@@ -249,7 +249,7 @@ impl Json {
             Some(list) => {
                 fatal_error(1, format!("--list {} is no list or object in it", quoted(list)))
             }
-            None => places.choose(documents, options.quoting),
+            None => places.choose(documents, options),
         }
     }
 
@@ -302,7 +302,7 @@ impl Json {
     ) -> Result<Option<Cells>, RowError> {
         let Some((line, key, value)) = self.next_value(text)? else {
             return match self.unknown.as_ref().filter(|_| self.columns.is_none()) {
-                Some((line, names)) => fatal_error(*line, list_names(names)),
+                Some((line, names)) => fatal_error(*line, list_names(names, options)),
                 None => Ok(None),
             };
         };

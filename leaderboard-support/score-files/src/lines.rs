@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use super::headings::normalize_name;
+use super::headings::{may_name_players, normalize_name};
 use super::number::is_number;
 use super::options::Options;
 use super::text::TextReader;
@@ -18,52 +18,6 @@ pub(crate) const SEPARATORS: [Separator; 4] =
 pub(crate) const ONLY_TWO_CELLS: &str = "the separators colon, equals, dash and space cut a line \
     only in two, a player and a score: for more columns, put commas or tabs between them";
 
-/// The signs that the lines of a file have more than two cells.
-#[derive(Default)]
-pub(crate) struct ExtraCells {
-    /// The first name that looks like several cells, of which one is a number: `ada:58`.
-    joined_name: Option<String>,
-    /// Whether some line surely has two cells. `ada:58:30` may have a time, or three cells.
-    has_plain_line: bool,
-    has_score: bool,
-}
-
-impl ExtraCells {
-    pub(crate) fn observe(&mut self, lines: Lines, row: &BadRow) {
-        if row.score.is_empty() {
-            return;
-        }
-        self.has_score = true;
-        let separator = lines.separator.text();
-        let name = &row.player;
-        if name.contains(separator) && name.split(separator).map(str::trim).any(is_number) {
-            self.joined_name.get_or_insert_with(|| name.clone());
-        } else if !row.score.contains(separator) {
-            self.has_plain_line = true;
-        }
-    }
-
-    pub(crate) fn notice(&self, options: &Options) -> Option<String> {
-        if self.has_plain_line {
-            return None;
-        }
-        let sign = match &self.joined_name {
-            Some(name) => format!(
-                "the names have the separator and a number in them, as {} has",
-                quoted(name)
-            ),
-            // A separator that was detected fits the lines, so something else has stopped the file.
-            None if !self.has_score => {
-                let separator = options.separator?.text();
-                format!("no line has a name, {separator:?} and a score")
-            }
-            None if options.expects_times || options.scale.is_some() => return None,
-            None => "each line has either a time or more than two cells".to_owned(),
-        };
-        Some(format!("Warning: {sign}; {ONLY_TWO_CELLS}"))
-    }
-}
-
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lines {
     separator: Separator,
@@ -74,8 +28,7 @@ impl Lines {
     /// The ways in which most of the first lines have a name and a score.
     pub(crate) fn candidates(head: &[u8], options: &Options) -> Vec<Self> {
         let head = String::from_utf8_lossy(head);
-        let lines = head.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
-        let lines: Vec<&str> = lines.take(LOOK_AT).collect();
+        let lines: Vec<&str> = filled_lines(&head).take(LOOK_AT).collect();
         let is_score_first = options.score_column.as_deref() == Some("1");
         let fits = |it: &Self| {
             let names = lines.iter().filter(|line| !is_number(line));
@@ -91,7 +44,7 @@ impl Lines {
             .into_iter()
             .map(|separator| Self { separator, is_score_first })
             .filter(|it| match options.separator {
-                Some(given) => given == it.separator,
+                Some(given) => given == it.separator && it.first_split(&head).is_some(),
                 None => options.format.is_none() && fits(it),
             })
             .filter(|_| are_columns_its_own)
@@ -104,7 +57,56 @@ impl Lines {
         {
             all.retain(|it| it.separator != Separator::Colon);
         }
+        // No choice among them would be right, so the question is about the fields.
+        if all.len() > 1 && !all.iter().any(|it| it.has_two_fields(&head)) {
+            all.drain(..all.len() - 1);
+        }
         all
+    }
+
+    /// The options that read some of the lines, if there are any, with the first player that they give.
+    pub(crate) fn remedy(head: &str, options: &Options) -> Option<String> {
+        let both =
+            |separator| [false, true].map(|is_score_first| Self { separator, is_score_first });
+        let found = SEPARATORS.into_iter().flat_map(both).find(|it| it.has_two_fields(head))?;
+        let [player, score] = [&options.player_column, &options.score_column].map(Option::as_deref);
+        let separator = format!("--separator {}", found.separator.name());
+        let is_last = !found.is_score_first;
+        let missing = [
+            (options.separator != Some(found.separator), &*separator),
+            (is_last && player.is_some_and(|it| it != "1"), "--player-column 1"),
+            (is_last && score.is_some_and(|it| it != "2"), "--score-column 2"),
+            (!is_last && score != Some("1"), "--score-column 1"),
+        ];
+        let missing: Vec<_> = missing.iter().filter(|it| it.0).map(|it| it.1).collect();
+        (!missing.is_empty()).then(|| found.offer(&missing.join(" "), head))
+    }
+
+    fn first_split(self, head: &str) -> Option<(&str, &str)> {
+        filled_lines(head).find_map(|line| self.split(line))
+    }
+
+    /// Whether the first line with a score has only that and a name.
+    fn has_two_fields(self, head: &str) -> bool {
+        self.first_split(head).is_some_and(|(name, _)| !self.has_several_fields(name))
+    }
+
+    /// Whether a name has the separator or a number in it. A number belongs to the name after a
+    /// word such as `Player`, and as its last word if more than a space parts it from the score.
+    fn has_several_fields(self, name: &str) -> bool {
+        let is_spaced = self.separator == Separator::Space;
+        let words = name.split(|it: char| it.is_whitespace() || ":=,;|".contains(it));
+        let words: Vec<_> = words.filter(|it| !it.is_empty()).collect();
+        // Ranks, dates and times too.
+        let is_numeric = |word: &str| {
+            word.contains(char::is_numeric) && !word.contains(char::is_alphabetic)
+                || is_number(word)
+        };
+        let is_of_name = |at: usize| {
+            at > 0 && (!is_spaced && at + 1 == words.len() || may_name_players(words[at - 1]))
+        };
+        !is_spaced && name.contains(self.separator.text())
+            || words.iter().enumerate().any(|(at, word)| is_numeric(word) && !is_of_name(at))
     }
 
     /// The name and the score of a line.
@@ -128,10 +130,15 @@ impl Lines {
 
     /// The option that chooses this reading, and the first player that it gives.
     pub(crate) fn option(self, head: &[u8]) -> String {
-        let head = String::from_utf8_lossy(head);
-        let first = head.split(['\r', '\n']).find_map(|line| self.split(line.trim()));
-        let (player, _) = first.unwrap_or_default();
-        format!("--separator {} (for the player {})", self.separator.name(), quoted(player))
+        self.offer(
+            &format!("--separator {}", self.separator.name()),
+            &String::from_utf8_lossy(head),
+        )
+    }
+
+    fn offer(self, options: &str, head: &str) -> String {
+        let (player, _) = self.first_split(head).unwrap_or_default();
+        format!("{options} (for the player {})", quoted(player))
     }
 
     pub(crate) fn reading(self) -> String {
@@ -150,16 +157,20 @@ impl Lines {
                 continue;
             }
             let (name, score) = self.split(whole).unwrap_or((whole, ""));
-            // A rank before the name, or another number after it.
-            let mut words = name.split(self.separator.text()).map(str::trim);
-            let rank = name.split_once(['.', ')']).filter(|(_, rest)| rest.starts_with(' '));
-            let ends = [words.next(), words.last(), rank.map(|(rank, _)| rank)];
-            let has_number = ends.into_iter().flatten().any(is_number);
-            if has_number && options.separator.is_none() && !score.is_empty() {
+            // `ada:58:30` has a time only if one is expected.
+            let may_be_two_numbers = score.contains(self.separator.text())
+                && self.separator == Separator::Colon
+                && !whole.contains(": ")
+                && !(options.expects_times || options.scale.is_some());
+            let has_more_fields =
+                !score.is_empty() && (self.has_several_fields(name) || may_be_two_numbers);
+            if has_more_fields && options.separator.is_none() {
                 let why = format!(
-                    "the number in {} may be a rank or a score: remove it, or, if it belongs to \
-                     the name, use --separator {}",
+                    "{} may have more than two fields: if so, leave only commas or tabs between \
+                     the fields. If the player is {} and the score {}, use --separator {}",
+                    quoted(whole),
                     quoted(name),
+                    quoted(score),
                     self.separator.name()
                 );
                 return fatal_error(line, why);
@@ -172,9 +183,16 @@ impl Lines {
                 row,
                 mark: options.decimal_mark,
                 has_total_label,
+                // The given separator has confirmed that a number alone is an id, and no rank.
+                has_more_fields: has_more_fields && name.parse::<u64>().is_err(),
                 ..Cells::default()
             }));
         }
         Ok(None)
     }
+}
+
+/// The lines that have more than spaces, without the spaces around them.
+pub(crate) fn filled_lines(text: &str) -> impl Iterator<Item = &str> {
+    text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty())
 }

@@ -8,7 +8,7 @@ use leaderboard_app_state::types;
 use super::census::Census;
 use super::columns::Columns;
 use super::header::Header;
-use super::lines::ExtraCells;
+use super::lines::ONLY_TWO_CELLS;
 use super::namesakes::Namesakes;
 use super::notation::{ColumnShapes, Notation};
 use super::options::Options;
@@ -17,7 +17,7 @@ use super::rivals::Rivals;
 use super::rows::{Input, Rows};
 use super::scaling::read_score;
 use super::totals::Totals;
-use super::{Cells, RowError, fatal_error};
+use super::{Cells, RowError, fatal_error, quoted, with_notices};
 
 /// All that the reading of a row takes from other rows.
 #[derive(Clone, Debug, Default)]
@@ -96,7 +96,8 @@ struct Findings {
     census: Census,
     /// The line and the player of the first row with a score.
     first_row: Option<(u64, String)>,
-    extra_cells: ExtraCells,
+    /// The same of the first line with more than two fields.
+    first_long_line: Option<(u64, String)>,
 }
 
 impl Findings {
@@ -116,8 +117,8 @@ impl Findings {
         if self.first_row.is_none() && (has_score || is_readable) && !cells.row.player.is_empty() {
             self.first_row = Some((cells.row.line, cells.row.player.clone()));
         }
-        if let Some(lines) = rows.lines() {
-            self.extra_cells.observe(lines, &cells.row);
+        if self.first_long_line.is_none() && cells.has_more_fields {
+            self.first_long_line = Some((cells.row.line, cells.row.player.clone()));
         }
         let Some(columns) = rows.columns() else { return };
         if has_score {
@@ -139,8 +140,12 @@ impl Findings {
         if let Some((line, player)) = &self.first_row {
             notices.extend(rows.first_row_notice(*line, player, &options));
         }
-        if rows.lines().is_some() {
-            notices.extend(self.extra_cells.notice(&options));
+        if let Some((line, player)) = &self.first_long_line {
+            notices.push(format!(
+                "Warning: line {line} may have more than two fields, and its player is {}; \
+                 {ONLY_TWO_CELLS}",
+                quoted(player)
+            ));
         }
         if let Some(columns) = rows.columns() {
             let mut left = self.rivals.judge(columns, &options, self.namesakes.has_repeats());
@@ -228,14 +233,6 @@ fn rule_out(columns: &Columns, left: &[Vec<usize>; 2], options: &mut Options) ->
 
 fn note<T>(questions: &mut Vec<RowError>, answer: Result<T, RowError>) -> Option<T> {
     answer.map_err(|question| questions.push(question)).ok()
-}
-
-/// A question with the notices, so that one answer can heed them too.
-pub(crate) fn with_notices(mut question: RowError, notices: &[String]) -> RowError {
-    if let RowError::Stop { why, .. } = &mut question {
-        why.extend(notices.iter().flat_map(|notice| ["\n", notice]));
-    }
-    question
 }
 
 fn join_questions(questions: Vec<RowError>) -> RowError {

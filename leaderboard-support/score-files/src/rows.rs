@@ -4,19 +4,17 @@ use std::io::{Read, Seek, SeekFrom};
 use std::sync::Arc;
 
 use super::columns::Columns;
+use super::diagnosis::{first_line, no_columns, why_no_layout};
 use super::header::{Header, heading, join_header_rows};
 use super::json::{self, Json};
-use super::lines::{Lines, ONLY_TWO_CELLS, SEPARATORS};
+use super::lines::Lines;
 use super::options::{Inclusion, Options};
 use super::record::Record;
 use super::redis::RedisLayout;
 use super::table::Table;
 use super::text::TextReader;
 use super::workbook::Sheet;
-use super::{Cells, Format, RowError, csv, fatal_error, quoted};
-
-const NO_COLUMNS: &str = "no columns with players and scores are found: choose them, as in \
-                          --player-column 1 --score-column 2";
+use super::{Cells, Format, RowError, csv, fatal_error, quoted, with_notices};
 
 /// The source of the scores.
 #[derive(Debug)]
@@ -52,10 +50,12 @@ impl<R: Read + Seek> Rows<R> {
         };
         let (start, encoding) = (from.stream_position()?, options.encoding.as_deref());
         let mut text = TextReader::open(&mut from, encoding)?;
+        let first_line = first_line(text.buffered());
         let layout = match json::detect(text.buffered(), options) {
-            true => Layout::Json(Json::open(&mut text, options)?),
-            false => detect_in_text(text.buffered(), options)?,
+            true => Json::open(&mut text, options).map(Layout::Json),
+            false => detect_in_text(text.buffered(), options),
         };
+        let layout = layout.map_err(|question| with_notices(question, first_line.as_slice()))?;
         from.seek(SeekFrom::Start(start))?;
         Ok(Self::Text(TextReader::open(from, encoding)?, layout))
     }
@@ -118,14 +118,6 @@ impl<R> Rows<R> {
         Some(format!("In line {line}, {} counts as a player; {remedy}", quoted(player)))
     }
 
-    /// The layout, if it cuts each line only in two.
-    pub(crate) const fn lines(&self) -> Option<Lines> {
-        match self {
-            Self::Text(_, Layout::Lines(lines)) => Some(*lines),
-            _ => None,
-        }
-    }
-
     pub(crate) const fn is_comma_separated(&self) -> bool {
         matches!(self, Self::Text(_, Layout::Table(b',', _)))
     }
@@ -157,7 +149,8 @@ fn detect_in_sheet(sheet: &Sheet, options: &Options) -> Result<Table, RowError> 
             None => Header::by_content(&records, options)?,
             found => found,
         };
-        header.map_or_else(|| fatal_error(1, NO_COLUMNS), |it| Table::new(it, &records, options))
+        let Some(header) = header else { return fatal_error(1, no_columns(&records, options)) };
+        Table::new(header, &records, options)
     };
     let table = detect(Inclusion::Keep);
     let question =
@@ -220,11 +213,16 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
         {
             table(split, header)
         }
-        (None, [_]) if options.header_lines > Some(0) => {
-            fatal_error(1, "--header-lines is only for tables: delete these lines")
-        }
+        (None, [_]) if options.header_lines > Some(0) => fatal_error(
+            1,
+            "only a table has header lines: delete these lines, and omit that option",
+        ),
         (None, [lines]) => Ok(Layout::Lines(*lines)),
-        (None, []) => fatal_error(1, why_no_layout(options)),
+        (None, []) if is_read_without_format(head, options) => fatal_error(
+            1,
+            "the file has another format or separator than the given one: omit that option",
+        ),
+        (None, []) => fatal_error(1, why_no_layout(head, &splits, options)),
         (found, lines) => {
             let mut options: Vec<_> = lines.iter().rev().map(|it| it.option(head)).collect();
             options.extend(found.map(|_| "--separator comma".into()));
@@ -238,12 +236,9 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
     }
 }
 
-fn why_no_layout(options: &Options) -> String {
-    let usual = format!("{NO_COLUMNS}, or the format, as in --format csv");
-    let has_chosen = options.player_column.is_some() || options.score_column.is_some();
-    match options.separator {
-        Some(separator) if SEPARATORS.contains(&separator) => ONLY_TWO_CELLS.to_owned(),
-        None if has_chosen => format!("{usual}\nNote that {ONLY_TWO_CELLS}"),
-        _ => usual,
-    }
+/// Whether only the given format or separator is in the way.
+fn is_read_without_format(head: &[u8], options: &Options) -> bool {
+    let open = Options { format: None, separator: None, ..options.clone() };
+    (options.format.is_some() || options.separator.is_some())
+        && (json::detect(head, &open) || detect_in_text(head, &open).is_ok())
 }

@@ -7,8 +7,8 @@ use leaderboard_app_state::spelling::to_nfc;
 use super::census::Census;
 use super::namesakes::NameTally;
 use super::options::Options;
-use super::plan::{ReadingPlan, with_notices};
-use super::{BadRow, Input, Reader, Row, RowError, Scale};
+use super::plan::ReadingPlan;
+use super::{BadRow, Input, Reader, Row, RowError, Scale, with_notices};
 
 /// How many rows a dry run shows.
 pub const PREVIEW_ROWS: usize = 5;

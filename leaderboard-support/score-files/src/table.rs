@@ -182,6 +182,7 @@ impl Table {
             }),
             is_total,
             has_total_label: names().next().is_some() && is_total_label(&row.player),
+            has_more_fields: false,
             filled: filled.fold(u64::from(!is_after_gap), |bits, (_, at)| bits | 1 << at),
             row,
             record,

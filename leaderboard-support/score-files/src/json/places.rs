@@ -1,7 +1,7 @@
 //! The lists and objects that could have the rows. One is chosen only if there is no doubt.
 
 use super::cursor::{Container, OUTSIDE};
-use crate::offer::Quoting;
+use crate::options::Options;
 use crate::{RowError, fatal_error};
 
 /// How many places a question names.
@@ -43,10 +43,11 @@ impl JsonPlaces {
     }
 
     /// The path of the rows.
-    pub(super) fn choose(self, documents: u64, quoting: Quoting) -> Result<String, RowError> {
+    pub(super) fn choose(self, documents: u64, given: &Options) -> Result<String, RowError> {
         let is_guess = self.sure.is_empty() && documents == 1 && !self.possible.is_empty();
         let mut places = if is_guess { self.possible } else { self.sure };
-        let options: Vec<_> = places.iter().map(|path| quoting.option("--list", path)).collect();
+        let options: Vec<_> =
+            places.iter().map(|path| given.quoting.option("--list", path)).collect();
         let options = options.join(" or ");
         let why = if is_guess && self.has_columns {
             format!(
@@ -54,10 +55,9 @@ impl JsonPlaces {
                  orient=\"records\". If the numbers in the keys are the players, use {options}"
             )
         } else if places.len() > 1 {
-            format!(
-                "the rows could be in several places: choose one with {options}, or name their \
-                 field with --score-column NAME"
-            )
+            let field = ", or name their field with --score-column NAME";
+            let field = if given.score_column.is_none() { field } else { "" };
+            format!("the rows could be in several places: choose one with {options}{field}")
         } else if is_guess && self.has_odd {
             format!(
                 "it has values that are no scores, and may be an error message: if its keys are \

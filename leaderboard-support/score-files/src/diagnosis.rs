@@ -1,0 +1,53 @@
+//! Why no players and scores are found in a file. An option is advised only if it finds some.
+
+use super::columns::choose_columns;
+use super::lines::{Lines, ONLY_TWO_CELLS, SEPARATORS, filled_lines};
+use super::options::Options;
+use super::quoted;
+use super::record::{CellKind, Record};
+
+const NO_COLUMNS: &str = "no columns with players and scores are found";
+
+/// The notice that shows what the reader has seen; `None` if the file is empty.
+pub(crate) fn first_line(head: &[u8]) -> Option<String> {
+    let head = String::from_utf8_lossy(head);
+    filled_lines(&head).next().map(|line| format!("The file begins with {}", quoted(line)))
+}
+
+/// `splits` has the first records for each separator of a table.
+pub(crate) fn why_no_layout(
+    head: &[u8],
+    splits: &[(u8, Vec<Record>)],
+    options: &Options,
+) -> String {
+    let mut first_cells =
+        splits.iter().filter_map(|(_, records)| records.first()).map(|it| &*it.cells);
+    let is_all_quoted = first_cells.any(|cells| {
+        matches!(cells, [it] if it.kind == CellKind::Quoted && it.text.contains([',', ';', '\t']))
+    });
+    let table = splits.iter().find(|(_, records)| {
+        2 * records.iter().filter(|it| it.cells.len() > 1).count() > records.len()
+    });
+    if let Some((_, records)) = table {
+        no_columns(records, options)
+    } else if is_all_quoted {
+        format!("{NO_COLUMNS}, because a whole line in quotes is one cell: remove those quotes")
+    } else if let Some(remedy) = Lines::remedy(&String::from_utf8_lossy(head), options) {
+        format!("{NO_COLUMNS}: to read plain lines, use {remedy}")
+    } else if options.separator.is_some_and(|it| SEPARATORS.contains(&it)) {
+        format!("{NO_COLUMNS}: {ONLY_TWO_CELLS}")
+    } else {
+        format!(
+            "{NO_COLUMNS}, because the lines are not a name, a known separator and a bare number: \
+             write them as in alice,10 without a unit or a sign after the score"
+        )
+    }
+}
+
+/// The same for the records of a table or a sheet.
+pub(crate) fn no_columns(records: &[Record], options: &Options) -> String {
+    match records.iter().any(|it| it.filled() > 1 && it.has_numbers()) {
+        true => format!("{NO_COLUMNS}: {}", choose_columns(options)),
+        false => format!("{NO_COLUMNS}, because no row has a name and a number without a unit"),
+    }
+}
