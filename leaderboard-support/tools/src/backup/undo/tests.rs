@@ -104,7 +104,13 @@ fn go_back(world: &mut World) -> Result<String, String> {
     let Ok(Ending::Restored(_)) = run(world, Goal::At { point, mistake: None }, false) else {
         return Ok("at: refused".to_owned());
     };
+    check_harmless(world, start).map(|()| "at: restored".to_owned())
+}
+
+/// Judges the restore of the moment after the entry `start`, which has just finished.
+fn check_harmless(world: &mut World, start: u64) -> Result<(), String> {
     world.seals_before_restore.forget_gone_by(start);
+    world.seals_before_restore.forget_superseded(start, world.replaced.as_ref());
     let (before, after) = (&world.replaced, list(&world.state).expect("it is restored"));
     let mut found = harms(before.as_ref(), &after, &world.seals_before_restore);
     found.retain(|it| !matches!(it.0, Kind::Loss | Kind::SeasonLost));
@@ -112,8 +118,7 @@ fn go_back(world: &mut World) -> Result<String, String> {
     let is_out = |player: &str| state.is_banned(player) || state.hiding_of(player).is_some();
     let shows = after.rankings.values().filter(|it| it.is_open).flat_map(|it| &it.rows);
     let shown = shows.filter(|it| it.is_ranked && is_out(&it.player)).count();
-    check(found.is_empty() && shown == 0, || format!("{point}: {found:?}, {shown} shown"))?;
-    Ok("at: restored".to_owned())
+    check(found.is_empty() && shown == 0, || format!("entry {start}: {found:?}, {shown} shown"))
 }
 
 fn last_deletion(world: &World) -> Option<u64> {

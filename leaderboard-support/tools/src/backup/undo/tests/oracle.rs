@@ -90,6 +90,8 @@ pub(super) struct Seals {
     /// By their seasons.
     latest: BTreeMap<String, Seal>,
     all: BTreeSet<u128>,
+    /// Each season, sealed or not, with each entry after which the board had it.
+    seasons: BTreeSet<(String, u64)>,
 }
 
 #[derive(Clone, Debug)]
@@ -108,6 +110,7 @@ impl Seals {
         seasons: impl Iterator<Item = (&'a str, Option<u128>)>,
     ) {
         for (name, seal) in seasons {
+            self.seasons.insert((name.to_owned(), index));
             if let Some(digest) = seal {
                 let seal = Seal { digest, last_seen: index, is_deleted: false };
                 self.latest.insert(name.to_owned(), seal);
@@ -130,6 +133,15 @@ impl Seals {
     /// restore that differs only after it cannot change them, even if it has a season of that name.
     pub(super) fn forget_gone_by(&mut self, start: u64) {
         self.latest.retain(|_, seal| start <= seal.last_seen);
+    }
+
+    /// Forgets the seal of a deleted board if its season began after this entry, and an operator has
+    /// opened a namesake on the `live` board. A restore of that entry can only have the namesake.
+    pub(super) fn forget_superseded(&mut self, start: u64, live: Option<&Listing>) {
+        self.latest.retain(|name, seal| {
+            let has_namesake = live.is_some_and(|it| it.rankings.contains_key(name));
+            !(seal.is_deleted && has_namesake) || self.seasons.contains(&(name.clone(), start))
+        });
     }
 }
 

@@ -11,7 +11,9 @@ use leaderboard_app_state::types::Score;
 use leaderboard_app_state::version::Version;
 
 use super::world::{DAY, VERSION_7, World, board, zone};
-use super::{Ending, Goal, Point, RestoreRequest, Runs, Selection, run, run_with_output};
+use super::{
+    Ending, Goal, Point, RestoreRequest, Runs, Selection, check_harmless, run, run_with_output,
+};
 
 fn submit(player: &str, score: i64) -> Action<'_> {
     let scores = vec![Submission { player, score: Score::new(score).unwrap(), metadata: None }];
@@ -60,6 +62,31 @@ fn undo_across_deletion_with_banned_player_in_ended_season_is_refused() {
     append(&mut world, Action::Ban { player: "ann", reason: None, keeps_scores: false });
     let deletion = append(&mut world, Action::DeleteBoard { board: "b" });
     assert_refused(&mut world, &[extension, deletion], "would be ranked: ann in spring");
+}
+
+#[test]
+fn restore_beside_namesake_of_deleted_sealed_season_is_harmful_only_if_it_unseals_that() {
+    let set = |presence, rules| Action::SetBoard { board: "b", presence, rules };
+    let spring =
+        RulesChange { season: Some(SeasonName::new("spring").ok()), ..RulesChange::default() };
+    for unseals in [false, true] {
+        let mut world = World::scripted(best_scores());
+        let before_spring = append(&mut world, submit("bea", 1));
+        append(&mut world, set(Presence::Present, spring.clone()));
+        let in_spring = append(&mut world, submit("ann", 9));
+        for action in [SeasonAction::End, SeasonAction::Seal] {
+            append(&mut world, Action::ChangeSeason { board: "b", season: "spring", action });
+        }
+        append(&mut world, Action::DeleteBoard { board: "b" });
+        append(&mut world, set(Presence::Absent, best_scores()));
+        world.late_requests = vec![set(Presence::Present, spring.clone())];
+
+        let start = if unseals { in_spring } else { before_spring };
+        let goal = Goal::At { point: Point::Index(start), mistake: None };
+        assert!(matches!(run(&mut world, goal, unseals), Ok(Ending::Restored(_))), "{world}");
+        let harm = check_harmless(&mut world, start).err();
+        assert_eq!(harm.map(|it| it.contains("SealChanged")), unseals.then_some(true), "{world}");
+    }
 }
 
 /// Ann has a row in `spring`. Returns the rule by which that season will await an automatic seal:
