@@ -17,6 +17,7 @@ use leaderboard_app_state::version::Version;
 use raft_grpc::{AppliedEntry, Timestamp};
 use raft_wal::sim::{Fault, FaultRule, SimDisk};
 
+use super::erasures::apply_later_erasures;
 use super::files::{Files, base_name, segment_name};
 use super::manifest::{Directories, Manifest};
 use super::point::Point;
@@ -151,6 +152,29 @@ fn archive_has_each_moment_of_its_retention_and_no_older_file() {
         [base_name(9), base_name(13), segment_name(id(9)), segment_name(id(13))]
     );
     assert!(source(&disk).unwrap().manifest.leftovers.is_empty());
+}
+
+#[test]
+fn later_erasure_clears_reason_of_ban_in_past_state_of_version_9() {
+    let disk = SimDisk::new(1);
+    let (mut writer, mut state) = (open(&disk, 1000).unwrap(), Leaderboard::default());
+    let ban = Action::Ban { player: "ann", reason: Some("why"), keeps_scores: true };
+    let erasure = Action::RemovePlayer { board: None, player: "ann" };
+    for (at, action) in (1..).map(id).zip([Action::RaiseVersion, ban, erasure]) {
+        let command = Command::from(action).encode(Version::new(9));
+        let (previous, entries) = (id(at.index - 1), vec![(at, command.clone())]);
+        let batch = LogBatch { cluster: 7, previous, entries, complete_at_ms: Some(at.time_ms) };
+        store_at(&mut writer, &batch, at.time_ms).unwrap();
+        state.apply_entry(&AppliedEntry::new(at.position(), Timestamp(at.time_ms), command));
+        if at.index == 1 {
+            write_base(&mut writer, at, &state).unwrap();
+        }
+    }
+    let source = source(&disk).unwrap();
+    let mut past = Replay::at(&source, 2).unwrap();
+    assert!(past.state.ban_of("ann").unwrap().reason.is_some());
+    apply_later_erasures(&source, &mut past);
+    assert_eq!(past.state.ban_of("ann").unwrap().reason, None);
 }
 
 #[test]
