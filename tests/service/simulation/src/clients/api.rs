@@ -344,7 +344,6 @@ fn rules_body(rules: Rules, board: BoardId) -> Value {
         "bounds": rules.bounded.then(|| json!({ "min": -BOUND, "max": BOUND })),
         "metadata_bytes_max": 4096,
         "capacity": rules.capacity,
-        "season": null,
     });
     if board != BoardId::Probe {
         // Needs version 5. With an older one, the board would forget its empty seasons.

@@ -44,7 +44,7 @@ impl Board {
                 Answer::Each(each.map(|result| result.unwrap_or_else(Answer::Refused)).collect())
             }
             Action::Create(_) => return Err("board_exists"),
-            Action::Put(rules) => self.replace_rules(rules)?,
+            Action::Put(rules) => self.change_rules(rules)?,
             Action::End(season) | Action::Seal(season) | Action::Reopen(season) => {
                 self.change_season(action, season, players)?
             }
@@ -252,14 +252,16 @@ impl Board {
         Ok(answers.swap_remove(told))
     }
 
-    fn replace_rules(&mut self, rules: Rules) -> Outcome {
+    /// The request leaves the season out, so that stays open.
+    fn change_rules(&mut self, rules: Rules) -> Outcome {
+        let open = self.open;
         if (rules.operator, rules.ascending) != (self.rules.operator, self.rules.ascending) {
             let is_empty = self.tables.values().all(|it| it.entries.is_empty());
             is_empty.then_some(()).ok_or("board_not_empty")?;
             *self = Self::new(rules);
         }
         self.rules = rules;
-        self.start_season(None)
+        self.start_season(open)
     }
 
     /// Ends the open season, and starts another one. Each change of the rules applies the capacity.
