@@ -66,3 +66,23 @@ pub(super) struct Announcements {
     pub(super) poll: Option<LogIndex>,
     pub(super) versions: BTreeMap<NodeId, u32>,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Logs of release 0.2.0 have these numbers, so they never change.
+    #[test]
+    fn notice_of_each_kind_keeps_its_numbers() {
+        for (notice, unordered, ordered) in [
+            (Notice::Tick, 0x1_0000_0000, 0),
+            (Notice::DropResponses, 0x2_0000_0000, 0),
+            (Notice::Poll, 0x3_0000_0000, 0),
+            (Notice::Announce { poll: LogIndex(7), version: 2 }, 0x4_0000_0002, 7),
+            (Notice::Distrust { mark: LogIndex(9) }, 0x5_0000_0000, 9),
+        ] {
+            let digest = CborDigest { unordered, ordered };
+            assert_eq!((notice.to_digest(), Notice::from_digest(digest)), (digest, Some(notice)));
+        }
+    }
+}
