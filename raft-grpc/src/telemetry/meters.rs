@@ -280,8 +280,8 @@ fn log_missing_recorder() {
     // The recorder that does nothing has no size.
     if metrics::with_recorder(|recorder| size_of_val(recorder)) == 0 && !raft_env::is_simulated() {
         tracing::info!(
-            "no metrics: to have them, install a recorder for version 0.24 of the crate `metrics` \
-             before the node starts, such as metrics-exporter-prometheus 0.18"
+            "no metrics: to have them, install a recorder before the node starts, for the version \
+             of the crate `metrics` that \"Monitoring\" in the guide names"
         );
     }
 }
