@@ -1,7 +1,7 @@
 //! Admin requests in the driver: membership changes, leadership transfers and snapshots.
 
 use raft_core::{
-    ChangeRefusal, Consistency, Instant as Moment, LogIndex, LogPosition, ReadId, RoleKind,
+    ChangeRefusal, Consistency, Instant as Moment, LogIndex, LogPosition, NodeId, ReadId, RoleKind,
     TransferRefusal,
 };
 
@@ -97,11 +97,17 @@ impl Driver {
         if status.role != RoleKind::Leader {
             return Err(OrderError::NotLeader { leader: status.leader });
         }
-        if let MembershipEdit::AddLearner { id, .. } = *edit
+        if let MembershipEdit::AddLearner { id, ref address, .. } = *edit
             && !status.membership.contains(id)
-            && status.peers.iter().any(|peer| peer.id == id)
         {
-            return Err(OrderError::Leaving(id));
+            if status.peers.iter().any(|peer| peer.id == id) {
+                return Err(OrderError::Leaving(id));
+            }
+            let has_it =
+                |&it: &NodeId| self.identity.book.get(it).is_some_and(|it| it.address == *address);
+            if let Some(member) = status.membership.nodes().find(has_it) {
+                return Err(OrderError::AddressInUse(member));
+            }
         }
         if let MembershipEdit::Remove(id, Some(as_of)) = *edit
             && status.membership.target().contains(id)

@@ -13,12 +13,10 @@ use raft_env::net::Network;
 use raft_env::random;
 use raft_env::resolver::Resolver;
 use tokio::sync::watch;
-use tonic::metadata::MetadataMap;
 
 use crate::config::security::{CertificateNames, Security};
 use crate::links::address_book::AddressBook;
 use crate::links::convert::{decode_node_id, decode_raw_directory_id, directory_id_to_wire};
-use crate::links::receipts::RECEIPTS;
 use crate::links::slow_links::SlowLinks;
 use crate::links::wire;
 
@@ -27,14 +25,14 @@ mod members;
 mod refusal;
 mod sessions;
 mod updates;
+mod version;
 
 use evidence::Sightings;
 pub(crate) use refusal::{HandshakeRefusal, RefusalReason};
 pub(crate) use sessions::{PeerProcess, PeerSession, Sessions};
 pub(crate) use updates::{ReceivedUpdates, SentUpdates};
-
-/// The version of `proto/raft.proto`. A later one must support this too, for rolling upgrades.
-const PROTOCOL_VERSION: u32 = 1;
+use version::{NEWEST_VERSION, OLDEST_VERSION};
+pub(crate) use version::{check_release, negotiate_version};
 
 /// How long a removed node keeps its streams. A leader that was removed asks another node to take
 /// over, and that message may arrive after the removal is committed here.
@@ -82,6 +80,8 @@ pub(crate) struct LocalNode {
 pub(crate) struct Peer {
     pub(crate) process: PeerProcess,
     pub(crate) hello: Arc<Hello>,
+    /// The version of the protocol on this stream.
+    pub(crate) version: u32,
     /// From its `Welcome`, if it is a host that sends keepalives.
     pub(crate) keepalive: Option<Duration>,
     changes: watch::Receiver<()>,
@@ -167,7 +167,7 @@ impl LocalNode {
         // The members of group 0 have their own fields, as before there were several groups.
         let first = groups.extract_if(.., |members| members.group == 0).next().unwrap_or_default();
         wire::Hello {
-            protocol_version: PROTOCOL_VERSION,
+            protocol_version: NEWEST_VERSION,
             cluster: self.cluster.clone(),
             from: self.id.get(),
             to: to.get(),
@@ -175,29 +175,29 @@ impl LocalNode {
             members: self.book.to_wire(),
             membership: first.membership,
             membership_index: first.membership_index,
-            oldest_protocol_version: PROTOCOL_VERSION,
+            oldest_protocol_version: OLDEST_VERSION,
             groups,
             life: self.boot_id,
             is_empty: first.is_empty,
         }
     }
 
-    /// The first reply on a stream from `to`.
-    pub(crate) fn welcome_message(&self, to: NodeId) -> wire::Welcome {
-        self.welcome_with(self.groups_to_wire(to))
+    /// The first reply on a stream from `to`, with the [negotiated](Peer::version) version.
+    pub(crate) fn welcome_message(&self, to: NodeId, version: u32) -> wire::Welcome {
+        self.welcome_with(self.groups_to_wire(to), version)
     }
 
     /// The reply to [`hello_for_group`](Self::hello_for_group).
-    pub(crate) fn welcome_for_group(&self, group: GroupId) -> wire::Welcome {
-        self.welcome_with(self.group_to_wire(group))
+    pub(crate) fn welcome_for_group(&self, group: GroupId, version: u32) -> wire::Welcome {
+        self.welcome_with(self.group_to_wire(group), version)
     }
 
-    fn welcome_with(&self, groups: Vec<wire::GroupMembers>) -> wire::Welcome {
+    fn welcome_with(&self, groups: Vec<wire::GroupMembers>, version: u32) -> wire::Welcome {
         wire::Welcome {
             node: self.id.get(),
             incarnation: directory_id_to_wire(self.directory_id),
             members: self.book.to_wire(),
-            protocol_version: PROTOCOL_VERSION,
+            protocol_version: version,
             groups,
             life: self.boot_id,
             keepalive_ms: self.keepalive.map_or(0, |it| it.as_millis().max(1) as u64),
@@ -238,7 +238,7 @@ impl LocalNode {
     /// Accepts or refuses a caller by its `Hello`. [`check_certificate`](Self::check_certificate)
     /// checks that the caller is the node that it claims to be.
     pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<PeerSession, HandshakeRefusal> {
-        check_versions(hello.oldest_protocol_version, hello.protocol_version)?;
+        let version = negotiate_version(hello.oldest_protocol_version, hello.protocol_version)?;
         self.check_callee(&hello.cluster, hello.to)?;
         let id = decode_node_id(hello.from, "Hello.from")?;
         self.check_metadata(id, &hello.members)?;
@@ -249,7 +249,7 @@ impl LocalNode {
             is_empty: hello.is_empty,
         };
         let groups = std::iter::once(first).chain(hello.groups.iter().cloned());
-        let peer = self.decode_peer(id, &hello.incarnation, hello.life, groups)?;
+        let peer = self.decode_peer(id, &hello.incarnation, hello.life, version, groups)?;
         if (id, hello.life) == (self.id, self.boot_id) {
             return Err(RefusalReason::Itself.with("it has called itself"));
         }
@@ -299,6 +299,7 @@ impl LocalNode {
         id: NodeId,
         directory: &bytes::Bytes,
         boot_id: u64,
+        version: u32,
         groups: impl Iterator<Item = wire::GroupMembers>,
     ) -> Result<Peer, HandshakeRefusal> {
         let directory = DirectoryId::new(decode_raw_directory_id(directory)?);
@@ -313,6 +314,7 @@ impl LocalNode {
         Ok(Peer {
             process,
             hello,
+            version,
             keepalive: None,
             was_called: false,
             changes: self.changes.subscribe(),
@@ -433,12 +435,12 @@ impl LocalNode {
         meant: NodeId,
     ) -> Result<Peer, HandshakeRefusal> {
         let welcome = welcome.ok_or_else(HandshakeRefusal::no_hello)?;
-        check_versions(0, welcome.protocol_version.max(1))?;
+        let version = negotiate_version(0, welcome.protocol_version.max(1))?;
         let this = decode_node_id(welcome.node, "Welcome.node")?;
         check_target(meant, this)?;
         self.check_metadata(this, &welcome.members)?;
-        let peer =
-            self.decode_peer(this, &welcome.incarnation, welcome.life, welcome.groups.into_iter())?;
+        let groups = welcome.groups.into_iter();
+        let peer = self.decode_peer(this, &welcome.incarnation, welcome.life, version, groups)?;
         self.check_admission(&peer, Direction::Outbound)?;
         self.record_peer(&peer, welcome.members, Direction::Outbound);
         let keepalive =
@@ -448,29 +450,10 @@ impl LocalNode {
 }
 
 fn check_target(meant: NodeId, this: NodeId) -> Result<(), HandshakeRefusal> {
-    let text = || format!("it looks for {meant}, this node is {this}; check its list of peers");
+    let text = || {
+        format!("the address is that of {this}, not of {meant}; correct the caller's list of peers")
+    };
     if meant == this { Ok(()) } else { Err(RefusalReason::Other.with(text())) }
-}
-
-/// Checks that another node supports this node's version. An `oldest` of 0 was not sent. Call this
-/// first, because the version determines the meaning of the other fields.
-pub(crate) fn check_versions(oldest: u32, newest: u32) -> Result<(), HandshakeRefusal> {
-    let oldest = if oldest == 0 { newest } else { oldest };
-    if (oldest..=newest).contains(&PROTOCOL_VERSION) {
-        return Ok(());
-    }
-    Err(RefusalReason::Version.with(format!(
-        "it speaks the protocol versions {oldest} to {newest}, this node {PROTOCOL_VERSION} to \
-         {PROTOCOL_VERSION}; upgrade one version at a time"
-    )))
-}
-
-/// Refuses a release before 0.1.1. It has the same protocol version, but its streams of messages
-/// know no receipts.
-pub(crate) fn check_release(metadata: &MetadataMap) -> Result<(), HandshakeRefusal> {
-    let text = "one of the two nodes runs release 0.1.0, which cannot run beside this one; stop \
-                all nodes, and start them with the new program";
-    if metadata.contains_key(RECEIPTS) { Ok(()) } else { Err(RefusalReason::Version.with(text)) }
 }
 
 #[cfg(test)]

@@ -59,7 +59,7 @@ codes! {
     ChangeInProgress: CONFLICT "change_in_progress" "Another change is in progress";
     ClocksApart: CONFLICT "clocks_apart" "The nodes' clocks differ";
     LastVoter: CONFLICT "last_voter" "The node is the only voter";
-    LostDirectory: CONFLICT "lost_directory" "The member came back without its data";
+    LostDirectory: CONFLICT "lost_directory" "The node is not the member with this id";
     NoSnapshot: CONFLICT "no_snapshot" "No snapshot was taken";
     NoSuccessor: CONFLICT "no_successor" "No node took over leadership";
     NotAVoter: CONFLICT "not_a_voter" "The node is not a voter";

@@ -37,6 +37,7 @@ pub(super) fn needs_confirmation(end: &Result<ChangeEnd, OrderError>) -> bool {
         end,
         Ok(ChangeEnd::Needless)
             | Err(OrderError::NotAMember(_)
+                | OrderError::AddressInUse(_)
                 | OrderError::LastVoter(_)
                 | OrderError::Change(ChangeRefusal::Stale { .. }))
     )

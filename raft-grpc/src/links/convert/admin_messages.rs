@@ -92,6 +92,7 @@ fn refusal_to_wire(why: &OrderError) -> Refusal {
         OrderError::NotAMember(id) => about(Reason::NotAMember, id),
         OrderError::Leaving(id) => about(Reason::Leaving, id),
         OrderError::LostDirectory(id) => about(Reason::LostDirectory, id),
+        OrderError::AddressInUse(id) => about(Reason::AddressInUse, id),
         OrderError::LastVoter(id) => about(Reason::LastVoter, id),
         OrderError::DidNotTakeOver(id) => about(Reason::DidNotTakeOver, id),
         OrderError::NotCaughtUp { id, lag } => {
@@ -169,6 +170,7 @@ fn refusal_from_wire(refusal: &Refusal) -> OrderError {
         (Reason::NotAMember, Some(id)) => OrderError::NotAMember(id),
         (Reason::Leaving, Some(id)) => OrderError::Leaving(id),
         (Reason::LostDirectory, Some(id)) => OrderError::LostDirectory(id),
+        (Reason::AddressInUse, Some(id)) => OrderError::AddressInUse(id),
         (Reason::LastVoter, Some(id)) => OrderError::LastVoter(id),
         (Reason::DidNotTakeOver, Some(id)) => OrderError::DidNotTakeOver(id),
         (Reason::NotCaughtUp, Some(id)) => {
@@ -264,6 +266,7 @@ mod tests {
             lag(Lag::Snapshot { held: 0 }),
             lag(Lag::Loading { applied: LogIndex(0), commit: LogIndex(9) }),
             E::Leaving(id(4)),
+            E::AddressInUse(id(2)),
             E::LastVoter(id(1)),
             E::DidNotTakeOver(id(3)),
             E::Superseded,

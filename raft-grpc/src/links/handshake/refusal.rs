@@ -110,8 +110,8 @@ impl HandshakeRefusal {
                  they were founded apart, or restored from different backups"
             )),
             AdmissionError::OtherFounders { theirs, ours } => RefusalReason::OtherFounders.with(format!(
-                "its list of peers names the members {theirs}, that of this node {ours}; a cluster \
-                 is founded with the same list on all nodes"
+                "the lists of peers differ: {id} names the members {theirs}, its peer {ours}; give \
+                 all initial members the same list"
             )),
             AdmissionError::MustJoin => RefusalReason::MustJoin.with(format!(
                 "{id} is being added to a cluster that exists, and was not started to join it"

@@ -67,7 +67,7 @@ fn handshake_between_members_succeeds() {
         (caller.id, caller.directory, caller.boot_id),
         (id(1), one.directory_id(), one.boot_id)
     );
-    one.check_welcome(Some(two.welcome_message(id(2))), id(2)).unwrap();
+    one.check_welcome(Some(two.welcome_message(id(2), NEWEST_VERSION)), id(2)).unwrap();
     assert_eq!(try_handshake(&one, &one), Err(RefusalReason::Itself));
 }
 
@@ -81,40 +81,43 @@ fn invalid_hello_is_refused_with_specific_reason() {
     assert_eq!(refusal(from("c", 9)), RefusalReason::NonMember);
     assert_eq!(refusal(from("c", 2)), RefusalReason::NonMember);
     let lost = here.check_hello(&identity("c", 1).hello_message(id(3))).unwrap_err();
-    assert!(lost.text.starts_with("it looks for n3, this node is n2"), "{lost}");
+    assert!(lost.text.starts_with("the address is that of n2, not of n3"), "{lost}");
     let nobody = wire::Hello { protocol_version: 1, cluster: "c".into(), ..Default::default() };
     assert_eq!(refusal(nobody), RefusalReason::Malformed);
     let mut short = from("c", 1);
     short.incarnation = vec![1; 15].into();
     assert_eq!(refusal(short), RefusalReason::Malformed);
     let mut newer = from("other", 9);
-    newer.protocol_version = 2;
+    newer.protocol_version = NEWEST_VERSION + 1;
     newer.oldest_protocol_version = 0;
     assert_eq!(refusal(newer.clone()), RefusalReason::Version);
-    newer.oldest_protocol_version = 2;
+    newer.oldest_protocol_version = NEWEST_VERSION + 1;
     assert_eq!(refusal(newer), RefusalReason::Version);
     let mut nonsense = from("c", 1);
     (nonsense.oldest_protocol_version, nonsense.protocol_version) = (3, 1);
     assert_eq!(refusal(nonsense), RefusalReason::Version);
 }
 
-/// The next version of this program still supports this version of the protocol, so that nodes can
-/// be upgraded one by one.
 #[test]
-fn peer_with_overlapping_protocol_versions_is_admitted() {
+fn hello_with_overlapping_versions_gets_highest_common_one() {
     let here = identity("c", 2);
     let mut hello = identity("c", 1).hello_message(id(2));
-    assert_eq!((hello.oldest_protocol_version, hello.protocol_version), (1, 1));
-    (hello.oldest_protocol_version, hello.protocol_version) = (1, 2);
-    here.check_hello(&hello).unwrap();
-    let mut welcome = identity("c", 1).welcome_message(id(2));
-    welcome.protocol_version = 2;
-    let refused = here.check_welcome(Some(welcome.clone()), id(1)).unwrap_err();
-    assert_eq!(refused.reason, RefusalReason::Version);
-    for version in [0, 1] {
-        welcome.protocol_version = version;
-        here.check_welcome(Some(welcome.clone()), id(1)).unwrap();
+    assert_eq!((hello.oldest_protocol_version, hello.protocol_version), (1, 2));
+    for (range, common) in [((0, 1), 1), ((1, 1), 1), ((1, 2), 2), ((1, 3), 2), ((2, 3), 2)] {
+        (hello.oldest_protocol_version, hello.protocol_version) = range;
+        let version = here.check_hello(&hello).unwrap().peer.version;
+        assert_eq!(here.welcome_message(id(1), version).protocol_version, common, "{range:?}");
     }
+}
+
+#[test]
+fn welcome_is_accepted_only_with_announced_version() {
+    let (here, there) = (identity("c", 2), identity("c", 1));
+    let version = |sent| {
+        let peer = here.check_welcome(Some(there.welcome_message(id(2), sent)), id(1));
+        peer.map(|it| it.version).map_err(|it| it.reason)
+    };
+    assert_eq!([0, 1, 2, 3].map(version), [Ok(1), Ok(1), Ok(2), Err(RefusalReason::Version)]);
 }
 
 #[test]
@@ -168,7 +171,7 @@ fn wiped_member_rejoins_after_remove_and_add() {
         (try_handshake(&wiped, &two), wiped.lock_joining_groups().remove(&GROUP)),
         (Ok(()), Some(id(2)))
     );
-    two.check_welcome(Some(wiped.welcome_message(id(2))), id(1)).unwrap();
+    two.check_welcome(Some(wiped.welcome_message(id(2), NEWEST_VERSION)), id(1)).unwrap();
     assert_eq!(try_handshake(&two, &wiped), Ok(()));
 }
 
@@ -234,7 +237,8 @@ fn replacement_node_ends_outgoing_stream_to_predecessor() {
         commit_membership(node, 2, &membership_with_ids(&[&one, &two, &old]));
     }
     commit_membership(&new, 9, &membership_with_ids(&[&one, &two, &new]));
-    let called = two.check_welcome(Some(old.welcome_message(id(2))), id(3)).unwrap();
+    let called =
+        two.check_welcome(Some(old.welcome_message(id(2), NEWEST_VERSION)), id(3)).unwrap();
     let _stream = open_session(&two, &new).unwrap();
     assert_second_process(two.wait_for_revocation(called).now_or_never());
 }
@@ -248,9 +252,9 @@ fn refusal_escapes_and_truncates_cluster_name() {
 #[test]
 fn handshake_reply_from_wrong_node_is_refused() {
     let one = identity("c", 1);
-    let welcome = identity("c", 3).welcome_message(id(2));
+    let welcome = identity("c", 3).welcome_message(id(2), NEWEST_VERSION);
     let wrong = one.check_welcome(Some(welcome), id(2)).unwrap_err();
-    assert!(wrong.text.starts_with("it looks for n2, this node is n3"), "{wrong}");
+    assert!(wrong.text.starts_with("the address is that of n3, not of n2"), "{wrong}");
     assert_eq!(one.check_welcome(None, id(2)).map(drop), Err(HandshakeRefusal::no_hello()));
 }
 
@@ -260,7 +264,9 @@ fn duplicate_process_is_refused_until_first_disconnects() {
     let streams = [(); 2].map(|()| open_session(&two, &first).unwrap());
     for second in [&wiped_node_identity(1), &on_a_copy] {
         assert_second_process(open_session(&two, second).err());
-        assert_second_process(two.check_welcome(Some(second.welcome_message(id(2))), id(1)).err());
+        assert_second_process(
+            two.check_welcome(Some(second.welcome_message(id(2), NEWEST_VERSION)), id(1)).err(),
+        );
     }
     drop(streams);
     assert_eq!(try_handshake(&two, &on_a_copy), Ok(()));
@@ -286,7 +292,8 @@ fn first_naming_records_directory_of_absent_voter() {
     let [one, three] = [1, 3].map(|number| test_identity("c", number, &[1, 2, 3], 1));
     assert_eq!(try_handshake(&one, &three), Ok(()));
     commit_membership(&one, 5, &one.add_directory_ids(GroupId(0), &members(&[1, 2, 3]), None));
-    let called = one.check_welcome(Some(wiped_node_identity(3).welcome_message(id(2))), id(3));
+    let called = one
+        .check_welcome(Some(wiped_node_identity(3).welcome_message(id(2), NEWEST_VERSION)), id(3));
     assert_eq!(called.unwrap_err().reason, RefusalReason::OtherDirectory);
 }
 
@@ -322,7 +329,8 @@ fn peer_with_incompatible_metadata_is_refused_in_both_directions() {
         let members = vec![wire::Member { node, address, note: metadata.into(), version: 1 }];
         let hello = wire::Hello { members: members.clone(), ..peer.hello_message(here.id) };
         assert_eq!(here.check_hello(&hello).map(drop).map_err(|it| it.reason), verdict);
-        let welcome = Some(wire::Welcome { members, ..peer.welcome_message(here.id) });
+        let welcome =
+            Some(wire::Welcome { members, ..peer.welcome_message(here.id, NEWEST_VERSION) });
         assert_eq!(here.check_welcome(welcome, peer.id).map(drop).map_err(|it| it.reason), verdict);
     }
 }

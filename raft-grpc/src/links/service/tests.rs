@@ -101,11 +101,7 @@ async fn protocol_violation_closes_message_stream() {
     let cases = [
         (vec![frame_request(vec![])], Code::InvalidArgument, "it did not say who it is"),
         (vec![Peer::Hello(other_version)], Code::Unimplemented, "versions 99 to 99"),
-        (
-            vec![Peer::Hello(identity.hello_message(id(3)))],
-            Code::FailedPrecondition,
-            "looks for n3",
-        ),
+        (vec![Peer::Hello(identity.hello_message(id(3)))], Code::FailedPrecondition, "not of n3"),
         (vec![hello(), hello()], Code::InvalidArgument, "expected a frame"),
         (
             vec![hello(), frame_request(vec![read_index_request(3, 1)])],

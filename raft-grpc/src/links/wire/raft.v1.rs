@@ -3,7 +3,7 @@
 /// does not match, before any state changes.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Hello {
-    /// The newest version of this protocol that the caller supports. Currently 1.
+    /// The newest version of this protocol that the caller supports.
     #[prost(uint32, tag = "1")]
     pub protocol_version: u32,
     /// The name of the cluster, 1 to 64 bytes.
@@ -83,7 +83,7 @@ pub struct Welcome {
     /// The nodes that the callee knows, with their addresses.
     #[prost(message, repeated, tag = "3")]
     pub members: ::prost::alloc::vec::Vec<Member>,
-    /// The version to use from now on: the lower of both nodes' newest versions. 0 means 1.
+    /// The version to use from now on: the highest that both nodes support. 0 means 1.
     #[prost(uint32, tag = "4")]
     pub protocol_version: u32,
     /// The members of the callee's groups, group 0 among them.
@@ -911,6 +911,8 @@ pub mod order_reply {
         NotAlive = 16,
         /// With `node`.
         LostDirectory = 17,
+        /// With `node`, the member that has the address.
+        AddressInUse = 18,
     }
     impl Reason {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -937,6 +939,7 @@ pub mod order_reply {
                 Self::NotAVoter => "REASON_NOT_A_VOTER",
                 Self::NotAlive => "REASON_NOT_ALIVE",
                 Self::LostDirectory => "REASON_LOST_DIRECTORY",
+                Self::AddressInUse => "REASON_ADDRESS_IN_USE",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -960,6 +963,7 @@ pub mod order_reply {
                 "REASON_NOT_A_VOTER" => Some(Self::NotAVoter),
                 "REASON_NOT_ALIVE" => Some(Self::NotAlive),
                 "REASON_LOST_DIRECTORY" => Some(Self::LostDirectory),
+                "REASON_ADDRESS_IN_USE" => Some(Self::AddressInUse),
                 _ => None,
             }
         }
@@ -1617,4 +1621,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 1941385874;
+pub(crate) const CHECKSUM: u32 = 3427921049;

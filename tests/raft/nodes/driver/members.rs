@@ -219,6 +219,38 @@ fn requested_snapshot_is_taken_and_used_at_restart() {
 }
 
 #[test]
+fn new_id_at_address_of_member_is_refused_until_that_is_removed() {
+    simulate(|| {
+        let cluster = Cluster::start_new(3);
+        let (leader, follower) = (cluster.leader(), cluster.follower());
+        for (at, member) in [(leader, leader), (leader, follower), (follower, leader)] {
+            let added = cluster.node(at).add_member(id(4), &cluster.address(member));
+            assert_eq!(added, Err(OrderError::AddressInUse(id(member))));
+        }
+        let at = cluster.node(leader);
+        assert!(!at.status().raft.membership.contains(id(4)));
+        at.remove_member(id(follower)).expect("it is removed");
+        assert_eq!(at.add_member(id(4), &cluster.address(follower)), Ok(()));
+    });
+}
+
+#[test]
+fn id_of_healthy_member_for_new_node_is_refused_as_taken() {
+    simulate(|| {
+        let mut cluster = Cluster::start_new(3);
+        cluster.wait_for_cluster_id();
+        let new = cluster.add_joining(4);
+        cluster.start(new);
+        let why = cluster.node(1).add_member(id(2), &cluster.address(new)).unwrap_err().to_string();
+        assert!(
+            why.starts_with("n2 is a member already") && why.contains("no member has"),
+            "{why}"
+        );
+        assert_eq!(cluster.node(1).add_member(id(2), &cluster.address(2)), Ok(()));
+    });
+}
+
+#[test]
 fn wiped_voter_is_refused_until_removed_and_added() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);

@@ -42,7 +42,7 @@ fn non_member_is_refused() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn node_with_swapped_peer_addresses_is_refused() {
-    assert_refused("it looks for n2, this node is n1", |config| {
+    assert_refused("the address is that of n1, not of n2", |config| {
         let [first, second] = [1, 2].map(|number| config.peers[&id(number)].clone());
         config.peers.extend([(id(1), second), (id(2), first)]);
     });

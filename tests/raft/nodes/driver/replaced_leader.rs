@@ -101,6 +101,7 @@ fn refusal_by_members_of_replaced_leader_is_not_returned() {
             Call::SetVoters(&[]),
             Call::RemoveAsOf(4, LogIndex(0)),
             Call::Add(4, cluster.address(5)),
+            Call::Add(6, cluster.address(4)),
             Call::Transfer(5),
         ];
         assert_unanswered_at_node_1(&cluster, &calls);
