@@ -4,6 +4,5 @@
 //! A [`Node`](crate::Node) needs none of this, and it may change in any release.
 
 pub use crate::admission::{Admission, AdmissionError, GroupMembers, Hello};
-pub use crate::bootstrap::BootstrapWait;
 pub use crate::clocks::Clocks;
 pub use crate::contacts::{Contact, Contacts};

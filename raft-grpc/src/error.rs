@@ -373,9 +373,8 @@ pub enum Fatal {
         /// The node that reports it.
         by: NodeId,
     },
-    /// Bootstrap conflict: this node cannot form a cluster with its peers. They are configured with
-    /// other initial members, or have begun with another backup or without one. A program should
-    /// exit with code 3.
+    /// Bootstrap conflict: this node cannot form a cluster with its peers. They have begun without
+    /// it, or with another backup. A program should exit with code 3.
     #[error(
         "this node cannot found a cluster: {by} says that {why}. Start all first members with the same list of peers, and \
          either all empty or all restored from the same backup. To add this node to a cluster that exists, empty its data directory"

@@ -15,6 +15,7 @@ use raft_core::{DirectoryId, GroupId, LogIndex, LogPosition, Membership, NodeId,
 use raft_env::sync::lock;
 use raft_wal::{GroupFiles, SharedLog};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::transport::Channel;
@@ -29,7 +30,7 @@ use crate::links::wire;
 use crate::links::wire::inquiry_reply::State as WireState;
 use crate::links::wire::raft_client::RaftClient;
 use answers::{Bound, bound_after_removal};
-pub(crate) use answers::{GroupState, HostAnswer, Witness};
+pub(crate) use answers::{GroupState, HostAnswer, Presence, Witness};
 
 /// The answer of a host about one group.
 type GroupAnswer = (GroupState, Option<Bound>, Option<Membership>);
@@ -65,6 +66,28 @@ struct OpenInquiry {
     number: u64,
     founders: Membership,
     answers: BTreeMap<NodeId, HostAnswer>,
+    /// When a cofounder has last answered that was absent before.
+    last_arrival: Instant,
+}
+
+impl OpenInquiry {
+    /// Stores an answer, and returns whether a cofounder has arrived with it. All cofounders must then
+    /// answer again, which shows that they were there at the same time.
+    fn insert(&mut self, host: NodeId, mut answer: HostAnswer, asked_at: Instant) -> bool {
+        let is_present = |it: &HostAnswer| it.presence != Presence::Absent;
+        let arrives = is_present(&answer) && !self.answers.get(&host).is_some_and(is_present);
+        if is_present(&answer) && asked_at < self.last_arrival {
+            answer.presence = Presence::Unconfirmed;
+        }
+        self.answers.insert(host, answer);
+        if arrives {
+            self.last_arrival = Instant::now();
+            for answer in self.answers.values_mut().filter(|it| is_present(it)) {
+                answer.presence = Presence::Unconfirmed;
+            }
+        }
+        arrives
+    }
 }
 
 /// The inquiry about one group. It goes on until this is dropped.
@@ -115,7 +138,8 @@ impl Inquiries {
     pub(crate) fn begin(self: &Arc<Self>, group: GroupId, founders: Membership) -> Inquiry {
         let mut state = lock(&self.state);
         state.last_number += 1;
-        let open = OpenInquiry { number: state.last_number, founders, answers: BTreeMap::new() };
+        let (number, last_arrival) = (state.last_number, Instant::now());
+        let open = OpenInquiry { number, founders, answers: BTreeMap::new(), last_arrival };
         state.open.insert(group, open);
         state.pollers.values().for_each(|poller| poller.notify_one());
         Inquiry { inquiries: Arc::clone(self), group }
@@ -226,8 +250,10 @@ impl Inquiries {
     /// A host that asks about a group is founding it, which may be news.
     fn ask_back(&self, caller: NodeId, groups: &[u64]) {
         let state = lock(&self.state);
-        let is_known =
-            |it: &HostAnswer| matches!(it.state, GroupState::Founding(_)) || it.is_replaced;
+        let is_known = |it: &HostAnswer| {
+            let has_returned = it.is_cofounder && it.presence == Presence::Absent;
+            matches!(it.state, GroupState::Founding(_)) && !has_returned || it.is_replaced
+        };
         let mut open = groups.iter().filter_map(|&group| state.open.get(&GroupId(group)));
         if open.any(|it| !it.answers.get(&caller).is_some_and(is_known)) {
             state.pollers.get(&caller).inspect(|poller| poller.notify_one());
@@ -247,9 +273,10 @@ impl Inquiries {
                 continue;
             }
             for groups in open.chunks(GROUPS_MAX) {
+                let asked_at = Instant::now();
                 let reply = self.ask(host, &mut client, failures, groups).await;
                 failures += usize::from(reply.is_err());
-                self.record(host, groups, reply);
+                self.record(host, groups, asked_at, reply);
             }
             tokio::time::sleep(PAUSES.0).await;
             let is_woken = tokio::time::timeout(pause - PAUSES.0, wake.notified()).await.is_ok();
@@ -290,6 +317,7 @@ impl Inquiries {
         &self,
         host: NodeId,
         asked: &[(GroupId, u64)],
+        asked_at: Instant,
         reply: Result<wire::InquiryReply, LinkError>,
     ) {
         let (witness, mut states, unlisted) = match reply.map(|reply| self.decode(reply)) {
@@ -315,7 +343,9 @@ impl Inquiries {
             let answer = before.cloned().unwrap_or_default().updated(told, witness, &open.founders);
             let answer = HostAnswer { bound, members, ..answer };
             if before != Some(&answer) {
-                open.answers.insert(host, answer);
+                if open.insert(host, answer, asked_at) {
+                    state.pollers.values().for_each(|poller| poller.notify_one());
+                }
                 drop(state);
                 self.groups.notify(group, Notice::Wake);
             }

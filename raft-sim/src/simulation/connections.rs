@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_core::transport::{Admission, AdmissionError, BootstrapWait, Contact, Contacts};
+use raft_core::transport::{Admission, AdmissionError, Contact, Contacts};
 use raft_core::{
     DirectoryId, Entry, Event, GroupId, Instant, Membership, NodeId, Payload, RoleKind,
 };
@@ -20,10 +20,9 @@ use crate::storage::Storage;
 pub(super) struct Endpoint {
     admission: Admission,
     contacts: Contacts,
-    founding: BootstrapWait,
     /// The connected nodes, each with its boot and its directory.
     callers: BTreeMap<NodeId, (u64, Option<DirectoryId>)>,
-    /// The nodes that have reported that they bootstrap the cluster, too.
+    /// The nodes whose last hello had an empty log.
     founders: BTreeSet<NodeId>,
     /// How often in a row each node was not found.
     failures: BTreeMap<NodeId, usize>,
@@ -81,8 +80,8 @@ impl<W: Workload> Simulation<W> {
         let now = self.cluster.now.as_nanos() / 1_000_000;
         let remembered = place.remembered.clone();
         let contacts = Contacts::new(id, contact, configured, remembered, Some(now));
-        let (founding, callers, founders, failures) = Default::default();
-        let door = Endpoint { admission, contacts, founding, callers, founders, failures };
+        let (callers, founders, failures) = Default::default();
+        let door = Endpoint { admission, contacts, callers, founders, failures };
         self.doors.insert(id, door);
         self.dial_peers(id, boot);
     }
@@ -196,6 +195,8 @@ impl<W: Workload> Simulation<W> {
         door.callers.insert(from, (boot, hello.directory));
         if hello.groups.iter().any(|group| group.is_empty) {
             door.founders.insert(from);
+        } else {
+            door.founders.remove(&from);
         }
         None
     }
@@ -301,12 +302,16 @@ impl<W: Workload> Simulation<W> {
         self.disconnect(links.into_iter());
     }
 
-    /// Makes an initial member wait for the others at bootstrap, before it campaigns.
+    /// Lets an initial member with an empty log campaign only while all others are connected and empty.
     fn await_bootstrap_peers(&mut self, id: NodeId, members: &Membership) {
-        let is_founder = self.doors[&id].is_founder();
-        let Endpoint { founding, founders, .. } = self.endpoint(id);
-        let waits =
-            is_founder && !founding.poll(id, members, |other| founders.contains(&other)).is_empty();
+        let door = &self.doors[&id];
+        let is_present = |other| {
+            door.founders.contains(&other)
+                && self.is_connected(other, id)
+                && self.is_running(other)
+                && !self.is_partitioned(other, id)
+        };
+        let waits = door.is_founder() && !members.nodes().all(|it| it == id || is_present(it));
         let from = if waits { Instant::FAR_FUTURE } else { Instant::default() };
         self.cluster.campaign_from(id, from);
     }

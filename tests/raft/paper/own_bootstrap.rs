@@ -1,6 +1,5 @@
-//! How a cluster begins: who waits for whom, when its id is certain, and what a joining node may do.
+//! How a cluster begins: which log is new, when its id is certain, and what a joining node may do.
 
-use raft_core::transport::BootstrapWait;
 use raft_core::{Config, DirectoryId, LogBase, LogIndex, Origin, Restored, RoleKind};
 
 use crate::builders::{
@@ -14,14 +13,6 @@ fn start(disk: Restored, joined: bool) -> TestNode {
     let mut config = Config::new(n(1), 1);
     (config.directory, config.joined) = (DIRECTORY, joined);
     TestNode::start(config, disk)
-}
-
-#[test]
-fn founder_waits_until_it_has_met_each_other_founder() {
-    let mut barrier = BootstrapWait::default();
-    let mut meet = |peer| barrier.poll(n(1), &voters(&[1, 2, 3]), |id| id == n(peer));
-    assert_eq!(meet(2), [n(3)]);
-    assert_eq!(meet(3), []);
 }
 
 #[test]

@@ -8,7 +8,7 @@
 //! | 3 | it runs the group, and is no cofounder | follow if it names this node's directory; else wait until it does |
 //! | 4 | it has deleted or stopped the group, cannot tell, or its first answer is pending | wait |
 //! | 5 | it founds the group with others, who have a majority without the cofounders | wait |
-//! | 6 | all founders are cofounders | found |
+//! | 6 | all founders are cofounders, and have answered again since the last of them arrived | found |
 //! | 7 | anything else | wait |
 //!
 //! A log that has voted already is exempt from row 2, and follows.
@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 
 use raft_core::{DirectoryId, Membership, NodeId};
 
-use crate::links::inquiry::{GroupState, HostAnswer};
+use crate::links::inquiry::{GroupState, HostAnswer, Presence};
 use crate::status::{FoundingWait, Joining};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,14 +67,19 @@ impl Founding<'_> {
         if let Some(why) = exists.or_else(objection) {
             return FoundingVerdict::Wait(why);
         }
-        match self.missing_founders().next() {
-            Some(missing) => FoundingVerdict::Wait(FoundingWait::MissingFounder(missing)),
-            None => FoundingVerdict::Found,
-        }
+        let missing = self.missing_founders().next().map(FoundingWait::MissingFounder);
+        let unconfirmed =
+            || self.founders_that_are(Presence::Unconfirmed).next().map(FoundingWait::Unanswered);
+        missing.or_else(unconfirmed).map_or(FoundingVerdict::Found, FoundingVerdict::Wait)
     }
 
     pub(super) fn missing_founders(&self) -> impl Iterator<Item = NodeId> {
-        self.founders.nodes().filter(|&id| !self.is_cofounder(id))
+        self.founders_that_are(Presence::Absent)
+    }
+
+    fn founders_that_are(&self, presence: Presence) -> impl Iterator<Item = NodeId> {
+        let presence_of = |id| self.answers.get(&id).map_or(Presence::Absent, |it| it.presence);
+        self.founders.nodes().filter(move |&id| id != self.id && presence_of(id) == presence)
     }
 
     /// Whether only a new inquiry can end the wait. A founder's earlier directory may have voted since

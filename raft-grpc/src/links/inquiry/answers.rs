@@ -32,6 +32,17 @@ pub(crate) struct Witness {
     pub(crate) knows_predecessor: bool,
 }
 
+/// Whether a cofounder is still there.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Presence {
+    /// The last request has failed, or has found no cofounder that runs the group.
+    #[default]
+    Absent,
+    /// It was last asked before the latest cofounder arrived, and may have gone since.
+    Unconfirmed,
+    Confirmed,
+}
+
 /// The sum of a host's answers since the group was started here.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HostAnswer {
@@ -40,6 +51,7 @@ pub(crate) struct HostAnswer {
     /// This very directory had an empty log with the same founders, and has not withdrawn. Whatever
     /// it has written since belongs to this founding.
     pub(crate) is_cofounder: bool,
+    pub(crate) presence: Presence,
     /// It has answered from two directories.
     pub(crate) is_replaced: bool,
     /// From its last answer, if it knew that the members in that are committed.
@@ -67,6 +79,10 @@ impl HostAnswer {
                 Never | Deleted => false,
                 _ => self.is_cofounder,
             };
+        let presence = match told {
+            Founding(_) | Exists(_) if is_cofounder => Presence::Confirmed,
+            _ => Presence::Absent,
+        };
         let is_kept = match (&self.state, &told) {
             (Pending, _) | (_, Exists(_)) => false,
             (Exists(_) | Deleted, _) | (_, Unreachable) | (Stopped, Outdated) => true,
@@ -81,7 +97,7 @@ impl HostAnswer {
             })
         });
         let state = if is_kept { self.state } else { told };
-        Self { state, witness, is_cofounder, is_replaced, bound: None, members: None }
+        Self { state, witness, is_cofounder, presence, is_replaced, bound: None, members: None }
     }
 }
 

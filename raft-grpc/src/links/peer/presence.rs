@@ -1,8 +1,9 @@
-//! Waiting for a peer to be gone, for those who expect its answers.
+//! Whether peers are still there, for those who expect their answers.
 
 use std::time::Duration;
 
 use raft_core::NodeId;
+use raft_env::sync::lock;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Links;
@@ -10,6 +11,23 @@ use super::state::LinkState;
 use crate::links::connect::KEEPALIVE_INTERVAL;
 
 impl Links {
+    /// Whether all these peers have sent a receipt since the last of them connected. Pings those that
+    /// have not: a connection looks open for seconds after its peer has paused or lost its power.
+    pub(crate) fn confirm_presence(&self, peers: &[NodeId]) -> bool {
+        let links = self.read_links();
+        let states = || peers.iter().filter_map(|peer| Some(&links.get(peer)?.state));
+        let last_arrival = states().filter_map(|link| *lock(&link.connected_at)).max();
+        let mut present = 0;
+        for link in states().filter(|link| link.is_connected()) {
+            if last_arrival.is_some_and(|it| link.urgent.has_receipt_since(it)) {
+                present += 1;
+            } else {
+                link.is_ping_due.notify_one();
+            }
+        }
+        present == peers.len()
+    }
+
     /// Returns when the link to this peer is down, or its connection for entries is stalled.
     pub(crate) async fn await_loss_of_spare(&self, peer: NodeId) {
         let Some(mut connected) = self.with_state(peer, |link| link.connected.subscribe()) else {

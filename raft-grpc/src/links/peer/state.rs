@@ -24,6 +24,8 @@ const STALL_REMEMBERED: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct LinkState {
     pub(super) connected: watch::Sender<bool>,
+    /// When the last handshake has succeeded.
+    pub(super) connected_at: Mutex<Option<Instant>>,
     pub(super) dropped: AtomicU64,
     pub(super) dropped_meter: Counter,
     /// Whether the peer has sent something lately.
@@ -79,6 +81,7 @@ impl LinkState {
     pub(super) fn new(peer: NodeId, speed: Arc<LinkSpeed>) -> Self {
         Self {
             connected: watch::Sender::new(false),
+            connected_at: Mutex::default(),
             dropped: AtomicU64::new(0),
             dropped_meter: dropped_messages_counter(peer),
             heard: AtomicBool::new(false),

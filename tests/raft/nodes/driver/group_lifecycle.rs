@@ -10,7 +10,7 @@ use raft_grpc::{
     Consistency, Fatal, FoundingWait, GroupConfig, GroupId, Joining, LogIndex, LogPosition,
     NotApplied, OrderError, StartError, Term, Timestamp,
 };
-use raft_testkit::Link;
+use raft_testkit::{Link, Machine};
 
 const GROUP: u64 = 7;
 
@@ -46,6 +46,29 @@ fn moved_group() -> (Cluster, [RunningHost; 6], [Node; 3]) {
         old[0].move_to(&[4, 5, 6]).or_else(|_| new[0].move_to(&[4, 5, 6])).is_ok()
     });
     (cluster, hosts, new)
+}
+
+/// Hosts 1 to 3 are a majority, and host 4 has answered them.
+#[test]
+fn founding_does_not_count_founder_that_has_left() {
+    const ALL: &[usize] = &[1, 2, 3, 4, 5];
+    for leave in [Machine::kill, Machine::power_off, Machine::pause] {
+        simulate(move || {
+            let cluster = Cluster::new(5);
+            let hosts: [_; 5] = start_hosts(&cluster);
+            let nodes = Vec::from_iter(hosts[..4].iter().map(|host| host.found(GROUP, ALL)));
+            advance_time(Duration::from_secs(1));
+            leave(cluster.machine(4));
+            let last = hosts[4].found(GROUP, ALL);
+            advance_time(Duration::from_secs(6));
+            for status in nodes[..3].iter().chain([&last]).map(Node::status) {
+                assert_eq!((status.raft.term, status.missing_members), (Term(0), vec![id(4)]));
+            }
+            cluster.machine(4).kill();
+            let host = RunningHost::start(&cluster, 4);
+            assert_eq!(host.found(GROUP, ALL).propose(1), Ok(1));
+        });
+    }
 }
 
 #[test]
@@ -109,13 +132,17 @@ fn uncommitted_entries_on_any_host_block_founding() {
     simulate(|| {
         let cluster = Cluster::new(3);
         let hosts = start_hosts::<3>(&cluster);
-        let _first = hosts[0].found(GROUP, &[1, 2, 3]);
+        let first = hosts[0].found(GROUP, &[1, 2, 3]);
         let second = found_without_campaigning(&hosts[1], &[1, 2, 3]);
-        // The third founder meets the others, and stops before the election.
+        // The third founder meets the others, and stops before it hears of the election.
         let third = found_without_campaigning(&hosts[2], &[1, 2, 3]);
-        advance_time(Duration::from_millis(100));
-        third.shutdown();
+        advance_time(Duration::from_millis(200));
         world().set_link(cluster.machine(1), cluster.machine(2), Link::delayed(LONG / 100));
+        world().set_link(cluster.machine(1), cluster.machine(3), Link::delayed(LONG / 10));
+        wait_until("a candidate", || first.status().raft.term > Term(0));
+        assert_eq!(third.status().raft.term, Term(0));
+        third.shutdown();
+        world().set_link(cluster.machine(1), cluster.machine(3), Link::delayed(Duration::ZERO));
         wait_until("an entry", || second.status().raft.last > LogPosition::ZERO);
         assert_eq!(second.status().raft.commit, LogIndex(0));
         let replaced = wipe(&cluster, 1);

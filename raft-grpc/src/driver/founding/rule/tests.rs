@@ -124,9 +124,18 @@ fn late_founder_keeps_its_vote_only_if_no_other_directory_had_it() {
     assert_eq!(late(false, Some(9)).verdict(), FoundingVerdict::Join(Joining::Replacement));
 }
 
-/// The first leader may die before its first entry has left it.
+/// The first leader may lose its role before its first entry has left it.
 #[test]
 fn cofounder_with_entries_does_not_block_another_election() {
     let case = Case::new([ours(), ours(), Never]).then(2, Exists(members(&[1, 2, 3])));
-    assert_eq!(case.then(2, Unreachable).verdict(), FoundingVerdict::Found);
+    assert_eq!(case.verdict(), FoundingVerdict::Found);
+}
+
+#[test]
+fn cofounder_that_is_gone_blocks_founding_until_it_returns() {
+    for gone in [Unreachable, Stopped, Never] {
+        let case = Case::new([ours(), ours(), Never]).then(2, gone);
+        assert_eq!(case.verdict(), waits(FoundingWait::MissingFounder, 2));
+        assert_eq!(case.then(2, ours()).verdict(), FoundingVerdict::Found);
+    }
 }

@@ -11,7 +11,7 @@ use raft_grpc::{
     Consistency, Fatal, Joining, LogIndex, LogPosition, RoleKind, StateMachine as _, Term,
     Timestamp,
 };
-use raft_testkit::Link;
+use raft_testkit::{Link, Machine};
 
 use super::{add_voter, make_leader, read_sum, was_refused};
 
@@ -21,11 +21,21 @@ fn two_clusters() -> [Cluster; 2] {
         .map(|size| Cluster::new(size).with_config(|it| it.advertise = Some(it.listen.to_string())))
 }
 
-/// Node 3 meets the others, and stops before the first election.
+/// Node 3 meets the others, and stops before it gets an entry.
 fn bootstrap_and_lose_node_3(cluster: &mut Cluster) {
+    let configs = cluster.configs.clone();
+    // All have met before the first campaign, and node 3 is no candidate.
+    for (config, ms) in cluster.configs.iter_mut().zip([500, 500, 5000]) {
+        config.election_timeout = Duration::from_millis(ms);
+    }
     (1..=3).for_each(|number| cluster.start(number));
-    advance_time(Duration::from_millis(100));
-    assert!((1..=2).all(|number| cluster.node(number).status().missing_members.is_empty()));
+    cluster.configs = configs;
+    let any_is = |role| (1..=2).any(|number| cluster.node(number).status().raft.role == role);
+    wait_until("a candidate", || any_is(RoleKind::Candidate));
+    cluster.isolate(3);
+    wait_until("a leader", || any_is(RoleKind::Leader));
+    assert_eq!(cluster.node(3).status().raft.last, LogPosition::ZERO);
+    world().heal();
     cluster.kill(3);
 }
 
@@ -61,6 +71,48 @@ fn bootstrap_gets_no_vote_of_member_that_has_not_met_all() {
     });
 }
 
+/// Nodes 1 to 3 are a majority, and have met node 4. Only after a kill do their connections to it end at once.
+#[test]
+fn bootstrap_does_not_count_member_that_has_left() {
+    for leave in [Machine::kill, Machine::power_off, Machine::pause] {
+        simulate(move || {
+            let mut cluster = Cluster::new(5);
+            (1..=4).for_each(|number| cluster.start(number));
+            advance_time(Duration::from_secs(1));
+            leave(cluster.machine(4));
+            cluster.start(5);
+            advance_time(Duration::from_secs(6));
+            for number in [1, 2, 3, 5] {
+                let status = cluster.node(number).status();
+                assert_eq!((status.raft.term, status.missing_members), (Term(0), vec![id(4)]));
+            }
+            cluster.kill(4);
+            cluster.start(4);
+            assert_eq!(cluster.propose(1, 1), Ok(1));
+        });
+    }
+}
+
+/// Only the first leader has an entry, so the others wait for it, and it needs their votes.
+#[test]
+fn bootstrap_completes_when_only_member_with_entry_returns() {
+    simulate(|| {
+        let mut cluster = Cluster::new(3);
+        cluster.set_links(Link::delayed(Duration::from_millis(20)), |from, to| from != to);
+        cluster = cluster.start_all();
+        let first = cluster.wait_for_new_leader(0);
+        cluster.isolate(first);
+        advance_time(Duration::from_millis(100));
+        (1..=3).for_each(|number| cluster.kill(number));
+        world().heal();
+        (1..=3).filter(|&number| number != first).for_each(|number| cluster.start(number));
+        advance_time(Duration::from_secs(2));
+        assert_eq!(cluster.node(first % 3 + 1).status().missing_members, [id(first)]);
+        cluster.start(first);
+        assert_eq!(cluster.propose(1, 1), Ok(1));
+    });
+}
+
 fn assert_waits_for(cluster: &Cluster, missing: usize) {
     advance_time(Duration::from_secs(40));
     for number in cluster.running_nodes() {
@@ -86,7 +138,7 @@ fn bootstrap_with_dead_member_ends_with_shorter_list() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn bootstrap_that_restarts_interrupt_at_any_moment_completes() {
-    for pause in (0..600).step_by(test_size::quick_or_full(100, 10)) {
+    for pause in (0..1000).step_by(test_size::quick_or_full(100, 10)) {
         simulate(move || {
             let mut cluster = Cluster::new(3);
             cluster.set_links(Link::delayed(Duration::from_millis(20)), |from, to| from != to);
@@ -160,17 +212,22 @@ fn editing_peer_list_does_not_add_members() {
 }
 
 #[test]
-fn bootstrap_with_different_peer_lists_stops_with_error() {
+fn bootstrap_with_different_peer_lists_waits_until_they_agree() {
     simulate(|| {
         let mut cluster = Cluster::new(3);
         cluster.configs[1].peers.remove(&id(3));
+        (1..=2).for_each(|number| cluster.start(number));
+        advance_time(Duration::from_secs(5));
+        for node in [1, 2].map(|number| cluster.node(number)) {
+            let status = node.status();
+            assert!(node.exit_result().is_none() && status.raft.term == Term(0));
+            let why = status.peers[0].error.as_ref().expect("it is refused");
+            assert!(why.contains("{n1 n2}") && why.contains("{n1 n2 n3}"), "{why}");
+        }
+        cluster.kill(1);
+        cluster.configs[0].peers.remove(&id(3));
         cluster.start(1);
-        cluster.start(2);
-        // The node that is refused first stops, and then cannot refuse the other.
-        let [one, two] = [1, 2].map(|number| cluster.take_node(number));
-        let end = wait_for("a founder to stop", || one.exit_result().or(two.exit_result()));
-        let Err(Fatal::NoFounder { why, .. }) = end else { panic!("{end:?}") };
-        assert!(why.contains("{n1 n2}") && why.contains("{n1 n2 n3}"), "{why}");
+        assert_eq!(cluster.propose(2, 1), Ok(1));
     });
 }
 
