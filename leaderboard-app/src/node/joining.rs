@@ -51,5 +51,8 @@ fn join_instructions(why: Joining, id: NodeId, Addresses { raft, http }: &Addres
             advice::remove_member(id)
         );
     }
-    format!("this node is not a member yet: run `{add}`")
+    format!(
+        "this node is not a member yet: run `{add}`. If it is an initial member of a cluster that has \
+         never run, start it without --join instead"
+    )
 }

@@ -2,6 +2,7 @@
 //! prints them, and nodes and balancers send them to the page.
 
 mod backup;
+mod bootstrap;
 mod credentials;
 mod disk;
 mod finding;

@@ -1,5 +1,7 @@
 //! Members that are gone, and links between members that do not work.
 
+use std::collections::BTreeMap;
+
 use super::disk;
 use super::finding::{Cause, Finding};
 use super::view::{ClusterView, LinkView, MemberView};
@@ -13,10 +15,10 @@ pub(super) fn link_faults(
     reference: &ClusterView,
 ) -> Vec<Finding> {
     let id = member.id;
-    let links: Vec<(u64, &LinkView)> = (views.iter())
+    let (refused, links): (Vec<_>, Vec<(u64, &LinkView)>) = (views.iter())
         .filter(|view| reference.member(view.node).is_some())
         .filter_map(|view| Some((view.node, view.links.iter().find(|link| link.id == id)?)))
-        .collect();
+        .partition(|(_, link)| link.refusal().is_some());
     let (up, down): (Vec<_>, Vec<_>) = links.into_iter().partition(|(_, link)| link.connected);
     let stalled: Vec<_> = up.iter().copied().filter(|(_, link)| link.stalled).collect();
     let own = views.iter().find(|view| view.node == id);
@@ -42,6 +44,7 @@ pub(super) fn link_faults(
             )
         });
     }
+    found.extend(report_refusals(id, &refused));
     let blocked: Vec<_> =
         up.iter().copied().filter(|(_, link)| link.new_connection_error.is_some()).collect();
     if let Some((_, LinkView { address, new_connection_error: Some(why), .. })) = blocked.first() {
@@ -73,6 +76,20 @@ pub(super) fn link_faults(
         return vec![Cause::FollowerSilent.to_finding(text)];
     }
     found.into_iter().map(|text| Cause::LinkFails.to_finding(text)).collect()
+}
+
+/// The handshakes with this member that fail, once for each address and reason. The network works there.
+fn report_refusals(id: u64, links: &[(u64, &LinkView)]) -> Vec<String> {
+    let mut by_reason = BTreeMap::<_, Vec<_>>::new();
+    for &(node, link) in links {
+        let why = link.refusal().unwrap_or_default();
+        by_reason.entry(format!("{}: {why}", link.address)).or_default().push((node, link));
+    }
+    let report = |(at, links): (&String, &Vec<_>)| {
+        let (from, at) = (format_node_list(links), sanitize(at));
+        format!("a handshake is refused, from {from} to node {id} at {at}")
+    };
+    by_reason.iter().map(report).collect()
 }
 
 /// The nodes that have these links, as in "nodes 1, 2".

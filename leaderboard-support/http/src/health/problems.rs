@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::disk::{self, report_corruption, report_disk_space, report_inodes, report_slow_disk};
 use super::finding::{Cause, Finding, Severity};
-use super::view::{ClusterView, LinkView, format_add_command, most_authoritative_view};
-use super::{backup, network};
+use super::view::{ClusterView, LinkView, format_add_command, most_authoritative_view, name_nodes};
+use super::{backup, bootstrap, network};
 use crate::advice;
 use crate::duration::format_duration;
 use crate::escape::sanitize;
@@ -27,7 +27,10 @@ pub fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding>
         let owner = format!("node {}", view.node);
         found.extend(view.credential_troubles.iter().map(|it| it.to_finding(&owner)));
         if view.joining.is_some() && Some(&view.cluster) == name {
-            found.push(Cause::Joining.to_finding(join_instructions(view)));
+            let awaited = bootstrap::report_awaited_joiner(view, views);
+            found.push(
+                Cause::Joining.to_finding(awaited.unwrap_or_else(|| join_instructions(view))),
+            );
             absent.push(view.node);
         } else if let Some(text) = report_missing_log(view) {
             found.push(Cause::LogMissing.to_finding(text));
@@ -133,7 +136,7 @@ fn report_replication_faults(
         found.extend(faults);
     }
     let is_led = views.iter().any(|view| view.leader.is_some());
-    if let Some(text) = report_missing_members(views).filter(|_| !is_led) {
+    if let Some(text) = bootstrap::report_missing_members(views, absent).filter(|_| !is_led) {
         found.push(Cause::NoLeader.to_finding(text));
     } else if !is_led {
         let text = "there is no leader: an election is in progress, or no majority is running and \
@@ -166,25 +169,6 @@ fn report_replication_faults(
         }
     }
     found
-}
-
-/// The initial members without which the empty nodes begin no cluster.
-fn report_missing_members(views: &[&ClusterView]) -> Option<String> {
-    // One that runs has a finding for its links.
-    let is_silent = |id: &&u64| views.iter().all(|it| it.node != **id);
-    let missing = views.iter().flat_map(|it| &it.missing_members).filter(is_silent);
-    let missing = BTreeSet::from_iter(missing);
-    let waiting = views.iter().filter(|it| !it.missing_members.is_empty());
-    let waiting = BTreeSet::from_iter(waiting.map(|it| &it.node));
-    (!missing.is_empty()).then(|| {
-        let (missing, waiting) = (name_nodes(missing), name_nodes(waiting));
-        format!(
-            "there is no leader: a new cluster needs all initial members, so start {missing}. If this \
-             cluster has run before, the data is missing at {waiting}: check --data-dir and its \
-             mount, delete nothing, and follow docs/recovery.md in the manual. Only if it is new, you \
-             may take a node out of --peers"
-        )
-    })
 }
 
 /// A node that makes no progress, by its own verdict.
@@ -357,11 +341,6 @@ fn report_divergence(views: &[&ClusterView], reference: &ClusterView) -> Option<
          right: remove no node yet. Start all members, pause the writes until all show one APPLIED, \
          and run it again. If no DIGEST has a majority then, compare the nodes' scores"
     ))
-}
-
-fn name_nodes<'a>(nodes: impl IntoIterator<Item = &'a u64>) -> String {
-    let names: Vec<_> = nodes.into_iter().map(|node| format!("node {node}")).collect();
-    names.join(" and ")
 }
 
 /// Reports a node that applies nothing, although it lacks entries that were committed a moment ago.

@@ -285,6 +285,13 @@ impl ClusterView {
     }
 }
 
+impl LinkView {
+    /// Why the handshake fails, if a node has answered at the address.
+    pub(super) fn refusal(&self) -> Option<&str> {
+        self.error.as_ref().filter(|_| !self.connected)?.strip_prefix("refused: ")
+    }
+}
+
 impl MemberView {
     pub fn is_voter(&self) -> bool {
         self.kind == "voter"
@@ -303,4 +310,10 @@ pub fn format_add_command(id: u64, known: Option<&MemberView>) -> String {
     let raft = known.and_then(|it| it.raft.as_deref());
     let http = known.and_then(|it| it.http.as_deref());
     format!("`{}`", advice::add_member(id, raft, http))
+}
+
+/// These nodes, as in "node 1 and node 2".
+pub(super) fn name_nodes<'a>(nodes: impl IntoIterator<Item = &'a u64>) -> String {
+    let names: Vec<_> = nodes.into_iter().map(|node| format!("node {node}")).collect();
+    names.join(" and ")
 }

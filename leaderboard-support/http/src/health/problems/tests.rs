@@ -324,3 +324,32 @@ fn empty_nodes_name_missing_member_and_what_to_do_after_earlier_run() {
     assert!(text.contains("start node 3. If this cluster has run before"), "{text}");
     assert!(text.contains("missing at node 1 and node 2") && !text.contains("majority"), "{text}");
 }
+
+fn waiting_for(missing: &[u64], links: &[Value]) -> Value {
+    json!({ "leader": null, "role": "follower", "missing_members": missing, "links": links })
+}
+
+#[test]
+fn initial_member_with_join_is_told_to_drop_it() {
+    let members = json!([{ "id": 1, "kind": "voter" }]);
+    let joins = || json!({ "leader": null, "joining": "new_member", "members": members });
+    let text = problem_texts(&[waiting_for(&[2, 3], &[]), joins(), joins()]).join("\n");
+    assert!(text.contains("node 3 has --join, but is an initial member"), "{text}");
+    assert!(!text.contains("members add") && !text.contains("so start"), "{text}");
+    let text = problem_texts(&[json!({}), json!({}), joins()]).join("\n");
+    assert!(text.contains("members add") && !text.contains("--join"), "{text}");
+}
+
+#[test]
+fn refused_handshake_is_named_in_place_of_the_network() {
+    let diagnosis = |error: &str| {
+        let link = json!({ "id": 2, "address": "a:3", "error": error });
+        let waiting = view(1, &waiting_for(&[2], &[link]));
+        String::from_iter(diagnose(&[&waiting], &[]).into_iter().map(|it| it.text))
+    };
+    let text = diagnosis("refused: the lists of peers differ");
+    assert!(text.contains("from node 1 to node 2 at a:3: the lists of peers differ"), "{text}");
+    assert!(!text.contains("network") && !text.contains("so start"), "{text}");
+    let text = diagnosis("connection refused");
+    assert!(text.contains("node 2 is down or cut off") && text.contains("so start"), "{text}");
+}
