@@ -4,23 +4,30 @@ use std::collections::BTreeSet;
 
 use super::view::{ClusterView, name_nodes};
 
-/// A node that waits to be added, while an empty node waits for it as an initial member.
-pub(super) fn report_awaited_joiner(
-    joiner: &ClusterView,
-    views: &[&ClusterView],
-) -> Option<String> {
+/// A node that waits to be added, while no cluster has begun that could add it.
+pub(super) fn report_early_joiner(joiner: &ClusterView, views: &[&ClusterView]) -> Option<String> {
+    if views.iter().any(|it| it.leader.is_some()) {
+        return None;
+    }
     let node = joiner.node;
-    let waiting = views.iter().filter(|it| it.missing_members.contains(&node));
-    let waiting = BTreeSet::from_iter(waiting.map(|it| &it.node));
-    // A node without `--join` is its own member, and joins because it has met a cluster.
-    let was_told = joiner.member(node).is_none();
-    (was_told && !waiting.is_empty() && views.iter().all(|it| it.leader.is_none())).then(|| {
-        format!(
+    let waiting = views.iter().filter(|it| !it.missing_members.is_empty());
+    let (with, without): (Vec<&ClusterView>, Vec<&ClusterView>) =
+        waiting.copied().partition(|it| it.member(node).is_some());
+    let names = |views: &[&ClusterView]| name_nodes(views.iter().map(|it| &it.node));
+    // `--join` takes a node off its own list.
+    match joiner.member(node) {
+        None if !with.is_empty() => Some(format!(
             "node {node} has --join, but is an initial member in the --peers of {}: if the cluster is \
              new, restart it with the same --peers, and without --join",
-            name_nodes(waiting)
-        )
-    })
+            names(&with)
+        )),
+        Some(_) if !without.is_empty() => Some(format!(
+            "the lists of peers differ: node {node} is not in the --peers of {}. If the cluster is new, \
+             give all initial members the same list",
+            names(&without)
+        )),
+        _ => None,
+    }
 }
 
 /// The initial members without which the empty nodes begin no cluster. The `absent` ones run.

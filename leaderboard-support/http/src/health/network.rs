@@ -66,7 +66,9 @@ pub(super) fn link_faults(
             format_node_list(&stalled)
         ));
     }
-    let has_told_why = own.is_some_and(|view| view.stall.is_some());
+    let is_refused_by_leader = |it: &LinkView| it.id == reference.node && it.refusal().is_some();
+    let has_told_why =
+        own.is_some_and(|view| view.stall.is_some() || view.links.iter().any(is_refused_by_leader));
     if found.is_empty() && !has_told_why && reference.is_leader() && !member.healthy {
         let why = match own.is_some_and(|view| disk::is_stuck(view)) {
             true => "because it waits for its disk: check that disk",

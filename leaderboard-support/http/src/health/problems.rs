@@ -27,10 +27,8 @@ pub fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding>
         let owner = format!("node {}", view.node);
         found.extend(view.credential_troubles.iter().map(|it| it.to_finding(&owner)));
         if view.joining.is_some() && Some(&view.cluster) == name {
-            let awaited = bootstrap::report_awaited_joiner(view, views);
-            found.push(
-                Cause::Joining.to_finding(awaited.unwrap_or_else(|| join_instructions(view))),
-            );
+            let early = bootstrap::report_early_joiner(view, views);
+            found.push(Cause::Joining.to_finding(early.unwrap_or_else(|| join_instructions(view))));
             absent.push(view.node);
         } else if let Some(text) = report_missing_log(view) {
             found.push(Cause::LogMissing.to_finding(text));

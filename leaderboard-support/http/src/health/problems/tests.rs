@@ -353,3 +353,22 @@ fn refused_handshake_is_named_in_place_of_the_network() {
     let text = diagnosis("connection refused");
     assert!(text.contains("node 2 is down or cut off") && text.contains("so start"), "{text}");
 }
+
+#[test]
+fn node_missing_from_list_of_empty_peer_is_not_told_to_be_added() {
+    let mut short = waiting_for(&[2], &[]);
+    short["members"] = json!([{ "id": 1, "kind": "voter" }, { "id": 2, "kind": "voter" }]);
+    let refused = json!({ "leader": null, "joining": "new_member" });
+    let text = problem_texts(&[short, waiting_for(&[1], &[]), refused]).join("\n");
+    assert!(text.contains("node 3 is not in the --peers of node 1."), "{text}");
+    assert!(!text.contains("members add"), "{text}");
+}
+
+#[test]
+fn follower_with_wrong_address_of_leader_gets_only_that_diagnosis() {
+    let voter = |id, healthy: bool| json!({ "id": id, "kind": "voter", "healthy": healthy });
+    let leader = json!({ "members": [voter(1, true), voter(2, false), voter(3, true)] });
+    let link = json!({ "id": 1, "address": "a:3", "error": "refused: the address is that of n3" });
+    let texts = problem_texts(&[leader, json!({ "links": [link] }), json!({})]);
+    assert!(matches!(&texts[..], [only] if only.ends_with("that of n3")), "{texts:?}");
+}
