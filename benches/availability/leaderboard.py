@@ -23,7 +23,7 @@ class Leaderboard(Cluster):
             "http": endpoint(node),
             "peers": ",".join(f"{peer}={ip(peer)}:{PEER_PORT}" for peer in self.nodes),
         }
-        self.spawn(node, [self.system.program, "node"], options, LD_PRELOAD=self.system.slow_sync)
+        self.spawn(node, [self.system.program, "node", "--no-api-keys"], options, LD_PRELOAD=self.system.slow_sync)
 
     async def start_front(self) -> None:
         self._start_balancer()
@@ -76,7 +76,8 @@ class Leaderboard(Cluster):
 
     def _start_balancer(self) -> None:
         nodes = ",".join(map(endpoint, self.nodes))
-        self.spawn(FRONT, [self.system.program, "balancer"], {"listen": endpoint(FRONT), "nodes": nodes})
+        options = {"listen": endpoint(FRONT), "nodes": nodes}
+        self.spawn(FRONT, [self.system.program, "balancer", "--no-api-keys"], options)
 
 
 def endpoint(machine: int) -> str:

@@ -66,9 +66,10 @@ class Cluster:
         http = {node: f"{HOST}:{first_port + node}" for node in NODES}
         raft = {node: f"{HOST}:{first_port + RAFT + node}" for node in NODES}
         peers = ",".join(f"{node}={address}" for node, address in raft.items())
-        common = [program, "node", "--data-dir=data", f"--peers={peers}"]
+        common = [program, "node", "--data-dir=data", "--no-api-keys", f"--peers={peers}"]
         nodes = {f"node-{it}": [*common, f"--id={it}", f"--http={http[it]}", f"--raft={raft[it]}"] for it in NODES}
-        balancer = [program, "balancer", f"--listen={self.endpoint}", f"--nodes={','.join(http.values())}"]
+        balancer = [program, "balancer", "--no-api-keys", f"--listen={self.endpoint}"]
+        balancer.append(f"--nodes={','.join(http.values())}")
         self._node_endpoints = list(http.values())
         self._nodes = Processes(directory, nodes)
         self._balancer = Processes(directory, {"balancer": balancer})

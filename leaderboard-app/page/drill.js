@@ -1,6 +1,7 @@
 // Only with `leaderboard cluster`, the launcher, which lets whoever sits at its machine do harm to the
 // nodes that it has started: buttons for that, and the score of what is written meanwhile.
 
+import { askFor } from "./key.js";
 import { ask, paced, poller, Problem } from "./service.js";
 import { note } from "./timeline.js";
 import { $, fromTemplate, node, number, setData, setText } from "./words.js";
@@ -45,6 +46,7 @@ async function order(words) {
   } catch (problem) {
     if (!(problem instanceof Problem)) throw problem;
     setText($("drill-refused"), problem.words);
+    askFor(problem.code);
   }
 }
 

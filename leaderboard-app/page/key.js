@@ -1,6 +1,7 @@
-// The API key, if the service wants one: asked for when it is missed, and kept for as long as this
-// tab lives.
+// The API key, if the service wants one: taken from a link or asked for when it is missed, and kept
+// for as long as this tab lives.
 
+import { element } from "./dom.js";
 import { $ } from "./words.js";
 
 const STORED = "api-key";
@@ -9,12 +10,33 @@ const STORED = "api-key";
 export const isFramed = window.top !== window;
 
 let key = isFramed ? "" : stored();
+takeFromLink();
+
+/** Takes the key of a link that ends with `#key=…` out of the address, and tells whether there was one. */
+function takeFromLink() {
+  const linked = /^#key=(.*)/.exec(location.hash);
+  if (linked === null) return false;
+  history.replaceState(null, "", location.pathname + location.search);
+  if (!isFramed) keep(linked[1]);
+  return true;
+}
+
+/** @param {string} text */
+function keep(text) {
+  // What no header can hold is no key either.
+  key = text.replace(/[^!-~]/g, "");
+  try {
+    sessionStorage.setItem(STORED, key);
+  } catch {
+    // It is asked for again after a reload.
+  }
+}
 
 function stored() {
   try {
     return sessionStorage.getItem(STORED) ?? "";
   } catch {
-    return ""; // Where nothing may be stored, it is asked for again after a reload.
+    return ""; // Nothing may be stored here.
   }
 }
 
@@ -40,10 +62,17 @@ export function tokenPlayer() {
 /** Whether one was given. */
 export const given = () => key !== "";
 
+/** Whether another key would help against a refusal with this code. */
+export const wouldHelp = (code) => code === "key_required" || code === "scope_required";
+
 /** Takes in why something was refused: the form shows when another key would help. */
 export function missed(code) {
-  if (isFramed) return;
-  if (code === "key_required" || code === "scope_required") $("key-form").hidden = false;
+  if (!isFramed && wouldHelp(code)) $("key-form").hidden = false;
+}
+
+/** After a refused click: brings the form into view, if another key would help. */
+export function askFor(code) {
+  if (wouldHelp(code)) $("key").focus();
 }
 
 /** Drops the key, and with a reload all that was read with it. */
@@ -58,17 +87,18 @@ export function signOut() {
 
 /** Calls `used` when somebody has given a key. */
 export function start(used) {
-  $("key-form").addEventListener("submit", (event) => {
-    event.preventDefault();
-    // What no header can hold is no key either.
-    key = $("key").value.replace(/[^!-~]/g, "");
-    try {
-      sessionStorage.setItem(STORED, key);
-    } catch {
-      // As above.
-    }
+  const use = () => {
     $("key").value = "";
     $("key-form").hidden = true;
     used();
+  };
+  $("key-form").addEventListener("submit", (event) => {
+    event.preventDefault();
+    keep($("key").value);
+    use();
   });
+  window.addEventListener("hashchange", () => takeFromLink() && use());
+  $("key-form").append(element("p", { id: "key-help" },
+    "If the server has no file of API keys, ", element("code", {}, "leaderboard key show"),
+    " prints its admin key. That is usually in ", element("code", {}, "~/.local/share/leaderboard/admin.key"), "."));
 }

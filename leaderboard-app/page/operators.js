@@ -20,6 +20,7 @@
 //                                  snapshot
 //   #backup, #snapshot, #add-node  orders for no node in particular; #confirm asks, #go says yes
 //   #orders > li[data-state]       what became of orders: pending, committed, refused, unknown
+//   #key-form, #key, #sign         asks for the key that an order needs; #sign drops it
 //   #drill                         visible only with `leaderboard cluster`; with data-writes,
 //                                  data-acknowledged, data-lost, data-doubled; #load has scores
 //                                  written, or stops that
@@ -53,6 +54,7 @@ function state() {
 }
 
 function drawState() {
+  $("sign").hidden = !key.given();
   const votes = cluster.view?.votes;
   const live = votes && `Live · ${votes.serve} of ${votes.size} nodes`;
   const partial = votes !== undefined && votes.serve < votes.size;
@@ -110,6 +112,7 @@ const wake = poller(async () => {
 
 window.addEventListener("online", wake);
 setInterval(drawState, 1000); // the age of what is shown
+$("sign").addEventListener("click", key.signOut);
 key.start(wake);
 orders.start(wake);
 wake();

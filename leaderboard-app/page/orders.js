@@ -1,6 +1,7 @@
 // What operators have the cluster do. Each order is confirmed by who gives it, and its outcome is
 // told as it is: done, refused, or not known.
 
+import { askFor } from "./key.js";
 import { ask, download, Problem } from "./service.js";
 import { drawId } from "./status.js";
 import { $, fromTemplate, node, number, plural, setData, setText } from "./words.js";
@@ -156,6 +157,7 @@ async function give({ verb, path, method = "POST", body, told, send = ask }) {
     const words = refused ? `Not done. ${problem.words}`
       : `It may have been done. ${problem.words} Look at the nodes before you order it again.`;
     tell(refused ? "refused" : "unknown", words, problem.id);
+    askFor(problem.code);
   }
   done();
 }

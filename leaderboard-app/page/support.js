@@ -87,7 +87,7 @@ function replaceView(loaded, moved) {
 /** @param {unknown} [problem] */
 function failed(problem) {
   if (!(problem instanceof Problem)) return;
-  const isLocked = ["key_required", "scope_required"].includes(problem.code);
+  const isLocked = key.wouldHelp(problem.code);
   const isStale = problem.passing && shown.hash === location.hash;
   if (!isStale) {
     fill(view, []);
@@ -125,8 +125,8 @@ byId("find").addEventListener("submit", (event) => {
   if (name !== "") location.hash = address({ name });
 });
 byId("sign").addEventListener("click", key.signOut);
-window.addEventListener("hashchange", navigate);
 setInterval(updateCountdowns, 1000);
 key.start(navigate);
+window.addEventListener("hashchange", navigate);
 dialog.start(refresh, outcomeOf);
 refresh();

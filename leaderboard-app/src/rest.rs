@@ -19,8 +19,7 @@ use leaderboard_app_http::headers::{
     RAFT_NODE, REQUEST_ID, SHARED_STREAM,
 };
 use leaderboard_app_http::protection::{
-    Caller, Guard, PlayerToken, QuotaKind, QuotaShare, Requirement, Scope, Scopes,
-    preflight_response,
+    Caller, Guard, PlayerToken, QuotaKind, QuotaShare, Requirement, Scopes, preflight_response,
 };
 use leaderboard_app_http::{request_id, routes};
 use raft_grpc::NodeId;
@@ -248,10 +247,10 @@ impl Rest {
 
     /// Refuses a change that no game may make, if it comes from a page of another site.
     fn check_origin(&self, request: &Request, scopes: Option<Scopes>) -> Result<(), Problem> {
-        if request.method().is_safe() || scopes.is_none_or(|it| it.contains(Scope::Submit)) {
+        if request.method().is_safe() || !scopes.is_some_and(Scopes::is_administration) {
             return Ok(());
         }
-        operations::check_origin(request.headers(), !self.guard.has_keys())
+        operations::check_origin(request.headers(), self.guard.is_open())
     }
 }
 

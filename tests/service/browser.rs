@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use libtest_mimic::Trial;
 use serde_json::json;
 use service_tests::Result;
+use service_tests::access::LOCAL_KEY;
 use service_tests::client::Client;
 use service_tests::cluster::Cluster;
 use service_tests::votes::{Outcome, Vote};
@@ -146,6 +147,11 @@ async fn run_in_chrome(keep: &Path, programs: &ChromePaths, test: Test) -> Resul
             tear_down(&page, chrome, done).await.and(studio.launcher.stop().await)
         }
     }
+}
+
+/// A link as a start prints it on a terminal.
+fn signed_link(url: &str, path: &str) -> String {
+    format!("{url}{path}#key={}", *LOCAL_KEY)
 }
 
 async fn tear_down(page: &Page, chrome: Chrome, done: Result<()>) -> Result<()> {
@@ -542,7 +548,7 @@ async fn pages_pass_axe_accessibility_checks(page: &Page, cluster: &mut Cluster)
 /// The steps of a visitor of `leaderboard cluster`: start the load, kill the leader, cut off the next one,
 /// pause the third, all by button, and read the score.
 async fn faults_injected_from_ui_lose_no_scores(page: &Page, url: &str) -> Result<()> {
-    page.open(&format!("{url}cluster")).await?;
+    page.open(&signed_link(url, "cluster")).await?;
     page.wait_for("[data-node][data-state=leader]").await?;
     page.click("#load").await?;
     page.wait_for_increase("#drill", "acknowledged").await?;

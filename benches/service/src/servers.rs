@@ -43,6 +43,9 @@ impl Servers {
         self.logs.push(path);
         let mut command = Command::new(program);
         command.args(arguments).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        if !arguments.iter().any(|it| it.starts_with("--api-keys")) {
+            command.env("LEADERBOARD_NO_API_KEYS", "1");
+        }
         let child = command.kill_on_drop(true).spawn();
         let child = child.map_err(|error| format!("{}: {error}", program.display()))?;
         self.children.push((name.to_owned(), child));

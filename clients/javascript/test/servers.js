@@ -32,7 +32,9 @@ export class Cluster {
   constructor({ size = 3, isOpen = false, origin = "*", env = process.env } = {}) {
     this.#env = env;
     const options = ["--exit-with-stdin", "--log", "error", "--cors-origin", origin];
-    if (!isOpen) {
+    if (isOpen) {
+      options.push("--no-api-keys");
+    } else {
       const made = spawnSync(PROGRAM, ["key", "new", "--name", "test", "--scope", "admin"], { encoding: "utf8" });
       this.adminKey = /lbk_\w+/.exec(made.stderr)[0];
       writeFileSync(`${this.#dir}/keys`, made.stdout);

@@ -4,8 +4,8 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 
 use clap::{Arg, ArgMatches, Command};
+use leaderboard_app_http::data_home::data_path;
 use leaderboard_app_process::hostname::Hostname;
-use leaderboard_app_tools::data_home::data_dir;
 
 /// The same command with defaults for a node that is told neither its number nor the members. One that is told only
 /// one of these may belong to a cluster, so the other is required.
@@ -44,7 +44,7 @@ pub(super) fn with_single_node_defaults(command: Command, args: &[OsString]) -> 
             "peers" => {
                 or_required(arg, is_alone.then(|| format!("1={}", with_nonzero_port(&raft)).into()))
             }
-            "data_dir" => or_required(arg, data_dir(&format!("node-{id}")).map(Into::into)),
+            "data_dir" => or_required(arg, data_path(&format!("node-{id}")).map(Into::into)),
             // The nodes that join it later tell each other where it is.
             "advertise" if is_alone && is_advertisable_address(&raft) => {
                 arg.default_value(raft.clone())

@@ -72,7 +72,9 @@ fn costly_body_takes_a_small_multiple_of_its_bytes_on_every_route() {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let peers = BTreeMap::from([(id, "127.0.0.1:1".to_owned())]);
     let raft = NodeConfig::new("test", id, directory.path(), address, peers);
-    let node = runtime.block_on(Node::start(NodeSettings::new(raft, address))).unwrap();
+    let mut settings = NodeSettings::new(raft, address);
+    settings.protection.access = crate::protection::Access::Open;
+    let node = runtime.block_on(Node::start(settings)).unwrap();
     let rest = Arc::new(Rest::new(Arc::clone(&node.api), Arc::clone(&node.api.guard)));
     let answer = |request| runtime.block_on(Arc::clone(&rest).handle(request, address.ip()));
     let document = answer(request(&routes::OPENAPI, String::new())).into_body();

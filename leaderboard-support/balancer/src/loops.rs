@@ -9,13 +9,12 @@ use bytes::Bytes;
 use http::header::VIA;
 use http::{HeaderMap, HeaderValue, Response};
 use leaderboard_app_http::first_probe::FIRST_PROBE_VIA;
+use leaderboard_app_http::headers::{BALANCER_NAME, has_passed_balancer, via_entries};
 
 use crate::problem::{Code, Problem};
 
-const NAME: &str = "1.1 leaderboard-balancer";
-
 /// In a client's request, and in the answer to a relayed one. All releases send it in requests.
-pub(crate) const BALANCER_VIA: HeaderValue = HeaderValue::from_static(NAME);
+pub(crate) const BALANCER_VIA: HeaderValue = HeaderValue::from_static(BALANCER_NAME);
 
 /// Where a request has been before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +31,7 @@ pub(crate) struct OwnVia(HeaderValue);
 
 impl OwnVia {
     pub(crate) fn new() -> Self {
-        let via = format!("{NAME} ({:016x})", raft_env::random());
+        let via = format!("{BALANCER_NAME} ({:016x})", raft_env::random());
         Self(via.try_into().expect("the entry is ASCII"))
     }
 
@@ -57,18 +56,6 @@ pub(crate) fn refusal() -> Response<Bytes> {
     let mut response = Problem::new(Code::NoNodeReachable, detail).response();
     response.headers_mut().insert(VIA, BALANCER_VIA);
     response
-}
-
-/// Whether a balancer has named itself in this request or answer.
-pub(crate) fn has_passed_balancer(headers: &HeaderMap) -> bool {
-    headers.contains_key(VIA)
-        && via_entries(headers).any(|entry| entry.starts_with(NAME.as_bytes()))
-}
-
-/// A proxy may have joined several lines into one.
-fn via_entries(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
-    let lines = headers.get_all(VIA).into_iter();
-    lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
 }
 
 #[cfg(test)]

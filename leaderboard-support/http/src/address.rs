@@ -1,7 +1,7 @@
 //! Addresses of nodes and balancers.
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use http::Uri;
@@ -46,6 +46,14 @@ impl NodeAddress {
         Uri::from_parts(parts).expect("scheme, authority and path are there")
     }
 
+    /// Whether the host is `localhost` or a loopback address. Other names are not resolved.
+    pub fn is_loopback(&self) -> bool {
+        let host = self.authority.host();
+        let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        host.eq_ignore_ascii_case("localhost")
+            || address.is_ok_and(|it| it.to_canonical().is_loopback())
+    }
+
     /// Whether this is literally that socket address (names are not resolved).
     pub fn is_socket_addr(&self, address: SocketAddr) -> bool {
         self.authority.as_str().parse() == Ok(address)
@@ -84,5 +92,22 @@ impl From<SocketAddr> for NodeAddress {
 impl fmt::Display for NodeAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn address_is_loopback_only_by_its_literal_host() {
+        let is_loopback = |text: &str| text.parse::<NodeAddress>().unwrap().is_loopback();
+        for near in ["LocalHost:1", "https://127.1.2.3:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {
+            assert!(is_loopback(near), "{near}");
+        }
+        for far in ["192.0.2.7:1", "localhost.example:1", "127.0.0.1.example:1", "[2001:db8::1]:1"]
+        {
+            assert!(!is_loopback(far), "{far}");
+        }
     }
 }

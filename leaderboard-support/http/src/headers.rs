@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
-use http::header::{AUTHORIZATION, IF_NONE_MATCH, ORIGIN};
-use http::{HeaderName, HeaderValue};
+use http::header::{AUTHORIZATION, IF_NONE_MATCH, ORIGIN, VIA};
+use http::{HeaderMap, HeaderName, HeaderValue};
 
 pub const CONSISTENCY: HeaderName = HeaderName::from_static("consistency");
 pub const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
@@ -32,6 +32,12 @@ pub const UNCONFIRMED_SUFFIX: &[u8] = b";unconfirmed";
 
 /// From the balancer: it has admitted this request for a player token, so the node must check that too.
 pub const PLAYER_TOKEN_REQUIRED: HeaderName = HeaderName::from_static("player-token-required");
+
+/// From a balancer without `--api-keys`: it does not know the key of this request, so the node must.
+pub const API_KEY_REQUIRED: HeaderName = HeaderName::from_static("api-key-required");
+
+/// The entry in `Via` of each request that a balancer forwards, or its beginning.
+pub const BALANCER_NAME: &str = "1.1 leaderboard-balancer";
 
 /// From the balancer: the name of the API key of a change that the history lists.
 pub const API_KEY_NAME: HeaderName = HeaderName::from_static("api-key-name");
@@ -67,3 +73,15 @@ pub static COALESCE_BY_VALUE: LazyLock<HeaderValue> = LazyLock::new(|| {
     let names: Vec<&str> = PAGE_VARY.iter().map(HeaderName::as_str).collect();
     names.join(", ").try_into().expect("names of headers are ASCII")
 });
+
+/// Whether a balancer has named itself in this request or answer.
+pub fn has_passed_balancer(headers: &HeaderMap) -> bool {
+    headers.contains_key(VIA)
+        && via_entries(headers).any(|entry| entry.starts_with(BALANCER_NAME.as_bytes()))
+}
+
+/// A proxy may have joined several lines into one.
+pub fn via_entries(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
+    let lines = headers.get_all(VIA).into_iter();
+    lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
+}

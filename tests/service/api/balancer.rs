@@ -11,7 +11,7 @@ mod coalescing;
 mod failover;
 mod fake;
 mod forwarding;
-mod harness;
+pub(crate) mod harness;
 mod lagging;
 mod launcher;
 mod limits;

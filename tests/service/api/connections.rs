@@ -4,7 +4,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use leaderboard_app::balancer::{Balancer, BalancerConfig};
+use leaderboard_app::balancer::Balancer;
+use service_tests::access::balancer_config;
 use service_tests::client::Endpoint;
 use service_tests::polling::{TEST_TIMEOUT, with_timeout};
 use service_tests::raw::{RawClient, connect, open_idle_connections, send_slowly};
@@ -85,8 +86,7 @@ impl Role {
         if let Self::Node = self {
             return Front { address: node.client.0, node, balancer: None };
         }
-        let mut config =
-            BalancerConfig::new(([127, 0, 0, 1], 0).into(), vec![node.client.0.into()]);
+        let mut config = balancer_config(([127, 0, 0, 1], 0).into(), vec![node.client.0.into()]);
         config.connections_max = limits.connections.try_into().unwrap();
         config.protection.connections_per_client = limits.per_client;
         config.head_read_timeout = limits.head_timeout;

@@ -11,6 +11,7 @@ mod events;
 mod import_export;
 mod interface;
 mod late_copies;
+mod local_key;
 mod members;
 mod memory;
 mod openapi;

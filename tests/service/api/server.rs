@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use leaderboard_app::node::{Node, NodeSettings};
 use raft_grpc::{NodeConfig, NodeId};
+use service_tests::access::node_settings;
 use service_tests::client::Endpoint;
 use service_tests::polling::TEST_TIMEOUT;
 
@@ -49,7 +50,7 @@ pub(crate) fn long_timeout_settings(mut raft: NodeConfig, http: SocketAddr) -> N
     raft.segment_bytes = service_tests::program::SEGMENT_BYTES;
     raft.election_timeout = Duration::from_secs(1);
     raft.request_timeout = TEST_TIMEOUT / 2;
-    NodeSettings::new(raft, http)
+    node_settings(raft, http)
 }
 
 /// The settings of node 1 in a cluster of `members` nodes, of which no other runs.
@@ -64,7 +65,7 @@ pub(crate) fn settings(directory: &Path, members: u64) -> NodeSettings {
     raft.election_timeout = Duration::from_millis(100);
     raft.heartbeat_interval = Duration::from_millis(20);
     raft.request_timeout = TEST_TIMEOUT / 2;
-    NodeSettings::new(raft, local)
+    node_settings(raft, local)
 }
 
 /// The target that an address means which the answer to `target` has named: a file beside it.

@@ -7,9 +7,11 @@ use service_tests::cluster::Cluster;
 
 use super::Test;
 use super::page::Page;
+use super::signed_link;
 
 pub(super) const TESTS: &[(&str, Test)] = tests![
     Launcher drill_after_outage_of_all_nodes_goes_on,
+    Launcher kill_without_key_asks_for_it_and_link_signs_in,
     Cluster pages_opened_without_any_node_recover,
 ];
 
@@ -18,7 +20,7 @@ async fn drill_after_outage_of_all_nodes_goes_on(page: &Page, url: &str) -> Resu
         page.activate(&format!("[data-victim='{id}'] [data-harm={harm}]")).await
     };
     page.emulate_screen(1280, 800, "light").await?;
-    page.open(&format!("{url}cluster")).await?;
+    page.open(&signed_link(url, "cluster")).await?;
     page.wait_for("[data-node][data-state=leader]").await?;
     page.activate("#load").await?;
     page.wait_for_increase("#drill", "acknowledged").await?;
@@ -61,8 +63,29 @@ async fn drill_after_outage_of_all_nodes_goes_on(page: &Page, url: &str) -> Resu
     page.wait_for("#status[data-state=live]:not([data-partial])").await
 }
 
+async fn kill_without_key_asks_for_it_and_link_signs_in(page: &Page, url: &str) -> Result<()> {
+    let kill = "[data-victim='1'] [data-harm=kill]";
+    page.emulate_screen(1280, 500, "light").await?;
+    page.open(&format!("{url}cluster")).await?;
+    page.activate(kill).await?;
+    page.wait_for("#key:focus").await?;
+    let is_in_view = "document.getElementById('key').getBoundingClientRect().top >= 0";
+    assert_eq!(page.evaluate(is_in_view).await?, json!(true));
+    page.wait_for_text_containing("#key-help", "leaderboard key show").await?;
+    page.check_screen_sizes("asks-for-key").await?;
+
+    page.open(&signed_link(url, "cluster")).await?;
+    page.wait_for("#sign:not([hidden])").await?;
+    assert_eq!(page.evaluate("location.href").await?, json!(format!("{url}cluster")));
+    page.activate(kill).await?;
+    page.wait_for("[data-victim='1'][data-state=down]").await?;
+    page.activate("#sign").await?;
+    page.wait_for("#sign[hidden]").await
+}
+
 async fn pages_opened_without_any_node_recover(page: &Page, cluster: &mut Cluster) -> Result<()> {
     let ids = Vec::from_iter(cluster.ids());
+    page.open(&signed_link(&cluster.url(), "")).await?;
     for (path, during, after) in [
         ("support", "body[data-page=error]", "body[data-page=ready] #review"),
         ("docs", "#failed:not([hidden])", "body:has(#failed[hidden]) #submitScores"),

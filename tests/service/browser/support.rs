@@ -6,6 +6,7 @@ use service_tests::Result;
 use service_tests::cluster::Cluster;
 
 use super::page::Page;
+use super::signed_link;
 use super::studio::Studio;
 use super::web_driver::ENTER;
 use super::{Test, axe};
@@ -21,7 +22,7 @@ pub(super) const TESTS: &[(&str, Test)] = tests![
     Studio public_visitor_sees_ranking_and_nothing_locked,
     Studio ranking_shows_although_proxy_holds_events_back,
     Studio score_for_display_name_creates_no_second_player,
-    Cluster support_without_keys_works_with_keyboard_only,
+    Cluster support_with_local_key_works_with_keyboard_only,
 ];
 
 async fn cheater_hidden_in_grace_period_is_not_sealed(page: &Page, studio: &Studio) -> Result<()> {
@@ -267,11 +268,11 @@ async fn score_for_display_name_creates_no_second_player(
     Ok(())
 }
 
-async fn support_without_keys_works_with_keyboard_only(
+async fn support_with_local_key_works_with_keyboard_only(
     page: &Page,
     cluster: &Cluster,
 ) -> Result<()> {
-    page.open(&cluster.url()).await?;
+    page.open(&signed_link(&cluster.url(), "")).await?;
     page.add_score("alice", "1200").await?;
     page.wait_for("#receipt[data-state=committed]").await?;
     for (control, text, result) in [
@@ -291,7 +292,7 @@ async fn support_without_keys_works_with_keyboard_only(
     page.wait_for("#reason:focus").await?;
     page.press_keys(&format!("Too good{ENTER}")).await?;
     page.wait_for("[data-action=unhide-score]:focus").await?;
-    page.expect_invisible("#key, #sign").await
+    page.expect_invisible("#key").await
 }
 
 async fn ranking_shows_although_proxy_holds_events_back(

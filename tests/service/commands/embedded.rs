@@ -12,7 +12,7 @@ async fn in_process_commands_return_output_and_exit_code() {
     let dir = tempfile::tempdir().unwrap();
     let [http] = free_address_array();
     let node = format!(
-        "node --data-dir {} --raft 127.0.0.1:0 --http {http} --segment-bytes 64KiB \
+        "node --data-dir {} --raft 127.0.0.1:0 --http {http} --segment-bytes 64KiB --no-api-keys \
          --snapshot-after-bytes 8KiB --snapshot-after-bytes-max 8KiB --trailing-bytes-max 4KiB",
         dir.path().display()
     );

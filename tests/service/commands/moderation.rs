@@ -336,7 +336,7 @@ fn start_mock(answer: fn(&str) -> (u16, Value)) -> [String; 1] {
             let length = body.to_string().len();
             let _ = write!(
                 stream,
-                "HTTP/1.1 {status} -\r\nraft-node: 1\r\ncontent-length: {length}\r\n\r\n{body}"
+                "HTTP/1.1 {status} -\r\nconnection: close\r\nraft-node: 1\r\ncontent-length: {length}\r\n\r\n{body}"
             );
             // An unread body would reset the connection.
             let _ = std::io::copy(&mut stream, &mut std::io::sink());

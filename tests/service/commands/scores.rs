@@ -312,7 +312,7 @@ fn start_mock(body: &'static str) -> (String, mpsc::Receiver<String>) {
             let _ = seen.send(head[0].clone());
             let _ = write!(
                 stream,
-                "HTTP/1.1 200 OK\r\nraft-node: 1\r\ncontent-length: {}\r\n\r\n{body}",
+                "HTTP/1.1 200 OK\r\nconnection: close\r\nraft-node: 1\r\ncontent-length: {}\r\n\r\n{body}",
                 body.len()
             );
             // An unread body would reset the connection.
@@ -391,7 +391,7 @@ fn write_that_fails_in_one_cluster_does_not_go_on_to_another() {
             let lines = BufReader::new(&stream).lines();
             lines.map_while(Result::ok).take_while(|line| !line.is_empty()).for_each(drop);
             let answer = format!(
-                "HTTP/1.1 503 -\r\nraft-node: 1\r\nraft-cluster: {:032x}\r\n\r\n{refusal}",
+                "HTTP/1.1 503 -\r\nconnection: close\r\nraft-node: 1\r\nraft-cluster: {:032x}\r\n\r\n{refusal}",
                 1
             );
             let _ = stream.write_all(answer.as_bytes());

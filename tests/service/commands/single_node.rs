@@ -31,15 +31,9 @@ fn default_single_node_cluster_can_add_member() {
     let join = ["node", "--id", "2", "--join", "--peers", &peers];
     let mut second = start(&join, &second_http, &second_raft);
     second.http_address();
-    let (code, stderr) = run(leaderboard_command(&[
-        "members",
-        "add",
-        "2",
-        &second_raft,
-        &second_http,
-        "--endpoints",
-        &http,
-    ]));
+    let mut add = leaderboard_command(&["members", "add", "2", &second_raft, &second_http]);
+    add.args(["--endpoints", &http]).env("XDG_DATA_HOME", home.path());
+    let (code, stderr) = run(add);
     assert_eq!(code, Some(0), "{stderr}");
     let both = format!("{http},{second_http}");
     let agree = || {

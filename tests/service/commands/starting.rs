@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use leaderboard_app::cli::run_embedded;
-use leaderboard_app::node::{Node, NodeSettings};
+use leaderboard_app::node::Node;
 use raft_grpc::{NodeConfig, NodeId};
 use raft_testkit::World;
+use service_tests::access::node_settings;
 use service_tests::client::Endpoint;
 use service_tests::worlds::{run_on, seed};
 
@@ -19,7 +20,7 @@ fn starting_node_serves_only_livez() {
         let raft = NodeConfig::new("c", id, "/data", "127.0.0.1:7081".parse().unwrap(), peers);
         machine.set_sync_time(Some(Duration::from_secs(3600))); // The log cannot be opened.
         let _running = machine.spawn(async move {
-            let _node = Node::start(NodeSettings::new(raft, client.0)).await.unwrap();
+            let _node = Node::start(node_settings(raft, client.0)).await.unwrap();
             std::future::pending::<()>().await;
         });
         world.sleep(Duration::from_millis(100)).await;

@@ -2,7 +2,9 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
+use std::path::Path;
 
+use service_tests::access::{DATA_HOME, LOCAL_KEY};
 use service_tests::program::{ChildProcess, leaderboard_command, node_command, wait_until_ready};
 
 /// With `X-Request-Id`, as behind a balancer of an earlier release.
@@ -32,8 +34,13 @@ fn start_server(answers: &[&'static str]) -> String {
 
 /// Whether the command succeeds, and all that it prints.
 fn run_at(words: &str, endpoints: &str) -> (bool, String) {
+    run_with_data_home(words, endpoints, &DATA_HOME)
+}
+
+fn run_with_data_home(words: &str, endpoints: &str, home: &Path) -> (bool, String) {
     let mut command = leaderboard_command(&Vec::from_iter(words.split(' ')));
-    let done = command.args(["--endpoints", endpoints]).output().unwrap();
+    let done =
+        command.env("XDG_DATA_HOME", home).args(["--endpoints", endpoints]).output().unwrap();
     (done.status.success(), String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into())
 }
 
@@ -61,10 +68,13 @@ fn command_with_stranger_as_first_endpoint_uses_next() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn command_with_only_stranger_fails_and_write_has_unknown_outcome() {
+    // With a key, the write would not even be sent.
+    let keyless = tempfile::tempdir().unwrap();
     for answer in &ANSWERS[..4] {
         let at = start_server(&[answer]);
         for words in ["boards delete b --yes", "export b -", "watch b"] {
-            let (is_done, said) = run_at(&format!("{words} --timeout 150ms"), &at);
+            let (is_done, said) =
+                run_with_data_home(&format!("{words} --timeout 150ms"), &at, keyless.path());
             assert!(!is_done && said.contains("not a leaderboard node"), "{words}: {said}");
             assert_eq!(said.contains("outcome is unknown"), words.contains("delete"), "{said}");
         }
@@ -103,7 +113,7 @@ fn write_after_read_that_went_on_to_another_cluster_does_not_follow() {
     let mut node = ChildProcess::start(node_command(directory.path()));
     let other = node.http_address();
     wait_until_ready(&other);
-    let electing = start_server(&["HTTP/1.1 503 -\r\nraft-node: 1\r\n\
+    let electing = start_server(&["HTTP/1.1 503 -\r\nconnection: close\r\nraft-node: 1\r\n\
          raft-cluster: 00000000000000000000000000000007\r\ncontent-length: 59\r\n\r\n\
          {\"code\":\"no_leader\",\"outcome\":\"not_applied\",\"retry\":\"safe\"}"]);
     let (is_done, said) = run_at("boards set monza --timeout 2s", &format!("{electing},{other}"));
@@ -138,4 +148,9 @@ fn api_key_reaches_node_but_no_stranger() {
     let heard = String::from_iter(lines.try_iter());
     assert!(is_done, "{said}");
     assert!(!heard.is_empty() && !heard.contains(key), "{heard}");
+
+    let (is_done, said) = run_at("boards set b", &format!("{stranger},{at}"));
+    let heard = String::from_iter(lines.try_iter());
+    assert!(!is_done && said.contains("Send an API key"), "{said}");
+    assert!(!heard.is_empty() && !heard.contains(&*LOCAL_KEY), "{heard}");
 }

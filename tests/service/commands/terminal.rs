@@ -4,6 +4,8 @@ use std::io::{self, Write as _};
 use std::process::{Command, Output, Stdio};
 use std::sync::LazyLock;
 
+use service_tests::access::DATA_HOME;
+
 /// The arguments of `script` that run `$LINE`: for util-linux, and for macOS and the BSDs.
 const DIALECTS: [&[&str]; 2] =
     [&["-qec", "eval \"$LINE\"", "/dev/null"], &["-q", "/dev/null", "sh", "-c", "eval \"$LINE\""]];
@@ -41,6 +43,7 @@ fn run_script(
 ) -> io::Result<Output> {
     let mut script = Command::new("script");
     script.args(dialect).env("SHELL", "/bin/sh").env("LINE", line).envs(variables.iter().copied());
+    script.env("XDG_DATA_HOME", &*DATA_HOME);
     let mut child =
         script.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     let sent = child.stdin.as_mut().unwrap().write_all(typed.as_bytes());

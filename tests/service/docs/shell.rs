@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -9,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use service_tests::Result;
+use service_tests::access::{KEY_PATH, LOCAL_KEY};
 use service_tests::program::PROGRAM;
 
 /// The timeout for one command.
@@ -39,6 +41,15 @@ impl Shell {
         let programs = PROGRAM.parent().ok_or("the program is in a directory")?;
         // At a terminal curl shows no progress beside its output.
         fs::write(home.join(".curlrc"), "no-progress-meter\n")?;
+        // The key of the cluster that the transcripts use.
+        let key = home.join(".local/share").join(KEY_PATH);
+        fs::create_dir_all(key.parent().ok_or("the key is in a directory")?)?;
+        File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(key)?
+            .write_all(LOCAL_KEY.as_bytes())?;
         let output = home.join(".output");
         let to = File::create(&output)?;
         let path = std::env::var("PATH").unwrap_or_default();

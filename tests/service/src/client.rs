@@ -6,16 +6,19 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use http::header::HOST;
+use http::header::{AUTHORIZATION, HOST};
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
+use leaderboard_app_http::protection::Scopes;
+use leaderboard_app_http::routes::{self, BalancerPath};
 use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::Result;
+use crate::access::LOCAL_KEY;
 use crate::polling::{Polling, TEST_TIMEOUT};
 use crate::raw::connect;
 use crate::response::TestResponse;
@@ -26,7 +29,10 @@ type Connection = (SocketAddr, SendRequest<Full<Bytes>>);
 
 /// A client that keeps connections open between requests. Clones share them.
 #[derive(Clone, Default)]
-pub struct Client(Arc<Mutex<Vec<Connection>>>);
+pub struct Client {
+    connections: Arc<Mutex<Vec<Connection>>>,
+    omits_local_key: bool,
+}
 
 /// A request with these headers, which need not be ASCII.
 pub fn request(
@@ -42,9 +48,23 @@ pub fn request(
     request.body(Full::new(body.into())).unwrap()
 }
 
+fn is_administration<B>(request: &Request<B>) -> bool {
+    let (method, path) = (request.method(), request.uri().path());
+    let scopes = match BalancerPath::find(path) {
+        Some(own) => Some(own.scopes(method)),
+        None => routes::find(path).scopes(method),
+    };
+    scopes.is_some_and(Scopes::is_administration)
+}
+
 impl Client {
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// A client that administers only with the key that a request has.
+    pub fn without_local_key() -> Self {
+        Self { omits_local_key: true, ..Self::default() }
     }
 
     /// Sends a request on an idle connection or a new one, and waits for the head of the response.
@@ -54,6 +74,10 @@ impl Client {
         mut request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>> {
         request.headers_mut().entry(HOST).or_insert(to.to_string().parse()?);
+        if !self.omits_local_key && to.ip().is_loopback() && is_administration(&request) {
+            let key = format!("Bearer {}", *LOCAL_KEY);
+            request.headers_mut().entry(AUTHORIZATION).or_insert(key.parse()?);
+        }
         let sending = async {
             while let Some(mut sender) = self.take_idle_connection(to) {
                 match sender.try_send_request(request).await {
@@ -68,12 +92,12 @@ impl Client {
             Result::<_>::Ok((sender, response))
         };
         let (sender, response) = timeout(TEST_TIMEOUT, sending).await??;
-        self.0.lock().unwrap().push((to, sender));
+        self.connections.lock().unwrap().push((to, sender));
         Ok(response)
     }
 
     fn take_idle_connection(&self, to: SocketAddr) -> Option<SendRequest<Full<Bytes>>> {
-        let mut connections = self.0.lock().unwrap();
+        let mut connections = self.connections.lock().unwrap();
         connections.retain(|(_, sender)| !sender.is_closed());
         let idle = connections.iter().rposition(|(at, sender)| *at == to && sender.is_ready())?;
         Some(connections.remove(idle).1)

@@ -4,10 +4,12 @@
 //! |---|---|
 //! | waits for a timeout | [`worlds`]: a simulated machine, on virtual time |
 //! | needs a kernel: signals, files, real sockets | [`program`] for one process, [`cluster`] for several |
+//! | starts a server in its own process | the settings of [`access`] |
 //! | sends HTTP | [`client`], in both worlds; [`raw`] for bytes that no client would send |
 #![allow(missing_docs, reason = "only tests use it")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
+pub mod access;
 pub mod client;
 pub mod cluster;
 pub mod polling;

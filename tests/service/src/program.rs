@@ -6,6 +6,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use crate::access::DATA_HOME;
 use crate::client::Endpoint;
 use crate::polling::TEST_TIMEOUT;
 use crate::response::TestResponse;
@@ -41,6 +42,7 @@ pub fn command_under(prefix: &[String]) -> Command {
             command.env_remove(name);
         }
     }
+    command.env("XDG_DATA_HOME", &*DATA_HOME);
     // A node fills its segments with zeros, which takes longer than many tests. Benchmarks keep the default.
     if cfg!(debug_assertions) {
         command.env("LEADERBOARD_SEGMENT_BYTES", SEGMENT_BYTES.to_string());

@@ -78,6 +78,7 @@ class Cluster:
             # Each program then reads snapshots that the other one wrote.
             words += ["--snapshot-after-bytes=64KiB", "--trailing-bytes-max=16KiB"]
         environment = {key: value for key, value in os.environ.items() if not key.startswith("LEADERBOARD_")}
+        environment["XDG_DATA_HOME"] = str(self.directory.resolve())
         with (self.directory / f"{name}.log").open("ab") as log:
             self.processes[number] = subprocess.Popen(
                 [program, *words, "--exit-with-stdin"], stdin=subprocess.PIPE, stdout=log, stderr=log, env=environment
@@ -110,6 +111,9 @@ class Cluster:
         headers = {"Request-Timeout": "2s"}
         if key is not None:
             headers["Idempotency-Key"] = key
+        # Older releases create no local admin key, and ignore one.
+        if (admin_key := self.directory / "leaderboard" / "admin.key").exists():
+            headers["Authorization"] = f"Bearer {admin_key.read_text().strip()}"
         if body is not None:
             headers["Content-Type"] = "application/json"
         connection = http.client.HTTPConnection(self.http[to], timeout=10)

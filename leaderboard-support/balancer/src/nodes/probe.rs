@@ -12,13 +12,14 @@ use http_body_util::Full;
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::body::Response;
 use leaderboard_app_http::first_probe::PROBE_TARGET;
+use leaderboard_app_http::headers::has_passed_balancer;
 use leaderboard_app_http::headers::{RAFT_LEADER, REQUEST_TIMEOUT};
 use raft_env::resolver::Resolver;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::config::ROUND_TRIP_MAX;
-use crate::loops::{OwnVia, has_passed_balancer};
+use crate::loops::OwnVia;
 use crate::nodes::health::Observation;
 use crate::nodes::node::Node;
 use crate::nodes::pool::Connection;

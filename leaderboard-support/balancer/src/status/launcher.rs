@@ -2,13 +2,12 @@
 //! pause and cut off the nodes that it has started, and submits scores meanwhile.
 //!
 //! Only that command sets [`BalancerConfig::launcher`]. The launcher listens on a Unix socket, which no browser can reach, and
-//! accepts the commands of its terminal. So access is checked here: commands must come from this
-//! machine and from our own page.
+//! accepts the commands of its terminal. So access is checked here: the balancer has required
+//! an admin's key, and a page that sends a command must be our own.
 //!
 //! [`BalancerConfig::launcher`]: super::BalancerConfig::launcher
 
 use std::io;
-use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -34,14 +33,11 @@ pub(crate) async fn forward_command<B>(
     socket: &Path,
     words: &str,
     request: &Request<B>,
-    peer: IpAddr,
     is_open: bool,
 ) -> Response<Bytes> {
     let (method, headers) = (request.method(), request.headers());
     let unknown = |detail| Problem::new(Code::UnknownPath, detail);
-    let refused = if !peer.to_canonical().is_loopback() {
-        Some(unknown("the launcher accepts requests only from its own machine"))
-    } else if !words.bytes().all(|byte| byte == b'/' || byte.is_ascii_alphanumeric()) {
+    let refused = if !words.bytes().all(|byte| byte == b'/' || byte.is_ascii_alphanumeric()) {
         Some(unknown("an order is a path such as /lb/launcher/kill/2"))
     } else if words.is_empty() && method != Method::GET && method != Method::HEAD {
         Some(Problem::method_not_allowed("GET, HEAD", "only GET is supported here"))

@@ -34,9 +34,13 @@ struct Node {
     stop: watch::Sender<bool>,
 }
 
+fn open_protection() -> Protection {
+    Protection { access: crate::protection::Access::Open, ..Protection::default() }
+}
+
 impl Node {
     async fn start(supports_mux: bool) -> Self {
-        Self::start_with(supports_mux, &Protection::default()).await
+        Self::start_with(supports_mux, &open_protection()).await
     }
 
     async fn start_with(supports_mux: bool, protection: &Protection) -> Self {
@@ -125,7 +129,7 @@ async fn concurrent_requests_get_matching_responses() {
 async fn large_messages_over_tls_are_flushed() {
     let directory = tempfile::tempdir().unwrap();
     let tls = Some(crate::protection::CertificateFiles::self_signed(directory.path()));
-    let node = Node::start_with(true, &Protection { tls, ..Protection::default() }).await;
+    let node = Node::start_with(true, &Protection { tls, ..open_protection() }).await;
     let authorities = Authorities::open(&directory.path().join("ca.pem")).unwrap();
     let address = format!("https://{}", node.address).parse().unwrap();
     let connector = Connector::new(TEST_TIMEOUT, Some(authorities));

@@ -101,7 +101,7 @@ pub(super) fn parameters() -> Value {
 
 /// How clients send an API key.
 pub(super) fn security_scheme() -> Value {
-    let description = "An API key or a player token, if the cluster requires one ([details](/docs/protection.md)).";
+    let description = "An API key, a player token or the local admin key, where one is required ([details](/docs/protection.md)).";
     json!({ "type": "http", "scheme": "bearer", "description": description })
 }
 

@@ -7,8 +7,12 @@ use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use super::cors::PREFLIGHT_REFUSED;
+use super::local_key::LocalKeyError;
 use super::scope::{Scope, Scopes};
 use crate::problem::Code;
+
+const WHERE_LOCAL_KEY_IS: &str = "`leaderboard key show` prints it for the user who runs the server; \
+    it is usually in ~/.local/share/leaderboard/admin.key.";
 
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,9 +30,13 @@ pub enum Denial {
     InvalidToken(&'static str),
     /// The player token does not allow the request. The text completes the same sentence.
     TokenForbids(&'static str),
-    /// The server has no keys, and the request is for another host than this machine.
-    ForeignHost,
-    /// The server has no keys, and the request is from a page of a site that is not allowed.
+    /// The request needs the local admin key, and has no key.
+    NoLocalKey,
+    /// The request needs the local admin key, and has another key.
+    NotLocalKey,
+    /// The request needs the local admin key, which the server lacks.
+    LocalKeyUnavailable(LocalKeyError),
+    /// The request has no key, and is from a page of a site that is not allowed.
     ForeignOrigin,
     /// The client has sent too many requests, and may send the next one after this many seconds.
     RateLimited(u32),
@@ -42,11 +50,15 @@ impl Denial {
 
     pub const fn code(self) -> Code {
         match self {
-            Self::NoKey | Self::Preflight | Self::UnknownKey | Self::InvalidToken(_) => {
-                Code::KeyRequired
-            }
+            Self::NoKey
+            | Self::Preflight
+            | Self::UnknownKey
+            | Self::InvalidToken(_)
+            | Self::NoLocalKey
+            | Self::NotLocalKey
+            | Self::LocalKeyUnavailable(_) => Code::KeyRequired,
             Self::NeedsScope(_) | Self::TokenForbids(_) => Code::ScopeRequired,
-            Self::ForeignHost | Self::ForeignOrigin => Code::CrossOrigin,
+            Self::ForeignOrigin => Code::CrossOrigin,
             Self::RateLimited(_) => Code::TooManyRequests,
         }
     }
@@ -55,9 +67,11 @@ impl Denial {
     pub fn header(self) -> Option<(HeaderName, HeaderValue)> {
         let error = match self {
             Self::RateLimited(seconds) => return Some((RETRY_AFTER, seconds.into())),
-            Self::ForeignHost | Self::ForeignOrigin => return None,
-            Self::NoKey | Self::Preflight => "",
-            Self::UnknownKey | Self::InvalidToken(_) => r#", error="invalid_token""#,
+            Self::ForeignOrigin => return None,
+            Self::NoKey | Self::Preflight | Self::NoLocalKey | Self::LocalKeyUnavailable(_) => "",
+            Self::UnknownKey | Self::NotLocalKey | Self::InvalidToken(_) => {
+                r#", error="invalid_token""#
+            }
             Self::NeedsScope(_) | Self::TokenForbids(_) => r#", error="insufficient_scope""#,
         };
         // Only one, because a list would mean that the key needs all of them.
@@ -73,14 +87,22 @@ impl Denial {
             Self::NoKey => "Send an API key, as `Authorization: Bearer KEY`.".to_owned(),
             Self::Preflight => PREFLIGHT_REFUSED.to_owned(),
             Self::ForeignOrigin => format!(
-                "{PREFLIGHT_REFUSED} If this is the service's own page, a proxy must pass on Host: \
-                 see \"Behind a proxy\" in docs/deploy.md."
+                "{PREFLIGHT_REFUSED} Without --api-keys, that holds for the service's own pages too, \
+                 unless you open them at localhost or at an IP address."
             ),
-            Self::ForeignHost => "Without API keys, this server answers only requests for localhost, \
-                a loopback address, or a name in its --http, --advertise-http or --listen. Use one of \
-                these, or start it with --api-keys FILE. With --no-api-keys, everybody who reaches \
-                it may do everything."
-                .to_owned(),
+            Self::NoLocalKey => format!(
+                "This needs the local admin key, as `Authorization: Bearer KEY`. \
+                 {WHERE_LOCAL_KEY_IS} A server with --no-api-keys requires none."
+            ),
+            Self::NotLocalKey => format!(
+                "This needs the local admin key, and the request has another key. \
+                 {WHERE_LOCAL_KEY_IS} For keys from `leaderboard key new`, the nodes need \
+                 --api-keys, also behind a balancer that has them."
+            ),
+            Self::LocalKeyUnavailable(why) => format!(
+                "This needs the local admin key, but the server has none: {why}. Or start the \
+                 server with --api-keys FILE."
+            ),
             Self::UnknownKey => {
                 "The API key in the header Authorization is not valid; send `Bearer KEY`, once."
                     .to_owned()

@@ -1,5 +1,5 @@
-//! `leaderboard key`: creates API keys and signing keys with the lines for their files, and signs
-//! player tokens.
+//! `leaderboard key`: creates API keys and signing keys with the lines for their files, signs player
+//! tokens, and prints the local admin key.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,10 +10,10 @@ use followed_files::Followed;
 use serde_json::json;
 use unicode_normalization::is_nfc;
 
-use super::keys::{format_key_line, validate_name};
+use super::keys::{format_key_line, random_secret, validate_name};
+use super::local_key::LocalKeyFile;
 use super::scope::Scope;
 use super::tokens::SigningKeys;
-use crate::hex;
 
 /// Options of `leaderboard key`.
 #[derive(Clone, Debug, Args)]
@@ -31,6 +31,8 @@ impl KeyArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum KeyCommand {
+    /// Print your local admin key, which your nodes and balancers require if they have no --api-keys
+    Show,
     /// Create a key: prints the key once, and its line for the --api-keys file
     #[command(after_help = NEW_HELP)]
     New {
@@ -99,6 +101,10 @@ const TOKEN_LIFETIME: Duration = Duration::from_secs(3600);
 /// Runs the command; returns the texts for standard error and for standard output.
 pub fn run(args: &KeyArgs) -> Result<(String, String), String> {
     let (for_people, line) = match &args.what {
+        KeyCommand::Show => {
+            let file = LocalKeyFile::of_user();
+            (String::new(), file.read_or_create().map_err(|why| file.explain(why))?)
+        }
         KeyCommand::New { name, scope } => {
             let secret = random_secret(PREFIX)?;
             let line = format_key_line(name, *scope, &secret);
@@ -129,12 +135,6 @@ pub fn run(args: &KeyArgs) -> Result<(String, String), String> {
         }
     };
     Ok((for_people, format!("{line}\n")))
-}
-
-fn random_secret(prefix: &str) -> Result<String, String> {
-    let mut bits = [0; 32];
-    getrandom::fill(&mut bits).map_err(|why| format!("the system has no random bits: {why}"))?;
-    Ok(format!("{prefix}{}", hex::encode(&bits)))
 }
 
 fn parse_name(text: &str) -> Result<String, String> {

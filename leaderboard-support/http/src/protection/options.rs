@@ -9,10 +9,10 @@ use super::{Access, CertificateFiles, Network, Origin, Protection, RateLimit};
 #[non_exhaustive]
 pub struct ProtectionOptions {
     /// Require an API key from this file. `leaderboard key new` prints the lines for it. Reloaded when the file
-    /// changes
+    /// changes [default: reading and submitting need no key, and all else the key of `leaderboard key show`]
     #[arg(long, env = "LEADERBOARD_API_KEYS", value_name = "FILE")]
     pub api_keys: Option<PathBuf>,
-    /// Serve other machines without API keys, also through a proxy. Anyone who can connect may
+    /// Require no key, not even for administration, and at any address. Anyone who can connect may
     /// then read, submit and administer the cluster
     #[arg(long, env = "LEADERBOARD_NO_API_KEYS")]
     pub no_api_keys: bool,
@@ -100,7 +100,7 @@ impl ProtectionOptions {
             }
             (Some(file), false) => Access::Keys(file),
             (None, true) => Access::Open,
-            (None, false) => Access::OpenOnLoopback,
+            (None, false) => Access::default(),
         };
         let rate_limit = match (self.rate_limit, self.rate_burst) {
             (None, Some(_)) => return Err("--rate-burst is nothing without --rate-limit".into()),

@@ -119,7 +119,7 @@ impl LogReader {
             RequestError::Refused(it) if it.code == "wrong_cluster" => other_cluster(),
             RequestError::Refused(it) if matches!(it.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
                 let scopes = routes::READ_LOG.scopes().expect("the log has all data");
-                refused(FAILED, &format!("needs an API key with the scope {scopes} in LEADERBOARD_API_KEY: `leaderboard key new` makes one"))
+                refused(FAILED, &format!("needs an API key with the scope {scopes} in LEADERBOARD_API_KEY: `leaderboard key new` makes one\nIt says: {}", it.detail))
             }
             other => unavailable(other.reason()),
         })?;

@@ -7,7 +7,7 @@ use clap::Args;
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::advice;
 use leaderboard_app_http::duration::{REQUEST_TIMEOUT_MAX, parse_nonzero_duration};
-use leaderboard_app_http::protection::{Authorities, HOW_TO_NAME_ONE};
+use leaderboard_app_http::protection::{Authorities, HOW_TO_NAME_ONE, LocalKeyFile};
 
 use super::{ApiKey, Client};
 use crate::exit::{BAD_USAGE, FAILED, Failure};
@@ -46,7 +46,8 @@ pub(crate) struct EndpointArgs {
     timeout: Duration,
     /// API key, if the cluster requires one. Its scope must be read, submit (to add scores), moderate
     /// (to find, correct, hide and ban players), backup (to take backups) or admin (for anything else).
-    /// Prefer the variable: other users of this machine can see a process's arguments
+    /// Prefer the variable: other users of this machine can see a process's arguments [default: at a
+    /// loopback address, the key of `leaderboard key show`]
     #[arg(
         long,
         global = true,
@@ -100,7 +101,8 @@ impl EndpointArgs {
             return Err(Failure { exit_code: BAD_USAGE, message });
         }
         let (timeout, guessing, key) = (self.timeout, !self.has_endpoints(), self.api_key.clone());
-        Ok(Client::new(endpoints, timeout, guessing, key, authorities))
+        let client = Client::new(endpoints, timeout, guessing, key, authorities);
+        Ok(client.with_local_key(LocalKeyFile::of_user()))
     }
 }
 

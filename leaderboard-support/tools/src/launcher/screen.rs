@@ -5,8 +5,10 @@ use std::io::{self, IsTerminal, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use leaderboard_app_http::protection::LocalKeyFile;
+
 use super::load::LoadStats;
-use super::plan::{Member, web_ui_url};
+use super::plan::{LaunchPlan, Member, display_path, web_ui_url};
 use crate::client::view::ClusterView;
 
 /// The status of a node at one moment.
@@ -99,11 +101,11 @@ impl Screen {
     pub(crate) fn print_banner(
         &self,
         rows: &[NodeRow],
-        listen: SocketAddr,
+        plan: &LaunchPlan,
         balancer: Option<u32>,
         backup: Option<(u32, String)>,
-        data_dir: &str,
     ) {
+        let (listen, data_dir) = (plan.balancer_address(), display_path(plan.data_dir()));
         let title = ["node", "pid", "HTTP", "Raft", "data"].map(str::to_owned);
         let mut table = vec![title.to_vec()];
         for row in rows {
@@ -119,13 +121,29 @@ impl Screen {
         );
         self.print_line("");
         self.print_table(&table);
-        let url = web_ui_url(listen);
-        let page = self.styled(Style::Bold, &url);
-        self.print_line(format_args!("\n  Page  {page}"));
-        let cluster = self.styled(Style::Bold, format!("{url}cluster"));
-        self.print_line(format_args!("        {cluster} shows the nodes at work"));
+        self.print_links(plan);
         self.print_help();
         self.print_line("");
+    }
+
+    fn print_links(&self, plan: &LaunchPlan) {
+        let url = web_ui_url(plan.balancer_address());
+        self.print_line(format_args!("\n  Page  {}", self.styled(Style::Bold, &url)));
+        let file = plan.uses_local_key().then(LocalKeyFile::of_user);
+        let fragment = file.as_ref().and_then(LocalKeyFile::fragment_for_terminal);
+        for (page, purpose) in
+            [("cluster", "shows the nodes at work"), ("support", "moderates players")]
+        {
+            let link = format!("{url}{page}{}", fragment.as_deref().unwrap_or_default());
+            self.print_line(format_args!("        {} {purpose}", self.styled(Style::Bold, link)));
+        }
+        if let (Some(file), None) = (file, fragment) {
+            let note = match file.read_or_create() {
+                Ok(_) => "`leaderboard key show` prints the key that they ask for".to_owned(),
+                Err(why) => file.explain(why),
+            };
+            self.print_line(format_args!("        {note}"));
+        }
     }
 
     pub(crate) fn print_help(&self) {

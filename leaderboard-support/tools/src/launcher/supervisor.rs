@@ -178,12 +178,11 @@ impl<'a> Launcher<'a> {
         let pid = self.running.get(&Member::Balancer).map(|process| process.pid);
         self.screen.print_banner(
             &rows,
-            self.plan.balancer_address(),
+            self.plan,
             pid,
             self.running
                 .get(&Member::Backup)
                 .map(|it| (it.pid, display_path(&self.plan.archive_dir()))),
-            &display_path(self.plan.data_dir()),
         );
     }
 

@@ -103,15 +103,3 @@ async fn cors_headers_cover_balancer_responses() {
     let stranger = front.request("GET", "/lb/status", &[("origin", "https://evil")], "").await;
     assert_eq!(stranger.header("access-control-allow-origin"), None);
 }
-
-#[tokio::test]
-async fn balancer_without_keys_refuses_visitor_of_proxy() {
-    let node = Node::replying_with_name("a").await;
-    let front = TestBalancer::with_config(test_config(&[&node])).await;
-    for path in ["/v1/backup", "/lb/status"] {
-        let refused = front.request("GET", path, &[("host", "game.example")], "").await;
-        refused.assert_problem(403, "cross_origin", "not_applied", "never");
-        assert!(refused.text().contains("--api-keys"), "{refused:?}");
-        assert_eq!(front.request("GET", path, &[("host", "localhost")], "").await.status, 200);
-    }
-}

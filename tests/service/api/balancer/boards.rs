@@ -1,7 +1,7 @@
 //! Boards behind the balancer, on real nodes.
 
-use leaderboard_app::balancer::BalancerConfig;
 use serde_json::{Value, json};
+use service_tests::access::balancer_config;
 use service_tests::response::TestResponse;
 
 use super::fake::{Action, Node};
@@ -16,8 +16,7 @@ fn balancer_adds_idempotency_key_and_spreads_reads() {
     Cluster::simulate(async |cluster| {
         let nodes = cluster.nodes.clone();
         let front =
-            TestBalancer::with_config(BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes))
-                .await;
+            TestBalancer::with_config(balancer_config("127.0.0.1:0".parse().unwrap(), nodes)).await;
         let send = async |method, target, body: Value| {
             let reply = front.request(method, target, JSON, &body.to_string()).await;
             assert!(matches!(reply.status.as_u16(), 200 | 201), "{reply:?}");

@@ -10,6 +10,7 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use leaderboard_app::balancer::{Balancer, BalancerConfig};
 use leaderboard_app_balancer::Options;
+use service_tests::access::balancer_config;
 use service_tests::client::{Client, request};
 use service_tests::cluster::unique_loopback;
 use service_tests::polling::with_timeout;
@@ -37,7 +38,7 @@ pub(crate) fn test_config(nodes: &[&Node]) -> BalancerConfig {
         probe_timeout: Duration::from_secs(5),
         connect_timeout: Duration::from_secs(5),
         slow_start: Duration::ZERO,
-        ..BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes)
+        ..balancer_config("127.0.0.1:0".parse().unwrap(), nodes)
     }
 }
 
@@ -61,7 +62,10 @@ impl TestBalancer {
     pub(crate) async fn with_flags(nodes: &[&Node], flags: &str) -> Self {
         let address = SocketAddr::new(unique_loopback().ip(), 8080);
         let nodes: Vec<_> = nodes.iter().map(|node| node.address.to_string()).collect();
-        let line = format!("balancer --listen {address} --nodes {} {flags}", nodes.join(","));
+        let line = format!(
+            "balancer --listen {address} --nodes {} --no-api-keys {flags}",
+            nodes.join(",")
+        );
         let command = Options::augment_args(Command::new("balancer"));
         let matches = command.try_get_matches_from(line.split_whitespace()).unwrap();
         let (stop, stopped) = oneshot::channel();

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use leaderboard_app::balancer::BalancerConfig;
 use serde_json::json;
+use service_tests::access::balancer_config;
 use service_tests::client::{Client, request};
 use service_tests::polling::with_timeout;
 use service_tests::response::TestResponse;
@@ -97,7 +98,7 @@ fn leaderless_node_is_tried_last() {
         let front = TestBalancer::with_config(BalancerConfig {
             probe_interval: Duration::from_millis(50),
             try_timeout: Some(Duration::from_millis(400)),
-            ..BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes)
+            ..balancer_config("127.0.0.1:0".parse().unwrap(), nodes)
         })
         .await;
         let lagging = cluster.follower;
@@ -133,7 +134,7 @@ fn browser_reads_stay_monotonic_while_node_lags() {
             // Without probes the balancer does not notice which node lags.
             probe_interval: Duration::from_secs(3600),
             try_timeout: Some(Duration::from_millis(400)),
-            ..BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes)
+            ..balancer_config("127.0.0.1:0".parse().unwrap(), nodes)
         })
         .await;
         let mut browser = Browser::default();

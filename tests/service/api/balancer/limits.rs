@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use leaderboard_app::balancer::{Balancer, BalancerConfig, BalancerError};
+use leaderboard_app::balancer::{Balancer, BalancerError};
+use service_tests::access::balancer_config;
 use service_tests::polling::{wait_until, with_timeout};
 use service_tests::raw::{RawClient, connect};
 use service_tests::worlds::simulate;
@@ -186,11 +187,11 @@ async fn disconnected_client_releases_in_flight_count(way: Transport) {
 #[tokio::test]
 async fn invalid_config_is_rejected_at_bind() {
     let any = "127.0.0.1:0".parse().unwrap();
-    let nothing = Balancer::bind(BalancerConfig::new(any, Vec::new())).await;
+    let nothing = Balancer::bind(balancer_config(any, Vec::new())).await;
     assert!(matches!(nothing.unwrap_err(), BalancerError::NoNodes));
 
     let node = Node::replying_with_name("a").await;
-    let taken = Balancer::bind(BalancerConfig::new(node.address, vec![any.into()])).await;
+    let taken = Balancer::bind(balancer_config(node.address, vec![any.into()])).await;
     let error = taken.unwrap_err();
     assert!(matches!(error, BalancerError::Listen { .. }));
     assert!(error.to_string().contains(&node.address.to_string()), "{error}");
@@ -198,7 +199,7 @@ async fn invalid_config_is_rejected_at_bind() {
     let mut stopped = Node::replying_with_name("b").await;
     stopped.kill().await;
     let address = stopped.address;
-    let itself = Balancer::bind(BalancerConfig::new(address, vec![address.into()])).await;
+    let itself = Balancer::bind(balancer_config(address, vec![address.into()])).await;
     assert!(matches!(itself.unwrap_err(), BalancerError::ListensOnNode(_)));
 }
 

@@ -12,6 +12,7 @@ use leaderboard_app::node::Node;
 use leaderboard_app::protection::Access;
 use raft_grpc::{NodeConfig, NodeId};
 use serde_json::json;
+use service_tests::access::balancer_config;
 use service_tests::cluster::free_address_array;
 use service_tests::polling::{wait_until, with_timeout};
 use service_tests::response::TestResponse;
@@ -46,7 +47,7 @@ async fn balancer_follows_members_joining_and_leaving() {
     let config = BalancerConfig {
         probe_interval: Duration::from_millis(50),
         nodes_key: Some(HeaderValue::from_static(KEY.1)),
-        ..BalancerConfig::new("127.0.0.1:0".parse().unwrap(), vec![first.http_address().into()])
+        ..balancer_config("127.0.0.1:0".parse().unwrap(), vec![first.http_address().into()])
     };
     let front = TestBalancer::with_config(config).await;
     let send = async |method, target: &str, body: &str| -> TestResponse {

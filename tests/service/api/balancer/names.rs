@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use leaderboard_app::balancer::BalancerConfig;
 use leaderboard_app::node::NodeSettings;
+use service_tests::access::balancer_config;
 use tokio::time::sleep;
 
 use super::harness::TestBalancer;
@@ -54,7 +55,7 @@ fn assert_all_used_again(at_last: [usize; 3]) {
         let nodes = NAMES.map(|name| format!("{name}:80").parse().unwrap());
         let front = TestBalancer::with_config(BalancerConfig {
             probe_interval: Duration::from_millis(100),
-            ..BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes.into())
+            ..balancer_config("127.0.0.1:0".parse().unwrap(), nodes.into())
         })
         .await;
         let (used, readers) = settle(&front).await;

@@ -8,6 +8,7 @@ use leaderboard_app::node::{Node, NodeSettings};
 use leaderboard_app::protection::Access;
 use raft_grpc::{NodeConfig, NodeId, PeerSecurity};
 use raft_testkit::{Machine, World};
+use service_tests::access::node_settings;
 use service_tests::worlds::{run_on, seed};
 
 /// Three real nodes on simulated machines.
@@ -42,7 +43,7 @@ impl Cluster {
             for (n, machine) in machines.iter().enumerate() {
                 let mut raft = NodeConfig::new("test", ids[n], "data", at(7000)[n], peers.clone());
                 (raft.security, raft.segment_bytes) = (PeerSecurity::Plaintext, 256 << 10);
-                let mut settings = NodeSettings::new(raft, at(80)[n]);
+                let mut settings = node_settings(raft, at(80)[n]);
                 settings.protection.access = Access::Open;
                 change(&mut settings);
                 started.push(machine.spawn(Node::start(settings)).await.unwrap().unwrap());

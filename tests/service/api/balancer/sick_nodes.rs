@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use leaderboard_app::balancer::BalancerConfig;
 use raft_testkit::{Link, Work};
+use service_tests::access::balancer_config;
 use service_tests::response::TestResponse;
 use service_tests::worlds;
 use tokio::time::{Instant, sleep};
@@ -17,7 +17,7 @@ use super::real_nodes::Cluster;
 const SECOND: Duration = Duration::from_secs(1);
 
 async fn start_balancer(cluster: &Cluster) -> TestBalancer {
-    let config = BalancerConfig::new("127.0.0.1:0".parse().unwrap(), cluster.nodes.clone());
+    let config = balancer_config("127.0.0.1:0".parse().unwrap(), cluster.nodes.clone());
     let front = TestBalancer::with_config(config).await;
     send_load(&front, 2).await;
     front

@@ -15,6 +15,7 @@ use leaderboard_app::protection::{Access, Protection};
 use raft_grpc::{NodeConfig, NodeId};
 use ring::hmac::{self, HMAC_SHA256, HMAC_SHA512};
 use serde_json::{Value, json};
+use service_tests::access::open_protection;
 use service_tests::polling::{Polling, with_timeout};
 use service_tests::response::TestResponse;
 use service_tests::worlds::simulate;
@@ -451,13 +452,13 @@ async fn public_rankings_open_nothing_else() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn node_without_api_keys_checks_or_rejects_tokens() {
-    let service = Service::start_with(|node, _| *node = Protection::default()).await;
+    let service = Service::start_with(|node, _| *node = open_protection()).await;
     let [_, balancer] = service.endpoints();
     for headers in [&[][..], &[("connection", "player-token-required")]] {
         let answer = balancer.send("POST /add_vote?player=bob", &token("alice"), headers, "").await;
         assert!(answer.status == 401 && answer.text().contains("--token-keys"), "{answer:?}");
     }
-    let service = Service::start_with(|node, _| node.access = Access::OpenOnLoopback).await;
+    let service = Service::start_with(|node, _| node.access = Access::Open).await;
     let [_, balancer] = service.endpoints();
     assert_eq!(balancer.submit(&token("alice"), "bob").await.status, 403);
     assert_eq!(balancer.submit(&token("alice"), "alice").await.status, 200);

@@ -11,8 +11,9 @@ use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use leaderboard_app::balancer::BalancerConfig;
 use leaderboard_app::node::Node;
-use leaderboard_app::protection::Protection;
+use service_tests::access::{balancer_config, open_protection};
 use service_tests::response::TestResponse;
 
 use super::*;
@@ -41,7 +42,7 @@ impl TlsFront {
 
     async fn listen(role: Role, limits: Limits) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let mut protection = Protection::default();
+        let mut protection = open_protection();
         protection.tls = Some(issue_certificate(&directory.path().join("tls")));
         protection.connections_per_client = limits.per_client;
         let mut settings = settings(&directory.path().join("data"), 1);
@@ -61,7 +62,7 @@ impl TlsFront {
             probe_timeout: TEST_TIMEOUT,
             request_timeout: TEST_TIMEOUT / 2,
             connections_max: limits.connections.try_into().unwrap(),
-            ..BalancerConfig::new(([127, 0, 0, 1], 0).into(), vec![node.into()])
+            ..balancer_config(([127, 0, 0, 1], 0).into(), vec![node.into()])
         };
         let (address, serving) =
             Balancer::bind(config).await.unwrap().serve(std::future::pending());

@@ -286,37 +286,3 @@ async fn refusal_without_key_suits_browser() {
     }
     server.stop().await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: left to the gate"]
-async fn node_without_keys_serves_only_its_machine_unless_opened() {
-    for (access, foreign) in [(Access::OpenOnLoopback, 403), (Access::Open, 200)] {
-        let server = Server::start_in(tempfile::tempdir().unwrap(), |settings| {
-            settings.protection.access = access;
-            settings.protection.cors_origins = vec!["https://game.example".parse().unwrap()];
-            settings.advertise_http = Some("scores.test:80".to_owned());
-        })
-        .await;
-        let other_site = ("origin", "https://other.example");
-        for (headers, status) in [
-            (&[("host", "game.example")][..], foreign),
-            (&[("host", "192.0.2.7")], foreign),
-            (&[("host", "game.example"), ("x-forwarded-host", "localhost")], foreign),
-            (&[("x-forwarded-host", "game.example")], foreign),
-            (&[other_site], foreign),
-            (&[("origin", "null")], foreign),
-            (&[("host", "scores.test")], 200),
-            (&[("host", "localhost:1"), ("origin", "http://localhost:1")], 200),
-            (&[("origin", "https://game.example")], 200),
-            // From a balancer, which has checked both.
-            (&[other_site, ("x-forwarded-host", "game.example"), ("forwarded", "for=a")], 200),
-        ] {
-            for (method, target) in [("POST", "/add_vote?player=a"), ("GET", "/v1/boards")] {
-                let answer = server.client.send(method, target, headers, "").await;
-                assert_eq!(answer.status, status, "{headers:?}: {answer:?}");
-            }
-            assert_eq!(server.client.send("GET", "/readyz", headers, "").await.status, 200);
-        }
-        server.stop().await;
-    }
-}

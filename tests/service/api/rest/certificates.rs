@@ -4,12 +4,12 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use leaderboard_app::protection::Protection;
 use leaderboard_app_http::protection::{Authorities, Guard};
 use leaderboard_app_tools::offline::certs::{self, CertsArgs};
 use raft_grpc::{PeerSecurity, TlsFiles};
 use raft_testkit::World;
 use serde_json::{Value, json};
+use service_tests::access::open_protection;
 use service_tests::worlds::{run_in_simulation, seed};
 use tokio::time::sleep;
 
@@ -64,7 +64,7 @@ fn certificate_for_clients_reports_expired_authority_and_refused_file() {
         let files = certs::http_files(directory);
         let chain = ["http.pem", "ca.pem"].map(|it| fs::read(directory.join(it)).unwrap());
         fs::write(&files.certificate, chain.concat()).unwrap();
-        let mut protection = Protection::default();
+        let mut protection = open_protection();
         protection.tls = Some(files.clone());
         let guard = Guard::open(&protection, ([127, 0, 0, 1], 0).into()).unwrap();
         let troubles = || describe(&json!(guard.credential_troubles()));

@@ -1,7 +1,8 @@
 //! Static files come with a strict policy and an entity tag, and the manual in two formats.
 
 use http::StatusCode;
-use leaderboard_app::balancer::{Balancer, BalancerConfig};
+use leaderboard_app::balancer::Balancer;
+use service_tests::access::balancer_config;
 use service_tests::client::Endpoint;
 use service_tests::polling::{TEST_TIMEOUT, with_timeout};
 
@@ -45,7 +46,7 @@ async fn static_files_have_strict_csp_and_etag() {
 #[tokio::test(flavor = "multi_thread")]
 async fn error_link_at_node_or_balancer_is_html_only_for_browsers() {
     let server = Server::start().await;
-    let mut config = BalancerConfig::new(([127, 0, 0, 1], 0).into(), vec![server.client.0.into()]);
+    let mut config = balancer_config(([127, 0, 0, 1], 0).into(), vec![server.client.0.into()]);
     config.probe_timeout = TEST_TIMEOUT;
     let (address, serving) = Balancer::bind(config).await.unwrap().serve(std::future::pending());
     let serving = tokio::spawn(serving);

@@ -3,7 +3,8 @@
 
 use std::net::SocketAddr;
 
-use leaderboard_app::balancer::{Balancer, BalancerConfig};
+use leaderboard_app::balancer::Balancer;
+use service_tests::access::balancer_config;
 use service_tests::client::Endpoint;
 use service_tests::polling::TEST_TIMEOUT;
 
@@ -43,8 +44,7 @@ async fn node_executes_no_smuggled_request() {
 #[ignore = "slow: left to the gate"]
 async fn balancer_forwards_no_smuggled_request() {
     let server = Server::start().await;
-    let mut config =
-        BalancerConfig::new("127.0.0.1:0".parse().unwrap(), vec![server.client.0.into()]);
+    let mut config = balancer_config("127.0.0.1:0".parse().unwrap(), vec![server.client.0.into()]);
     // A slow probe on a busy machine must not mark the node as down.
     config.probe_timeout = TEST_TIMEOUT;
     let (address, serving) = Balancer::bind(config).await.unwrap().serve(std::future::pending());

@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use leaderboard_app::balancer::{Balancer, BalancerConfig, BalancerError};
+use leaderboard_app::balancer::{Balancer, BalancerError};
 use leaderboard_app::node::Node;
 use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1};
 use rustls::version::{TLS12, TLS13};
+use service_tests::access::balancer_config;
 use service_tests::client::Endpoint;
 use service_tests::polling::TEST_TIMEOUT;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -75,7 +76,7 @@ async fn balancer_uses_tls_only_with_trusted_nodes() {
     let node = Node::start(settings).await.unwrap();
     let balance = async |node: String, ca: Option<&Path>| {
         let mut config =
-            BalancerConfig::new("127.0.0.1:0".parse().unwrap(), vec![node.parse().unwrap()]);
+            balancer_config("127.0.0.1:0".parse().unwrap(), vec![node.parse().unwrap()]);
         config.nodes_ca = ca.map(|directory| directory.join("ca.pem"));
         // A handshake may be slow on a busy machine.
         (config.connect_timeout, config.probe_timeout) = (TEST_TIMEOUT, TEST_TIMEOUT);

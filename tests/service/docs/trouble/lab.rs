@@ -9,6 +9,7 @@ use leaderboard_app::node::{Node, NodeSettings};
 use raft_grpc::{NodeConfig, NodeId};
 use serde_json::{Value, json};
 use service_tests::Result;
+use service_tests::access::node_settings;
 use service_tests::client::Client;
 use service_tests::cluster::{free_addresses, run_command, unique_loopback};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -48,7 +49,7 @@ impl ProxiedCluster {
             }
             let directory = keep.join(format!("node-{from}"));
             let raft = NodeConfig::new("lab", id(from)?, directory, own[0], peers);
-            settings.insert(from, NodeSettings::new(raft, own[1]));
+            settings.insert(from, node_settings(raft, own[1]));
         }
         let mut lab = Self { nodes: BTreeMap::new(), settings, wires };
         for number in 1..=size {

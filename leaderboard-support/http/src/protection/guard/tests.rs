@@ -15,13 +15,15 @@ fn build_access_guard(address: &str, access: Access) -> Result<Guard, Protection
 
 #[tokio::test]
 async fn non_loopback_listen_requires_keys_or_opt_out() {
+    let home = tempfile::tempdir().unwrap();
+    let local = || Access::LocalKey(LocalKeyFile::at(home.path().join("admin.key")));
     for near in ["127.0.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {
-        assert!(build_access_guard(near, Access::OpenOnLoopback).unwrap().is_unrestricted());
+        assert!(!build_access_guard(near, local()).unwrap().is_open());
     }
     for far in ["10.0.0.1:1", "0.0.0.0:1", "[::]:1"] {
-        let why = build_access_guard(far, Access::OpenOnLoopback).unwrap_err().to_string();
+        let why = build_access_guard(far, local()).unwrap_err().to_string();
         assert!(why.contains(far) && why.contains("--no-api-keys"), "{why}");
-        assert!(build_access_guard(far, Access::Open).unwrap().is_unrestricted());
+        assert!(build_access_guard(far, Access::Open).unwrap().is_open());
         assert!(build_access_guard(far, Access::Keys("/no/such/file".into())).is_err());
     }
 }
@@ -110,6 +112,40 @@ async fn rate_limit_is_per_key_or_else_per_address() {
     assert!((0..9).all(|_| ask(proxy, "", "") == Err(Denial::NoKey)));
 }
 
+fn build_local_guard() -> (Guard, tempfile::TempDir) {
+    let home = tempfile::tempdir().unwrap();
+    let access = Access::LocalKey(LocalKeyFile::at(home.path().join("admin.key")));
+    (build_access_guard("127.0.0.1:1", access).unwrap(), home)
+}
+
+fn check_scope(guard: &Guard, headers: &HeaderMap, scope: Scope) -> Result<(), Denial> {
+    guard.check(CLIENT, headers, Requirement::api_key(scope.and_above())).map(drop)
+}
+
+#[tokio::test]
+async fn deleted_local_key_is_revoked_and_replaced() {
+    let (guard, home) = build_local_guard();
+    let path = home.path().join("admin.key");
+    let current = || bearing(&LocalKeyFile::at(&path).read().unwrap());
+    let old = current();
+    assert_eq!(check_scope(&guard, &old, Scope::Admin), Ok(()));
+    std::fs::remove_file(&path).unwrap();
+    assert_eq!(check_scope(&guard, &old, Scope::Admin), Err(Denial::NotLocalKey));
+    assert_eq!(check_scope(&guard, &current(), Scope::Admin), Ok(()));
+}
+
+#[tokio::test]
+async fn server_that_cannot_create_local_key_refuses_only_administration() {
+    let no_directory = tempfile::NamedTempFile::new().unwrap();
+    let access = Access::LocalKey(LocalKeyFile::at(no_directory.path().join("admin.key")));
+    let guard = build_access_guard("127.0.0.1:1", access).unwrap();
+    for headers in [HeaderMap::new(), bearing("any")] {
+        assert_eq!(check_scope(&guard, &headers, Scope::Submit), Ok(()));
+        let detail = check_scope(&guard, &headers, Scope::Backup).unwrap_err().detail();
+        assert!(detail.contains("cannot be read or created (not a directory)"), "{detail}");
+    }
+}
+
 /// With API keys and player tokens.
 fn build_token_guard(change: impl FnOnce(&mut Protection)) -> (Guard, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
@@ -155,14 +191,17 @@ async fn public_rankings_refuse_wrong_key_and_dropped_token() {
     let ask = |headers| guard.check(CLIENT, &headers, reading("any")).map(drop);
     assert_eq!(ask(HeaderMap::new()), Ok(()));
     assert_eq!(ask(bearing("wrong")), Err(Denial::UnknownKey));
+    assert_eq!(ask(bearing(local_key::PREFIX)), Ok(()));
     assert!(!is_player_token(&bearing("wrong")[AUTHORIZATION]));
     assert_eq!(ask(HeaderMap::from_iter([(PLAYER_TOKEN_REQUIRED, 1.into())])), Err(Denial::NoKey));
 }
 
 #[tokio::test]
-async fn forwarded_key_name_counts_only_at_node_without_keys() {
+async fn forwarded_key_name_counts_only_at_open_node() {
     let headers = HeaderMap::from_iter([(API_KEY_NAME, HeaderValue::from_static("ops"))]);
-    let open = build_access_guard("127.0.0.1:1", Access::OpenOnLoopback).unwrap();
+    let open = build_access_guard("127.0.0.1:1", Access::Open).unwrap();
+    let (local, _home) = build_local_guard();
+    assert_eq!(local.forwarded_key_name(&headers), None);
     assert_eq!(open.forwarded_key_name(&headers).as_deref(), Some("ops"));
     assert_eq!(build_token_guard(|_| {}).0.forwarded_key_name(&headers), None);
 }

@@ -1,5 +1,6 @@
 //! The quotas of a token, and tokens on a shared stream.
 
+use service_tests::access::open_protection;
 use service_tests::raw::RawClient;
 
 use super::*;
@@ -94,7 +95,7 @@ fn shared_stream_outlives_token_that_opened_it() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn shared_stream_at_balancer_without_keys_needs_key_of_nodes() {
-    let service = Service::start_with(|_, balancer| *balancer = Protection::default()).await;
+    let service = Service::start_with(|_, balancer| *balancer = open_protection()).await;
     let [_, at] = service.endpoints();
     let _viewers = [at.follow(ADMIN).await, at.follow(&token("ann")).await];
     for bearer in ["", "wrong"] {

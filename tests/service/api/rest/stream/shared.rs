@@ -1,16 +1,15 @@
 //! Streams that the balancer shares among their viewers.
 
 use leaderboard_app::balancer::{Balancer, BalancerConfig};
+use service_tests::access::balancer_config;
 use service_tests::client::{Client, request};
 use service_tests::polling::with_timeout;
 
 use super::*;
 
 async fn start_balancer(nodes: &[SocketAddr], connections_max: u32) -> Endpoint {
-    let config = BalancerConfig::new(
-        ([127, 0, 0, 1], 0).into(),
-        nodes.iter().map(|&it| it.into()).collect(),
-    );
+    let config =
+        balancer_config(([127, 0, 0, 1], 0).into(), nodes.iter().map(|&it| it.into()).collect());
     let config = BalancerConfig { connections_max, probe_timeout: TEST_TIMEOUT, ..config };
     let (address, serving) = Balancer::bind(config).await.unwrap().serve(std::future::pending());
     tokio::spawn(serving);
