@@ -61,6 +61,7 @@ function command(operation) {
   ];
   const lines = [
     head.filter(Boolean).join(" "),
+    "x-administration" in operation && `-H "Authorization: Bearer $(leaderboard key show)"`,
     // Without a key, a repeated POST counts again.
     posts && parameters.some((it) => it.name === "Idempotency-Key") && `-H 'Idempotency-Key: ${newKey()}'`,
     json && `--json ${quoted(JSON.stringify(json))}`,

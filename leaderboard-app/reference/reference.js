@@ -15,7 +15,7 @@ const TASKS = [
   {
     name: "Submit scores, read ranks",
     description: "The examples run in the order of this page, on a new `leaderboard cluster`. They change data: the first one creates the board `race`, which most others need. "
-      + "If the cluster has [API keys](/docs/protection.md#api-keys), add `-H 'Authorization: Bearer KEY'`.",
+      + "If the cluster has [API keys](/docs/protection.md#api-keys), send `-H 'Authorization: Bearer KEY'` with each, in place of the local admin key.",
     ids: ["submitScores", "top", "getPlayer", "around", "getPlayers", "ranks", "distribution", "followBoard"],
   },
   {

@@ -471,7 +471,7 @@ async fn unanswered_file_counts_once_after_another_was_chosen(
 /// Everything works without a mouse: adding a score, finding a player, sending a request as an
 /// operator.
 async fn pages_work_with_keyboard_only(page: &Page, cluster: &mut Cluster) -> Result<()> {
-    page.open(&cluster.url()).await?;
+    page.open(&signed_link(&cluster.url(), "")).await?;
     page.wait_for("body[data-may~=submit]").await?;
     page.tab_to("#player").await?;
     page.press_keys("alice").await?;

@@ -8,6 +8,7 @@ use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
 use crate::problem::Code;
+use crate::protection::Scopes;
 use crate::routes::Route;
 
 mod operation;
@@ -42,7 +43,11 @@ impl Document {
 
     /// Begins the description of a route; `id` is its name in generated clients.
     pub fn operation(&mut self, route: &'static Route, id: &str, summary: &str) -> Operation<'_> {
-        Operation::new(self, route.method.as_str(), route.pattern, id, summary)
+        let operation = Operation::new(self, route.method.as_str(), route.pattern, id, summary);
+        match route.scopes().is_some_and(Scopes::is_administration) {
+            true => operation.administration(),
+            false => operation,
+        }
     }
 
     /// Begins the description of a file.

@@ -5,8 +5,10 @@ use std::process::Stdio;
 
 use serde_json::json;
 use service_tests::Result;
+use service_tests::access::DATA_HOME;
 use service_tests::cluster::{Cluster, free_address_array};
 use service_tests::polling::{Polling, with_timeout};
+use service_tests::program::PROGRAM;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 
@@ -73,6 +75,9 @@ async fn run(example: &str, directory: &Path) -> Result<()> {
     let launch = if is_endless { "exec" } else { "command" };
     let mut shell = Command::new("sh");
     shell.arg("-ec").arg(format!("curl() {{ {launch} {curl} \"$@\"; }}\n{example}"));
+    let programs = PROGRAM.parent().ok_or("the program is in a directory")?.display();
+    shell.env("PATH", format!("{programs}:{}", std::env::var("PATH")?));
+    shell.env("XDG_DATA_HOME", &*DATA_HOME);
     shell.current_dir(directory).stdout(Stdio::piped()).kill_on_drop(true);
     if is_endless {
         let mut stream = shell.spawn()?;

@@ -163,6 +163,12 @@ impl<'d> Operation<'d> {
         .with_request_body_errors()
     }
 
+    /// Marks it as needing a key by default, so that its example sends one.
+    pub(super) fn administration(mut self) -> Self {
+        self.members.insert("x-administration".to_owned(), true.into());
+        self
+    }
+
     /// An operator's request. It has no idempotency key: see the node's `rest::admin::operations`.
     pub fn admin_request(mut self) -> Self {
         self.add_shared_params(&["Request-Timeout"]);
