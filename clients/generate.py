@@ -39,6 +39,7 @@ METHODS = [
     ("find_players", "GET /v1/players", "Finds players of all boards by id or display name."),
     ("profile", f"GET {PLAYER}", "Reads a player's standing, and scores on all boards."),
     ("set_score", f"PUT {ROW}", "Corrects a score in one ranking."),
+    ("correct_score", f"POST {ROW}/corrections", "Takes one false score out of several rankings."),
     ("remove_score", f"DELETE {ROW}", "Removes a player from a board, or from one season."),
     ("hide_score", f"PUT {BOARD}/hidden/{{player}}", "Hides a player's rows on a board, or in one season."),
     ("unhide_score", f"DELETE {BOARD}/hidden/{{player}}", "Shows hidden rows again."),
@@ -164,12 +165,15 @@ def read_schemas(api: Schema) -> dict[str, Schema]:
     schemas["Consistency"] = next(
         it["schema"] for it in query(api, api["paths"][BOARD]["get"]) if it["name"] == "consistency"
     )
-    # Programs also build pages of their own, such as an empty page for an outage.
+    # Programs also build pages of their own, such as an empty page for an outage, and empty profiles.
     schemas["Page"]["optional"] = ["next"]
+    schemas["Profile"]["optional"] = ["ban_etag", "deletion_etag", "hiding_etag", "name_etag"]
     rules = schemas["Rules"] = content(api["paths"][BOARD]["put"]["requestBody"])
     schemas["Limits"] = rules["properties"]["bounds"]
     rules["properties"].update(bounds=ref("Limits"), submission_bounds=ref("Limits"))
     rules["properties"]["windows"] = {"anyOf": [rules["properties"]["windows"], {"type": "null"}]}
+    correction = content(api["paths"][f"{ROW}/corrections"]["post"]["requestBody"])["properties"]["rankings"]
+    schemas["RowCorrection"], correction["items"] = correction["items"], ref("RowCorrection")
     board = schemas["Board"]
     schemas["TaggedBoard"] = {
         "properties": {**board["properties"], "etag": STRING},

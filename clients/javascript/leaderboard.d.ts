@@ -237,6 +237,15 @@ declare class Methods {
         metadata?: any;
     }): Promise<Receipt>;
     /**
+     * Takes one false score out of several rankings.
+     * @param {string} board
+     * @param {string} player
+     * @param {Array<RowCorrection>} rankings
+     * @param {WriteOptions & Condition} [options]
+     * @returns {Promise<Corrected>}
+     */
+    correctScore(board: string, player: string, rankings: Array<RowCorrection>, options?: WriteOptions & Condition): Promise<Corrected>;
+    /**
      * Removes a player from a board, or from one season.
      * @param {string} board
      * @param {string} player
@@ -654,7 +663,7 @@ export type ItemStore = {
     update: (key: string, change: Change) => Promise<StoredItem | undefined>;
     watch?: (onOutcome: () => void, signal: AbortSignal | undefined) => void;
 };
-export type ErrorCode = "aborted" | "board_exists" | "board_not_empty" | "board_of_votes" | "body_too_large" | "change_in_progress" | "clocks_apart" | "condition_failed" | "conflicting_parameters" | "cross_origin" | "deadline_passed" | "disk_full" | "duplicate_parameter" | "head_too_large" | "idempotency_key_expired" | "idempotency_key_reused" | "incomplete_body" | "internal" | "interrupted" | "invalid_address" | "invalid_cursor" | "invalid_header" | "invalid_name" | "invalid_rules" | "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" | "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" | "missing_parameter" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" | "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "out_of_range" | "overloaded" | "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" | "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" | "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" | "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_cluster" | "wrong_type";
+export type ErrorCode = "aborted" | "board_exists" | "board_not_empty" | "board_of_votes" | "body_too_large" | "change_in_progress" | "clocks_apart" | "condition_failed" | "conflicting_parameters" | "cross_origin" | "deadline_passed" | "disk_full" | "duplicate_parameter" | "head_too_large" | "idempotency_key_expired" | "idempotency_key_reused" | "incomplete_body" | "internal" | "interrupted" | "invalid_address" | "invalid_cursor" | "invalid_header" | "invalid_name" | "invalid_rules" | "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" | "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" | "missing_parameter" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" | "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "out_of_range" | "overloaded" | "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" | "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" | "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" | "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_type";
 export type Consistency = "linearizable" | "leader" | "session" | "stale";
 export type SeasonRank = {
     season: string;
@@ -852,6 +861,7 @@ export type Season = {
     from_ms: number;
     until_ms: number | null;
     players: number;
+    ranking: "ordinal" | "competition" | "dense";
     seal: Seal | null;
 };
 export type Seasons = {
@@ -865,9 +875,19 @@ export type SeasonChanged = {
     discarded?: Array<string>;
     ended?: Array<string>;
 };
+export type Ban = {
+    keep_scores: boolean;
+    reason?: string;
+    time_ms?: number;
+};
 export type Hiding = {
     reason: string;
     time_ms: number;
+};
+export type DroppedScore = {
+    player: string;
+    score: number;
+    display_name?: string;
 };
 export type ReviewedRow = {
     rank: number;
@@ -875,11 +895,15 @@ export type ReviewedRow = {
     score: number;
     hidden_by: Array<"player" | "score" | "ban">;
     etag: string;
+    hiding_etag: string;
     banned: boolean;
+    ban?: Ban;
     display_name?: string;
     hiding?: Hiding;
     metadata?: any;
+    subtraction_etag?: string;
     time_ms?: number;
+    would_drop?: DroppedScore;
 };
 export type Review = {
     board: string;
@@ -888,6 +912,7 @@ export type Review = {
     state: "open" | "ended" | "sealed";
     format: "number" | "time";
     decimals: number;
+    seal_etag: string;
     rows: Array<ReviewedRow>;
     hidden: Array<ReviewedRow>;
     seal_at_ms?: number;
@@ -906,11 +931,6 @@ export type FoundPlayers = {
     players: Array<FoundPlayer>;
     more: boolean;
 };
-export type Ban = {
-    keep_scores: boolean;
-    reason?: string;
-    time_ms?: number;
-};
 export type ProfileScore = {
     board: string;
     season: string;
@@ -923,11 +943,14 @@ export type ProfileScore = {
     score: number;
     hidden_by: Array<"player" | "score" | "ban">;
     etag: string;
+    hiding_etag: string;
     display_name?: string;
     hiding?: Hiding;
     metadata?: any;
     seal_at_ms?: number;
+    subtraction_etag?: string;
     time_ms?: number;
+    would_drop?: DroppedScore;
 };
 export type Profile = {
     player: string;
@@ -937,6 +960,27 @@ export type Profile = {
     next: string | null;
     ban?: Ban;
     display_name?: string;
+    ban_etag?: string;
+    deletion_etag?: string;
+    hiding_etag?: string;
+    name_etag?: string;
+};
+export type RowCorrection = {
+    season: string;
+    etag?: string;
+    remove?: boolean;
+    score?: number;
+    subtract?: number;
+};
+export type CorrectedRow = {
+    season: string;
+    previous: number;
+    score: number | null;
+    rank: number | null;
+};
+export type Corrected = {
+    player: string;
+    rankings: Array<CorrectedRow>;
 };
 export type RemovedPlayer = {
     player: string;
@@ -998,8 +1042,8 @@ export {};
  *   "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" |
  *   "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" |
  *   "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" |
- *   "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_cluster" |
- *   "wrong_type"} ErrorCode
+ *   "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_type"}
+ *   ErrorCode
  */
 /** @typedef {"linearizable" | "leader" | "session" | "stale"} Consistency */
 /** @typedef {{ season: string, kind: string, score: number, rank: number, of: number }} SeasonRank */
@@ -1062,36 +1106,42 @@ export {};
 /** @typedef {{ board: string, deleted: boolean }} BoardDeleted */
 /** @typedef {{ index: number, digest: string }} Seal */
 /**
- * @typedef {{ season: string, kind: string, open: boolean, from_ms: number, until_ms: number | null, players: number, seal:
- *   Seal | null }} Season
+ * @typedef {{ season: string, kind: string, open: boolean, from_ms: number, until_ms: number | null, players: number, ranking:
+ *   "ordinal" | "competition" | "dense", seal: Seal | null }} Season
  */
 /** @typedef {{ board: string, seasons: Array<Season> }} Seasons */
 /**
  * @typedef {{ board: string, season: string, banned?: Array<string>, discarded?: Array<string>, ended?: Array<string> }}
  *   SeasonChanged
  */
+/** @typedef {{ keep_scores: boolean, reason?: string, time_ms?: number }} Ban */
 /** @typedef {{ reason: string, time_ms: number }} Hiding */
+/** @typedef {{ player: string, score: number, display_name?: string }} DroppedScore */
 /**
  * @typedef {{ rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag: string,
- *   banned: boolean, display_name?: string, hiding?: Hiding, metadata?: any, time_ms?: number }} ReviewedRow
+ *   hiding_etag: string, banned: boolean, ban?: Ban, display_name?: string, hiding?: Hiding, metadata?: any,
+ *   subtraction_etag?: string, time_ms?: number, would_drop?: DroppedScore }} ReviewedRow
  */
 /**
  * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
- *   decimals: number, rows: Array<ReviewedRow>, hidden: Array<ReviewedRow>, seal_at_ms?: number }} Review
+ *   decimals: number, seal_etag: string, rows: Array<ReviewedRow>, hidden: Array<ReviewedRow>, seal_at_ms?: number }} Review
  */
 /** @typedef {{ player: string, display_name: string | null }} NamedPlayer */
 /** @typedef {{ player: string, banned: boolean, hidden: boolean, display_name?: string }} FoundPlayer */
 /** @typedef {{ players: Array<FoundPlayer>, more: boolean }} FoundPlayers */
-/** @typedef {{ keep_scores: boolean, reason?: string, time_ms?: number }} Ban */
 /**
  * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
  *   decimals: number, rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag:
- *   string, display_name?: string, hiding?: Hiding, metadata?: any, seal_at_ms?: number, time_ms?: number }} ProfileScore
+ *   string, hiding_etag: string, display_name?: string, hiding?: Hiding, metadata?: any, seal_at_ms?: number,
+ *   subtraction_etag?: string, time_ms?: number, would_drop?: DroppedScore }} ProfileScore
  */
 /**
  * @typedef {{ player: string, banned: boolean, hidden: Hiding | null, scores: Array<ProfileScore>, next: string | null, ban?:
- *   Ban, display_name?: string }} Profile
+ *   Ban, display_name?: string, ban_etag?: string, deletion_etag?: string, hiding_etag?: string, name_etag?: string }} Profile
  */
+/** @typedef {{ season: string, etag?: string, remove?: boolean, score?: number, subtract?: number }} RowCorrection */
+/** @typedef {{ season: string, previous: number, score: number | null, rank: number | null }} CorrectedRow */
+/** @typedef {{ player: string, rankings: Array<CorrectedRow> }} Corrected */
 /** @typedef {{ player: string, boards: number, banned?: boolean }} RemovedPlayer */
 /** @typedef {{ player: string, scores: number }} ScoresHidden */
 /** @typedef {{ player: string, boards: number }} PlayerHidden */

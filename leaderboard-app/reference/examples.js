@@ -24,6 +24,7 @@ const NEEDS = {
   listSeasons: ["setBoard", "submitScores"], // the example before has deleted the board
   reopenSeason: ["endSeason"],
   sealSeason: ["endSeason"],
+  correctScore: ["setScore"],
   unhideScores: ["hideScores"],
   unhidePlayer: ["hidePlayer"],
   unban: ["ban"],

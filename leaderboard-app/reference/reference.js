@@ -41,7 +41,7 @@ const TASKS = [
   {
     name: "Moderate",
     description: "Correct scores, and hide, ban or remove players.",
-    ids: ["setScore", "hideScores", "unhideScores", "hidePlayer", "unhidePlayer", "listHidden",
+    ids: ["setScore", "correctScore", "hideScores", "unhideScores", "hidePlayer", "unhidePlayer", "listHidden",
       "ban", "unban", "listBans", "removePlayer", "removePlayerEverywhere"],
   },
   {

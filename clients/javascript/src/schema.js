@@ -13,8 +13,8 @@
  *   "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" |
  *   "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" |
  *   "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" |
- *   "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_cluster" |
- *   "wrong_type"} ErrorCode
+ *   "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_type"}
+ *   ErrorCode
  */
 /** @typedef {"linearizable" | "leader" | "session" | "stale"} Consistency */
 /** @typedef {{ season: string, kind: string, score: number, rank: number, of: number }} SeasonRank */
@@ -77,36 +77,42 @@
 /** @typedef {{ board: string, deleted: boolean }} BoardDeleted */
 /** @typedef {{ index: number, digest: string }} Seal */
 /**
- * @typedef {{ season: string, kind: string, open: boolean, from_ms: number, until_ms: number | null, players: number, seal:
- *   Seal | null }} Season
+ * @typedef {{ season: string, kind: string, open: boolean, from_ms: number, until_ms: number | null, players: number, ranking:
+ *   "ordinal" | "competition" | "dense", seal: Seal | null }} Season
  */
 /** @typedef {{ board: string, seasons: Array<Season> }} Seasons */
 /**
  * @typedef {{ board: string, season: string, banned?: Array<string>, discarded?: Array<string>, ended?: Array<string> }}
  *   SeasonChanged
  */
+/** @typedef {{ keep_scores: boolean, reason?: string, time_ms?: number }} Ban */
 /** @typedef {{ reason: string, time_ms: number }} Hiding */
+/** @typedef {{ player: string, score: number, display_name?: string }} DroppedScore */
 /**
  * @typedef {{ rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag: string,
- *   banned: boolean, display_name?: string, hiding?: Hiding, metadata?: any, time_ms?: number }} ReviewedRow
+ *   hiding_etag: string, banned: boolean, ban?: Ban, display_name?: string, hiding?: Hiding, metadata?: any,
+ *   subtraction_etag?: string, time_ms?: number, would_drop?: DroppedScore }} ReviewedRow
  */
 /**
  * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
- *   decimals: number, rows: Array<ReviewedRow>, hidden: Array<ReviewedRow>, seal_at_ms?: number }} Review
+ *   decimals: number, seal_etag: string, rows: Array<ReviewedRow>, hidden: Array<ReviewedRow>, seal_at_ms?: number }} Review
  */
 /** @typedef {{ player: string, display_name: string | null }} NamedPlayer */
 /** @typedef {{ player: string, banned: boolean, hidden: boolean, display_name?: string }} FoundPlayer */
 /** @typedef {{ players: Array<FoundPlayer>, more: boolean }} FoundPlayers */
-/** @typedef {{ keep_scores: boolean, reason?: string, time_ms?: number }} Ban */
 /**
  * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
  *   decimals: number, rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag:
- *   string, display_name?: string, hiding?: Hiding, metadata?: any, seal_at_ms?: number, time_ms?: number }} ProfileScore
+ *   string, hiding_etag: string, display_name?: string, hiding?: Hiding, metadata?: any, seal_at_ms?: number,
+ *   subtraction_etag?: string, time_ms?: number, would_drop?: DroppedScore }} ProfileScore
  */
 /**
  * @typedef {{ player: string, banned: boolean, hidden: Hiding | null, scores: Array<ProfileScore>, next: string | null, ban?:
- *   Ban, display_name?: string }} Profile
+ *   Ban, display_name?: string, ban_etag?: string, deletion_etag?: string, hiding_etag?: string, name_etag?: string }} Profile
  */
+/** @typedef {{ season: string, etag?: string, remove?: boolean, score?: number, subtract?: number }} RowCorrection */
+/** @typedef {{ season: string, previous: number, score: number | null, rank: number | null }} CorrectedRow */
+/** @typedef {{ player: string, rankings: Array<CorrectedRow> }} Corrected */
 /** @typedef {{ player: string, boards: number, banned?: boolean }} RemovedPlayer */
 /** @typedef {{ player: string, scores: number }} ScoresHidden */
 /** @typedef {{ player: string, boards: number }} PlayerHidden */

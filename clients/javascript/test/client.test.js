@@ -386,6 +386,8 @@ test("typed_methods_through_a_season_reach_their_routes", async () => {
   await admin.removeDisplayName("x");
   await assert.rejects(admin.setScore("cup", "x", 5, { ifScore: 0 }), { code: "condition_failed" });
   await admin.setScore("cup", "x", 5, { ifMatch: (await admin.profile("x")).scores[0].etag });
+  const correction = [{ season: "all", score: 5, etag: (await admin.profile("x")).scores[0].etag }];
+  assert.equal((await admin.correctScore("cup", "x", correction)).rankings[0].previous, 5);
   await admin.hidePlayer("x", "too fast");
   await admin.hideScore("cup", "y", "too fast");
   assert.equal((await admin.hiddenPlayers()).players[0].reason, "too fast");

@@ -12,6 +12,7 @@ from ._schema import (
     Boards,
     BoardSet,
     Consistency,
+    Corrected,
     Distribution,
     FoundPlayers,
     FoundRows,
@@ -25,6 +26,7 @@ from ._schema import (
     RemovedPlayer,
     RenamedPlayer,
     Review,
+    RowCorrection,
     Rules,
     ScoresHidden,
     SeasonChanged,
@@ -420,6 +422,28 @@ class Methods:
             if_match=if_match,
         )
         return cast(Receipt, answer)
+
+    def correct_score(
+        self,
+        board: str,
+        player: str,
+        rankings: list[RowCorrection],
+        *,
+        key: str | None = None,
+        since: int | None = None,
+        if_match: str | None = None,
+    ) -> Corrected:
+        """Takes one false score out of several rankings."""
+        answer = self.request(
+            "POST",
+            "/v1/boards/{board}/players/{player}/corrections",
+            {"board": board, "player": player},
+            without_none({"rankings": rankings}),
+            key=key,
+            since=since,
+            if_match=if_match,
+        )
+        return cast(Corrected, answer)
 
     def remove_score(
         self,
@@ -989,6 +1013,28 @@ class AsyncMethods:
             if_match=if_match,
         )
         return cast(Receipt, answer)
+
+    async def correct_score(
+        self,
+        board: str,
+        player: str,
+        rankings: list[RowCorrection],
+        *,
+        key: str | None = None,
+        since: int | None = None,
+        if_match: str | None = None,
+    ) -> Corrected:
+        """Takes one false score out of several rankings."""
+        answer = await self.request(
+            "POST",
+            "/v1/boards/{board}/players/{player}/corrections",
+            {"board": board, "player": player},
+            without_none({"rankings": rankings}),
+            key=key,
+            since=since,
+            if_match=if_match,
+        )
+        return cast(Corrected, answer)
 
     async def remove_score(
         self,

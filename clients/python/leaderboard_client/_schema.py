@@ -17,7 +17,10 @@ __all__ = [
     "Bounds",
     "Bucket",
     "Consistency",
+    "Corrected",
+    "CorrectedRow",
     "Distribution",
+    "DroppedScore",
     "EndedRank",
     "ErrorCode",
     "FoundPlayer",
@@ -42,6 +45,7 @@ __all__ = [
     "Review",
     "ReviewedRow",
     "Row",
+    "RowCorrection",
     "Rules",
     "ScoresHidden",
     "Seal",
@@ -128,7 +132,6 @@ ErrorCode = Literal[
     "unknown_season",
     "unsupported_media_type",
     "would_lose_quorum",
-    "wrong_cluster",
     "wrong_type",
 ]
 Consistency = Literal["linearizable", "leader", "session", "stale"]
@@ -377,6 +380,7 @@ class Season(TypedDict):
     from_ms: int
     until_ms: int | None
     players: int
+    ranking: Literal["ordinal", "competition", "dense"]
     seal: Seal | None
 
 
@@ -396,16 +400,37 @@ class SeasonChanged(_SeasonChanged):
     season: str
 
 
+class _Ban(TypedDict, total=False):
+    reason: str
+    time_ms: int
+
+
+class Ban(_Ban):
+    keep_scores: bool
+
+
 class Hiding(TypedDict):
     reason: str
     time_ms: int
 
 
+class _DroppedScore(TypedDict, total=False):
+    display_name: str
+
+
+class DroppedScore(_DroppedScore):
+    player: str
+    score: int
+
+
 class _ReviewedRow(TypedDict, total=False):
+    ban: Ban
     display_name: str
     hiding: Hiding
     metadata: Any
+    subtraction_etag: str
     time_ms: int
+    would_drop: DroppedScore
 
 
 class ReviewedRow(_ReviewedRow):
@@ -414,6 +439,7 @@ class ReviewedRow(_ReviewedRow):
     score: int
     hidden_by: list[Literal["player", "score", "ban"]]
     etag: str
+    hiding_etag: str
     banned: bool
 
 
@@ -428,6 +454,7 @@ class Review(_Review):
     state: Literal["open", "ended", "sealed"]
     format: Literal["number", "time"]
     decimals: int
+    seal_etag: str
     rows: list[ReviewedRow]
     hidden: list[ReviewedRow]
 
@@ -452,21 +479,14 @@ class FoundPlayers(TypedDict):
     more: bool
 
 
-class _Ban(TypedDict, total=False):
-    reason: str
-    time_ms: int
-
-
-class Ban(_Ban):
-    keep_scores: bool
-
-
 class _ProfileScore(TypedDict, total=False):
     display_name: str
     hiding: Hiding
     metadata: Any
     seal_at_ms: int
+    subtraction_etag: str
     time_ms: int
+    would_drop: DroppedScore
 
 
 class ProfileScore(_ProfileScore):
@@ -481,11 +501,16 @@ class ProfileScore(_ProfileScore):
     score: int
     hidden_by: list[Literal["player", "score", "ban"]]
     etag: str
+    hiding_etag: str
 
 
 class _Profile(TypedDict, total=False):
     ban: Ban
     display_name: str
+    ban_etag: str
+    deletion_etag: str
+    hiding_etag: str
+    name_etag: str
 
 
 class Profile(_Profile):
@@ -494,6 +519,29 @@ class Profile(_Profile):
     hidden: Hiding | None
     scores: list[ProfileScore]
     next: str | None
+
+
+class _RowCorrection(TypedDict, total=False):
+    etag: str
+    remove: bool
+    score: int
+    subtract: int
+
+
+class RowCorrection(_RowCorrection):
+    season: str
+
+
+class CorrectedRow(TypedDict):
+    season: str
+    previous: int
+    score: int | None
+    rank: int | None
+
+
+class Corrected(TypedDict):
+    player: str
+    rankings: list[CorrectedRow]
 
 
 class _RemovedPlayer(TypedDict, total=False):

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use leaderboard_app_http::stream::{Head, List, ResyncReason, Row};
-use leaderboard_app_state::board::Board;
+use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::ranking::standings::{Place, Scores};
-use leaderboard_app_state::rules::{Order, Ranking, Rules};
+use leaderboard_app_state::rules::{Order, Ranking};
 use leaderboard_app_state::types::BoardId;
 use raft_grpc::{LogIndex, Timestamp};
 use serde::{Serialize, Serializer};
@@ -75,23 +75,21 @@ impl Subscription {
         state: &'a Leaderboard,
     ) -> Result<(RankingId, Scores<'a>), NotFound> {
         let board: Board<'a> = state.board(&self.board).ok_or(NotFound::Board)?;
-        let Rules { order, ranking, .. } = *board.rules();
-        let ranking = match ranking {
+        let season = self.season.as_ref().map(|name| board.season(name).ok_or(NotFound::Season));
+        let season = season.transpose()?;
+        let scores = season.map_or(board.all_time(), Season::scores);
+        let ranking = match scores.ranking() {
             Ranking::Ordinal => "ordinal",
             Ranking::Competition => "competition",
             Ranking::Dense => "dense",
         };
         let mut head =
             Head { season: "all".to_owned(), ranking: ranking.to_owned(), ..Head::default() };
-        let (season_from, scores) = match &self.season {
-            None => (None, board.all_time()),
-            Some(name) => {
-                let season = board.season(name).ok_or(NotFound::Season)?;
-                season.name().clone_into(&mut head.season);
-                (head.ended, head.sealed) = (!season.is_open(), season.seal().is_some());
-                (Some(season.from()), season.scores())
-            }
-        };
+        if let Some(season) = season {
+            season.name().clone_into(&mut head.season);
+            (head.ended, head.sealed) = (!season.is_open(), season.seal().is_some());
+        }
+        let (order, season_from) = (board.rules().order, season.map(Season::from));
         Ok((RankingId { created: board.created(), order, season_from, head }, scores))
     }
 }

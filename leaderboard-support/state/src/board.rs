@@ -13,7 +13,7 @@ use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::arc_allocation_size;
 use crate::ranking::names::{NameLookup, Names};
 use crate::ranking::recent_changes::RecentChanges;
-use crate::ranking::standings::{Place, RankingScope, Scores, Standings};
+use crate::ranking::standings::{Place, RankingScope, Row, Scores, Standings};
 use crate::reply::Receipt;
 use crate::rules::{Operator, Order, Rules, RulesChange};
 use crate::types::{BoardId, Score};
@@ -21,8 +21,10 @@ use crate::version::Version;
 use crate::zone::Zone;
 
 mod correct;
+mod false_score;
 mod hide;
 mod lifecycle;
+mod ranking;
 mod season;
 mod set_time;
 
@@ -177,6 +179,7 @@ impl BoardState {
             };
             codec::with_stack_buffer(put, |bytes| digest.add(bytes));
         }
+        self.add_own_rankings(&mut digest);
         // The board of the first version adds nothing here, because its digest must stay the same.
         let basic = RulesChange::basic_diff_from_default(&self.rules);
         if self.created != LogIndex::default()
@@ -329,7 +332,9 @@ impl BoardState {
         if self.is_default_board() && (!same_order || rules.capacity.is_some()) {
             return Err(Refusal::BoardOfVotes);
         }
-        if !same_order && self.all_rankings().any(Standings::has_rows) {
+        let switches = by.cluster.switches_ranking() && self.rules.switches_ranking_to(&rules);
+        let begins_anew = !same_order && !switches;
+        if begins_anew && self.all_rankings().any(Standings::has_rows) {
             return Err(Refusal::BoardNotEmpty);
         }
         let new_name = rules.season.as_ref().filter(|_| rules.season != self.rules.season);
@@ -348,8 +353,11 @@ impl BoardState {
         if version.extends_boards() {
             self.version = Version::V5;
         }
+        if switches {
+            self.switch_ranking(by);
+        }
         let merged = self.follow_calendar(&before, names, by);
-        if !same_order {
+        if begins_anew {
             let empty = Self::new(self.id.clone(), self.rules.clone(), self.created);
             let effects = std::mem::take(&mut self.effects);
             *self = Self { effects, version: self.version, ..empty };
@@ -468,6 +476,19 @@ impl<'a> Board<'a> {
     #[must_use]
     pub fn seal_time(self, season: Season<'_>) -> Option<Timestamp> {
         season.state.auto_seal_time(&self.state.rules)
+    }
+
+    /// The row that a full ranking would lose if this player's hidden row returned, perhaps that row.
+    #[must_use]
+    pub fn dropped_by_return(self, season: Option<Season<'a>>, player: &str) -> Option<Row<'a>> {
+        let scores = season.map_or(self.all_time(), Season::scores);
+        let capacity = self.rules().capacity.filter(|_| season.is_none_or(Season::is_open))?;
+        let own = scores.any_row_of(player).filter(|it| it.hidden_by.any())?;
+        if scores.len() < capacity.get() {
+            return None;
+        }
+        let is_last = scores.position_of(own.place).0 == scores.len();
+        if is_last { Some(own) } else { scores.rows_at(scores.len() - 1).next() }
     }
 
     /// The digest of all display names, which the rows of any board may show.

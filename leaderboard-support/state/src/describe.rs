@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use serde_json::{Map, Value, json};
 
 use crate::board::{Board, SeasonAction};
+use crate::correction::{RowChange, RowCorrection};
 use crate::leaderboard::Leaderboard;
 use crate::log::command::{ALL_TIME_ONLY, Action, Command, RestoreStep};
 use crate::log::response::Response;
@@ -125,6 +126,15 @@ pub fn describe(
             format!("set the time of the boards back to {}", format_timestamp(now.0))
         }
         (Action::Note { text }, Ok(_)) => (*text).to_owned(),
+        (Action::CorrectRows { player, rows, .. }, Ok(_)) => {
+            let parts = rows.iter().zip(response.outcomes.as_slice());
+            let parts = parts.filter_map(|(row, outcome)| describe_row(board, row, *outcome));
+            format!(
+                "corrected the score of {}: {}",
+                quote(player),
+                Vec::from_iter(parts).join(", ")
+            )
+        }
         (action, outcome) => describe_moderation(board, action, outcome)?,
     };
     let discarded = response.effects.iter().flat_map(|it| &it.discarded);
@@ -139,22 +149,41 @@ pub fn describe_automatic_seal(season: &str) -> String {
     format!("sealed the season {} automatically", quote(season))
 }
 
+fn within(season: Option<&str>) -> String {
+    match season {
+        None => String::new(),
+        Some(ALL_TIME_ONLY) => " in the ranking of all time".to_owned(),
+        Some(season) => format!(" in the season {}", quote(season)),
+    }
+}
+
+fn describe_row(
+    board: Option<Board<'_>>,
+    row: &RowCorrection<'_>,
+    outcome: Outcome,
+) -> Option<String> {
+    let Ok(Applied::Improved(receipt) | Applied::NotImproved(receipt)) = outcome else {
+        return None;
+    };
+    let [from, to] = [receipt.previous?, receipt.score].map(|it| format_score(board, it));
+    let place = within(Some(row.season));
+    Some(match row.change {
+        RowChange::Remove => format!("removed {from}{place}"),
+        RowChange::Replace(_) | RowChange::Subtract(_) => format!("from {from} to {to}{place}"),
+    })
+}
+
 fn describe_moderation(
     board: Option<Board<'_>>,
     action: &Action<'_>,
     outcome: Outcome,
 ) -> Option<String> {
     let (player, boards) = (quote(action.player()?), |count| pluralize(count, "board"));
-    let within = |season: &Option<&str>| match *season {
-        None => String::new(),
-        Some(ALL_TIME_ONLY) => " in the ranking of all time".to_owned(),
-        Some(season) => format!(" in the season {}", quote(season)),
-    };
     Some(match (action, outcome) {
         (Action::SetScore { season, .. }, Ok(Applied::Improved(it) | Applied::NotImproved(it))) => {
             let from = it.previous.map(|it| format!(" from {}", format_score(board, it)));
             let (from, to) = (from.unwrap_or_default(), format_score(board, it.score));
-            format!("set the score of {player}{from} to {to}{}", within(season))
+            format!("set the score of {player}{from} to {to}{}", within(*season))
         }
         (Action::RemoveFromSeason { season, .. }, Ok(_)) => {
             format!("removed {player} from the season {}", quote(season))
@@ -179,10 +208,10 @@ fn describe_moderation(
         (Action::HidePlayer { reason, .. }, Ok(_)) => format!("hid {player}: {reason:?}"),
         (Action::UnhidePlayer { .. }, Ok(_)) => format!("unhid {player}"),
         (Action::HideScores { season, reason, .. }, Ok(Applied::HidingChanged(count))) => {
-            format!("hid {} of {player}{}: {reason:?}", pluralize(count, "score"), within(season))
+            format!("hid {} of {player}{}: {reason:?}", pluralize(count, "score"), within(*season))
         }
         (Action::UnhideScores { season, .. }, Ok(Applied::HidingChanged(count))) => {
-            format!("unhid {} of {player}{}", pluralize(count, "score"), within(season))
+            format!("unhid {} of {player}{}", pluralize(count, "score"), within(*season))
         }
         (Action::SetDisplayName { name, .. }, Ok(Applied::DisplayNameSet(true))) => match name {
             Some(name) => format!("set the display name of {player} to {name:?}"),

@@ -50,6 +50,7 @@ impl Leaderboard {
         let boards = names.memory_bytes()
             + boards.memory_bytes()
             + self.stagings.values().map(Staging::memory_bytes).sum::<usize>()
+            + self.revisions.memory_bytes()
             + self.sanctions_bytes();
         let large_keys = self.keys().batches().large_batch_bytes() as u64;
         Footprint { boards: boards as u64, keys: self.keys().memory_bytes() as u64, large_keys }

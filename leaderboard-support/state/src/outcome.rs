@@ -53,7 +53,7 @@ pub enum Refusal {
     TooManyBoards,
     /// The board `default` cannot be deleted, and ranks votes in one way.
     BoardOfVotes,
-    /// Operator, order and ranking cannot change while the board has scores.
+    /// Operator and order cannot change while the board has scores, nor can dense ranks come or go.
     BoardNotEmpty,
     /// The rules are not valid.
     InvalidRules,

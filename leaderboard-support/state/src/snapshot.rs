@@ -104,7 +104,13 @@
 //! |---|---|
 //! | 8, 8 | after the timeline: index and time of the [`ErasureMark`] |
 //!
-//! Version 10 is version 9. A node writes it once the log has raised the version of commands to 10.
+//! Version 10 is version 9 with the following. A node writes it once the log has raised the version of commands to 10.
+//!
+//! | bytes | version 10 |
+//! |---|---|
+//! | 1 | *season*: 2 in place of the 1 for its seal, if it has ordinal ranks and its board competition ranks, or the reverse |
+//! | 8 | after the restores: how many slots of `revisions.rs` follow, ascending |
+//! | number, 8 | *slot*: its number, and the index of the last entry about it |
 //!
 //! Version 1 had no rules, no seasons and no metadata: a board had its name and one ranking.
 //!
@@ -133,6 +139,7 @@ use crate::leaderboard::Leaderboard;
 use crate::ranking::names::NameStore;
 use crate::ranking::ordered_index::OrderedIndex;
 use crate::ranking::standings::Standings;
+use crate::revisions::{self, Revisions};
 use crate::rules::RulesChange;
 use crate::staging::Stagings;
 use crate::version::Version;
@@ -159,7 +166,7 @@ const VERSION_7: u8 = 7;
 const VERSION_8: u8 = 8;
 /// The version with the mark of the last erasure.
 const VERSION_9: u8 = 9;
-/// With commands of version 10.
+/// The version with revisions, and with a sealed season's own ranking.
 const VERSION_10: u8 = 10;
 /// The first version, which is still readable.
 const VERSION_1: u8 = 1;
@@ -190,6 +197,7 @@ pub struct Captured {
     timeline: Timeline,
     erasure_mark: Option<ErasureMark>,
     stagings: Stagings,
+    revisions: Revisions,
     digest: Digest,
 }
 
@@ -214,6 +222,7 @@ impl Leaderboard {
             timeline: self.keys().timeline().clone(),
             erasure_mark: self.erasure_mark(),
             stagings: self.stagings.clone(),
+            revisions: self.revisions.clone(),
             digest: self.digest(),
         }
     }
@@ -295,6 +304,12 @@ impl Captured {
         }
         if version >= VERSION_7 {
             self.write_stagings(version, &mut out)?;
+        }
+        if version >= VERSION_10 {
+            put_element_count(out.buffer()?, self.revisions.iter().len());
+            for (slot, index) in self.revisions.iter() {
+                revisions::put_slot(out.buffer()?, slot, index);
+            }
         }
         out.buffer()?.extend_from_slice(&self.digest.get().to_le_bytes());
         out.finish()
@@ -425,7 +440,7 @@ fn write_board(
         head.put_u8(kind);
         head.put_u64_le(until.0);
         if version >= VERSION_5 {
-            head.put_u8(season.seal.is_some().into());
+            head.put_u8(u8::from(season.seal.is_some()) + u8::from(board.has_own_ranking(season)));
         }
         if let Some(seal) = season.seal {
             head.put_u64_le(seal.index.0);

@@ -137,11 +137,12 @@ impl Staging {
         name: &str,
         part: &[u8],
         names: &mut Names,
+        cluster: Version,
     ) -> Result<(), DecodeError> {
         const UNFIT: DecodeError = DecodeError::Damaged("the part does not fit the board");
         self.parts += 1;
         let Some(board) = &mut self.board else {
-            let board = self.board.insert(BoardState::decode_outline(part)?);
+            let board = self.board.insert(BoardState::decode_outline(part, cluster)?);
             // It stays if it can be of this log: the keys of an import derive from it, and the board has its rows.
             board.created = board.created.min(self.id);
             return if board.id.as_str() == name { Ok(()) } else { Err(UNFIT) };

@@ -2,6 +2,7 @@
 
 pub(crate) mod bench;
 pub(crate) mod boards;
+mod condition;
 pub(crate) mod export;
 pub(crate) mod import;
 pub(crate) mod input;

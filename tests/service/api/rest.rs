@@ -6,6 +6,7 @@ mod bad_input;
 mod boards;
 mod certificates;
 mod cluster;
+mod conditions;
 mod consistency;
 mod events;
 mod import_export;

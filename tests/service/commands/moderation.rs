@@ -156,6 +156,56 @@ fn display_name_in_place_of_id_is_refused_with_ids() {
 }
 
 #[test]
+fn false_score_goes_from_rankings_that_show_it() {
+    let desk = Desk::start();
+    desk.moderator("players ban u1");
+    let correct = "players correct laps u1 --from 0:09.000";
+    if !terminal::is_missing() {
+        let asked = desk.on_terminal(&format!("{correct} --to 1:15.000"), "no\n", 1);
+        assert_in_order(&asked, &["all", "0:09.000", "1:15.000", "spring", "u1 stays as it is"]);
+    }
+    let removed = desk.moderator(&format!("{correct} --remove --season current"));
+    assert_in_order(&removed, &["spring", "0:09.000", "removed"]);
+    assert_eq!(
+        desk.json(&format!("{correct} --to 1:15.000"))["rankings"],
+        json!([{ "season": "all", "previous": 9000, "score": 75_000, "rank": 3 }])
+    );
+    assert!(desk.refused(&format!("{correct} --remove")).contains("no score of 0:09.000"));
+
+    desk.admin("boards create coins --operator sum");
+    desk.admin("submit coins u2 1125");
+    let subtract = "players correct coins u2 --subtract 1000";
+    desk.run(&desk.moderator_key, subtract, 2);
+    assert_eq!(desk.json(&format!("{subtract} --season all"))["rankings"][0]["score"], 125);
+}
+
+#[test]
+fn change_with_if_match_fails_once_facts_have_changed() {
+    let desk = Desk::start();
+    for (change, tag) in [
+        ("name u1 Ken", "name_etag"),
+        ("hide u1 --reason why", "hiding_etag"),
+        ("unhide u1", "hiding_etag"),
+        ("ban u1", "ban_etag"),
+        ("unban u1", "ban_etag"),
+    ] {
+        let profile = desk.json("players show u1");
+        let words = format!("players {change} --if-match {}", profile[tag].as_str().unwrap());
+        desk.moderator(&words);
+        assert!(desk.refused(&words).contains("has changed"), "{change}");
+    }
+    desk.admin("seasons end laps spring");
+    let seal = || {
+        let review = desk.json("seasons review laps spring");
+        format!("seasons seal laps spring --if-match {}", review["seal_etag"].as_str().unwrap())
+    };
+    let stale = seal();
+    desk.moderator("players ban u1");
+    desk.run(&desk.admin_key, &stale, 1);
+    desk.admin(&seal());
+}
+
+#[test]
 #[ignore = "slow: left to the gate"]
 fn hiding_tells_effect_on_later_scores_by_operator() {
     let desk = Desk::start();
@@ -170,7 +220,7 @@ fn hiding_tells_effect_on_later_scores_by_operator() {
         desk.admin(&format!("submit {operator} ann 5"));
         let told = desk.moderator(&format!("players hide ann --board {operator} --reason x"));
         match effect {
-            Some(effect) => assert_in_order(&told, &[effect, "players set"]),
+            Some(effect) => assert_in_order(&told, &[effect, "players correct"]),
             None => assert_eq!(told, "ann is hidden in 1 ranking of latest\n"),
         }
     }

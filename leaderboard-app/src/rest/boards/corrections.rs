@@ -19,6 +19,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
+use super::false_score::explain_bounds;
 use super::names;
 use super::scores::{ParsedScore, Receipt};
 use super::view::{ALL, find_season, with_season_param};
@@ -68,7 +69,15 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
     let score = sent.to_submission();
     let action = Action::SetScore { board: board.as_str(), season, score, keeps_metadata };
     let decided = writing.propose_with_veto(&api, action, veto).await?;
-    Ok(decided.respond(&sent.receipt_or_problem(&decided, &board)?))
+    let receipt = sent.receipt_or_problem(&decided, &board);
+    match (receipt, decided.response.outcome()) {
+        (Ok(receipt), _) => Ok(decided.respond(&receipt)),
+        (Err(problem), Err(Refusal::PlayerBanned)) => Err(problem.append_detail(
+            "To correct a score that the ban keeps, POST to this player's `corrections`, or use \
+             `leaderboard players correct`.",
+        )),
+        (Err(problem), _) => Err(explain_bounds(&api, &writing, &decided, &board, problem).await),
+    }
 }
 
 /// The digest of the player's score in this ranking, if that is the `expected` one, or none as expected.

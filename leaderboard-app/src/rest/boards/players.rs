@@ -141,7 +141,7 @@ fn rank_within_group<'a>(view: RankingView<'a>, mut rows: Vec<Row<'a>>) -> Vec<A
     let (mut last, mut rank) = (None, 0);
     let among = |(before, row): (u64, Row<'a>)| {
         let shares = last.replace(row.place.score) == Some(row.place.score);
-        rank = match rules.ranking {
+        rank = match view.scores.ranking() {
             Ranking::Competition | Ranking::Dense if shares => rank,
             Ranking::Ordinal | Ranking::Competition => before + 1,
             Ranking::Dense => rank + 1,

@@ -6,10 +6,11 @@ use http::StatusCode;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_state::board::{Board, Season};
+use leaderboard_app_state::board::Season;
 use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::leaderboard::facts::RankingOf;
 use leaderboard_app_state::outcome::Refusal;
-use leaderboard_app_state::ranking::standings::{Row, Scores};
+use leaderboard_app_state::ranking::standings::Row;
 use leaderboard_app_state::rules::ScoreFormat;
 use percent_encoding::utf8_percent_encode;
 use schemars::JsonSchema;
@@ -22,7 +23,7 @@ use super::names;
 use super::ranges::PLAIN;
 use super::view::{ALL, Head, RowJson, find_season, with_season_param};
 use crate::rest::common::api::Api;
-use crate::rest::common::etag::score_etag;
+use crate::rest::common::etag::{facts_etag, score_etag};
 use crate::rest::common::params::Params;
 use crate::rest::common::path;
 use crate::rest::common::problem::{Code, Problem};
@@ -58,8 +59,8 @@ struct RankingJson<'a> {
 }
 
 impl<'a> RankingJson<'a> {
-    fn new(board: Board<'a>, season: Option<Season<'a>>) -> Self {
-        let of = scores_of(board, season).len();
+    fn new(ranking @ RankingOf { board, season }: RankingOf<'a>) -> Self {
+        let of = ranking.scores().len();
         Self {
             head: Head { board: board.id().as_str(), season: season.map_or(ALL, Season::name), of },
             state: match season {
@@ -74,16 +75,21 @@ impl<'a> RankingJson<'a> {
     }
 }
 
-fn scores_of<'a>(board: Board<'a>, season: Option<Season<'a>>) -> Scores<'a> {
-    season.map_or(board.all_time(), Season::scores)
-}
-
 #[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 enum HiddenBy {
     Player,
     Score,
     Ban,
+}
+
+/// A score that a full ranking would lose.
+#[derive(Serialize, JsonSchema)]
+struct DroppedScore<'a> {
+    player: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    display_name: Option<&'a str>,
+    score: i64,
 }
 
 /// A row as a moderator sees it. A hidden one has the rank that it would get.
@@ -96,13 +102,21 @@ struct ModeratedRow<'a> {
     /// Why the score is hidden. In a review, otherwise why its player is.
     #[serde(skip_serializing_if = "Option::is_none")]
     hiding: Option<HidingJson>,
-    /// For the `If-Match` of a correction. It changes only with this score.
+    /// The score that would be deleted if this hidden row returned now. It may be this one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    would_drop: Option<DroppedScore<'a>>,
+    /// The condition for a correction. It changes only with this score.
     etag: String,
+    /// The condition for hiding or unhiding this row.
+    hiding_etag: String,
+    /// On a board that sums, the condition for a subtraction. The player's new points leave it as it is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    subtraction_etag: Option<String>,
 }
 
 impl<'a> ModeratedRow<'a> {
-    fn new(scores: Scores<'_>, record: Row<'a>) -> Self {
-        let by = &record.hidden_by;
+    fn new(state: &Leaderboard, ranking: RankingOf<'a>, record: Row<'a>) -> Self {
+        let (by, player) = (&record.hidden_by, record.player);
         let causes = [
             (by.player, HiddenBy::Player),
             (by.score.is_some(), HiddenBy::Score),
@@ -114,7 +128,16 @@ impl<'a> ModeratedRow<'a> {
                 .filter_map(|(holds, cause)| holds.then_some(cause))
                 .collect(),
             hiding: by.score.as_ref().map(HidingJson::from),
-            etag: score_etag(scores.score_digest(record.player)),
+            would_drop: ranking.board.dropped_by_return(ranking.season, player).map(|it| {
+                DroppedScore {
+                    player: it.player,
+                    display_name: it.display_name,
+                    score: it.place.score.get(),
+                }
+            }),
+            etag: score_etag(ranking.scores().score_digest(player)),
+            hiding_etag: facts_etag(state.facts().score_hiding(ranking, player)),
+            subtraction_etag: state.facts().subtraction(ranking, player).map(facts_etag),
             row: record.into(),
         }
     }
@@ -128,6 +151,32 @@ struct ProfileScore<'a> {
     row: ModeratedRow<'a>,
 }
 
+/// The conditions for decisions about a player. Of several pages, take those of the first.
+#[derive(Serialize, JsonSchema)]
+#[expect(clippy::struct_field_names, reason = "they stand among the fields of a profile")]
+struct PlayerTags {
+    /// For a ban that keeps the scores, and for lifting a ban.
+    ban_etag: String,
+    /// For a ban that deletes the scores.
+    deletion_etag: String,
+    /// For hiding or unhiding the player.
+    hiding_etag: String,
+    /// For setting or removing the display name.
+    name_etag: String,
+}
+
+impl PlayerTags {
+    fn new(state: &Leaderboard, player: &str) -> Self {
+        let facts = state.facts();
+        Self {
+            ban_etag: facts_etag(facts.ban(player)),
+            deletion_etag: facts_etag(facts.deletion(player)),
+            hiding_etag: facts_etag(facts.hiding(player)),
+            name_etag: facts_etag(facts.name(player)),
+        }
+    }
+}
+
 /// A player on all boards.
 #[derive(Serialize, JsonSchema)]
 struct Profile<'a> {
@@ -138,6 +187,8 @@ struct Profile<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     ban: Option<BanJson<'a>>,
     hidden: Option<HidingJson>,
+    #[serde(flatten)]
+    tags: PlayerTags,
     /// By board: all time, the open seasons, then the ended ones, the most recent first.
     scores: Vec<ProfileScore<'a>>,
     /// The address of the next page, relative to that of this one; `null` on the last page.
@@ -164,8 +215,9 @@ pub(super) async fn get_profile(api: Arc<Api>, mut request: Request) -> Result<R
                 continue;
             }
             scores.extend(board.rankings().filter_map(|(season, scores)| {
-                let row = ModeratedRow::new(scores, finder.find(scores)?);
-                Some(ProfileScore { ranking: RankingJson::new(board, season), row })
+                let ranking = RankingOf { board, season };
+                let row = ModeratedRow::new(state, ranking, finder.find(scores)?);
+                Some(ProfileScore { ranking: RankingJson::new(ranking), row })
             }));
         }
         if scores.is_empty() && !state.has_player(&id) {
@@ -184,6 +236,7 @@ pub(super) async fn get_profile(api: Arc<Api>, mut request: Request) -> Result<R
             banned,
             ban: state.ban_of(player).map(BanJson::from),
             hidden,
+            tags: PlayerTags::new(state, player),
             scores,
             next,
         }))
@@ -196,6 +249,8 @@ struct ReviewedRow<'a> {
     #[serde(flatten)]
     row: ModeratedRow<'a>,
     banned: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ban: Option<BanJson<'a>>,
 }
 
 /// The top of a ranking as a seal would fix it, and the best rows that it would leave out.
@@ -203,6 +258,8 @@ struct ReviewedRow<'a> {
 struct Review<'a> {
     #[serde(flatten)]
     ranking: RankingJson<'a>,
+    /// The condition for a seal. It covers the first 100 ranked rows, and the first 100 hidden ones.
+    seal_etag: String,
     rows: Vec<ReviewedRow<'a>>,
     hidden: Vec<ReviewedRow<'a>>,
 }
@@ -218,21 +275,28 @@ pub(super) async fn review(api: Arc<Api>, request: Request) -> Result<Response, 
         let board =
             state.board(&id).ok_or_else(|| refusal_to_problem(Refusal::UnknownBoard, &id))?;
         let season = season.map(|name| find_season(board, &name)).transpose()?;
-        let scores = scores_of(board, season);
-        let rows =
-            scores.rows_at(0).take(count).map(|it| reviewed_row(state, scores, it)).collect();
-        let hidden =
-            scores.hidden_rows().take(count).map(|it| reviewed_row(state, scores, it)).collect();
-        Ok(json(&Review { ranking: RankingJson::new(board, season), rows, hidden }))
+        let ranking = RankingOf { board, season };
+        let reviewed = |row| reviewed_row(state, ranking, row);
+        Ok(json(&Review {
+            ranking: RankingJson::new(ranking),
+            seal_etag: facts_etag(state.facts().seal(ranking)),
+            rows: ranking.scores().rows_at(0).take(count).map(reviewed).collect(),
+            hidden: ranking.scores().hidden_rows().take(count).map(reviewed).collect(),
+        }))
     };
     reading.read_all(&api, look).await
 }
 
-fn reviewed_row<'a>(state: &Leaderboard, scores: Scores<'_>, record: Row<'a>) -> ReviewedRow<'a> {
+fn reviewed_row<'a>(
+    state: &'a Leaderboard,
+    ranking: RankingOf<'a>,
+    record: Row<'a>,
+) -> ReviewedRow<'a> {
     let of_player = state.hiding_of(record.player).filter(|_| record.hidden_by.player);
-    let (banned, mut row) = (state.is_banned(record.player), ModeratedRow::new(scores, record));
+    let ban = state.ban_of(record.player).map(BanJson::from);
+    let mut row = ModeratedRow::new(state, ranking, record);
     row.hiding = row.hiding.or(of_player.map(HidingJson::from));
-    ReviewedRow { row, banned }
+    ReviewedRow { row, banned: ban.is_some(), ban }
 }
 
 pub(super) fn add_to_openapi(document: &mut Document) {
@@ -247,7 +311,10 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         row: RowJson::EXAMPLE,
         hidden_by: Vec::new(),
         hiding: None,
+        would_drop: None,
         etag: score_etag(Default::default()),
+        hiding_etag: facts_etag(Default::default()),
+        subtraction_etag: None,
     };
     let scores = vec![ProfileScore { ranking: ranking(), row: row() }];
     let profile = Profile {
@@ -256,6 +323,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         banned: false,
         ban: None,
         hidden: None,
+        tags: PlayerTags::new(&Leaderboard::default(), "alice"),
         scores,
         next: None,
     };
@@ -267,7 +335,8 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .finish();
     let review = Review {
         ranking: ranking(),
-        rows: vec![ReviewedRow { row: row(), banned: false }],
+        seal_etag: facts_etag(Default::default()),
+        rows: vec![ReviewedRow { row: row(), banned: false, ban: None }],
         hidden: Vec::new(),
     };
     with_season_param(document.operation(

@@ -10,6 +10,7 @@ use leaderboard_app_state::board::{Board, Season, SeasonAction, SeasonKind};
 use leaderboard_app_state::calendar::Window;
 use leaderboard_app_state::log::command::Action;
 use leaderboard_app_state::outcome::Refusal;
+use leaderboard_app_state::rules::Ranking;
 use raft_grpc::Timestamp;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -39,6 +40,8 @@ struct SeasonJson<'a> {
     until_ms: Option<u64>,
     /// The number of players in the season.
     players: u64,
+    /// How equal scores are ranked: as on the board, or as at the season's seal.
+    ranking: Ranking,
     /// Set once the ranks are final.
     seal: Option<SealJson>,
 }
@@ -63,6 +66,7 @@ impl<'a> From<Season<'a>> for SeasonJson<'a> {
             // The calendar's last season never ends.
             until_ms: season.until().filter(|until| *until < Timestamp(u64::MAX)).map(|it| it.0),
             players: season.scores().len(),
+            ranking: season.scores().ranking(),
             seal: season
                 .seal()
                 .map(|seal| SealJson { index: seal.index.0, digest: seal.digest.to_string() }),
@@ -219,6 +223,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         from_ms: 1_765_756_800_000,
         until_ms: Some(1_766_361_600_000),
         players: 3,
+        ranking: Ranking::Ordinal,
         seal: None,
     };
     document

@@ -1,4 +1,4 @@
-//! The entity tags of boards, and the conditions of changes that name them.
+//! The entity tags of boards and of a moderator's facts, and the conditions of changes that name them.
 
 use http::header::IF_MATCH;
 use http::{HeaderMap, HeaderValue};
@@ -11,6 +11,9 @@ use leaderboard_app_state::log::condition::{Condition, DIGESTS_MAX};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::problem::{Code, Problem};
+
+/// The part of a tag before the digest of facts. A node that does not know it finds no match.
+const FACTS_FORM: &str = "f-";
 
 /// All that a response depends on besides its request. It is the same on all nodes, and both the
 /// `ETag` and the version of a cached page.
@@ -66,6 +69,16 @@ pub(crate) fn score_etag(digest: Digest) -> String {
     format!("\"{FORM}{digest}\"")
 }
 
+/// The tag of the facts on which a decision rests.
+pub(crate) fn facts_etag(digest: Digest) -> String {
+    format!("\"{FACTS_FORM}{digest}\"")
+}
+
+/// The digest in the tag of a score, or of facts.
+pub(crate) fn parse_row_etag(tag: &str) -> Option<Digest> {
+    parse_digest(tag).or_else(|| parse_facts(tag))
+}
+
 /// The state in which the client wants a change, from the tags in `If-Match`. Weak tags, and those
 /// that no node has made, match no state (RFC 9110 §13.1.1).
 pub(crate) fn parse_if_match(headers: &HeaderMap) -> Result<Condition, Problem> {
@@ -76,6 +89,12 @@ pub(crate) fn parse_if_match(headers: &HeaderMap) -> Result<Condition, Problem> 
     let tags: Vec<&str> = lists.flat_map(|list| list.split(',')).map(str::trim).collect();
     if tags.contains(&"*") {
         return Ok(Condition::Exists);
+    }
+    if let Some(digest) = tags.iter().copied().find_map(parse_facts) {
+        let detail =
+            "The tag of a ban, a hiding, a name or a seal must be the only one in If-Match.";
+        let error = || Problem::client_error(Code::InvalidHeader, detail);
+        return (tags.len() == 1).then_some(Condition::Facts(digest)).ok_or_else(error);
     }
     let digests: Vec<_> = tags.into_iter().filter_map(parse_digest).collect();
     if digests.len() > DIGESTS_MAX {
@@ -93,7 +112,14 @@ fn parse_digest(tag: &str) -> Option<Digest> {
         .split_once('-')
         .filter(|(form, _)| ["2", "3"].contains(form))?
         .1;
-    let digits = digits.split_once('-').map_or(digits, |(state, _rest)| state);
+    parse_digits(digits.split_once('-').map_or(digits, |(state, _rest)| state))
+}
+
+fn parse_facts(tag: &str) -> Option<Digest> {
+    parse_digits(tag.strip_prefix('"')?.strip_suffix('"')?.strip_prefix(FACTS_FORM)?)
+}
+
+fn parse_digits(digits: &str) -> Option<Digest> {
     let number = u128::from_str_radix(digits, 16).ok()?;
     // Only this spelling of the number is a tag.
     Some(Digest::of(number)).filter(|digest| digest.to_string() == digits)
@@ -117,7 +143,9 @@ mod tests {
         let both = Condition::OneOf(vec![one, two]);
         assert_eq!(condition(&[&format!("{first} , {second}")]), both);
         assert_eq!(condition(&[&first, &second]), both);
+        assert_eq!(condition(&[&facts_etag(two)]), Condition::Facts(two));
         for other in [
+            &format!("W/{}", facts_etag(two)),
             "",
             "\"wrong\"",
             &format!("W/{first}"),

@@ -80,7 +80,8 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
         ),
         R::BoardNotEmpty => (
             Code::BoardNotEmpty,
-            "`operator`, `order` and `ranking` can only change while the board has no scores.",
+            "`operator` and `order` can only change while the board has no scores. So can `ranking`, \
+             except between `ordinal` and `competition` once all nodes are upgraded.",
         ),
         R::InvalidRules => (
             Code::InvalidRules,

@@ -183,6 +183,17 @@ impl WriteOptions {
         Ok(version.map_err(Problem::from_read_before_write)?.has_omissions())
     }
 
+    /// Refuses a command that the cluster's version cannot carry. It is never made without its condition.
+    async fn check_has_facts(&self, api: &Api) -> Result<(), Problem> {
+        let version = api.command_version.current(self.deadline.remaining()).await;
+        if version.map_err(Problem::from_read_before_write)?.has_facts() {
+            return Ok(());
+        }
+        let detail = "Until all nodes are upgraded, the cluster can neither check this condition nor \
+            correct several rankings at once. Finish the upgrade, and try again.";
+        Err(Problem::client_error(Code::NodesDiffer, detail))
+    }
+
     /// This node's state, however old, for a check before the change is proposed.
     pub(crate) async fn read_stale<'a>(
         &self,
@@ -248,6 +259,9 @@ impl WriteOptions {
         let mut command = self.command(action);
         command.veto = veto.as_ref().map(|it| it.refusal);
         command.claimed_name = claimed_name.as_deref();
+        if command.needs_facts() {
+            Box::pin(self.check_has_facts(api)).await?;
+        }
         let pass = match command.visits_all_boards() {
             true => Some(Box::pin(api.pacing.admit_visit(self.deadline)).await?),
             false => None,

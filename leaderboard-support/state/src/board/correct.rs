@@ -205,7 +205,7 @@ impl BoardState {
 }
 
 /// Drops the history of an ended season again: nobody follows it.
-fn drop_history_if_ended(standings: &mut Standings, is_open: bool) {
+pub(super) fn drop_history_if_ended(standings: &mut Standings, is_open: bool) {
     if !is_open {
         standings.drop_history();
     }

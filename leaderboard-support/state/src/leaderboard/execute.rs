@@ -12,7 +12,7 @@ use crate::hiding::HiddenPlayers;
 use crate::log::command::{ALL_TIME_ONLY, Action, Presence};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Outcome, Refusal};
-use crate::ranking::names::{DisplayName, Names};
+use crate::ranking::names::Names;
 use crate::ranking::standings::Standings;
 use crate::rules::{Rules, RulesChange};
 use crate::types::BoardId;
@@ -69,6 +69,9 @@ impl Leaderboard {
             Action::RemovePlayer { board, player } => {
                 self.remove_player(board, player, version, by)
             }
+            Action::CorrectRows { board, player, ref rows } => {
+                return self.correct_rows(board, player, rows, by);
+            }
             Action::RemoveFromSeason { board, season, player } => {
                 self.board_for_write(board, by).and_then(|(board, names, _)| {
                     board.remove_from_season(season, names.number_of(player), player, by)
@@ -87,10 +90,7 @@ impl Leaderboard {
             Action::UnhideScores { board, season, player } => {
                 self.hide_scores((board, season), player, None, by)
             }
-            Action::SetDisplayName { player, name } => {
-                let name = name.map(|text| DisplayName { text, is_claim: false });
-                Ok(Applied::DisplayNameSet(self.set_display_name(player, name, by)))
-            }
+            Action::SetDisplayName { player, name } => Ok(self.name_player(player, name, by)),
             Action::Turn => self.turn(by),
             Action::SetTime { .. } => {
                 self.move_seasons(by, |board, names| board.set_time(names, by))
@@ -105,6 +105,11 @@ impl Leaderboard {
             Action::Note { .. } => Ok(Applied::Done),
             Action::Restore { board, step } => self.restore_board(board, step, by),
         };
+        self.note_removal(action, outcome, by);
+        Outcomes::Single(outcome)
+    }
+
+    fn note_removal(&mut self, action: &Action<'_>, outcome: Outcome, by: ApplyContext) {
         if let Ok(Applied::PlayerRemoved(_) | Applied::PlayerRenamed(_) | Applied::Banned(_)) =
             outcome
         {
@@ -116,7 +121,6 @@ impl Leaderboard {
             (self.last_removal, self.last_erasure) = (by.index, by.index);
             self.mark_erasure(by);
         }
-        Outcomes::Single(outcome)
     }
 
     fn mark_erasure(&mut self, by: ApplyContext) {

@@ -102,7 +102,9 @@ fn footprint_counts_each_board_and_each_sanction() {
     cluster.apply(Action::plain_ban("stranger")).unwrap();
     let ban = cluster.state.sanctions_bytes();
     assert!(ban > "stranger".len(), "{ban}");
-    assert_eq!(cluster.state.footprint().boards, expected + ban as u64);
+    let revision = cluster.state.revisions.memory_bytes();
+    assert!(revision > 0);
+    assert_eq!(cluster.state.footprint().boards, expected + (ban + revision) as u64);
 }
 
 #[test]

@@ -1,11 +1,14 @@
-//! The effect of bans, and of hiding players and scores.
+//! The effect of a moderator's decisions: bans, hidings, names, and corrections of a false score.
 
 use super::Leaderboard;
 use crate::bans::Ban;
 use crate::board::{ApplyContext, Rankings};
+use crate::correction::{RowChange, RowCorrection};
 use crate::hiding::{HiddenBy, Hiding};
 use crate::log::command::ALL_TIME_ONLY;
+use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Outcome, Refusal};
+use crate::ranking::names::DisplayName;
 
 impl Leaderboard {
     pub(super) fn ban(
@@ -87,6 +90,40 @@ impl Leaderboard {
             (0, Some(_)) => Err(Refusal::UnknownPlayer),
             (0, None) => Err(Refusal::NotHidden),
             _ => Ok(Applied::HidingChanged(rows)),
+        }
+    }
+
+    pub(super) fn name_player(
+        &mut self,
+        player: &str,
+        name: Option<&str>,
+        by: ApplyContext,
+    ) -> Applied {
+        let name = name.map(|text| DisplayName { text, is_claim: false });
+        Applied::DisplayNameSet(self.set_display_name(player, name, by))
+    }
+
+    pub(super) fn correct_rows(
+        &mut self,
+        board: &str,
+        player: &str,
+        rows: &[RowCorrection<'_>],
+        by: ApplyContext,
+    ) -> Outcomes {
+        let board = self.board_for_write(board, by);
+        let outcomes =
+            match board.and_then(|(it, names, _)| it.correct_rows(names, player, rows, by)) {
+                Ok(outcomes) => outcomes,
+                Err(refusal) => return Outcomes::Single(Err(refusal)),
+            };
+        if rows.iter().any(|row| row.change == RowChange::Remove) {
+            self.last_removal = by.index;
+            self.collector.on_player_removed();
+        }
+        match *outcomes {
+            // As its record gives it back.
+            [outcome] => Outcomes::Single(outcome),
+            _ => Outcomes::PerScore(outcomes),
         }
     }
 

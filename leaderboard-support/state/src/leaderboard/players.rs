@@ -15,7 +15,7 @@ use crate::ranking::standings::{Row, Scores};
 use crate::types::Player;
 
 /// How many rows of a ranking may expect a prize.
-const WINNERS: usize = 100;
+pub(super) const WINNERS: usize = 100;
 
 /// Finds the records of one player, even hidden ones.
 #[derive(Clone, Copy, Debug)]

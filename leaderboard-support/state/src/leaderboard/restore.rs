@@ -23,7 +23,7 @@ use raft_state_machine::LogIndex;
 use super::Leaderboard;
 use crate::board::{ApplyContext, BoardState};
 use crate::discard::drop_in_background;
-use crate::log::command::{Command, RestoreStep};
+use crate::log::command::{Action, Command, RestoreStep};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Outcome, Refusal};
 use crate::staging::{Mode, STAGINGS_MAX, Staging, Terms};
@@ -100,7 +100,7 @@ impl Leaderboard {
         if number < staging.parts {
             return Ok(Applied::Done);
         }
-        if staging.add_part(name, bytes, &mut self.names).is_err() {
+        if staging.add_part(name, bytes, &mut self.names, by.cluster).is_err() {
             // The board may have some rows of the part already.
             self.drop_staging(name, by);
             return Err(Refusal::InvalidPart);
@@ -127,6 +127,11 @@ impl Leaderboard {
         let accepted = self.accept_staged(name, &staging, staged, is_undo, by);
         drop_in_background(staging);
         let mut board = accepted?;
+        if by.cluster.switches_ranking()
+            && let Some(live) = self.boards.get(name)
+        {
+            board.adopt_sealed_rankings(live);
+        }
 
         // No stream may resume from before the restore.
         for (ranking, _) in board.rankings_mut() {
@@ -190,6 +195,10 @@ impl Leaderboard {
         for (name, staging) in &mut self.stagings {
             let live = self.boards.get(name);
             let goes_on = match staging.terms {
+                // As any correction, it is meant for the live board as its author has read it.
+                _ if let Action::CorrectRows { board, .. } = *action => {
+                    board != name.as_str() || outcomes.as_slice()[0].is_err()
+                }
                 Some(_) => v7::defer(name, staging, live, command, outcomes, by),
                 None => legacy::defer((name, staging), sanctions, live, (action, outcomes), by),
             };

@@ -50,6 +50,12 @@ impl Cluster {
         self.apply_in(Version::NEWEST, command)
     }
 
+    pub(super) fn apply_all(&mut self, actions: &[Action<'_>]) {
+        for action in actions {
+            self.apply(action.clone()).unwrap();
+        }
+    }
+
     pub(super) fn apply_in<'a>(
         &mut self,
         version: Version,
@@ -143,6 +149,10 @@ pub(super) fn set_season(name: &str) -> Action<'static> {
     }
 }
 
+pub(super) const fn patch_rules(rules: RulesChange) -> Action<'static> {
+    Action::SetBoard { board: "b", presence: Presence::Present, rules }
+}
+
 pub(super) fn change_season(season: &str, action: SeasonAction) -> Action<'_> {
     Action::ChangeSeason { board: "b", season, action }
 }
@@ -185,7 +195,7 @@ pub(super) fn any_action() -> impl Strategy<Value = Action<'static>> {
                     seal_after_seconds: Some(Some(8)),
                     ..RulesChange::default()
                 };
-                Action::SetBoard { board: "b", presence: Presence::Present, rules }
+                patch_rules(rules)
             }
             _ => submit(player, other as i64, None),
         }

@@ -278,7 +278,7 @@ fn boards_are_created_changed_and_deleted() {
         ] {
             assert_eq!(log.apply(action).outcomes, Outcomes::Single(outcome));
         }
-        assert_eq!(log.state.digest(), start);
+        assert_eq!(log.state.digest(), start.and(log.state.revisions.digest()));
     }
 }
 

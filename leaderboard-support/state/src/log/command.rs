@@ -9,6 +9,7 @@ use raft_state_machine::{LogIndex, Timestamp};
 use super::condition::Condition;
 use super::undo::UndoRecord;
 use crate::board::{SeasonAction, Submission};
+use crate::correction::{ALL_TIME, RowCorrection};
 use crate::encoding::digest::Mark;
 use crate::idempotency::watermarks::Since;
 use crate::outcome::Refusal;
@@ -22,7 +23,7 @@ pub const SCORES_MAX: usize = 1000;
 
 /// The `season` of scores that count in the ranking of all time only, from version 6 on. No season
 /// can have this name.
-pub const ALL_TIME_ONLY: &str = "all";
+pub const ALL_TIME_ONLY: &str = ALL_TIME;
 
 /// An action, and the terms on which it is wanted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +59,12 @@ pub struct Provenance<'a> {
 }
 
 impl Command<'_> {
+    /// Whether only a cluster whose version [has facts](Version::has_facts) can take it.
+    #[must_use]
+    pub const fn needs_facts(&self) -> bool {
+        self.condition.facts().is_some() || matches!(self.action, Action::CorrectRows { .. })
+    }
+
     /// Whether it looks for a player in every ranking of every board.
     #[must_use]
     pub const fn visits_all_boards(&self) -> bool {
@@ -111,6 +118,8 @@ pub enum Action<'a> {
         score: Submission<'a>,
         keeps_metadata: bool,
     },
+    /// Takes one false score out of these rankings, even for a banned player: out of all, or of none.
+    CorrectRows { board: &'a str, player: &'a str, rows: Vec<RowCorrection<'a>> },
     /// Removes a player from one board or from all.
     RemovePlayer { board: Option<&'a str>, player: &'a str },
     /// Removes a player from one season only.
@@ -198,6 +207,7 @@ impl<'a> Action<'a> {
             | Self::ChangeSeason { board, .. }
             | Self::Restore { board, .. }
             | Self::SetScore { board, .. }
+            | Self::CorrectRows { board, .. }
             | Self::HideScores { board, .. }
             | Self::UnhideScores { board, .. }
             | Self::RemoveFromSeason { board, .. } => Some(board),
@@ -223,6 +233,7 @@ impl<'a> Action<'a> {
     pub const fn player(&self) -> Option<&'a str> {
         match *self {
             Self::SetScore { score: Submission { player, .. }, .. }
+            | Self::CorrectRows { player, .. }
             | Self::RemovePlayer { player, .. }
             | Self::RemoveFromSeason { player, .. }
             | Self::RenamePlayer { player, .. }
@@ -240,6 +251,7 @@ impl<'a> Action<'a> {
     /// The oldest version of a cluster that can take the action.
     pub(crate) fn version_needed(&self) -> Version {
         match self {
+            Self::CorrectRows { .. } => Version::V10,
             Self::SetScore { keeps_metadata: true, .. } => Version::V9,
             Self::Restore { step: RestoreStep::Finish { undo: Some(_), .. }, .. }
             | Self::Ban { reason: Some(_), .. }

@@ -1,15 +1,19 @@
 //! The state in which a change is wanted, from the header `If-Match` (RFC 9110 §13.1.1).
 //!
 //! A number says what follows: 0 nothing, because any state will do; 1 nothing, because the board
-//! only has to exist; otherwise, less 2, how many digests of 16 bytes.
+//! only has to exist; 67, from version 10 on, the digest of facts; otherwise, less 2, how many digests.
+//! A digest has 16 bytes.
 
 use bytes::BufMut as _;
 
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::Digest;
+use crate::version::Version;
 
 /// The maximum number of digests in a [`Condition`].
 pub const DIGESTS_MAX: usize = 64;
+
+const FACTS: u64 = DIGESTS_MAX as u64 + 3;
 
 /// The condition for a change. It is checked where the change is applied, so that no other change
 /// can come in between.
@@ -23,13 +27,21 @@ pub enum Condition {
     /// The board must have one of these digests, at most [`DIGESTS_MAX`]. With none, the change is
     /// never made.
     OneOf(Vec<Digest>),
+    /// The [facts](crate::leaderboard::facts) on which the action rests must have this digest.
+    Facts(Digest),
 }
 
 impl Condition {
-    /// Whether the condition holds for a board with this digest, or for a missing one.
+    /// The digest of the expected facts, if the condition is about them.
+    #[must_use]
+    pub const fn facts(&self) -> Option<Digest> {
+        if let Self::Facts(digest) = self { Some(*digest) } else { None }
+    }
+
+    /// Whether the condition allows a board with this digest, or a missing one.
     pub(crate) fn matches_digest(&self, digest: Option<Digest>) -> bool {
         match self {
-            Self::Always => true,
+            Self::Always | Self::Facts(_) => true,
             Self::Exists => digest.is_some(),
             Self::OneOf(digests) => digest.is_some_and(|digest| digests.contains(&digest)),
         }
@@ -39,6 +51,10 @@ impl Condition {
         match self {
             Self::Always => codec::put_varint(bytes, 0),
             Self::Exists => codec::put_varint(bytes, 1),
+            Self::Facts(digest) => {
+                codec::put_varint(bytes, FACTS);
+                bytes.put_u128_le(digest.get());
+            }
             Self::OneOf(digests) => {
                 codec::put_varint(bytes, digests.len() as u64 + 2);
                 for digest in digests {
@@ -48,10 +64,11 @@ impl Condition {
         }
     }
 
-    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    pub(crate) fn read(reader: &mut Reader<'_>, version: Version) -> Result<Self, DecodeError> {
         Ok(match reader.varint()? {
             0 => Self::Always,
             1 => Self::Exists,
+            FACTS if version.has_facts() => Self::Facts(Digest::of(reader.u128()?)),
             more if more - 2 <= DIGESTS_MAX as u64 => {
                 let digests = (2..more).map(|_| reader.u128().map(Digest::of));
                 Self::OneOf(digests.collect::<Result<_, _>>()?)

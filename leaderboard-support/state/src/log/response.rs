@@ -36,7 +36,7 @@ pub struct Response {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Outcomes {
-    /// One for each submitted score, in their order.
+    /// One for each submitted score or corrected row, in their order.
     PerScore(Vec<Outcome>),
     /// One for the whole command.
     Single(Outcome),
@@ -154,6 +154,7 @@ impl Action<'_> {
             (
                 Code::SeasonOver,
                 Self::SetScore { .. }
+                | Self::CorrectRows { .. }
                 | Self::RemoveFromSeason { .. }
                 | Self::HideScores { .. }
                 | Self::UnhideScores { .. },

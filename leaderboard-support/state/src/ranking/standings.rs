@@ -107,6 +107,17 @@ impl Standings {
         self.rows_digest.and(self.own_digest)
     }
 
+    pub(crate) const fn ranking(&self) -> Ranking {
+        self.ranking
+    }
+
+    /// Takes these ranks if they have the same index as the present ones. No row changes its place.
+    pub(crate) fn switch_ranking(&mut self, ranking: Ranking) {
+        if self.ranking.counterpart() == Some(ranking) {
+            self.ranking = ranking;
+        }
+    }
+
     /// The number of changes so far.
     pub(crate) const fn change_count(&self) -> u64 {
         self.seq

@@ -1,16 +1,17 @@
 //! The outline of a board: all but its rows, as in a snapshot of version 7, and their hash. It is in
-//! the log, as the first part of a restore.
+//! the log, as the first part of a restore. From version 10 on, a sealed season may have its own ranking.
 
 use raft_state_machine::Timestamp;
 
 use super::read::Decoder;
-use super::{HashingWriter, VERSION_7, write_board};
+use super::{HashingWriter, VERSION_7, VERSION_10, write_board};
 use crate::board::{BoardState, SeasonKind, SeasonState};
 use crate::encoding::codec::DecodeError;
 use crate::ranking::names::NameStore;
 use crate::ranking::standings::{RankingScope, Standings};
-use crate::rules::SeasonName;
+use crate::rules::{Rules, SeasonName};
 use crate::types::BoardId;
+use crate::version::Version;
 
 /// Leaves room for all later changes.
 const CHANGES_MAX: u64 = 1 << 62;
@@ -22,8 +23,8 @@ impl BoardState {
         (outline.id, outline.effects) = (name.clone(), Default::default());
         for (ranking, _) in outline.rankings_mut() {
             let scope = RankingScope { board: name.clone(), season: None };
-            *ranking =
-                Standings::empty_with_change_count(scope, &self.rules, ranking.change_count());
+            let rules = Rules { ranking: ranking.ranking(), ..self.rules.clone() };
+            *ranking = Standings::empty_with_change_count(scope, &rules, ranking.change_count());
         }
         let mut out = HashingWriter::new(&mut bytes);
         let written = write_board(&outline, &NameStore::default(), VERSION_7, &mut out);
@@ -32,9 +33,9 @@ impl BoardState {
     }
 
     /// A client has sent the bytes, so this also refuses a board that would become invalid later.
-    pub(crate) fn decode_outline(mut bytes: &[u8]) -> Result<Self, DecodeError> {
+    pub(crate) fn decode_outline(mut bytes: &[u8], cluster: Version) -> Result<Self, DecodeError> {
         let mut decoder = Decoder::new(&mut bytes, true);
-        decoder.version = VERSION_7;
+        decoder.version = if cluster.switches_ranking() { VERSION_10 } else { VERSION_7 };
         let board = decoder.decode_board()?;
         decoder.source.verify_checksum()?;
         let is_valid =

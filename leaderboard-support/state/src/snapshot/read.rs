@@ -28,6 +28,7 @@ use crate::leaderboard::Leaderboard;
 use crate::ranking::names::{DisplayName, Names};
 use crate::ranking::standings::{RankingScope, Row, Standings, StandingsBuilder};
 use crate::reply::Outcome;
+use crate::revisions::{self, Revisions};
 use crate::rules::{Rules, RulesChange, SeasonName};
 use crate::staging::{Staging, Stagings, Terms};
 use crate::types::{self, BoardId};
@@ -171,7 +172,23 @@ impl<'a> Decoder<'a> {
         let mut state =
             Leaderboard::from_parts(names, boards, keys, BoardTime { behind_ms }, bans, commands);
         (state.stagings, state.hidden, state.erasure_mark) = (stagings, hidden, erasure_mark);
+        state.revisions = self.decode_revisions()?;
         Ok(state)
+    }
+
+    fn decode_revisions(&mut self) -> Result<Revisions, DecodeError> {
+        let (mut revisions, mut last) = (Revisions::default(), None);
+        if self.version < VERSION_10 {
+            return Ok(revisions);
+        }
+        for _ in 0..self.source.read_record(Reader::u64)? {
+            let (slot, index) = self.source.read_record(revisions::read_slot)?;
+            if last.replace(slot) >= Some(slot) {
+                return Err(DecodeError::Damaged("the revisions are not in order"));
+            }
+            revisions.insert(slot, index);
+        }
+        Ok(revisions)
     }
 
     fn decode_bans(&mut self) -> Result<Bans, DecodeError> {
@@ -420,12 +437,20 @@ impl<'a> Decoder<'a> {
     ) -> Result<SeasonState, DecodeError> {
         let read = |reader: &mut Reader<'_>| read_season(reader, board, rules);
         let mut season = self.source.read_record(read)?;
-        if self.version >= VERSION_5 && self.source.read_record(Reader::read_bool)? {
+        let sealing =
+            if self.version >= VERSION_5 { self.source.read_record(Reader::u8)? } else { 0 };
+        let ranking = match (sealing, rules.ranking.counterpart()) {
+            (0 | 1, _) => rules.ranking,
+            (2, Some(other)) if self.version >= VERSION_10 => other,
+            _ => return Err(DecodeError::Damaged("a season has no such seal")),
+        };
+        if sealing > 0 {
             let (index, digest) = self.source.read_record(|it| Ok((it.u64()?, it.u128()?)))?;
             season.seal = Some(Seal { index: LogIndex(index), digest: Digest::of(digest) });
         }
         let scope = RankingScope { board: board.clone(), season: Some(season.name.clone()) };
         (season.standings, _) = self.decode_ranking(scope, rules, season.seal.is_some())?;
+        season.standings.switch_ranking(ranking);
         Ok(season)
     }
 

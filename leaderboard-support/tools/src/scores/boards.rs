@@ -25,9 +25,10 @@ use crate::output::table::{format_table, or_dash};
 use crate::output::{Output, print_json, print_line};
 
 const SET_HELP: &str = "\
-Creates the board, or changes only the given rules of an existing one. --operator,
---order and --ranking are fixed once the board has scores. With --capacity, players
-who drop out of the best are forgotten, and start again from nothing.
+Creates the board, or changes only the given rules of an existing one. Once the board
+has scores, --operator and --order are fixed, and --ranking can only switch between
+ordinal and competition. With --capacity, players who drop out of the best are
+forgotten, and start again from nothing.
 
 Examples:
   leaderboard boards set race --operator best --order asc

@@ -8,6 +8,7 @@ use serde_json::json;
 use self::change::{erase, report, row_path, send};
 use self::hiding::TargetArgs;
 use self::profile::player_path;
+use super::condition::ConditionArgs;
 use super::input::parse_name;
 use super::requests::player_query;
 use super::score_input::ScoreInput;
@@ -20,6 +21,7 @@ use crate::output::{Output, print_progress};
 
 mod bans;
 mod change;
+mod correct;
 mod hiding;
 mod profile;
 mod search;
@@ -127,6 +129,9 @@ enum PlayersCommand {
         #[command(flatten)]
         id: NewIdArgs,
     },
+    /// Take one false score out of all rankings of a board that have it
+    #[command(after_help = correct::HELP)]
+    Correct(correct::CorrectArgs),
     /// Set or clear a player's display name
     #[command(after_help = NAME_HELP)]
     Name {
@@ -139,6 +144,8 @@ enum PlayersCommand {
         /// Remove the display name
         #[arg(long, conflicts_with = "name")]
         clear: bool,
+        #[command(flatten)]
+        condition: ConditionArgs,
         #[command(flatten)]
         id: NewIdArgs,
     },
@@ -176,9 +183,16 @@ enum PlayersCommand {
         /// The reason, for other moderators: one line of at most 200 bytes
         #[arg(long, value_name = "TEXT")]
         reason: String,
+        #[command(flatten)]
+        condition: ConditionArgs,
     },
     /// Undo a `players hide` that had the same --board and --season
-    Unhide(TargetArgs),
+    Unhide {
+        #[command(flatten)]
+        target: TargetArgs,
+        #[command(flatten)]
+        condition: ConditionArgs,
+    },
     /// List the hidden players. `seasons review` also lists single hidden scores
     Hidden,
     /// Refuse a player's new scores, and hide or delete the present ones
@@ -200,6 +214,8 @@ enum PlayersCommand {
         /// Id of the player
         #[arg(value_name = "PLAYER", value_parser = parse_name)]
         player: String,
+        #[command(flatten)]
+        condition: ConditionArgs,
     },
     /// List the banned players
     Bans,
@@ -222,8 +238,9 @@ pub(crate) async fn players(args: &PlayersArgs) -> Result<(), Failure> {
         PlayersCommand::Set { new, season, if_score, .. } => {
             set_score(client, new, season.as_deref(), if_score.as_ref(), output).await
         }
-        PlayersCommand::Name { player, name, .. } => {
-            set_name(client, player, name.as_deref(), output).await
+        PlayersCommand::Correct(correction) => correction.run(client, output).await,
+        PlayersCommand::Name { player, name, condition, .. } => {
+            set_name(&condition.client(client, None), player, name.as_deref(), output).await
         }
         PlayersCommand::Rename { player, to } => {
             let body = Some(json!({ "player": to }));
@@ -253,13 +270,19 @@ pub(crate) async fn players(args: &PlayersArgs) -> Result<(), Failure> {
             }
             Ok(())
         }
-        PlayersCommand::Hide { target, reason } => target.hide(client, reason, output).await,
-        PlayersCommand::Unhide(target) => target.unhide(client, output).await,
+        PlayersCommand::Hide { target, reason, condition } => {
+            target.hide(client, reason, condition, output).await
+        }
+        PlayersCommand::Unhide { target, condition } => {
+            target.unhide(client, condition, output).await
+        }
         PlayersCommand::Hidden => hiding::list(client, output).await,
         PlayersCommand::Ban { player, terms, yes, .. } => {
             bans::ban(client, player, terms, *yes, output).await
         }
-        PlayersCommand::Unban { player } => bans::unban(client, player, output).await,
+        PlayersCommand::Unban { player, condition } => {
+            bans::unban(client, player, condition, output).await
+        }
         PlayersCommand::Bans => bans::list(client, output).await,
     }
 }
@@ -275,10 +298,11 @@ impl PlayersCommand {
                 true => return Ok(()),
                 false => (player, " If you mean a new id, add --exact-id."),
             },
-            Self::Show { player } | Self::Rename { player, .. } | Self::Unban { player } => {
+            Self::Show { player } | Self::Rename { player, .. } | Self::Unban { player, .. } => {
                 (player, "")
             }
-            Self::Hide { target, .. } | Self::Unhide(target) => (&target.player, ""),
+            Self::Hide { target, .. } | Self::Unhide { target, .. } => (&target.player, ""),
+            Self::Correct(correction) => (&correction.player, ""),
             Self::Find { .. } | Self::Hidden | Self::Bans => return Ok(()),
         };
         search::check_id(client, player, advice).await

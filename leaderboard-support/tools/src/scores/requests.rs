@@ -69,23 +69,25 @@ pub(super) async fn fetch_optional<T: DeserializeOwned>(
     }
 }
 
-/// One answer without `next`, whose `list` has the items of all pages.
+/// The first answer without `next`, whose `list` has the items of all pages. So no tag in it is newer
+/// than an item.
 pub(super) async fn fetch_all_pages(
     client: &Client,
     path: &str,
     list: &str,
 ) -> Result<Box<RawValue>, Failure> {
     let (route, _) = path.split_once('?').unwrap_or((path, ""));
-    let (mut target, mut items) = (path.to_owned(), Vec::new());
+    let (mut target, mut items, mut first) = (path.to_owned(), Vec::new(), None);
     loop {
         let mut page: BTreeMap<String, Box<RawValue>> =
             client.request_typed(&Method::GET, &target, None, None).await?;
         let next = page.remove("next").unwrap_or_default();
-        let listed = page.get_mut(list).ok_or_else(unexpected_response)?;
+        let listed = page.get(list).ok_or_else(unexpected_response)?;
         items.extend(from_raw_json::<Vec<Box<RawValue>>>(listed)?);
+        let first = first.get_or_insert(page);
         let Some(next) = from_raw_json::<Option<String>>(&next)? else {
-            *listed = to_raw_value(&items).map_err(|_| unexpected_response())?;
-            return to_raw_value(&page).map_err(|_| unexpected_response());
+            first.insert(list.to_owned(), to_raw_value(&items).map_err(|_| unexpected_response())?);
+            return to_raw_value(&*first).map_err(|_| unexpected_response());
         };
         let (_, query) = next.split_once('?').ok_or_else(unexpected_response)?;
         target = format!("{route}?{query}");

@@ -5,6 +5,7 @@ use http::Method;
 use leaderboard_app_state::text::format_timestamp;
 use serde::Deserialize;
 
+use super::condition::ConditionArgs;
 use super::input::{confirm, is_interactive, parse_name};
 use super::requests::{board_path, from_json, new_idempotency_key, percent_encode, resolve_season};
 use crate::client::Client;
@@ -66,6 +67,8 @@ enum SeasonsCommand {
         /// Don't ask for confirmation
         #[arg(short, long)]
         yes: bool,
+        #[command(flatten)]
+        condition: ConditionArgs,
     },
     /// Reopen a named season that is not sealed, and end the open one
     Reopen(SeasonArgs),
@@ -147,6 +150,10 @@ pub(crate) async fn seasons(args: &SeasonsArgs) -> Result<(), Failure> {
         confirm(season, &format!("This seals {season}: nobody can ever correct or reopen it."))?;
     }
     let path = format!("{}/seasons/{}:{action}", board_path(board), percent_encode(season));
+    let client = match &args.what {
+        SeasonsCommand::Seal { condition, .. } => condition.client(&client, None),
+        _ => client,
+    };
     let said = client.request(&Method::POST, &path, None, Some(&new_idempotency_key())).await?;
     let effects: Effects = from_json(said)?;
     if !matches!(args.what, SeasonsCommand::End(_)) || effects.ended.is_empty() {

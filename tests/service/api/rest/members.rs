@@ -127,6 +127,35 @@ async fn version_rises_once_old_voter_is_upgraded() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
+async fn conditional_change_beside_old_voter_is_refused_until_upgrade() {
+    let plan = Plan::new(2);
+    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 9));
+    let client = ready_client(&first).await;
+    client.vote("a", 5).await;
+    let attempts = async || {
+        let profile = client.get("/v1/players/a").await.json();
+        let condition = [("if-match", profile["ban_etag"].as_str().unwrap())];
+        let rows = r#"{"rankings":[{"season":"all","subtract":1}]}"#;
+        [
+            client.send("PUT", "/v1/bans/a", &condition, "").await,
+            client.post_json("/v1/boards/default/players/a/corrections", rows).await,
+        ]
+    };
+    for refused in attempts().await {
+        refused.assert_problem(501, "nodes_differ", "not_applied", "never");
+    }
+    assert_eq!(client.get("/v1/boards/default/players/a").await.json()["score"], 5);
+
+    old.shutdown().await;
+    let second = plan.start(2, LARGE).await;
+    wait_for(client, "/command_version", json!(10)).await;
+    assert_eq!(attempts().await.map(|it| it.status), [StatusCode::OK; 2]);
+    first.stop().await.unwrap();
+    second.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn omission_beside_old_voter_is_refused_and_retry_keeps_its_first_answer() {
     let plan = Plan::new(2);
     let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 8));

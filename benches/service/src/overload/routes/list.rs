@@ -170,6 +170,7 @@ pub const ONLY_FOR_STAFF: &[(&str, &[&str])] = &[
         "moderate",
         &[
             "PUT /v1/boards/{board}/players/{player}",
+            "POST /v1/boards/{board}/players/{player}/corrections",
             "GET /v1/bans",
             "PUT /v1/bans/{player}",
             "DELETE /v1/bans/{player}",

@@ -32,15 +32,17 @@ pub(super) fn condition_without_add(
         return Err(Problem::client_error(Code::BoardNotEmpty, detail));
     }
     let mut digests = if board.has_rows() { Vec::new() } else { vec![board.digest()] };
-    if let Condition::OneOf(wanted) = &writing.condition {
-        digests.retain(|it| wanted.contains(it));
+    match &writing.condition {
+        Condition::Always | Condition::Exists => {}
+        Condition::OneOf(wanted) => digests.retain(|it| wanted.contains(it)),
+        Condition::Facts(_) => digests.clear(), // They hold for no import.
     }
     Ok(Some(Condition::OneOf(digests)))
 }
 
 /// Explains the failure of a condition that the client has not set.
 pub(super) fn explain_condition(problem: Problem, writing: &WriteOptions) -> Problem {
-    let is_own = matches!(writing.condition, Condition::OneOf(_));
+    let is_own = matches!(writing.condition, Condition::OneOf(_) | Condition::Facts(_));
     if is_own || problem.code_and_detail().0 != Code::ConditionFailed {
         return problem;
     }

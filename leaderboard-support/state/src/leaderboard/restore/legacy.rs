@@ -191,6 +191,7 @@ fn later_changes<'a>(
         | Action::Turn
         | Action::SetTime { .. } => first.is_ok(),
         Action::DeleteBoard { .. }
+        | Action::CorrectRows { .. }
         | Action::Restore { .. }
         | Action::SetDisplayName { .. }
         | Action::Note { .. }

@@ -12,11 +12,12 @@ use super::v7::rerun::Rerun;
 use super::v7::settled::Settled;
 use super::v7::{counted_part, reaches_the_past};
 use crate::bans::Bans;
-use crate::board::{ApplyContext, Board, BoardState, Season};
+use crate::board::{ApplyContext, Board, BoardState, Season, SeasonState, Submission};
+use crate::correction::{RowChange, RowCorrection};
 use crate::leaderboard::Leaderboard;
 use crate::log::batch::EntryId;
 use crate::log::codec::Logged;
-use crate::log::command::Action;
+use crate::log::command::{ALL_TIME_ONLY, Action};
 use crate::log::response::Response;
 use crate::outcome::{Applied, Outcome};
 use crate::ranking::names::Names;
@@ -106,6 +107,14 @@ impl Rerun {
             self.skip(first, entry);
             return Vec::new();
         };
+        if let Action::CorrectRows { player, rows, .. } = &action {
+            let parts = rows.iter().zip(response.outcomes.as_slice());
+            let conflicts =
+                parts.filter_map(|(row, it)| self.follow_row(player, row, *it, *version, by));
+            let conflicts = conflicts.collect();
+            self.pass_time(first, entry);
+            return conflicts;
+        }
         if let Action::RenamePlayer { player, .. } = action
             && !self.merges
             && first.bans.contains(player)
@@ -131,13 +140,55 @@ impl Rerun {
         conflicts
     }
 
+    /// Follows one row of a correction, as the removal or the new score that it was in the first run.
+    /// A subtraction is never repeated: the second run may lack the false points already.
+    fn follow_row(
+        &mut self,
+        player: &str,
+        row: &RowCorrection<'_>,
+        first: Outcome,
+        version: Version,
+        by: ApplyContext,
+    ) -> Option<Conflict> {
+        let Ok(Applied::Improved(receipt) | Applied::NotImproved(receipt)) = first else {
+            return None;
+        };
+        let wanted = (row.change != RowChange::Remove).then_some(receipt.score);
+        if wanted.is_some() && !self.merges {
+            return None; // Only removals reach a board of the past.
+        }
+        let (id, season) = (self.id.clone(), Some(row.season).filter(|it| *it != ALL_TIME_ONLY));
+        let mut rankings = self.board().into_iter().flat_map(Board::rankings);
+        let scores = rankings.find(|it| it.0.map(Season::name) == season);
+        let found = scores.and_then(|it| it.1.score_of(player));
+        drop(rankings);
+        let board = id.as_str();
+        let action = match (found, wanted) {
+            (None, None) => return None,
+            (None, Some(score)) => {
+                let score = Submission { player, score, metadata: None };
+                Action::SetScore { board, season, score, keeps_metadata: false }
+            }
+            (Some(_), _) => {
+                let change = wanted.map_or(RowChange::Remove, RowChange::Replace);
+                Action::CorrectRows { board, player, rows: vec![RowCorrection { change, ..*row }] }
+            }
+        };
+        let harm = match self.redo(&action, version, by).0 {
+            Err(_) => Harm::Refused,
+            Ok(_) if self.merges && found != receipt.previous && found != wanted => Harm::Corrected,
+            Ok(_) => return None,
+        };
+        Some(Conflict::new(harm, Some(player), season))
+    }
+
     fn should_follow(&self, action: &Action<'_>, response: &Response) -> bool {
         // A repeated request gets its first answer again, and changes nothing.
         if response.replayed {
             return false;
         }
         if !self.merges {
-            return reaches_the_past(action);
+            return reaches_the_past(action) || matches!(action, Action::CorrectRows { .. });
         }
         match response.outcome() {
             // If a deletion was left out, the board that has stayed stands for the new one.
@@ -182,10 +233,15 @@ fn keep_seals(board: &mut BoardState, names: &Names, live: Board<'_>, through: u
     }
     for own in board.ended.iter_mut().filter(|it| it.seal.is_some()) {
         if let Some(other) = live.season(&own.name).filter(|it| own.has_name(it.name()))
-            && other.seal().is_some_and(|it| it.index.0 <= through && own.seal != Some(it))
-            && ranks(other).eq(ranks(Season::new(own, names)))
+            && other.seal().is_some_and(|it| it.index.0 <= through)
+            && (own.seal, own.standings.ranking()) != (other.seal(), other.scores().ranking())
         {
-            own.seal = other.seal();
+            // The undo of a switch of the ranking does not reach what was sealed since.
+            let mut kept = SeasonState { seal: other.seal(), ..own.clone() };
+            kept.standings.switch_ranking(other.scores().ranking());
+            if ranks(other).eq(ranks(Season::new(&kept, names))) {
+                *own = kept;
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 use bytes::BufMut as _;
 use raft_state_machine::{LogIndex, Timestamp};
 
-use super::{PRESENCES, kind, restore};
+use super::{PRESENCES, correction, kind, restore};
 use crate::board::{SeasonAction, Submission};
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::{Digest, Mark};
@@ -29,6 +29,7 @@ impl<'a> Action<'a> {
             Self::Compare { .. } => kind::COMPARE,
             Self::SetTime { .. } => kind::SET_TIME,
             Self::SetScore { .. } => kind::SET_SCORE,
+            Self::CorrectRows { .. } => kind::CORRECT_ROWS,
             Self::RenamePlayer { .. } => kind::RENAME_PLAYER,
             Self::RemoveFromSeason { .. } => kind::REMOVE_FROM_SEASON,
             Self::TrimKeys { .. } => kind::TRIM_KEYS,
@@ -69,11 +70,7 @@ impl<'a> Action<'a> {
                 put_names(bytes, [board.unwrap_or_default(), player]);
             }
             Self::Turn | Self::RaiseVersion => {}
-            Self::Compare { before: None } => bytes.put_u64_le(0),
-            Self::Compare { before: Some(Mark { index, digest }) } => {
-                bytes.put_u64_le(index.0);
-                bytes.put_u128_le(digest.get());
-            }
+            Self::Compare { before } => put_mark(bytes, before),
             Self::SetTime { now, back } => {
                 bytes.put_u64_le(now.0);
                 bytes.put_u8(back.into());
@@ -82,6 +79,10 @@ impl<'a> Action<'a> {
                 put_names(bytes, [board, season.unwrap_or_default()]);
                 put_submission(bytes, score);
                 bytes.extend(keeps_metadata.then_some(KEEPS_METADATA));
+            }
+            Self::CorrectRows { board, player, ref rows } => {
+                put_names(bytes, [board, player]);
+                correction::put_rows(bytes, rows);
             }
             Self::RenamePlayer { player, to } => put_names(bytes, [player, to]),
             Self::RemoveFromSeason { board, season, player } => {
@@ -209,6 +210,11 @@ impl<'a> Action<'a> {
                 reason: reader.read_optional_line(REASON_BYTES_MAX)?,
                 keeps_scores: reader.read_bool()?,
             },
+            kind::CORRECT_ROWS => Self::CorrectRows {
+                board: read_name(reader)?,
+                player: read_name(reader)?,
+                rows: correction::read_rows(reader)?,
+            },
             kind => return Err(DecodeError::UnknownKind(kind)),
         })
     }
@@ -235,6 +241,11 @@ fn read_set_score<'a>(
         reader.u8()?;
     }
     Ok(Action::SetScore { board, season, score, keeps_metadata })
+}
+
+fn put_mark(bytes: &mut Vec<u8>, mark: Option<Mark>) {
+    bytes.put_u64_le(mark.map_or(0, |it| it.index.0));
+    mark.iter().for_each(|it| bytes.put_u128_le(it.digest.get()));
 }
 
 fn put_rules(bytes: &mut Vec<u8>, rules: &RulesChange) {

@@ -2,6 +2,7 @@
 
 use leaderboard_app_http::hex;
 use leaderboard_app_state::board::{SeasonAction, Submission};
+use leaderboard_app_state::correction::{RowChange, RowCorrection};
 use leaderboard_app_state::encoding::codec::DecodeError;
 use leaderboard_app_state::log::codec::Logged;
 use leaderboard_app_state::log::command::{Action, Presence, RestoreStep};
@@ -138,6 +139,14 @@ pub(super) struct ScoreField {
     metadata: Option<String>,
 }
 
+fn format_correction(RowCorrection { season, change, .. }: &RowCorrection<'_>) -> String {
+    match change {
+        RowChange::Remove => format!("remove from {season}"),
+        RowChange::Replace(score) => format!("set {score} in {season}"),
+        RowChange::Subtract(points) => format!("subtract {points} in {season}"),
+    }
+}
+
 impl CommandField {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let Logged { command, version, .. } = Logged::decode(bytes)?;
@@ -206,7 +215,12 @@ impl CommandField {
 
     fn plain(action: &Action<'_>, key: Option<String>) -> Option<Self> {
         let (board, player) = (("board", action.board()), ("player", action.player()));
+        let corrected;
         let (kind, fields) = match *action {
+            Action::CorrectRows { ref rows, .. } => {
+                corrected = Vec::from_iter(rows.iter().map(format_correction)).join(", ");
+                ("correct_rows", vec![board, player, ("rows", Some(&*corrected))])
+            }
             Action::DeleteBoard { .. } => ("delete_board", vec![board]),
             Action::HidePlayer { reason, .. } => {
                 ("hide_player", vec![player, ("reason", Some(reason))])

@@ -13,6 +13,7 @@ use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::escape::sanitize;
 use crate::output::{Output, print_json, print_line, print_progress};
+use crate::scores::condition::ConditionArgs;
 use crate::scores::input::{ask_to_type, is_interactive};
 use crate::scores::requests::{
     fetch_all_pages, fetch_optional, from_json, from_raw_json, player_query,
@@ -33,6 +34,8 @@ pub(super) struct Terms {
     /// Why, in one line that only staff see
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
+    #[command(flatten)]
+    condition: ConditionArgs,
 }
 
 #[derive(Default, Deserialize)]
@@ -58,14 +61,14 @@ struct Bans {
 pub(super) async fn ban(
     client: &Client,
     player: &str,
-    Terms { keep_scores, delete_scores, reason }: &Terms,
+    Terms { keep_scores, delete_scores, reason, condition }: &Terms,
     yes: bool,
     output: Output,
 ) -> Result<(), Failure> {
     let keep_scores = *keep_scores || !delete_scores;
-    if !yes && !keep_scores && is_interactive() {
-        confirm_ban(client, player).await?;
-    }
+    let asks = !yes && !keep_scores && is_interactive();
+    let shown = if asks { confirm_ban(client, player).await? } else { None };
+    let client = &condition.client(client, shown);
     let mut body = json!({ "keep_scores": keep_scores });
     if let Some(reason) = reason {
         body["reason"] = json!(reason);
@@ -93,12 +96,14 @@ pub(super) async fn ban(
     Ok(())
 }
 
-async fn confirm_ban(client: &Client, player: &str) -> Result<(), Failure> {
+/// Returns the tag of what it has shown.
+async fn confirm_ban(client: &Client, player: &str) -> Result<Option<String>, Failure> {
     let profile: Option<Profile> = fetch_optional(client, &player_path(player)).await?;
     let label = player_label(player, profile.as_ref().and_then(|it| it.display_name.as_deref()));
     print_progress(&format!(
         "This bans {label}, and deletes the player's scores of all time and of open seasons. Only a backup brings them back."
     ));
+    let shown = profile.as_ref().and_then(|it| it.deletion_etag.clone());
     if let Some(Profile { mut scores, next, .. }) = profile {
         scores.retain(|it| it.state == "open");
         if !scores.is_empty() {
@@ -111,11 +116,17 @@ async fn confirm_ban(client: &Client, player: &str) -> Result<(), Failure> {
     print_progress(
         "Without --delete-scores, a ban deletes nothing, and can be undone. So can `leaderboard players hide`.",
     );
-    ask_to_type(player, "Type the player's id to go on:")
+    ask_to_type(player, "Type the player's id to go on:").map(|()| shown)
 }
 
-pub(super) async fn unban(client: &Client, player: &str, output: Output) -> Result<(), Failure> {
-    let answer = send(client, Method::DELETE, &ban_path(player), None, player).await?;
+pub(super) async fn unban(
+    client: &Client,
+    player: &str,
+    condition: &ConditionArgs,
+    output: Output,
+) -> Result<(), Failure> {
+    let changing = condition.client(client, None);
+    let answer = send(&changing, Method::DELETE, &ban_path(player), None, player).await?;
     report(output, &answer, &format!("{player} may submit scores again"));
     // A player who has nothing else is unknown from now on.
     if fetch_optional::<Profile>(client, &player_path(player)).await.is_ok_and(|it| it.is_some()) {

@@ -16,6 +16,7 @@ use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::table::{format_table, or_dash};
 use crate::output::{Output, print_json, print_line, print_progress};
+use crate::scores::condition::ConditionArgs;
 use crate::scores::input::parse_name;
 use crate::scores::requests::{
     board_path, fetch_all_pages, from_raw_json, player_query, resolve_season, to_json_line,
@@ -87,7 +88,7 @@ async fn warn_of_later_scores(client: &Client, hidden: &[ProfileScore]) {
         if let Some(effect) = rules.effect() {
             return print_progress(&format!(
                 "On {board}, the hidden score {effect}.\n\
-                 If only that score is false, correct it with `players set`, and unhide it."
+                 If only that score is false, correct it with `players correct`, and unhide it."
             ));
         }
     }
@@ -106,10 +107,12 @@ impl TargetArgs {
         &self,
         client: &Client,
         reason: &str,
+        condition: &ConditionArgs,
         output: Output,
     ) -> Result<(), Failure> {
         let (path, body) = (self.path(client).await?, json!({ "reason": reason }));
-        let answer = send(client, Method::PUT, &path, Some(body), &self.player).await?;
+        let changing = condition.client(client, None);
+        let answer = send(&changing, Method::PUT, &path, Some(body), &self.player).await?;
         report(output, &answer, &format!("{} is hidden {}", self.player, self.extent(&answer)));
         let scores = self.fetch_scores(client).await;
         let (hidden, mut ranked): (Vec<_>, _) =
@@ -120,9 +123,15 @@ impl TargetArgs {
         Ok(())
     }
 
-    pub(super) async fn unhide(&self, client: &Client, output: Output) -> Result<(), Failure> {
+    pub(super) async fn unhide(
+        &self,
+        client: &Client,
+        condition: &ConditionArgs,
+        output: Output,
+    ) -> Result<(), Failure> {
         let path = self.path(client).await?;
-        let answer = send(client, Method::DELETE, &path, None, &self.player).await?;
+        let changing = condition.client(client, None);
+        let answer = send(&changing, Method::DELETE, &path, None, &self.player).await?;
         report(output, &answer, &format!("{} is unhidden {}", self.player, self.extent(&answer)));
         let hidden = self.fetch_scores(client).await.into_iter().filter(ProfileScore::is_hidden);
         let (sealed, scores): (Vec<_>, Vec<_>) = hidden.partition(ProfileScore::is_sealed);

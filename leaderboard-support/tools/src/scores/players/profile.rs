@@ -23,6 +23,8 @@ pub(super) struct Profile {
     hidden: Option<Hiding>,
     pub(super) scores: Vec<ProfileScore>,
     pub(super) next: Option<String>,
+    /// A node of release 0.2.0 has none.
+    pub(super) deletion_etag: Option<String>,
 }
 
 impl Profile {
@@ -56,16 +58,19 @@ impl Ban {
 #[derive(Deserialize)]
 pub(super) struct ProfileScore {
     board: String,
-    season: String,
+    pub(super) season: String,
     pub(super) state: String,
     format: ScoreFormat,
     decimals: u8,
-    score: i64,
+    pub(super) score: i64,
     rank: u64,
     of: u64,
     pub(super) time_ms: Option<u64>,
     hidden_by: Vec<String>,
     hiding: Option<Hiding>,
+    #[serde(default)]
+    pub(super) etag: String,
+    pub(super) subtraction_etag: Option<String>,
 }
 
 pub(super) fn player_path(player: &str) -> String {

@@ -62,6 +62,7 @@ moderate:
     GET /v1/players/{player}
     GET /v1/boards/{board}/review
     PUT /v1/boards/{board}/players/{player}
+    POST /v1/boards/{board}/players/{player}/corrections
     PUT /v1/boards/{board}/hidden/{player}
     DELETE /v1/boards/{board}/hidden/{player}
     GET /v1/hidden

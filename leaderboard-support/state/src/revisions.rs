@@ -1,0 +1,94 @@
+//! When staff last changed a player's scores or id. A row cannot tell that from the player's own
+//! submissions, and a [condition](crate::leaderboard::facts) may have to notice only the former.
+//!
+//! Topics share a fixed number of slots by their hash, so the table is bounded and has no names.
+//! Another topic in the same slot can make a condition fail without need, but never hold.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::BufMut as _;
+use raft_state_machine::LogIndex;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::encoding::codec::{self, DecodeError, Reader};
+use crate::encoding::digest::Digest;
+
+/// The memory of a used slot.
+const SLOT_BYTES: usize = 20;
+
+/// What staff have changed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Topic<'a> {
+    /// Who has this id.
+    Id(&'a str),
+    /// Scores of one player or of all, on one board or on all.
+    Scores { board: Option<&'a str>, player: Option<&'a str> },
+}
+
+impl Topic<'_> {
+    fn slot(self) -> u16 {
+        let (kind, board, player) = match self {
+            Self::Id(player) => (b'i', None, Some(player)),
+            Self::Scores { board, player } => (b's', board, player),
+        };
+        let mut bytes = vec![kind];
+        codec::put_short_string(&mut bytes, board.unwrap_or_default());
+        codec::put_short_string(&mut bytes, player.unwrap_or_default());
+        xxh3_64(&bytes) as u16
+    }
+}
+
+/// The last entry about each topic, from version 10 of commands on. A clone takes O(1).
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Revisions {
+    slots: Arc<BTreeMap<u16, LogIndex>>,
+    digest: Digest,
+}
+
+impl Revisions {
+    /// 0 if there is no such entry.
+    pub(crate) fn last(&self, topic: Topic<'_>) -> LogIndex {
+        self.slots.get(&topic.slot()).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn note(&mut self, topic: Topic<'_>, index: LogIndex) {
+        self.insert(topic.slot(), index);
+    }
+
+    pub(crate) fn insert(&mut self, slot: u16, index: LogIndex) {
+        if let Some(before) = Arc::make_mut(&mut self.slots).insert(slot, index) {
+            self.digest.remove(&digest_bytes(slot, before));
+        }
+        self.digest.add(&digest_bytes(slot, index));
+    }
+
+    /// The used slots, ascending.
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = (u16, LogIndex)> {
+        self.slots.iter().map(|(slot, index)| (*slot, *index))
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.slots.len() * SLOT_BYTES
+    }
+
+    pub(crate) const fn digest(&self) -> Digest {
+        self.digest
+    }
+}
+
+pub(crate) fn put_slot(bytes: &mut Vec<u8>, slot: u16, index: LogIndex) {
+    codec::put_varint(bytes, slot.into());
+    bytes.put_u64_le(index.0);
+}
+
+pub(crate) fn read_slot(reader: &mut Reader<'_>) -> Result<(u16, LogIndex), DecodeError> {
+    let slot = u16::try_from(reader.varint()?);
+    Ok((slot.map_err(|_| DecodeError::Damaged("there is no such slot"))?, LogIndex(reader.u64()?)))
+}
+
+fn digest_bytes(slot: u16, index: LogIndex) -> Vec<u8> {
+    let mut bytes = vec![b'C'];
+    put_slot(&mut bytes, slot, index);
+    bytes
+}
