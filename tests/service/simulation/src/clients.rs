@@ -4,7 +4,7 @@
 //! `workload` retries the operations of `choices`, `api` and `answers` translate them to and from
 //! HTTP, and `connection` sends them. `check` compares the history with `model`, by the
 //! linearizability checker of `raft-sim`, and `stamps` checks the times of the rows in it.
-//! `reads` and `stream` add reads to that history, and `undo` restores. `tally`, `browse` and `manual` have oracles of their own,
+//! `reads` and `stream` add reads to that history, and `undo` restores. `tally`, `desk`, `browse` and `manual` have oracles of their own,
 //! which also judge a `burst`.
 
 mod answers;
@@ -14,6 +14,7 @@ mod burst;
 mod check;
 mod choices;
 mod connection;
+mod desk;
 mod inspect;
 mod manual;
 mod model;
@@ -36,6 +37,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 pub(crate) use browse::run_browser;
 pub(crate) use burst::Burst;
+pub(crate) use desk::run_desk;
 use http::Request;
 use http::request::Builder;
 use model::{Action, Answer, Operation};
@@ -90,6 +92,7 @@ struct HistoryState {
     /// The last answer to each read that has had an entity tag.
     cache: BTreeMap<(BoardId, Action), Observation>,
     tally: Tally,
+    decisions: Vec<desk::Decision>,
     records: Vec<Record>,
     /// The highest `Raft-Index` of all answers.
     highest: u64,

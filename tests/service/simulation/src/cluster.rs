@@ -8,8 +8,8 @@ use futures_util::future::join_all;
 use raft_testkit::Task;
 
 use crate::clients::{
-    ADMIN_KEY, AddressList, Endpoints, History, READER_KEY, run_browser, run_client, run_follower,
-    run_tally,
+    ADMIN_KEY, AddressList, Endpoints, History, READER_KEY, run_browser, run_client, run_desk,
+    run_follower, run_tally,
 };
 use crate::credentials;
 use crate::kinds::Kind;
@@ -252,6 +252,7 @@ impl Cluster {
             clients.push(site.office.spawn(run_client(history(), seed(), self.endpoints(), pause)));
         }
         clients.push(site.office.spawn(run_tally(history(), seed(), self.endpoints())));
+        clients.push(site.office.spawn(run_desk(history(), seed(), self.endpoints())));
         clients.push(site.office.spawn(run_browser(history(), seed(), self.endpoints())));
         for _ in 0..site.random_in(0..=2) {
             clients.push(site.office.spawn(run_follower(history(), seed(), self.endpoints())));
