@@ -103,9 +103,13 @@ impl Driver {
             if status.peers.iter().any(|peer| peer.id == id) {
                 return Err(OrderError::Leaving(id));
             }
+            // A new machine may take the address of a dead one, whose member is removed afterwards.
+            let answering = status.peers.iter().filter(|it| it.recently_active).map(|it| it.id);
             let has_it =
                 |&it: &NodeId| self.identity.book.get(it).is_some_and(|it| it.address == *address);
-            if let Some(member) = status.membership.nodes().find(has_it) {
+            let running = answering.chain([status.id]);
+            if let Some(member) = running.filter(|&it| status.membership.contains(it)).find(has_it)
+            {
                 return Err(OrderError::AddressInUse(member));
             }
         }

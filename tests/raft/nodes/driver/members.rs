@@ -235,6 +235,31 @@ fn new_id_at_address_of_member_is_refused_until_that_is_removed() {
 }
 
 #[test]
+fn new_id_at_address_of_dead_member_replaces_it() {
+    simulate(|| {
+        let mut cluster = Cluster::start_new(3);
+        cluster.wait_for_cluster_id();
+        let (leader, dead) = (cluster.leader_node(), cluster.follower());
+        cluster.kill(dead);
+        wait_until("the leader misses it", || {
+            leader.status().raft.peers.iter().any(|it| it.id == id(dead) && !it.recently_active)
+        });
+        let config = &mut cluster.configs[dead - 1];
+        config.peers.remove(&id(dead));
+        (config.id, config.join) = (id(4), true);
+        config.data_dir.push("new");
+        cluster.start(dead);
+        let address = cluster.address(dead);
+        let replaced = leader.call(async move |raft, timeout| {
+            raft.replace_member(id(dead), id(4), &address, timeout).await
+        });
+        assert_eq!(replaced, Ok(()));
+        let members = leader.status().raft.membership;
+        assert!(members.is_voter(id(4)) && !members.contains(id(dead)), "{members:?}");
+    });
+}
+
+#[test]
 fn id_of_healthy_member_for_new_node_is_refused_as_taken() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);
