@@ -91,11 +91,11 @@ impl Lines {
         self.first_split(head).is_some_and(|(name, _)| !self.has_several_fields(name))
     }
 
-    /// Whether a name has the separator or a number in it. A number belongs to the name after a
+    /// Whether a name has any separator or a number in it. A number belongs to the name after a
     /// word such as `Player`, and as its last word if more than a space parts it from the score.
     fn has_several_fields(self, name: &str) -> bool {
         let is_spaced = self.separator == Separator::Space;
-        let words = name.split(|it: char| it.is_whitespace() || ":=,;|".contains(it));
+        let words = name.split(|it: char| it.is_whitespace() || it == ',');
         let words: Vec<_> = words.filter(|it| !it.is_empty()).collect();
         // Ranks, dates and times too.
         let is_numeric = |word: &str| {
@@ -105,7 +105,8 @@ impl Lines {
         let is_of_name = |at: usize| {
             at > 0 && (!is_spaced && at + 1 == words.len() || may_name_players(words[at - 1]))
         };
-        !is_spaced && name.contains(self.separator.text())
+        name.contains([':', '=', ';', '|'])
+            || name.contains(Separator::Dash.text())
             || words.iter().enumerate().any(|(at, word)| is_numeric(word) && !is_of_name(at))
     }
 
