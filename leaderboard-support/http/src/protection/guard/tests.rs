@@ -146,6 +146,15 @@ async fn server_that_cannot_create_local_key_refuses_only_administration() {
     }
 }
 
+#[tokio::test]
+async fn open_node_refuses_unchecked_key_only_for_administration() {
+    let open = build_access_guard("127.0.0.1:1", Access::Open).unwrap();
+    let unchecked = HeaderMap::from_iter([(API_KEY_REQUIRED, HeaderValue::from_static("true"))]);
+    assert_eq!(check_scope(&open, &unchecked, Scope::Backup), Err(Denial::NotLocalKey));
+    assert_eq!(check_scope(&open, &unchecked, Scope::Read), Ok(()));
+    assert_eq!(check_scope(&open, &HeaderMap::new(), Scope::Backup), Ok(()));
+}
+
 /// With API keys and player tokens.
 fn build_token_guard(change: impl FnOnce(&mut Protection)) -> (Guard, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
