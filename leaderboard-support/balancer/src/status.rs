@@ -211,9 +211,11 @@ impl StatusHandler {
                     .response()
             }
             BalancerPath::Status => json_response(self.render_status(forwarder)),
-            BalancerPath::Cluster => json_response(
-                self.cached_cluster_overview(forwarder, request.headers().get(AUTHORIZATION)).await,
-            ),
+            BalancerPath::Cluster => {
+                let key = request.headers().get(AUTHORIZATION);
+                let key = key.filter(|it| forwarder.nodes().may_receive(it));
+                json_response(self.cached_cluster_overview(forwarder, key).await)
+            }
             BalancerPath::Metrics => {
                 let found = self.balancer_status(forwarder).findings();
                 let text = prometheus::render(&self.counters, forwarder, self.slow_start, &found);

@@ -4,7 +4,9 @@
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
 use leaderboard_app::protection::Access;
+use raft_testkit::World;
 use service_tests::polling::{wait_until, with_timeout};
+use service_tests::worlds::{run_in_simulation, seed};
 
 use super::fake::{Node, streaming_behaviour};
 use super::harness::{TestBalancer, test_config};
@@ -18,6 +20,34 @@ async fn api_key_is_forwarded_to_node(way: Transport) {
     let key = [("authorization", "Bearer anything")];
     assert_eq!(front.request("POST", "/add_vote", &key, "").await.status, 200);
     assert_eq!(node.requests()[0].header("authorization"), Some("Bearer anything"));
+}
+
+#[test]
+fn local_key_is_forwarded_only_to_loopback_addresses() {
+    World::run(seed(), async |world| {
+        let names = world.clone();
+        let test = async move {
+            for (host, gets_key) in [("localhost", true), ("far.test", false)] {
+                let node = Node::replying_with_name("{}").await;
+                names.set_name(host, node.address.ip());
+                let mut config = test_config(&[]);
+                config.nodes.push(format!("{host}:{}", node.address.port()).parse().unwrap());
+                let front = TestBalancer::with_config(config).await;
+                front.wait_for_health(&[true]).await;
+                for (asked, forwarded) in [("/v1/bans", "/v1/bans"), ("/lb/cluster", "/v1/cluster")]
+                {
+                    let key = [("authorization", "Bearer lbk_local0123")];
+                    assert_eq!(front.request("GET", asked, &key, "").await.status, 200);
+                    let mut seen = node.requests();
+                    seen.retain(|it| it.target == forwarded);
+                    assert!(!seen.is_empty(), "{host} {asked}");
+                    let has_key = seen.iter().any(|it| it.header("authorization").is_some());
+                    assert_eq!(has_key, gets_key, "{host} {asked}");
+                }
+            }
+        };
+        run_in_simulation(&world, test).await;
+    });
 }
 
 /// The nodes may have no keys and be reachable only from the balancer.
