@@ -1,4 +1,4 @@
-// Only with `leaderboard cluster`, the launcher, which lets whoever sits at its machine do harm to the
+// Only with `leaderboard cluster`, the launcher, which lets an administrator do harm to the
 // nodes that it has started: buttons for that, and the score of what is written meanwhile.
 
 import { askFor } from "./key.js";

@@ -1,5 +1,5 @@
 //! For transports such as `raft-grpc`, and for the simulator that tests their rules: whom to admit,
-//! when to found a cluster, where the members are, and how far their clocks differ.
+//! where the members are, and how far their clocks differ.
 //!
 //! A [`Node`](crate::Node) needs none of this, and it may change in any release.
 
