@@ -26,6 +26,14 @@ pub(super) fn report_early_joiner(joiner: &ClusterView, views: &[&ClusterView]) 
              give all initial members the same list",
             names(&without)
         )),
+        // The peer that refuses it is not among the views.
+        Some(_) if !with.is_empty() && joiner.joining.as_deref() != Some("replacement") => {
+            Some(format!(
+                "node {node} is an initial member in the --peers of {}, but another peer refuses it. If the \
+                 cluster is new, give all initial members the same list",
+                names(&with)
+            ))
+        }
         _ => None,
     }
 }

@@ -365,6 +365,19 @@ fn node_missing_from_list_of_empty_peer_is_not_told_to_be_added() {
 }
 
 #[test]
+fn initial_member_refused_by_unseen_peer_is_not_told_to_be_added() {
+    let diagnosis = |joining: &str| {
+        let waiting = view(1, &waiting_for(&[3], &[]));
+        let refused = view(2, &json!({ "leader": null, "joining": joining }));
+        String::from_iter(diagnose(&[&waiting, &refused], &[]).into_iter().map(|it| it.text))
+    };
+    let text = diagnosis("new_member");
+    assert!(text.contains("another peer refuses it") && !text.contains("members add"), "{text}");
+    let text = diagnosis("replacement");
+    assert!(text.contains("member 2 has another data directory"), "{text}");
+}
+
+#[test]
 fn follower_with_wrong_address_of_leader_gets_only_that_diagnosis() {
     let voter = |id, healthy: bool| json!({ "id": id, "kind": "voter", "healthy": healthy });
     let leader = json!({ "members": [voter(1, true), voter(2, false), voter(3, true)] });
