@@ -71,8 +71,8 @@ mod tests {
         let [mine, theirs] = [&own, &other].map(|via| via.0.to_str().unwrap());
         assert_eq!(arrival(&[]), Arrival::Direct);
         assert_eq!(arrival(&["1.1 proxy"]), Arrival::Direct);
-        assert_eq!(arrival(&[NAME, theirs]), Arrival::Relayed);
+        assert_eq!(arrival(&[BALANCER_NAME, theirs]), Arrival::Relayed);
         assert_eq!(arrival(&[theirs, &format!("1.1 a, {mine}, 1.1 b")]), Arrival::Looped);
-        assert_eq!(arrival(&[FIRST_PROBE_VIA, NAME]), Arrival::Looped);
+        assert_eq!(arrival(&[FIRST_PROBE_VIA, BALANCER_NAME]), Arrival::Looped);
     }
 }
