@@ -247,7 +247,7 @@ fn new_id_at_address_of_dead_member_replaces_it() {
         let config = &mut cluster.configs[dead - 1];
         config.peers.remove(&id(dead));
         (config.id, config.join) = (id(4), true);
-        config.data_dir.push("new");
+        cluster.machine(dead).wipe();
         cluster.start(dead);
         let address = cluster.address(dead);
         let replaced = leader.call(async move |raft, timeout| {

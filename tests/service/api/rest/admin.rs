@@ -95,7 +95,7 @@ async fn learner_add_and_remove_are_idempotent() {
     let server = Server::start().await;
     let client = server.client;
     client.vote("a", 1).await;
-    let add = r#"{"id":4,"raft":"127.0.0.1:1","http":"127.0.0.1:2","learner":true}"#;
+    let add = r#"{"id":4,"raft":"127.0.0.1:3","http":"127.0.0.1:2","learner":true}"#;
     for _ in 0..2 {
         let added = client.post_json("/v1/cluster/members", add).await;
         assert_eq!(added.json(), json!({ "id": 4, "kind": "learner" }), "{added:?}");
@@ -103,7 +103,7 @@ async fn learner_add_and_remove_are_idempotent() {
     let members = client.get("/v1/cluster").await.json()["members"].clone();
     assert_eq!(
         (&members[1]["raft"], &members[1]["http"]),
-        (&json!("127.0.0.1:1"), &json!("127.0.0.1:2"))
+        (&json!("127.0.0.1:3"), &json!("127.0.0.1:2"))
     );
     assert_eq!((&members[1]["kind"], &members[1]["healthy"]), (&json!("learner"), &json!(false)));
 

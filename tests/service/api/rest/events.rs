@@ -71,7 +71,7 @@ async fn event_stream_sends_past_and_new_events_until_shutdown() {
     // A client that reconnects gets only new events.
     let mut late =
         EventSubscriber::start(server.client, &format!("last-event-id: {}\r\n", last.0)).await;
-    let learner = r#"{"id":2,"raft":"127.0.0.1:1","learner":true}"#;
+    let learner = r#"{"id":2,"raft":"127.0.0.1:2","learner":true}"#;
     let added = server.client.post_json("/v1/cluster/members", learner).await;
     assert_eq!(added.status, 200, "{added:?}");
     for listener in [&mut early, &mut late] {
