@@ -14,8 +14,9 @@ const REQUEST_MS_MAX = 30_000;
 const TASKS = [
   {
     name: "Submit scores, read ranks",
-    description: "The examples run in the order of this page, on a new `leaderboard cluster`. They change data: the first one creates the board `race`, which most others need. "
-      + "If the cluster has [API keys](/docs/protection.md#api-keys), send `-H 'Authorization: Bearer KEY'` with each, in place of the local admin key.",
+    description: "The examples run in the order of this page, on a new `leaderboard cluster`. They change data: the first one creates the board `sprint`, which most others need. "
+      + "If the cluster has [API keys](/docs/protection.md#api-keys), send `-H 'Authorization: Bearer KEY'` with each, in place of the local admin key. "
+      + "[Guarantees](/docs/guarantees.md#idempotency-keys) explains how to retry a write safely, and how long its key is kept.",
     ids: ["submitScores", "top", "getPlayer", "around", "getPlayers", "ranks", "distribution", "followBoard"],
   },
   {
@@ -100,10 +101,11 @@ function operationCard(operation, operations, whole) {
   const body = operation.requestBody?.content?.["application/json"]?.schema;
   const success = Object.entries(operation.responses).find(([status]) => status < 300)?.[1];
   const example = exampleOf(success?.content?.["application/json"]);
-  const try_ = element("pre", { tabindex: "0", "aria-label": "Example" },
-    element("span", { class: "command" }, commands(operation, operations)));
+  const try_ = element("div", { class: "example" },
+    element("div", { class: "copyable" },
+      element("pre", { class: "command" }, commands(operation, operations)), element("copy-button")));
   if (example !== undefined) {
-    try_.append("\n\n", element("span", { class: "reply" }, JSON.stringify(example, null, 2)));
+    try_.append(element("pre", { class: "reply", tabindex: "0" }, JSON.stringify(example, null, 2)));
   }
   const given = parameters.filter((it) => it.in !== "header").concat(parameters.filter((it) => it.in === "header"));
   return element("article", { id: operation.operationId },
@@ -147,13 +149,24 @@ function show(whole) {
     const links = those.map(({ method, operationId, summary }) =>
       element("li", {}, element("a", { href: `#${operationId}` },
         element("b", { class: `method ${method}` }, method), " ", summary)));
-    $("contents").append(element("h2", {}, name), element("ul", {}, links));
+    $("requests").append(element("h2", {}, name), element("ul", {}, links));
     $("operations").append(element("section", { class: "group" },
       element("h2", {}, name), element("p", { class: "sub" }, prose(description)),
       those.map((operation) => operationCard(operation, operations, whole))));
   }
-  // What the address names was not there when the browser looked for it.
-  document.getElementById(decodeURIComponent(location.hash.slice(1)))?.scrollIntoView();
+}
+
+/** The browser cannot find the reader's place: the page was still empty when it tried. */
+function keepPlace() {
+  const details = [...document.querySelectorAll("details")];
+  if (history.state === null) {
+    document.getElementById(decodeURIComponent(location.hash.slice(1)))?.scrollIntoView();
+  } else {
+    details.forEach((it, at) => { it.open = history.state.open[at]; });
+    scrollTo(0, history.state.scrollY);
+  }
+  const save = () => history.replaceState({ scrollY, open: details.map((it) => it.open) }, "");
+  for (const event of ["click", "scrollend"]) document.addEventListener(event, save);
 }
 
 /** Asks until the document comes. */
@@ -171,3 +184,4 @@ async function load() {
 }
 
 show(await load());
+keepPlace();

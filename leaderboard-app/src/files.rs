@@ -1,6 +1,6 @@
 //! The static files that nodes serve, embedded in the binary: pages, documents, API reference.
 
-pub(crate) mod manual;
+mod manual;
 
 use bytes::Bytes;
 
@@ -21,6 +21,11 @@ impl StaticFile {
         } else {
             Bytes::from_static(self.content)
         }
+    }
+
+    /// A page of the manual as browsers get it.
+    pub(crate) fn render(&self) -> String {
+        manual::render(&String::from_utf8_lossy(&self.body()), |name| !is_unserved_file(name))
     }
 }
 
@@ -147,6 +152,7 @@ pub(crate) static FILES: &[StaticFile] = files! {
     "/docs/images/archive.svg" SVG "docs/images/archive.svg"
     "/docs/images/machines.svg" SVG "docs/images/machines.svg"
     "/docs" HTML "reference/index.html"
+    "/docs/copy.js" SCRIPT "reference/copy.js"
     "/docs/elements.js" SCRIPT "reference/elements.js"
     "/docs/examples.js" SCRIPT "reference/examples.js"
     "/docs/reference.css" CSS "reference/reference.css"
@@ -215,7 +221,7 @@ mod tests {
     /// Each page of the manual as browsers get it, by its path.
     fn rendered_documents() -> BTreeMap<&'static str, String> {
         let documents = FILES.iter().filter(|file| file.media_type == MARKDOWN);
-        documents.map(|it| (it.path, manual::render(str::from_utf8(&it.body()).unwrap()))).collect()
+        documents.map(|it| (it.path, it.render())).collect()
     }
 
     #[test]
@@ -240,6 +246,15 @@ mod tests {
     }
 
     #[test]
+    fn first_page_of_manual_links_to_all_pages() {
+        let pages = rendered_documents();
+        for name in pages.keys().filter_map(|path| path.strip_prefix("/docs/")) {
+            let is_linked = pages["/docs/"].contains(&format!(" href=\"{name}\""));
+            assert!(is_linked || name.is_empty(), "{name}");
+        }
+    }
+
+    #[test]
     fn served_manual_lacks_only_pages_of_library() {
         let library = ["bytes", "database", "groups", "library", "library-operations", "typed"];
         for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs")).unwrap() {
@@ -253,6 +268,7 @@ mod tests {
     #[test]
     fn rendered_documents_need_nothing_that_security_policy_forbids() {
         for (path, page) in rendered_documents() {
+            let page = page.replace(r#"<script type="module" src="#, "");
             for inline in [" style=", "<style", "<script"] {
                 assert!(!page.contains(inline), "{path} has {inline}");
             }
@@ -262,7 +278,7 @@ mod tests {
     #[test]
     fn every_problem_code_is_documented() {
         let document = include_str!("../docs/errors.md");
-        let page = manual::render(document);
+        let page = &rendered_documents()["/docs/errors.md"];
         let mut words = Vec::new();
         for code in Code::ALL {
             let (status, word, title) = code.describe();

@@ -41,8 +41,11 @@ async fn reference_examples_run_and_links_have_targets(
     page: &Page,
     cluster: &mut Cluster,
 ) -> Result<()> {
+    run_quick_start(page, cluster).await?;
     page.open(&format!("{}docs", cluster.url())).await?;
-    page.wait_for("#submitScores .command").await?;
+    page.wait_for(".sub a[href$='guarantees.md#idempotency-keys']").await?;
+    let copied = copy(page, "#top").await?;
+    assert!(copied.starts_with("curl ") && !copied.contains("rows"), "{copied}");
     page.check_screen_sizes("reference").await?;
     assert_eq!(page.evaluate(DEAD_LINKS).await?, json!([]));
 
@@ -62,9 +65,36 @@ async fn reference_examples_run_and_links_have_targets(
     }
 
     page.open(&format!("{}docs/", cluster.url())).await?;
-    page.click("#manual a[href='deploy.md']").await?;
+    page.emulate_screen(360, 780, "light").await?;
+    page.expect_invisible("#contents a").await?;
+    page.click("#contents summary").await?;
+    page.click("#contents a[href='deploy.md']").await?;
     page.wait_for("#manual img").await?;
     page.check_screen_sizes("manual").await
+}
+
+/// Copies and runs the requests of the manual's first page. A reader tries the reference after them.
+async fn run_quick_start(page: &Page, cluster: &Cluster) -> Result<()> {
+    page.open(&format!("{}docs/", cluster.url())).await?;
+    let mut commands = Vec::new();
+    for at in 1..=4 {
+        let example = format!(".example:has(.reply) > :nth-child({at} of .copyable)");
+        commands.push(copy(page, &example).await?);
+    }
+    let script = (commands.join("\n"))
+        .replace("localhost:8080", &cluster.balancer_address().to_string())
+        .replace("~/.local/share", r#""$XDG_DATA_HOME""#);
+    run(&script, page.keep()).await?;
+    page.check_screen_sizes("quick-start").await
+}
+
+/// What the button of this example gives to the clipboard.
+async fn copy(page: &Page, example: &str) -> Result<String> {
+    // A test must leave the real clipboard alone.
+    page.evaluate("(navigator.clipboard.writeText = (text) => { window.copied = text; }, 0)")
+        .await?;
+    page.activate(&format!("{example} copy-button button")).await?;
+    Ok(serde_json::from_value(page.evaluate("window.copied").await?)?)
 }
 
 /// Runs the commands in a shell. Each must get a success, and a stream must begin.

@@ -232,11 +232,11 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .json_response(
             StatusCode::OK,
             "The seasons",
-            &Seasons { board: "race", seasons: vec![week] },
+            &Seasons { board: "sprint", seasons: vec![week] },
         )
         .finish();
     let changed = SeasonChanged {
-        board: "race",
+        board: "sprint",
         season: "spring",
         effects: EffectsJson::default(),
         banned: Vec::new(),

@@ -137,7 +137,7 @@ pub(super) struct RowJson<'a> {
 }
 
 impl Head<'static> {
-    pub(super) const EXAMPLE: Self = Self { board: "race", season: "2026-W51", of: 3 };
+    pub(super) const EXAMPLE: Self = Self { board: "sprint", season: "2026-W51", of: 3 };
 }
 
 impl RowJson<'static> {

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::accept::prefers_html_to_markdown;
 use super::router::Routes;
-use crate::files::{FILES, HTML, MARKDOWN, StaticFile, manual};
+use crate::files::{FILES, HTML, MARKDOWN, StaticFile};
 
 /// The content security policy: only our own files, no inline code, no frames. The guard opens the
 /// ranking to frames on the sites of `--cors-origin`.
@@ -59,9 +59,7 @@ fn handler_of(file: &'static StaticFile, accepts_tokens: bool) -> FileHandler {
 fn manual_handler(file: &'static StaticFile) -> impl Fn(&HeaderMap) -> Response + Send + Sync {
     // Most nodes are never asked for these, so their start does not wait for them.
     let as_markdown = LazyLock::new(|| file_handler(MARKDOWN, file.body()));
-    let as_html = LazyLock::new(|| {
-        file_handler(HTML, manual::render(&String::from_utf8_lossy(&file.body())).into())
-    });
+    let as_html = LazyLock::new(|| file_handler(HTML, file.render().into()));
     move |asked| {
         let wants_html = prefers_html_to_markdown(asked);
         let mut response = if wants_html { as_html(asked) } else { as_markdown(asked) };

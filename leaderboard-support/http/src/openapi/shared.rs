@@ -44,7 +44,7 @@ pub(super) fn path_parameter(name: &str) -> Value {
         }
         _ => {
             let schema = json!({ "$ref": format!("#/components/schemas/{NAME}") });
-            let example = if name == "season" { "spring" } else { "race" };
+            let example = if name == "season" { "spring" } else { "sprint" };
             (schema, "Percent-encoded, so that it may have a slash, as %2F.", example)
         }
     };
