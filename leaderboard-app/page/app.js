@@ -29,7 +29,9 @@
 //                                  the top again
 //   #find-player, #found           the search and its answer, with data-player, and data-rank when
 //                                  there is one; #neighbours > [data-me]
-//   #match-list > [data-player]    the players to choose from, if several match
+//   #match-list > [data-player]    the players to choose from, unless one has the whole name;
+//                                  #matches-words says what was not searched
+//   #to-place                      leads to a found player who is not on the page
 //   body[data-may]                 what is offered besides the ranking: any of submit, inspect;
 //                                  #sign shows #key-form, or drops the key
 //   #export, #import, #import-file the ranking as a file, and scores from one; #file-told says what
@@ -53,7 +55,7 @@ import { reason } from "./reasons.js";
 import * as receipts from "./receipts.js";
 import * as scores from "./scores.js";
 import { paced, poller } from "./service.js";
-import { drawStatus } from "./status.js";
+import { drawStatus, liveWords } from "./status.js";
 import { $, number, plural, setData, setText } from "./words.js";
 
 const DRAW_MS = 250; // rows move at most so often, or nobody could follow them
@@ -86,12 +88,11 @@ function state() {
 
 function drawState() {
   const votes = cluster.current ? cluster.view.votes : null;
-  const live = votes === null ? "Live" : `Live · ${votes.serve} of ${votes.size} nodes`;
   const partial = votes !== null && votes.serve < votes.size;
   const since = page.since || page.leaderless;
   const words = page.problem && reason(page.problem);
   const problem = words && { title: words.slice(0, -1), words, restMs: page.problem.restMs, id: page.problem.id };
-  drawStatus({ ...page, problem, state: state(), since, live, partial });
+  drawStatus({ ...page, problem, state: state(), since, live: liveWords(votes), partial });
   setData($("nodes-line"), { answer: votes?.answer });
 }
 
@@ -203,8 +204,6 @@ const wakeNodes = poller(async () => {
   if (leads && page.problem !== null) following.wake();
   if (leads) page.leaderless = 0;
   drawState();
-  // Whoever comes now is shown how it was.
-  if (!leads && length() === undefined) await following.recall();
 }, { every: () => (state() === "live" ? paced(NODES_MS) : 1000), failed: drawState });
 
 function wake() {

@@ -82,7 +82,7 @@ export async function hasRules() {
 }
 
 /** How many players there are at least, as far as the boards tell. */
-export const players = () => (season() ?? rules()).players;
+export const players = () => (view.season === "all" ? rules() : season())?.players;
 
 /** When the season ends, in words, and whether it is over. */
 export function ending() {
@@ -183,13 +183,24 @@ async function lookAtRules() {
 
 async function lookAtSeasons() {
   const { board } = view;
-  const { body } = await ask(`${pathOf(board)}/seasons`);
+  const { body } = await askEvenWithoutLeader(`${pathOf(board)}/seasons`);
   if (board === view.board) ({ seasons } = body);
 }
 
 async function lookAtBoards() {
-  ({ boards } = (await ask(`/v1/boards?n=${BOARDS_MAX}`, { quiet: true })).body);
+  ({ boards } = (await askEvenWithoutLeader("/v1/boards", { n: BOARDS_MAX }, { quiet: true })).body);
   isListed = true;
+}
+
+/** The rows are shown in an outage too, and without their tabs they would pass for another ranking's. */
+async function askEvenWithoutLeader(path, params = {}, options = {}) {
+  const read = (consistency) => ask(`${path}?${new URLSearchParams({ ...params, consistency })}`, options);
+  try {
+    return await read("linearizable");
+  } catch (problem) {
+    if (!(problem.status >= 500)) throw problem;
+    return read("stale");
+  }
 }
 
 export function draw() {

@@ -9,10 +9,11 @@ const SILENCE_MS_MAX = 8000; // a stream gives a sign of life every five seconds
 const STREAM_AGAIN_MS = 15_000; // asked for again and again, until a stream is tried once more
 const SILENT_STREAM_AGAIN_MS = 300_000; // each try stops the list for a while
 const POLL_MS = 1000;
+const RECALL_AFTER_MS = 1000; // without rows, while a read may wait for a leader
 
 /**
  * Follows the `n` rows of a ranking from place `from` on, until the result's `stop` is called;
- * `wake` asks at once, `recall` for what can be had without a leader. `told.list` gets
+ * `wake` asks at once. Without a leader, the first rows are any node's. `told.list` gets
  * `{ rows, season, index, by }`, perhaps with `of` how many there are or with `ended` and
  * `sealed`, whenever that may have changed;
  * `told.alive` every sign of life, with the id of the leader if that was told (`""` when the node
@@ -26,6 +27,13 @@ export function follow({ board, season, from, n }, told) {
   let pollUntil = streams ? 0 : Infinity;
   let list = null; // as the stream has told it
   let wake = () => {};
+  let hasRows = false;
+  const recalling = setTimeout(recall, RECALL_AFTER_MS);
+
+  function tell(rows) {
+    hasRows = true;
+    told.list(rows);
+  }
 
   async function run() {
     let failures = 0;
@@ -49,6 +57,8 @@ export function follow({ board, season, from, n }, told) {
           failures += 1;
           rest = backoffMs(failures, problem);
           told.failed(problem);
+          clearTimeout(recalling);
+          if (problem.status >= 500) await recall();
         }
       }
       await sleep(rest);
@@ -61,14 +71,20 @@ export function follow({ board, season, from, n }, told) {
     if (stopped.signal.aborted) return 0;
     list = null;
     told.alive(leader);
-    told.list(found);
+    tell(found);
     return paced(POLL_MS);
   }
 
   /** Tells what some node has, however old that is: it takes no leader. */
   async function recall() {
-    const { found } = await look("&consistency=stale");
-    if (!stopped.signal.aborted) told.list(found);
+    const isWanted = () => !hasRows && !stopped.signal.aborted;
+    if (!isWanted()) return;
+    try {
+      const { found } = await look("&consistency=stale");
+      if (isWanted()) tell(found);
+    } catch (problem) {
+      if (!(problem instanceof Problem)) throw problem; // `run` tells what is wrong
+    }
   }
 
   async function look(how = "") {
@@ -127,7 +143,7 @@ export function follow({ board, season, from, n }, told) {
     else return; // `resync`: the whole list follows, or the end and then a refusal that tells why
     recordIndex(list.index, headers);
     told.alive(event === "bookmark" ? String(said.leader ?? "") : undefined);
-    if (list.index !== before || event === "snapshot") told.list({ ...list, by });
+    if (list.index !== before || event === "snapshot") tell({ ...list, by });
   }
 
   /** Rests for a while, and for as long as nobody looks. */
@@ -142,7 +158,6 @@ export function follow({ board, season, from, n }, told) {
   run();
   return {
     wake: () => wake(),
-    recall,
     stop() {
       stopped.abort();
       wake();

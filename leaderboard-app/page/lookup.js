@@ -2,7 +2,7 @@
 // a row on the page. The service cannot search for the last kind.
 
 import { pathOf, view } from "./boards.js";
-import { shownRows } from "./ranking.js";
+import { isWhole, shownRows } from "./ranking.js";
 import { ask, Problem } from "./service.js";
 import { nameOf } from "./words.js";
 
@@ -10,53 +10,71 @@ import { nameOf } from "./words.js";
 
 const MATCHES_MAX = 8;
 
-/** @param {string} name Without case, width and accents, as the service compares display names. */
-const fold = (name) => name.normalize("NFKD").replace(/\p{M}/gu, "").toLowerCase();
+/** @param {string} name Without case, width and accents, as the service compares display names, and with single spaces. */
+const fold = (name) => name.normalize("NFKD").replace(/\p{M}/gu, "").replace(/\s+/g, " ").toLowerCase();
+
+/** @param {Named} row */
+const foldedNames = (row) => [row.player, nameOf(row)].map(fold);
 
 /**
- * The rows of this ranking that have the name, or else those whose names begin so.
+ * The rows of this ranking that have the name (`areEqual`), or else those that have it as a part.
  * The service finds an id only as it is written. So the page also asks for its usual spellings, and
- * searches the rows that it shows.
+ * searches the rows that it shows. Unless these are all rows, the result may lack some: `isPartial`.
  * @param {string} name
- * @returns {Promise<{ rows: Named[], more: boolean } | Problem>}
+ * @returns {Promise<{ rows: Named[], areEqual?: boolean, more?: boolean, isPartial?: boolean } | Problem>}
  */
 export async function matches(name) {
-  if (name === "") return { rows: [], more: false };
-  const [players, { season }] = [`${pathOf(view.board)}/players`, view];
+  if (name === "") return { rows: [] };
+  const [board, { season }] = [pathOf(view.board), view];
   const [found, spelt] = await Promise.all([
-    search(players, { name, season }),
-    read(`${players}:batchGet`, { season }, {
-      method: "POST",
-      headers: { "Content-Type": "application/json" },
-      body: JSON.stringify({ players: spellings(name) }),
-    }),
+    search(`${board}/players`, { name, season }),
+    readSpellings(board, name, season),
   ]);
   if (found instanceof Problem) return found;
   if (spelt instanceof Problem) return spelt;
   /** @type {Named[]} */
-  const shown = shownRows().filter((/** @type {Named} */ row) => fold(nameOf(row)).startsWith(fold(name)));
+  const shown = shownRows().filter((/** @type {Named} */ row) => foldedNames(row).some((it) => it.includes(fold(name))));
   /** @type {Map<string, Named>} */
   const byId = new Map([...(found?.rows ?? []), ...(spelt?.players ?? []), ...shown].map((row) => [row.player, row]));
   const withId = byId.get(name);
-  if (withId !== undefined) return { rows: [withId], more: false };
-  const equal = [...byId.values()].filter((row) => [row.player, nameOf(row)].map(fold).includes(fold(name)));
+  if (withId !== undefined) return { rows: [withId], areEqual: true };
+  const equal = [...byId.values()].filter((row) => foldedNames(row).includes(fold(name)));
   const rows = equal.length > 0 ? equal : [...byId.values()];
   const mayHaveMore = found?.more && (equal.length === 0 || equal.length >= MATCHES_MAX);
-  return { rows: rows.slice(0, MATCHES_MAX), more: mayHaveMore || rows.length > MATCHES_MAX };
+  return {
+    rows: rows.slice(0, MATCHES_MAX),
+    areEqual: equal.length > 0,
+    more: mayHaveMore || rows.length > MATCHES_MAX,
+    isPartial: !isWhole(),
+  };
 }
+
+/**
+ * The rows whose ids are usual spellings of the name, as `read` tells them.
+ * @param {string} board Its path.
+ * @param {string} name
+ * @param {string} season
+ */
+const readSpellings = (board, name, season) => read(`${board}/players:batchGet`, { season }, {
+  method: "POST",
+  headers: { "Content-Type": "application/json" },
+  body: JSON.stringify({ players: spellings(name) }),
+});
 
 /** @param {string} name */
 function spellings(name) {
-  const lower = name.toLowerCase();
+  const spaced = name.replace(/\s+/g, " ");
+  const lower = spaced.toLowerCase();
   const capitalise = (/** @type {RegExp} */ letters) => lower.replace(letters, (it) => it.toUpperCase());
-  return [...new Set([lower, name.toUpperCase(), capitalise(/^./u), capitalise(/(?<!\p{L})\p{L}/gu)])];
+  return [...new Set([spaced, lower, spaced.toUpperCase(), capitalise(/^./u), capitalise(/(?<!\p{L})\p{L}/gu)])];
 }
 
 /**
  * The players whom a score for this name may be meant for: a new one only if nobody has the name.
- * That one is `unsure` if only this board could be searched.
+ * That one is `unsure` if only this board could be searched, and `resembles` a player of this board
+ * whose id differs only in case, accents or spaces.
  * @param {string} name
- * @returns {Promise<(Partial<Named> & { unsure?: boolean })[] | Problem>}
+ * @returns {Promise<(Partial<Named> & { unsure?: boolean, resembles?: string })[] | Problem>}
  */
 export async function recipients(name) {
   const [shown, board] = [called(name, shownRows()), pathOf(view.board)];
@@ -66,7 +84,11 @@ export async function recipients(name) {
   const found = everywhere ?? await search(`${board}/players`, { name });
   if (found instanceof Problem) return found;
   const equal = called(name, [...(found?.players ?? found?.rows ?? []), ...shown]);
-  return equal.length > 0 ? equal : [{ player: name, unsure: everywhere === null && found !== null }];
+  if (equal.length > 0) return equal;
+  /** @type {Named[]} */
+  const known = [...shownRows(), ...(await readSpellings(board, name, "all"))?.players ?? []];
+  const resembles = known.find((row) => fold(row.player) === fold(name))?.player;
+  return [{ player: name, unsure: everywhere === null && found !== null, resembles }];
 }
 
 /**

@@ -1,8 +1,9 @@
 // Where one player stands: rank, neighbours, and among all scores. It is whoever last added a score
 // here or was looked for.
 
-import { hasRules, pathOf, rules, view } from "./boards.js";
+import { address, hasRules, pathOf, rules, view } from "./boards.js";
 import { matches } from "./lookup.js";
+import { rankText, shared, shownRows } from "./ranking.js";
 import { reason } from "./reasons.js";
 import { ask, paced, Problem } from "./service.js";
 import {
@@ -87,7 +88,8 @@ export async function look() {
   $("forget").hidden = name === "";
   const board = pathOf(view.board);
   const season = `season=${encodeURIComponent(view.season)}`;
-  const around = `around?above=${NEIGHBOURS}&below=${NEIGHBOURS}&${season}`;
+  // With one more on each side, for a tie with somebody who is not shown.
+  const around = `around?above=${NEIGHBOURS + 1}&below=${NEIGHBOURS + 1}&${season}`;
   const [spread, standing] = await Promise.all([
     answer(`${board}/distribution?buckets=${BUCKETS}&${season}`),
     name === "" ? null : standingOf(name, `${board}/players/-/${around}`),
@@ -138,7 +140,13 @@ function drawStanding(name, standing, row) {
   const score = points(row.score, rules());
   say("", nameOf(row), ` has ${place}, with ${score}. ${distance(standing.rows, row)}`);
   drawNeighbours(standing.rows, row);
+  // The list goes by places, and a dense rank does not tell the place.
+  $("to-place").hidden = isListed(name) || rules().ranking === "dense";
+  $("to-place").href = address({ from: row.rank - NEIGHBOURS });
+  setText($("to-place"), `Show rank ${number(row.rank)} in the list`);
 }
+
+const isListed = (id) => shownRows().some((row) => row.player === id);
 
 /** Takes away all that belongs to a rank. `name` is the player, if it is certain that there is no rank. */
 function drawUnranked(name, ...words) {
@@ -146,6 +154,7 @@ function drawUnranked(name, ...words) {
   setData($("found"), { rank: null, player: name });
   say(...words);
   $("neighbours").hidden = true;
+  $("to-place").hidden = true;
   drawYou(undefined);
   setText($("spread-words"), "");
   for (const bar of $("bars").children) setData(bar, { here: null });
@@ -177,13 +186,14 @@ function drawYou(row) {
   setText(part("score"), written(row.score));
 }
 
-function drawNeighbours(rows, me) {
-  const list = $("neighbours");
+function drawNeighbours(around, me) {
+  const [list, ties, middle] = [$("neighbours"), shared(around), around.indexOf(me)];
+  const rows = around.filter((_, at) => Math.abs(at - middle) <= NEIGHBOURS);
   while (list.children.length > rows.length) list.lastElementChild.remove();
   rows.forEach((entry, at) => {
     if (list.children[at] === undefined) list.append(fromTemplate("neighbour-template"));
     const item = list.children[at];
-    setText(item.querySelector(".rank"), number(entry.rank));
+    setText(item.querySelector(".rank"), rankText(entry.rank, ties));
     setText(item.querySelector(".name"), nameOf(entry));
     setText(item.querySelector(".score"), written(entry.score));
     setData(item, { me: entry === me ? "true" : null });
@@ -223,7 +233,16 @@ function better({ rank }, all) {
   return top > 50 ? "" : `top ${top}%`;
 }
 
-/** Lets the visitor choose, because display names are not unique. */
+/** The question for the result of a search, with what the search has left out. */
+function question({ rows, areEqual, more, isPartial }) {
+  const others = "To search the others, type the whole name, with its accents.";
+  if (rows.length === 0) return `Nobody on this page has such a name. ${others}`;
+  const which = rows.length === 1 ? "This player?" : "Which one?";
+  if (isPartial && !areEqual) return `${which} The list may lack players who are not on this page. ${others}`;
+  return more ? `${which} More names match.` : which;
+}
+
+/** Lets the visitor choose: display names are not unique, and a part of a name may mean somebody else. */
 function drawMatches(words, rows, choose) {
   setText($("matches-words"), words);
   setText($("announce"), words);
@@ -240,6 +259,7 @@ function drawMatches(words, rows, choose) {
     return item;
   }));
   $("matches").hidden = false;
+  $("me").scrollIntoView({ block: "nearest" });
 }
 
 /** Answers the search form. */
@@ -249,6 +269,7 @@ export function start(found) {
     await become(row.player, nameOf(row));
     // Only the answer to a question is read aloud, not each change of it.
     setText($("announce"), $("found").hidden ? "" : $("found-words").textContent);
+    if (!isListed(player)) $("me").scrollIntoView({ block: "nearest" });
     found(player);
   };
   $("find").addEventListener("submit", async (event) => {
@@ -258,8 +279,9 @@ export function start(found) {
     const result = await matches(name);
     if (turn !== searches) return;
     if (result instanceof Problem) drawMatches(`${reason(result)} Try again.`, [], choose);
-    else if (result.rows.length < 2) await choose(result.rows[0] ?? { player: name });
-    else drawMatches(`Which one?${result.more ? " More names begin so." : ""}`, result.rows, choose);
+    else if (result.rows.length === 1 && result.areEqual) await choose(result.rows[0]);
+    else if (result.rows.length === 0 && !result.isPartial) await choose({ player: name });
+    else drawMatches(question(result), result.rows, choose);
   });
   $("forget").addEventListener("click", async () => {
     $("find-player").value = "";

@@ -19,7 +19,12 @@ let ranking = null; // the last one received, kept while the service is away
  * rows from `start` on; the others only tell of ties.
  */
 export function setRanking(list, start = 0) {
-  ranking = list && { ...list, rows: list.rows.slice(start, start + TOP), ties: shared(list.rows) };
+  ranking = list && {
+    ...list,
+    rows: list.rows.slice(start, start + TOP),
+    ties: shared(list.rows),
+    isWhole: start === 0 && list.rows.length <= TOP,
+  };
   if (list !== null) return;
   // What is there stays, faded, until the first rows come: nothing jumps.
   setData($("rows"), { state: "loading" });
@@ -31,6 +36,9 @@ const keyOf = ({ player }, at) => player ?? at;
 
 /** The rows on the page, without those of erased players. */
 export const shownRows = () => ranking?.rows.filter(({ player }) => player !== null) ?? [];
+
+/** Whether the page has all rows of the ranking. */
+export const isWhole = () => ranking?.isWhole ?? false;
 
 /** The log index that the rows reflect. */
 export const shownIndex = () => ranking?.index ?? 0;
@@ -59,7 +67,7 @@ export function drawRanking({ waiting, me, rules, from }) {
   }
   // Further down, whoever is best is not there to compare with.
   const lane = from > 1 ? () => 0 : lanes(ranking.rows, rules.order);
-  const written = ({ rank }) => `${ranking.ties.has(rank) ? "=" : ""}${number(rank)}`;
+  const written = ({ rank }) => rankText(rank, ranking.ties);
   const longest = Math.max(0, ...ranking.rows.map((entry) => written(entry).length));
   list.style.setProperty("--digits", longest);
   const items = ranking.rows.map((entry, at) => {
@@ -90,10 +98,13 @@ function lanes(entries, order) {
 }
 
 /** The ranks that more than one of them has. */
-function shared(entries) {
+export function shared(entries) {
   const ranks = entries.map(({ rank }) => rank);
   return new Set(ranks.filter((rank, at) => rank === ranks[at - 1]));
 }
+
+/** A rank, with "=" if it is among the `ties`. */
+export const rankText = (rank, ties) => `${ties.has(rank) ? "=" : ""}${number(rank)}`;
 
 function drawRow(key, entry, { waits, first, rules }) {
   const { rank, player, score } = entry;

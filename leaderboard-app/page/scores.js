@@ -93,13 +93,15 @@ function doubt(found, at) {
   }
   const ids = found.map(({ player }) => visible(player)).join(", ");
   if (found.length > 1) return ["player", `Several players have that name. Write the id: ${ids}.`];
-  const [{ player, unsure }] = found;
+  const [{ player, unsure, resembles }] = found;
   const bytes = new TextEncoder().encode(player).length;
   if (bytes > ID_BYTES_MAX) {
     return ["player", `That name takes ${bytes} bytes; at most ${ID_BYTES_MAX} fit.`];
   }
-  if (!unsure || (warned.player === player && at - warned.at > DOUBLE_CLICK_MS)) return ["", ""];
+  const isConfirmed = warned.player === player && at - warned.at > DOUBLE_CLICK_MS;
+  if (isConfirmed || !(unsure || resembles)) return ["", ""];
   warned = { player, at };
+  if (resembles) return ["player", `“${resembles}” is on this board. If “${player}” is another player, add it again.`];
   return ["player", "Nobody on this board has that name. If it is the player’s id, add it again."];
 }
 

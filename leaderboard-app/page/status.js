@@ -43,6 +43,12 @@ export function drawStatus({ state, fresh, since, problem, live, partial }) {
   drawId($("banner-request"), state === "error" ? problem?.id : "");
 }
 
+/** What the state `live` is called. A leader needs a moment to notice that its majority is gone. */
+export function liveWords(votes) {
+  if (!votes) return "Live";
+  return votes.serve * 2 > votes.size ? `Live · ${votes.serve} of ${votes.size} nodes` : "No majority";
+}
+
 function lockedWords() {
   if (key.isFramed) return "This ranking is not public.";
   return key.given() ? "This API key is not valid, or not any more. Give another one."

@@ -129,6 +129,9 @@ async fn framed_private_ranking_neither_uses_nor_asks_for_key(
     page.open(&site.service_url).await?;
     sign_in(page, &studio.admin).await?;
     page.wait_for("#rows > [data-player=u1]").await?;
+    // The only node cannot be removed.
+    page.open(&format!("{}/cluster", site.service_url)).await?;
+    page.wait_for("[data-node='1'][data-state=leader] .actions:empty").await?;
 
     page.open(&site.url).await?;
     page.enter_frame().await?;
@@ -162,7 +165,17 @@ async fn framed_ranking_of_open_cluster_only_reads(
     page.wait_for("#rows > [data-player=bob]").await?;
     page.expect_players(&["alice", "bob"]).await?;
     page.screenshot("framed").await?;
-    page.expect_invisible("[data-needs], #sign, [href=cluster], [href=support], [href=docs]").await
+    page.expect_invisible("[data-needs], #sign, [href=cluster], [href=support], [href=docs]")
+        .await?;
+
+    // A frame, like a visitor without a key, cannot ask whether there is a leader.
+    cluster.wait_for_equal_digests(&[1, 2, 3]).await?;
+    for id in [2, 3] {
+        cluster.kill(id).await?;
+    }
+    page.open(&site.url).await?;
+    page.enter_frame().await?;
+    page.wait_for("#rows > [data-player=bob]").await
 }
 
 /// A game's site with the ranking in a frame, and a balancer that alone has `--cors-origin`.
