@@ -6,6 +6,7 @@ import { duration, known, node, number, plural } from "./words.js";
 const idOf = new Map(); // address -> node id, learnt from every answer
 const lastSeen = new Map(); // node id -> its last document, for when it does not answer
 let behindBalancer = true;
+let backupAt = null; // the latest report of the backup: it goes to one node, which may fall silent
 
 /** The last picture of the cluster, or `null`; `current` is false when it could not be renewed. */
 export const cluster = { view: null, current: false, problem: null };
@@ -21,6 +22,11 @@ export async function pollCluster(options) {
   }
 }
 
+/** Takes in the id of the node at an address. */
+export function learnId(address, id) {
+  idOf.set(address, String(id));
+}
+
 /** How it is, in a few words. */
 export function verdict() {
   if (!cluster.current) {
@@ -33,11 +39,12 @@ export function verdict() {
   if (leader === null || serve * 2 <= size) return "Writes are waiting";
   const missing = nodes.filter((n) => n.votes && !n.serves);
   if (missing.length > 0) {
-    const down = clause(missing.filter((n) => n.state === "down"), "down");
-    const cut = clause(missing.filter((n) => n.state !== "down"), "cut off");
+    // Only the launcher can tell a node that is cut off from one that starts.
+    const why = (n) => n.harm ?? (n.state === "down" ? "down" : "not taking part");
+    const clauses = [...Map.groupBy(missing, why)].map(clause).join("");
     // The remaining voters may all be needed, and one with a full disk stores nothing.
     const fit = nodes.filter((n) => n.votes && n.serves && !n.unfit).length;
-    return `${fit * 2 > size ? "Accepting writes" : "Something needs a look"}${down}${cut}`;
+    return `${fit * 2 > size ? "Accepting writes" : "Something needs a look"}${clauses}`;
   }
   const { findings, onlyFrom } = cluster.view;
   const hasProblem = findings.some((f) => f.kind !== "note") || nodes.some((n) => n.unfit);
@@ -46,9 +53,8 @@ export function verdict() {
   return onlyFrom === undefined ? "All is well" : `${node(onlyFrom)} sees no problem`;
 }
 
-/** "; n2 and n3 are down", or nothing without nodes. */
-function clause(nodes, state) {
-  if (nodes.length === 0) return "";
+/** "; n2 and n3 are down" */
+function clause([state, nodes]) {
   const names = new Intl.ListFormat("en-GB").format(nodes.map((n) => node(n.id)));
   return `; ${names} ${nodes.length === 1 ? "is" : "are"} ${state}`;
 }
@@ -56,11 +62,16 @@ function clause(nodes, state) {
 /** When the continuous backup last told any node that it is healthy. */
 export function backup() {
   if (cluster.view === null || cluster.view.docs.length === 0) return "";
-  const { docs, onlyFrom } = cluster.view;
-  const age = Math.min(...docs.map((d) => d.backup_age_seconds ?? Infinity));
+  const { nodes, onlyFrom } = cluster.view;
   const whom = onlyFrom === undefined ? "" : ` to ${node(onlyFrom)}`;
-  if (age === Infinity) return `No healthy backup has reported${whom}`;
-  return `The backup reported healthy${whom} ${duration(1000 * age)} ago`;
+  if (backupAt !== null) return `The backup reported healthy${whom} ${duration(Date.now() - backupAt)} ago`;
+  if (whom === "" && nodes.some((n) => n.state === "down")) return "The nodes that answer know of no healthy backup";
+  return `No healthy backup has reported${whom}`;
+}
+
+function learnBackup(docs) {
+  const age = Math.min(...docs.map((d) => d.backup_age_seconds ?? Infinity));
+  if (age < Infinity) backupAt = Math.max(backupAt ?? 0, Date.now() - 1000 * age);
 }
 
 /** How many nodes more it can bear to lose, where some are lost. */
@@ -74,14 +85,16 @@ export function reserve() {
 /** Who leads, and how many answer. */
 export function summary() {
   if (cluster.view === null) return "";
-  const { at, leader, votes: { size, answer, serve } } = cluster.view;
+  const { at, leader, nodes, votes: { size, answer, serve } } = cluster.view;
   if (!cluster.current) {
     return `The nodes cannot be asked. This is how they were ${duration(Date.now() - at)} ago.`;
   }
   const leads = leader && `${node(leader.node)} leads in term\u00a0${number(leader.term)}`;
-  const majority = answer * 2 > size ? "" : ": no majority";
-  // A node that is cut off answers this page, but not its leader.
-  const [count, verb] = serve < answer ? [serve, "take\u00a0part"] : [answer, "answer"];
+  // A node that is cut off answers this page, but not the others.
+  const [count, verb] = leader !== null && serve < answer ? [serve, "take\u00a0part"] : [answer, "answer"];
+  let majority = "";
+  if (count * 2 <= size) majority = ": no majority";
+  else if (leader === null && !nodes.some((n) => n.serves && n.links)) majority = ", but no majority is connected";
   return `${leads ?? "No leader"}\u00a0· ${count}\u00a0of\u00a0${size}\u00a0${verb}${majority}`;
 }
 
@@ -106,6 +119,7 @@ function picture(answer) {
   const silent = told.filter((n) => !(n.reachable && n.cluster));
   learnIds(answering);
   const docs = answering.map((n) => n.cluster);
+  learnBackup(docs);
   const newest = highestTerm(docs);
   const leader = findLeader(docs, newest);
   const teller = docs.find((d) => d.node === leader?.node) ?? newest;
@@ -128,11 +142,7 @@ function picture(answer) {
   }
   const byId = (a, b) => a.id.localeCompare(b.id, "en", { numeric: true });
   const sorted = [...nodes.values()].sort(byId);
-  for (const n of sorted) {
-    n.serves = serves(n, leader);
-    if (!n.serves) n.up = undefined; // The balancer only knows that it answers.
-  }
-  const all = votes(members, sorted);
+  const all = votes(members, sorted, leader);
   // Without a balancer's verdict on all nodes, there is only that of one node on what it sees.
   const { balancer, findings = teller?.findings ?? [] } = answer;
   const onlyFrom = answer.findings === undefined && members.length > 1 ? teller.node : undefined;
@@ -144,10 +154,10 @@ function picture(answer) {
 
 function learnIds(answering) {
   for (const { address, cluster: doc } of answering) {
-    idOf.set(address, String(doc.node));
+    learnId(address, doc.node);
     lastSeen.set(String(doc.node), doc);
     for (const m of doc.members ?? []) {
-      if (m.http) idOf.set(m.http.replace(/^http:\/\//, ""), String(m.id));
+      if (m.http) learnId(m.http.replace(/^http:\/\//, ""), m.id);
     }
   }
 }
@@ -165,19 +175,25 @@ function findLeader(docs, newest) {
   return { node: newest.leader, term: newest.term };
 }
 
-/** Whether a node helps the leader: one that is cut off answers us, but not the others. */
-function serves({ id, state, follows }, leader) {
+/**
+ * Whether a node helps the leader, or could help to elect one: a node that is cut off answers us,
+ * but not the others.
+ */
+function serves({ id, state, follows, links }, leader, voters) {
   if (state === "down") return false;
   if (leader?.members?.some((m) => String(m.id) === id && m.healthy === false)) return false;
-  if (leader === null || follows === undefined) return true; // as far as anybody can tell
-  return [id, String(follows)].includes(String(leader.node));
+  if (links === undefined) return true; // as far as anybody can tell
+  if (leader !== null) return [id, String(follows)].includes(String(leader.node));
+  const isLinked = (n) => n.id === id || links.some((link) => link.connected && String(link.id) === n.id);
+  return voters.filter((n) => n.state !== "down" && isLinked(n)).length * 2 > voters.length;
 }
 
-/** How many voters there are, how many answer, and how many of them help the leader. */
-function votes(members, nodes) {
+/** Marks the nodes that vote and that serve. Counts the voters, those that answer, and those that serve. */
+function votes(members, nodes, leader) {
   const ids = members.filter((m) => m.kind !== "learner").map((m) => String(m.id));
   for (const n of nodes) n.votes = ids.length === 0 || ids.includes(n.id);
   const voters = nodes.filter((n) => n.votes);
+  for (const n of nodes) n.serves = serves(n, leader, voters);
   const answer = voters.filter((n) => n.state !== "down").length;
   return { size: voters.length, answer, serve: voters.filter((n) => n.serves).length };
 }

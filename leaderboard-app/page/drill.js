@@ -1,10 +1,11 @@
 // Only with `leaderboard cluster`, the launcher, which lets an administrator do harm to the
 // nodes that it has started: buttons for that, and the score of what is written meanwhile.
 
+import { learnId } from "./cluster.js";
 import { askFor } from "./key.js";
 import { ask, paced, poller, Problem } from "./service.js";
 import { note } from "./timeline.js";
-import { $, fromTemplate, node, number, setData, setText } from "./words.js";
+import { $, fromTemplate, node, number, plural, setData, setText } from "./words.js";
 
 const PATH = "/lb/launcher"; // with an order behind it: /kill/2
 const EVERY_MS = 500;
@@ -12,6 +13,7 @@ const EVERY_MS = 500;
 let drill = null; // as the launcher has told it last
 let roles = new Map(); // node id -> what it does, as the nodes tell
 let wake = null;
+let refusal = null; // of the last order: `{ words, passing }`
 
 /** Takes in a picture of the cluster, and adds to its nodes what was done to them. */
 export function mark({ balancer, nodes }) {
@@ -19,6 +21,19 @@ export function mark({ balancer, nodes }) {
   roles = new Map(nodes.map((n) => [n.id, n.role]));
   for (const n of nodes) n.harm = harm(drill?.nodes.find(({ id }) => String(id) === n.id));
   if (drill !== null) drawVictims();
+}
+
+/** What the drill has found wrong with the scores, as a headline; "" if nothing. */
+export function damage() {
+  const { lost = 0, doubled = 0 } = drill?.load ?? {};
+  if (lost > 0) return `The drill has lost ${plural(lost, "score", "scores")}`;
+  return doubled > 0 ? `The drill has counted ${plural(doubled, "score", "scores")} twice` : "";
+}
+
+/** Shows why the last order was refused, or with `null` that the reason is over. */
+export function setRefusal(latest) {
+  refusal = latest;
+  setText($("drill-refused"), refusal?.words ?? drill?.load.problem ?? "");
 }
 
 /** What was done to a node that runs, in words that follow its name. */
@@ -33,19 +48,24 @@ function start() {
     // The launcher listens to nobody else than whoever sits at its machine.
     failed: ({ status }) => { if (status === 404) $("drill").hidden = true; },
   });
-  const turn = () => order(drill.load.is_on ? "load/off" : "load/on");
-  $("load").addEventListener("click", turn);
+  onPress($("load"), () => order(drill.load.is_on ? "load/off" : "load/on"));
   wake();
+}
+
+/** A button turns into its opposite, so a double click or a held key would undo its own order. */
+function onPress(button, give) {
+  button.addEventListener("click", ({ detail: clicks }) => clicks < 2 && give());
+  button.addEventListener("keydown", (event) => event.repeat && event.key === "Enter" && event.preventDefault());
 }
 
 async function order(words) {
   try {
     const answer = await ask(`${PATH}/${words}`, { method: "POST" });
     take(answer);
-    setText($("drill-refused"), answer.body.refused ?? "");
+    setRefusal(answer.body.refused ? { words: answer.body.refused } : null);
   } catch (problem) {
     if (!(problem instanceof Problem)) throw problem;
-    setText($("drill-refused"), problem.words);
+    setRefusal(problem);
     askFor(problem.code);
   }
 }
@@ -54,7 +74,10 @@ function take({ body }) {
   const before = drill;
   drill = body;
   $("drill").hidden = false;
-  if (body.load.problem) setText($("drill-refused"), body.load.problem);
+  for (const { http, id } of body.nodes) learnId(http, id);
+  // The launcher answers again, or the nodes are no longer as they were at the refusal.
+  const isOver = refusal?.passing || JSON.stringify(body.nodes) !== JSON.stringify(before?.nodes);
+  setRefusal(isOver ? null : refusal);
   if (before !== null) body.nodes.forEach((victim, at) => tell(before.nodes[at], victim));
   drawScore(body.load);
   drawVictims();
@@ -78,8 +101,9 @@ function drawScore(load) {
   const { is_on: isOn, acknowledged, lost, doubled, longest_gap_ms: gap, bars } = load;
   const compared = load.is_compared;
   setData($("drill"), { writes: isOn, compared, acknowledged, lost, doubled });
-  setText($("load"), isOn ? "Stop writing" : "Write scores");
   $("score").hidden = !isOn && acknowledged === 0;
+  const begin = $("score").hidden ? "Write scores" : "Start a new run";
+  setText($("load"), isOn ? "Stop writing" : begin);
   $("invitation").hidden = !$("score").hidden;
   $("explanation").hidden = $("score").hidden;
   setText($("acknowledged"), number(acknowledged));
@@ -104,8 +128,7 @@ function drawVictims() {
 function makeVictim() {
   const item = fromTemplate("victim-template");
   for (const button of item.querySelectorAll("button")) {
-    const give = () => order(`${button.dataset.harm}/${item.dataset.victim}`);
-    button.addEventListener("click", give);
+    onPress(button, () => order(`${button.dataset.harm}/${item.dataset.victim}`));
   }
   return item;
 }

@@ -44,7 +44,7 @@ function drawNode(item, n, end, commit) {
     sync: n.sync === undefined ? "–" : `${number(n.sync)} ms`,
     memory: n.memory ? `${size(n.memory.used_bytes)} of ${size(n.memory.max_bytes)}` : "–",
     version: n.build ? `${n.build.version}+${n.build.commit}` : "–",
-    up: n.up === undefined ? "–" : duration(n.up),
+    up: n.up !== undefined && n.serves ? duration(n.up) : "–", // the balancer only knows that it answers
   };
   for (const [name, value] of Object.entries(facts)) {
     setText(item.querySelector(`[data-fact="${name}"]`), value);
@@ -58,7 +58,8 @@ function drawNode(item, n, end, commit) {
 
 /** The node's own verdict, or else the leader's, which alone sees a node lag. */
 function drawFitness(item, n, leader) {
-  const why = n.unfit ?? leader?.voters?.find((m) => String(m.id) === n.id)?.unfit_detail;
+  const seen = leader?.voters?.find((m) => String(m.id) === n.id)?.unfit_detail;
+  const why = n.unfit ?? (seen && !n.serves ? "it answers this page, but not the leader" : seen);
   const words = why && n.state !== "down" ? `Not fit to lead: ${why}.` : "";
   setText(item.querySelector(".node-unfit"), words);
 }

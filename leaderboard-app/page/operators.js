@@ -13,7 +13,8 @@
 //                                  is only seen through another node seen, unknown; with
 //                                  data-term, data-commit, data-applied, and [data-order] buttons:
 //                                  transfer, promote, remove
-//   #findings > li                 a line for each problem or note of `leaderboard status`
+//   #findings > li                 a line for each problem or note of `leaderboard status`; those of
+//                                  one kind share a line, with all but the first in its details
 //   #disputes > li                 a line for each node that sees the cluster differently
 //   #digest[data-state]            same, differ: whether nodes hold the same data
 //   #events > li[data-kind]        what happened, the newest first: leader, vote, down, up, member,
@@ -30,13 +31,13 @@
 
 import { backup, cluster, pollCluster, reserve, summary, verdict } from "./cluster.js";
 import { element, fill } from "./dom.js";
-import { mark } from "./drill.js";
+import { damage, mark, setRefusal } from "./drill.js";
 import * as key from "./key.js";
 import { drawNodes } from "./nodes.js";
 import * as orders from "./orders.js";
 import { drawScene, play } from "./scene.js";
 import { paced, poller } from "./service.js";
-import { drawStatus } from "./status.js";
+import { drawStatus, liveWords } from "./status.js";
 import { learn } from "./timeline.js";
 import { $, duration, number, plural, setData, setText } from "./words.js";
 
@@ -56,29 +57,38 @@ function state() {
 function drawState() {
   $("sign").hidden = !key.given();
   const votes = cluster.view?.votes;
-  const live = votes && `Live · ${votes.serve} of ${votes.size} nodes`;
   const partial = votes !== undefined && votes.serve < votes.size;
   const fresh = cluster.current ? 0 : cluster.view?.at ?? 0; // an age is told of what is old
-  drawStatus({ ...page, state: state(), fresh, live, partial });
+  drawStatus({ ...page, state: state(), fresh, live: liveWords(votes), partial });
   // For those who listen: the headline says the same.
   $("banner").classList.toggle("sr", ["no-leader", "reconnecting"].includes(state()));
   const differ = $("digest").dataset.state === "differ";
-  setText($("now-title"), differ ? "The nodes do not hold the same data" : verdict());
+  setText($("now-title"), differ ? "The nodes do not hold the same data" : damage() || verdict());
   setText($("summary"), summary() + reserve());
   setText($("backup-state"), backup() || "\u00a0");
   drawFindings(cluster.current ? cluster.view.findings : []);
   setData($("cluster"), { stale: cluster.current ? null : "true" });
 }
 
-/** The pages of the manual that a finding names become links. */
+/** One fault of the network makes a finding for each node, and these would push the others out of sight. */
 function drawFindings(findings) {
   const lines = findings.map((f) => f.text.replace(/`(.*?)`/g, "“$1”"));
   const list = $("findings");
   list.hidden = lines.length === 0;
-  if (list.textContent === lines.join("")) return; // a link keeps the focus
-  const link = (part, at) => (at % 2 === 0 ? part : element("a", { href: part }, part));
-  fill(list, lines.map((line) => element("li", {}, ...line.split(/\b(docs\/[\w-]+\.md)/).map(link))));
+  if (list.drawn === lines.join()) return; // a link keeps the focus
+  list.drawn = lines.join();
+  const open = list.querySelector("[open]") !== null;
+  const kinds = Map.groupBy(lines, (line) => line.split(": ")[0]);
+  fill(list, [...kinds.values()].map(([first, ...others]) => {
+    const more = element("details", { open }, element("summary", {}, `${others.length} more like this`),
+      ...others.map((line) => element("p", {}, ...linked(line))));
+    return element("li", {}, ...linked(first), others.length > 0 && more);
+  }));
 }
+
+/** The pages of the manual that a finding names become links. */
+const linked = (line) => line.split(/\b(docs\/[\w-]+\.md)/)
+  .map((part, at) => (at % 2 === 0 ? part : element("a", { href: part }, part)));
 
 function drawBalancer({ balancer }) {
   $("balancer").hidden = balancer === undefined;
@@ -113,6 +123,9 @@ const wake = poller(async () => {
 window.addEventListener("online", wake);
 setInterval(drawState, 1000); // the age of what is shown
 $("sign").addEventListener("click", key.signOut);
-key.start(wake);
+key.start(() => {
+  setRefusal(null);
+  wake();
+});
 orders.start(wake);
 wake();

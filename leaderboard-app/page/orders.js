@@ -29,18 +29,18 @@ export function drawActions(item, n) {
     if (n.kind === "learner") may.push("promote");
     else if (n.state !== "down") may.push("transfer");
   }
-  if (n.member) may.push("remove");
-  const now = `${n.id} ${may}`;
+  if (n.member && (voters > 1 || !n.votes)) may.push("remove");
+  const now = `${n.id} ${n.votes} ${may}`;
   if (bar.dataset.drawn === now) return; // whoever has the focus keeps it
   setData(bar, { drawn: now });
   bar.replaceChildren(...may.map((name) => {
-    const order = orders[name](n.id);
+    const order = orders[name](n);
     const button = document.createElement("button");
     button.type = "button";
     setText(button, order.short);
     button.setAttribute("aria-label", `${order.short}: ${node(n.id)}`);
     setData(button, { order: name });
-    button.addEventListener("click", () => confirm(orders[name](n.id)));
+    button.addEventListener("click", () => confirm(orders[name](n)));
     return button;
   }));
 }
@@ -58,7 +58,7 @@ function bears(size) {
 }
 
 const orders = {
-  transfer: (id) => ({
+  transfer: ({ id }) => ({
     short: "Make leader",
     verb: `Make ${node(id)} the leader`,
     words: "The leader hands over when this node has its whole log. Scores wait for a moment, and "
@@ -67,18 +67,18 @@ const orders = {
     body: { to: Number(id) },
     told: ({ leader }) => `${node(leader)} leads`,
   }),
-  promote: (id) => ({
+  promote: ({ id }) => ({
     short: "Make voter",
     verb: `Make ${node(id)} a voter`,
     words: `The node must have caught up. A majority is then ${majority(voters + 1)} of ${voters + 1}.`,
     path: `/v1/cluster/members/${id}:promote`,
     told: () => `${node(id)} is a voter`,
   }),
-  remove: (id) => ({
+  remove: ({ id, votes }) => ({
     short: "Remove",
     verb: `Remove ${node(id)}`,
-    words: `The node leaves the cluster and gets no new data. ${bears(voters - 1)} Stop its process `
-      + "afterwards.",
+    words: "The node leaves the cluster and gets no new data. "
+      + `${votes ? bears(voters - 1) : "The voters stay as they are."} Stop its process afterwards.`,
     grave: true,
     method: "DELETE",
     path: `/v1/cluster/members/${id}`,

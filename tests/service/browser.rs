@@ -34,6 +34,7 @@ macro_rules! tests {
 
 mod axe;
 mod chrome;
+mod large_board;
 pub(crate) mod launcher;
 mod nginx;
 mod outages;
@@ -102,7 +103,9 @@ pub(crate) fn trials() -> Vec<Trial> {
             Test::Launcher(|page, url| Box::pin(faults_injected_from_ui_lose_no_scores(page, url))),
         ),
     ];
-    for tests in [support::TESTS, outcomes::TESTS, outages::TESTS, reference::TESTS] {
+    for tests in
+        [support::TESTS, outcomes::TESTS, outages::TESTS, reference::TESTS, large_board::TESTS]
+    {
         trials.extend(tests.iter().map(|&(name, test)| any_trial(name, test)));
     }
     let lacks_nginx = nginx::find().is_err() && !must_not_skip();
@@ -222,7 +225,8 @@ async fn score_survives_leader_kill(page: &Page, cluster: &mut Cluster) -> Resul
     page.open(&format!("{}cluster", cluster.url_of(leader))).await?;
     page.wait_for(&back).await?;
     page.wait_for("[data-node][data-state=seen]").await?;
-    page.check_screen_sizes("one-node").await
+    page.check_screen_sizes("one-node").await?;
+    outages::check_removal_dialogs(page, cluster).await
 }
 
 /// A score that no majority can commit is shown as pending, survives a reload of the page, and
@@ -508,7 +512,14 @@ async fn pages_work_with_keyboard_only(page: &Page, cluster: &mut Cluster) -> Re
 async fn error_link_in_reference_opens_its_section(page: &Page, cluster: &Cluster) -> Result<()> {
     page.open(&format!("{}docs", cluster.url())).await?;
     page.wait_for(".intro + .group > #submitScores:first-of-type + #top").await?;
-    page.click("#submitScores a[href$='#key_required']").await?;
+    let link = "#getPlayer a[href$='#key_required']";
+    page.click(link).await?;
+    page.wait_for("h3#key_required:target").await?;
+    page.go_back().await?;
+    page.wait_for(link).await?;
+    let top = format!("document.querySelector(\"{link}\").getBoundingClientRect().top");
+    assert_eq!(page.evaluate(&format!("{top} >= 0 && {top} < innerHeight")).await?, true);
+    page.click(link).await?;
     page.wait_for("h3#key_required:target").await?;
     page.check_screen_sizes("errors").await?;
     page.click("a[href='protection.md#player-tokens']").await?;
@@ -567,7 +578,7 @@ async fn faults_injected_from_ui_lose_no_scores(page: &Page, url: &str) -> Resul
         // A node that is cut off takes no part, even if it answers.
         page.wait_for("#status[data-state=live][data-partial]").await?;
         page.wait_for_increase("#drill", "acknowledged").await?;
-        let label = if harm == "cut" { "cut off" } else { "down" };
+        let label = if harm == "cut" { "cut off" } else { state };
         page.wait_for_text("#now-title", &format!("Accepting writes; n{leader} is {label}"))
             .await?;
         page.check_screen_sizes(harm).await?;

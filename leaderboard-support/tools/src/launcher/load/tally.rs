@@ -41,6 +41,7 @@ pub(super) struct Tally {
     pub(super) doubled: u64,
     /// Whether new scores are begun. Earlier ones may still be acknowledged after it is turned off.
     is_on: bool,
+    /// The last acknowledgement, or else the start of the run. `None` while it is off.
     last: Option<Instant>,
     longest: Duration,
     since: Instant,
@@ -70,7 +71,7 @@ impl Tally {
     pub(super) fn reset_counts(&mut self, now: Instant) {
         let players = std::mem::take(&mut self.players);
         let free = std::mem::take(&mut self.free);
-        *self = Self { players, free, is_on: true, ..Self::new(0, now) };
+        *self = Self { players, free, is_on: true, last: Some(now), ..Self::new(0, now) };
     }
 
     /// Notes that no more scores are written, so that the time without one is not a gap.
@@ -245,16 +246,26 @@ mod tests {
         let start = Instant::now();
         let at = |milliseconds| start + Duration::from_millis(milliseconds);
         let mut tally = two_player_tally(start);
-        tally.record_ack(0, at(1000));
-        tally.record_ack(1, at(1200));
-        assert_eq!(tally.longest_ack_gap(at(1300)).as_millis(), 200);
-        assert_eq!(tally.longest_ack_gap(at(1700)).as_millis(), 500, "it goes on");
-        tally.pause(at(1700));
+        tally.record_ack(0, at(100));
+        tally.record_ack(1, at(300));
+        assert_eq!(tally.longest_ack_gap(at(400)).as_millis(), 200);
+        assert_eq!(tally.longest_ack_gap(at(800)).as_millis(), 500, "it goes on");
+        tally.pause(at(800));
         tally.record_ack(0, at(1800)); // This score was begun before the pause.
         assert_eq!(tally.longest_ack_gap(at(9000)).as_millis(), 500);
         assert_eq!(tally.time_since_last_ack(at(9000)), Duration::ZERO);
         tally.reset_counts(at(9000));
         assert_eq!(tally.longest_ack_gap(at(9000)), Duration::ZERO);
+    }
+
+    #[test]
+    fn wait_for_first_ack_counts_as_gap() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut tally = two_player_tally(start);
+        assert_eq!(tally.longest_ack_gap(at(5)).as_secs(), 5);
+        tally.record_ack(0, at(8));
+        assert_eq!(tally.longest_ack_gap(at(9)).as_secs(), 8);
     }
 
     #[test]

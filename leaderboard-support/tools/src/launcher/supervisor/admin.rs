@@ -1,6 +1,7 @@
 //! Carries out the commands from the terminal and from the operators' page. An invalid command is
 //! refused with the reason.
 
+use std::net::SocketAddr;
 use std::time::Instant;
 
 use rustix::process::Signal;
@@ -25,6 +26,8 @@ struct LauncherStatus {
 #[derive(Debug, Serialize)]
 struct NodeState {
     id: u16,
+    /// The balancer knows a node that has never answered only by this address.
+    http: SocketAddr,
     /// `running`, `paused`, `stopping` or `down`.
     state: &'static str,
     is_cut: bool,
@@ -51,7 +54,8 @@ impl Launcher<'_> {
                 Some(process) if process.is_paused => "paused",
                 Some(_) => "running",
             };
-            NodeState { id, state, is_cut: self.is_partitioned(id) }
+            let http = self.plan.http_address(id);
+            NodeState { id, http, state, is_cut: self.is_partitioned(id) }
         });
         let state = LauncherStatus {
             nodes: nodes.collect(),
