@@ -2,6 +2,7 @@
 // a row on the page. The service cannot search for the last kind.
 
 import { pathOf, view } from "./boards.js";
+import { given } from "./key.js";
 import { isWhole, shownRows } from "./ranking.js";
 import { ask, Problem } from "./service.js";
 import { nameOf } from "./words.js";
@@ -71,7 +72,7 @@ function spellings(name) {
 
 /**
  * The players whom a score for this name may be meant for: a new one only if nobody has the name.
- * That one is `unsure` if only this board could be searched, and `resembles` a player of this board
+ * That one is `unsure` if the key may search only this board, and `resembles` a player of this board
  * whose id differs only in case, accents or spaces.
  * @param {string} name
  * @returns {Promise<(Partial<Named> & { unsure?: boolean, resembles?: string })[] | Problem>}
@@ -88,7 +89,8 @@ export async function recipients(name) {
   /** @type {Named[]} */
   const known = [...shownRows(), ...(await readSpellings(board, name, "all"))?.players ?? []];
   const resembles = known.find((row) => fold(row.player) === fold(name))?.player;
-  return [{ player: name, unsure: everywhere === null && found !== null, resembles }];
+  // Visitors without a key never may search all boards, and add a new name with each first score.
+  return [{ player: name, unsure: given() && everywhere === null && found !== null, resembles }];
 }
 
 /**
