@@ -72,7 +72,10 @@ export function missed(code) {
 
 /** After a refused click: brings the form into view, if another key would help. */
 export function askFor(code) {
-  if (wouldHelp(code)) $("key").focus();
+  if (!wouldHelp(code)) return;
+  $("key").focus({ preventScroll: true });
+  // Unlike the focus, this also ends a smooth scroll that leads away from the form.
+  $("key-form").scrollIntoView({ behavior: "instant", block: "center" });
 }
 
 /** Drops the key, and with a reload all that was read with it. */
