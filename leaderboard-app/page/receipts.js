@@ -9,11 +9,11 @@ import { reason } from "./reasons.js";
 import { SERVICE_URL } from "./service.js";
 import { drawId } from "./status.js";
 import {
-  $, fromTemplate, known, node, number, points, scoreText, setData, setText, signed,
+  $, fromTemplate, known, node, number, points, scoreText, setData, setText, signed, visible,
 } from "./words.js";
 
 /** @import { Outbox, OutboxEntry } from "./leaderboard.js" */
-/** @typedef {{ name: string, operator: string, order: string, format: string, decimals: number }} Note */
+/** @typedef {{ name: string, operator: string, order: string, format: string, decimals: number, season?: string }} Note */
 /**
  * A score is `paused` while no outbox of its owner is open.
  * @typedef {Omit<OutboxEntry, "note" | "state"> & { state: OutboxEntry["state"] | "paused", note: Note,
@@ -70,11 +70,15 @@ export const wake = () => outbox?.retry();
 
 /**
  * Tells whether there was room for the score.
- * @param {Parameters<Outbox["add"]>} score
+ * @param {string} board
+ * @param {string} player
+ * @param {number} score
+ * @param {{ season?: string, metadata?: unknown, note: Note }} options
  */
-export function add(...score) {
+export function add(board, player, score, options) {
+  const note = { ...options.note, season: options.season ?? "all" };
   try {
-    added.add(open().add(...score));
+    added.add(open().add(board, player, score, { ...options, note }));
     return true;
   } catch (error) {
     if (error instanceof RangeError) return false;
@@ -156,6 +160,7 @@ function noteOf({ note, player }) {
 /** @param {string} key */
 function makeItem(key) {
   const item = fromTemplate("receipt-template");
+  item.querySelector(".receipt-head").after(Object.assign(document.createElement("p"), { className: "receipt-place" }));
   item.querySelector(".dismiss").addEventListener("click", () => {
     const score = /** @type {Score} */ (scores.get(key));
     if (mayBeSent(score)) return stop({ ...score, error: undefined });
@@ -194,6 +199,7 @@ function draw(score) {
   setData(item, { state: STATES[state], player });
   setText(part("name"), note.name);
   setText(part("delta"), written(score.score, note));
+  setText(part("receipt-place"), placeOf(score));
   setText(part("receipt-line"), line);
   setText(part("receipt-advice"), advice);
   part("dismiss").hidden = state === "counted" || (state === "waiting" && error === undefined);
@@ -208,6 +214,16 @@ function draw(score) {
   if (known(by)) proof.push(`told by ${node(by)}`);
   if (replayed) proof.push("an earlier try had counted, this one did not");
   setText(part("receipt-proof"), proof.join(" · "));
+}
+
+/**
+ * The ranking that a receipt is about, which may not be the one on the page.
+ * @param {Score} score
+ */
+function placeOf({ board, note: { season } }) {
+  const named = `Board “${visible(board)}”`;
+  if (typeof season !== "string") return named;
+  return `${named}, ${season === "all" ? "all time" : `season ${visible(season)}`}`;
 }
 
 /**

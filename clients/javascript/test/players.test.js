@@ -217,6 +217,25 @@ test("page_scores_go_only_with_credential_of_owner_and_not_after_403_or_stop", a
   assert.deepEqual([await storedScores(page), await scoreOf("owners", "zoë"), await scoreOf("owners", "bob")], [0, [13], [1]]);
 });
 
+test("page_score_settled_in_other_tab_has_receipt_with_board_and_season_in_both", async (t) => {
+  const page = await openBoard(t, "weekly", { operator: "sum" }, [{ player: "veteran", score: 99 }]);
+  await admin.updateBoard("weekly", { windows: ["week"] });
+  await admin.submit("weekly", "pia", 1);
+  const { season } = await admin.top("weekly", { season: "week" });
+  await page.goto(`${cluster.balancer}/?board=weekly&season=week`);
+  await page.locator("#rows > [data-player=pia]").waitFor();
+  await page.route("**/readyz?*", cut);
+  await add(page, "pia", "5");
+  await sees(page, "Not confirmed yet.");
+  const other = await page.context().newPage();
+  await other.goto(`${cluster.balancer}/?board=default`);
+  for (const tab of [other, page]) {
+    await sees(tab.locator("#receipt"), "6 points, rank 1");
+    await sees(tab.locator("#receipt"), `Board “weekly”, season ${season}`);
+  }
+  await checkPhone(other, "page-receipt");
+});
+
 test("page_file_fails_for_good_stops_reloading_and_says_so", async (t) => {
   const page = await newTab(t);
   let loads = 0;
