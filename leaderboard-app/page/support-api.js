@@ -8,20 +8,30 @@ import { ask, askWithKey, expired, makeKey, Problem, untilSettled } from "./serv
  * @typedef {{ player: string, display_name?: string }} Person
  * @typedef {{ board: string, season: string, state: "open" | "ended" | "sealed", of: number,
  *   seal_at_ms?: number, format: "number" | "time", decimals: number }} Ranking
- * @typedef {{ score: number, rank: number, time_ms?: number, etag: string,
- *   hidden_by: ("player" | "score" | "ban")[], hiding?: Hiding }} Entry
+ * @typedef {{ score: number, rank: number, time_ms?: number, hidden_by: ("player" | "score" | "ban")[],
+ *   hiding?: Hiding, would_drop?: Person & { score: number },
+ *   etag: string, hiding_etag?: string, subtraction_etag?: string }} Entry
  * @typedef {Ranking & Entry & { metadata?: string }} Score Its metadata is JSON text.
- * @typedef {Person & { banned: boolean, ban?: Ban, hidden: Hiding | null, scores: Score[] }} Profile
+ * @typedef {Person & { banned: boolean, ban?: Ban, hidden: Hiding | null, scores: Score[],
+ *   ban_etag?: string, deletion_etag?: string, hiding_etag?: string, name_etag?: string }} Profile
  * @typedef {Record<string, string | undefined>} Params
- * @typedef {{ method: string, path: string, body?: string, headers?: Record<string, string> }} Request
- * @typedef {{ key: string, at: number, tries: number, triesInDoubt: number, problem?: Problem,
- *   answer?: { body: any } }} Write
+ * @typedef {{ method: string, path: string, body?: object, headers?: Record<string, string> }} Request
+ * @typedef {{ key: string, at: number, tries: number, triesInDoubt: number, problem?: Problem }} Write
  */
 
 const TRY_MS_MAX = 8000;
 const PATIENCE_MS = 15_000; // somebody waits at a dialog
-// The first is also the code for a ban or a hiding that is not there.
-const OVERTAKEN = ["unknown_player", "season_sealed"];
+
+/** The codes of refusals that mean: the facts are no longer those that the question showed. */
+const OVERTAKEN = new Set([
+  "condition_failed", "season_sealed", "season_state", "unknown_board", "unknown_player", "unknown_season",
+]);
+
+/** The service's details for these codes are advice about headers. */
+const KEY_WORDS = new Map([
+  ["key_required", "Your key is not valid any more. Sign in again."],
+  ["scope_required", "Your key does not allow this."],
+]);
 
 /** A change that was not made, or may not have been, with a message for people. */
 export class Failure extends Error {
@@ -32,8 +42,26 @@ export class Failure extends Error {
   }
 }
 
-/** A change that met another state than its question showed, so that the question is void. */
-export class Overtaken extends Failure {}
+/** A change that met other facts than its question showed. */
+export class Overtaken extends Failure {
+  /**
+   * @param {string} message
+   * @param {boolean} isPartial Whether earlier writes of the change were made.
+   */
+  constructor(message, isPartial) {
+    super(message);
+    this.isPartial = isPartial;
+  }
+}
+
+/**
+ * The headers with which the cluster makes a change only if its facts are as they were read.
+ * @param {string | undefined} etag A node of an earlier release gives none.
+ */
+export function ifMatch(etag) {
+  if (etag === undefined) throw new Failure("Not done. Some nodes run an older version: upgrade all nodes first.");
+  return { "If-Match": etag };
+}
 
 /** @param {Params} params */
 export const query = (params) => new URLSearchParams(
@@ -65,36 +93,22 @@ export const cursorOf = (next) => new URLSearchParams(next?.split("?")[1]).get("
  * @returns {Promise<Profile>}
  */
 export async function readProfile(player) {
-  const scores = [];
+  const pages = [];
   for (let cursor; ;) {
     const answer = await ask(route(["players", "-"], { player, cursor })).catch((problem) => {
       if (problem.code !== "unknown_player") throw problem;
     });
     if (!answer) return { player, banned: false, hidden: null, scores: [] };
     const page = JSON.parse(quoteMetadata(answer.text));
-    scores.push(...page.scores);
+    pages.push(page);
     cursor = cursorOf(page.next);
-    if (cursor === undefined) return { ...page, scores };
+    // The first page's tags are older than all rows, so they vouch for nothing that was not read.
+    if (cursor === undefined) return { ...pages[0], scores: pages.flatMap((it) => it.scores) };
   }
 }
 
 /**
- * Throws if another ban or hiding is in force, which a change would replace or lift unseen. It may be
- * a colleague's, or the moderator's own, whose answer was lost.
- * @param {Ban | Hiding | null | undefined} found As it has just been read.
- * @param {Partial<Ban> | null | undefined} known The one that the question shows, or the one that it
- *   sends: an attempt whose answer was lost may have made it.
- */
-export function expectSanction(found, known) {
-  if (!found) return;
-  const fields = new Map(Object.entries(found));
-  if (known && Object.entries(known).every(([name, value]) => fields.get(name) === value)) return;
-  throw new Overtaken(`Not done: another decision is in force${found.reason ? `, with the reason “${found.reason}”` : ""}.`);
-}
-
-/**
- * Turns each `metadata` into a string of its JSON. A correction sends it back, and parsing would
- * round a 64-bit id in it.
+ * Turns each `metadata` into a string of its JSON. Parsing would round a 64-bit id in it.
  * @param {string} json
  */
 function quoteMetadata(json) {
@@ -113,28 +127,36 @@ function quoteMetadata(json) {
 }
 
 /**
- * Makes a function that sends a write until it is settled, and returns its answer or throws a
- * `Failure`. A write whose outcome is unknown keeps its idempotency key when it is sent again.
+ * Makes a function that sends a write until it is settled, and throws a `Failure` unless it is made.
+ * When a change is tried again, a write that was made is left out, and one whose outcome is unknown
+ * keeps its idempotency key.
  * @param {(problem: Problem) => void} retrying
- * @returns {(request: Request) => Promise<any>}
+ * @returns {(request: Request) => Promise<void>}
  */
 export function writer(retrying) {
   /** @type {Map<string, Write>} */
   const inDoubt = new Map();
-  let hasWritten = false; // a change may take several writes
+  const made = new Set(); // a change may take several writes
   return async ({ method, path, body, headers }) => {
     const about = JSON.stringify([method, path, body, headers]);
+    if (made.has(about)) return;
     const write = inDoubt.get(about) ?? { key: makeKey(), at: Date.now(), tries: 0, triesInDoubt: 0 };
     const type = body !== undefined && { "Content-Type": "application/json" };
-    const init = { method, body, headers: { ...type, ...headers }, timeout: TRY_MS_MAX, quiet: true };
+    const init = { method, body: JSON.stringify(body), headers: { ...type, ...headers }, timeout: TRY_MS_MAX, quiet: true };
     const progressed = () => write.problem && retrying(write.problem);
     const state = await untilSettled(write, () => askWithKey(write, path, init), progressed, PATIENCE_MS);
     inDoubt.delete(about);
-    hasWritten ||= state === "committed";
-    if (state === "committed") return write.answer?.body;
-    const { words, code, retry } = write.problem ?? {};
-    const extent = hasWritten ? "Only partly done" : "Not done";
-    if (state === "refused" && OVERTAKEN.includes(code ?? "")) throw new Overtaken(`${extent}: something has changed meanwhile.`);
+    if (state === "committed") {
+      made.add(about);
+      return;
+    }
+    const hasWritten = made.size > 0;
+    const { code = "", retry } = write.problem ?? {};
+    const [words, extent] = [messageOf(write.problem), hasWritten ? "Only partly done" : "Not done"];
+    if (state === "refused" && OVERTAKEN.has(code)) {
+      const why = code === "season_sealed" ? "a season has been sealed" : "something has changed";
+      throw new Overtaken(`${extent}: ${why} meanwhile.`, hasWritten);
+    }
     if (state === "refused") throw new Failure(`${extent}. ${words}`, code);
     inDoubt.set(about, write);
     const advice = retry === "never" || expired(write) ? "Cancel, and look whether it was."
@@ -145,7 +167,8 @@ export function writer(retrying) {
 
 /** @param {unknown} error A bug is thrown on. */
 export function messageOf(error) {
-  if (error instanceof Problem) return error.words;
+  if (error instanceof Problem && error.code === "score_out_of_bounds") return error.detail;
+  if (error instanceof Problem) return KEY_WORDS.get(error.code) ?? error.words;
   if (error instanceof Failure) return error.message;
   throw error;
 }

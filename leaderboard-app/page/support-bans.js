@@ -2,14 +2,18 @@
 // Each question names every score that it touches.
 
 import { paragraph, phrase } from "./dom.js";
-import { expectSanction, Failure, readProfile, route } from "./support-api.js";
-import { hidingPath } from "./support-changes.js";
-import { alsoField, insteadButton, pose, reasonField } from "./support-dialog.js";
-import { effect, isHidden, isUnsealed, note, reasonWords, whoExactly } from "./support-parts.js";
+import { Failure, ifMatch, route } from "./support-api.js";
+import { anew, hidingRequest, RETURN_LIMITS } from "./support-changes.js";
+import { checkField, insteadButton, reasonField } from "./support-dialog.js";
+import {
+  badge, drops, effect, isHidden, isUnsealed, noScoreWords, note, reasonWords, returnEffects, whoExactly,
+} from "./support-parts.js";
 import { plural } from "./words.js";
 
 /** @import { Ban, Profile, Score } from "./support-api.js" */
 /** @import { Question } from "./support-dialog.js" */
+
+const BANNED_MEANWHILE = "The player has been banned meanwhile.";
 
 /** @param {Ban} [ban] */
 export function banWords({ keep_scores: keeps, reason, time_ms: time } = { keep_scores: false }) {
@@ -24,54 +28,53 @@ function fateOf({ state, seal_at_ms: sealAt }) {
   return sealAt === undefined ? "stays" : "hides";
 }
 
-/** @param {Profile} profile Without the scores themselves, or a busy cheater could never be banned. */
-const extentOf = ({ scores }) => JSON.stringify(scores.map((it) => [it.board, it.season, fateOf(it)]));
-
 /**
  * @param {Profile} profile
  * @returns {Question}
  */
 export function ban(profile) {
   const { player, scores } = profile;
+  if (profile.banned) throw new Failure(BANNED_MEANWHILE);
   const reason = reasonField();
   return {
     title: phrase`Ban ${whoExactly(profile)}?`,
     body: [
-      paragraph`All new scores of this player will be refused. Lifting the ban brings the hidden ones back.`,
+      paragraph`All new scores of this player will be refused. ${noScoreWords(profile)}`,
       effect("hides", "Hides in", scores.filter(isUnsealed)),
+      note(`Lifting the ban brings the hidden scores back, ${RETURN_LIMITS}.`),
       effect("sealed", "Stays ranked in sealed seasons", scores.filter((it) => !isUnsealed(it) && !isHidden(it))),
       reason.node,
-      insteadButton("delete-instead", "Delete the scores instead…", () => banAndDelete(profile, reason.input.value)),
+      insteadButton("delete-instead", "Delete the scores instead…", () => banAndDelete(profile)),
     ],
     verb: "Ban",
     subject: { about: "standing", player },
+    again: anew(profile, ban),
     async run(write) {
-      const terms = { keep_scores: true, reason: reason.required() };
-      expectSanction((await readProfile(player)).ban, terms);
-      await write({ method: "PUT", path: route(["bans", "-"], { player }), body: JSON.stringify(terms) });
+      const body = { keep_scores: true, reason: reason.required() };
+      await write({ method: "PUT", path: route(["bans", "-"], { player }), body, headers: ifMatch(profile.ban_etag) });
     },
   };
 }
 
 /**
  * @param {Profile} profile
- * @param {string} typedReason
  * @returns {Question}
  */
-function banAndDelete(profile, typedReason) {
+function banAndDelete(profile) {
   const { player, scores } = profile;
+  if (profile.banned) throw new Failure(BANNED_MEANWHILE);
   /** @param {ReturnType<typeof fateOf>} effect */
   const having = (effect) => scores.filter((it) => fateOf(it) === effect);
   const [deleted, staying] = [having("deletes"), having("stays").filter((it) => !isHidden(it))];
   const count = plural(deleted.length, "score", "scores");
-  const [also, reason] = [alsoField("Hide the player there too"), reasonField(typedReason)];
+  const [also, reason] = [checkField("also", "Hide the player there too"), reasonField()];
   return {
     title: phrase`Ban ${whoExactly(profile)}?`,
     body: [
-      paragraph`All new scores of this player will be refused.`,
+      paragraph`All new scores of this player will be refused. ${noScoreWords(profile)}`,
       effect("deletes", `Deletes ${count}`, deleted),
       note(deleted.length === 0 ? "No score is deleted."
-        : "Lifting the ban brings no deleted score back: only an administrator can, from a backup. If you are not sure, cancel, and keep the scores."),
+        : "What the player scores in these rankings meanwhile is deleted too. Lifting the ban brings no deleted score back: only an administrator can, from a backup. If you are not sure, cancel, and keep the scores."),
       effect("hides", "Hides in seasons that wait for their seal", having("hides")),
       effect("stays", "Stays ranked in ended seasons", staying),
       staying.length > 0 && also.node,
@@ -81,19 +84,12 @@ function banAndDelete(profile, typedReason) {
     verb: deleted.length > 0 ? `Ban and delete ${count}` : "Ban",
     grave: true,
     subject: { about: "standing", player },
+    again: anew(profile, banAndDelete),
     async run(write) {
-      const terms = { keep_scores: false, reason: also.input.checked ? reason.required() : reason.optional() };
-      const fresh = await readProfile(player);
-      expectSanction(fresh.ban, terms);
-      if (!fresh.banned && extentOf(fresh) !== extentOf(profile)) {
-        pose(banAndDelete(fresh, reason.input.value));
-        throw new Failure("Not banned: the player’s rankings have changed meanwhile. Read the list again.");
-      }
+      const body = { keep_scores: false, reason: also.input.checked ? reason.required() : reason.optional() };
       // Reversible steps come first, in case the rest fails.
-      for (const it of also.input.checked ? staying : []) {
-        await write({ method: "PUT", path: hidingPath(profile, it), body: JSON.stringify({ reason: terms.reason }) });
-      }
-      await write({ method: "PUT", path: route(["bans", "-"], { player }), body: JSON.stringify(terms) });
+      for (const it of also.input.checked ? staying : []) await write(hidingRequest(profile, it, body.reason));
+      await write({ method: "PUT", path: route(["bans", "-"], { player }), body, headers: ifMatch(profile.deletion_etag) });
     },
   };
 }
@@ -105,20 +101,19 @@ function banAndDelete(profile, typedReason) {
 export function unban(profile) {
   const { player, scores } = profile;
   if (!profile.banned) throw new Failure("The ban has been lifted meanwhile.");
-  /** @param {Score} score */
-  const returns = (score) => isUnsealed(score) && score.hidden_by.join() === "ban";
+  const returning = scores.filter((it) => isUnsealed(it) && it.hidden_by.join() === "ban");
   return {
     title: phrase`Lift the ban of ${whoExactly(profile)}?`,
     body: [
+      paragraph`${badge("Banned")} ${banWords(profile.ban)}`,
       paragraph`New scores will count again.${!profile.ban?.keep_scores && " Those that the ban deleted do not come back."}`,
-      effect("shows", "Returns to", scores.filter(returns)),
-      effect("stays", "Stays hidden in", scores.filter((it) => isHidden(it) && !returns(it))),
+      ...returnEffects(profile, returning),
+      effect("stays", "Stays hidden in", scores.filter((it) => isHidden(it) && !returning.includes(it))),
     ],
     verb: "Lift the ban",
-    subject: { about: "standing", player },
-    async run(write) {
-      expectSanction((await readProfile(player)).ban, profile.ban);
-      await write({ method: "DELETE", path: route(["bans", "-"], { player }) });
-    },
+    grave: returning.some(drops),
+    subject: { about: "standing", player, places: returning },
+    again: anew(profile, unban),
+    run: (write) => write({ method: "DELETE", path: route(["bans", "-"], { player }), headers: ifMatch(profile.ban_etag) }),
   };
 }

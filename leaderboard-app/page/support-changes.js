@@ -1,21 +1,35 @@
-// The changes that can be undone: a correction, a display name, hiding and unhiding.
+// Hiding, unhiding and display names, and the buttons that ask about a player or a score.
 
 import { element, paragraph, phrase } from "./dom.js";
-import { expectSanction, Failure, read, readProfile, route } from "./support-api.js";
-import { actionButton, alsoField, insteadButton, pose, reasonField, textField } from "./support-dialog.js";
+import { Failure, ifMatch, read, readProfile, route } from "./support-api.js";
+import { correct } from "./support-correction.js";
+import { actionButton, checkField, insteadButton, reasonField, textField } from "./support-dialog.js";
 import {
-  effect, isHidden, isHiddenItself, isUnsealed, note, scoreIn, seasonLabel, untilWords, where, whoExactly,
+  badge, drops, effect, isHidden, isHiddenItself, isKnown, isUnsealed, noScoreWords, note, reasonWords,
+  returnEffects, scoreIn, seasonLabel, untilWords, whoExactly,
 } from "./support-parts.js";
-import { howToWrite, number, parseScore, scoreText } from "./words.js";
+import { number } from "./words.js";
 
 /** @import { Child } from "./dom.js" */
-/** @import { Person, Profile, Score } from "./support-api.js" */
+/** @import { Hiding, Person, Profile, Request, Score } from "./support-api.js" */
 /** @import { Question } from "./support-dialog.js" */
 
 const NAME_BYTES_MAX = 128;
-const CORRECTING = "A correction gives the score a new time and a new place among ties.";
-const HIDING = "Nothing is deleted. You can undo this, except in a season that is sealed meanwhile.";
-const UNHIDING = "If an open ranking is full, its last player drops out.";
+export const RETURN_LIMITS = "except in a season that is sealed meanwhile, or a limited ranking that fills up with better scores";
+const HIDING = `Nothing is deleted. You can undo this, ${RETURN_LIMITS}.`;
+
+/**
+ * Makes a function that reads the player, and returns the question about those facts.
+ * @param {Person & { scores?: Score[] }} seen
+ * @param {(profile: Profile) => Question} question
+ */
+export const anew = (seen, question) => async () => {
+  const profile = await readProfile(seen.player);
+  // A display name may stay behind with a former id.
+  const hasLeft = Boolean(seen.scores?.length) && profile.scores.length === 0 && !profile.banned;
+  if (hasLeft || !isKnown(profile)) throw new Failure("The player’s id or scores have changed meanwhile. Find the player again.");
+  return question(profile);
+};
 
 /**
  * A button whose question is about the player as of the click, not of the last refresh.
@@ -24,8 +38,8 @@ const UNHIDING = "If an open ranking is full, its last player drops out.";
  * @param {Person} person
  * @param {(profile: Profile) => Question} question
  */
-export const playerButton = (action, label, { player }, question) =>
-  actionButton(action, label, player, async () => question(await readProfile(player)));
+export const playerButton = (action, label, person, question) =>
+  actionButton(action, label, person.player, anew(person, question));
 
 /**
  * A button whose question is about the score as of the click.
@@ -62,79 +76,9 @@ export function scoreButtons(person, score, more) {
 async function reread(player, place) {
   const profile = await readProfile(player);
   const score = scoreIn(profile, place);
-  if (score === undefined) throw new Failure("This score has been removed meanwhile.");
-  if (!isUnsealed(score)) throw new Failure("This season has been sealed meanwhile.");
+  if (score === undefined) throw new Failure("The score has been removed meanwhile, or its player has got a new id.");
+  if (!isUnsealed(score)) throw new Failure("The season has been sealed meanwhile.");
   return [profile, score];
-}
-
-/**
- * The player's other unsealed scores on the same board.
- * @param {Profile} profile
- * @param {Score} score
- */
-export const siblings = ({ scores }, score) =>
-  scores.filter((it) => it !== score && it.board === score.board && isUnsealed(it));
-
-/**
- * @param {Profile} profile
- * @param {Score} score
- * @returns {Question}
- */
-function correct(profile, score, text = scoreText(score.score, score)) {
-  const [{ player }, { board, season, metadata }] = [profile, score];
-  const before = scoreText(score.score, score);
-  const field = textField("new-score", score.format === "time" ? "Correct time" : "Correct score", text);
-  const preview = element("output", { id: "preview", for: "new-score" });
-  const value = () => parseScore(withoutGrouping(field.input.value, score), score);
-  const advice = () => howToWrite(field.input.value, score);
-  const update = () => {
-    const isValid = Number.isSafeInteger(value());
-    preview.value = isValid ? `${before} → ${scoreText(value(), score)}` : advice();
-    preview.className = isValid ? "change" : "sub";
-  };
-  field.input.addEventListener("input", update);
-  update();
-  const same = siblings(profile, score).filter((it) => it.score === score.score);
-  return {
-    title: phrase`Correct a score of ${whoExactly(profile)}`,
-    body: [
-      paragraph`This changes only ${where(score)}.${metadata && " The score keeps its metadata."}${
-        isHidden(score) && " It stays hidden."}`,
-      field.node, preview,
-      note(CORRECTING, !isHidden(score) && " If you may want the present score back, hide it instead."),
-      effect("stays", "The same score stays in", same),
-    ],
-    verb: "Correct the score",
-    subject: { about: "scores", player, places: [score], falseScore: score.score },
-    async run(write) {
-      if (!Number.isSafeInteger(value())) {
-        preview.value = ""; // The error says the same.
-        throw field.invalid(advice());
-      }
-      if (value() === score.score) throw field.invalid("That is the present score.");
-      const path = route(["boards", board, "players", "-"], { player, season });
-      const body = `{"score":${value()},"metadata":${metadata ?? null}}`;
-      try {
-        await write({ method: "PUT", path, body, headers: { "If-Match": score.etag } });
-      } catch (error) {
-        if (!(error instanceof Failure && error.code === "condition_failed")) throw error;
-        const [fresh, newer] = await reread(player, score);
-        pose(correct(fresh, newer, field.input.value));
-        throw new Failure(`Not corrected: the score has changed meanwhile, and is now ${
-          scoreText(newer.score, newer)}. Confirm again only if that is wrong too.`);
-      }
-    },
-  };
-}
-
-/**
- * Takes the commas out of `1,234.5`. Any other comma may be meant as a decimal mark, and is refused.
- * @param {string} text
- * @param {Score} score
- */
-function withoutGrouping(text, { format, decimals }) {
-  const isGrouped = format === "number" && /^[-−+]?[1-9]\d{0,2}(,\d{3})+(\.\d+)?$/.test(text.trim());
-  return isGrouped && (decimals === 0 || text.includes(".")) ? text.replaceAll(",", "") : text;
 }
 
 /**
@@ -158,9 +102,10 @@ export async function readLaterWords({ banned }, { board, state }) {
  * @returns {Promise<Question>}
  */
 async function hideScore(profile, score) {
-  const { player } = profile;
-  const [field, also] = [reasonField(), alsoField("Hide these too")];
-  const others = siblings(profile, score).filter((it) => !isHiddenItself(it));
+  const { player, scores } = profile;
+  if (isHiddenItself(score)) throw new Failure("The score has been hidden meanwhile.");
+  const [field, also] = [reasonField(), checkField("also", "Hide these too")];
+  const others = scores.filter((it) => it !== score && it.board === score.board && isUnsealed(it) && !isHiddenItself(it));
   const later = await readLaterWords(profile, score);
   return {
     title: phrase`Hide a score of ${whoExactly(profile)}?`,
@@ -173,12 +118,11 @@ async function hideScore(profile, score) {
     ],
     verb: "Hide",
     subject: { about: "scores", player, places: [score, ...others] },
+    again: async () => hideScore(...await reread(player, score)),
     async run(write) {
-      const [hiding, chosen] = [{ reason: field.required() }, also.input.checked ? [score, ...others] : [score]];
-      const fresh = await readProfile(player);
-      for (const it of chosen) expectSanction(scoreIn(fresh, it)?.hiding, hiding);
+      const reason = field.required();
       // One by one: a request for the whole board would also reach rows that the question left out.
-      for (const it of chosen) await write({ method: "PUT", path: hidingPath(profile, it), body: JSON.stringify(hiding) });
+      for (const it of also.input.checked ? [score, ...others] : [score]) await write(hidingRequest(profile, it, reason));
     },
   };
 }
@@ -186,9 +130,16 @@ async function hideScore(profile, score) {
 /**
  * @param {Person} person
  * @param {Score} score
+ * @param {string} [reason] Without one, the request unhides the score.
+ * @returns {Request}
  */
-export const hidingPath = ({ player }, { board, season }) =>
-  route(["boards", board, "hidden", "-"], { player, season });
+export function hidingRequest({ player }, { board, season, hiding_etag: etag }, reason) {
+  const target = { path: route(["boards", board, "hidden", "-"], { player, season }), headers: ifMatch(etag) };
+  return reason === undefined ? { method: "DELETE", ...target } : { method: "PUT", body: { reason }, ...target };
+}
+
+/** @param {Hiding} [hiding] */
+const hidingLine = (hiding) => hiding && paragraph`${badge("Hidden")} ${reasonWords(hiding)}`;
 
 /**
  * @param {Profile} profile
@@ -197,21 +148,22 @@ export const hidingPath = ({ player }, { board, season }) =>
  */
 function unhideScore(profile, score) {
   const { player } = profile;
+  if (!isHiddenItself(score)) throw new Failure("The score has been unhidden meanwhile.");
   // A ban that has deleted the open scores gives way to this.
   const causes = score.hidden_by.filter((it) => it === "player" || (it === "ban" && profile.ban?.keep_scores));
+  const returns = causes.length === 0;
   return {
     title: phrase`Unhide a score of ${whoExactly(profile)}?`,
-    body: causes.length > 0 ? [effect("stays", `Stays hidden ${untilWords(causes)}`, [score])] : [
-      effect("shows", "Returns to the ranking", [score]),
-      profile.banned && paragraph`This player is banned, and could be sealed with rank ${number(score.rank)}.`,
-      score.state === "open" && note(UNHIDING),
+    body: [
+      hidingLine(score.hiding),
+      ...(returns ? returnEffects(profile, [score]) : [effect("stays", `Stays hidden ${untilWords(causes)}`, [score])]),
+      returns && profile.banned && paragraph`This player is banned, and could be sealed with rank ${number(score.rank)}.`,
     ],
     verb: "Unhide",
+    grave: returns && drops(score),
     subject: { about: "scores", player, places: [score] },
-    async run(write) {
-      expectSanction(scoreIn(await readProfile(player), score)?.hiding, score.hiding);
-      await write({ method: "DELETE", path: hidingPath(profile, score) });
-    },
+    again: async () => unhideScore(...await reread(player, score)),
+    run: (write) => write(hidingRequest(profile, score)),
   };
 }
 
@@ -221,12 +173,13 @@ function unhideScore(profile, score) {
  */
 export function hidePlayer(profile) {
   const { player } = profile;
+  if (profile.hidden) throw new Failure("The player has been hidden meanwhile.");
   const field = reasonField();
   const ranked = profile.scores.filter((it) => !isHidden(it));
   return {
     title: phrase`Hide ${whoExactly(profile)}?`,
     body: [
-      paragraph`The player leaves all rankings that are not sealed, and appears in no new one.`,
+      paragraph`The player leaves all rankings that are not sealed, and appears in no new one. ${noScoreWords(profile)}`,
       note(HIDING, " New scores count out of sight, but where a board keeps the best score, a hidden one ",
         "still beats worse ones. If only one score is false, correct it."),
       field.node,
@@ -235,10 +188,10 @@ export function hidePlayer(profile) {
     ],
     verb: "Hide the player",
     subject: { about: "standing", player },
+    again: anew(profile, hidePlayer),
     async run(write) {
-      const hiding = { reason: field.required() };
-      expectSanction((await readProfile(player)).hidden, hiding);
-      await write({ method: "PUT", path: route(["hidden", "-"], { player }), body: JSON.stringify(hiding) });
+      const body = { reason: field.required() };
+      await write({ method: "PUT", path: route(["hidden", "-"], { player }), body, headers: ifMatch(profile.hiding_etag) });
     },
   };
 }
@@ -248,24 +201,24 @@ export function hidePlayer(profile) {
  * @returns {Question}
  */
 export function unhidePlayer(profile) {
-  const { player, scores } = profile;
+  const { player, scores, hidden } = profile;
+  if (!hidden) throw new Failure("The player has been unhidden meanwhile.");
   const unsealed = scores.filter(isUnsealed);
-  /** @param {Score} score */
-  const returns = (score) => score.hidden_by.every((cause) => cause === "player");
+  const returning = unsealed.filter((it) => it.hidden_by.every((cause) => cause === "player"));
   return {
     title: phrase`Unhide ${whoExactly(profile)} on all boards?`,
     body: [
-      effect("shows", "Returns to", unsealed.filter(returns)),
-      effect("stays", "Stays hidden in", unsealed.filter((it) => !returns(it))),
+      hidingLine(hidden),
+      ...returnEffects(profile, returning),
+      effect("stays", "Stays hidden in", unsealed.filter((it) => !returning.includes(it))),
       effect("sealed", "Stays hidden for good in sealed seasons", scores.filter((it) => isHidden(it) && !isUnsealed(it))),
-      profile.banned && paragraph`The player stays banned.`, note(UNHIDING),
+      profile.banned && paragraph`The player stays banned.`,
     ],
     verb: "Unhide the player",
-    subject: { about: "standing", player },
-    async run(write) {
-      expectSanction((await readProfile(player)).hidden, profile.hidden);
-      await write({ method: "DELETE", path: route(["hidden", "-"], { player }) });
-    },
+    grave: returning.some(drops),
+    subject: { about: "standing", player, places: returning },
+    again: anew(profile, unhidePlayer),
+    run: (write) => write({ method: "DELETE", path: route(["hidden", "-"], { player }), headers: ifMatch(profile.hiding_etag) }),
   };
 }
 
@@ -284,9 +237,11 @@ export function changeName(profile) {
     ],
     verb: "Change the name",
     subject: { about: "name", player },
+    again: anew(profile, changeName),
     async run(write) {
-      const [name, path] = [field.text(NAME_BYTES_MAX), route(["players", "-", "name"], { player })];
-      await write(name === "" ? { method: "DELETE", path } : { method: "PUT", path, body: JSON.stringify({ display_name: name }) });
+      const name = field.text(NAME_BYTES_MAX);
+      const target = { path: route(["players", "-", "name"], { player }), headers: ifMatch(profile.name_etag) };
+      await write(name === "" ? { method: "DELETE", ...target } : { method: "PUT", body: { display_name: name }, ...target });
     },
   };
 }

@@ -1,7 +1,10 @@
 // The dialog that says what a change will do, makes it, and stays open if it can be tried again.
+// If the cluster refuses because the facts have changed, it asks again with the new ones.
 
-import { byId, element, fill, phrase } from "./dom.js";
+import { byId, element, fill } from "./dom.js";
+import { Problem } from "./service.js";
 import { Failure, messageOf, Overtaken, writer } from "./support-api.js";
+import { tell, untell } from "./support-message.js";
 import { setText, typed } from "./words.js";
 
 /** @import { Child } from "./dom.js" */
@@ -13,13 +16,16 @@ import { setText, typed } from "./words.js";
  * @property {string} verb The label of the button that says yes.
  * @property {boolean} [grave] Whether it cannot be undone.
  * @property {Subject} subject What is read back and told afterwards.
- * @property {(write: ReturnType<typeof writer>) => Promise<unknown>} run Makes the change, or throws.
+ * @property {(write: ReturnType<typeof writer>) => Promise<unknown>} run Makes the change, on the
+ *   condition of the facts that the question shows, or throws.
+ * @property {() => Promise<Question>} again The question about the present facts. It throws if they
+ *   leave nothing to ask.
  */
 
 const REASON_BYTES_MAX = 200;
 
 const dialog = /** @type {HTMLDialogElement} */ (byId("confirm"));
-/** @type {{ subject: Subject, run: () => Promise<unknown> } | undefined} */
+/** @type {{ question: Question, write: ReturnType<typeof writer> } | undefined} */
 let posed;
 let isBusy = false;
 
@@ -53,15 +59,17 @@ export function actionButton(action, label, subject, prepare) {
 }
 
 /**
- * Opens the dialog, or replaces a question whose facts have changed.
+ * Opens the dialog, or replaces its question. What was entered for the former question stays.
  * @param {Question} question
  */
-export function pose(question) {
+function pose(question) {
   const write = writer(({ title }) => setText(byId("confirm-error"), `${title}. Asking again…`));
-  posed = { subject: question.subject, run: () => question.run(write) };
-  tell("", "");
+  posed = { question, write };
+  untell();
+  const former = [...dialog.querySelectorAll("input")];
   fill(byId("confirm-title"), [question.title]);
   fill(byId("confirm-body"), question.body);
+  former.forEach(carryOver);
   setText(byId("confirm-error"), "");
   setText(byId("go"), question.verb);
   byId("go").toggleAttribute("data-grave", question.grave === true);
@@ -72,19 +80,19 @@ export function pose(question) {
   field?.select();
 }
 
+/** @param {HTMLInputElement} former If it was changed, the field with its id gets its state. */
+function carryOver({ id, value, defaultValue, checked, defaultChecked, type }) {
+  const field = document.getElementById(id);
+  const isChanged = type === "checkbox" ? checked !== defaultChecked : value !== defaultValue;
+  if (field === null || !isChanged) return;
+  Object.assign(field, { value, checked });
+  field.dispatchEvent(new Event("input", { bubbles: true }));
+}
+
 /** Takes away what belongs to the previous view. */
 export function dismiss() {
   dialog.close();
-  tell("", "");
-}
-
-/**
- * @param {string} state
- * @param {Child} words
- */
-function tell(state, words) {
-  byId("outcome").dataset.state = state;
-  fill(byId("outcome"), [words]);
+  untell();
 }
 
 /** @param {boolean} busy */
@@ -93,34 +101,69 @@ function setBusy(busy) {
   for (const id of ["go", "cancel"]) byId(id).ariaDisabled = String(busy);
 }
 
+/** @param {string} words */
+function complain(words) {
+  // A second Escape closes a dialog whatever the page says.
+  if (!dialog.open) return tell("refused", words);
+  setText(byId("confirm-error"), words);
+  byId("confirm-error").scrollIntoView({ block: "nearest" });
+}
+
 /**
- * @param {() => void} refresh Reads the view again.
- * @param {(subject: Subject) => Promise<Child>} outcomeOf
+ * Closes the dialog, and tells how things stand.
+ * @param {Subject} subject
+ * @param {string} refusal Empty if the change was made.
  */
-export function start(refresh, outcomeOf) {
-  byId("confirm-form").addEventListener("submit", async (event) => {
+async function conclude(subject, refusal) {
+  await tell(refusal ? "refused" : "committed", refusal, subject);
+  dialog.close();
+}
+
+/**
+ * Shows the new facts: in a new question if there is still something to decide.
+ * @param {Question["again"]} again
+ * @param {Subject} subject
+ * @param {Overtaken} refusal
+ */
+async function askAgain(again, subject, { message, isPartial }) {
+  if (isPartial) return conclude(subject, message);
+  try {
+    const question = await again();
+    if (!dialog.open) return conclude(subject, message);
+    pose(question);
+  } catch (error) {
+    return conclude(subject, error instanceof Problem ? message : `Not done. ${messageOf(error)}`);
+  }
+  // A second Enter must not confirm what nobody has read.
+  byId("confirm-title").focus();
+  complain(`${message} Above is how it stands now. Confirm only if you still want this.`);
+}
+
+async function submit() {
+  if (isBusy || posed === undefined) return;
+  const { question, write } = posed;
+  const { subject } = question;
+  setBusy(true);
+  setText(byId("confirm-error"), "");
+  try {
+    await question.run(write);
+    await conclude(subject, "");
+  } catch (error) {
+    if (error instanceof Overtaken) await askAgain(question.again, subject, error);
+    else complain(messageOf(error));
+  } finally {
+    setBusy(false);
+  }
+}
+
+/** @param {() => void} refresh Reads the view again. */
+export function start(refresh) {
+  byId("confirm-form").addEventListener("submit", (event) => {
     event.preventDefault();
-    if (isBusy || posed === undefined) return;
-    const { subject, run } = posed;
-    setBusy(true);
-    setText(byId("confirm-error"), "");
-    try {
-      const overtaken = await run().then(() => "", (error) => {
-        if (error instanceof Overtaken) return `${error.message} `;
-        throw error;
-      });
-      const outcome = await outcomeOf(subject);
-      dialog.close();
-      tell(overtaken ? "refused" : "committed", phrase`${overtaken}${outcome}`);
-    } catch (error) {
-      // A second Escape closes a dialog whatever the page says.
-      if (!dialog.open) tell("refused", messageOf(error));
-      setText(byId("confirm-error"), messageOf(error));
-      byId("confirm-error").scrollIntoView({ block: "nearest" });
-    } finally {
-      setBusy(false);
-    }
+    submit();
   });
+  // The second half of a double click could meet a new question.
+  byId("go").addEventListener("click", (event) => event.detail > 1 && event.preventDefault());
   // A write that has left cannot be called back.
   byId("cancel").addEventListener("click", () => isBusy || dialog.close());
   dialog.addEventListener("cancel", (event) => isBusy && event.preventDefault());
@@ -159,15 +202,15 @@ export function textField(id, label, value = "") {
 }
 
 /** The field for why something is hidden or banned. */
-export function reasonField(value = "") {
-  const { node, input, text, invalid } = textField("reason", "Reason, which only staff see", value);
+export function reasonField() {
+  const { node, text, invalid } = textField("reason", "Reason, which only staff see");
   const optional = () => text(REASON_BYTES_MAX) || undefined;
   const required = () => {
     const reason = optional();
     if (reason === undefined) throw invalid("Give a reason, so that your colleagues know why.");
     return reason;
   };
-  return { node, input, optional, required };
+  return { node, optional, required };
 }
 
 /**
@@ -182,8 +225,11 @@ export function insteadButton(id, label, question) {
   return element("p", {}, button);
 }
 
-/** @param {Child} label Of something more that the change can do. */
-export function alsoField(label) {
-  const input = element("input", { id: "also", type: "checkbox" });
+/**
+ * @param {string} id
+ * @param {Child} label
+ */
+export function checkField(id, label, checked = false) {
+  const input = element("input", { id, type: "checkbox", checked });
   return { input, node: element("label", { class: "check" }, input, element("span", {}, label)) };
 }

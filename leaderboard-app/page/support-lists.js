@@ -21,10 +21,12 @@ export async function searchView(name, n = String(RESULTS)) {
   const activity = await readActivity(data.players);
   const draw = () => [
     title(phrase`Players for “${isolated(name)}”`),
+    note("Find looks for an exact id, with its capitals, and for the beginnings of words in display names. ",
+      "It does not search names in a score’s metadata: look for those under Seasons."),
     list(data.players.map((it) => row(it, activity.has(it.player) && activityNote(activity.get(it.player) ?? []),
       it.hidden && badge("Hidden"), it.banned && badge("Banned"))),
-      "Nobody has this id, and no display name has a word that begins so."),
-    data.more && note("There are more. Write more of the name or the id, or look under Seasons."),
+      data.more ? "No match among the names that were searched." : "No id and no display name matches."),
+    data.more && note("There may be more. Write more of the name or the id, or look under Seasons."),
     data.more && Number(n) < RESULTS_MAX && element("a",
       { href: address({ name, n: String(RESULTS_MAX) }), "data-focus": "more" }, `Show the first ${number(RESULTS_MAX)}`),
   ];

@@ -3,17 +3,19 @@
 
 import { element, phrase } from "./dom.js";
 import { Problem } from "./service.js";
-import { read, readProfile } from "./support-api.js";
-import { correctButton, readLaterWords, siblings, unhideButton } from "./support-changes.js";
-import { isHidden, isHiddenItself, isolated, isUnsealed, scoreIn, untilWords, where, who } from "./support-parts.js";
+import { messageOf, read, readProfile } from "./support-api.js";
+import { correctButton, readLaterWords, unhideButton } from "./support-changes.js";
+import { isHidden, isHiddenItself, isKnown, isolated, isUnsealed, scoreIn, untilWords, where, who } from "./support-parts.js";
 import { number, scoreText } from "./words.js";
 
 /** @import { Child } from "./dom.js" */
-/** @import { Profile, Score } from "./support-api.js" */
+/** @import { Person, Profile, Score } from "./support-api.js" */
 /**
  * @typedef {{ board: string, season: string }} Place
- * @typedef {{ about: "standing" | "name", player: string }
- *   | { about: "scores", player: string, places: Place[], falseScore?: number }
+ * @typedef {{ about: "name", player: string }
+ *   | { about: "standing", player: string, places?: Place[] }
+ *   | { about: "scores", player: string, places: Place[] }
+ *   | { about: "correction", player: string, places: Place[], falseScore: number }
  *   | { about: "season" } & Place} Subject
  */
 
@@ -27,18 +29,24 @@ export async function outcomeOf(subject) {
   try {
     if (subject.about === "season") return await seasonWords(subject);
     const profile = await readProfile(subject.player);
-    if (subject.about === "scores") return await scoreWords(profile, subject.places, subject.falseScore);
-    return subject.about === "name" ? nameWords(profile) : standingWords(profile);
+    if (subject.about === "scores") return await scoreWords(profile, subject.places);
+    if (subject.about === "correction") return correctionWords(profile, subject.places, subject.falseScore);
+    if (!isKnown(profile)) return phrase`The id ${who(profile)} has no score, name or ban.`;
+    return subject.about === "name" ? nameWords(profile) : standingWords(profile, subject.places);
   } catch (problem) {
     if (!(problem instanceof Problem)) throw problem;
-    return `The service has answered, but the result could not be read back, so check it. ${problem.words}`;
+    return `The service has answered, but the result could not be read back, so check it. ${messageOf(problem)}`;
   }
 }
 
 /** @param {Place} place */
 async function seasonWords(place) {
-  const { state, rows: [first] } = await read(["boards", place.board, "review"], { season: place.season, n: "1" });
-  return phrase`${where(place)} is ${state}.${first?.player && phrase` ${who(first)} is first.`}`;
+  /** @type {{ state: string, rows: (Person & Score)[] }} */
+  const { state, rows } = await read(["boards", place.board, "review"], { season: place.season, n: String(LISTED_MAX + 1) });
+  const firsts = rows.filter((it) => it.rank === 1);
+  const names = listWords(firsts.slice(0, LISTED_MAX), (it) => (it.player === null ? "(erased)" : who(it)));
+  const verb = firsts.length > 1 ? `${firsts.length > LISTED_MAX ? " and others" : ""} share the first rank` : " is first";
+  return phrase`${where(place)} is ${state}.${firsts.length > 0 && phrase` ${names}${verb}.`}`;
 }
 
 /** @param {Profile} profile */
@@ -46,48 +54,75 @@ function nameWords({ player, display_name: name }) {
   return phrase`${isolated(player)} ${name === undefined ? "has no display name" : phrase`is called ${isolated(name)}`}.`;
 }
 
-/** @param {Profile} profile */
-function standingWords(profile) {
-  const sanctions = [profile.banned && "banned", profile.hidden && "hidden"].filter(Boolean);
-  const standing = sanctions.join(" and ") || "neither banned nor hidden";
-  const deleted = profile.banned && !profile.ban?.keep_scores && " The ban has deleted the scores of open rankings.";
-  return phrase`${who(profile)} is ${standing}.${deleted}${rankingWords(profile, profile.scores)}`;
+/**
+ * @param {Profile} profile
+ * @param {Place[]} places Those to which a score was to return. A full one may have dropped it.
+ */
+function standingWords(profile, places = []) {
+  const { banned, ban, hidden } = profile;
+  const standing = [banned && "banned", hidden && "hidden"].filter(Boolean).join(" and ") || "neither banned nor hidden";
+  const deleted = banned && !ban?.keep_scores && " The ban has deleted the scores of open rankings.";
+  const gone = places.filter((it) => scoreIn(profile, it) === undefined);
+  return phrase`${who(profile)} is ${standing}.${deleted}${gone.length > 0 && phrase` No score is left in ${listWords(gone, where)}.`}${
+    rankingWords(profile, profile.scores)}${reasonAside("ban", ban)}${reasonAside("hiding", hidden)}`;
 }
+
+/**
+ * @param {string} decision
+ * @param {{ reason?: string } | null} [terms]
+ */
+const reasonAside = (decision, terms) =>
+  terms?.reason && element("span", { class: "aside" }, ` Reason of the ${decision}: `, element("q", {}, isolated(terms.reason)));
 
 /**
  * @param {Profile} profile
  * @param {Place[]} places That of the chosen score, then others that the change may have reached.
- * @param {number} [falseScore] The score that a correction was to replace.
  */
-async function scoreWords(profile, places, falseScore) {
+async function scoreWords(profile, places) {
   const [score, ...others] = places.map((it) => scoreIn(profile, it));
   const rest = rankingWords(profile, others.filter((it) => it !== undefined));
-  if (score === undefined) return phrase`${who(profile)} has no score in ${where(places[0])}.${rest}`;
-  const standing = isHidden(score) ? `. ${standingOf(profile, score)}` : `, rank ${number(score.rank)}`;
-  const state = phrase`${who(profile)} has ${scoreText(score.score, score)} in ${where(score)}${standing}.`;
-  if (falseScore !== undefined && score.score !== falseScore) return phrase`${state}${stepsAfterCorrection(profile, score, falseScore)}`;
-  const later = isHidden(score) && await readLaterWords(profile, score);
-  return phrase`${state}${later && element("span", { class: "aside" }, ` ${later}`)}${rest}${later && correctButton(profile, score)}`;
+  const later = score && isHidden(score) && await readLaterWords(profile, score);
+  return phrase`${who(profile)} has ${rowWords(profile, places[0])}.${later && element("span", { class: "aside" }, ` ${later}`)}${
+    rest}${later && correctButton(profile, score)}`;
 }
 
 /**
  * @param {Profile} profile
- * @param {Score} score
- * @param {number} falseScore
+ * @param {Place} place
  */
-function stepsAfterCorrection(profile, score, falseScore) {
-  const same = siblings(profile, score).filter((it) => it.score === falseScore);
-  return phrase`${same.length > 0 && phrase` The former score, ${scoreText(falseScore, score)}, stays in ${listWords(same, where)}.`}${
-    isHiddenItself(score) && isUnsealed(score) && unhideButton(profile, score)}`;
+function rowWords(profile, place) {
+  const score = scoreIn(profile, place);
+  if (score === undefined) return phrase`no score in ${where(place)}`;
+  const standing = isHidden(score) ? `. ${standingOf(profile, score)}` : `, rank ${number(score.rank)}`;
+  return phrase`${scoreText(score.score, score)} in ${where(score)}${standing}`;
 }
 
 /**
- * @param {Score[]} scores
- * @param {(score: Score) => Child} label
+ * @param {Profile} profile
+ * @param {Place[]} places The rankings that were ticked.
+ * @param {number} falseScore
  */
-function listWords(scores, label) {
-  const listed = scores.slice(0, LISTED_MAX).map((it, at) => phrase`${at > 0 && ", "}${label(it)}`);
-  return element("span", {}, ...listed, scores.length > LISTED_MAX && `, and ${number(scores.length - LISTED_MAX)} more`);
+function correctionWords(profile, places, falseScore) {
+  const { board } = places[0];
+  const rows = profile.scores.filter((it) => it.board === board);
+  const others = rows.filter((it) => !places.some(({ season }) => season === it.season));
+  // Any total may have the false points.
+  const suspects = others.filter((it) => (it.subtraction_etag === undefined ? it.score === falseScore : isUnsealed(it)));
+  const hidden = rows.find((it) => !others.includes(it) && isHiddenItself(it) && isUnsealed(it) && it.score !== falseScore);
+  const stated = places.slice(0, LISTED_MAX).map((it, at) => phrase`${at === 0 ? phrase`${who(profile)} has` : " Also"} ${rowWords(profile, it)}.`);
+  return element("span", {}, ...stated,
+    suspects.length > 0 && phrase` Not corrected: ${listWords(suspects, (it) => phrase`${scoreText(it.score, it)} in ${where(it)}`)}.`,
+    hidden && unhideButton(profile, hidden));
+}
+
+/**
+ * @template Item
+ * @param {Item[]} items
+ * @param {(item: Item) => Child} label
+ */
+function listWords(items, label) {
+  const listed = items.slice(0, LISTED_MAX).map((it, at) => phrase`${at > 0 && ", "}${label(it)}`);
+  return element("span", {}, ...listed, items.length > LISTED_MAX && `, and ${number(items.length - LISTED_MAX)} more`);
 }
 
 /**

@@ -86,6 +86,14 @@ export const reasonWords = ({ reason, time_ms: at }) =>
  */
 export const scoreIn = ({ scores }, { board, season }) => scores.find((it) => it.board === board && it.season === season);
 
+/** @param {Profile} profile Whether anything is stored about this id. */
+export const isKnown = ({ scores, banned, hidden, display_name: name }) =>
+  scores.length > 0 || banned || hidden !== null || name !== undefined;
+
+/** @param {Profile} profile A ban or a hiding of a former id would miss its player. */
+export const noScoreWords = ({ scores }) =>
+  scores.length === 0 && "This id has no score. If the player has got a new id, find the player again.";
+
 /** @param {Score} score */
 export const isHidden = (score) => score.hidden_by.length > 0;
 
@@ -127,3 +135,26 @@ export function effect(name, heading, scores, label = where) {
       element("span", {}, label(it)),
       element("span", {}, `${scoreText(it.score, it)}, ${rankWords(it)}`)))));
 }
+
+/**
+ * What the return of hidden scores does. A full ranking drops its last score, which may be the one
+ * that returns.
+ * @param {Person} person
+ * @param {Score[]} scores
+ */
+export function returnEffects({ player }, scores) {
+  const items = scores.flatMap((it) => {
+    const dropped = it.would_drop;
+    if (dropped === undefined) return [];
+    const whose = dropped.player === player ? "this player’s own score" : phrase`the last score, now that of ${whoExactly(dropped)}`;
+    return [element("li", {}, element("span", {}, where(it), ": ", whose), element("span", {}, scoreText(dropped.score, it)))];
+  });
+  return [
+    effect("shows", "Returns to", scores.filter((it) => it.would_drop?.player !== player)),
+    items.length > 0 && element("div", { "data-effect": "deletes" },
+      element("h3", {}, "Deletes, because the ranking is full"), element("ul", {}, ...items)),
+  ];
+}
+
+/** @param {Score} score Whether its return deletes a score. */
+export const drops = (score) => score.would_drop !== undefined;

@@ -5,8 +5,8 @@ import { readProfile } from "./support-api.js";
 import { ban, banWords, unban } from "./support-bans.js";
 import { changeName, hidePlayer, playerButton, scoreButtons, unhidePlayer } from "./support-changes.js";
 import {
-  address, badge, hiddenNote, isHidden, isolated, moment, note, rankWords, reasonWords, seasonLabel,
-  stateWords, title, who,
+  address, badge, hiddenNote, isHidden, isKnown, isolated, moment, note, rankWords, reasonWords,
+  seasonLabel, stateWords, title, who,
 } from "./support-parts.js";
 import { number, plural, scoreText } from "./words.js";
 
@@ -15,9 +15,8 @@ import { number, plural, scoreText } from "./words.js";
 /** @param {string} player */
 export async function playerView(player) {
   const profile = await readProfile(player);
-  const isKnown = profile.scores.length > 0 || profile.banned || profile.hidden || profile.display_name;
   const draw = () => {
-    if (!isKnown) return [title(isolated(player)), note("This id has no score, name or ban.")];
+    if (!isKnown(profile)) return [title(isolated(player)), note("This id has no score, name or ban.")];
     const boards = [...new Set(profile.scores.map(({ board }) => board))];
     const none = boards.length === 0 && note("This player has no scores.");
     return [head(profile), none, ...boards.map((board) => boardPanel(profile, board))];

@@ -2,25 +2,27 @@
 
 import { element, paragraph, phrase } from "./dom.js";
 import { given } from "./key.js";
-import { Failure, read, route } from "./support-api.js";
+import { Failure, ifMatch, read, route } from "./support-api.js";
+import { banWords } from "./support-bans.js";
 import { playerButton, scoreButtons, unhidePlayer } from "./support-changes.js";
-import { actionButton, pose, textField } from "./support-dialog.js";
+import { actionButton, textField } from "./support-dialog.js";
 import {
   address, badge, deadline, effect, hiddenNote, isHidden, isolated, moment, note, playerLink, seasonLabel,
   stateWords, title, where, whoExactly,
 } from "./support-parts.js";
-import { number, plural, scoreText } from "./words.js";
+import { nameOf, number, plural, scoreText } from "./words.js";
 
-/** @import { Person, Ranking, Score } from "./support-api.js" */
+/** @import { Ban, Person, Ranking, Score } from "./support-api.js" */
+/** @import { Place } from "./support-outcome.js" */
 /**
- * @typedef {Person & Score & { banned: boolean }} Row
- * @typedef {Ranking & { rows: Row[], hidden: Row[] }} Review
+ * @typedef {Person & Score & { banned: boolean, ban?: Ban }} Row
+ * @typedef {Ranking & { seal_etag?: string, rows: Row[], hidden: Row[] }} Review
  * @typedef {{ season: string, open: boolean, seal: object | null, players: number }} Season
  */
 
 const SIZES = [20, 100, 1000];
 const WINNERS = 3;
-const CHECKED_ROWS = "100"; // as many as the service looks at for banned players when it seals
+const CHECKED_ROWS = "100"; // as many as the condition of a seal covers
 const BOARDS_AGE_MS_MAX = 60_000; // the list of boards is long
 
 /** @type {{ board: string, players: number }[]} */
@@ -42,9 +44,12 @@ export async function reviewView(board, season, n = String(SIZES[0])) {
   const seasons = await read(["boards", board, "seasons"]).then((it) => it.seasons, (problem) => {
     if (problem.code !== "unknown_board") throw problem;
   });
-  if (seasons === undefined) return missingView(board);
+  if (seasons === undefined) return missingBoardView(board);
   season ??= defaultSeason(hash, seasons);
-  const review = await readReview(board, season, n);
+  const review = await readReview(board, season, n).catch((problem) => {
+    if (problem.code !== "unknown_season") throw problem;
+  });
+  if (review === undefined) return missingSeasonView({ board, season }, seasons);
   const more = SIZES.find((size) => size > Number(n));
   const isCut = review.of > review.rows.length || review.hidden.length >= Number(n);
   const draw = () => [
@@ -59,7 +64,7 @@ export async function reviewView(board, season, n = String(SIZES[0])) {
 }
 
 /** @param {string} board One that was deleted, or never made. */
-function missingView(board) {
+function missingBoardView(board) {
   listedAt = 0;
   const draw = () => [
     element("div", { class: "pickers" }, boardPicker(board)),
@@ -67,6 +72,15 @@ function missingView(board) {
     note(boards.length > 0 ? "There is no such board. Choose another." : "There is no board yet."),
   ];
   return { data: [board, boards], draw };
+}
+
+/**
+ * @param {Place} place
+ * @param {Season[]} seasons
+ */
+function missingSeasonView(place, seasons) {
+  const draw = () => [pickers(place, seasons), title(where(place)), note("The board has no such season. Choose another.")];
+  return { data: [place, seasons, boards.length], draw };
 }
 
 /** @type {{ hash?: string, season?: string }} */
@@ -100,7 +114,7 @@ async function readReview(board, season, n) {
 }
 
 /**
- * @param {Review} review
+ * @param {Place} place
  * @param {Season[]} seasons
  */
 function pickers({ board, season }, seasons) {
@@ -112,9 +126,10 @@ function pickers({ board, season }, seasons) {
     Sealed: seasons.filter((it) => it.seal),
   }).map(([label, some]) =>
     some.length > 0 && element("optgroup", { label }, ...some.map((it) => option(it.season))));
+  const isMissing = season !== "all" && !seasons.some((it) => it.season === season);
   return element("div", { class: "pickers" },
     boardPicker(board),
-    picker("Season", address({ board, season }), [option("all"), ...groups]));
+    picker("Season", address({ board, season }), [isMissing && option(season), option("all"), ...groups]));
 }
 
 /** @param {string} board */
@@ -138,8 +153,7 @@ function picker(label, value, options) {
 
 /** @param {Review} review */
 function head(review) {
-  const { board, season, state, of, seal_at_ms: sealAt } = review;
-  const question = async () => seal(await readReview(board, season, CHECKED_ROWS));
+  const { season, state, of, seal_at_ms: sealAt } = review;
   return element("div", { id: "review", class: "hero", "data-state": state },
     element("div", {},
       title(where(review)),
@@ -147,7 +161,7 @@ function head(review) {
       note(plural(of, "ranked player", "ranked players"), review.hidden.length > 0 && ", and hidden ones"),
       state !== "sealed" && sealAt !== undefined && note("Final on ", deadline(sealAt))),
     state === "ended" && element("div", { class: "actions" },
-      actionButton("seal", "Seal now", season, question), given() && note("Needs an admin’s key")));
+      actionButton("seal", "Seal now", season, () => seal(review)), given() && note("Needs an admin’s key")));
 }
 
 /** @param {Review} review */
@@ -181,23 +195,28 @@ function reviewRow(row) {
   return element("li", { class: "entry", ...data },
     element("div", { class: "subject placed" },
       element("span", { class: "rank" }, number(rank)),
-      element("div", {}, player === null ? "(erased)" : playerLink(row), " ", banned && badge("Banned"))),
+      element("div", {}, player === null ? "(erased)" : playerLink(row), " ", banned && badge("Banned"), publicNameNote(row))),
     element("div", { class: "result" }, element("strong", {}, scoreText(row.score, row))),
     element("p", { class: "when sub" }, moment(row.time_ms)),
     scoreButtons(row, row, row.hidden_by.includes("player") && playerButton("unhide", "Unhide player", row, unhidePlayer)),
-    hiddenNote(row));
+    hiddenNote(row),
+    row.ban && element("p", { class: "why sub" }, "Banned. ", banWords(row.ban)));
 }
 
-/** @param {Review} review */
-const ranksOf = ({ rows }) => JSON.stringify(rows.map((it) => [it.player, it.score, it.banned]));
+/** @param {Row} row Without a display name, the players' page takes a name from the metadata. */
+function publicNameNote({ player, display_name: displayName, metadata }) {
+  const [name, plain] = [metadata, null].map((it) => nameOf({ player, display_name: displayName, metadata: it }));
+  return name !== plain && note("Shown as ", isolated(name));
+}
 
 /**
- * @param {Review} review
- * @returns {import("./support-dialog.js").Question}
+ * @param {Place} place
+ * @returns {Promise<import("./support-dialog.js").Question>}
  */
-function seal(review) {
-  const { board, season, rows, hidden } = review;
-  if (review.state !== "ended") throw new Failure(`This season is ${review.state} by now.`);
+async function seal({ board, season }) {
+  const review = await readReview(board, season, CHECKED_ROWS);
+  const { rows, hidden } = review;
+  if (review.state !== "ended") throw new Failure(`The season is ${review.state} by now.`);
   const field = textField("admin-key", "Admin’s key, unless you signed in with one");
   field.input.type = "password";
   return {
@@ -212,14 +231,10 @@ function seal(review) {
     verb: "Seal for good",
     grave: true,
     subject: { about: "season", board, season },
+    again: () => seal(review),
     async run(write) {
-      const fresh = await readReview(board, season, CHECKED_ROWS);
-      if (ranksOf(fresh) !== ranksOf(review)) {
-        pose(seal(fresh));
-        throw new Failure("Not sealed: the ranks have changed meanwhile. Read them again.");
-      }
       const key = field.input.value.replace(/[^!-~]/g, "");
-      const headers = key === "" ? undefined : { Authorization: `Bearer ${key}` };
+      const headers = { ...ifMatch(review.seal_etag), ...(key !== "" && { Authorization: `Bearer ${key}` }) };
       const path = `${route(["boards", board, "seasons", season])}:seal`;
       await write({ method: "POST", path, headers }).catch((error) => {
         const lacksKey = ["key_required", "scope_required"].includes(error.code);

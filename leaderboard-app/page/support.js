@@ -2,8 +2,9 @@
 //
 // This module shows the view that the address names. The views are in support-player.js,
 // support-review.js and support-lists.js, made of support-parts.js. Each change is a question
-// (support-changes.js, support-bans.js) that support-dialog.js asks and support-api.js sends.
-// support-outcome.js then reads the state back, and tells it.
+// (support-correction.js, support-changes.js, support-bans.js) that support-dialog.js asks, and that
+// support-api.js sends on the condition of the facts that it shows. support-outcome.js then reads the
+// state back, and support-message.js shows that.
 //
 // Names that tests and scripts may rely on (all else may change):
 //
@@ -15,15 +16,18 @@
 //   #review[data-state]         a season: open, ended, sealed; #ranked and #unranked have a
 //                               [data-player] for each row, with data-rank and data-banned
 //   [data-action]               correct, hide-score, unhide-score, name, hide, unhide, ban, unban, seal
-//   #confirm                    asks first, with #reason, #new-score and #preview, #new-name, #also,
-//                               #admin-key, [data-effect] lists and #confirm-error; #go says yes
-//   #outcome                    the state after the last change; data-state is committed or refused
+//   #confirm                    asks first, with #reason, #new-name, #also, #admin-key, [data-effect]
+//                               lists and #confirm-error; #go says yes. A correction has #new-score,
+//                               #advice, #remove, and a [data-tick] with a .change for each ranking
+//   #outcome                    the state after the last change; data-state is committed or refused;
+//                               #dismiss takes it away
 
 import { byId, fill } from "./dom.js";
 import * as key from "./key.js";
 import { paced, poller, Problem } from "./service.js";
 import * as dialog from "./support-dialog.js";
 import { bannedView, hiddenView, searchView } from "./support-lists.js";
+import * as message from "./support-message.js";
 import { outcomeOf } from "./support-outcome.js";
 import { address, updateCountdowns } from "./support-parts.js";
 import { playerView } from "./support-player.js";
@@ -58,7 +62,7 @@ async function show() {
   for (const link of byId("views").querySelectorAll("a")) {
     link.ariaCurrent = link.hash === address({ view: tab }) ? "page" : null;
   }
-  const loaded = await loading;
+  const [loaded] = await Promise.all([loading, message.renew()]);
   if (hash !== location.hash || dialog.isOpen()) return;
   const data = JSON.stringify(loaded.data);
   const moved = hash !== shown.hash;
@@ -128,5 +132,6 @@ byId("sign").addEventListener("click", key.signOut);
 setInterval(updateCountdowns, 1000);
 key.start(navigate);
 window.addEventListener("hashchange", navigate);
-dialog.start(refresh, outcomeOf);
+dialog.start(refresh);
+message.start(outcomeOf);
 refresh();

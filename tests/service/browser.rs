@@ -34,6 +34,8 @@ macro_rules! tests {
 
 mod axe;
 mod chrome;
+mod colleagues;
+mod corrections;
 mod large_board;
 pub(crate) mod launcher;
 mod nginx;
@@ -103,9 +105,15 @@ pub(crate) fn trials() -> Vec<Trial> {
             Test::Launcher(|page, url| Box::pin(faults_injected_from_ui_lose_no_scores(page, url))),
         ),
     ];
-    for tests in
-        [support::TESTS, outcomes::TESTS, outages::TESTS, reference::TESTS, large_board::TESTS]
-    {
+    for tests in [
+        support::TESTS,
+        colleagues::TESTS,
+        corrections::TESTS,
+        outcomes::TESTS,
+        outages::TESTS,
+        reference::TESTS,
+        large_board::TESTS,
+    ] {
         trials.extend(tests.iter().map(|&(name, test)| any_trial(name, test)));
     }
     let lacks_nginx = nginx::find().is_err() && !must_not_skip();

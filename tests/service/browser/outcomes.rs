@@ -1,18 +1,19 @@
-//! What the support page says after a change that met a seal, a ban or a colleague.
+//! What the support page says about a change that meets a seal, a ban or a full ranking.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use service_tests::Result;
 
 use super::Test;
+use super::colleagues::asks_again;
 use super::page::Page;
 use super::studio::Studio;
 use super::support::{check_looks, confirm, hide, open_desk};
 
 pub(super) const TESTS: &[(&str, Test)] = tests![
     Studio ban_and_lifting_just_after_seal_name_what_stays,
-    Studio change_after_decision_of_colleague_leaves_it_in_force,
+    Studio return_to_full_ranking_names_score_that_it_drops,
     Studio hidden_score_names_its_causes_and_offers_next_step,
-    Studio missing_board_and_many_namesakes_are_no_dead_ends,
+    Studio missing_ranking_and_failed_search_are_no_dead_ends,
 ];
 
 async fn ban_and_lifting_just_after_seal_name_what_stays(
@@ -37,54 +38,46 @@ async fn ban_and_lifting_just_after_seal_name_what_stays(
     page.click("[data-action=unban]").await?;
     page.wait_for("[open] #go").await?;
     studio.send("POST", "boards/spa/seasons/Spring:seal", &json!({})).await?;
+    asks_again(page, "[data-effect=stays] li", "spa · Spring").await?;
     confirm(page).await?;
     let told = "Kenji is neither banned nor hidden. Hidden for good by a seal: spa · Spring.";
     page.wait_for_text("#outcome", told).await
 }
 
-async fn change_after_decision_of_colleague_leaves_it_in_force(
+async fn return_to_full_ranking_names_score_that_it_drops(
     page: &Page,
     studio: &Studio,
 ) -> Result<()> {
-    let overtaken = async |method, path, body: Value, told| {
-        page.wait_for("[open] #go").await?;
-        studio.send(method, path, &body).await?;
-        page.click("#go").await?;
-        page.wait_for_text("#outcome[data-state=refused]", told).await
-    };
-    open_desk(page, studio, "player=u1").await?;
-    page.click("[data-action=ban]").await?;
-    page.fill("#reason", "A bot").await?;
-    page.click("#delete-instead").await?;
-    page.wait_for("[data-grave]").await?;
-    assert_eq!(page.attribute("#reason", "value").await?, "A bot");
-    let told = "Not done: another decision is in force, with the reason “Fraud”. \
-                Kenji is banned.";
-    overtaken("PUT", "bans/u1", json!({ "reason": "Fraud" }), told).await?;
-    let ban = studio.get("players/u1").await?["ban"].take();
-    assert_eq!((&ban["reason"], &ban["keep_scores"]), (&json!("Fraud"), &json!(true)));
-
+    studio.send("PUT", "boards/podium", &json!({ "capacity": 2 })).await?;
+    studio.lap("podium", "u1", 30).await?;
+    studio.lap("podium", "u2", 20).await?;
+    studio.send("PUT", "bans/u1", &json!({ "reason": "Fraud" })).await?;
+    open_desk(page, studio, "board=podium").await?;
+    page.wait_for_text("#unranked > [data-player=u1] q", "Fraud").await?;
+    page.click("#unranked a").await?;
     page.click("[data-action=unban]").await?;
-    let told = "Not done: another decision is in force, with the reason “Again”.";
-    overtaken("PUT", "bans/u1", json!({ "reason": "Again" }), told).await?;
-    // The profile is drawn again after the outcome, and a click during that would be lost.
-    page.wait_for_text("#profile q", "Again").await?;
-    page.click("[data-action=unban]").await?;
-    let told = "Not done: something has changed meanwhile. Kenji is neither banned nor hidden.";
-    overtaken("DELETE", "bans/u1", Value::Null, told).await?;
-
-    page.click("#profile:not([data-banned]) [data-action=hide]").await?;
-    page.fill("#reason", "A bot").await?;
-    let told = "Not done: another decision is in force, with the reason “Odd”. \
-                Kenji is hidden.";
-    overtaken("PUT", "hidden/u1", json!({ "reason": "Odd" }), told).await?;
-
-    // A ban whose answer is lost is the moderator's own.
-    page.click("#profile[data-hidden] [data-action=ban]").await?;
-    page.fill("#reason", "A bot").await?;
-    page.lose_next_write_response().await?;
+    page.wait_for("[open]:not(:has([data-effect=deletes])) [data-effect=shows]").await?;
+    studio.lap("podium", "u3", 10).await?;
+    let last = "podium · All time: the last score, now that of Mika (u3)";
+    asks_again(page, "[data-effect=deletes] li", last).await?;
+    check_looks(page, "lift-ban-drops").await?;
     confirm(page).await?;
-    page.wait_for_text("#outcome", "Kenji is banned and hidden.").await
+
+    // The message follows its facts, and can be taken away.
+    page.wait_for_text("#outcome", "Kenji is neither banned nor hidden.").await?;
+    studio.send("PUT", "hidden/u1", &json!({ "reason": "Odd" })).await?;
+    page.wait_for_text("#outcome", "Kenji is hidden.").await?;
+    page.click("#dismiss").await?;
+    page.wait_for("#outcome:empty").await?;
+
+    studio.lap("podium", "u2", 50).await?;
+    studio.lap("podium", "u3", 40).await?;
+    page.click("[data-action=unhide]").await?;
+    let own = "podium · All time: this player’s own score";
+    page.wait_for_text("[data-effect=deletes] li", own).await?;
+    confirm(page).await?;
+    let told = "Kenji is neither banned nor hidden. No score is left in podium · All time.";
+    page.wait_for_text("#outcome", told).await
 }
 
 async fn hidden_score_names_its_causes_and_offers_next_step(
@@ -106,11 +99,12 @@ async fn hidden_score_names_its_causes_and_offers_next_step(
     check_looks(page, "score-hidden").await?;
     page.click("#outcome [data-action=correct]").await?;
     page.fill("#new-score", "1:12.000").await?;
+    page.click("[data-tick=Spring] input").await?;
     let advises = "document.getElementById('confirm').innerText.includes('hide it instead')";
     assert_eq!(page.evaluate(advises).await?, false);
     confirm(page).await?;
     let told = "Kenji has 1:12.000 in monza · All time. Hidden until the score is unhidden. \
-                The former score, 0:41.002, stays in monza · Spring.";
+                Not corrected: 0:41.002 in monza · Spring.";
     page.wait_for_text("#outcome", told).await?;
     page.wait_for("#outcome:not(:has([data-action=correct])) [data-action=unhide-score]").await?;
 
@@ -138,7 +132,7 @@ async fn hidden_score_names_its_causes_and_offers_next_step(
     Ok(())
 }
 
-async fn missing_board_and_many_namesakes_are_no_dead_ends(
+async fn missing_ranking_and_failed_search_are_no_dead_ends(
     page: &Page,
     studio: &Studio,
 ) -> Result<()> {
@@ -147,6 +141,16 @@ async fn missing_board_and_many_namesakes_are_no_dead_ends(
     page.wait_for_text("#view > .sub", "There is no such board.").await?;
     page.click("#board [value$=monza]").await?;
     page.wait_for("#ranked > [data-player=u1]").await?;
+
+    let lap = json!({ "player": "u9", "score": 90_000, "metadata": { "name": "Zelda" } });
+    studio.send("POST", "boards/monza/scores", &lap).await?;
+    page.find_player("Zelda").await?;
+    page.wait_for_text("#nobody", "No id and no display name matches.").await?;
+    page.wait_for_text_containing("#view > .sub", "not search names in a score’s metadata").await?;
+    page.open(&format!("{}support#board=monza&season=Gone", studio.launcher.url())).await?;
+    page.wait_for_text("#view > .sub", "The board has no such season.").await?;
+    page.click("#season [value$=Spring]").await?;
+    page.wait_for_text("#ranked > [data-player=u9] .placed .sub", "Shown as Zelda").await?;
 
     for at in 0..=100 {
         studio.name(&format!("p{at}"), "Alex").await?;

@@ -193,13 +193,13 @@ impl Page {
         self.devtools("Page.addScriptToEvaluateOnNewDocument", json!({ "source": source })).await
     }
 
-    /// The next `PUT` or import reaches the service, but its answer does not reach the page.
+    /// The next `PUT`, correction or import reaches the service, but its answer does not reach the page.
     pub(crate) async fn lose_next_write_response(&self) -> Result<()> {
         let lose = "const send = window.fetch; \
                     window.fetch = async (path, how) => { \
                       const answer = await send(path, how); \
                       const imports = /\\/import\\?/.test(path) && !/dry_run/.test(path); \
-                      if (how?.method !== 'PUT' && !imports) return answer; \
+                      if (how?.method !== 'PUT' && !imports && !/\\/corrections/.test(path)) return answer; \
                       window.fetch = send; \
                       throw new TypeError('lost'); \
                     }";
