@@ -48,6 +48,17 @@ mod studio;
 mod support;
 mod web_driver;
 
+/// The tests of the modules that need no nginx.
+const TABLES: &[&[(&str, Test)]] = &[
+    support::TESTS,
+    colleagues::TESTS,
+    corrections::TESTS,
+    outcomes::TESTS,
+    outages::TESTS,
+    reference::TESTS,
+    large_board::TESTS,
+];
+
 pub(crate) fn trials() -> Vec<Trial> {
     let programs = ChromePaths::find();
     let skipped = match &programs {
@@ -105,15 +116,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             Test::Launcher(|page, url| Box::pin(faults_injected_from_ui_lose_no_scores(page, url))),
         ),
     ];
-    for tests in [
-        support::TESTS,
-        colleagues::TESTS,
-        corrections::TESTS,
-        outcomes::TESTS,
-        outages::TESTS,
-        reference::TESTS,
-        large_board::TESTS,
-    ] {
+    for tests in TABLES {
         trials.extend(tests.iter().map(|&(name, test)| any_trial(name, test)));
     }
     let lacks_nginx = nginx::find().is_err() && !must_not_skip();
