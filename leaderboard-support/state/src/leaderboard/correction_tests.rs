@@ -205,8 +205,16 @@ fn second_run(
     changes: &[(&'static str, RowChange)],
 ) -> ([Option<i64>; 2], Vec<Harm>) {
     let mut cluster = Cluster::new();
-    let mut second = Rerun::fork(&cluster.state, &id("b"), merges);
+    let second = Rerun::fork(&cluster.state, &id("b"), merges);
     cluster.apply(submit("ann", 1000, None)).unwrap();
+    follow(cluster, second, changes)
+}
+
+fn follow(
+    mut cluster: Cluster,
+    mut second: Rerun,
+    changes: &[(&'static str, RowChange)],
+) -> ([Option<i64>; 2], Vec<Harm>) {
     let command = Command::from(correct(&cluster, changes)).encode(Version::NEWEST);
     let response = respond(&mut cluster, &command);
     let entry = EntryId { index: cluster.index, time_ms: cluster.now, ..EntryId::default() };
@@ -225,9 +233,13 @@ fn undo_of_false_points_does_not_subtract_them_again() {
 fn undo_warns_of_correction_or_removal_that_meets_another_score() {
     let changes = [("all", RowChange::Replace(score(3))), ("summer", RowChange::Remove)];
     assert_eq!(second_run(true, &changes), ([Some(3), None], vec![Harm::Corrected; 2]));
-    assert_eq!(
-        second_run(false, &changes),
-        ([Some(10), None], vec![]),
-        "only removals reach the past"
-    );
+}
+
+#[test]
+fn board_of_past_loses_removed_score_and_keeps_earlier_one() {
+    let changes = [("all", RowChange::Replace(score(3))), ("summer", RowChange::Remove)];
+    assert_eq!(second_run(false, &changes), ([Some(10), Some(5)], vec![]));
+    let cluster = with_false_points();
+    let second = Rerun::fork(&cluster.state, &id("b"), false);
+    assert_eq!(follow(cluster, second, &changes), ([Some(1010), None], vec![]));
 }

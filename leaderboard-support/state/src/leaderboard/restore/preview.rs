@@ -154,14 +154,15 @@ impl Rerun {
             return None;
         };
         let wanted = (row.change != RowChange::Remove).then_some(receipt.score);
-        if wanted.is_some() && !self.merges {
-            return None; // Only removals reach a board of the past.
-        }
         let (id, season) = (self.id.clone(), Some(row.season).filter(|it| *it != ALL_TIME_ONLY));
         let mut rankings = self.board().into_iter().flat_map(Board::rankings);
         let scores = rankings.find(|it| it.0.map(Season::name) == season);
         let found = scores.and_then(|it| it.1.score_of(player));
         drop(rankings);
+        // Only removals reach a board of the past, and there another score is not the false one.
+        if !self.merges && (wanted.is_some() || found != receipt.previous) {
+            return None;
+        }
         let board = id.as_str();
         let action = match (found, wanted) {
             (None, None) => return None,
@@ -176,7 +177,7 @@ impl Rerun {
         };
         let harm = match self.redo(&action, version, by).0 {
             Err(_) => Harm::Refused,
-            Ok(_) if self.merges && found != receipt.previous && found != wanted => Harm::Corrected,
+            Ok(_) if found != receipt.previous && found != wanted => Harm::Corrected,
             Ok(_) => return None,
         };
         Some(Conflict::new(harm, Some(player), season))
