@@ -68,6 +68,21 @@ fn restored_copy_keeps_ranking_of_sealed_season_and_needs_version_10() {
 }
 
 #[test]
+fn switch_during_upload_ends_even_forced_restore() {
+    for (ranking, refusal) in
+        [(Ranking::Competition, Some(Refusal::RestoreEnded)), (Ranking::Ordinal, None)]
+    {
+        let mut cluster = ordinal_board(Version::NEWEST);
+        let parts = cluster.parts("b");
+        let finish = cluster.stage("b", &parts, true).unwrap();
+        cluster.state.stagings.get_mut("b").unwrap().forces = true;
+        cluster.apply(switch(ranking)).unwrap();
+        assert_eq!(cluster.step("b", finish).err(), refusal);
+        assert_eq!(cluster.state.board(&id("b")).unwrap().rules().ranking, ranking);
+    }
+}
+
+#[test]
 fn undo_of_switch_spares_season_sealed_during_upload() {
     let mut cluster = ordinal_board(Version::NEWEST);
     let parts = cluster.parts("b");

@@ -26,6 +26,7 @@ use crate::discard::drop_in_background;
 use crate::log::command::{Action, Command, RestoreStep};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Outcome, Refusal};
+use crate::rules::Ranking;
 use crate::staging::{Mode, STAGINGS_MAX, Staging, Terms};
 use crate::types::BoardId;
 
@@ -199,6 +200,13 @@ impl Leaderboard {
                 _ if let Action::CorrectRows { board, .. } = *action => {
                     board != name.as_str() || outcomes.as_slice()[0].is_err()
                 }
+                // A backlog runs by the rules of version 6, which would refuse the whole change.
+                _ if by.cluster.switches_ranking()
+                    && outcomes.as_slice() == [Ok(Applied::BoardChanged)]
+                    && may_switch_ranking(action, name, staging) =>
+                {
+                    false
+                }
                 Some(_) => v7::defer(name, staging, live, command, outcomes, by),
                 None => legacy::defer((name, staging), sanctions, live, (action, outcomes), by),
             };
@@ -213,6 +221,13 @@ impl Leaderboard {
             self.drop_staging(name.as_str(), by);
         }
     }
+}
+
+/// Whether the action names the counterpart of the staged board's ranking, which may not be known yet.
+fn may_switch_ranking(action: &Action<'_>, name: &BoardId, staging: &Staging) -> bool {
+    let Action::SetBoard { board, rules, .. } = action else { return false };
+    let Some(from) = rules.ranking.and_then(Ranking::counterpart) else { return false };
+    *board == name.as_str() && staging.board.as_ref().is_none_or(|it| it.rules.ranking == from)
 }
 
 #[cfg(test)]
