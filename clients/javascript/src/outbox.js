@@ -243,10 +243,13 @@ export class Outbox {
   async #send(score) {
     try {
       if (score.since === null) {
+        const wasStored = !this.#unstored.has(score.key);
         const item = await this.#storeSince(score.key, await this.#fetchIndex());
         if (isOutcome(item)) return fromOutcome(item);
         if (!item || !this.#held.has(score.key)) return { state: "gone" };
         score.since = item.since;
+        // The page must stay open from now on, and the attempt may take long.
+        if (wasStored && this.#unstored.has(score.key)) this.#report(score, { state: "waiting" });
       }
     } catch (cause) {
       const error = cause instanceof LeaderboardError ? cause : new LeaderboardError("no_answer", `The storage failed: ${cause}`, { cause });

@@ -233,6 +233,17 @@ test("outbox_index_cannot_be_stored_leaves_no_item_that_looks_unsent", async (t)
   assert.deepEqual(device.sent.map((it) => it.stored), [[]]);
 });
 
+test("outbox_index_cannot_be_stored_says_so_before_attempt", async (t) => {
+  const device = await newDevice(t);
+  const tab = device.openTab();
+  const reported = Promise.withResolvers();
+  device.onScore = (...args) => (reported.resolve(tab.reports.map((it) => it.isStored)), pass(...args));
+  tab.outbox.add("default", "lou", 1);
+  device.storage.setItem = fail;
+  assert.deepEqual(await reported.promise, [true, false]);
+  await tab.reaches("counted");
+});
+
 test("outbox_damaged_items_stop_no_score_and_get_no_later_index", async (t) => {
   const device = await newDevice(t);
   const first = device.openTab();
