@@ -188,7 +188,8 @@ fn advice_after_options_for_a_cluster_has_them_and_no_key() {
     };
     assert_eq!(run(in_dir("certs --out 'a $b' --http 127.0.0.1")).0, Some(0));
     let mut node = node_command(&dir.path().join("data"));
-    node.args(["--http-tls-cert=a $b/http.pem", "--http-tls-key=a $b/http.key"]).current_dir(&dir);
+    node.args(["--http-tls-cert=a $b/http.pem", "--http-tls-key=a $b/http.key"]);
+    node.arg("--no-api-keys").current_dir(&dir);
     let mut node = ChildProcess::start(node);
     let at = format!("https://{}", node.http_address());
     let options = format!("--endpoints {at} --ca 'a $b/ca.pem' --api-key secret");

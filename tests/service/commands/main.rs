@@ -32,6 +32,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use service_tests::access::DATA_HOME;
 use service_tests::program::{
     ChildProcess, leaderboard_command, node_command, request, run, wait_until_ready,
 };
@@ -365,7 +366,7 @@ fn with_file_size_limit(command: &Command, kib: Option<u32>) -> Command {
     let mut shell = Command::new("sh");
     let limit = kib.map_or_else(|| "unlimited".to_owned(), |kib| (kib * 2).to_string());
     shell.args(["-c", &format!("trap '' XFSZ; ulimit -f {limit}; exec \"$0\" \"$@\"")]);
-    shell.arg(command.get_program()).args(command.get_args());
+    shell.arg(command.get_program()).args(command.get_args()).env("XDG_DATA_HOME", &*DATA_HOME);
     shell.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     shell
 }
@@ -376,7 +377,7 @@ fn snapshot_succeeds_with_low_fd_limit_and_many_clients() {
     let directory = tempfile::tempdir().unwrap();
     let (command, mut shell) = (node_command(directory.path()), Command::new("sh"));
     shell.args(["-c", "ulimit -n 128; exec \"$0\" \"$@\""]);
-    shell.arg(command.get_program()).args(command.get_args());
+    shell.arg(command.get_program()).args(command.get_args()).env("XDG_DATA_HOME", &*DATA_HOME);
     shell.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut running = ChildProcess::start(shell);
     running.wait_for_log("lowering --connections-max to 64");

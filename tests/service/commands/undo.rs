@@ -8,7 +8,7 @@ use service_tests::client::{Endpoint, JSON};
 use service_tests::cluster::free_address_array;
 use service_tests::polling::TEST_TIMEOUT;
 use service_tests::program::{
-    ChildProcess, leaderboard_command, node_command, run, start_single_node, wait_until_ready,
+    ChildProcess, leaderboard_command, node_command, run, wait_until_ready,
 };
 use service_tests::worlds;
 use tempfile::TempDir;
@@ -42,17 +42,23 @@ impl Studio {
             (0..2500).map(|it| format!("p{it},900\n")).collect::<String>() + "ann,900\n",
         )
         .unwrap();
-        let mut command = node_command(&dir.path().join("data"));
-        command.arg("--api-keys").arg(dir.path().join("keys"));
-        let mut node = ChildProcess::start(command);
-        let at = node.http_address();
-        wait_until_ready(&at);
+        let (node, at) = Self::start_node(&dir, "data");
         let mut studio = Self { node, backup: None, at, keys, dir };
         let backup = ChildProcess::start(studio.command("backup follow archive", 1));
         studio.backup.insert(backup).wait_for_log("took a base backup");
         studio.ok("boards set b --operator sum --season spring; submit b cat 5; submit b ann 5; submit b bea 5");
         studio.ok("boards set b --season summer; seasons seal b spring; submit b ann 1");
         studio
+    }
+
+    /// Starts a cluster of one node, with the studio's keys.
+    fn start_node(dir: &TempDir, data: &str) -> (ChildProcess, String) {
+        let mut command = node_command(&dir.path().join(data));
+        command.arg("--api-keys").arg(dir.path().join("keys"));
+        let mut node = ChildProcess::start(command);
+        let at = node.http_address();
+        wait_until_ready(&at);
+        (node, at)
     }
 
     fn command(&self, line: &str, key: usize) -> std::process::Command {
@@ -128,7 +134,7 @@ fn deleted_board_comes_back_from_archive_file_and_stopped_node() {
     studio.node.signal("TERM");
     studio.node.exit_code();
     studio.backup = None;
-    (studio.node, studio.at) = start_single_node(&studio.dir.path().join("other"));
+    (studio.node, studio.at) = Studio::start_node(&studio.dir, "other");
     let time = deletion["time"].as_str().unwrap();
     for source in [
         "b.backup",
@@ -599,7 +605,7 @@ fn hidden_player_in_copy_to_other_cluster_needs_force() {
     let mut studio = Studio::open();
     studio.ok("players hide ann --reason why; backup save b.backup");
     studio.backup = None;
-    (studio.node, studio.at) = start_single_node(&studio.dir.path().join("other"));
+    (studio.node, studio.at) = Studio::start_node(&studio.dir, "other");
     studio.fails("backup restore-board b.backup b --as moved", 0, 1, "would be ranked: ann");
     studio.ok("players name ann Ann; players hide ann --reason why; backup restore-board b.backup b --as moved");
     assert!(!studio.ok("export moved").contains("ann"));
