@@ -130,7 +130,7 @@ enum PlayersCommand {
         id: NewIdArgs,
     },
     /// Take one false score out of all rankings of a board that have it
-    #[command(after_help = correct::HELP)]
+    #[command(after_help = correct::HELP, override_usage = correct::USAGE)]
     Correct(correct::CorrectArgs),
     /// Set or clear a player's display name
     #[command(after_help = NAME_HELP)]

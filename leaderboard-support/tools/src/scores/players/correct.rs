@@ -19,6 +19,10 @@ use crate::scores::requests::{
 use crate::scores::score_input::ScoreInput;
 use crate::scores::style::ScoreStyle;
 
+pub(super) const USAGE: &str = "\
+leaderboard players correct [OPTIONS] <BOARD> <PLAYER>
+           <--to <SCORE>|--remove|--subtract <POINTS>>";
+
 pub(super) const HELP: &str = "\
 All rankings change, or none. The rows lose their metadata. The player may be banned or
 hidden, and stays so. If standard input is a terminal, the command shows the old and new
@@ -28,7 +32,7 @@ the points that the player has earned since.
 Examples:
   leaderboard players correct race alice --from 0:09.001 --to 1:12.000
   leaderboard players correct race alice --from 0:09.001 --remove --season week
-  leaderboard players correct coins dee --subtract 1000000 --season all --season week";
+  leaderboard players correct coins dee --subtract 900 --season all --season day";
 
 #[derive(Clone, Debug, Args)]
 #[command(group(ArgGroup::new("change").required(true).args(["to", "remove", "subtract"])))]
