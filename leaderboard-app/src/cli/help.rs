@@ -121,6 +121,7 @@ const BOARD_RULES: &[Section] = &[
 ];
 
 const IMPORT: &[Section] = &[
+    Section { heading: "A corrected file", names: "overwrite yes" },
     Section { heading: "Format of the file", names: "format encoding separator list sheet" },
     Section {
         heading: "Rows and columns",

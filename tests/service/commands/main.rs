@@ -13,6 +13,7 @@ mod embedded;
 mod help;
 mod import_again;
 mod import_export;
+mod import_overwrite;
 mod local_key;
 mod log;
 mod moderation;

@@ -1,7 +1,7 @@
 //! A pseudo-terminal, made by the program `script`.
 
 use std::io::{self, Write as _};
-use std::process::{Command, Output, Stdio};
+use std::process::{Child, Command, Output, Stdio};
 use std::sync::LazyLock;
 
 use service_tests::access::DATA_HOME;
@@ -35,17 +35,25 @@ pub(crate) fn run(line: &str, variables: &[(&str, &str)], typed: &str) -> Output
     run_script(DIALECT.expect("the test has asked `is_missing`"), line, variables, typed).unwrap()
 }
 
+/// Begins a line of the shell on a terminal. The child's pipes are its keyboard and its screen.
+pub(crate) fn start(line: &str, variables: &[(&str, &str)]) -> Child {
+    start_script(DIALECT.expect("the test has asked `is_missing`"), line, variables).unwrap()
+}
+
 fn run_script(
     dialect: &[&str],
     line: &str,
     variables: &[(&str, &str)],
     typed: &str,
 ) -> io::Result<Output> {
+    let mut child = start_script(dialect, line, variables)?;
+    let sent = child.stdin.as_mut().unwrap().write_all(typed.as_bytes());
+    sent.and(child.wait_with_output())
+}
+
+fn start_script(dialect: &[&str], line: &str, variables: &[(&str, &str)]) -> io::Result<Child> {
     let mut script = Command::new("script");
     script.args(dialect).env("SHELL", "/bin/sh").env("LINE", line).envs(variables.iter().copied());
     script.env("XDG_DATA_HOME", &*DATA_HOME);
-    let mut child =
-        script.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
-    let sent = child.stdin.as_mut().unwrap().write_all(typed.as_bytes());
-    sent.and(child.wait_with_output())
+    script.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()
 }

@@ -21,13 +21,14 @@ pub(super) const HASH_CHARACTERS: usize = 32;
 #[derive(Default, Deserialize)]
 pub(super) struct Board {
     #[serde(rename = "board")]
-    name: String,
+    pub(super) name: String,
     created_index: u64,
     players: u64,
     #[serde(flatten)]
     pub(super) style: ScoreStyle,
     pub(super) order: Order,
-    operator: Operator,
+    pub(super) operator: Operator,
+    pub(super) capacity: Option<u64>,
     bounds: Option<Bounds>,
     submission_bounds: Option<Bounds>,
     #[serde(skip)]
@@ -38,6 +39,12 @@ pub(super) struct Board {
 struct Bounds {
     min: i64,
     max: i64,
+}
+
+impl Bounds {
+    fn contains(&self, score: i64) -> bool {
+        (self.min..=self.max).contains(&score)
+    }
 }
 
 #[derive(Deserialize)]
@@ -78,9 +85,13 @@ impl Board {
 
     /// Whether the bounds admit this score. Those of a sum depend on the score that the player has.
     pub(super) fn admits(&self, score: i64) -> bool {
-        let bounds =
-            [self.bounds.as_ref().filter(|_| !self.sums()), self.submission_bounds.as_ref()];
-        bounds.into_iter().flatten().all(|it| (it.min..=it.max).contains(&score))
+        (self.sums() || self.holds(score))
+            && self.submission_bounds.as_ref().is_none_or(|it| it.contains(score))
+    }
+
+    /// Whether a player may have this score.
+    pub(super) fn holds(&self, score: i64) -> bool {
+        self.bounds.as_ref().is_none_or(|it| it.contains(score))
     }
 
     /// The board's part of the idempotency keys: a board that was deleted and created again has none

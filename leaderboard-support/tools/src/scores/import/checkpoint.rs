@@ -35,6 +35,9 @@ pub(super) struct ImportProgress {
     pub(super) counted: u64,
     /// Rows that had counted in an earlier import.
     pub(super) repeated: u64,
+    /// Counted rows that have changed no score. The notes of older releases lack it.
+    #[serde(default)]
+    pub(super) unchanged: u64,
     pub(super) refused: u64,
     /// The length of the file with the bad rows.
     pub(super) refused_bytes: u64,

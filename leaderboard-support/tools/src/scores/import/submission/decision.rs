@@ -16,7 +16,7 @@ use crate::scores::import::batch::Batch;
 use crate::scores::import::checkpoint::Checkpoint;
 
 const WITH_ADD: &str = "With --add, each row is added to its player's score, also a row that was in \
-                        an earlier file";
+                        an earlier file. To correct scores, use --overwrite instead";
 
 /// The terms on which a batch is sent.
 pub(super) enum Terms {

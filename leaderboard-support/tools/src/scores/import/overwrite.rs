@@ -1,0 +1,169 @@
+//! `leaderboard import --overwrite`: gives the players of a file its scores, in one ranking.
+//!
+//! It shows a `plan`, and then makes each of its changes on the condition that the player still has
+//! the score that was shown. So a run needs no note of its progress: the next one plans what is left.
+
+mod plan;
+mod ranking;
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use leaderboard_app_score_files::BadRow;
+use leaderboard_app_state::text::{format_timestamp, list_some, pluralize};
+
+use self::plan::{Change, Plan};
+use self::ranking::{REQUESTS_AT_ONCE, Ranking};
+use super::ImportArgs;
+use super::preview::{check_refusals, print_players};
+use super::source::Source;
+use crate::exit::{BAD_USAGE, FAILED, Failure};
+use crate::output::escape::sanitize;
+use crate::output::progress::count_progress_bar;
+use crate::output::table::{format_table, or_dash};
+use crate::output::{print_progress as tell, try_print_line};
+use crate::scores::input::{ask_to_type, is_interactive};
+
+/// A table is in memory as a whole, so a long one is printed in parts.
+const TABLE_ROWS_MAX: usize = 10_000;
+
+pub(super) async fn overwrite(args: &ImportArgs) -> Result<(), Failure> {
+    let client = args.endpoints.client()?.with_pool_size(REQUESTS_AT_ONCE);
+    let ranking = Ranking::fetch(&client, &args.board, args.season.as_deref()).await?;
+    let source = Source::open(&args.file, &args.reading, ranking.board.style, drop)?;
+    print_players(&source.survey);
+    let plan = Plan::make(&ranking, &source).await?;
+    show(&plan, &ranking);
+    let (file, changes) = (args.file.display(), plan.changes.len() as u64);
+    let (equal, refused) = (plan.equal, plan.refused);
+    let summary = format!("{file}: {changes} to change, {equal} equal, {refused} refused");
+    let checked = check_refusals(changes + equal, refused, args.strict);
+    if checked.is_err() || args.dry_run || changes == 0 {
+        try_print_line(&format!("{summary}; nothing was written"));
+        return checked;
+    }
+    if !args.yes {
+        tell(&summary);
+        confirm(&args.board)?;
+    }
+    let mut done = Done::default();
+    let ended = write(&ranking, &plan.changes, &mut done).await;
+    done.refused.sort_by_key(|row| row.line);
+    print_refused(&done.refused);
+    let Done { changed, refused: missed } = done;
+    let refused = refused + missed.len() as u64;
+    try_print_line(&format!("{file}: {changed} changed, {equal} equal, {refused} refused"));
+    let message = match ended {
+        Ok(()) if missed.is_empty() => return Ok(()),
+        Ok(()) => format!(
+            "the cluster has refused {} of the changes that were shown. Run the command again to \
+             see the scores as they are now",
+            missed.len()
+        ),
+        Err(Failure { message, .. }) => format!(
+            "{message}\nRun the command again: it shows the scores that still differ from the file."
+        ),
+    };
+    Err(Failure { exit_code: FAILED, message })
+}
+
+fn show(plan: &Plan, ranking: &Ranking<'_>) {
+    let style = ranking.board.style;
+    let cells = |Change { row, old, remark }: &Change| {
+        vec![
+            row.player.clone(),
+            or_dash(old.map(|it| style.format(it.score))),
+            style.format(row.score.get()),
+            or_dash(old.and_then(|it| it.time_ms).map(format_timestamp)),
+            remark.clone(),
+        ]
+    };
+    print_table(&["PLAYER", "OLD", "NEW", "OLD SINCE", "NOTE"], &plan.changes, cells);
+    print_refused(&plan.first_refused);
+    let unlisted = plan.refused - plan.first_refused.len() as u64;
+    if unlisted > 0 {
+        tell(&format!("and {unlisted} more refused rows"));
+    }
+    if plan.changes.is_empty() {
+        return;
+    }
+    let others = ranking.other_open_rankings();
+    let others = match others.len() {
+        0 => String::new(),
+        count => format!(". These open rankings keep their scores: {}", list_some(others, count)),
+    };
+    tell(&sanitize(&format!("this changes only {}{others}", ranking.title())));
+    let new = plan.changes.iter().filter(|it| it.old.is_none()).count() as u64;
+    if let Some(capacity) = ranking.board.capacity.filter(|it| new > 0 && ranking.of + new > *it) {
+        let players = pluralize(capacity, "player");
+        tell(&format!("warning: the board keeps {players}, so new ones may push out the last"));
+    }
+}
+
+fn print_refused(rows: &[BadRow]) {
+    let cells = |it: &BadRow| {
+        vec![it.line.to_string(), it.player.clone(), it.score.clone(), it.why.clone()]
+    };
+    print_table(&["LINE", "PLAYER", "SCORE", "REFUSED BECAUSE"], rows, cells);
+}
+
+fn print_table<T>(head: &[&str], rows: &[T], cells: impl Fn(&T) -> Vec<String>) {
+    for part in rows.chunks(TABLE_ROWS_MAX) {
+        try_print_line(&format_table(head, &Vec::from_iter(part.iter().map(&cells))));
+    }
+}
+
+fn confirm(board: &str) -> Result<(), Failure> {
+    if is_interactive() {
+        return ask_to_type(board, "Type the board's name to overwrite these scores:");
+    }
+    let message = "nothing was written, because standard input is no terminal on which to ask: \
+                   add --yes to overwrite these scores";
+    Err(Failure { exit_code: BAD_USAGE, message: message.to_owned() })
+}
+
+#[derive(Default)]
+struct Done {
+    changed: u64,
+    refused: Vec<BadRow>,
+}
+
+/// Stops at the first failure that is not about one row.
+async fn write(ranking: &Ranking<'_>, changes: &[Change], done: &mut Done) -> Result<(), Failure> {
+    let bar = count_progress_bar("overwriting", changes.len() as u64);
+    for round in rounds(changes) {
+        for together in round.chunks(REQUESTS_AT_ONCE) {
+            let mut writes = Vec::new();
+            for Change { row, old, .. } in together {
+                writes.push(ranking.set_score(row, old.map(|it| it.score)));
+            }
+            let mut ended = Ok(());
+            for outcome in join_all(writes).await {
+                match outcome {
+                    Ok(None) => done.changed += 1,
+                    Ok(Some(refused)) => done.refused.push(refused),
+                    Err(failure) => ended = Err(failure),
+                }
+            }
+            ended?;
+            bar.inc(together.len() as u64);
+        }
+    }
+    Ok(())
+}
+
+/// The changes of a round have different scores, so they can go at once, and equal scores still
+/// rank in the order of the file.
+fn rounds(changes: &[Change]) -> Vec<Vec<&Change>> {
+    let mut rounds: Vec<Vec<&Change>> = Vec::new();
+    let mut next_round = BTreeMap::new();
+    for change in changes {
+        let round = next_round.entry(change.row.score).or_insert(0_usize);
+        if *round == rounds.len() {
+            rounds.push(Vec::new());
+        }
+        rounds[*round].push(change);
+        *round += 1;
+    }
+    rounds
+}
