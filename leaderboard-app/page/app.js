@@ -35,9 +35,11 @@
 //   body[data-may]                 what is offered besides the ranking: any of submit, inspect;
 //                                  #sign shows #key-form, or drops the key
 //   #export, #import, #import-file the ranking as a file, and scores from one; #file-told says what
-//                                  became of it, with a [data-option] for each answer to a question;
-//                                  #import-anyway accepts a notice of namesakes or of sums;
-//                                  #import-offer is hidden with #add
+//                                  became of it; #import-offer is hidden in a sealed season
+//   #import-dialog[data-step]      reading, question, preview, writing, done, failed; with a
+//                                  [data-option] for each answer, #import-refused, #import-twins,
+//                                  #import-changes [data-player] and #import-outcome; its buttons
+//                                  are #import-add, -overwrite, -sign, -back, -retry and -close
 //   #key-form, #key                visible when the service wants an API key; where it is given
 //   #nodes-line[data-answer]       the link to /cluster; how many nodes answer
 //

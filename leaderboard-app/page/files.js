@@ -1,160 +1,262 @@
-// The ranking as a file, and scores from a file.
+// The ranking as a file, and scores from a file: the steps from its choice to its outcome. The import-*.js
+// draw them.
 
-import { ending, pathOf, rules, view } from "./boards.js";
+import { pathOf, view } from "./boards.js";
+import { byId, element } from "./dom.js";
+import { button, openDialog, refusedRows } from "./import-dialog.js";
+import { overwrite } from "./import-overwrite.js";
+import { corrections, drawPreview, rankingName } from "./import-preview.js";
+import { drawQuestions, otherReading } from "./import-questions.js";
+import { askFor, missed, wouldHelp } from "./key.js";
 import { reason } from "./reasons.js";
 import { ask, askWithKey, download, makeKey, Problem } from "./service.js";
-import { $, plural, setData, setText } from "./words.js";
+import { number, plural, setText } from "./words.js";
+
+/** @import { Dialog, RefusedRow } from "./import-dialog.js" */
+/** @import { DryRun, Target } from "./import-preview.js" */
+/** @import { Options } from "./import-questions.js" */
 
 /**
  * @typedef {object} Upload
- * @property {File} file
- * @property {string} board
- * @property {boolean} sums Whether the board adds scores up.
- * @property {{ key: string, triesInDoubt: number }} write
- * @property {() => void} settle
+ * @property {Blob} file A copy, so that what counts is what was shown.
+ * @property {string} name
+ * @property {string} id The same file has the same one when it is chosen again for the same board.
+ * @property {{ board: string, season: string }} view
+ * @property {Dialog} dialog
  */
 
-const IMPORT_MS_MAX = 60_000;
-const REFUSED_SHOWN = 3; // rows of a file
-const OPTION =
-  /\b((scale|header_lines|\w+_column)=[\d+]+|decimal_mark=[.,]|(separator|round|gaps|totals)=\w+|times=[hmsf:]+|(list|\w+_column)="[^"\\]*")/g;
+/** @typedef {{ key: string, triesInDoubt: number, query: Options, target: Target }} Addition */
 
-/** @type {Map<string, Upload["write"]>} The keys of the files whose import has no definite answer. */
+const IMPORT_MS_MAX = 60_000;
+const FILE_BYTES_MAX = 1 << 20;
+
+/** @type {Map<string, Addition>} By the id of the upload: those that have no definite answer. */
 const unanswered = new Map();
 
 export function start() {
-  $("export").addEventListener("click", () => tellOf(async () => {
-    const season = view.season === "all" ? "" : `&season=${encodeURIComponent(view.season)}`;
-    const { body } = await download(`${pathOf(view.board)}/export?format=csv${season}`);
-    return `${body.name} has ${plural(body.bytes, "byte", "bytes")}.`;
-  }));
-  $("import").addEventListener("click", () => $("import-file").click());
-  $("import-file").addEventListener("change", () => {
-    const [file] = $("import-file").files;
-    $("import-file").value = ""; // so that the same file can be chosen again
-    importFile(uploadOf(file, view.board), {});
+  byId("export").addEventListener("click", exportRanking);
+  const field = /** @type {HTMLInputElement} */ (byId("import-file"));
+  byId("import").addEventListener("click", () => field.click());
+  field.addEventListener("change", () => {
+    const file = field.files?.[0];
+    field.value = ""; // so that the same file can be chosen again
+    if (file) importFile(file);
   });
 }
 
+/** @param {string} words They stay when the dialog is closed. */
+const tell = (words) => setText(byId("file-told"), words);
+
+async function exportRanking() {
+  tell("Under way…");
+  const season = view.season === "all" ? "" : `&season=${encodeURIComponent(view.season)}`;
+  const saved = await download(`${pathOf(view.board)}/export?format=csv${season}`).catch(asProblem);
+  tell(saved instanceof Problem ? reason(saved) : `${saved.body.name} has ${plural(saved.body.bytes, "byte", "bytes")}.`);
+}
+
+/** @param {unknown} error */
+function asProblem(error) {
+  if (error instanceof Problem) return error;
+  throw error;
+}
+
+/** @param {File} chosen */
+async function importFile(chosen) {
+  const { name, size, lastModified } = chosen;
+  const [dialog, id] = [openDialog(name), JSON.stringify([view.board, name, size, lastModified])];
+  const shown = { board: view.board, season: view.season };
+  tell("");
+  const file = await copyOf(chosen);
+  if (typeof file === "string") return dialog.show("failed", [element("p", {}, file)], [dialog.closer("Close")]);
+  const [upload, earlier] = [{ file, name, id, view: shown, dialog }, unanswered.get(id)];
+  // A preview would show its own rows as earlier scores.
+  await (earlier ? add(upload, earlier) : preview(upload, [{}]));
+}
+
 /**
- * A chosen file, with the idempotency key for all that follows from this choice. A file that is chosen
- * again before it is answered gets the same key, whatever else was chosen meanwhile.
+ * The content of a file, or why the page cannot take it.
  * @param {File} file
- * @param {string} board
- * @returns {Upload}
  */
-function uploadOf(file, board) {
-  const about = JSON.stringify([board, file.name, file.size, file.lastModified]);
-  const write = unanswered.get(about) ?? { key: makeKey(), triesInDoubt: 0 };
-  unanswered.set(about, write);
-  const settle = () => {
-    if (unanswered.get(about) === write) unanswered.delete(about);
-  };
-  return { file, board, sums: rules().operator === "sum", write, settle };
+async function copyOf(file) {
+  if (file.size > FILE_BYTES_MAX) {
+    return "The file is larger than 1 MB. Split it, or give it to the command “leaderboard import”.";
+  }
+  const copy = await file.arrayBuffer().then((bytes) => new Blob([bytes]), () => null);
+  if (copy === null) return "The file cannot be opened. Choose it again.";
+  const text = await copy.text();
+  if (text.startsWith("PK\u0003\u0004")) return "This is a workbook or an archive. Save the scores as CSV, and choose that file.";
+  return text.trim() === "" ? "The file is empty." : copy;
 }
 
 /**
- * Sends a file. Nothing counts if it has two readings, or a notice that is not yet accepted. The
- * options that the service names then become buttons.
  * @param {Upload} upload
- * @param {Record<string, string>} options
+ * @param {Options} query
+ * @returns {[string, { headers: Record<string, string>, timeout: number }]}
  */
-async function importFile(upload, options, isAccepted = false) {
-  if (ending().over) return;
-  const { file, board, sums, write, settle } = upload;
-  // The page itself asks before it adds to a board that sums.
-  const query = sums ? { ...options, add: "true" } : options;
-  const path = (more = {}) => `${pathOf(board)}/import?${new URLSearchParams({ ...query, ...more })}`;
-  const request = {
-    method: "POST",
-    body: file,
-    headers: { "Content-Type": "application/octet-stream" },
-    timeout: IMPORT_MS_MAX,
-  };
-  /** @type {string | undefined} */
-  let namesakes;
-  let notice = "";
-  // The cluster cannot tell a file from an earlier one, unless this is a retry with its key.
-  const mayDouble = sums && write.triesInDoubt === 0;
-  const problem = await tellOf(async () => {
-    if (!isAccepted) {
-      const { body } = await ask(path({ dry_run: true }), request);
-      ({ namesakes } = body);
-      notice = [namesakes, mayDouble && sumWords(upload, body)].filter(Boolean).join("\n");
-      if (notice) return namesakes ? `${notice}\nChoose how to import the file.` : notice;
-    }
-    const { body } = await askWithKey(write, path(), request);
-    settle();
-    return importWords(body);
-  });
-  if (problem?.code === "idempotency_key_expired") {
-    settle(); // No try with this key can settle it.
-    setText($("file-told"), "The rows of this file may have counted. Look at the ranking before you add it again.");
-  } else if (problem !== null && write.triesInDoubt > 0) {
-    // The detail speaks only of the last try.
-    setText($("file-told"), `${reason(problem)} The rows of this file may have counted. `
-      + "Choose the file again before you leave this page: no row will count twice.");
-  }
-  const question = problem?.code === "unclear_file" ? problem.detail : namesakes ?? "";
-  for (const [option] of question.matchAll(OPTION)) {
-    const [, name, value] = option.replaceAll('"', "").match(/(\w+)=(.*)/) ?? [];
-    const button = offer(`Use ${option}`, () => importFile(upload, { ...options, [name]: value }));
-    setData(button, { option });
-  }
-  if (notice) {
-    const words = namesakes ? "Count each name as one player" : "Add the scores";
-    offer(words, () => importFile(upload, options, true)).id = "import-anyway";
-  }
+function requestOf({ file, view: { board } }, query) {
+  const request = { method: "POST", body: file, headers: { "Content-Type": "application/octet-stream" }, timeout: IMPORT_MS_MAX };
+  return [`${pathOf(board)}/import?${new URLSearchParams(query)}`, request];
 }
 
 /**
- * Names the board, because the page may show another one by the time of the answer.
+ * The ranking that the page showed, as it is now.
+ * @param {Upload["view"]} shown
+ * @returns {Promise<Target>}
+ */
+async function fetchTarget({ board, season }) {
+  const [path, query] = [pathOf(board), new URLSearchParams({ n: "1", season })];
+  const [rules, list, top, review] = await Promise.all([
+    ask(path), ask(`${path}/seasons`), ask(`${path}/top?${query}`),
+    // No route tells the scope of a key. This one needs that of a correction.
+    ask(`${path}/review?${query}`, { quiet: true }).catch(asProblem),
+  ]);
+  if (review instanceof Problem && !wouldHelp(review.code)) throw review;
+  const [{ seasons }, { season: name, of }] = [list.body, top.body];
+  return { board, season: name, of, rules: rules.body, seasons, mayCorrect: !(review instanceof Problem) };
+}
+
+/**
+ * Has the service read the file, and compare it with the ranking.
  * @param {Upload} upload
- * @param {{ counted: number }} dryRun
+ * @param {Target} target
+ * @param {Options} options
  */
-function sumWords({ file, board }, { counted }) {
-  return `Nothing is added yet. ${file.name} has ${plural(counted, "score", "scores")}, and the board `
-    + `“${board}” adds scores up: a row that was in an earlier file would count twice.`;
-}
-
-/**
- * Adds a button to what is told of a file.
- * @param {string} textContent
- * @param {() => void} chosen
- */
-function offer(textContent, chosen) {
-  const button = Object.assign(document.createElement("button"), {
-    type: "button", className: "plain", textContent,
+async function dryRun(upload, { season }, options) {
+  /** @param {Options} query */
+  const send = async (query) => {
+    const { body } = await ask(...requestOf(upload, { ...query, dry_run: "true", changes: "true" }));
+    return { query, found: /** @type {DryRun} */ (body) };
+  };
+  const query = season === "all" ? options : { ...options, season };
+  // Without `add`, the rows count only if a board that sums is still as empty as it was shown.
+  return send(query).catch((error) => {
+    if (asProblem(error).code !== "board_not_empty") throw error;
+    return send({ ...query, add: "true" });
   });
-  button.addEventListener("click", chosen);
-  $("file-told").append(" ", button);
-  return button;
-}
-
-/** @param {{ counted: number, refused: number, reading: string, rows: { line: number, reason: string }[] }} body */
-function importWords(body) {
-  const refused = body.rows.slice(0, REFUSED_SHOWN).map((row) => `line ${row.line}: ${row.reason}`);
-  const others = body.refused > refused.length ? ["…"] : [];
-  const counted = `${plural(body.counted, "score counts", "scores count")}.`;
-  const reading = `Read as ${body.reading}.`;
-  if (body.refused === 0) return `${counted} ${reading}`;
-  return `${counted} ${plural(body.refused, "row was", "rows were")} refused: `
-    + `${[...refused, ...others].join("; ")}. ${reading}`;
 }
 
 /**
- * Shows what becomes of a file, and returns the problem if there is one.
- * @param {() => Promise<string>} task
+ * Shows a question about the file, or what it would change. Nothing counts.
+ * @param {Upload} upload
+ * @param {Options[]} answers The options after each answer so far.
  */
-async function tellOf(task) {
-  setText($("file-told"), "Under way…");
-  try {
-    setText($("file-told"), await task());
-    return null;
-  } catch (problem) {
-    if (!(problem instanceof Problem)) throw problem;
-    // Only the service can say what is wrong with the content of a file.
-    setText($("file-told"), [400, 413, 415, 422].includes(problem.status) ? problem.words : reason(problem));
-    return problem;
+async function preview(upload, answers, notice = "") {
+  const { dialog, file } = upload;
+  const options = answers[answers.length - 1];
+  tell(notice);
+  dialog.show("reading", [element("p", {}, "Reading the file…")], [dialog.closer("Cancel")]);
+  const target = await fetchTarget(upload.view).catch(asProblem);
+  const again = button("import-retry", "Try again", () => preview(upload, answers));
+  if (target instanceof Problem) return fail(upload, `${reason(target)} Nothing was added.`, again);
+  const read = await dryRun(upload, target, options).catch(asProblem);
+  /** @param {Options} more */
+  const answer = (more) => preview(upload, [...answers, { ...options, ...more }]);
+  const asking = { rules: target.rules, bytes: await file.arrayBuffer(), answer };
+  const other = otherReading(options, (all) => preview(upload, [...answers, all]));
+  const leave = [
+    answers.length > 1 && button("import-back", "Back", () => preview(upload, answers.slice(0, -1))),
+    dialog.closer("Cancel"),
+  ];
+  if (read instanceof Problem) {
+    if (!["unclear_file", "wrong_type"].includes(read.code)) return fail(upload, `${reason(read)} Nothing was added.`, again);
+    return dialog.show("question", [element("p", { class: "sub" }, "Nothing counts yet."), ...drawQuestions(read.detail, asking), other], leave);
   }
+  const { query, found } = read;
+  const { parts, offers } = drawPreview(found, target, asking, other);
+  dialog.show("preview", [notice && element("p", { class: "warning" }, notice), ...parts], [
+    ...leave,
+    offers.add && button("import-add", "Add", () => add(upload, { key: makeKey(), triesInDoubt: 0, query, target }, answers)),
+    offers.signIn && button("import-sign", "Sign in to overwrite", () => signIn(dialog)),
+    offers.overwrite && button("import-overwrite", "Overwrite", () => correct(upload, target, found, answers)),
+  ]);
+}
+
+/** @param {Dialog} dialog */
+function signIn(dialog) {
+  dialog.close();
+  tell("Sign in with an administrator’s key, and choose the file again.");
+  missed("scope_required");
+  askFor("scope_required");
+}
+
+/**
+ * @param {Upload} upload
+ * @param {Addition} addition
+ * @param {Options[]} answers
+ */
+async function add(upload, addition, answers = [{}]) {
+  const { dialog, id } = upload;
+  dialog.show("writing", [element("p", {}, "Adding the scores…")], []);
+  unanswered.set(id, addition);
+  const answer = await askWithKey(addition, ...requestOf(upload, addition.query)).catch(asProblem);
+  if (!(answer instanceof Problem)) {
+    unanswered.delete(id);
+    const { counted, unchanged, refused, rows } = answer.body;
+    const idle = unchanged > 0 ? ` ${number(unchanged)} of them changed nothing in ${rankingName(addition.target)}.` : "";
+    return finish(upload, `${plural(counted, "row has", "rows have")} counted.${idle}`, refused, rows);
+  }
+  // A refusal under the key holds for the earlier tries too.
+  if (answer.recorded && answer.outcome === "not_applied") addition.triesInDoubt = 0;
+  // No try with an expired key can settle it.
+  if (addition.triesInDoubt === 0 || answer.code === "idempotency_key_expired") unanswered.delete(id);
+  const again = button("import-retry", "Try again", () => add(upload, addition, answers));
+  const doubt = "The rows of this file may have counted.";
+  if (unanswered.has(id)) {
+    return fail(upload, `${reason(answer)} ${doubt} Try again, or choose the file again before you leave this page: no row will count twice.`, again);
+  }
+  if (addition.triesInDoubt > 0) return fail(upload, `${doubt} Look at the ranking before you add it again.`);
+  const hasChanged = ["board_not_empty", "season_over", "unclear_file"].includes(answer.code);
+  if (hasChanged) return preview(upload, answers, "Nothing was added, because the board has changed since the preview.");
+  fail(upload, `${reason(answer)} Nothing was added.`, button("import-retry", "Try again", () => preview(upload, answers)));
+}
+
+/**
+ * @param {Upload} upload
+ * @param {Target} target
+ * @param {DryRun} found
+ * @param {Options[]} answers
+ */
+async function correct(upload, target, found, answers) {
+  const { dialog } = upload;
+  const [changes, stop] = [corrections(found), new AbortController()];
+  const bar = element("progress", { max: changes.length, value: 0, "aria-label": "Scores that are done" });
+  dialog.show("writing", [element("p", {}, "Overwriting the scores…"), bar], [button("import-stop", "Stop", () => stop.abort())]);
+  const signal = AbortSignal.any([stop.signal, dialog.closed]);
+  const { changed, refused, inDoubt, problem } = await overwrite(target, changes, signal, () => { bar.value += 1; });
+  const equal = found.changes.players.filter((it) => it.previous !== null && it.overwritten === it.previous).length;
+  const left = changes.length - changed - refused.length - inDoubt;
+  const words = [
+    problem && reason(problem),
+    `${plural(changed, "score was", "scores were")} overwritten in ${rankingName(target)}.`,
+    equal > 0 && `${plural(equal, "was", "were")} right already.`,
+    refused.length > 0 && `${plural(refused.length, "change was", "changes were")} refused.`,
+    inDoubt > 0 && `${number(inDoubt)} may have been overwritten.`,
+    left > 0 && `${plural(left, "is", "are")} still to do.`,
+  ].filter(Boolean).join(" ");
+  const again = changed < changes.length && button("import-retry", "Compare again", () => preview(upload, answers));
+  tell(`${upload.name}: ${words}`);
+  // Not the refused rows of the preview: the limits of a submission don't apply to a correction.
+  dialog.show("done", [element("p", { id: "import-outcome" }, words), refusedRows(refused.length, refused)], [again, dialog.closer("Close")]);
+}
+
+/**
+ * @param {Upload} upload
+ * @param {string} counted
+ * @param {number} refused
+ * @param {RefusedRow[]} rows
+ */
+function finish({ dialog, name }, counted, refused, rows) {
+  const words = refused > 0 ? `${counted} ${plural(refused, "row was", "rows were")} refused.` : counted;
+  tell(`${name}: ${words}`);
+  dialog.show("done", [element("p", { id: "import-outcome" }, words), refusedRows(refused, rows)], [dialog.closer("Close")]);
+}
+
+/**
+ * @param {Upload} upload
+ * @param {string} words
+ * @param {HTMLElement} [again]
+ */
+function fail({ dialog, name }, words, again) {
+  tell(`${name}: ${words}`);
+  dialog.show("failed", [element("p", { id: "import-outcome" }, words)], [dialog.closer("Close"), again]);
 }

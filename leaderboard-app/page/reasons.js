@@ -7,7 +7,6 @@ const REASONS = {
   scope_required: "Your key does not allow this.",
   player_banned: "This player is banned.",
   unknown_board: "The board was deleted, or its name is misspelt.",
-  board_not_empty: "The board adds scores up, and has scores already. Reload the page, and try again.",
   unknown_season: "The board has no such season, or keeps it no longer.",
   season_over: "The season has ended.",
   season_sealed: "The season has ended.",

@@ -25,7 +25,7 @@ export function drawForm() {
   const { over, sealed } = ending();
   $("add").hidden = over;
   $("to-add").hidden = over;
-  $("import-offer").hidden = over;
+  $("import-offer").hidden = sealed === true; // A file can still correct an ended season.
   setData($("empty"), { over: over ? "true" : null });
   $("closed").hidden = !over;
   setText($("closed-season"), visible(seasonName() ?? view.season));

@@ -36,6 +36,7 @@ mod axe;
 mod chrome;
 mod colleagues;
 mod corrections;
+mod files;
 mod large_board;
 pub(crate) mod launcher;
 mod nginx;
@@ -50,6 +51,7 @@ mod web_driver;
 
 /// The tests of the modules that need no nginx.
 const TABLES: &[&[(&str, Test)]] = &[
+    files::TESTS,
     support::TESTS,
     colleagues::TESTS,
     corrections::TESTS,
@@ -92,15 +94,6 @@ pub(crate) fn trials() -> Vec<Trial> {
         }),
         trial("race_shows_times_display_names_and_sealed_season", |page, cluster| {
             Box::pin(race_shows_times_display_names_and_sealed_season(page, cluster))
-        }),
-        trial("file_import_adds_scores_and_reports_bad_rows", |page, cluster| {
-            Box::pin(file_import_adds_scores_and_reports_bad_rows(page, cluster))
-        }),
-        trial("file_with_namesakes_counts_only_after_notice", |page, cluster| {
-            Box::pin(file_with_namesakes_counts_only_after_notice(page, cluster))
-        }),
-        trial("unanswered_file_counts_once_after_another_was_chosen", |page, cluster| {
-            Box::pin(unanswered_file_counts_once_after_another_was_chosen(page, cluster))
         }),
         trial("error_link_in_reference_opens_its_section", |page, cluster| {
             Box::pin(error_link_in_reference_opens_its_section(page, cluster))
@@ -403,84 +396,16 @@ async fn race_shows_times_display_names_and_sealed_season(
     let file = tempfile::Builder::new().suffix(".csv").tempfile()?;
     std::fs::write(file.path(), "name,time\nada,1:23.456\n")?;
     page.choose_file("#import-file", file.path()).await?;
+    page.click("#import-add").await?;
     page.wait_for("#rows > [data-player=ada][data-score='83456']").await?;
     std::fs::write(file.path(), "bo,61\n")?;
     page.choose_file("#import-file", file.path()).await?;
     page.wait_for("[data-option='scale=1']").await?;
     page.check_screen_sizes("question").await?;
+    page.wait_for_text("[data-option='scale=1000']", "61 means 1:01.000").await?;
     page.click("[data-option='scale=1000']").await?;
+    page.click("#import-add").await?;
     page.wait_for("#rows > [data-player=bo][data-score='61000']").await
-}
-
-/// Scores come from a file, bad rows are told, and the ranking is downloaded.
-async fn file_import_adds_scores_and_reports_bad_rows(
-    page: &Page,
-    cluster: &mut Cluster,
-) -> Result<()> {
-    let file = tempfile::Builder::new().suffix(".csv").tempfile()?;
-    std::fs::write(file.path(), "Name;Points\nalice;7\nbob;many\n")?;
-    page.open(&cluster.url()).await?;
-    page.choose_file("#import-file", file.path()).await?;
-    page.click("#import-anyway").await?;
-    page.wait_for("#rows > [data-player=alice][data-score='7']").await?;
-    page.wait_for_text("#file-told", "1 score counts. 1 row was refused: line 3: ").await?;
-    page.check_screen_sizes("file").await?;
-
-    // The board sums, so the same file counts again only if that is confirmed.
-    page.choose_file("#import-file", file.path()).await?;
-    page.wait_for_text_containing("#file-told", "has 1 score, and the board “default” adds")
-        .await?;
-    page.check_screen_sizes("file-again").await?;
-    page.add_score("alice", "1").await?;
-    page.wait_for("#receipt[data-state=committed][data-total='8']").await?;
-    page.click("#export").await?;
-    page.wait_for_text("#file-told", "default.csv has ").await
-}
-
-/// Rows with one name become one player only after the page has said so.
-async fn file_with_namesakes_counts_only_after_notice(
-    page: &Page,
-    cluster: &mut Cluster,
-) -> Result<()> {
-    let file = tempfile::Builder::new().suffix(".csv").tempfile()?;
-    std::fs::write(file.path(), "player,club,score\njo,North,7\njo,South,5\n")?;
-    page.open(&cluster.url()).await?;
-    page.choose_file("#import-file", file.path()).await?;
-    page.wait_for("#import-anyway").await?;
-    page.wait_for_text("#file-told", "1 of 2 rows repeats a name").await?;
-    page.check_screen_sizes("namesakes").await?;
-    page.click("#file-told [data-option]").await?;
-    page.wait_for_text("#file-told", "Nothing is added yet.").await?;
-    page.click("#import-anyway").await?;
-    page.wait_for("#rows > [data-player='jo North'][data-score='7']").await?;
-    page.choose_file("#import-file", file.path()).await?;
-    page.wait_for("#import-anyway").await?;
-    page.click("#import-anyway").await?;
-    // The sum would be larger if a file had counted before its notice.
-    page.wait_for_text("#file-told", "2 scores count.").await?;
-    page.wait_for("#rows > [data-player=jo][data-score='12']").await
-}
-
-async fn unanswered_file_counts_once_after_another_was_chosen(
-    page: &Page,
-    cluster: &mut Cluster,
-) -> Result<()> {
-    let directory = tempfile::tempdir()?;
-    let [file, other] = ["scores.csv", "other.csv"].map(|name| directory.path().join(name));
-    std::fs::write(&file, "player,score\nann,7\n")?;
-    std::fs::write(&other, "player,club,score\njo,North,7\njo,South,5\n")?;
-    page.open(&cluster.url()).await?;
-    page.lose_next_write_response().await?;
-    page.choose_file("#import-file", &file).await?;
-    page.click("#import-anyway").await?;
-    page.wait_for_text("#file-told", "The service does not answer. The rows of this file may")
-        .await?;
-    page.choose_file("#import-file", &other).await?;
-    page.wait_for("#import-anyway").await?;
-    page.choose_file("#import-file", &file).await?;
-    page.wait_for_text("#file-told", "1 score counts.").await?;
-    page.reload().await?;
-    page.wait_for("#rows > [data-player=ann][data-score='7']").await
 }
 
 /// Everything works without a mouse: adding a score, finding a player, sending a request as an

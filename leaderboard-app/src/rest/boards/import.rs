@@ -10,12 +10,12 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_score_files::{
-    BadRow, Input, Options, PREVIEW_ROWS, Row, Scale, Survey, is_failure, metadata,
-    with_parameter_names,
+    Input, Options, PREVIEW_ROWS, Row, Scale, Survey, metadata, with_parameter_names,
 };
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::command::{Action, SCORES_MAX};
 use leaderboard_app_state::log::condition::Condition;
+use leaderboard_app_state::outcome::Applied;
 use leaderboard_app_state::rules::ScoreFormat;
 use leaderboard_app_state::types::{BoardId, Player};
 use raft_env::sim;
@@ -40,8 +40,12 @@ use crate::rest::common::write::{WriteOptions, WriteResult, mark_idempotency_unr
 use crate::rest::common::{path, request};
 
 mod adding;
+mod changes;
 mod packed_rows;
+mod refused_rows;
+use changes::Changes;
 use packed_rows::PackedRows;
+use refused_rows::{RefusedRow, RefusedRows, unclear_file};
 
 /// The media types of files. A page of another site cannot send any of them unasked.
 const MEDIA_TYPES: [&str; 8] = [
@@ -74,11 +78,9 @@ const PARAMETERS: &[&str] = &[
     "all_time_only",
     "add",
     "dry_run",
+    "changes",
     "strict",
 ];
-
-/// Maximum number of rows in a response that are listed as refused.
-const LISTED_MAX: usize = 1000;
 
 /// How many names are checked before other tasks get their turn, heartbeats among them.
 const NAMES_AT_ONCE: usize = 5000;
@@ -88,6 +90,9 @@ const NAMES_AT_ONCE: usize = 5000;
 struct Imported {
     /// The number of rows with a score that counted; with `dry_run`, that would be submitted.
     counted: usize,
+    /// Not with `dry_run`: how many of those changed nothing in the ranking of `season`, or of all time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unchanged: Option<usize>,
     /// The number of rows that were refused. The others count.
     refused: usize,
     /// The number of different players in the rows that could be read. Rows with one name are one player.
@@ -99,58 +104,105 @@ struct Imported {
     rows: Vec<RefusedRow>,
     /// The format and the columns that were chosen, for people.
     reading: String,
-    /// Only with `dry_run`: the first players and scores.
+    /// Only with `dry_run`, and without `changes`: the first players and scores.
     #[serde(skip_serializing_if = "Option::is_none")]
     preview: Option<Vec<(String, i64)>>,
+    /// Only with `changes`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    changes: Option<Changes>,
 }
 
-/// A refused row of a file.
-#[derive(Serialize, JsonSchema)]
-struct RefusedRow {
-    /// The line where the row begins, from 1.
-    line: u64,
-    /// The player as in the file.
-    player: String,
-    /// The score as in the file.
-    score: String,
-    /// The reason, for people.
-    reason: String,
-}
-
-/// The refused rows.
-#[derive(Default)]
-struct RefusedRows {
-    /// The number of all.
-    count: usize,
-    /// The first ones of the file, at most [`LISTED_MAX`].
-    listed: Vec<RefusedRow>,
+impl Imported {
+    fn new(counted: usize, refused: RefusedRows, survey: Survey) -> Self {
+        Self {
+            counted,
+            unchanged: None,
+            refused: refused.count,
+            players: survey.players,
+            namesakes: survey.namesakes.as_deref().map(with_parameter_names),
+            rows: refused.listed,
+            reading: with_parameter_names(&survey.reading),
+            preview: None,
+            changes: None,
+        }
+    }
 }
 
 /// Reads the whole file before anything counts.
 pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let (head, body) = request.into_parts();
-    let mut writing = WriteOptions::from_head(&head, api.request_timeout)?.for_batch(SCORES_MAX);
+    let writing = WriteOptions::from_head(&head, api.request_timeout)?.for_batch(SCORES_MAX);
     let mut params = Params::from_query(head.uri.query(), PARAMETERS)?;
     let mut options = reading_options(&mut params, parse_upload_charset(&head.headers)?)?;
     let (is_dry_run, is_strict) = (params.flag("dry_run")?, params.flag("strict")?);
-    let may_add = params.flag("add")?;
+    let (may_add, shows_changes) = (params.flag("add")?, params.flag("changes")?);
+    if shows_changes && (!is_dry_run || is_strict) {
+        let detail = "`changes` needs `dry_run`, and excludes `strict`.";
+        return Err(Problem::client_error(Code::ConflictingParameters, detail));
+    }
     let season = target_season(params.text("season")?, params.flag("all_time_only")?)?;
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
     let condition = read_board(&api, &board, &writing, may_add, &mut options).await?;
     let ((rows, bad, survey), _slot) = parse_in_slot(&api, file, options).await?;
     let (rows, refused) = normalize_player_names(&api, writing.deadline, rows).await?;
     let bad = bad.merge(refused);
+    if shows_changes {
+        let ranking = (&board, season.as_deref());
+        let (changes, refused) = changes::compare(&api, writing.deadline, ranking, &rows).await?;
+        let imported = Imported::new(rows.len() - refused.count, bad.merge(refused), survey);
+        return Ok(json_response(&Imported { changes: Some(changes), ..imported }));
+    }
     bad.check(rows.len(), is_strict)?;
     if is_dry_run {
         let first =
             rows.chunks(PREVIEW_ROWS).take(1).flatten().map(|it| (it.player, it.score.get()));
-        let imported = bad.into_result(rows.len(), survey, Some(first.collect()));
-        return Ok(json_response(&imported));
+        let imported = Imported::new(rows.len(), bad, survey);
+        return Ok(json_response(&Imported { preview: Some(first.collect()), ..imported }));
     }
     let has_key = request::idempotency_key(&head.headers)?.is_some();
+    let target = Target { board: &board, season: season.as_deref(), condition, has_key };
+    let Submitted { counted, unchanged, refused, last } =
+        submit_parts(&api, writing, target, &rows).await?;
+    let refused = bad.merge(refused);
+    let checked = refused.check(counted, is_strict);
+    let imported =
+        Imported { unchanged: Some(unchanged), ..Imported::new(counted, refused, survey) };
+    let Some(last) = last else {
+        return Ok(mark_idempotency_unrecorded(json_response(&imported)));
+    };
+    checked.map_err(|problem| {
+        last.add_position_to_problem(partial_import_problem(problem, counted, None))
+    })?;
+    Ok(last.respond(&imported))
+}
+
+/// Where the rows go, and on which terms.
+struct Target<'a> {
+    board: &'a BoardId,
+    season: Option<&'a str>,
+    /// The condition of the parts until a row has counted.
+    condition: Option<Condition>,
+    has_key: bool,
+}
+
+struct Submitted {
+    counted: usize,
+    unchanged: usize,
+    refused: RefusedRows,
+    /// The decision of the last part.
+    last: Option<WriteResult>,
+}
+
+async fn submit_parts(
+    api: &Api,
+    mut writing: WriteOptions,
+    target: Target<'_>,
+    rows: &PackedRows,
+) -> Result<Submitted, Problem> {
+    let Target { board, season, condition, has_key } = target;
     let mut refused = RefusedRows::default();
-    let mut counted = 0;
+    let (mut counted, mut unchanged) = (0, 0);
     let (mut last, mut indexes) = (None::<WriteResult>, Vec::new());
     let _importing = api.pacing.begin_import();
     let part_rows = sim::cluster_knob("rows in a part of an import", SCORES_MAX, 2);
@@ -161,17 +213,16 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
             score: row.score,
             metadata: row.metadata.as_deref(),
         });
-        let (name, season) = (board.as_str(), season.as_deref());
-        let action = Action::Submit { board: name, season, scores: scores.collect() };
+        let action = Action::Submit { board: board.as_str(), season, scores: scores.collect() };
         // The last part may be short, and then its key is dropped by other rules than the first one's.
         let may_skip =
             last.as_ref().is_some_and(|it| it.response.replayed) && indexes.len() + 1 < part_count;
         let condition = condition.as_ref().filter(|_| counted == 0);
-        let decided = decide_part(&api, &writing, action, condition, &indexes, may_skip).await;
+        let decided = decide_part(api, &writing, action, condition, &indexes, may_skip).await;
         let first = indexes.first().copied().filter(|_| has_key);
         let decided = decided.map_err(|problem| partial_import_problem(problem, counted, first))?;
         // The same request would be refused again, or count twice.
-        let outcomes = decided.per_score(&board).map_err(|problem| {
+        let outcomes = decided.per_score(board).map_err(|problem| {
             let problem = adding::explain_condition(problem, &writing);
             decided.add_position_to_problem(partial_import_problem(problem, counted, None))
         })?;
@@ -179,25 +230,22 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
             match outcome {
                 Ok(_) => counted += 1,
                 Err(refusal) => {
-                    let problem = refusal_to_problem(*refusal, &board);
+                    let problem = refusal_to_problem(*refusal, board);
                     refused.add(row.refuse(problem.code_and_detail().1));
                 }
             }
         }
+        unchanged += outcomes.iter().flatten().filter(|it| is_unchanged(it)).count();
         writing.audit.advance_import(outcomes.iter().flatten().count());
         indexes.push(decided.position().index);
         last = Some(decided);
     }
-    let refused = bad.merge(refused);
-    let Some(last) = last else {
-        return Ok(mark_idempotency_unrecorded(json_response(
-            &refused.into_result(0, survey, None),
-        )));
-    };
-    refused.check(counted, is_strict).map_err(|problem| {
-        last.add_position_to_problem(partial_import_problem(problem, counted, None))
-    })?;
-    Ok(last.respond(&refused.into_result(counted, survey, None)))
+    Ok(Submitted { counted, unchanged, refused, last })
+}
+
+/// Whether a row has left the ranking as it was. The rank 0 is that of a player without room.
+fn is_unchanged(applied: &Applied) -> bool {
+    matches!(applied, Applied::NotImproved(it) if it.previous == Some(it.score) || it.rank == 0)
 }
 
 /// Keep the slot for as long as the rows.
@@ -344,10 +392,6 @@ fn parse_rows(file: &[u8], options: Options) -> Result<(PackedRows, RefusedRows,
     Ok((rows, bad, survey))
 }
 
-fn unclear_file(why: &str) -> Problem {
-    Problem::client_error(Code::UnclearFile, format!("Nothing was added: {why}."))
-}
-
 /// Checks that the body is declared as a file, and returns its encoding if that is declared too.
 fn parse_upload_charset(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let declared = request::single_header(headers, &CONTENT_TYPE)?.unwrap_or_default();
@@ -360,55 +404,6 @@ fn parse_upload_charset(headers: &HeaderMap) -> Result<Option<String>, Problem> 
     }
     let charset = parts.find_map(|part| part.strip_prefix("charset=").map(str::to_owned));
     Ok(charset.map(|charset| charset.trim_matches('"').to_owned()))
-}
-
-impl RefusedRows {
-    /// Adds a row that is after the others in the file.
-    fn add(&mut self, BadRow { line, player, score, why, .. }: BadRow) {
-        self.count += 1;
-        if self.listed.len() < LISTED_MAX {
-            self.listed.push(RefusedRow { line, player, score, reason: why });
-        }
-    }
-
-    /// Fails if these rows make the import a failure.
-    fn check(&self, counted: usize, is_strict: bool) -> Result<(), Problem> {
-        let fails = is_failure(counted as u64, self.count as u64, is_strict);
-        self.listed.first().filter(|_| fails).map_or(
-            Ok(()),
-            |RefusedRow { line, reason, .. }| {
-                let reason = reason.trim_end_matches('.');
-                Err(unclear_file(&format!("{} refused, first line {line}: {reason}", self.count)))
-            },
-        )
-    }
-
-    fn into_result(
-        self,
-        counted: usize,
-        Survey { reading, players, namesakes, .. }: Survey,
-        preview: Option<Vec<(String, i64)>>,
-    ) -> Imported {
-        let namesakes = namesakes.as_deref().map(with_parameter_names);
-        Imported {
-            counted,
-            refused: self.count,
-            players,
-            namesakes,
-            rows: self.listed,
-            reading: with_parameter_names(&reading),
-            preview,
-        }
-    }
-
-    /// These and the others, in the order of the file.
-    fn merge(mut self, others: Self) -> Self {
-        self.count += others.count;
-        self.listed.extend(others.listed);
-        self.listed.sort_by_key(|row| row.line);
-        self.listed.truncate(LISTED_MAX);
-        self
-    }
 }
 
 pub(super) fn add_to_openapi(document: &mut Document) {
@@ -433,12 +428,14 @@ pub(super) fn add_to_openapi(document: &mut Document) {
     let reading = "CSV, player in column 1, score in column 2".to_owned();
     let example = Imported {
         counted: 3,
+        unchanged: Some(0),
         refused: 1,
         players: 3,
         namesakes: None,
         rows: vec![row],
         reading,
         preview: None,
+        changes: None,
     };
     let flag = json!({ "type": "boolean" });
     let operation = document
@@ -451,6 +448,11 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .query(
             "dry_run",
             "Only read the file, and check `add`; of the rules, only `format` and `decimals` apply.",
+            &flag,
+        )
+        .query(
+            "changes",
+            "With `dry_run`: list the players' scores before and after, and the rows that the board would refuse.",
             &flag,
         )
         .query("strict", "Fail if any row is refused, not only if all are.", &flag)
@@ -519,6 +521,7 @@ mod tests {
     use leaderboard_app_state::types::BoardId;
     use raft_grpc::{NotApplied, ProposeError};
 
+    use super::refused_rows::LISTED_MAX;
     use super::*;
 
     async fn problem_json(problem: &Problem) -> Value {
@@ -574,7 +577,7 @@ mod tests {
     fn result_with_namesakes_names_the_parameter_that_tells_them_apart() {
         let (_, bad, survey) =
             parse_rows(b"player,bib,score\na,7,9\na,8,5", Options::default()).unwrap();
-        let notice = bad.into_result(2, survey, None).namesakes.unwrap();
+        let notice = Imported::new(2, bad, survey).namesakes.unwrap();
         assert!(notice.contains(r#"player_column="player+bib" gives 2 players"#), "{notice}");
     }
 

@@ -25,7 +25,7 @@ async fn import_is_idempotent_and_lists_bad_rows() {
             "line": 2502, "player": "bad", "score": "x", "reason": "the score is not a number",
         });
         let reading = r#"CSV with ';', player in column "Name", score in column "Points""#;
-        let expected = json!({ "counted": 2500, "refused": 1, "players": 2500, "rows": [bad], "reading": reading });
+        let expected = json!({ "counted": 2500, "unchanged": 0, "refused": 1, "players": 2500, "rows": [bad], "reading": reading });
         assert_eq!(answer.json(), expected);
         assert_eq!(answer.header("idempotency-replayed"), replayed);
     }
@@ -114,6 +114,56 @@ async fn imports_at_once_into_empty_sum_count_once() {
         assert!(code == "board_not_empty" || code == "overloaded", "{code}");
     }
     assert_eq!(server.client.get("/v1/boards/default/players/a").await.json()["score"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dry_run_with_changes_foresees_the_import() {
+    let server = Server::start().await;
+    let client = server.client;
+    for (path, body) in [
+        ("boards/b", json!({ "bounds": { "min": 0, "max": 100 } })),
+        ("boards/b/players/ben", json!({ "score": 81 })),
+        ("boards/b/players/u17", json!({ "score": 50 })),
+        ("players/u17/name", json!({ "display_name": "Marta Ruiz" })),
+        ("players/ben/name", json!({ "display_name": "Eve" })),
+        ("hidden/ben", json!({ "reason": "too good" })),
+        ("bans/cheat", json!({})),
+    ] {
+        let (path, headers) = (format!("/v1/{path}"), [("content-type", "application/json")]);
+        let answer = client.send("PUT", &path, &headers, body.to_string()).await;
+        assert!(answer.status.is_success(), "{answer:?}");
+    }
+    let file = "player,score\nben,18\nben,7\nmarta ruiz,10\ncheat,5\neve,101\ndan,x\n";
+    let said = import(client, "/v1/boards/b/import?dry_run=true&changes=true", file).await.json();
+    let time = &said["changes"]["players"][0]["time_ms"];
+    let players = json!([
+        {
+            "player": "ben", "display_name": "Eve",
+            "previous": 81, "time_ms": time, "added": 81, "overwritten": 18,
+        },
+        { "player": "marta ruiz", "namesake": "u17", "previous": null, "added": 10, "overwritten": 10 },
+        { "player": "eve", "previous": null, "added": null, "overwritten": null },
+    ]);
+    assert_eq!(said["changes"], json!({ "players": players, "more": false, "unchanged": 2 }));
+    let done = import(client, "/v1/boards/b/import", file).await.json();
+    assert_eq!(done["unchanged"], 2);
+    for answer in [&said, &done] {
+        let lines = answer["rows"].as_array().unwrap().iter().map(|row| row["line"].as_u64());
+        assert_eq!(Vec::from_iter(lines.flatten()), [5, 6, 7]);
+        assert_eq!(answer["counted"], 3);
+    }
+    let refusal = import(client, "/v1/boards/b/import?changes=true", file).await.json();
+    assert_eq!(refusal["code"], "conflicting_parameters");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_of_large_file_list_its_first_players() {
+    let server = Server::start().await;
+    let file: String = (0..10_001).map(|n| format!("p{n},7\n")).collect();
+    let target = "/v1/boards/default/import?dry_run=true&changes=true";
+    let said = import(server.client, target, format!("player,score\n{file}")).await.json();
+    assert_eq!(said["changes"]["players"].as_array().map(Vec::len), Some(10_000));
+    assert_eq!((&said["changes"]["more"], &said["counted"]), (&json!(true), &json!(10_001)));
 }
 
 /// The page shows this notice before the rows count, while they can still be told apart.

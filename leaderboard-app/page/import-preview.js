@@ -1,0 +1,186 @@
+// What a file would change in a ranking if it were added, and if it overwrote the scores.
+
+import { element, paragraph } from "./dom.js";
+import { refusedRows, table } from "./import-dialog.js";
+import { drawQuestions } from "./import-questions.js";
+import { number, plural, scoreText, visible } from "./words.js";
+
+/** @import { RefusedRow } from "./import-dialog.js" */
+/** @import { Asking } from "./import-questions.js" */
+
+/**
+ * @typedef {object} Target A ranking.
+ * @property {string} board
+ * @property {string} season Its own name, or `all`.
+ * @property {number} of The number of its players.
+ * @property {{ operator: string, capacity: number | null, format: string, decimals: number }} rules
+ * @property {{ season: string, open: boolean, seal?: unknown }[]} seasons Those of the board.
+ * @property {boolean} mayCorrect Whether the key allows that.
+ */
+
+/**
+ * @typedef {object} Change
+ * @property {string} player
+ * @property {string} [display_name]
+ * @property {string} [namesake]
+ * @property {number | null} previous
+ * @property {number} [time_ms]
+ * @property {number | null} added
+ * @property {number | null} overwritten
+ * @property {string} [metadata] JSON.
+ */
+
+/**
+ * @typedef {object} DryRun
+ * @property {number} counted
+ * @property {number} refused
+ * @property {RefusedRow[]} rows
+ * @property {number} players
+ * @property {string} reading
+ * @property {string} [namesakes]
+ * @property {{ players: Change[], more: boolean, unchanged: number }} changes
+ */
+
+/** @type {Record<string, string>} By the board's operator. */
+const ADDING = {
+  sum: "puts each row on top of its player’s score, also a row that was in an earlier file",
+  best: "keeps each player’s better score",
+  max: "keeps each player’s higher score",
+  min: "keeps each player’s lower score",
+  first: "keeps each player’s first score",
+  latest: "keeps each player’s last score",
+};
+
+const moment = new Intl.DateTimeFormat("en", { dateStyle: "medium", timeStyle: "short" });
+
+/** @param {Target} target */
+export const rankingName = ({ season }) => (season === "all" ? "the ranking of all time" : `the season ${visible(season)}`);
+
+/** @param {Change} change */
+const isCorrection = ({ previous, overwritten }) => overwritten !== null && overwritten !== previous;
+
+/** @param {DryRun} found The changes that overwriting makes, in the order of the file. */
+export const corrections = (found) => found.changes.players.filter(isCorrection);
+
+/**
+ * The parts of the preview, and the buttons that belong below them.
+ * @param {DryRun} found
+ * @param {Target} target
+ * @param {Asking} asking
+ * @param {HTMLElement} other The form for another reading.
+ */
+export function drawPreview(found, target, asking, other) {
+  const season = target.seasons.find((it) => it.season === target.season);
+  const isOpen = season?.open ?? true;
+  // For new players alone, adding does the same, and in all open rankings.
+  const differs = corrections(found).some((it) => !isOpen || it.previous !== null) && !season?.seal;
+  const shows = { add: isOpen && found.counted > 0, overwrite: differs && !found.changes.more };
+  const [reading, ...notices] = found.reading.split("\n");
+  const parts = [
+    summary(found, target),
+    refusedRows(found.refused, found.rows),
+    namesakes(found.changes.players),
+    found.namesakes && element("section", { id: "import-namesakes", class: "warning" }, ...drawQuestions(found.namesakes, asking)),
+    capacityWarning(found, target),
+    element("section", { id: "import-reading" }, element("p", {}, `Read as ${reading}.`), ...drawQuestions(notices.join("\n"), asking), other),
+    !isOpen && element("p", {}, "This season has ended, so nothing can be added to it."),
+    shows.add && adding(found, target),
+    shows.overwrite && overwriting(found, target),
+    differs && found.changes.more && element("p", {},
+      "The file has too many players to overwrite their scores here. Split it, or use the command “leaderboard import --overwrite”."),
+    changeTable(found, target, shows),
+  ];
+  const { mayCorrect } = target;
+  return { parts, offers: { add: shows.add, overwrite: shows.overwrite && mayCorrect, signIn: shows.overwrite && !mayCorrect } };
+}
+
+/**
+ * @param {DryRun} found
+ * @param {Target} target
+ */
+function summary({ counted, refused, players, changes }, target) {
+  const fresh = changes.players.filter((it) => it.previous === null).length;
+  const among = changes.more ? ` Only the first ${number(changes.players.length)} are compared with the board.` : "";
+  return element("p", { id: "import-summary" },
+    `Nothing counts yet. The file has ${plural(counted + refused, "row", "rows")}, with scores of ${plural(players, "player", "players")}.${among} `,
+    `${fresh === 0 ? "No player is" : plural(fresh, "player is", "players are")} new in ${rankingName(target)} of “${visible(target.board)}”.`);
+}
+
+/** @param {Change[]} players */
+function namesakes(players) {
+  const items = players.flatMap(({ player, namesake }) => (namesake === undefined ? [] : [element("li", {},
+    element("bdi", {}, visible(player)), " is also the name of the player with the id ", element("bdi", {}, visible(namesake)), ".")]));
+  return items.length > 0 && element("section", { id: "import-twins", class: "warning" },
+    element("h3", {}, `${plural(items.length, "new player has", "new players have")} another player’s name`),
+    element("ul", { tabindex: 0, "aria-label": "Names that another player has" }, ...items),
+    element("p", {}, "If that is the same person, write the id into the file in place of the name. Otherwise the ranking may show the name twice."));
+}
+
+/**
+ * @param {DryRun} found
+ * @param {Target} target
+ */
+function capacityWarning({ changes }, { of, rules: { capacity } }) {
+  const fresh = changes.players.filter((it) => it.previous === null).length;
+  return capacity !== null && fresh > 0 && of + fresh > capacity && element("p", { class: "warning" },
+    `The board keeps only its best ${plural(capacity, "player", "players")}. New players may push out the last ones, or find no room.`);
+}
+
+/**
+ * @param {DryRun} found
+ * @param {Target} target
+ */
+function adding({ counted, changes }, { rules, seasons }) {
+  const where = seasons.some((it) => it.open) ? ", in all open rankings" : "";
+  const idle = changes.unchanged > 0 ? ` ${number(changes.unchanged)} of ${plural(counted, "row", "rows")} would change nothing here.` : "";
+  const isKnown = changes.players.every((it) => it.overwritten === it.previous);
+  const known = isKnown ? " The ranking has exactly the file’s scores already." : "";
+  const made = paragraph`${element("b", {}, "Add")} ${ADDING[rules.operator] ?? "follows the board’s rules"}${where}.${idle}${known}`;
+  made.id = "import-adding";
+  return made;
+}
+
+/**
+ * @param {DryRun} found
+ * @param {Target} target
+ */
+function overwriting(found, target) {
+  const open = target.seasons.filter((it) => it.open && it.season !== target.season).map((it) => visible(it.season));
+  const others = target.season === "all" ? open : ["all time", ...open];
+  const keep = others.length > 0 ? ` These open rankings keep their scores: ${others.join(", ")}.` : "";
+  const key = target.mayCorrect ? "" : " That needs an administrator’s key.";
+  const players = plural(corrections(found).length, "player", "players");
+  const made = paragraph`${element("b", {}, "Overwrite")} gives ${players} the score in the file, only in ${rankingName(target)}.
+    It removes nobody.${keep}${key}`;
+  made.id = "import-overwriting";
+  return made;
+}
+
+/**
+ * The players who are new, or whose score changes in one of the ways that are shown.
+ * @param {DryRun} found
+ * @param {Target} target
+ * @param {{ add: boolean, overwrite: boolean }} shows
+ */
+function changeTable({ changes }, { rules }, shows) {
+  /**
+   * @param {number | null} score
+   * @param {number | null} previous
+   */
+  const after = (score, previous) => {
+    if (score === null) return element("td", { class: "same" }, "refused");
+    return score === previous ? element("td", { class: "same" }, "stays") : element("td", { class: "after" }, scoreText(score, rules));
+  };
+  const rows = changes.players
+    .filter((it) => (shows.add && it.added !== it.previous) || (shows.overwrite && isCorrection(it)))
+    .map(({ player, display_name: name, previous, time_ms: time, added, overwritten }) => element("tr", { "data-player": player },
+      element("th", { scope: "row" }, element("bdi", {}, visible(name ?? player)), name && element("small", {}, visible(player))),
+      previous === null
+        ? element("td", { class: "new" }, "new")
+        : element("td", {}, scoreText(previous, rules), time !== undefined && element("small", {}, moment.format(time))),
+      shows.add && after(added, previous),
+      shows.overwrite && after(overwritten, previous)));
+  const headings = ["Player", "Now", ...(shows.add ? ["Add"] : []), ...(shows.overwrite ? ["Overwrite"] : [])];
+  if (rows.length === 0) return element("p", { id: "import-changes" }, "No score changes in this ranking.");
+  return element("div", { id: "import-changes" }, table(headings, rows));
+}

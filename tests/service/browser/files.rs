@@ -1,0 +1,201 @@
+//! Scores from a file, on the page `/`. The selectors rely on the names that
+//! `leaderboard-app/page/app.js` promises.
+
+use std::path::PathBuf;
+
+use serde_json::{Value, json};
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Cluster;
+
+use super::page::Page;
+use super::{Test, signed_link};
+
+pub(super) const TESTS: &[(&str, Test)] = tests![
+    Cluster corrected_file_corrects_board_of_each_operator,
+    Cluster file_overwrites_only_the_scores_that_it_showed,
+    Cluster file_shows_all_refused_rows_before_anything_counts,
+    Cluster questions_about_file_are_answered_in_its_dialog,
+    Cluster unanswered_file_counts_once_after_another_was_chosen,
+];
+
+const RESULTS: &str = "Name,Points\nAnna,25\nBen,81\nCara,25\nDan,12\n";
+/// One score falls and one rises. The players of the tie have changed places.
+const CORRECTED: &str = "Name,Points\nCara,25\nBen,18\nAnna,25\nDan,21\n";
+
+fn save(page: &Page, name: &str, content: impl AsRef<[u8]>) -> Result<PathBuf> {
+    let file = std::path::absolute(page.keep().join(name))?;
+    std::fs::write(&file, content)?;
+    Ok(file)
+}
+
+async fn choose(page: &Page, content: impl AsRef<[u8]>) -> Result<()> {
+    page.choose_file("#import-file", &save(page, "results.csv", content)?).await
+}
+
+/// Presses a button of the dialog, and waits for an outcome that has these words.
+async fn press(page: &Page, button: &str, outcome: &str) -> Result<()> {
+    page.click(button).await?;
+    page.wait_for_text_containing("#import-outcome", outcome).await
+}
+
+async fn put(cluster: &Cluster, path: &str, body: Value) -> Result<()> {
+    let (path, key) = (format!("/v1/{path}"), format!("{:x}", fastrand::u128(..)));
+    let (status, answer) =
+        Client::new().write(cluster.balancer_address(), "PUT", &path, &key, &body).await?;
+    if status.is_success() { Ok(()) } else { Err(format!("{path}: {answer}").into()) }
+}
+
+/// The players and scores of a ranking, the best first.
+async fn ranking(cluster: &Cluster, board: &str, season: &str) -> Result<String> {
+    let path = format!("/v1/boards/{board}/top?season={season}");
+    let top = Client::new().get(cluster.balancer_address(), &path).await?;
+    let rows = top["rows"].as_array().ok_or("no rows")?.iter();
+    let rows = rows.map(|it| format!("{} {}", it["player"].as_str().unwrap_or("?"), it["score"]));
+    Ok(Vec::from_iter(rows).join(", "))
+}
+
+async fn corrected_file_corrects_board_of_each_operator(
+    page: &Page,
+    cluster: &mut Cluster,
+) -> Result<()> {
+    for (operator, added) in [
+        ("best", "stays"),
+        ("max", "stays"),
+        ("first", "stays"),
+        ("min", "18"),
+        ("latest", "18"),
+        ("sum", "99"),
+    ] {
+        let rules = json!({ "operator": operator, "season": "spring" });
+        put(cluster, &format!("boards/{operator}"), rules).await?;
+        page.open(&signed_link(&cluster.url(), &format!("?board={operator}"))).await?;
+        choose(page, RESULTS).await?;
+        page.wait_for_text_containing("#import-summary", "4 players are new").await?;
+        press(page, "#import-add", "4 rows have counted.").await?;
+        page.click("#import-close").await?;
+
+        choose(page, CORRECTED).await?;
+        page.wait_for_text_containing("#import-overwriting", "keep their scores: spring").await?;
+        for (column, text) in [(2, "81"), (3, added), (4, "18")] {
+            let cell = format!("#import-changes [data-player=Ben] > :nth-child({column})");
+            page.wait_for_text(&cell, text).await?;
+        }
+        let outcome = "2 scores were overwritten in the ranking of all time. 2 were right already.";
+        press(page, "#import-overwrite", outcome).await?;
+        assert_eq!(ranking(cluster, operator, "all").await?, "Anna 25, Cara 25, Dan 21, Ben 18");
+        assert_eq!(ranking(cluster, operator, "spring").await?, "Ben 81, Anna 25, Cara 25, Dan 12");
+    }
+    page.open(&format!("{}?board=best", cluster.url())).await?;
+    choose(page, RESULTS).await?;
+    page.wait_for_text_containing("#import-adding", "3 of 4 rows would change nothing").await?;
+    page.check_screen_sizes("file-preview").await?;
+    press(page, "#import-add", "3 of them changed nothing").await
+}
+
+async fn file_overwrites_only_the_scores_that_it_showed(
+    page: &Page,
+    cluster: &mut Cluster,
+) -> Result<()> {
+    put(cluster, "boards/cup", json!({ "season": "spring" })).await?;
+    let set = async |player: &str, score: u32| {
+        let path = format!("boards/cup/players/{player}?season=spring");
+        put(cluster, &path, json!({ "score": score })).await
+    };
+    for player in ["Anna", "Ben", "Cara"] {
+        set(player, 1).await?;
+    }
+    put(cluster, "boards/cup", json!({ "season": "summer" })).await?;
+    page.open(&format!("{}?board=cup&season=spring", cluster.url())).await?;
+    choose(page, CORRECTED).await?;
+    page.click("#import-sign").await?;
+    page.wait_for("#key:focus").await?;
+
+    page.open(&signed_link(&cluster.url(), "?board=cup&season=spring")).await?;
+    page.wait_for("#key-form[hidden]").await?;
+    choose(page, CORRECTED).await?;
+    page.wait_for("#import-overwrite").await?;
+    page.expect_invisible("#import-add").await?;
+    set("Ben", 50).await?;
+    set("Dan", 5).await?;
+    page.lose_next_write_response().await?;
+    let outcome = "2 scores were overwritten in the season spring. 2 changes were refused.";
+    press(page, "#import-overwrite", outcome).await?;
+    page.wait_for_text_containing("#import-refused", "Ben 18").await?;
+    page.check_screen_sizes("file-changed").await?;
+    assert_eq!(ranking(cluster, "cup", "spring").await?, "Ben 50, Cara 25, Anna 25, Dan 5");
+    page.click("#import-retry").await?;
+    press(page, "#import-overwrite", "2 were right already.").await
+}
+
+async fn file_shows_all_refused_rows_before_anything_counts(
+    page: &Page,
+    cluster: &mut Cluster,
+) -> Result<()> {
+    put(cluster, "players/u17/name", json!({ "display_name": "Marta Ruiz" })).await?;
+    put(cluster, "bans/cheat", json!({})).await?;
+    let mistyped: String = (1..=5).map(|n| format!("Runner {n};{n}O\n")).collect();
+    let file = format!("Name;Points\nalice;7\nMarta Ruiz;10\ncheat;99\n{mistyped}");
+    page.open(&cluster.url()).await?;
+    choose(page, &file).await?;
+    page.wait_for_text("#import-refused li:nth-child(6)", "Line 9: Runner 5 5O").await?;
+    page.wait_for_text_containing("#import-twins", "the player with the id u17").await?;
+    page.check_screen_sizes("file-refusals").await?;
+    page.click("#import-close").await?;
+    assert_eq!(ranking(cluster, "default", "all").await?, "");
+
+    // The board sums, and gets a score after it was shown empty.
+    choose(page, &file).await?;
+    page.wait_for("#import-add").await?;
+    put(cluster, "boards/default/players/alice", json!({ "score": 7 })).await?;
+    page.click("#import-add").await?;
+    page.wait_for_text("#import-changes [data-player=alice] > :nth-child(3)", "14").await?;
+    press(page, "#import-add", "2 rows have counted. 6 rows were refused.").await?;
+    page.click("#import-close").await?;
+    assert_eq!(ranking(cluster, "default", "all").await?, "alice 14, Marta Ruiz 10");
+    page.click("#export").await?;
+    page.wait_for_text("#file-told", "default.csv has ").await
+}
+
+async fn questions_about_file_are_answered_in_its_dialog(
+    page: &Page,
+    cluster: &mut Cluster,
+) -> Result<()> {
+    page.open(&cluster.url()).await?;
+    choose(page, "\n").await?;
+    page.wait_for_text("#import-body", "The file is empty.").await?;
+    choose(page, b"player;club;score\nJ\xfcrgen;North;12.5\nJ\xfcrgen;South;5\n").await?;
+    let western = "[data-option='encoding=windows-1252']";
+    page.wait_for_text_containing(western, "Jürgen;North").await?;
+    page.check_screen_sizes("file-encoding").await?;
+    page.click(western).await?;
+    page.click("[data-option='scale=1000']").await?;
+    page.wait_for_text_containing("#import-changes", "17,500").await?;
+    page.click("#import-back").await?;
+    page.click(".question > p + [data-option='round=true']").await?;
+    page.wait_for_text("#import-namesakes", "1 of 2 rows repeats a name").await?;
+    page.wait_for_text("#import-namesakes button", "The player is in “player” and “club”").await?;
+    page.check_screen_sizes("file-namesakes").await?;
+    page.click("#import-namesakes button").await?;
+    page.wait_for("#import-changes [data-player='Jürgen North']").await?;
+    press(page, "#import-add", "2 rows have counted.").await?;
+    assert_eq!(ranking(cluster, "default", "all").await?, "Jürgen North 13, Jürgen South 5");
+    Ok(())
+}
+
+async fn unanswered_file_counts_once_after_another_was_chosen(
+    page: &Page,
+    cluster: &mut Cluster,
+) -> Result<()> {
+    let file = save(page, "scores.csv", "player,score\nann,7\n")?;
+    page.open(&cluster.url()).await?;
+    page.lose_next_write_response().await?;
+    page.choose_file("#import-file", &file).await?;
+    press(page, "#import-add", "The service does not answer. The rows of this file may").await?;
+    choose(page, RESULTS).await?;
+    page.wait_for("#import-add").await?;
+    page.choose_file("#import-file", &file).await?;
+    page.wait_for_text("#import-outcome", "1 row has counted.").await?;
+    assert_eq!(ranking(cluster, "default", "all").await?, "ann 7");
+    Ok(())
+}
