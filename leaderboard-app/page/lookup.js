@@ -73,9 +73,9 @@ function spellings(name) {
 /**
  * The players whom a score for this name may be meant for: a new one only if nobody has the name.
  * That one is `unsure` if the key may search only this board, and `resembles` a player of this board
- * whose id differs only in case, accents or spaces.
+ * whose id differs only in case, accents or spaces. In an outage, only the page is searched, and all have its `problem`.
  * @param {string} name
- * @returns {Promise<(Partial<Named> & { unsure?: boolean, resembles?: string })[] | Problem>}
+ * @returns {Promise<(Partial<Named> & { unsure?: boolean, resembles?: string, problem?: Problem })[]>}
  */
 export async function recipients(name) {
   const [shown, board] = [called(name, shownRows()), pathOf(view.board)];
@@ -83,7 +83,7 @@ export async function recipients(name) {
   // The player may be new to this board, but not every key may search them all.
   const everywhere = await search("/v1/players", { name });
   const found = everywhere ?? await search(`${board}/players`, { name });
-  if (found instanceof Problem) return found;
+  if (found instanceof Problem) return (shown.length > 0 ? shown : [{ player: name }]).map((it) => ({ ...it, unsure: true, problem: found }));
   const equal = called(name, [...(found?.players ?? found?.rows ?? []), ...shown]);
   if (equal.length > 0) return equal;
   /** @type {Named[]} */

@@ -4,7 +4,6 @@ import { address, ending, hasRules, rules, seasonName, view } from "./boards.js"
 import { recipients } from "./lookup.js";
 import { reason } from "./reasons.js";
 import * as receipts from "./receipts.js";
-import { Problem } from "./service.js";
 import {
   $, howToWrite, nameOf, parseScore, scoreText, setData, setText, typed, visible,
 } from "./words.js";
@@ -13,7 +12,7 @@ const DOUBLE_CLICK_MS = 400;
 const ID_BYTES_MAX = 64;
 
 let last = {}; // the last score that was added, and when
-let warned = {}; // which id was last said to be new to the board, and when
+let warned = {}; // which id was last asked about, and when
 let formKind = "votes"; // as the page comes
 
 export function start() {
@@ -88,12 +87,9 @@ function complain(field, wrong) {
 
 /** Like `mistake`, for the players whom the name may mean, which was entered `at` some time. */
 function doubt(found, at) {
-  if (found instanceof Problem) {
-    return ["player", `Not added: the name could not be looked up. ${reason(found)} Try again.`];
-  }
   const ids = found.map(({ player }) => visible(player)).join(", ");
   if (found.length > 1) return ["player", `Several players have that name. Write the id: ${ids}.`];
-  const [{ player, unsure, resembles }] = found;
+  const [{ player, unsure, resembles, problem }] = found;
   const bytes = new TextEncoder().encode(player).length;
   if (bytes > ID_BYTES_MAX) {
     return ["player", `That name takes ${bytes} bytes; at most ${ID_BYTES_MAX} fit.`];
@@ -102,6 +98,11 @@ function doubt(found, at) {
   if (isConfirmed || !(unsure || resembles)) return ["", ""];
   warned = { player, at };
   if (resembles) return ["player", `“${resembles}” is on this board. If “${player}” is another player, add it again.`];
+  if (problem !== undefined) {
+    const isListed = nameOf(found[0]) !== player;
+    const guess = isListed ? "you mean the player on this page" : "it is a new player, or a player’s id";
+    return ["player", `Not added yet: the name could not be looked up. ${reason(problem)} If ${guess}, add it again.`];
+  }
   return ["player", "Nobody on this board has that name. If it is the player’s id, add it again."];
 }
 

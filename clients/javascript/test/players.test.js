@@ -217,6 +217,25 @@ test("page_scores_go_only_with_credential_of_owner_and_not_after_403_or_stop", a
   assert.deepEqual([await storedScores(page), await scoreOf("owners", "zoë"), await scoreOf("owners", "bob")], [0, [13], [1]]);
 });
 
+test("page_in_outage_keeps_score_of_new_name_after_question", async (t) => {
+  const page = await openBoard(t, "offline", { operator: "sum" }, [{ player: "u3", score: 1 }]);
+  await admin.setDisplayName("u3", "Listed");
+  await page.locator("#rows").getByText("Listed").waitFor();
+  await page.route(/\/(v1|readyz)/, cut);
+  for (const [name, id, guess] of [["Pia", "Pia", "it is a new player"], ["Listed", "u3", "you mean the player on this page"]]) {
+    await add(page, name, "5");
+    await sees(page, `If ${guess}`);
+    await checkPhone(page, "page-question");
+    await page.clock.fastForward(1000);
+    await add(page, name, "5");
+    await sees(page.locator(`#receipt[data-player=${id}]`), "It stays on this device");
+  }
+  await endFaults(page);
+  await page.reload();
+  await page.locator(".receipt[data-state=committed]").nth(1).waitFor();
+  assert.deepEqual((await admin.top("offline")).rows.map((it) => [it.player, it.score]), [["u3", 6], ["Pia", 5]]);
+});
+
 test("page_score_settled_in_other_tab_has_receipt_with_board_and_season_in_both", async (t) => {
   const page = await openBoard(t, "weekly", { operator: "sum" }, [{ player: "veteran", score: 99 }]);
   await admin.updateBoard("weekly", { windows: ["week"] });
