@@ -140,6 +140,18 @@ impl ColumnShapes {
         } else if value != 0 {
             self.whole.add(cells, value);
         }
+        self.observe_sign(cells, value, has_plus, text);
+        self.has_fractions |= is_fraction;
+        self.has_negative |= value < 0;
+        if is_fraction && self.finest.as_ref().is_none_or(|(_, step)| value % step != 0) {
+            let step = (0..9).rev().map(|zeros| 10_i128.pow(zeros)).find(|step| value % step == 0);
+            self.finest = step.map(|step| ((cells.row.clone(), cells.mark), step));
+        }
+        Some(value)
+    }
+
+    /// Notes whether the score may be a gap to the first, or a total.
+    fn observe_sign(&mut self, cells: &Cells, value: i128, has_plus: bool, text: &str) {
         if has_plus {
             self.with_plus.add(cells, value);
         } else if value > 0 {
@@ -155,13 +167,6 @@ impl ColumnShapes {
             }
             self.sum += value;
         }
-        self.has_fractions |= is_fraction;
-        self.has_negative |= value < 0;
-        if is_fraction && self.finest.as_ref().is_none_or(|(_, step)| value % step != 0) {
-            let step = (0..9).rev().map(|zeros| 10_i128.pow(zeros)).find(|step| value % step == 0);
-            self.finest = step.map(|step| ((cells.row.clone(), cells.mark), step));
-        }
-        Some(value)
     }
 
     /// The score that most likely needs a scale, or rounding.

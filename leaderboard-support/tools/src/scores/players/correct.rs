@@ -144,7 +144,7 @@ impl CorrectArgs {
         match output {
             Output::Json => print_json(&answer),
             Output::Text => {
-                print_line(&changes_table(from_json::<Corrected>(answer)?.rankings, style))
+                print_line(&changes_table(from_json::<Corrected>(answer)?.rankings, style));
             }
         }
         Ok(())
