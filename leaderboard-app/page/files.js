@@ -224,12 +224,14 @@ async function correct(upload, target, found, answers) {
   const signal = AbortSignal.any([stop.signal, dialog.closed]);
   const { changed, refused, inDoubt, problem } = await overwrite(target, changes, signal, () => { bar.value += 1; });
   const equal = found.changes.players.filter((it) => it.previous !== null && it.overwritten === it.previous).length;
+  const leftOut = found.changes.players.filter((it) => it.overwritten === null).length;
   const left = changes.length - changed - refused.length - inDoubt;
   const words = [
     problem && reason(problem),
     `${plural(changed, "score was", "scores were")} overwritten in ${rankingName(target)}.`,
     equal > 0 && `${plural(equal, "was", "were")} right already.`,
     refused.length > 0 && `${plural(refused.length, "change was", "changes were")} refused.`,
+    leftOut > 0 && `${plural(leftOut, "player was", "players were")} left out, as shown.`,
     inDoubt > 0 && `${number(inDoubt)} may have been overwritten.`,
     left > 0 && `${plural(left, "is", "are")} still to do.`,
   ].filter(Boolean).join(" ");

@@ -73,14 +73,14 @@ export function table(headings, rows) {
  * @param {number} count Of all, also those that the service does not list.
  * @param {RefusedRow[]} rows
  */
-export function refusedRows(count, rows) {
+export function refusedRows(count, rows, title = `${plural(count, "row does", "rows do")} not count`) {
   if (count === 0) return null;
   const items = rows.map(({ line, player, score, reason }) => element("li", {},
     line !== undefined && `Line ${number(line)}: `,
     element("bdi", {}, visible(player)), " ", element("bdi", {}, score),
     element("small", {}, reason.replace(/\.$/, ""))));
   return element("section", { id: "import-refused", class: "warning" },
-    element("h3", {}, `${plural(count, "row does", "rows do")} not count`),
+    element("h3", {}, title),
     element("ul", { tabindex: 0, "aria-label": "Refused rows" }, ...items),
     count > rows.length && element("p", {}, `These are the first ${number(rows.length)}.`));
 }

@@ -38,7 +38,7 @@ import { number, plural, scoreText, visible } from "./words.js";
  * @property {number} players
  * @property {string} reading
  * @property {string} [namesakes]
- * @property {{ players: Change[], more: boolean, unchanged: number }} changes
+ * @property {{ players: Change[], more: boolean, unchanged: number, unreadable: number }} changes
  */
 
 /** @type {Record<string, string>} By the board's operator. */
@@ -74,18 +74,20 @@ export function drawPreview(found, target, asking, other) {
   const isOpen = season?.open ?? true;
   // For new players alone, adding does the same, and in all open rankings.
   const differs = corrections(found).some((it) => !isOpen || it.previous !== null) && !season?.seal;
-  const shows = { add: isOpen && found.counted > 0, overwrite: differs && !found.changes.more };
+  const shows = { add: isOpen && found.counted > 0, overwrite: differs && !found.changes.more && found.changes.unreadable === 0 };
   const [reading, ...notices] = found.reading.split("\n");
   const parts = [
     summary(found, target),
-    refusedRows(found.refused, found.rows),
+    shows.overwrite ? refusedByAdding(found, target) : refusedRows(found.refused, found.rows),
     namesakes(found.changes.players),
     found.namesakes && element("section", { id: "import-namesakes", class: "warning" }, ...drawQuestions(found.namesakes, asking)),
-    capacityWarning(found, target),
+    shows.add && capacityWarning(found, target),
     element("section", { id: "import-reading" }, element("p", {}, `Read as ${reading}.`), ...drawQuestions(notices.join("\n"), asking), other),
     !isOpen && element("p", {}, "This season has ended, so nothing can be added to it."),
     shows.add && adding(found, target),
     shows.overwrite && overwriting(found, target),
+    differs && found.changes.unreadable > 0 && element("p", { id: "import-unreadable" },
+      "To overwrite scores, first correct or delete the rows that cannot be read. Such a row may be part of a player’s score."),
     differs && found.changes.more && element("p", {},
       "The file has too many players to overwrite their scores here. Split it, or use the command “leaderboard import --overwrite”."),
     changeTable(found, target, shows),
@@ -106,6 +108,21 @@ function summary({ counted, refused, players, changes }, target) {
     `${fresh === 0 ? "No player is" : plural(fresh, "player is", "players are")} new in ${rankingName(target)} of “${visible(target.board)}”.`);
 }
 
+/**
+ * The limits of a submission don't apply to a correction, so overwriting may use these rows.
+ * @param {DryRun} found
+ * @param {Target} target
+ */
+function refusedByAdding(found, { rules }) {
+  const scores = new Map(found.changes.players.map((it) => [it.player, it.overwritten]));
+  const rows = found.rows.map((row) => {
+    const score = scores.get(row.player) ?? null;
+    const other = score === null ? "Overwrite refuses it too" : `With Overwrite it counts, and the player has ${scoreText(score, rules)}`;
+    return { ...row, reason: `${row.reason.replace(/\.$/, "")}. ${other}` };
+  });
+  return refusedRows(found.refused, rows, `${plural(found.refused, "row", "rows")} cannot be added`);
+}
+
 /** @param {Change[]} players */
 function namesakes(players) {
   const items = players.flatMap(({ player, namesake }) => (namesake === undefined ? [] : [element("li", {},
@@ -123,17 +140,17 @@ function namesakes(players) {
 function capacityWarning({ changes }, { of, rules: { capacity } }) {
   const fresh = changes.players.filter((it) => it.previous === null).length;
   return capacity !== null && fresh > 0 && of + fresh > capacity && element("p", { class: "warning" },
-    `The board keeps only its best ${plural(capacity, "player", "players")}. New players may push out the last ones, or find no room.`);
+    `The board keeps only its best ${plural(capacity, "player", "players")}. If you add the file, new players may push out the last ones, or find no room.`);
 }
 
 /**
  * @param {DryRun} found
  * @param {Target} target
  */
-function adding({ counted, changes }, { rules, seasons }) {
+function adding({ counted, refused, changes }, { rules, seasons }) {
   const where = seasons.some((it) => it.open) ? ", in all open rankings" : "";
   const idle = changes.unchanged > 0 ? ` ${number(changes.unchanged)} of ${plural(counted, "row", "rows")} would change nothing here.` : "";
-  const isKnown = changes.players.every((it) => it.overwritten === it.previous);
+  const isKnown = refused === 0 && changes.players.every((it) => it.previous !== null && it.overwritten === it.previous);
   const known = isKnown ? " The ranking has exactly the file’s scores already." : "";
   const made = paragraph`${element("b", {}, "Add")} ${ADDING[rules.operator] ?? "follows the board’s rules"}${where}.${idle}${known}`;
   made.id = "import-adding";
@@ -149,9 +166,11 @@ function overwriting(found, target) {
   const others = target.season === "all" ? open : ["all time", ...open];
   const keep = others.length > 0 ? ` These open rankings keep their scores: ${others.join(", ")}.` : "";
   const key = target.mayCorrect ? "" : " That needs an administrator’s key.";
+  const isLeftOut = target.rules.capacity !== null && found.changes.players.some((it) => it.previous === null);
+  const fresh = isLeftOut ? " It refuses new players, who could push out others: add them with a file of their own, or with “leaderboard players set”." : "";
   const players = plural(corrections(found).length, "player", "players");
   const made = paragraph`${element("b", {}, "Overwrite")} gives ${players} the score in the file, only in ${rankingName(target)}.
-    It removes nobody.${keep}${key}`;
+    It removes nobody.${fresh}${keep}${key}`;
   made.id = "import-overwriting";
   return made;
 }
@@ -172,7 +191,7 @@ function changeTable({ changes }, { rules }, shows) {
     return score === previous ? element("td", { class: "same" }, "stays") : element("td", { class: "after" }, scoreText(score, rules));
   };
   const rows = changes.players
-    .filter((it) => (shows.add && it.added !== it.previous) || (shows.overwrite && isCorrection(it)))
+    .filter((it) => (shows.add && it.added !== it.previous) || (shows.overwrite && (it.overwritten === null || isCorrection(it))))
     .map(({ player, display_name: name, previous, time_ms: time, added, overwritten }) => element("tr", { "data-player": player },
       element("th", { scope: "row" }, element("bdi", {}, visible(name ?? player)), name && element("small", {}, visible(player))),
       previous === null

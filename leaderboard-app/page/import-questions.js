@@ -153,19 +153,33 @@ function scaleWords(scale, question, rules) {
 }
 
 /**
- * The encodings in which the file can be read, each with a line that shows the difference.
+ * The encodings in which the file can be read, each with a line that shows the difference. Of those that
+ * give the same text, only the first is offered.
  * @param {Record<string, string>} names
  * @param {ArrayBuffer} bytes
  * @returns {Answer[]}
  */
 function encodings(names, bytes) {
-  return Object.entries(names).flatMap(([encoding, words]) => {
-    const text = new TextDecoder(encoding).decode(bytes);
-    if (text.includes("\ufffd")) return [];
-    const at = Math.max(0, text.search(/\P{ASCII}/u));
+  const readings = Object.entries(names)
+    .map(([encoding, words]) => ({ encoding, words, text: new TextDecoder(encoding).decode(bytes) }))
+    .filter(({ text }, at, all) => !text.includes("\ufffd") && all.findIndex((it) => it.text === text) === at);
+  return readings.map(({ encoding, words, text }, index) => {
+    // An earlier choice may read the first foreign letters in the same way.
+    const places = readings.slice(0, index).map((it) => firstDifference(text, it.text));
+    const at = Math.max(0, text.search(/\P{ASCII}/u), ...places);
     const from = Math.max(text.lastIndexOf("\n", at) + 1, at - EXAMPLE_CHARACTERS / 2);
-    return [{ options: { encoding }, words, example: text.slice(from, from + EXAMPLE_CHARACTERS).split(/[\r\n]/)[0] }];
+    return { options: { encoding }, words, example: text.slice(from, from + EXAMPLE_CHARACTERS).split(/[\r\n]/)[0] };
   });
+}
+
+/**
+ * @param {string} text
+ * @param {string} other
+ */
+function firstDifference(text, other) {
+  let at = 0;
+  while (at < text.length && text[at] === other[at]) at += 1;
+  return at;
 }
 
 /**

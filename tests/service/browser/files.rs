@@ -14,6 +14,7 @@ use super::{Test, signed_link};
 pub(super) const TESTS: &[(&str, Test)] = tests![
     Cluster corrected_file_corrects_board_of_each_operator,
     Cluster file_overwrites_only_the_scores_that_it_showed,
+    Cluster file_overwrites_as_its_dialog_says,
     Cluster file_shows_all_refused_rows_before_anything_counts,
     Cluster questions_about_file_are_answered_in_its_dialog,
     Cluster unanswered_file_counts_once_after_another_was_chosen,
@@ -128,6 +129,31 @@ async fn file_overwrites_only_the_scores_that_it_showed(
     press(page, "#import-overwrite", "2 were right already.").await
 }
 
+async fn file_overwrites_as_its_dialog_says(page: &Page, cluster: &mut Cluster) -> Result<()> {
+    let bounds = json!({ "min": 0, "max": 100 });
+    let rules = json!({ "operator": "sum", "capacity": 3, "submission_bounds": bounds });
+    put(cluster, "boards/cup", rules).await?;
+    for (player, score) in [("Ed", 90), ("Ben", 80), ("Cara", 70)] {
+        put(cluster, &format!("boards/cup/players/{player}"), json!({ "score": score })).await?;
+    }
+    page.open(&signed_link(&cluster.url(), "?board=cup")).await?;
+    page.wait_for("#key-form[hidden]").await?;
+    choose(page, "Name;Points\nBen;12\nBen;3x\n").await?;
+    page.wait_for("#import-unreadable").await?;
+    page.expect_invisible("#import-overwrite").await?;
+    page.click("#import-close").await?;
+
+    choose(page, "Name;Points\nDan;75\nBen;10\nEd;900\n").await?;
+    page.wait_for_text("#import-refused h3", "1 row cannot be added").await?;
+    page.wait_for_text_containing("#import-refused li", "the player has 900").await?;
+    page.wait_for_text_containing("#import-overwriting", "It refuses new players").await?;
+    page.wait_for_text("#import-changes [data-player=Dan] > :nth-child(4)", "refused").await?;
+    page.check_screen_sizes("file-limits").await?;
+    press(page, "#import-overwrite", "1 player was left out").await?;
+    assert_eq!(ranking(cluster, "cup", "all").await?, "Ed 900, Cara 70, Ben 10");
+    Ok(())
+}
+
 async fn file_shows_all_refused_rows_before_anything_counts(
     page: &Page,
     cluster: &mut Cluster,
@@ -167,6 +193,7 @@ async fn questions_about_file_are_answered_in_its_dialog(
     choose(page, b"player;club;score\nJ\xfcrgen;North;12.5\nJ\xfcrgen;South;5\n").await?;
     let western = "[data-option='encoding=windows-1252']";
     page.wait_for_text_containing(western, "Jürgen;North").await?;
+    page.expect_invisible("[data-option='encoding=windows-1250']").await?;
     page.check_screen_sizes("file-encoding").await?;
     page.click(western).await?;
     page.click("[data-option='scale=1000']").await?;

@@ -138,7 +138,7 @@ fn overwrite_without_consent_or_scope_writes_nothing() {
     let site = Site::start("");
     assert_has(&site.overwrite(CORRECTED, "", 2), &["ben 81 18", "add --yes"]);
     assert_has(&site.overwrite(CORRECTED, "--dry-run --yes", 0), &["1 to change, 2 equal"]);
-    assert_has(&site.overwrite("player,score\nben,1\nann,x\n", "--strict --yes", 1), &["--strict"]);
+    assert_has(&site.overwrite("player,score\nben,1\nann,x\n", "--yes", 1), &["cannot be read"]);
     site.overwrite(CORRECTED, "--add --yes", 2);
     let words = format!("import cup {} --overwrite --yes", site.file(CORRECTED));
     assert_has(&site.run(&site.game, &words, 1), &["--scope moderate"]);
@@ -151,16 +151,16 @@ fn overwrite_shows_hidden_banned_and_new_players() {
     for words in ["hide ben --reason check", "ban cy", "name ann Anna"] {
         site.admin(&format!("players {words}"));
     }
-    let file = "player,score\nben,18\ncy,1\nAnna,3\nzoe\u{308},4\nzoë,5\neve,101\ndan,x\n";
+    let file = "player,score\nben,18\ncy,1\nAnna,3\nzoe\u{308},4\nzoë,5\neve,101\n";
     let parts = [
         "ben 81 18",
         "stays hidden",
         "Anna - 3 - new, beside ann",
         "3 cy 1 the player is banned",
         "7 eve 101 the score is outside of the bounds",
-        "8 dan x the score is not a number",
-        "3 changed, 0 equal, 3 refused",
+        "3 changed, 0 equal, 2 refused",
     ];
+    assert_has(&site.overwrite(file, "--strict --yes", 1), &["--strict allows no"]);
     assert_has(&site.overwrite(file, "--yes", 0), &parts);
     assert_eq!(site.rows("all"), "ann,25 zoë,9 Anna,3");
     site.admin("players unhide ben");
@@ -178,10 +178,31 @@ fn overwrite_after_part_of_the_file_sets_the_rest_in_its_order() {
 }
 
 #[test]
-fn overwrite_on_full_board_warns_and_lists_players_without_room() {
-    let site = Site::start("--capacity 3");
-    let said = site.overwrite("player,score\ndan,1\n", "--yes", 1);
-    assert_has(&said, &["the board keeps 3 players", "dan 1 the board is full", "0 changed"]);
+fn overwrite_on_board_with_capacity_pushes_nobody_out() {
+    let site = Site::start("--capacity 4");
+    let file = "player,score\ndan,75\nben,10\n";
+    let parts = ["2 dan 75 a new player could push out another", "1 to change, 0 equal, 1 refused"];
+    assert_has(&site.overwrite(file, "--dry-run", 0), &parts);
+    site.admin("players set cup eve 20");
+    assert_has(&site.overwrite(file, "--yes", 0), &["1 changed, 0 equal, 1 refused"]);
+    assert_eq!(site.rows("all"), "ann,25 cy,25 eve,20 ben,10");
+}
+
+#[test]
+fn overwrite_with_unreadable_row_lowers_no_sum() {
+    let site = Site::start("--operator sum");
+    let said = site.overwrite("player,score\nann,12\nann,3x\n", "--yes", 1);
+    assert_has(&said, &["3 ann 3x", "nothing was written", "correct or delete"]);
+    assert_eq!(site.rows("all"), "ben,81 ann,25 cy,25");
+    site.overwrite("player,score\nann,12\nann,3\n", "--yes", 0);
+    assert_eq!(site.rows("all"), "ben,81 cy,25 ann,15");
+}
+
+#[test]
+fn lasting_refusal_advises_no_repetition() {
+    let site = Site::start("");
+    let file = format!(r#"[{{"player":"ben","score":1,"metadata":"{}"}}]"#, "x".repeat(2000));
+    assert_has(&site.overwrite(&file, "--yes", 1), &["Correct or delete their rows"]);
 }
 
 #[test]
@@ -191,7 +212,10 @@ fn score_that_changes_after_it_was_shown_stays() {
     }
     let site = Site::start("");
     let file = "player,score\nben,18\nann,30\ndan,12\n";
-    assert_has(&site.on_terminal(file, &[], "no", 1), &["cup stays as it is"]);
+    let screen = site.on_terminal(file, &[], "no", 1);
+    assert_has(&screen, &["cup stays as it is"]);
+    assert!(!screen.contains("importing"), "{screen}");
+    assert!(!screen.contains(&format!("{} B of", 2 * file.len())), "{screen}");
     let meanwhile = ["players set cup ben 50", "players set cup dan 5"];
     let parts =
         ["2 ben 18 the player's score has changed", "4 dan 12", "1 changed, 0 equal, 2 refused"];

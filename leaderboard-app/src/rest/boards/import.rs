@@ -146,10 +146,12 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let condition = read_board(&api, &board, &writing, may_add, &mut options).await?;
     let ((rows, bad, survey), _slot) = parse_in_slot(&api, file, options).await?;
     let (rows, refused) = normalize_player_names(&api, writing.deadline, rows).await?;
+    let unreadable = bad.count;
     let bad = bad.merge(refused);
     if shows_changes {
         let ranking = (&board, season.as_deref());
-        let (changes, refused) = changes::compare(&api, writing.deadline, ranking, &rows).await?;
+        let (changes, refused) =
+            changes::compare(&api, writing.deadline, ranking, &rows, unreadable).await?;
         let imported = Imported::new(rows.len() - refused.count, bad.merge(refused), survey);
         return Ok(json_response(&Imported { changes: Some(changes), ..imported }));
     }

@@ -144,7 +144,10 @@ async fn dry_run_with_changes_foresees_the_import() {
         { "player": "marta ruiz", "namesake": "u17", "previous": null, "added": 10, "overwritten": 10 },
         { "player": "eve", "previous": null, "added": null, "overwritten": null },
     ]);
-    assert_eq!(said["changes"], json!({ "players": players, "more": false, "unchanged": 2 }));
+    assert_eq!(
+        said["changes"],
+        json!({ "players": players, "more": false, "unchanged": 2, "unreadable": 1 })
+    );
     let done = import(client, "/v1/boards/b/import", file).await.json();
     assert_eq!(done["unchanged"], 2);
     for answer in [&said, &done] {

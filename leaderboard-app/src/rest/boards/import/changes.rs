@@ -10,7 +10,7 @@ use leaderboard_app_state::outcome::Refusal;
 use leaderboard_app_state::ranking::standings::Scores;
 use leaderboard_app_state::rules::Rules;
 use leaderboard_app_state::types::{BoardId, Score};
-use raft_grpc::Consistency;
+use raft_grpc::{Consistency, ReadError};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::task::yield_now;
@@ -49,7 +49,8 @@ pub(super) struct Change {
     time_ms: Option<u64>,
     /// The score after this import; `null` if the player stays without one.
     added: Option<i64>,
-    /// The score that the file alone gives the player; `null` if a correction could not set it.
+    /// The score that the file alone gives the player; `null` if the rules refuse it, or if the
+    /// player is new on a board with a `capacity`, and so could push out another.
     overwritten: Option<i64>,
     /// The metadata that the file has with that score, as a text of JSON.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -66,6 +67,9 @@ pub(super) struct Changes {
     more: bool,
     /// The number of rows that would count, and change no score of these players.
     unchanged: usize,
+    /// The number of rows that cannot be read or summed up. Overwrite only if it is 0, because such
+    /// a row may be part of any player's score.
+    unreadable: usize,
 }
 
 struct Comparison {
@@ -74,6 +78,7 @@ struct Comparison {
     listed: BTreeMap<String, Change>,
     more: bool,
     unchanged: usize,
+    unreadable: usize,
     refused: RefusedRows,
 }
 
@@ -83,13 +88,18 @@ pub(super) async fn compare(
     deadline: Deadline,
     (id, season): (&BoardId, Option<&str>),
     rows: &PackedRows,
+    unreadable: usize,
 ) -> Result<(Changes, RefusedRows), Problem> {
     let read = || api.raft.read_within(Consistency::Stale, deadline.remaining());
     let mut comparison = {
         let state = read().await.map_err(Problem::from_read_error)?;
-        Comparison::new(find_ranking(&state, id, season)?.0.rules().clone())
+        Comparison::new(find_ranking(&state, id, season)?.0.rules().clone(), unreadable)
     };
     for rows in rows.chunks(ROWS_AT_ONCE) {
+        // A read that need not wait succeeds after the deadline too.
+        if deadline.remaining().is_zero() {
+            return Err(Problem::from_read_error(ReadError::Timeout));
+        }
         {
             let state = read().await.map_err(Problem::from_read_error)?;
             let (_, scores) = find_ranking(&state, id, season)?;
@@ -114,13 +124,14 @@ fn find_ranking<'a>(
 }
 
 impl Comparison {
-    fn new(rules: Rules) -> Self {
+    fn new(rules: Rules, unreadable: usize) -> Self {
         Self {
             file: PlayerScores::new(rules.operator, rules.order),
             rules,
             listed: BTreeMap::new(),
             more: false,
             unchanged: 0,
+            unreadable,
             refused: RefusedRows::default(),
         }
     }
@@ -147,29 +158,34 @@ impl Comparison {
             Ok(after) => change.added = Some(after.get()),
             Err(why) => self.refused.add(row.refuse(why)),
         }
-        // A row that is too much for a sum counts in neither way, and a row is listed once.
-        let _ = self.file.add(row);
+        self.unreadable += usize::from(self.file.add(row).is_err());
     }
 
     fn finish(self) -> (Changes, RefusedRows) {
-        let Self { rules, file, mut listed, more, unchanged, refused } = self;
+        let Self { rules, file, mut listed, more, unchanged, unreadable, refused } = self;
         let complete = |row: Row| {
             let change = listed.remove(&row.player)?;
             let is_kept = change.previous == Some(row.score.get());
+            let has_room = change.previous.is_some() || rules.capacity.is_none();
+            let may_set = has_room && rules.bounds.hold(row.score) && metadata_fits(&rules, &row);
             Some(Change {
-                overwritten: (is_kept || rules.bounds.hold(row.score)).then_some(row.score.get()),
+                overwritten: (is_kept || may_set).then_some(row.score.get()),
                 metadata: row.metadata,
                 ..change
             })
         };
         let players = file.into_rows().into_iter().filter_map(complete).collect();
-        (Changes { players, more, unchanged }, refused)
+        (Changes { players, more, unchanged, unreadable }, refused)
     }
+}
+
+fn metadata_fits(rules: &Rules, row: &Row) -> bool {
+    row.metadata.as_ref().is_none_or(|it| it.len() <= usize::from(rules.metadata_bytes_max))
 }
 
 /// The player's score after this row, or why the rules refuse it.
 fn score_after(rules: &Rules, before: Option<Score>, row: &Row) -> Result<Score, &'static str> {
-    if row.metadata.as_ref().is_some_and(|it| it.len() > usize::from(rules.metadata_bytes_max)) {
+    if !metadata_fits(rules, row) {
         return Err("the metadata is too long for this board");
     }
     if !rules.submission_bounds.hold(row.score) {

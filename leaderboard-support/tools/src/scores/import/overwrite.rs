@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use leaderboard_app_score_files::BadRow;
-use leaderboard_app_state::text::{format_timestamp, list_some, pluralize};
+use leaderboard_app_state::text::{format_timestamp, list_some};
 
 use self::plan::{Change, Plan};
-use self::ranking::{REQUESTS_AT_ONCE, Ranking};
+use self::ranking::{REQUESTS_AT_ONCE, Ranking, SCORE_HAS_CHANGED};
 use super::ImportArgs;
 use super::preview::{check_refusals, print_players};
 use super::source::Source;
@@ -34,6 +34,11 @@ pub(super) async fn overwrite(args: &ImportArgs) -> Result<(), Failure> {
     print_players(&source.survey);
     let plan = Plan::make(&ranking, &source).await?;
     show(&plan, &ranking);
+    if plan.has_unreadable_row {
+        let message = "nothing was written, because a row that cannot be read may be part of a \
+                       player's score: correct or delete the refused rows";
+        return Err(Failure { exit_code: FAILED, message: message.to_owned() });
+    }
     let (file, changes) = (args.file.display(), plan.changes.len() as u64);
     let (equal, refused) = (plan.equal, plan.refused);
     let summary = format!("{file}: {changes} to change, {equal} equal, {refused} refused");
@@ -55,11 +60,15 @@ pub(super) async fn overwrite(args: &ImportArgs) -> Result<(), Failure> {
     try_print_line(&format!("{file}: {changed} changed, {equal} equal, {refused} refused"));
     let message = match ended {
         Ok(()) if missed.is_empty() => return Ok(()),
-        Ok(()) => format!(
-            "the cluster has refused {} of the changes that were shown. Run the command again to \
-             see the scores as they are now",
-            missed.len()
-        ),
+        Ok(()) => {
+            let advice = if missed.iter().any(|row| row.why == SCORE_HAS_CHANGED) {
+                "Run the command again to see the scores as they are now"
+            } else {
+                "Correct or delete their rows"
+            };
+            let count = missed.len();
+            format!("the cluster has refused {count} of the changes that were shown. {advice}")
+        }
         Err(Failure { message, .. }) => format!(
             "{message}\nRun the command again: it shows the scores that still differ from the file."
         ),
@@ -93,11 +102,6 @@ fn show(plan: &Plan, ranking: &Ranking<'_>) {
         count => format!(". These open rankings keep their scores: {}", list_some(others, count)),
     };
     tell(&sanitize(&format!("this changes only {}{others}", ranking.title())));
-    let new = plan.changes.iter().filter(|it| it.old.is_none()).count() as u64;
-    if let Some(capacity) = ranking.board.capacity.filter(|it| new > 0 && ranking.of + new > *it) {
-        let players = pluralize(capacity, "player");
-        tell(&format!("warning: the board keeps {players}, so new ones may push out the last"));
-    }
 }
 
 fn print_refused(rows: &[BadRow]) {

@@ -138,7 +138,8 @@ impl Source {
         }
         let options = args.options(style);
         let bar = progress::byte_progress_bar("reading", Some(stamp.0));
-        let input = sheet.clone().map_or_else(|| Input::Text(bar.wrap_read(&file)), Input::Sheet);
+        let text = || Input::Text(FileWithBar { file: &file, bar: bar.clone() });
+        let input = sheet.clone().map_or_else(text, Input::Sheet);
         let survey = Survey::read(input, options.clone(), each);
         bar.finish_and_clear();
         let survey = survey.map_err(|stop| reading_failure(&stop))?;
@@ -151,10 +152,13 @@ impl Source {
     }
 
     /// The rows that were surveyed, and a bar that follows them.
-    pub(super) fn rows(&self) -> Result<(Reader<impl io::Read>, ProgressBar), Failure> {
-        let bar = progress::byte_progress_bar("importing", Some(self.stamp.0));
-        let input =
-            self.sheet.clone().map_or_else(|| Input::Text(bar.wrap_read(&self.file)), Input::Sheet);
+    pub(super) fn rows(
+        &self,
+        what: &'static str,
+    ) -> Result<(Reader<impl io::Read>, ProgressBar), Failure> {
+        let bar = progress::byte_progress_bar(what, Some(self.stamp.0));
+        let text = || Input::Text(FileWithBar { file: &self.file, bar: bar.clone() });
+        let input = self.sheet.clone().map_or_else(text, Input::Sheet);
         Ok((self.survey.reread(input).map_err(|stop| reading_failure(&stop))?, bar))
     }
 
@@ -192,6 +196,24 @@ impl Source {
 
     fn mark(&self) -> DecimalMark {
         self.options.decimal_mark.unwrap_or(DecimalMark::Point)
+    }
+}
+
+/// The bar shows the position in the file. With `wrap_read`, it would not go back after a seek.
+struct FileWithBar<'a> {
+    file: &'a File,
+    bar: ProgressBar,
+}
+
+impl io::Read for FileWithBar<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.file.read(buffer).inspect(|&bytes| self.bar.inc(bytes as u64))
+    }
+}
+
+impl io::Seek for FileWithBar<'_> {
+    fn seek(&mut self, to: io::SeekFrom) -> io::Result<u64> {
+        self.file.seek(to).inspect(|&position| self.bar.set_position(position))
     }
 }
 

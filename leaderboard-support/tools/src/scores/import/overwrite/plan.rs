@@ -15,6 +15,10 @@ const PLAYERS_MAX: usize = 1_000_000;
 /// The most refused rows that are listed.
 const LISTED_MAX: usize = 10_000;
 
+/// Only a new player can push out another, and a ranking that has room now may be full at the write.
+const NO_NEW_PLAYER: &str =
+    "a new player could push out another: add this one with `players set`, or by a plain import";
+
 #[derive(Default)]
 pub(super) struct Plan {
     /// In the order of the file.
@@ -23,6 +27,8 @@ pub(super) struct Plan {
     pub(super) equal: u64,
     pub(super) refused: u64,
     pub(super) first_refused: Vec<BadRow>,
+    /// Such a row may be part of any player's score, so the plan has no changes then.
+    pub(super) has_unreadable_row: bool,
 }
 
 pub(super) struct Change {
@@ -35,6 +41,9 @@ impl Plan {
     pub(super) async fn make(ranking: &Ranking<'_>, source: &Source) -> Result<Self, Failure> {
         let mut plan = Self::default();
         let rows = plan.read(ranking, source).await?;
+        if plan.refused > 0 {
+            return Ok(Self { has_unreadable_row: true, ..plan });
+        }
         let bar = count_progress_bar("comparing", rows.len() as u64);
         for rows in rows.chunks(PLAYERS_AT_ONCE) {
             plan.compare(ranking, rows).await?;
@@ -47,8 +56,7 @@ impl Plan {
     /// A row for each player, with the id that the cluster gives the name.
     async fn read(&mut self, ranking: &Ranking<'_>, source: &Source) -> Result<Vec<Row>, Failure> {
         let mut scores = PlayerScores::new(ranking.board.operator, ranking.board.order);
-        let (rows, bar) = source.rows()?;
-        bar.set_message("reading");
+        let (rows, _bar) = source.rows("reading")?;
         for row in rows {
             let added = match row {
                 Ok(mut row) => {
@@ -99,6 +107,9 @@ impl Plan {
                 Ok((Some(old), _)) if old.score == row.score.get() => self.equal += 1,
                 Ok(_) if !ranking.board.holds(row.score.get()) => {
                     self.refuse(row.refuse("the score is outside of the bounds"));
+                }
+                Ok((None, _)) if ranking.board.capacity.is_some() => {
+                    self.refuse(row.refuse(NO_NEW_PLAYER));
                 }
                 Ok((old, remark)) => self.changes.push(Change { row: row.clone(), old, remark }),
             }

@@ -29,6 +29,8 @@ pub(super) const PLAYERS_AT_ONCE: usize = 500;
 
 const ALL_TIME: &str = "all";
 
+pub(super) const SCORE_HAS_CHANGED: &str = "the player's score has changed since it was shown";
+
 /// The refusals that concern only one row, besides `condition_failed`.
 const OF_ONE_ROW: [&str; 6] = [
     "player_banned",
@@ -44,8 +46,6 @@ pub(super) struct Ranking<'a> {
     pub(super) board: Board,
     /// The season's own name: an alias could mean another season by the time of the changes.
     season: String,
-    /// The number of its players.
-    pub(super) of: u64,
     is_waiting: AtomicBool,
 }
 
@@ -97,18 +97,17 @@ impl<'a> Ranking<'a> {
         struct Review {
             season: String,
             state: String,
-            of: u64,
         }
         let board = Board::fetch(client, board).await?;
         let season = percent_encode(season.unwrap_or(ALL_TIME));
         let path = format!("{}/review?n=1&season={season}", board.path());
-        let Review { season, state, of } =
+        let Review { season, state } =
             client.request_typed(&Method::GET, &path, None, None).await?;
         if state == "sealed" {
             let message = format!("the season {season} is sealed, so its scores cannot change");
             return Err(Failure { exit_code: FAILED, message: sanitize(&message) });
         }
-        Ok(Self { client, board, season, of, is_waiting: AtomicBool::new(false) })
+        Ok(Self { client, board, season, is_waiting: AtomicBool::new(false) })
     }
 
     pub(super) fn title(&self) -> String {
@@ -224,7 +223,7 @@ impl<'a> Ranking<'a> {
         let write = KeyedWrite::new(&key);
         let why = match self.send(&client, &Method::PUT, &path, Some(body), Some(&write)).await {
             Err(RequestError::Refused(it)) if it.code == "condition_failed" => {
-                "the player's score has changed since it was shown".to_owned()
+                SCORE_HAS_CHANGED.to_owned()
             }
             Err(RequestError::Refused(it)) if OF_ONE_ROW.contains(&&*it.code) => it.detail,
             said => {
