@@ -5,10 +5,10 @@ import { Failure, ifMatch, read, readProfile, route } from "./support-api.js";
 import { correct } from "./support-correction.js";
 import { actionButton, checkField, insteadButton, reasonField, textField } from "./support-dialog.js";
 import {
-  badge, drops, effect, isHidden, isHiddenItself, isKnown, isUnsealed, noScoreWords, note, reasonWords,
-  returnEffects, scoreIn, seasonLabel, untilWords, whoExactly,
+  badge, drops, effect, isHidden, isHiddenItself, isKnown, isSum, isUnsealed, keepsLower, noScoreWords, note,
+  reasonWords, returnEffects, scoreIn, seasonLabel, untilWords, whoExactly,
 } from "./support-parts.js";
-import { number } from "./words.js";
+import { number, scoreText, visible } from "./words.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { Hiding, Person, Profile, Request, Score } from "./support-api.js" */
@@ -46,11 +46,29 @@ export const playerButton = (action, label, person, question) =>
  * @param {string} action
  * @param {string} label
  * @param {(profile: Profile, score: Score) => Question | Promise<Question>} question
- * @returns {(person: Person, score: Score) => HTMLElement}
+ * @returns {(person: Person & { scores?: Score[] }, score: Score) => HTMLElement}
  */
-const scoreButton = (action, label, question) => ({ player }, score) =>
-  actionButton(action, label, `${player}, ${score.board}, ${seasonLabel(score.season)}`,
-    async () => question(...await reread(player, score)));
+const scoreButton = (action, label, question) => ({ player, scores = [] }, score) =>
+  actionButton(action, label, `${player}, ${score.board}, ${seasonLabel(score.season)}`, async () => {
+    const [profile, present] = await reread(player, score);
+    // A colleague may have subtracted the false points from another total only.
+    const shown = [score, ...scores.filter((it) => it.board === score.board && isSum(it))];
+    const news = shown.map((it) => changeWords(it, scoreIn(profile, it))).find(Boolean);
+    return Object.assign(await question(profile, present), { news });
+  });
+
+/**
+ * Says that a score is no longer as it was shown. New points in a total are no news.
+ * @param {Score} shown
+ * @param {Score} [present]
+ */
+function changeWords(shown, present) {
+  const fact = isSum(shown) ? "subtraction_etag" : "score";
+  if (present === undefined || present[fact] === shown[fact]) return undefined;
+  const values = `from ${scoreText(shown.score, shown)} to ${scoreText(present.score, present)}`;
+  return `The score in ${visible(seasonLabel(shown.season))} has changed meanwhile, ${values}.${
+    isSum(shown) ? " A colleague may have corrected it." : ""}`;
+}
 
 export const correctButton = scoreButton("correct", "Correct", correct);
 const hideButton = scoreButton("hide-score", "Hide", hideScore);
@@ -92,8 +110,7 @@ export async function readLaterWords({ banned }, { board, state }) {
   if (operator === "latest") return undefined;
   if (operator === "sum") return "The hidden score stays in the sum of the player’s later ones.";
   if (operator === "first") return "The hidden score still beats all the player’s later ones.";
-  const keepsLower = operator === "min" || (operator === "best" && order === "asc");
-  return `The hidden score still beats the player’s later ones, unless they are ${keepsLower ? "lower" : "higher"}.`;
+  return `The hidden score still beats the player’s later ones, unless they are ${keepsLower({ operator, order }) ? "lower" : "higher"}.`;
 }
 
 /**

@@ -2,10 +2,10 @@
 // of submissions, so the moderator ticks those rankings.
 
 import { element, paragraph, phrase } from "./dom.js";
-import { Failure, readProfile, route } from "./support-api.js";
+import { Failure, read, readProfile, route } from "./support-api.js";
 import { checkField, textField } from "./support-dialog.js";
-import { badge, effect, isHidden, isolated, isUnsealed, note, seasonLabel, whoExactly } from "./support-parts.js";
-import { howToWrite, parseScore, scoreText } from "./words.js";
+import { badge, effect, isHidden, isolated, isSum, isUnsealed, keepsLower, note, seasonLabel, whoExactly } from "./support-parts.js";
+import { howToWrite, parseScore, scoreText, setText, visible } from "./words.js";
 
 /** @import { Profile, Score } from "./support-api.js" */
 /** @import { Question } from "./support-dialog.js" */
@@ -13,33 +13,40 @@ import { howToWrite, parseScore, scoreText } from "./words.js";
 
 const RANKINGS_MAX = 20;
 
-/** @param {Score} score */
-const isSum = (score) => score.subtraction_etag !== undefined;
-
 /**
  * @param {Profile} profile
  * @param {Score} wrong The false score, as it was first shown.
- * @returns {Question}
+ * @returns {Promise<Question>}
  */
-export function correct(profile, wrong) {
+export async function correct(profile, wrong) {
+  if (profile.scores.length === 0) {
+    throw new Failure("The player may have got a new id meanwhile, and the scores with it. Find the player again.");
+  }
   const [{ player }, { board }] = [profile, wrong];
   const rows = profile.scores.filter((it) => it.board === board);
   const showing = rows.filter((it) => it.score === wrong.score);
   if (!showing.some(isUnsealed)) {
     throw new Failure(showing.length > 0 ? "The score is left only in sealed seasons." : "The score has changed meanwhile.");
   }
+  const rules = await read(["boards", board]);
   const entry = changeFields(wrong);
+  const better = element("p", { id: "better", role: "status" });
   const ticks = rows.filter(isUnsealed).map((it) => tickField(it, showing.includes(it)));
   const ticked = () => ticks.filter((it) => it.input.checked).map((it) => it.row);
   const form = element("div", { class: "fields" }, ...entry.nodes,
     element("fieldset", {}, element("legend", {}, "In these rankings of ", isolated(board)), ...ticks.map((it) => it.node)));
-  const preview = () => ticks.forEach((it) => it.preview(entry.change()));
+  const preview = () => {
+    const change = entry.change();
+    ticks.forEach((it) => it.preview(change));
+    setText(better, change ? betterWords(rules, rows, ticked(), change) : "");
+  };
   form.addEventListener("input", preview);
   preview();
   return {
     title: phrase`Correct a score of ${whoExactly(profile)}`,
     body: [
       form,
+      better,
       isSum(wrong) && paragraph`A total does not show whether it has the false points, so tick each ranking that
         counted them. If you subtract, points that arrive meanwhile stay.`,
       effect("sealed", "Stays in sealed seasons", showing.filter((it) => !isUnsealed(it))),
@@ -73,6 +80,23 @@ export function correct(profile, wrong) {
 function resultOf(row, change) {
   if ("remove" in change) return undefined;
   return "subtract" in change ? row.score - change.subtract : change.score;
+}
+
+/**
+ * Names the best score of a season that stays, if all time would then lack it.
+ * @param {{ operator: string, order: string }} rules
+ * @param {Score[]} rows
+ * @param {Score[]} chosen
+ * @param {Change} change
+ */
+function betterWords(rules, rows, chosen, change) {
+  const allTime = chosen.find((it) => it.season === "all");
+  if (allTime === undefined || !["best", "min", "max"].includes(rules.operator)) return "";
+  const [sign, result] = [keepsLower(rules) ? -1 : 1, resultOf(allTime, change)];
+  const [best] = rows.filter((it) => !chosen.includes(it) && it.score !== allTime.score)
+    .sort((one, other) => sign * (other.score - one.score));
+  if (best === undefined || (result !== undefined && sign * best.score <= sign * result)) return "";
+  return `The player has ${scoreText(best.score, best)} in ${visible(best.season)}, which is better than what this leaves in All time.`;
 }
 
 /**

@@ -15,6 +15,7 @@ import { setText, typed } from "./words.js";
  * @property {Child[]} body
  * @property {string} verb The label of the button that says yes.
  * @property {boolean} [grave] Whether it cannot be undone.
+ * @property {string} [news] What has changed since the page showed it.
  * @property {Subject} subject What is read back and told afterwards.
  * @property {(write: ReturnType<typeof writer>) => Promise<unknown>} run Makes the change, on the
  *   condition of the facts that the question shows, or throws.
@@ -78,6 +79,14 @@ function pose(question) {
   const field = question.grave ? null : dialog.querySelector("input");
   (field ?? byId("confirm-title")).focus();
   field?.select();
+  if (question.news) pointOut(question.news);
+}
+
+/** @param {string} news Why the question is not the one that was expected. */
+function pointOut(news) {
+  // A second Enter must not confirm what nobody has read.
+  byId("confirm-title").focus();
+  complain(`${news} Above is how it stands now. Confirm only if you still want this.`);
 }
 
 /** @param {HTMLInputElement} former If it was changed, the field with its id gets its state. */
@@ -134,9 +143,7 @@ async function askAgain(again, subject, { message, isPartial }) {
   } catch (error) {
     return conclude(subject, error instanceof Problem ? message : `Not done. ${messageOf(error)}`);
   }
-  // A second Enter must not confirm what nobody has read.
-  byId("confirm-title").focus();
-  complain(`${message} Above is how it stands now. Confirm only if you still want this.`);
+  pointOut(message);
 }
 
 async function submit() {
@@ -217,11 +224,18 @@ export function reasonField() {
  * A button that replaces the question with another.
  * @param {string} id
  * @param {string} label
- * @param {() => Question} question
+ * @param {() => Question | Promise<Question>} prepare
  */
-export function insteadButton(id, label, question) {
+export function insteadButton(id, label, prepare) {
   const button = element("button", { id, type: "button" }, label);
-  button.addEventListener("click", () => isBusy || pose(question()));
+  button.addEventListener("click", async () => {
+    try {
+      const question = await prepare();
+      if (button.isConnected && !isBusy) pose(question);
+    } catch (error) {
+      complain(messageOf(error));
+    }
+  });
   return element("p", {}, button);
 }
 

@@ -5,7 +5,7 @@ import { element, phrase } from "./dom.js";
 import { Problem } from "./service.js";
 import { messageOf, read, readProfile } from "./support-api.js";
 import { correctButton, readLaterWords, unhideButton } from "./support-changes.js";
-import { isHidden, isHiddenItself, isKnown, isolated, isUnsealed, scoreIn, untilWords, where, who } from "./support-parts.js";
+import { isHidden, isHiddenItself, isKnown, isolated, isSum, isUnsealed, scoreIn, untilWords, where, who } from "./support-parts.js";
 import { number, scoreText } from "./words.js";
 
 /** @import { Child } from "./dom.js" */
@@ -107,11 +107,12 @@ function correctionWords(profile, places, falseScore) {
   const rows = profile.scores.filter((it) => it.board === board);
   const others = rows.filter((it) => !places.some(({ season }) => season === it.season));
   // Any total may have the false points.
-  const suspects = others.filter((it) => (it.subtraction_etag === undefined ? it.score === falseScore : isUnsealed(it)));
+  const suspects = others.filter((it) => (isSum(it) ? isUnsealed(it) : it.score === falseScore));
   const hidden = rows.find((it) => !others.includes(it) && isHiddenItself(it) && isUnsealed(it) && it.score !== falseScore);
   const stated = places.slice(0, LISTED_MAX).map((it, at) => phrase`${at === 0 ? phrase`${who(profile)} has` : " Also"} ${rowWords(profile, it)}.`);
   return element("span", {}, ...stated,
-    suspects.length > 0 && phrase` Not corrected: ${listWords(suspects, (it) => phrase`${scoreText(it.score, it)} in ${where(it)}`)}.`,
+    suspects.length > 0 && phrase` Unchanged by this correction: ${
+      listWords(suspects, (it) => phrase`${scoreText(it.score, it)} in ${where(it)}`)}.`,
     hidden && unhideButton(profile, hidden));
 }
 

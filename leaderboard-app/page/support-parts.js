@@ -103,6 +103,12 @@ export const rankWords = (score) => `${isHidden(score) ? "would be rank" : "rank
 /** @param {Score} score */
 export const isUnsealed = (score) => score.state !== "sealed";
 
+/** @param {Score} score */
+export const isSum = (score) => score.subtraction_etag !== undefined;
+
+/** @param {{ operator: string, order: string }} rules */
+export const keepsLower = ({ operator, order }) => operator === "min" || (operator === "best" && order === "asc");
+
 /** @param {Score} score Whether it would stay hidden without a hiding or a ban of its player. */
 export const isHiddenItself = (score) => score.hidden_by.includes("score");
 

@@ -48,6 +48,15 @@ async fn false_lap_goes_only_from_rankings_that_show_it(
     page.wait_for("[data-season=all][data-score='72350']:not(:has(code))").await?;
     page.wait_for("[data-season=Spring][data-score='75000']").await?;
 
+    page.click("[data-season=all] [data-action=correct]").await?;
+    page.fill("#new-score", "1:16.000").await?;
+    page.wait_for_text("#better", "The player has 1:15.000 in Spring, which is better").await?;
+    page.fill("#new-score", "1:15.000").await?;
+    page.wait_for("#better:empty").await?;
+    page.click("#remove").await?;
+    page.wait_for_text("#better", "The player has 1:15.000 in Spring").await?;
+    page.click("#cancel").await?;
+
     // An honest lap that comes first is not replaced.
     page.click("[data-season=Spring] [data-action=correct]").await?;
     page.wait_for_text("[data-tick=all] .change", "1:12.350 stays").await?;
@@ -105,6 +114,30 @@ async fn false_points_are_subtracted_once_and_new_ones_stay(
     let rankings = json!({ "rankings": [{ "season": "all", "subtract": 7 }] });
     studio.send("POST", "boards/coins/players/u1/corrections", &rankings).await?;
     let told = "Not done. The score has changed meanwhile. Kenji has 125 in coins · All time, \
-                rank 1. Not corrected: 32 in coins · Spring.";
-    gives_up(page, told).await
+                rank 1. Unchanged by this correction: 32 in coins · Spring.";
+    gives_up(page, told).await?;
+    correct_total_that_has_changed_since_shown(page, studio).await
+}
+
+async fn correct_total_that_has_changed_since_shown(page: &Page, studio: &Studio) -> Result<()> {
+    // The button is kept, so that no refresh can replace it.
+    let button = "[data-score='125'] [data-action=correct]";
+    page.wait_for(button).await?;
+    page.evaluate(&format!("!!(window.shown = document.querySelector({button:?}))")).await?;
+    studio.lap("coins", "u1", 5).await?;
+    page.evaluate("!window.shown.click()").await?;
+    page.wait_for("#confirm:has(#confirm-error:empty) #new-score:focus").await?;
+    page.click("#cancel").await?;
+    page.wait_for("#confirm-body:empty").await?;
+
+    let rankings = json!({ "rankings": [{ "season": "all", "subtract": 100 }] });
+    studio.send("POST", "boards/coins/players/u1/corrections", &rankings).await?;
+    page.evaluate("!window.shown.click()").await?;
+    let told = "The score in All time has changed meanwhile, from 125 to 30.";
+    page.wait_for_text("#confirm-error", told).await?;
+    page.wait_for("#confirm-title:focus").await?;
+
+    page.fill("#new-score", "1").await?;
+    studio.send("PATCH", "players/u1", &json!({ "player": "u9" })).await?;
+    gives_up(page, "Not done. The player may have got a new id").await
 }

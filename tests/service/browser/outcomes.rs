@@ -104,7 +104,7 @@ async fn hidden_score_names_its_causes_and_offers_next_step(
     assert_eq!(page.evaluate(advises).await?, false);
     confirm(page).await?;
     let told = "Kenji has 1:12.000 in monza · All time. Hidden until the score is unhidden. \
-                Not corrected: 0:41.002 in monza · Spring.";
+                Unchanged by this correction: 0:41.002 in monza · Spring.";
     page.wait_for_text("#outcome", told).await?;
     page.wait_for("#outcome:not(:has([data-action=correct])) [data-action=unhide-score]").await?;
 

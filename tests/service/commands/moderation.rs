@@ -171,12 +171,49 @@ fn false_score_goes_from_rankings_that_show_it() {
         json!([{ "season": "all", "previous": 9000, "score": 75_000, "rank": 3 }])
     );
     assert!(desk.refused(&format!("{correct} --remove")).contains("no score of 0:09.000"));
+}
 
+#[test]
+fn repeated_subtraction_is_refused() {
+    let desk = Desk::start();
     desk.admin("boards create coins --operator sum");
+    desk.admin("submit coins u2 1000");
+    desk.admin("boards set coins --season spring");
     desk.admin("submit coins u2 1125");
-    let subtract = "players correct coins u2 --subtract 1000";
-    desk.run(&desk.moderator_key, subtract, 2);
-    assert_eq!(desk.json(&format!("{subtract} --season all"))["rankings"][0]["score"], 125);
+    for (words, told) in [
+        ("coins u2 --subtract 1000 --season all", "--from"),
+        ("coins u2 --subtract 1000 --from 2125", "--season"),
+        ("coins u2 --subtract 1000 --season all --from 2125 --from 1125", "once for each"),
+        ("coins u2 --subtract -5 --season all --from 2125", "more than 0"),
+        ("laps u1 --subtract 1.0 --season all --from 0:09.000", "--to or --remove"),
+    ] {
+        let words = format!("players correct {words}");
+        assert_in_order(&desk.run(&desk.moderator_key, &words, 2), &[told]);
+    }
+    let subtract = "players correct coins u2 --subtract 1000 --season all --from 2125";
+    let both = format!("{subtract} --season spring --from 1125");
+    assert_in_order(&desk.moderator(&both), &["all", "2125  1125", "spring", "1125  125"]);
+    for words in [subtract, &both] {
+        assert_in_order(&desk.refused(words), &["no score of 2125", "corrected already"]);
+    }
+    let told = desk.moderator("players correct coins u2 --subtract 5 --season all --from 1125");
+    assert_in_order(&told, &["1125  1120", "Unchanged by this correction: 125 in spring"]);
+}
+
+#[test]
+fn correction_of_all_time_names_better_score_of_season() {
+    let desk = Desk::start();
+    desk.admin("boards set laps --season summer");
+    desk.admin("submit laps u2 0:08.000");
+    for (change, is_named) in [
+        ("--from 0:08.000 --to 1:20.000", true),
+        ("--from 1:20.000 --to 1:12.350", false),
+        ("--from 1:12.350 --to 0:08.000 --season all --season summer", false),
+        ("--from 0:08.000 --remove --season all", true),
+    ] {
+        let told = desk.moderator(&format!("players correct laps u2 {change}"));
+        assert_eq!(told.contains("1:12.350 in spring, which is better"), is_named, "{told}");
+    }
 }
 
 #[test]
@@ -192,7 +229,7 @@ fn change_with_if_match_fails_once_facts_have_changed() {
         let profile = desk.json("players show u1");
         let words = format!("players {change} --if-match {}", profile[tag].as_str().unwrap());
         desk.moderator(&words);
-        assert!(desk.refused(&words).contains("has changed"), "{change}");
+        assert_in_order(&desk.refused(&words), &["nothing was changed", "players show"]);
     }
     desk.admin("seasons end laps spring");
     let seal = || {

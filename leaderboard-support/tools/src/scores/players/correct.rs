@@ -2,13 +2,14 @@
 
 use clap::{ArgGroup, Args};
 use http::Method;
+use leaderboard_app_state::rules::{Operator, Order};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::change::send;
 use super::profile::{Profile, ProfileScore, player_path};
 use crate::client::Client;
-use crate::exit::{FAILED, Failure};
+use crate::exit::{BAD_USAGE, FAILED, Failure};
 use crate::output::escape::sanitize;
 use crate::output::table::format_table;
 use crate::output::{Output, print_json, print_line, print_progress};
@@ -20,19 +21,21 @@ use crate::scores::score_input::ScoreInput;
 use crate::scores::style::ScoreStyle;
 
 pub(super) const USAGE: &str = "\
-leaderboard players correct [OPTIONS] <BOARD> <PLAYER>
+leaderboard players correct [OPTIONS] <BOARD> <PLAYER> --from <SCORE>
            <--to <SCORE>|--remove|--subtract <POINTS>>";
 
 pub(super) const HELP: &str = "\
-All rankings change, or none. The rows lose their metadata. The player may be banned or
-hidden, and stays so. If standard input is a terminal, the command shows the old and new
-scores, and asks. It fails if they have changed meanwhile, except that --subtract keeps
-the points that the player has earned since.
+All rankings change, or none. Each must show the score in --from, so a repeated
+command is refused. The rows lose their metadata. The player may be banned or
+hidden, and stays so. If standard input is a terminal, the command shows the old
+and new scores, and asks. It fails if they change meanwhile, except that
+--subtract keeps new points.
 
 Examples:
   leaderboard players correct race alice --from 0:09.001 --to 1:12.000
   leaderboard players correct race alice --from 0:09.001 --remove --season week
-  leaderboard players correct coins dee --subtract 900 --season all --season day";
+  leaderboard players correct coins dee --subtract 900 \\
+    --season all --from 1250 --season day --from 940";
 
 #[derive(Clone, Debug, Args)]
 #[command(group(ArgGroup::new("change").required(true).args(["to", "remove", "subtract"])))]
@@ -43,21 +46,16 @@ pub(super) struct CorrectArgs {
     /// Id of the player
     #[arg(value_name = "PLAYER", value_parser = parse_name)]
     pub(super) player: String,
-    /// The false score, as the rankings show it
-    #[arg(
-        long,
-        value_name = "SCORE",
-        allow_hyphen_values = true,
-        required_unless_present = "subtract"
-    )]
-    from: Option<ScoreInput>,
+    /// The false score or total, as the rankings show it. Give it once, or once for each --season
+    #[arg(long, value_name = "SCORE", allow_hyphen_values = true, required = true)]
+    from: Vec<ScoreInput>,
     /// Replace it by this score
     #[arg(long, value_name = "SCORE", allow_hyphen_values = true)]
     to: Option<ScoreInput>,
     /// Remove the rows, so that the player's next score counts
     #[arg(long)]
     remove: bool,
-    /// On a board that sums, subtract these false points in each --season
+    /// On a board that sums, subtract these false points, more than 0, in each --season
     #[arg(long, value_name = "POINTS", allow_hyphen_values = true, requires = "season")]
     subtract: Option<ScoreInput>,
     /// A ranking to correct: all (for all time), day, week, month, current, previous, or a season's
@@ -100,6 +98,62 @@ impl Change {
     }
 }
 
+#[derive(Clone, Copy, Deserialize)]
+struct Rules {
+    operator: Operator,
+    order: Order,
+}
+
+impl Rules {
+    /// The factor that makes a better score the higher one, if the board keeps the better score.
+    const fn sign(self) -> Option<i64> {
+        match (self.operator, self.order) {
+            (Operator::Max, _) | (Operator::Best, Order::Desc) => Some(1),
+            (Operator::Min, _) | (Operator::Best, Order::Asc) => Some(-1),
+            (Operator::Latest | Operator::Sum | Operator::First, _) => None,
+        }
+    }
+}
+
+/// The player's rows on the board.
+struct Rows {
+    chosen: Vec<ProfileScore>,
+    others: Vec<ProfileScore>,
+}
+
+impl Rows {
+    /// The best score of a season that stays, if all time would then lack it.
+    fn better(&self, change: Change, rules: Rules) -> Option<&ProfileScore> {
+        let (sign, all_time) = (rules.sign()?, self.chosen.iter().find(|it| it.season == "all")?);
+        let others = self.others.iter().filter(|it| it.score != all_time.score);
+        let best = others.max_by_key(|it| sign * it.score)?;
+        change
+            .preview(all_time)
+            .score
+            .is_none_or(|new| sign * best.score > sign * new)
+            .then_some(best)
+    }
+
+    /// Names the rows that stay although they may have the false score, and a better score.
+    fn print_notes(&self, change: Change, rules: Rules, style: ScoreStyle) {
+        let label =
+            |it: &ProfileScore| sanitize(&format!("{} in {}", style.format(it.score), it.season));
+        let suspects = self.others.iter().filter(|it| match rules.operator {
+            Operator::Sum => !it.is_sealed(),
+            _ => self.chosen.iter().any(|wrong| wrong.score == it.score),
+        });
+        let suspects = Vec::from_iter(suspects.map(label));
+        if !suspects.is_empty() {
+            print_progress(&format!("Unchanged by this correction: {}", suspects.join(", ")));
+        }
+        if let Some(best) = self.better(change, rules).map(label) {
+            print_progress(&format!(
+                "warning: the player has {best}, which is better than what this leaves in all time"
+            ));
+        }
+    }
+}
+
 #[derive(Deserialize)]
 struct Corrected {
     rankings: Vec<CorrectedRow>,
@@ -123,22 +177,20 @@ fn changes_table(rows: Vec<CorrectedRow>, style: ScoreStyle) -> String {
 impl CorrectArgs {
     pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Failure> {
         let Self { board, player, .. } = self;
-        let style = ScoreStyle::try_fetch(client, board).await?;
-        let resolve = |score: Option<&ScoreInput>| score.map(|it| it.resolve(style)).transpose();
-        let change = match (resolve(self.to.as_ref())?, resolve(self.subtract.as_ref())?) {
-            (Some(score), _) => Change::Replace(score),
-            (None, Some(points)) => Change::Subtract(points),
-            (None, None) => Change::Remove,
-        };
-        let rows = self.choose_rows(client, resolve(self.from.as_ref())?, style).await?;
-        if !self.yes && is_interactive() {
-            print_progress(&changes_table(
-                rows.iter().map(|it| change.preview(it)).collect(),
-                style,
-            ));
+        let answer = client.request(&Method::GET, &board_path(board), None, None).await?;
+        let (style, rules) =
+            (from_json::<ScoreStyle>(answer.clone())?, from_json::<Rules>(answer)?);
+        let change = self.change(rules, style)?;
+        let rows = self.choose_rows(client, style).await?;
+        let asks = !self.yes && is_interactive();
+        if asks {
+            let changes = rows.chosen.iter().map(|it| change.preview(it));
+            print_progress(&changes_table(changes.collect(), style));
+            rows.print_notes(change, rules, style);
             ask_to_type(player, "Type the player's id to go on:")?;
         }
-        let body = json!({ "rankings": Vec::from_iter(rows.iter().map(|it| change.to_json(it))) });
+        let rankings = Vec::from_iter(rows.chosen.iter().map(|it| change.to_json(it)));
+        let body = json!({ "rankings": rankings });
         let path = format!("{}/players/-/corrections?{}", board_path(board), player_query(player));
         let answer = send(client, Method::POST, &path, Some(body), player).await?;
         match output {
@@ -147,36 +199,66 @@ impl CorrectArgs {
                 print_line(&changes_table(from_json::<Corrected>(answer)?.rankings, style));
             }
         }
+        if !asks {
+            rows.print_notes(change, rules, style);
+        }
         Ok(())
     }
 
-    /// The player's rows in the named rankings, or else in all that show the false score.
-    async fn choose_rows(
-        &self,
-        client: &Client,
-        false_score: Option<i64>,
-        style: ScoreStyle,
-    ) -> Result<Vec<ProfileScore>, Failure> {
+    fn change(&self, rules: Rules, style: ScoreStyle) -> Result<Change, Failure> {
+        let resolve = |score: Option<&ScoreInput>| score.map(|it| it.resolve(style)).transpose();
+        match (resolve(self.to.as_ref())?, resolve(self.subtract.as_ref())?) {
+            (Some(score), _) => Ok(Change::Replace(score)),
+            (None, None) => Ok(Change::Remove),
+            (None, Some(_)) if rules.operator != Operator::Sum => {
+                Err(bad_usage("--subtract needs a board that sums: give --to or --remove"))
+            }
+            (None, Some(..=0)) => {
+                Err(bad_usage("--subtract needs more than 0 points: raise a total with --to"))
+            }
+            (None, Some(points)) => Ok(Change::Subtract(points)),
+        }
+    }
+
+    /// Chooses the named rankings, or else all unsealed ones that show the false score.
+    async fn choose_rows(&self, client: &Client, style: ScoreStyle) -> Result<Rows, Failure> {
         let Self { board, player, .. } = self;
+        if self.from.len() != 1 && self.from.len() != self.season.len() {
+            return Err(bad_usage("give --from once, or once for each --season"));
+        }
+        let from = self.from.iter().map(|it| it.resolve(style)).collect::<Result<Vec<_>, _>>()?;
         let mut named = Vec::new();
-        for season in &self.season {
-            named.push(resolve_season(client, board, season).await?);
+        for (season, score) in self.season.iter().zip(from.iter().cycle()) {
+            named.push((resolve_season(client, board, season).await?, *score));
         }
         let answer = fetch_all_pages(client, &player_path(player), "scores").await?;
-        let mut rows = from_raw_json::<Profile>(&answer)?.scores;
-        rows.retain(|it| {
-            let is_chosen =
-                if named.is_empty() { !it.is_sealed() } else { named.contains(&it.season) };
-            it.is_on(board) && is_chosen && false_score.is_none_or(|score| score == it.score)
-        });
-        let place = match named.iter().find(|season| rows.iter().all(|it| it.season != **season)) {
-            Some(season) => format!("in the ranking {season}"),
-            None if rows.is_empty() => "in an unsealed ranking".to_owned(),
-            None => return Ok(rows),
+        let rows = from_raw_json::<Profile>(&answer)?.scores.into_iter();
+        let shows = |row: &ProfileScore, (season, score): &(String, i64)| {
+            row.season == *season && row.score == *score
         };
-        let score = false_score.map(|it| format!(" of {}", style.format(it))).unwrap_or_default();
-        let message = sanitize(&format!("{player} has no score{score} {place} of {board}"));
-        let message = format!("{message}, so nothing has changed. `players show` lists the scores");
+        let (chosen, others): (Vec<ProfileScore>, _) =
+            rows.filter(|it| it.is_on(board)).partition(|row| {
+                if named.is_empty() {
+                    !row.is_sealed() && from.contains(&row.score)
+                } else {
+                    named.iter().any(|it| shows(row, it))
+                }
+            });
+        let (place, score) = match named.iter().find(|it| !chosen.iter().any(|row| shows(row, it)))
+        {
+            Some((season, score)) => (format!("the ranking {season}"), *score),
+            None if chosen.is_empty() => ("an unsealed ranking".to_owned(), from[0]),
+            None => return Ok(Rows { chosen, others }),
+        };
+        let message = sanitize(&format!(
+            "{player} has no score of {} in {place} of {board}, so nothing has changed. It may \
+             have been corrected already: `players show` lists the scores",
+            style.format(score)
+        ));
         Err(Failure { exit_code: FAILED, message })
     }
+}
+
+fn bad_usage(message: &str) -> Failure {
+    Failure { exit_code: BAD_USAGE, message: message.to_owned() }
 }
