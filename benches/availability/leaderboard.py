@@ -76,7 +76,7 @@ class Leaderboard(Cluster):
 
     def _start_balancer(self) -> None:
         nodes = ",".join(map(endpoint, self.nodes))
-        options = {"listen": endpoint(FRONT), "nodes": nodes}
+        options: dict[str, object] = {"listen": endpoint(FRONT), "nodes": nodes}
         self.spawn(FRONT, [self.system.program, "balancer", "--no-api-keys"], options)
 
 

@@ -111,7 +111,7 @@ fn stored_data_trials() -> Vec<Trial> {
             Box::pin(released::directories_open_whole(cluster, "0.1.1"))
         }),
         trial("release_0_1_1_directories_take_writes_with_a_voter_down", |cluster, _| {
-            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.1", 9))
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.1", 10))
         }),
         trial("release_0_1_1_backup_restores_whole", |cluster, _| {
             Box::pin(released::backup_restores_whole(cluster, "0.1.1"))
@@ -120,7 +120,7 @@ fn stored_data_trials() -> Vec<Trial> {
             Box::pin(released::directories_open_whole(cluster, "0.1.2"))
         }),
         trial("release_0_1_2_directories_take_writes_with_a_voter_down", |cluster, _| {
-            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.2", 9))
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.2", 10))
         }),
         trial("release_0_1_2_backup_restores_whole", |cluster, _| {
             Box::pin(released::backup_restores_whole(cluster, "0.1.2"))
