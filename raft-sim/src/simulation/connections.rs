@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::transport::{Admission, AdmissionError, Contact, Contacts};
 use raft_core::{
-    DirectoryId, Entry, Event, GroupId, Instant, Membership, NodeId, Payload, RoleKind,
+    DirectoryId, Entry, Event, GroupId, Instant, LogPosition, Membership, NodeId, Payload, RoleKind,
 };
 
 use super::{SimEvent, Simulation};
@@ -311,7 +311,10 @@ impl<W: Workload> Simulation<W> {
                 && self.is_running(other)
                 && !self.is_partitioned(other, id)
         };
-        let waits = door.is_founder() && !members.nodes().all(|it| it == id || is_present(it));
+        // Admission takes a log for empty until something is committed.
+        let is_empty =
+            door.is_founder() && self.cluster.node(id).status().last == LogPosition::ZERO;
+        let waits = is_empty && !members.nodes().all(|it| it == id || is_present(it));
         let from = if waits { Instant::FAR_FUTURE } else { Instant::default() };
         self.cluster.campaign_from(id, from);
     }
