@@ -272,13 +272,20 @@ test("page_find_takes_any_spelling_and_tells_of_outage", async (t) => {
   const page = await openBoard(t, "names", { operator: "sum" }, [...others, ...named]);
   await admin.setDisplayName("u2", "Maximilian");
   await page.locator("#rows > [data-player=alice]").waitFor();
-  for (const [name, player] of [["ALICE", "alice"], ["дмитрий", "Дмитрий"], ["max", "Max"], ["maxi", "u2"], ["ali", "alice"]]) {
+  const isFound = (player) => page.locator(`#found[data-player='${player}'][data-rank]`).waitFor();
+  for (const [name, player] of [["ALICE", "alice"], ["дмитрий", "Дмитрий"], ["max", "Max"]]) {
     await find(page, name);
-    await page.locator(`#found[data-player='${player}'][data-rank]`).waitFor();
+    await isFound(player);
+  }
+  // A part of a name may mean somebody else, so the visitor chooses.
+  for (const [part, player] of [["maxi", "u2"], ["ali", "alice"]]) {
+    await find(page, part);
+    await page.locator(`#match-list > [data-player=${player}] button`).click();
+    await isFound(player);
   }
   await page.getByText("top 2%").waitFor();
   await page.route("**/around?*", problem(503, "no_leader"));
-  await find(page, "maxi");
+  await find(page, "maximilian");
   await page.getByText("Maximilian cannot be looked up.").first().waitFor();
   assert.equal(await page.locator("#spread-words").textContent(), "");
   await endFaults(page);
@@ -318,7 +325,7 @@ test("page_of_times_refuses_negative_time_and_shows_no_rows_of_deleted_board", a
   const page = await openBoard(t, "laps", { order: "asc", format: "time" }, [{ player: "ann", score: 61 }]);
   await page.getByLabel("Time", { exact: true }).waitFor();
   await add(page, "bob", "-5");
-  await page.getByText("A time cannot be negative.").waitFor();
+  await page.getByText("A time must be more than zero.").waitFor();
   await admin.deleteBoard("laps");
   await sees(page, "The board was deleted");
   await page.evaluate(() => new MutationObserver(() => (window.hasFlashed ||= !document.querySelector("#rows").hidden))
