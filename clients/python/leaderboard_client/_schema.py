@@ -132,6 +132,7 @@ ErrorCode = Literal[
     "unknown_season",
     "unsupported_media_type",
     "would_lose_quorum",
+    "wrong_cluster",
     "wrong_type",
 ]
 Consistency = Literal["linearizable", "leader", "session", "stale"]
