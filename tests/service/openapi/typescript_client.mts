@@ -52,7 +52,7 @@ test("board_with_every_rule_takes_scores_and_is_read", async () => {
   assert.deepEqual(rows, [{ rank: 1, ...body, time_ms: rows[0].time_ms }]);
 
   const imported = client.POST("/v1/boards/{board}/import", {
-    params: { path, query: { add: true } },
+    params: { path, query: { add: true, scale: "1" } },
     body: "player,score\nbob,70000\n",
     bodySerializer: (file) => file,
     headers: { "Content-Type": "text/csv" },

@@ -156,7 +156,7 @@ impl Drill<'_> {
         member.is_enabled.set(false);
         member.machine.power_off();
         stranger.machine.move_to(member.home.get());
-        self.expect_status(&[Rc::clone(leader)], "(refused: ").await?;
+        self.expect_status(&[Rc::clone(leader)], "a handshake is refused").await?;
         stranger.machine.move_to(stranger.home.get());
         stranger.is_foreign.set(true);
         stranger.is_empty.set(true); // So it never boots again.
