@@ -68,6 +68,12 @@ def without_points(value):
     return value
 
 
+def with_one_change(ranking: dict[str, object]) -> dict[str, object]:
+    """Each ranking of a correction has exactly one of `score`, `subtract` and `remove`."""
+    change = next(({name: ranking[name]} for name in ("score", "subtract") if name in ranking), {"remove": True})
+    return {name: ranking[name] for name in ("season", "etag") if name in ranking} | change
+
+
 @schemathesis.hook
 def before_call(ctx, case, kwargs):
     """Corrects parameters that are valid alone, but not in combination."""
@@ -92,6 +98,13 @@ def before_call(ctx, case, kwargs):
         if "season" in fields:
             # These exclude each other.
             fields.pop("all_time_only", None)
+    if "rankings" in body:
+        # A correction names each season once.
+        body["rankings"] = list({it["season"]: with_one_change(it) for it in body["rankings"]}.values())
+    if str(query.get("changes")).lower() == "true":
+        # Only a dry run compares, and it lists the refused rows.
+        query["dry_run"] = "true"
+        query.pop("strict", None)
     if body.get("step", "begin") != "begin":
         # The later steps of a restore name its beginning.
         body.setdefault("id", 1)
