@@ -391,7 +391,11 @@ async fn race_shows_times_display_names_and_sealed_season(
     page.wait_for("#add[hidden]").await?;
     page.wait_for("#import-offer[hidden]").await?;
     page.check_screen_sizes("sealed").await?;
+    import_laps(page, cluster).await
+}
 
+/// A file of times is read at once, and plain digits get a question.
+async fn import_laps(page: &Page, cluster: &Cluster) -> Result<()> {
     page.open(&format!("{}?board=race", cluster.url())).await?;
     let file = tempfile::Builder::new().suffix(".csv").tempfile()?;
     std::fs::write(file.path(), "name,time\nada,1:23.456\n")?;

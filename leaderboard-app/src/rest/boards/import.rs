@@ -113,7 +113,7 @@ struct Imported {
 }
 
 impl Imported {
-    fn new(counted: usize, refused: RefusedRows, survey: Survey) -> Self {
+    fn new(counted: usize, refused: RefusedRows, survey: &Survey) -> Self {
         Self {
             counted,
             unchanged: None,
@@ -152,14 +152,14 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         let ranking = (&board, season.as_deref());
         let (changes, refused) =
             changes::compare(&api, writing.deadline, ranking, &rows, unreadable).await?;
-        let imported = Imported::new(rows.len() - refused.count, bad.merge(refused), survey);
+        let imported = Imported::new(rows.len() - refused.count, bad.merge(refused), &survey);
         return Ok(json_response(&Imported { changes: Some(changes), ..imported }));
     }
     bad.check(rows.len(), is_strict)?;
     if is_dry_run {
         let first =
             rows.chunks(PREVIEW_ROWS).take(1).flatten().map(|it| (it.player, it.score.get()));
-        let imported = Imported::new(rows.len(), bad, survey);
+        let imported = Imported::new(rows.len(), bad, &survey);
         return Ok(json_response(&Imported { preview: Some(first.collect()), ..imported }));
     }
     let has_key = request::idempotency_key(&head.headers)?.is_some();
@@ -169,7 +169,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let refused = bad.merge(refused);
     let checked = refused.check(counted, is_strict);
     let imported =
-        Imported { unchanged: Some(unchanged), ..Imported::new(counted, refused, survey) };
+        Imported { unchanged: Some(unchanged), ..Imported::new(counted, refused, &survey) };
     let Some(last) = last else {
         return Ok(mark_idempotency_unrecorded(json_response(&imported)));
     };
@@ -579,7 +579,7 @@ mod tests {
     fn result_with_namesakes_names_the_parameter_that_tells_them_apart() {
         let (_, bad, survey) =
             parse_rows(b"player,bib,score\na,7,9\na,8,5", Options::default()).unwrap();
-        let notice = Imported::new(2, bad, survey).namesakes.unwrap();
+        let notice = Imported::new(2, bad, &survey).namesakes.unwrap();
         assert!(notice.contains(r#"player_column="player+bib" gives 2 players"#), "{notice}");
     }
 
