@@ -11,7 +11,7 @@ pub(crate) const ALL_TIME: &str = "all";
 /// The most rankings in one correction. A score counts in five at most.
 pub const RANKINGS_MAX: usize = 20;
 
-/// What a correction does to a row.
+/// The effect of a correction on a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowChange {
     /// The row goes, so that the player's next score counts.

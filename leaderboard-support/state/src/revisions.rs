@@ -17,10 +17,10 @@ use crate::encoding::digest::Digest;
 /// The memory of a used slot.
 const SLOT_BYTES: usize = 20;
 
-/// What staff have changed.
+/// The subject of a change by staff.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Topic<'a> {
-    /// Who has this id.
+    /// The owner of this id.
     Id(&'a str),
     /// Scores of one player or of all, on one board or on all.
     Scores { board: Option<&'a str>, player: Option<&'a str> },

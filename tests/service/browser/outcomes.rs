@@ -1,4 +1,4 @@
-//! What the support page says about a change that meets a seal, a ban or a full ranking.
+//! The support page's messages about a change that meets a seal, a ban or a full ranking.
 
 use serde_json::json;
 use service_tests::Result;

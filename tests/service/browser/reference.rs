@@ -88,7 +88,7 @@ async fn run_quick_start(page: &Page, cluster: &Cluster) -> Result<()> {
     page.check_screen_sizes("quick-start").await
 }
 
-/// What the button of this example gives to the clipboard.
+/// The text that the button of this example gives to the clipboard.
 async fn copy(page: &Page, example: &str) -> Result<String> {
     // A test must leave the real clipboard alone.
     page.evaluate("(navigator.clipboard.writeText = (text) => { window.copied = text; }, 0)")

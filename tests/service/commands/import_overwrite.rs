@@ -50,7 +50,7 @@ impl Site {
         path.to_str().unwrap().to_owned()
     }
 
-    /// What the command has printed, with single spaces. With two endpoints, a write first probes the cluster.
+    /// The command's output, with single spaces. With two endpoints, a write first probes the cluster.
     #[track_caller]
     fn run(&self, key: &str, words: &str, exit_code: i32) -> String {
         let endpoints = [self.at.clone(), self.at.clone()];

@@ -1,4 +1,4 @@
-//! What a file would change in one ranking, if it were added and if it overwrote the scores.
+//! The changes that a file would make in one ranking, if it were added and if it overwrote the scores.
 
 use std::collections::BTreeMap;
 
