@@ -129,7 +129,7 @@ export function start(changed) {
     arrive();
     // The pager is below the rows, and the new rows begin at the top.
     if ($("pager").contains(document.activeElement)) $("ranking").focus({ preventScroll: true });
-    if ($("ranking").getBoundingClientRect().top < 0) $("ranking").scrollIntoView({ behavior: "instant" });
+    if ($("ranking").getBoundingClientRect().top < 0) $("ranking").scrollIntoView();
   };
   arrive = () => {
     choosing = false;

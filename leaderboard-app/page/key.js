@@ -74,8 +74,7 @@ export function missed(code) {
 export function askFor(code) {
   if (!wouldHelp(code)) return;
   $("key").focus({ preventScroll: true });
-  // Unlike the focus, this also ends a smooth scroll that leads away from the form.
-  $("key-form").scrollIntoView({ behavior: "instant", block: "center" });
+  $("key-form").scrollIntoView({ block: "center" });
 }
 
 /** Drops the key, and with a reload all that was read with it. */

@@ -160,11 +160,8 @@ async fn kill_without_key_asks_for_it_and_link_signs_in(page: &Page, url: &str) 
     page.open(&format!("{url}cluster")).await?;
     page.activate(kill).await?;
     page.wait_for("#key:focus").await?;
-    let comes_into_view = "new Promise(function look(done) {
-        if (document.getElementById('key').getBoundingClientRect().top >= 0) done();
-        else setTimeout(look, 50, done);
-    })";
-    page.evaluate(comes_into_view).await?;
+    let is_in_view = "document.getElementById('key').getBoundingClientRect().top >= 0";
+    assert_eq!(page.evaluate(is_in_view).await?, json!(true));
     page.wait_for_text_containing("#key-help", "leaderboard key show").await?;
     page.check_screen_sizes("asks-for-key").await?;
 

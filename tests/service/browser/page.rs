@@ -280,7 +280,7 @@ impl Page {
     /// Waits for an element and clicks it.
     pub(crate) async fn click(&self, css: &str) -> Result<()> {
         self.with_element(css, async |element| {
-            // With smooth scrolling the click would go to the element's old place.
+            // While the page scrolls to a row, the click would go to the element's old place.
             element.scroll_into_view().await?;
             element.click().await
         })
