@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-from collections import defaultdict
 from dataclasses import dataclass
 from typing import Any
 
@@ -26,21 +25,24 @@ class Answer:
         return None if self.is_ok else str(self.body.get("code", self.status))
 
 
-class Client:
-    def __init__(self, source: str = OBSERVER) -> None:
-        self._source = source
-        self._idle: dict[int, list[Connection]] = defaultdict(list)
+class Pool:
+    """The connections to one server."""
 
-    async def ask(self, machine: int, path: str, body: object = None, seconds: float = PATIENCE) -> Answer:
-        """With a body, the method is POST."""
+    def __init__(self, host: str, port: int, source: str) -> None:
+        self._host = host
+        self._port = port
+        self._source = source
+        self._idle: list[Connection] = []
+
+    async def ask(self, method: str, path: str, body: object = None, seconds: float = PATIENCE) -> Answer:
         writer = None
         try:
             async with asyncio.timeout(seconds):
-                reader, writer = await self._connect(machine)
-                writer.write(request(machine, path, body))
+                reader, writer = await self._connect()
+                writer.write(self._request(method, path, body))
                 answer, stays_open = await read_answer(reader)
                 if stays_open:
-                    self._idle[machine].append((reader, writer))
+                    self._idle.append((reader, writer))
                     writer = None
                 return answer
         except (OSError, EOFError, ValueError) as error:
@@ -50,25 +52,40 @@ class Client:
                 writer.transport.abort()
 
     def close(self) -> None:
-        for idle in self._idle.values():
-            while idle:
-                idle.pop()[1].close()
+        while self._idle:
+            self._idle.pop()[1].close()
 
-    async def _connect(self, machine: int) -> Connection:
-        while self._idle[machine]:
-            reader, writer = self._idle[machine].pop()
+    async def _connect(self) -> Connection:
+        while self._idle:
+            reader, writer = self._idle.pop()
             if not reader.at_eof() and not reader.exception():
                 return reader, writer
             writer.close()
-        return await asyncio.open_connection(ip(machine), HTTP_PORT, local_addr=(self._source, 0))
+        return await asyncio.open_connection(self._host, self._port, local_addr=(self._source, 0))
+
+    def _request(self, method: str, path: str, body: object) -> bytes:
+        text = "" if body is None else json.dumps(body)
+        return (
+            f"{method} {path} HTTP/1.1\r\nHost: {self._host}:{self._port}\r\n"
+            f"Content-Type: application/json\r\nContent-Length: {len(text)}\r\n\r\n{text}"
+        ).encode()
 
 
-def request(machine: int, path: str, body: object) -> bytes:
-    method, text = ("GET", "") if body is None else ("POST", json.dumps(body))
-    return (
-        f"{method} {path} HTTP/1.1\r\nHost: {ip(machine)}:{HTTP_PORT}\r\n"
-        f"Content-Type: application/json\r\nContent-Length: {len(text)}\r\n\r\n{text}"
-    ).encode()
+class Client:
+    """A pool for each machine of the network."""
+
+    def __init__(self, source: str = OBSERVER) -> None:
+        self._source = source
+        self._pools: dict[int, Pool] = {}
+
+    async def ask(self, machine: int, path: str, body: object = None, seconds: float = PATIENCE) -> Answer:
+        """With a body, the method is POST."""
+        pool = self._pools.setdefault(machine, Pool(ip(machine), HTTP_PORT, self._source))
+        return await pool.ask("GET" if body is None else "POST", path, body, seconds)
+
+    def close(self) -> None:
+        for pool in self._pools.values():
+            pool.close()
 
 
 async def read_answer(reader: asyncio.StreamReader) -> tuple[Answer, bool]:

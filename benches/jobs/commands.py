@@ -5,13 +5,14 @@ import random
 import resource
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from subprocess import PIPE
 
 from availability import CannotRun
 
-from .job import Job, Side, Time
+from .api import call
+from .job import Job, Side, Time, timed
 from .servers import BOARD, Cluster, Valkey
 
 LONG_PASSES = 3
@@ -60,11 +61,29 @@ class Commands:
             ),
         ]
 
-    def restart(self) -> Job:
+    def restarts(self) -> Iterator[Job]:
+        """Must run before any job that takes a snapshot. The replicas of Valkey take one when they come back."""
+        yield self._restart("restart of all nodes after a kill, from the import's log", passes=1)
+        self._valkey.wait_for_replicas()
+        self._valkey.rewrite_logs()
+        self._ours("snapshot")
+        yield self._restart("the same, from a snapshot", passes=LONG_PASSES)
+        self._valkey.wait_for_replicas()
+
+    def snapshot(self) -> Job:
+        def ours() -> Time:
+            # A node that has a snapshot of its state takes no other.
+            call(self._cluster.node_ports[0], "POST", f"/add_vote?player={self._players[0]}")
+            return timed(lambda: call(self._cluster.node_ports[0], "POST", "/v1/snapshots"))
+
+        return pair("a snapshot at one idle node", ours, lambda: timed(self._valkey.save), passes=5)
+
+    def _restart(self, words: str, passes: int) -> Job:
         return pair(
-            "restart of all nodes after a kill",
+            words,
             lambda: timed(self._cluster.restart_nodes),
             lambda: timed(lambda: self._valkey.restart(len(self._players))),
+            passes,
         )
 
     def _write_scores(self) -> None:
@@ -101,12 +120,6 @@ class Commands:
 
 def pair(words: str, ours: Callable[[], Time], valkey: Callable[[], Time], passes: int = LONG_PASSES) -> Job:
     return Job(words, {Side.OURS: ours, Side.VALKEY: valkey}, passes)
-
-
-def timed(work: Callable[[], None]) -> Time:
-    start = time.perf_counter()
-    work()
-    return Time(time.perf_counter() - start)
 
 
 def children_seconds() -> float:

@@ -1,5 +1,6 @@
 """What a job is, and how it is measured."""
 
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum, auto
@@ -29,3 +30,9 @@ class Job:
 def measure(job: Job, passes_max: int) -> list[dict[Side, Time]]:
     """The sides take turns, so that a slow moment of the machine meets them all."""
     return [{side: run() for side, run in job.sides.items()} for _ in range(min(job.passes, passes_max))]
+
+
+def timed(work: Callable[[], None]) -> Time:
+    start = time.perf_counter()
+    work()
+    return Time(time.perf_counter() - start)

@@ -24,9 +24,10 @@ PORTS = 10
 
 
 class Processes:
-    def __init__(self, directory: Path, commands: dict[str, list[str]]) -> None:
+    def __init__(self, directory: Path, commands: dict[str, list[str]], environment: dict[str, str]) -> None:
         self._directory = directory
         self._commands = commands
+        self._environment = environment
         self._running: dict[str, subprocess.Popen[bytes]] = {}
 
     def start(self) -> None:
@@ -35,7 +36,13 @@ class Processes:
             home.mkdir(exist_ok=True)
             with open(home / "log", "wb") as log:
                 self._running[name] = subprocess.Popen(
-                    command, cwd=home, env={}, stdin=DEVNULL, stdout=log, stderr=log, start_new_session=True
+                    command,
+                    cwd=home,
+                    env=self._environment,
+                    stdin=DEVNULL,
+                    stdout=log,
+                    stderr=log,
+                    start_new_session=True,
                 )
 
     def kill(self) -> None:
@@ -45,6 +52,11 @@ class Processes:
                 os.killpg(process.pid, signal.SIGKILL)
         while self._running:
             self._running.popitem()[1].wait()
+
+    def resident_bytes(self) -> int:
+        """Of the largest process, without the files that it maps."""
+        pages = [Path(f"/proc/{it.pid}/statm").read_text().split() for it in self._running.values()]
+        return max(int(resident) - int(shared) for _, resident, shared, *_ in pages) * os.sysconf("SC_PAGE_SIZE")
 
     def wait_until(self, is_ready: Callable[[], bool]) -> None:
         deadline = time.monotonic() + PATIENCE_SECONDS
@@ -60,8 +72,10 @@ class Processes:
 class Cluster:
     """Three nodes and a balancer."""
 
-    def __init__(self, program: str, directory: Path, first_port: int) -> None:
+    def __init__(self, program: str, directory: Path, first_port: int, node_environment: dict[str, str]) -> None:
         self.program = program
+        self.port = first_port
+        self.node_ports = [first_port + node for node in NODES]
         self.endpoint = f"{HOST}:{first_port}"
         http = {node: f"{HOST}:{first_port + node}" for node in NODES}
         raft = {node: f"{HOST}:{first_port + RAFT + node}" for node in NODES}
@@ -71,8 +85,8 @@ class Cluster:
         balancer = [program, "balancer", "--no-api-keys", f"--listen={self.endpoint}"]
         balancer.append(f"--nodes={','.join(http.values())}")
         self._node_endpoints = list(http.values())
-        self._nodes = Processes(directory, nodes)
-        self._balancer = Processes(directory, {"balancer": balancer})
+        self._nodes = Processes(directory, nodes, node_environment)
+        self._balancer = Processes(directory, {"balancer": balancer}, {})
 
     def start(self) -> None:
         self._start_nodes()
@@ -82,6 +96,9 @@ class Cluster:
     def restart_nodes(self) -> None:
         self._nodes.kill()
         self._start_nodes()
+
+    def node_bytes(self) -> int:
+        return self._nodes.resident_bytes()
 
     def close(self) -> None:
         self._balancer.kill()
@@ -93,28 +110,39 @@ class Cluster:
 
 
 class Valkey:
-    """A primary and two replicas that sync every write."""
+    """A primary and two replicas that sync every write, and rewrite their logs only when they are told to."""
 
     def __init__(self, server: str, cli: str, directory: Path, first_port: int) -> None:
         self._cli = cli
         self._ports = [first_port + offset for offset in VALKEYS]
         self.port = self._ports[0]
         common = [server, "--bind", HOST, "--save", "", "--appendonly", "yes", "--appendfsync", "always"]
-        common += ["--repl-diskless-sync-delay", "0"]
+        common += ["--repl-diskless-sync-delay", "0", "--auto-aof-rewrite-percentage", "0"]
         commands = {}
         for port in self._ports:
             role = [] if port == self.port else ["--replicaof", HOST, str(self.port)]
             commands[f"valkey-{port}"] = [*common, "--port", str(port), *role]
-        self._processes = Processes(directory, commands)
+        self._processes = Processes(directory, commands, {})
 
     def start(self) -> None:
         self._processes.start()
+        self.wait_for_replicas()
+
+    def wait_for_replicas(self) -> None:
         self._processes.wait_until(lambda: self._ask(self.port, "info", "replication").count("state=online") == 2)
 
     def restart(self, players: int) -> None:
         self._processes.kill()
         self._processes.start()
         self.wait_for(players)
+
+    def save(self) -> None:
+        """The primary writes a snapshot."""
+        self._in_background(self.port, "bgsave")
+
+    def rewrite_logs(self) -> None:
+        for port in self._ports:
+            self._in_background(port, "bgrewriteaof")
 
     def close(self) -> None:
         self._processes.kill()
@@ -125,6 +153,15 @@ class Valkey:
 
     def command(self, *arguments: str, port: int | None = None) -> list[str]:
         return [self._cli, "-e", "-h", HOST, "-p", str(port or self.port), *arguments]
+
+    def _in_background(self, port: int, command: str) -> None:
+        def is_idle() -> bool:
+            return "_in_progress:1" not in self._ask(port, "info", "persistence")
+
+        self._processes.wait_until(is_idle)
+        if "started" not in (answer := self._ask(port, command)):
+            raise CannotRun(f"Valkey answered `{command}` with: {answer}")
+        self._processes.wait_until(is_idle)
 
     def _ask(self, port: int, *arguments: str) -> str:
         command = self.command(*arguments, port=port)

@@ -3,10 +3,14 @@
 from statistics import median
 
 from .job import Side, Time
+from .stalls import Stall
 
 HEAD = """\
 | job | ms | Valkey, ms | speed | caller's processor, ms | share of the baseline's |
 |---|--:|--:|--:|--:|--:|"""
+STALLS_HEAD = """\
+| during | lasts, ms | writes: p99, ms | longest | reads: p99, ms | longest | memory of a node, MiB |
+|---|--:|--:|--:|--:|--:|--:|"""
 
 
 def line(words: str, passes: list[dict[Side, Time]]) -> str:
@@ -20,6 +24,13 @@ def line(words: str, passes: list[dict[Side, Time]]) -> str:
         ratio(processor_seconds(ours), processor_seconds(baseline)),
     ]
     return f"| {' | '.join(cells)} |"
+
+
+def stall_line(stall: Stall) -> str:
+    cells = [stall.words, milliseconds([stall.seconds])]
+    for latencies in map(sorted, (stall.writes, stall.reads)):
+        cells += [milliseconds([latencies[len(latencies) * 99 // 100]]), milliseconds(latencies[-1:])]
+    return f"| {' | '.join(cells)} | {stall.node_bytes >> 20:,} |"
 
 
 def seconds(times: list[Time]) -> list[float]:

@@ -3,7 +3,8 @@
 from unittest import TestCase
 
 from ..job import Side, Time
-from ..table import line
+from ..stalls import Stall
+from ..table import line, stall_line
 
 
 class LineTest(TestCase):
@@ -16,3 +17,7 @@ class LineTest(TestCase):
 
     def test_job_without_other_sides_has_empty_cells(self) -> None:
         self.assertEqual(line("job", [{Side.OURS: Time(0.001)}]), "| job | 1.00 |  |  |  |  |")
+
+    def test_stall_with_one_slow_write_in_200_shows_it_only_as_longest(self) -> None:
+        stall = Stall("job", 2, writes=[0.5] + [0.002] * 199, reads=[0.001], node_bytes=3 << 20)
+        self.assertEqual(stall_line(stall), "| job | 2,000 | 2.00 | 500 | 1.00 | 1.00 | 3 |")
