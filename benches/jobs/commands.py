@@ -31,6 +31,7 @@ class Commands:
     def load(self) -> Job:
         """Fills both systems, so it runs once, and before all other jobs."""
         self._write_scores()
+        call(self._cluster.port, "PUT", f"/v1/boards/{BOARD}", {"operator": "sum"})
         return pair(
             f"`import` of {len(self._players):,} players",
             lambda: self._ours("import", BOARD, "scores.csv", "--strict"),
@@ -73,7 +74,7 @@ class Commands:
     def snapshot(self) -> Job:
         def ours() -> Time:
             # A node that has a snapshot of its state takes no other.
-            call(self._cluster.node_ports[0], "POST", f"/add_vote?player={self._players[0]}")
+            call(self._cluster.node_ports[0], "POST", "/add_vote", {"player": self._players[0]})
             return timed(lambda: call(self._cluster.node_ports[0], "POST", "/v1/snapshots"))
 
         return pair("a snapshot at one idle node", ours, lambda: timed(self._valkey.save), passes=5)

@@ -14,7 +14,7 @@ from subprocess import DEVNULL
 from availability import CannotRun
 
 HOST = "127.0.0.1"
-BOARD = "default"  # Also the key of Valkey's sorted set.
+BOARD = "game"  # Also the key of Valkey's sorted set.
 PATIENCE_SECONDS = 120
 # The offsets from the first port, which is the balancer's.
 NODES = [1, 2, 3]

@@ -42,12 +42,12 @@ class Bystander:
     async def _during(self, words: str, job: Callable[[], None], linger_seconds: float) -> Stall:
         end = asyncio.Event()
         requests = [Request("POST", f"{BOARD}/scores", {"player": "a", "score": 1}), Request("GET", f"{BOARD}/top")]
-        latencies = asyncio.gather(*(self._send_until(end, request) for request in requests))
+        senders = [asyncio.create_task(self._send_until(end, request)) for request in requests]
         await asyncio.sleep(WARM_UP_SECONDS)
         took = await asyncio.to_thread(timed, job)
         await asyncio.sleep(linger_seconds)
         end.set()
-        writes, reads = await latencies
+        writes, reads = await asyncio.gather(*senders)
         return Stall(words, took.seconds, writes, reads, self._cluster.node_bytes())
 
     async def _send_until(self, end: asyncio.Event, request: Request) -> list[float]:
