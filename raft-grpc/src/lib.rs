@@ -152,6 +152,8 @@ pub use api::rescue::{Backup, RescueError, rescue_backup};
 pub use api::state_access::ReadGuard;
 pub use common::missing_log::MissingLog;
 pub use config::NodeConfig;
+#[doc(hidden)]
+pub use config::byte_size::parse_bytes;
 pub use config::security::{CertificateStatus, PeerSecurity, TlsFiles};
 pub use error::{
     ConfigError, Fatal, NotApplied, ProposeError, ReadError, StartError, TlsError, Unknown,

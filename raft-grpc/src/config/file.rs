@@ -1,15 +1,17 @@
 //! A [`NodeConfig`] as people write it, in a file.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_core::NodeId;
-use serde::de::Error as _;
+use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer};
 
 use crate::config::NodeConfig;
+use crate::config::byte_size::parse_bytes;
 use crate::config::security::PeerSecurity;
 
 impl<'de> Deserialize<'de> for NodeConfig {
@@ -39,15 +41,15 @@ struct Settings {
     lease_clock_drift_ppm: Option<u32>,
     request_timeout: Option<TextDuration>,
     shutdown_grace: Option<TextDuration>,
-    command_bytes_max: Option<u64>,
-    segment_bytes: Option<u64>,
+    command_bytes_max: Option<Size>,
+    segment_bytes: Option<Size>,
     allocate_segments: Option<bool>,
-    snapshot_after_bytes: Option<u64>,
-    snapshot_after_bytes_max: Option<u64>,
-    trailing_bytes_max: Option<u64>,
-    restore_backlog_bytes_max: Option<u64>,
-    log_bytes_max: Option<u64>,
-    snapshot_bytes_per_second_max: Option<u64>,
+    snapshot_after_bytes: Option<Size>,
+    snapshot_after_bytes_max: Option<Size>,
+    trailing_bytes_max: Option<Size>,
+    restore_backlog_bytes_max: Option<Size>,
+    log_bytes_max: Option<Size>,
+    snapshot_bytes_per_second_max: Option<Size>,
     scrub_interval: Option<TextDuration>,
     accept_data_loss: Option<bool>,
     labelled_groups_max: Option<usize>,
@@ -75,21 +77,23 @@ impl Settings {
             lease_clock_drift_ppm: self.lease_clock_drift_ppm.or(base.lease_clock_drift_ppm),
             request_timeout: self.request_timeout.map_or(base.request_timeout, |it| it.0),
             shutdown_grace: self.shutdown_grace.map_or(base.shutdown_grace, |it| it.0),
-            command_bytes_max: self.command_bytes_max.unwrap_or(base.command_bytes_max),
-            segment_bytes: self.segment_bytes.unwrap_or(base.segment_bytes),
+            command_bytes_max: self.command_bytes_max.map_or(base.command_bytes_max, |it| it.0),
+            segment_bytes: self.segment_bytes.map_or(base.segment_bytes, |it| it.0),
             allocate_segments: self.allocate_segments.unwrap_or(base.allocate_segments),
-            snapshot_after_bytes: self.snapshot_after_bytes.unwrap_or(base.snapshot_after_bytes),
+            snapshot_after_bytes: self
+                .snapshot_after_bytes
+                .map_or(base.snapshot_after_bytes, |it| it.0),
             snapshot_after_bytes_max: self
                 .snapshot_after_bytes_max
-                .unwrap_or(base.snapshot_after_bytes_max),
-            trailing_bytes_max: self.trailing_bytes_max.unwrap_or(base.trailing_bytes_max),
+                .map_or(base.snapshot_after_bytes_max, |it| it.0),
+            trailing_bytes_max: self.trailing_bytes_max.map_or(base.trailing_bytes_max, |it| it.0),
             restore_backlog_bytes_max: self
                 .restore_backlog_bytes_max
-                .unwrap_or(base.restore_backlog_bytes_max),
-            log_bytes_max: self.log_bytes_max.unwrap_or(base.log_bytes_max),
+                .map_or(base.restore_backlog_bytes_max, |it| it.0),
+            log_bytes_max: self.log_bytes_max.map_or(base.log_bytes_max, |it| it.0),
             snapshot_bytes_per_second_max: self
                 .snapshot_bytes_per_second_max
-                .unwrap_or(base.snapshot_bytes_per_second_max),
+                .map_or(base.snapshot_bytes_per_second_max, |it| it.0),
             scrub_interval: self.scrub_interval.map_or(base.scrub_interval, |it| it.0),
             accept_data_loss: self.accept_data_loss.unwrap_or(base.accept_data_loss),
             labelled_groups_max: self.labelled_groups_max.unwrap_or(base.labelled_groups_max),
@@ -130,5 +134,36 @@ impl TryFrom<String> for TextDuration {
         };
         let number: u32 = number.parse().map_err(|_| invalid())?;
         Ok(Self(Duration::from_millis(u64::from(number) * unit_millis)))
+    }
+}
+
+/// A number of bytes, or a text with a unit.
+struct Size(u64);
+
+impl<'de> Deserialize<'de> for Size {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_any(SizeVisitor).map(Self)
+    }
+}
+
+struct SizeVisitor;
+
+impl Visitor<'_> for SizeVisitor {
+    type Value = u64;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a whole number of bytes, KiB, MiB or GiB, as in \"64MiB\"")
+    }
+
+    fn visit_u64<E: Error>(self, bytes: u64) -> Result<u64, E> {
+        Ok(bytes)
+    }
+
+    fn visit_i64<E: Error>(self, bytes: i64) -> Result<u64, E> {
+        u64::try_from(bytes).map_err(|_| E::invalid_value(Unexpected::Signed(bytes), &self))
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<u64, E> {
+        parse_bytes(text).ok_or_else(|| E::invalid_value(Unexpected::Str(text), &self))
     }
 }

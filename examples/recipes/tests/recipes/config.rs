@@ -46,6 +46,14 @@ fn duration_with_unit_is_read() {
 }
 
 #[test]
+fn size_with_or_without_unit_is_read() {
+    for (value, bytes) in [("4096", 4096), ("'4096'", 4096), ("'64MiB'", 64 << 20)] {
+        let config = read_with(&format!("snapshot_after_bytes = {value}")).unwrap();
+        assert_eq!(config.snapshot_after_bytes, bytes);
+    }
+}
+
+#[test]
 fn config_with_mistake_is_refused_with_reason() {
     for (line, reason) in [
         ("jion = true", "unknown field `jion`"),
@@ -54,6 +62,9 @@ fn config_with_mistake_is_refused_with_reason() {
         ("election_timeout = '1.5s'", "is no duration"),
         ("election_timeout = 'ms'", "is no duration"),
         ("election_timeout = '99999999999999999999h'", "is no duration"),
+        ("segment_bytes = '64MB'", "KiB, MiB or GiB"),
+        ("segment_bytes = -1", "KiB, MiB or GiB"),
+        ("segment_bytes = 1.5", "KiB, MiB or GiB"),
         ("peers.0 = 'a:1'", "whole number from 1"),
         ("peers.n1 = 'a:1'", "n1 has two addresses"),
         ("security = 'none'", "unknown variant"),
