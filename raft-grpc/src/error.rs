@@ -1,5 +1,6 @@
 //! All errors of this crate, and what each means for the caller.
 
+use std::any::Any;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
@@ -347,9 +348,19 @@ pub enum Fatal {
         "the disk of the log does not answer, or the state machine hangs; the log could not be closed"
     )]
     DiskHangs,
-    /// The state machine panicked while it applied an entry. The panic message is on stderr.
-    #[error("the state machine panicked; so will every node that applies the same entry")]
-    StateMachinePanicked,
+    /// The state machine panicked while it applied an entry. A
+    /// [mended release](crate::guide::typed#a-panic-in-apply) continues there.
+    #[error(
+        "the state machine panicked at entry {position}: {message}. So will every node that applies it, at each \
+         start. Nothing is lost: keep the data directory, and start a release that applies or refuses the command"
+    )]
+    #[non_exhaustive]
+    StateMachinePanicked {
+        /// The entry, which stays in the log.
+        position: LogPosition,
+        /// The message of the panic, cut to 1 KiB.
+        message: String,
+    },
     /// The state machine panicked, but not in [`apply`](crate::StateMachine::apply), so other nodes
     /// need not.
     #[error("the state machine panicked in {during}: {message}")]
@@ -540,9 +551,11 @@ pub(crate) fn bounded_text(error: impl std::fmt::Display) -> String {
 
 /// Runs code of the state machine, and turns its panic into an error that says where it was.
 pub(crate) fn catch_panic<T>(during: &'static str, work: impl FnOnce() -> T) -> Result<T, Fatal> {
-    catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
-        let text = panic.downcast_ref::<&str>().copied();
-        let message = text.or(panic.downcast_ref::<String>().map(String::as_str));
-        Fatal::Panicked { during, message: message.unwrap_or("no message").to_owned() }
-    })
+    catch_unwind(AssertUnwindSafe(work))
+        .map_err(|panic| Fatal::Panicked { during, message: panic_message(&*panic).to_owned() })
+}
+
+pub(crate) fn panic_message(panic: &dyn Any) -> &str {
+    let text = panic.downcast_ref::<&str>().copied();
+    text.or(panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")
 }

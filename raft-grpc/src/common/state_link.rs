@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
-use raft_core::{Entry, LogIndex, NodeId, Payload};
+use raft_core::{Entry, LogIndex, LogPosition, NodeId, Payload};
 use raft_env::sync::lock;
 use raft_state_machine::NodeRef;
 use tokio::sync::watch;
@@ -34,6 +34,8 @@ pub(crate) struct StateLink {
     pub(crate) running: OnceLock<NodeRef>,
     pub(crate) layer: OnceLock<Layer>,
     pub(crate) replay: watch::Sender<Replay>,
+    /// The entry at which the state machine has panicked, and its command.
+    pub(crate) panicked: OnceLock<(LogPosition, Bytes)>,
     /// Those in the log at the start, until the layer takes them.
     reports: Mutex<Vec<Bytes>>,
     /// From a restore until the node can start the tasks of that state machine.
@@ -76,6 +78,7 @@ impl StateLink {
             running: OnceLock::new(),
             layer: OnceLock::new(),
             replay: watch::Sender::new(Replay::Trusted),
+            panicked: OnceLock::new(),
             reports: Mutex::new(log.into_iter().filter_map(report).collect()),
             restored: Mutex::new(None),
             restored_at: AtomicU64::new(0),

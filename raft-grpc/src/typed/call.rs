@@ -61,6 +61,19 @@ pub enum CallError {
     /// longer kept.
     #[error("the command has counted, but its response is lost: {0}")]
     ResponseLost(String),
+    /// The state machine has panicked at this command, which has stopped the node. The command is
+    /// committed, and a [mended release](crate::guide::typed#a-panic-in-apply) will apply it.
+    #[error(
+        "the state machine panicked at this command, in entry {position}, and the node has stopped. Don't \
+         repeat the call: a mended release will apply the command, and its id {id} then gets the response"
+    )]
+    #[non_exhaustive]
+    Panicked {
+        /// The id of its attempts.
+        id: CommandId,
+        /// The entry of the command.
+        position: LogPosition,
+    },
 }
 
 impl CallError {
@@ -77,7 +90,10 @@ impl CallError {
         match self {
             Self::NotApplied(why) => ProposeError::from(why.clone()).is_transient(),
             Self::Unknown { last, .. } => last.is_transient(),
-            Self::Unencodable(_) | Self::IdRefused(_) | Self::ResponseLost(_) => false,
+            Self::Unencodable(_)
+            | Self::IdRefused(_)
+            | Self::ResponseLost(_)
+            | Self::Panicked { .. } => false,
         }
     }
 }
@@ -245,6 +261,11 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
                 },
                 Err(error) => error,
             };
+            if let Some((position, fatal)) = self.shared().requests.link.panicked.get()
+                && *fatal == join_call(id, &command)
+            {
+                return Err(CallError::Panicked { id, position: *position });
+            }
             if !last.is_retry_safe() {
                 in_doubt = Some(id);
             }

@@ -13,6 +13,7 @@ mod faults;
 mod format;
 mod idle;
 mod leases;
+mod panics;
 mod random_upgrades;
 mod real;
 mod recording;

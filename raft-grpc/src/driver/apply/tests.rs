@@ -205,7 +205,7 @@ async fn failed_inline_apply_stops_node_and_later_entries() {
         assert!(push_command(&queue, 1, "quick").await.is_err());
         assert!(matches!(
             (command, inbox.next(|it| it.results.pop()).await),
-            ("panic", WorkerResult::Failed(Fatal::StateMachinePanicked))
+            ("panic", WorkerResult::Failed(Fatal::StateMachinePanicked { .. }))
                 | ("unknown", WorkerResult::Failed(Fatal::UnknownCommand { .. }))
         ));
         assert!(applied.wait_for(|index| index.0 > 0).await.is_err());

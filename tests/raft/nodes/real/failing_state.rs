@@ -224,7 +224,11 @@ async fn rescue_returns_panic_of_state_machine_as_error() {
             Ok(backup) => backup.write_to(&mut Vec::new()).unwrap_err().to_string(),
             Err(error) => error.to_string(),
         };
-        let cause = if place == "apply" { ";".to_owned() } else { format!(" in {place}: boom") };
+        let cause = if place == "apply" {
+            format!(" at entry {last}: boom")
+        } else {
+            format!(" in {place}: boom")
+        };
         assert!(words.starts_with(&format!("the state machine panicked{cause}")), "{words}");
     }
 }

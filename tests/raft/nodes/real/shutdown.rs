@@ -144,7 +144,7 @@ fn state_machine_panic_stops_node_and_answers_callers() {
         let outcome = node.handle.propose(Bytes::from_static(b"panic")).await;
         assert_eq!(outcome, Err(Unknown::ShuttingDown.into()));
         let end = node.wait_for_exit().await;
-        assert!(matches!(*end, Err(Fatal::StateMachinePanicked)), "{end:?}");
+        assert!(matches!(*end, Err(Fatal::StateMachinePanicked { .. })), "{end:?}");
         let outcome = node.handle.propose(Bytes::new()).await;
         assert_eq!(outcome, Err(NotApplied::ShuttingDown.into()));
     });

@@ -1,0 +1,55 @@
+//! A panic in `apply` names its entry, and a mended release goes on there.
+
+use node_tests::simulated::{simulate, world};
+use raft_grpc::Fatal;
+use raft_grpc::typed::{CallError, Context, Replicated};
+use serde::{Deserialize, Serialize};
+
+use super::cluster::Cluster;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Stock<const IS_MENDED: bool>(i64);
+
+impl<const IS_MENDED: bool> Replicated for Stock<IS_MENDED> {
+    type Command = i64;
+    type Response = Option<i64>;
+
+    fn apply(&mut self, change: i64, _: Context) -> Option<i64> {
+        if self.0 + change < 0 {
+            assert!(IS_MENDED, "out of stock");
+            return None;
+        }
+        self.0 += change;
+        Some(self.0)
+    }
+}
+
+fn assert_mended_release_goes_on(caller: usize) {
+    simulate(move || {
+        let cluster = Cluster::new();
+        let nodes = cluster.start_all::<Stock<false>>();
+        nodes[0].call(5).unwrap();
+        let error = nodes[caller].call(-6).unwrap_err();
+        let CallError::Panicked { id, position, .. } = error else { panic!("{error}") };
+        assert!(error.may_have_effect() && !error.is_transient());
+        let failure = nodes[caller].wait_for_failure();
+        assert!(matches!(failure, Fatal::StateMachinePanicked { .. }), "{failure}");
+        assert!(failure.to_string().contains(&format!("entry {position}: out of stock")));
+        assert!(world().take_panics().iter().all(|it| it.contains("out of stock")));
+
+        let mended = cluster.start_all::<Stock<true>>();
+        assert_eq!(mended[1].call_with_id(id, -6), Ok(None));
+        assert_eq!(mended[2].call(1), Ok(Some(6)));
+        assert!(mended.iter().all(|node| node.state().0 == 6 && !node.comparison().is_alarm()));
+    });
+}
+
+#[test]
+fn panic_in_apply_is_told_to_caller_at_leader_and_can_be_mended() {
+    assert_mended_release_goes_on(0);
+}
+
+#[test]
+fn panic_in_apply_is_told_to_caller_at_follower_and_can_be_mended() {
+    assert_mended_release_goes_on(1);
+}
