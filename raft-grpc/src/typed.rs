@@ -63,6 +63,8 @@ mod events;
 mod format;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
+mod journal;
+mod liveness;
 mod local;
 mod machine;
 mod mailbox;
@@ -84,11 +86,11 @@ pub use call::{CallError, CallOptions, Called};
 pub use codec::FormatError;
 pub use comparison::Comparison;
 pub use convert::convert_backup;
-pub use events::{Emits, Emitted};
+pub use events::{Emits, Emitted, SubscriptionEnd};
 pub use format::{decode_call, encode_call};
 pub use machine::Typed;
 pub use replicated::{Context, Replicated};
-pub use subscription::{Subscription, SubscriptionEnd};
+pub use subscription::Subscription;
 
 #[cfg(doc)]
 use crate::RaftHandle;

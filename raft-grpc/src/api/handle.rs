@@ -87,6 +87,8 @@ pub(crate) struct HandleShared {
     pub(crate) draining: CancellationToken,
     /// Cancelled when the node has stopped.
     pub(crate) stopped: CancellationToken,
+    #[cfg(feature = "typed")]
+    pub(crate) event_journal_bytes_max: u64,
     /// The node-local data of a layer above this one.
     #[cfg(feature = "typed")]
     pub(crate) extension: std::sync::OnceLock<Box<dyn std::any::Any + Send + Sync>>,

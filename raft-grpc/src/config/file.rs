@@ -49,6 +49,7 @@ struct Settings {
     trailing_bytes_max: Option<Size>,
     restore_backlog_bytes_max: Option<Size>,
     log_bytes_max: Option<Size>,
+    event_journal_bytes_max: Option<Size>,
     snapshot_bytes_per_second_max: Option<Size>,
     scrub_interval: Option<TextDuration>,
     accept_data_loss: Option<bool>,
@@ -91,6 +92,9 @@ impl Settings {
                 .restore_backlog_bytes_max
                 .map_or(base.restore_backlog_bytes_max, |it| it.0),
             log_bytes_max: self.log_bytes_max.map_or(base.log_bytes_max, |it| it.0),
+            event_journal_bytes_max: self
+                .event_journal_bytes_max
+                .map_or(base.event_journal_bytes_max, |it| it.0),
             snapshot_bytes_per_second_max: self
                 .snapshot_bytes_per_second_max
                 .map_or(base.snapshot_bytes_per_second_max, |it| it.0),

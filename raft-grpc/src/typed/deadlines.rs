@@ -1,6 +1,7 @@
 //! The task that logs the time when a deadline has come. The entry's timestamp alone decides whether
 //! the deadline fires, so a needless tick is harmless.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft_core::{Consistency, Timestamp};
@@ -8,7 +9,9 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::format::encode_notice;
+use super::local::Local;
 use super::notice::Notice;
+use super::replicated::{Context, Replicated};
 use crate::api::handle::{HandleShared, deadline_in};
 
 /// The task looks at the clock and the role so often, because either may change while it waits.
@@ -48,5 +51,19 @@ async fn tick(node: &HandleShared, leads: bool, next: &watch::Receiver<Option<Ti
     }
     if next.borrow().is_some_and(|deadline| deadline <= node.time.now()) {
         let _ = requests.propose(encode_notice(requests.id, Notice::Tick), until).await;
+    }
+}
+
+/// Call this after `on_deadline`. Warns once for each start of the node.
+pub(super) fn warn_if_still_due<A: Replicated>(local: &Local<A>, state: &A, context: Context) {
+    if let Some(deadline) = state.next_deadline().filter(|it| *it <= context.timestamp)
+        && let Some(replay) = local.replay.get()
+        && !local.has_warned_of_deadline.swap(true, Ordering::Relaxed)
+    {
+        tracing::warn!(
+            node = %replay.link.id, index = context.position.index.0, deadline = deadline.0,
+            "`on_deadline` has left a deadline that is due, so the nodes write an entry for it again \
+             and again. Implement `on_deadline` so that `next_deadline` is later afterwards, or `None`"
+        );
     }
 }

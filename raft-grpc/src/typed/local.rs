@@ -7,7 +7,7 @@ use raft_core::Timestamp;
 use tokio::sync::watch;
 
 use super::comparison::Comparison;
-use super::events::Journal;
+use super::journal::Journal;
 use super::mailbox::Mailbox;
 use super::notice::Announcements;
 use super::replay::ReplayCheck;
@@ -21,6 +21,7 @@ pub(super) struct Local<A> {
     pub(super) version: watch::Sender<u32>,
     pub(super) announcements: watch::Sender<Announcements>,
     pub(super) deadline: watch::Sender<Option<Timestamp>>,
+    pub(super) has_warned_of_deadline: AtomicBool,
     pub(super) journal: Arc<Journal>,
 }
 
@@ -32,6 +33,7 @@ impl<A: Default> Default for Local<A> {
             version: watch::Sender::new(1),
             announcements: watch::Sender::default(),
             deadline: watch::Sender::default(),
+            has_warned_of_deadline: AtomicBool::new(false),
             journal: Arc::default(),
         }
     }
@@ -52,6 +54,7 @@ impl NodeLocal {
         local: &Local<A>,
         comparison: watch::Receiver<Comparison>,
     ) {
+        local.journal.set_bytes_max(node.event_journal_bytes_max);
         node.extension.get_or_init(|| {
             Box::new(Self {
                 has_caught_up: AtomicBool::new(false),

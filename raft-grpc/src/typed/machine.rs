@@ -14,7 +14,7 @@ use super::format::{self, Contents, LoggedCommand};
 use super::local::Local;
 use super::notice::{Announcements, Notice};
 use super::replicated::{Context, Replicated};
-use super::{events, tasks};
+use super::{deadlines, events, tasks};
 
 /// Far more than a group has members.
 const ANNOUNCEMENTS_MAX: usize = 1024;
@@ -76,6 +76,7 @@ impl<A: Replicated> Typed<A> {
         let (result, events) = events::collect(|| {
             if is_due {
                 self.contents.state.on_deadline(context);
+                deadlines::warn_if_still_due(&self.local, &self.contents.state, context);
             }
             work(&mut self.contents)
         });

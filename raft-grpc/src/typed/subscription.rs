@@ -2,45 +2,19 @@
 //! why it gets no more.**
 
 use std::fmt;
+use std::sync::Arc;
 
 use futures_util::Stream;
 use raft_core::LogIndex;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
 
-use super::events::{Dropped, Emits, Emitted};
+use super::events::{Emits, Emitted, SubscriptionEnd};
+use super::journal::{Cursor, Dropped, Events};
+use super::liveness::{has_progressed, wait_for_end};
 use super::local::NodeLocal;
 use super::machine::Typed;
-use crate::api::handle::{Consistency, RaftHandle, deadline_in};
+use crate::api::handle::{Consistency, RaftHandle};
 use crate::error::ReadError;
-use crate::requests::PAUSE_MIN;
-
-/// A node that has applied nothing for one request timeout checks that it still follows the cluster,
-/// and gives up after so many.
-const TIMEOUTS_UNTIL_END: u32 = 3;
-
-/// Why a [`Subscription`] gets no more events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum SubscriptionEnd {
-    /// The node may lack some of the events: the subscriber is too far behind, or the node has
-    /// loaded a snapshot since.
-    #[error("events may be missing; read the state again, and subscribe from there")]
-    Missed,
-    /// The log has not reached the index after which the subscription begins.
-    #[error("the index is not from this group; read the state again, and subscribe from there")]
-    AheadOfLog,
-    /// For three request timeouts, the node has had no leader, or could not follow it.
-    #[error("this node has lost touch with the leader; go on at another one")]
-    NoLeader,
-    /// The node was removed from the cluster.
-    #[error("this node is no longer a member of the cluster; go on at another one")]
-    NotAMember,
-    /// The node is stopping, or has stopped.
-    #[error("the node is shutting down; go on at another one")]
-    ShuttingDown,
-}
 
 /// The events of a [typed state machine](Emits).
 impl<A: Emits> RaftHandle<Typed<A>> {
@@ -49,9 +23,9 @@ impl<A: Emits> RaftHandle<Typed<A>> {
     #[doc(alias("watch", "listen"))]
     #[must_use]
     pub fn subscribe(&self, after: LogIndex) -> Subscription<A> {
-        let (applied, heard_at) = (self.watch_applied(), Instant::now());
-        let (node, seen, confirmation) = (self.clone(), LogIndex(0), JoinSet::new());
-        Subscription { node, position: after, applied, seen, heard_at, confirmation, end: None }
+        let journal = Arc::clone(&NodeLocal::of(self.shared()).journal);
+        let cursor = Cursor::new(journal, String::new(), after);
+        Subscription { node: self.clone(), cursor, liveness: JoinSet::new(), end: None }
     }
 
     /// Runs a [query](Self::query), and subscribes to the events that follow the state which it saw.
@@ -71,18 +45,21 @@ impl<A: Emits> RaftHandle<Typed<A>> {
 /// A subscriber's place in the events of one node. It has no buffer of its own.
 pub struct Subscription<A: Emits> {
     node: RaftHandle<Typed<A>>,
-    position: LogIndex,
-    applied: watch::Receiver<LogIndex>,
-    /// The applied index at the last look.
-    seen: LogIndex,
-    /// When the node was last known to follow the cluster.
-    heard_at: Instant,
-    /// At most one task, so that it goes on while `recv` is dropped or wakes for other reasons.
-    confirmation: JoinSet<Result<(), SubscriptionEnd>>,
+    cursor: Cursor,
+    /// At most one task, so that it goes on while `recv` is dropped or returns events.
+    liveness: JoinSet<(SubscriptionEnd, LogIndex)>,
     end: Option<SubscriptionEnd>,
 }
 
 impl<A: Emits> Subscription<A> {
+    /// Limits the subscription to the events whose [topic](Emits::topic) begins with this text. Other
+    /// events then cost it nothing, and cannot make it miss its own. Replaces an earlier prefix.
+    #[doc(alias("prefix", "filter"))]
+    #[must_use]
+    pub fn under(self, prefix: impl Into<String>) -> Self {
+        Self { cursor: self.cursor.under(prefix.into()), ..self }
+    }
+
     /// Waits for the next entry that has events. Dropping the future loses none.
     ///
     /// # Errors
@@ -94,10 +71,17 @@ impl<A: Emits> Subscription<A> {
         self.wait_for_events().await.inspect_err(|end| self.end = Some(*end))
     }
 
-    /// The index up to which it has returned all events.
+    /// The index up to which it has returned all its events. It rises also with entries that have
+    /// none, so it is the best index after which to subscribe again.
     #[must_use]
-    pub const fn position(&self) -> LogIndex {
-        self.position
+    pub fn position(&self) -> LogIndex {
+        // Before the journal, which then has the events of all that is applied.
+        let applied = *self.node.shared().applied.borrow();
+        match self.peek() {
+            Ok(Some((next, _))) => LogIndex(next.0 - 1),
+            Ok(None) => applied.max(self.cursor.position()),
+            Err(Dropped) => self.cursor.position(),
+        }
     }
 
     /// The results of [`recv`](Self::recv) as a stream, whose last item is the error.
@@ -114,120 +98,52 @@ impl<A: Emits> Subscription<A> {
         loop {
             // A subscriber that is behind must not keep its thread.
             tokio::task::coop::consume_budget().await;
-            let next = self.take_next()?;
-            self.note_progress();
-            if let Some(emitted) = next {
+            let next_event = self.cursor.next_event();
+            if let Some(emitted) = self.take_next().map_err(|Dropped| SubscriptionEnd::Missed)? {
                 return Ok(emitted);
             }
-            let shared = self.node.shared();
-            let quiet_left = shared.request_timeout.saturating_sub(self.heard_at.elapsed());
-            if quiet_left.is_zero() && self.confirmation.is_empty() {
-                if is_idle_and_well(&self.node, self.position) {
-                    self.heard_at = Instant::now();
-                    continue;
-                }
-                self.confirmation.spawn(confirm(self.node.clone(), self.position, self.heard_at));
+            let position = self.cursor.position();
+            if self.liveness.is_empty() {
+                self.liveness.spawn(wait_for_end(self.node.clone(), position));
             }
-            let mut leadership = shared.requests.leadership.clone();
-            let is_removed = async { leadership.wait_for(|it| it.is_gone).await.is_ok() };
-            let is_confirming = !self.confirmation.is_empty();
-            tokio::select! {
+            let ended = tokio::select! {
                 biased;
-                Some(confirmed) = self.confirmation.join_next() => {
-                    confirmed.map_err(|_| SubscriptionEnd::ShuttingDown)??;
-                    self.heard_at = Instant::now();
-                }
-                changed = self.applied.changed() => changed.map_err(|_| SubscriptionEnd::ShuttingDown)?,
-                () = shared.draining.cancelled() => return Err(SubscriptionEnd::ShuttingDown),
-                true = is_removed => return Err(SubscriptionEnd::NotAMember),
-                () = sleep_until(deadline_in(quiet_left)), if !is_confirming => {}
-            }
-        }
-    }
-
-    fn note_progress(&mut self) {
-        let applied = applied_index(&self.node);
-        // Entries before the position do not show that the log will ever reach it.
-        if std::mem::replace(&mut self.seen, applied) < applied && applied >= self.position {
-            self.heard_at = Instant::now();
-            if !self.confirmation.is_empty() {
-                self.confirmation = JoinSet::new();
-            }
-        }
-    }
-
-    fn take_next(&mut self) -> Result<Option<Emitted<A::Event>>, SubscriptionEnd> {
-        let shared = self.node.shared();
-        loop {
-            // In this order: the journal has the events of all that is applied, and a restore is
-            // known before any later event.
-            let applied = *self.applied.borrow_and_update();
-            let next = NodeLocal::of(shared).journal.first_after(self.position);
-            if self.position < shared.requests.link.restored_at() {
-                return Err(SubscriptionEnd::Missed);
-            }
-            let Some((index, events)) = next.map_err(|Dropped| SubscriptionEnd::Missed)? else {
-                self.position = self.position.max(applied);
-                return Ok(None);
+                () = next_event => continue,
+                Some(ended) = self.liveness.join_next() => ended,
             };
-            self.position = index;
+            let (end, seen) = ended.map_err(|_| SubscriptionEnd::ShuttingDown)?;
+            // The node may have recovered while nobody asked.
+            let can_recover =
+                matches!(end, SubscriptionEnd::NoLeader | SubscriptionEnd::AheadOfLog);
+            if !(can_recover && has_progressed(self.node.shared(), seen, position)) {
+                return Err(end);
+            }
+        }
+    }
+
+    fn take_next(&mut self) -> Result<Option<Emitted<A::Event>>, Dropped> {
+        while let Some((index, events)) = self.peek()? {
+            self.cursor.advance(index);
             let events = events.of_type();
             if !events.is_empty() {
                 return Ok(Some(Emitted { index, events }));
             }
         }
+        Ok(None)
     }
-}
 
-/// Checks that a node is not cut off, and that the log has the position.
-async fn confirm<A: Emits>(
-    node: RaftHandle<Typed<A>>,
-    position: LogIndex,
-    heard_at: Instant,
-) -> Result<(), SubscriptionEnd> {
-    let timeout = node.shared().request_timeout;
-    // A subscriber that has not asked for long still grants one whole attempt.
-    let left = timeout.saturating_mul(TIMEOUTS_UNTIL_END).saturating_sub(heard_at.elapsed());
-    let until = deadline_in(left.max(timeout));
-    loop {
-        let left = until.saturating_duration_since(Instant::now());
-        match node.read_within(Consistency::Linearizable, left).await.map(|it| it.applied().index) {
-            Ok(applied) if applied < position => return Err(SubscriptionEnd::AheadOfLog),
-            Ok(_) => return Ok(()),
-            Err(ReadError::Busy) if !left.is_zero() => {}
-            Err(ReadError::NotAMember) => return Err(SubscriptionEnd::NotAMember),
-            Err(ReadError::ShuttingDown | ReadError::LogMissing) => {
-                return Err(SubscriptionEnd::ShuttingDown);
-            }
-            Err(ReadError::Busy | ReadError::NoLeader | ReadError::Timeout) => {
-                return Err(SubscriptionEnd::NoLeader);
-            }
+    fn peek(&self) -> Result<Option<(LogIndex, Arc<Events>)>, Dropped> {
+        // In this order: a restore is known before any later event.
+        let next = self.cursor.peek();
+        if self.cursor.position() < self.node.shared().requests.link.restored_at() {
+            return Err(Dropped);
         }
-        sleep(PAUSE_MIN).await;
+        next
     }
-}
-
-/// A read would wake an idle group of a host. That host watches the leader's host anyway, and a voter
-/// then forgets its leader. A learner has no election timer, and never does.
-fn is_idle_and_well<A: Emits>(node: &RaftHandle<Typed<A>>, position: LogIndex) -> bool {
-    let shared = node.shared();
-    let applied = applied_index(node);
-    let status = shared.status.borrow();
-    shared.requests.may_quiesce
-        && status.raft.leader.is_some()
-        && status.raft.membership.is_voter(status.raft.id)
-        && (status.unfit, status.stall) == (None, None)
-        && applied >= status.raft.last.index.max(position)
-}
-
-/// The published index is 0 until the first entry after a start.
-fn applied_index<A: Emits>(node: &RaftHandle<Typed<A>>) -> LogIndex {
-    let shared = node.shared();
-    shared.requests.link.restored_at().max(*shared.applied.borrow())
 }
 
 impl<A: Emits> fmt::Debug for Subscription<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Subscription").field("position", &self.position).finish_non_exhaustive()
+        f.debug_struct("Subscription").field("position", &self.position()).finish_non_exhaustive()
     }
 }

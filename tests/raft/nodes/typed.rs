@@ -19,6 +19,7 @@ mod real;
 mod recording;
 mod replay;
 mod silent;
+mod topics;
 mod unencodable;
 mod upgrades;
 mod values;

@@ -54,6 +54,14 @@ fn size_with_or_without_unit_is_read() {
 }
 
 #[test]
+fn event_journal_takes_any_size_but_zero() {
+    let config = read_with("event_journal_bytes_max = '16MiB'").unwrap();
+    assert_eq!((config.event_journal_bytes_max, config.validate()), (16 << 20, Ok(())));
+    let refused = read_with("event_journal_bytes_max = 0").unwrap().validate().unwrap_err();
+    assert_eq!(refused.field, "event_journal_bytes_max");
+}
+
+#[test]
 fn config_with_mistake_is_refused_with_reason() {
     for (line, reason) in [
         ("jion = true", "unknown field `jion`"),

@@ -1,9 +1,14 @@
 //! Deadlines fire without a caller.
 
-use node_tests::simulated::{advance_time, simulate};
+use node_tests::simulated::{advance_time, count_lines_with, simulate};
+use raft_grpc::Timestamp;
+use raft_grpc::typed::{Context, Replicated};
+use serde::{Deserialize, Serialize};
 
 use super::cluster::{Cluster, Node, SECOND};
 use super::leases::{Change, Old, OldCommand};
+
+const STILL_DUE: &str = "has left a deadline that is due";
 
 /// Looks at the log first, because a read would wake an idle group.
 #[track_caller]
@@ -25,6 +30,33 @@ fn deadline_of_idle_group_costs_one_entry() {
         advance_time(4 * SECOND);
         assert_eq!(nodes[0].last_index(), taken.next());
         nodes.iter().for_each(|node| assert_expired_within(node, 200));
+        assert_eq!(count_lines_with(&[STILL_DUE]), 0);
+    });
+}
+
+#[test]
+fn deadline_that_does_not_move_warns_once_at_each_node() {
+    #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+    struct Alarm(Option<Timestamp>);
+
+    impl Replicated for Alarm {
+        type Command = ();
+        type Response = ();
+
+        fn apply(&mut self, (): (), context: Context) {
+            self.0 = Some(context.timestamp);
+        }
+
+        fn next_deadline(&self) -> Option<Timestamp> {
+            self.0
+        }
+    }
+
+    simulate(|| {
+        let nodes = Cluster::new().start_all::<Alarm>();
+        nodes[0].call(()).unwrap();
+        advance_time(3 * SECOND);
+        assert_eq!(count_lines_with(&[STILL_DUE]), 3);
     });
 }
 

@@ -1,6 +1,8 @@
 //! A subscriber gets each event, or the reason why not.
 
-use node_tests::simulated::{TEST_TIMEOUT, advance_time, block_on, id, simulate, world};
+use node_tests::simulated::{
+    TEST_TIMEOUT, advance_time, block_on, count_lines_with, id, simulate, world,
+};
 use raft_grpc::typed::{Context, Emits as _, Emitted, Replicated as _, SubscriptionEnd};
 use raft_grpc::{Consistency, LogIndex};
 use raft_testkit::{Link, Task};
@@ -26,7 +28,7 @@ fn subscriber_begins_with_read_and_goes_on_at_another_node() {
             }
             (seen, subscription.recv().await.unwrap(), subscription.position())
         });
-        assert_eq!((seen, first.index), (1, position));
+        assert!(seen == 1 && first.index <= position);
         assert_eq!(first.events, [Change::Shouted("!".into())]);
         let second = block_on(next_after(&nodes[2], position)).unwrap();
         assert_eq!(second.events, [Change::Shouted("!!".into())]);
@@ -36,10 +38,10 @@ fn subscriber_begins_with_read_and_goes_on_at_another_node() {
 #[test]
 fn subscriber_behind_journal_or_snapshot_has_missed_events() {
     simulate(|| {
-        let cluster = Cluster::new();
+        let cluster = Cluster::with_config(|it| it.event_journal_bytes_max = 4000);
         let nodes = cluster.start_all::<New>();
-        let [first, second, third] =
-            [1, 3 << 20, 3 << 20].map(|bytes| nodes[0].call(NewCommand::Shout(bytes)).unwrap());
+        let [first, second, third, ..] =
+            [1000; 6].map(|bytes| nodes[0].call(NewCommand::Shout(bytes)).unwrap());
         assert_eq!(block_on(next_after(&nodes[0], first)), Err(SubscriptionEnd::Missed));
         assert_eq!(block_on(next_after(&nodes[0], second)).unwrap().index, third);
         nodes[1].snapshot().unwrap();
@@ -115,6 +117,27 @@ fn subscriber_that_drops_each_recv_gets_end_only_at_isolated_node() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
+fn subscriber_that_returns_after_outage_goes_on() {
+    simulate(|| {
+        let cluster = Cluster::with_config(|it| it.request_timeout = SECOND);
+        let nodes = cluster.start_all::<New>();
+        let index = nodes[0].call(take_for_long()).unwrap();
+        let waits = nodes[2].spawn(async move |node| {
+            let mut subscription = node.subscribe(index).under("shout");
+            assert!(timeout(SECOND / 2, subscription.recv()).await.is_err());
+            sleep(15 * SECOND).await;
+            timeout(SECOND, subscription.recv()).await.is_err()
+        });
+        cluster.machines.isolate(3);
+        advance_time(6 * SECOND);
+        world().heal();
+        nodes[0].call(take_for_long()).unwrap();
+        assert!(block_on(waits));
+    });
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
 fn subscription_ends_at_idle_learner_whose_voters_have_no_quorum() {
     simulate(|| {
         let mut cluster = Cluster::new().on_hosts();
@@ -156,4 +179,16 @@ fn subscription_ahead_of_log_ends_under_steady_writes() {
 fn unit_test_collects_events_of_apply() {
     let apply = || New::default().apply(take_for_long(), Context::default());
     assert_eq!(New::collect_events(apply).1, [Change::Taken { version: 1 }]);
+}
+
+#[test]
+fn event_outside_of_apply_warns_once_with_its_place() {
+    const STRAY: &str = "an event was emitted outside of";
+    simulate(|| {
+        let nodes = Cluster::new().start_all::<New>();
+        nodes[0].call(take_for_long()).unwrap();
+        assert_eq!(count_lines_with(&[STRAY]), 0);
+        nodes[0].run(async |_| (0..2).for_each(|_| New::emit(Change::Taken { version: 1 })));
+        assert_eq!(count_lines_with(&[STRAY, file!()]), 1);
+    });
 }

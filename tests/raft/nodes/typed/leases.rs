@@ -123,6 +123,14 @@ impl<C: Release> Replicated for Leases<C> {
 
 impl<C: Release> Emits for Leases<C> {
     type Event = Change;
+
+    fn topic(change: &Change) -> &str {
+        match change {
+            Change::Taken { .. } => "lease/taken",
+            Change::Expired { .. } => "lease/expired",
+            Change::Shouted(_) => "shout",
+        }
+    }
 }
 
 impl<C: Release> Leases<C> {

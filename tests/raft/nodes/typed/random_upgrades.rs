@@ -2,18 +2,22 @@
 //!
 //! - no old node stops;
 //! - each deadline fires on all nodes at one entry;
-//! - each subscriber sees the log's events, or a stated end.
+//! - each subscriber sees the log's events under its prefix, or a stated end.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use node_tests::simulated::{advance_time, simulate_seed, wait_until, world};
-use raft_grpc::typed::{SubscriptionEnd, Typed};
+use raft_grpc::typed::{Emits as _, SubscriptionEnd, Typed};
 use raft_grpc::{Consistency, LogIndex, RaftHandle};
+use tokio::time::{sleep, timeout};
 
 use super::cluster::{Cluster, Node, SECOND, assert_no_alarm_logged};
 use super::leases::{Change, Leases, New, NewCommand, Old, Release};
+
+/// Each member has a subscriber for each of these.
+const PREFIXES: [&str; 6] = ["", "lease/", "lease/", "lease/expired", "lease/other", "s"];
 
 /// What a subscriber has seen since it last read the state.
 #[derive(Default)]
@@ -23,35 +27,60 @@ struct Stretch {
     events: Vec<(LogIndex, Change)>,
 }
 
-type Subscriber = Rc<RefCell<Vec<Stretch>>>;
+#[derive(Clone)]
+struct Subscriber {
+    prefix: &'static str,
+    stretches: Rc<RefCell<Vec<Stretch>>>,
+}
+
+impl Subscriber {
+    fn new(prefix: &'static str) -> Self {
+        Self { prefix, stretches: Rc::new(vec![Stretch::default()].into()) }
+    }
+
+    fn until(&self) -> LogIndex {
+        self.stretches.borrow().last().expect("it has a stretch").until
+    }
+
+    fn note(&self, until: LogIndex, events: impl IntoIterator<Item = (LogIndex, Change)>) {
+        let mut stretches = self.stretches.borrow_mut();
+        let stretch = stretches.last_mut().expect("it has a stretch");
+        stretch.until = until;
+        stretch.events.extend(events);
+    }
+}
 
 /// Goes on where the subscriber has stopped, at whichever node that was.
 async fn follow<C: Release>(node: RaftHandle<Typed<Leases<C>>>, subscriber: Subscriber) {
     loop {
-        let until = subscriber.borrow().last().expect("it has a stretch").until;
-        let mut subscription = node.subscribe(until);
+        let mut subscription = node.subscribe(subscriber.until()).under(subscriber.prefix);
         let end = loop {
-            let emitted = match subscription.recv().await {
-                Ok(emitted) => emitted,
-                Err(end) => break end,
+            if random(8) == 0 {
+                sleep(Duration::from_millis(random(5000))).await;
+            }
+            subscriber.note(subscription.position(), []);
+            let emitted = match timeout(3 * SECOND, subscription.recv()).await {
+                Ok(Ok(emitted)) => emitted,
+                Ok(Err(end)) => break end,
+                Err(_) => continue,
             };
-            let mut stretches = subscriber.borrow_mut();
-            let stretch = stretches.last_mut().expect("it has a stretch");
-            stretch.until = subscription.position();
-            stretch.events.extend(emitted.events.into_iter().map(|it| (emitted.index, it)));
+            let events = emitted.events.into_iter().map(|it| (emitted.index, it));
+            subscriber.note(subscription.position(), events);
         };
+        subscriber.note(subscription.position(), []);
         match end {
             SubscriptionEnd::Missed => {
                 if let Ok(((), new)) = node.query_and_subscribe(Consistency::Stale, |_| ()).await {
-                    let (after, until) = (new.position(), new.position());
-                    subscriber.borrow_mut().push(Stretch { after, until, events: Vec::new() });
+                    let [after, until] = [new.position(); 2];
+                    let stretch = Stretch { after, until, events: Vec::new() };
+                    subscriber.stretches.borrow_mut().push(stretch);
                 }
             }
             SubscriptionEnd::NoLeader => {}
             SubscriptionEnd::ShuttingDown => return,
             end => panic!("{end}"),
         }
-        tokio::time::sleep(SECOND / 10).await;
+        sleep(SECOND / 10).await;
     }
 }
 
@@ -73,22 +102,23 @@ macro_rules! with_node {
 struct Run {
     cluster: Cluster,
     members: Vec<Member>,
-    /// One for each member.
-    subscribers: Vec<Subscriber>,
+    /// Those of each member.
+    subscribers: [[Subscriber; PREFIXES.len()]; 3],
 }
 
 impl Run {
     fn start(cluster: Cluster) -> Self {
         let members = cluster.start_all::<Old>().map(Member::Old).into();
-        let subscribers = Vec::from_iter((0..3).map(|_| Rc::new(vec![Stretch::default()].into())));
+        let subscribers = [PREFIXES; 3].map(|prefixes| prefixes.map(Subscriber::new));
         let run = Self { cluster, members, subscribers };
         (0..3).for_each(|place| run.subscribe(place));
         run
     }
 
     fn subscribe(&self, place: usize) {
-        let subscriber = Rc::clone(&self.subscribers[place]);
-        with_node!(&self.members[place], it => drop(it.spawn(async |node| follow(node, subscriber).await)));
+        for subscriber in self.subscribers[place].clone() {
+            with_node!(&self.members[place], it => drop(it.spawn(async |node| follow(node, subscriber).await)));
+        }
     }
 
     /// Starts two members again, and lets their subscribers swap. Only the first may be upgraded.
@@ -161,12 +191,12 @@ impl Run {
 
     fn check_subscribers(&self, history: &[(LogIndex, Change)]) {
         let last = history.last().map_or(LogIndex(0), |it| it.0);
-        for subscriber in &self.subscribers {
-            let has_all = || subscriber.borrow().last().is_some_and(|it| it.until >= last);
-            wait_until("a subscriber gets the last event", has_all);
-            for Stretch { after, until, events } in &*subscriber.borrow() {
-                let logged = history.iter().filter(|(index, _)| after < index && index <= until);
-                assert_eq!(*events, Vec::from_iter(logged.cloned()), "after {after}");
+        for subscriber @ Subscriber { prefix, stretches } in self.subscribers.as_flattened() {
+            wait_until("a subscriber reaches the last event", || subscriber.until() >= last);
+            let own = history.iter().filter(|(_, change)| New::topic(change).starts_with(prefix));
+            for Stretch { after, until, events } in &*stretches.borrow() {
+                let logged = own.clone().filter(|(index, _)| after < index && index <= until);
+                assert_eq!(*events, Vec::from_iter(logged.cloned()), "{prefix:?} after {after}");
             }
         }
     }
@@ -196,7 +226,12 @@ fn upgrade_under_faults(cluster: Cluster) {
 fn upgrade_under_random_faults_keeps_nodes_deadlines_and_events() {
     test_size::run_seeds(test_size::share(16), |seed| {
         simulate_seed(seed, move || {
-            let cluster = Cluster::new();
+            // Half of the journals hold only a few events.
+            let cluster = Cluster::with_config(move |config| {
+                if seed % 4 >= 2 {
+                    config.event_journal_bytes_max = 400;
+                }
+            });
             upgrade_under_faults(if seed.is_multiple_of(2) { cluster } else { cluster.on_hosts() });
         });
     });
