@@ -4,6 +4,7 @@
 //! [Typed state machines]: crate::guide::typed
 //! [deadlines]: crate::guide::typed#deadlines
 //! [events]: crate::guide::typed#events
+//! [panic]: crate::guide::typed#a-panic-in-apply
 //! [versions]: crate::guide::typed#versions
 //! [edits]: crate::guide::typed#edits
 //! [alarms]: crate::guide::typed#alarms
@@ -20,6 +21,7 @@
 
 /// [library guide]: crate::guide
 /// [deadlines example]: crate::guide#deadlines
+/// [lease recipe]: crate::guide#leases-that-outlast-an-outage
 /// [events example]: crate::guide#events
 /// [Replicate a database]: crate::guide::database
 /// [members]: crate::guide::operations#members

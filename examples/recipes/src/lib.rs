@@ -20,6 +20,7 @@ pub mod long_query;
 pub mod move_group;
 pub mod move_over;
 pub mod own_server;
+pub mod registry;
 pub mod rescue;
 pub mod scoreboard;
 pub mod versions;

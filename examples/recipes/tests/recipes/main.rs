@@ -11,6 +11,7 @@ mod guide;
 mod holds;
 mod leases;
 mod operations;
+mod registry;
 mod released;
 mod released_typed;
 mod typed;
