@@ -421,7 +421,10 @@ fn apply_score(
         // A player who does not get on the board leaves nothing in the state, not even the name.
         return Applied::NotImproved(receipt(0, standings.len()));
     }
-    let number = names.intern_with_lookup(player, name);
+    let number = match (player.number, place) {
+        (Some(number), Some(_)) => number,
+        _ => names.intern_with_lookup(player, name),
+    };
     let rank = standings.set_score(number, name, score, by.score_time, by.index);
     standings.set_metadata(number, name, metadata);
     if by.is_player_hidden {
@@ -454,10 +457,6 @@ impl<'a> Board<'a> {
     #[must_use]
     pub const fn created(self) -> LogIndex {
         self.state.created
-    }
-
-    pub(crate) fn has_player(self, player: u32) -> bool {
-        self.state.has_player(player)
     }
 
     /// The rules of the board.

@@ -2,6 +2,7 @@
 //! of the allocator, which keeps freed pages: so they fall as soon as a board is deleted.
 
 use crate::board::{BoardState, SeasonState, Submission};
+use crate::boards::Memory;
 use crate::calendar::Window;
 use crate::leaderboard::Leaderboard;
 use crate::log::command::{Action, Command, Presence, RestoreStep};
@@ -19,6 +20,8 @@ const EMPTY_SEASON_BYTES: usize =
 pub struct Footprint {
     /// Rankings and names. They are copied on write, so a capture may come to take as much again.
     pub boards: u64,
+    /// The index of each player's boards, which no capture has.
+    pub player_index: u64,
     /// Idempotency keys, which a capture shares.
     pub keys: u64,
     /// The part of `keys` that is for large requests, which is never trimmed.
@@ -47,13 +50,19 @@ impl Leaderboard {
     #[must_use]
     pub fn footprint(&self) -> Footprint {
         let (names, boards) = self.names_and_boards();
+        let Memory { boards, player_index } = boards.memory();
         let boards = names.memory_bytes()
-            + boards.memory_bytes()
+            + boards
             + self.stagings.values().map(Staging::memory_bytes).sum::<usize>()
             + self.revisions.memory_bytes()
             + self.sanctions_bytes();
         let large_keys = self.keys().batches().large_batch_bytes() as u64;
-        Footprint { boards: boards as u64, keys: self.keys().memory_bytes() as u64, large_keys }
+        Footprint {
+            boards: boards as u64,
+            player_index: player_index as u64,
+            keys: self.keys().memory_bytes() as u64,
+            large_keys,
+        }
     }
 
     /// The most memory that time alone can add to the boards, as empty days, weeks and months.

@@ -207,13 +207,10 @@ pub(super) async fn get_profile(api: Arc<Api>, mut request: Request) -> Result<R
         let id = names::normalize_name_if_new(state, player).map_err(|_| unknown())?;
         let (player, mut scores) = (id.as_str(), Vec::new());
         let finder = state.record_finder(player);
-        let mut boards = state.boards().skip_while(|board| *board.id().as_str() < *from);
+        let mut boards = state.boards_of(player).skip_while(|board| *board.id().as_str() < *from);
         while scores.len() < ROWS_MAX
             && let Some(board) = boards.next()
         {
-            if !finder.is_on(board) {
-                continue;
-            }
             scores.extend(board.rankings().filter_map(|(season, scores)| {
                 let ranking = RankingOf { board, season };
                 let row = ModeratedRow::new(state, ranking, finder.find(scores)?);

@@ -236,7 +236,7 @@ impl MemoryBudget {
     /// Whether keys have brought the state so close to what a node holds with a snapshot that not even a deletion may
     /// add one.
     fn has_no_room_for_any_key(&self) -> bool {
-        let (MemoryUsage { max_bytes, .. }, Footprint { boards, keys, large_keys }) =
+        let (MemoryUsage { max_bytes, .. }, Footprint { boards, keys, large_keys, .. }) =
             *self.lock_measurement();
         keys - large_keys > max_bytes / 8
             && 2 * boards + keys > limit::state_bytes_max(max_bytes) - max_bytes / 16
@@ -274,7 +274,7 @@ impl MemoryBudget {
         let (after, before) = log_size_limits(max_bytes);
         let log = self.log_bytes.min(after + before) * 3 / 2;
         let base = BASE_BYTES.min(max_bytes / 2);
-        let used_bytes = base + log + peak_bytes(footprint);
+        let used_bytes = base + log + peak_bytes(footprint) + footprint.player_index;
         let usage =
             MemoryUsage { used_bytes, max_bytes, limiting_node, full: used_bytes >= max_bytes };
         *self.lock_measurement() = (usage, footprint);
@@ -555,7 +555,8 @@ mod tests {
         for (boards, small, large_keys) in
             (0..60).flat_map(|b| (0..200).flat_map(move |s| [0, 20, 64].map(|l| (b, s, l))))
         {
-            let footprint = Footprint { boards, keys: small + large_keys, large_keys };
+            let footprint =
+                Footprint { boards, player_index: 0, keys: small + large_keys, large_keys };
             let used_bytes = 76 + peak_bytes(footprint);
             *memory.lock_measurement() =
                 (MemoryUsage { used_bytes, max_bytes: 200, ..MemoryUsage::default() }, footprint);

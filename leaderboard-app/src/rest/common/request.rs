@@ -10,7 +10,6 @@ use leaderboard_app_http::body::Body;
 use leaderboard_app_http::budget::NoRoomForBody;
 use leaderboard_app_http::duration::parse_request_timeout;
 use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, REQUEST_TIMEOUT};
-use leaderboard_app_http::queue;
 use leaderboard_app_state::idempotency::IdempotencyKey;
 use raft_grpc::LogIndex;
 use tokio::time::Instant;
@@ -38,11 +37,6 @@ impl Deadline {
             })?,
         };
         Ok(Self(Instant::now() + timeout))
-    }
-
-    /// When a request that begins to wait in a queue now gives up.
-    pub(crate) fn wait_end(self) -> Instant {
-        queue::wait_end(Instant::now(), self.0)
     }
 
     /// The remaining time.

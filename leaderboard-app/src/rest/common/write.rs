@@ -23,7 +23,6 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::api::Api;
 use super::audit::Audit;
-use super::pacing::VisitPass;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::refusal::{not_understood, refusal_to_problem};
@@ -156,7 +155,7 @@ impl WriteOptions {
         let version = api.command_version.for_write(self.deadline.remaining()).await.ok()?;
         let command = self.command(action).encode(version);
         let response = self.read_stale(api).await.ok()?.recorded_response(&command)?;
-        Some(WriteResult { response, has_key: true, _pass: None })
+        Some(WriteResult { response, has_key: true })
     }
 
     fn command<'a>(&'a self, action: Action<'a>) -> Command<'a> {
@@ -262,10 +261,6 @@ impl WriteOptions {
         if command.needs_facts() {
             Box::pin(self.check_has_facts(api)).await?;
         }
-        let pass = match command.visits_all_boards() {
-            true => Some(Box::pin(api.pacing.admit_visit(self.deadline)).await?),
-            false => None,
-        };
         let _reservation = match (&veto, self.key.as_ref()) {
             (Some(_), None) => None,
             (Some(_), Some(key)) => {
@@ -275,19 +270,14 @@ impl WriteOptions {
                 Some(api.memory.reserve_for_write(&api.raft, &command, key, self.deadline).await?)
             }
         };
-        let decided = self.commit(api, &command, pass).await?;
+        let decided = self.commit(api, &command).await?;
         match veto.filter(|veto| decided.response.outcome() == Err(veto.refusal)) {
             Some(veto) => Err(decided.add_position_to_problem(veto.problem)),
             None => Ok(decided),
         }
     }
 
-    async fn commit(
-        &self,
-        api: &Api,
-        command: &Command<'_>,
-        mut pass: Option<VisitPass>,
-    ) -> Result<WriteResult, Problem> {
+    async fn commit(&self, api: &Api, command: &Command<'_>) -> Result<WriteResult, Problem> {
         let version = api.command_version.for_write(self.deadline.remaining()).await;
         let version = version.map_err(Problem::from_read_before_write)?;
         let bytes = command.encode(version);
@@ -296,10 +286,7 @@ impl WriteOptions {
         let applied = applied.map_err(|error| Problem::from_write_error(&error, has_key))?;
         let response = response::Response::decode(&applied.response, &bytes, &command.action);
         let response = response.map_err(|error| Problem::unreadable_reply(error, has_key))?;
-        pass.iter_mut().for_each(VisitPass::mark_decided);
-        // After a refusal, the handler may propose something else.
-        let pass = pass.filter(|_| response.outcome().is_ok());
-        Ok(WriteResult { response, has_key, _pass: pass })
+        Ok(WriteResult { response, has_key })
     }
 }
 
@@ -349,8 +336,6 @@ pub(crate) struct WriteResult {
     pub(crate) response: response::Response,
     /// Whether the result is recorded under an idempotency key, even if it is a refusal.
     has_key: bool,
-    /// The time to make the answer counts as that of the command.
-    _pass: Option<VisitPass>,
 }
 
 impl WriteResult {

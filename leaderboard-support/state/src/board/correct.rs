@@ -2,6 +2,8 @@
 
 use std::num::NonZeroU64;
 
+use raft_state_machine::Timestamp;
+
 use super::{
     ApplyContext, BoardState, Rankings, SeasonState, Submission, apply_score, player_place,
 };
@@ -108,11 +110,23 @@ impl BoardState {
     /// Whether an entry about this player on all boards may change this one. Such an entry also ends
     /// the seasons whose time is over.
     pub(crate) fn is_affected(&self, player: Option<u32>, by: ApplyContext) -> bool {
-        self.next_end <= by.now || self.has_reopened || player.is_some_and(|it| self.has_player(it))
+        self.due_at() <= by.now || player.is_some_and(|it| self.has_player(it))
+    }
+
+    /// The time from which each such entry affects the board.
+    pub(crate) const fn due_at(&self) -> Timestamp {
+        if self.has_reopened { Timestamp(0) } else { self.next_end }
     }
 
     /// Gives a player another name in all rankings; there, nobody has it yet.
-    pub(crate) fn rename_player(&mut self, from: (u32, &str), to: (u32, &str), by: ApplyContext) {
+    pub(crate) fn rename_player(
+        &mut self,
+        names: &mut Names,
+        from: (u32, &str),
+        to: &str,
+        by: ApplyContext,
+    ) {
+        let to = (names.intern(to), to);
         self.all_time.rename(from, to, by.index);
         for season in self.open.iter_mut().chain(&mut self.ended) {
             let is_open = !season.has_ended();
@@ -213,7 +227,7 @@ pub(super) fn drop_history_if_ended(standings: &mut Standings, is_open: bool) {
 
 #[cfg(test)]
 mod tests {
-    use raft_state_machine::{LogIndex, Timestamp};
+    use raft_state_machine::LogIndex;
 
     use super::*;
     use crate::calendar::Window;
@@ -313,7 +327,7 @@ mod tests {
             let (mut board, mut names) = sample_board(Rules { order, ranking, ..Rules::default() });
             let mut expected = all_rows(&board, &names);
             let (from, to) = (names.number_of("bea").unwrap(), names.intern("zoë"));
-            board.rename_player((from, "bea"), (to, "zoë"), apply_context(3));
+            board.rename_player(&mut names, (from, "bea"), "zoë", apply_context(3));
             for rows in &mut expected {
                 assert_eq!(rows[1].1, "bea");
                 rows[1].1 = "zoë".to_owned();

@@ -66,11 +66,9 @@ impl Leaderboard {
             Action::ChangeSeason { season, action: SeasonAction::Seal, .. } => Some(season),
             _ => None,
         };
-        let (one, all) = match (action, action.board()) {
-            (_, Some(board)) => (self.boards.get(board), None),
-            // A game may send this at every login, and it touches no board.
-            (Action::SetDisplayName { .. }, None) => (None, None),
-            (_, None) => (None, Some(self.boards.values())),
+        let (one, all) = match action.board() {
+            Some(board) => (self.boards.get(board), None),
+            None => (None, Some(self.boards.sealed_by(index))),
         };
         let boards = one.into_iter().chain(all.into_iter().flatten());
         boards.filter(move |it| it.last_seal == index).flat_map(move |board| {

@@ -73,7 +73,7 @@ impl Leaderboard {
                 return self.correct_rows(board, player, rows, by);
             }
             Action::RemoveFromSeason { board, season, player } => {
-                self.board_for_write(board, by).and_then(|(board, names, _)| {
+                self.write_board(board, by, |board, names, _| {
                     board.remove_from_season(season, names.number_of(player), player, by)
                 })
             }
@@ -129,21 +129,43 @@ impl Leaderboard {
         }
     }
 
-    /// The board, ready for the changes of this entry, the names of all players, and their sanctions.
-    pub(super) fn board_for_write(
+    /// Calls `write` with the board, ready for the changes of this entry, the names of all players,
+    /// and their sanctions.
+    pub(super) fn write_board<T>(
         &mut self,
         board: &str,
         by: ApplyContext,
-    ) -> Result<(&mut BoardState, &mut Names, Sanctions<'_>), Refusal> {
-        let board = self.boards.get_mut(board).ok_or(Refusal::UnknownBoard)?;
-        board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
-        Ok((board, &mut self.names, Sanctions(&self.bans, &self.hidden)))
+        write: impl FnOnce(&mut BoardState, &mut Names, Sanctions<'_>) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
+        let written = self.boards.change(board, &mut self.names, |board, names| {
+            board.roll_seasons_and_attach_history(&self.recent, names, &self.bans, by);
+            write(board, names, Sanctions(&self.bans, &self.hidden))
+        });
+        written.unwrap_or(Err(Refusal::UnknownBoard))
+    }
+
+    /// The same for the boards of a player, and for those whose time is due. That holds for an unknown
+    /// name too: nodes differ in the unused names that they still have. Returns how often `write` has
+    /// returned true.
+    pub(super) fn write_boards_of(
+        &mut self,
+        player: Option<u32>,
+        by: ApplyContext,
+        mut write: impl FnMut(&mut BoardState, &mut Names) -> bool,
+    ) -> u64 {
+        let mut count = 0;
+        self.boards.change_affected(player, by.now, &mut self.names, |board, names| {
+            board.roll_seasons_and_attach_history(&self.recent, names, &self.bans, by);
+            count += u64::from(write(board, names));
+        });
+        count
     }
 
     fn vote(&mut self, board: &str, vote: &Submission<'_>, by: ApplyContext) -> Outcome {
-        let (board, names, sanctions) = self.board_for_write(board, by)?;
-        let by = sanctions.admit(vote.player, by)?;
-        board.submit(names, vote, None, by).map(|applied| match applied {
+        let outcome = self.write_board(board, by, |board, names, sanctions| {
+            board.submit(names, vote, None, sanctions.admit(vote.player, by)?)
+        });
+        outcome.map(|applied| match applied {
             // A vote that lowers the score counts like any other.
             Applied::Improved(receipt) | Applied::NotImproved(receipt) => Applied::Voted(receipt),
             other => other,
@@ -158,17 +180,18 @@ impl Leaderboard {
         version: Version,
         by: ApplyContext,
     ) -> Result<Vec<Outcome>, Refusal> {
-        let (board, names, sanctions) = self.board_for_write(board, by)?;
-        if season == Some(ALL_TIME_ONLY) && version.takes_old_data() {
-            let by = ApplyContext { score_time: None, ..by }; // The scores are older than their import.
-            let seasons = std::mem::take(&mut board.open);
-            let outcomes = Self::submit_each((board, names, sanctions), None, scores, by);
-            board.open = seasons;
-            return Ok(outcomes);
-        }
-        let open = |name| board.find_open_season(name).ok_or(Refusal::SeasonNotOpen);
-        let season = season.map(open).transpose()?;
-        Ok(Self::submit_each((board, names, sanctions), season, scores, by))
+        self.write_board(board, by, |board, names, sanctions| {
+            if season == Some(ALL_TIME_ONLY) && version.takes_old_data() {
+                let by = ApplyContext { score_time: None, ..by }; // The scores are older than their import.
+                let seasons = std::mem::take(&mut board.open);
+                let outcomes = Self::submit_each((board, names, sanctions), None, scores, by);
+                board.open = seasons;
+                return Ok(outcomes);
+            }
+            let open = |name| board.find_open_season(name).ok_or(Refusal::SeasonNotOpen);
+            let season = season.map(open).transpose()?;
+            Ok(Self::submit_each((board, names, sanctions), season, scores, by))
+        })
     }
 
     fn submit_each(
@@ -203,24 +226,26 @@ impl Leaderboard {
         version: Version,
         by: ApplyContext,
     ) -> Outcome {
-        if let Some(board) = self.boards.get_mut(name) {
+        let changed = self.boards.change(name, &mut self.names, |board, names| {
             if presence == Presence::Absent {
                 return Err(Refusal::BoardExists);
             }
             let players =
                 |board: &BoardState| board.all_rankings().map(Standings::len).sum::<u64>();
             let before = players(board);
-            let mut change =
-                |board: &mut BoardState| board.change_rules(&mut self.names, rules, version, by);
+            let mut change = |board: &mut BoardState| board.change_rules(names, rules, version, by);
             let changed = match version.extends_boards() {
                 true => board.track_season_changes(by, change),
                 false => change(board).map(drop),
             };
-            board.remove_banned(&self.names, &self.bans, by);
+            board.remove_banned(names, &self.bans, by);
             if players(board) < before {
                 self.collector.request_collection();
             }
-            return changed.map(|()| Applied::BoardChanged);
+            changed.map(|()| Applied::BoardChanged)
+        });
+        if let Some(outcome) = changed {
+            return outcome;
         }
         if presence == Presence::Present {
             return Err(Refusal::UnknownBoard);
@@ -251,21 +276,23 @@ impl Leaderboard {
         action: SeasonAction,
         by: ApplyContext,
     ) -> Outcome {
-        let (board, names, sanctions) = self.board_for_write(board, by)?;
-        board.track_season_changes(by, |board| {
-            board.change_season(season, action, by).map(|()| Vec::new())
+        self.write_board(board, by, |board, names, sanctions| {
+            board.track_season_changes(by, |board| {
+                board.change_season(season, action, by).map(|()| Vec::new())
+            })?;
+            board.remove_banned(names, sanctions.0, by);
+            Ok(())
         })?;
-        board.remove_banned(names, sanctions.0, by);
         self.collector.request_collection();
         Ok(Applied::SeasonChanged)
     }
 
     fn turn(&mut self, by: ApplyContext) -> Outcome {
         self.collector.request_collection();
-        for board in self.boards.filter_mut(|it| it.is_affected(None, by)) {
+        self.boards.change_affected(None, by.now, &mut self.names, |board, names| {
             board.roll_over_seasons(by);
-            board.remove_banned(&self.names, &self.bans, by);
-        }
+            board.remove_banned(names, &self.bans, by);
+        });
         Ok(Applied::Done)
     }
 
@@ -291,10 +318,10 @@ impl Leaderboard {
         by: ApplyContext,
         follow: impl Fn(&mut BoardState, &mut Names),
     ) -> Outcome {
-        for board in self.boards.filter_mut(|_| true) {
-            follow(board, &mut self.names);
-            board.remove_banned(&self.names, &self.bans, by);
-        }
+        self.boards.change_all(&mut self.names, |board, names| {
+            follow(board, names);
+            board.remove_banned(names, &self.bans, by);
+        });
         Ok(Applied::Done)
     }
 
@@ -305,12 +332,13 @@ impl Leaderboard {
         keeps_metadata: bool,
         by: ApplyContext,
     ) -> Outcome {
-        let (board, names, sanctions) = self.board_for_write(board, by)?;
-        let by = sanctions.admit(score.player, by)?;
-        if !keeps_metadata {
-            return board.set_score(names, season, score, by);
-        }
-        board.set_score_keeping_metadata(names, season, score, by)
+        self.write_board(board, by, |board, names, sanctions| {
+            let by = sanctions.admit(score.player, by)?;
+            if !keeps_metadata {
+                return board.set_score(names, season, score, by);
+            }
+            board.set_score_keeping_metadata(names, season, score, by)
+        })
     }
 
     fn remove_player(
@@ -328,13 +356,17 @@ impl Leaderboard {
         // A node that lags may write an older version than the cluster has.
         let erases_reason = board.is_none() && version.max(by.cluster).erases_ban_reasons();
         let had_reason = erases_reason && self.bans.clear_reason(player);
-        let is_chosen = |it: &BoardState| board.is_none_or(|board| board == it.id.as_str());
-        let boards = self.boards.filter_mut(|it| is_chosen(it) && it.is_affected(number, by));
-        let boards = boards.filter_map(|board| {
-            board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
-            number.filter(|number| board.erase_player(&mut self.names, (*number, player), by))
-        });
-        match boards.count() as u64 {
+        let erase = |board: &mut BoardState, names: &mut Names| {
+            number.is_some_and(|number| board.erase_player(names, (number, player), by))
+        };
+        let boards = match board {
+            None => self.write_boards_of(number, by, erase),
+            Some(name) if self.boards.get(name).is_some_and(|it| it.is_affected(number, by)) => {
+                self.write_board(name, by, |board, names, _| Ok(erase(board, names).into()))?
+            }
+            Some(_) => 0,
+        };
+        match boards {
             0 if !was_hidden && !had_reason => Err(Refusal::UnknownPlayer),
             boards => Ok(Applied::PlayerRemoved(boards)),
         }
@@ -342,8 +374,7 @@ impl Leaderboard {
 
     fn rename_player(&mut self, player: &str, to: &str, by: ApplyContext) -> Outcome {
         let from = self.names.number_of(player).ok_or(Refusal::UnknownPlayer)?;
-        let has = |board: &BoardState, player| board.has_player(player);
-        let boards = self.boards.values().filter(|board| has(board, from)).count() as u64;
+        let boards = self.boards.of_player(Some(from)).count() as u64;
         if boards == 0 {
             return Err(Refusal::UnknownPlayer);
         }
@@ -353,7 +384,7 @@ impl Leaderboard {
         let taken = self.names.number_of(to);
         if self.bans.contains(to)
             || self.hidden.contains(to)
-            || taken.is_some_and(|taken| self.boards.values().any(|board| has(board, taken)))
+            || taken.is_some_and(|taken| self.boards.has_player(taken))
         {
             return Err(Refusal::NameTaken);
         }
@@ -371,11 +402,11 @@ impl Leaderboard {
         {
             self.bans.insert(to, ban);
         }
-        let (from, new) = (self.names.intern(player), self.names.intern(to));
-        for board in self.boards.filter_mut(|it| it.is_affected(Some(from), by)) {
-            board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
-            board.rename_player((from, player), (new, to), by);
-        }
+        let from = self.names.intern(player);
+        self.write_boards_of(Some(from), by, |board, names| {
+            board.rename_player(names, (from, player), to, by);
+            true
+        });
     }
 
     fn raise_version(&mut self, version: Version, by: ApplyContext) -> Outcome {

@@ -173,8 +173,8 @@ impl<'a> Facts<'a> {
     /// Those in which the player has a row.
     fn unsealed_rankings(self, player: &str) -> impl Iterator<Item = RankingOf<'a>> + use<'a> {
         let finder = self.state.record_finder(player);
-        let boards = self.state.boards().filter(move |board| finder.is_on(*board));
-        boards
+        self.state
+            .boards_of(player)
             .flat_map(|board| board.rankings().map(move |(season, _)| RankingOf { board, season }))
             .filter(move |it| !it.is_sealed() && finder.find(it.scores()).is_some())
     }

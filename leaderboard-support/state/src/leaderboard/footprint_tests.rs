@@ -166,7 +166,7 @@ impl Game {
 
 /// Checks that the count differs from the allocated bytes by at most this fraction of them.
 fn assert_count_is_close(state: Leaderboard, fraction: u64, case: &str) {
-    let counted = state.footprint().boards + FIXED_BYTES;
+    let counted = state.footprint().boards + state.footprint().player_index + FIXED_BYTES;
     let allocated = allocation_counter::measure(|| drop(state)).bytes_current.unsigned_abs();
     println!("{case}: {counted} bytes counted, {allocated} allocated");
     assert!(counted.abs_diff(allocated) <= allocated / fraction);

@@ -24,12 +24,10 @@ impl Leaderboard {
         if !self.bans.insert(player, Ban { keeps_scores, reason, time }) {
             return Err(Refusal::TooManyBans);
         }
-        let (number, mut boards) = (self.names.number_of(player), 0);
-        // Also for an unknown name: nodes differ in the unused names that they still have.
-        for board in self.boards.filter_mut(|it| it.is_affected(number, by)) {
-            board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
-            boards += u64::from(board.ban(&self.names, (number, player), keeps_scores, by));
-        }
+        let number = self.names.number_of(player);
+        let boards = self.write_boards_of(number, by, |board, names| {
+            board.ban(names, (number, player), keeps_scores, by)
+        });
         Ok(Applied::Banned(boards))
     }
 
@@ -72,20 +70,24 @@ impl Leaderboard {
     ) -> Outcome {
         // Otherwise an open ranking would show a banned player.
         let lifts_ban = reason.is_none() && !self.bans.keeps_scores_of(player);
-        let (board, names, _) = self.board_for_write(board, by)?;
-        let rankings = match season {
-            None => Rankings::All,
-            Some(ALL_TIME_ONLY) => Rankings::AllTime,
-            Some(season) => board.unsealed_season_mut(season).map(|_| Rankings::Season(season))?,
-        };
         let time = by.score_time.unwrap_or(by.now); // `now` stands still for a board from the past.
         let mut rows = 0;
-        board.change_hiding(names, (names.number_of(player), player), rankings, by, |it| {
-            rows += u64::from(reason.is_some() || it.score.is_some() || it.ban && lifts_ban);
-            it.ban &= !lifts_ban;
-            // Each row owns its reason, as it does after a snapshot is loaded.
-            it.score = reason.map(|reason| Hiding { reason: reason.into(), time });
-        });
+        self.write_board(board, by, |board, names, _| {
+            let rankings = match season {
+                None => Rankings::All,
+                Some(ALL_TIME_ONLY) => Rankings::AllTime,
+                Some(season) => {
+                    board.unsealed_season_mut(season).map(|_| Rankings::Season(season))?
+                }
+            };
+            board.change_hiding(names, (names.number_of(player), player), rankings, by, |it| {
+                rows += u64::from(reason.is_some() || it.score.is_some() || it.ban && lifts_ban);
+                it.ban &= !lifts_ban;
+                // Each row owns its reason, as it does after a snapshot is loaded.
+                it.score = reason.map(|reason| Hiding { reason: reason.into(), time });
+            });
+            Ok(())
+        })?;
         match (rows, reason) {
             (0, Some(_)) => Err(Refusal::UnknownPlayer),
             (0, None) => Err(Refusal::NotHidden),
@@ -110,12 +112,12 @@ impl Leaderboard {
         rows: &[RowCorrection<'_>],
         by: ApplyContext,
     ) -> Outcomes {
-        let board = self.board_for_write(board, by);
-        let outcomes =
-            match board.and_then(|(it, names, _)| it.correct_rows(names, player, rows, by)) {
-                Ok(outcomes) => outcomes,
-                Err(refusal) => return Outcomes::Single(Err(refusal)),
-            };
+        let outcomes = match self
+            .write_board(board, by, |it, names, _| it.correct_rows(names, player, rows, by))
+        {
+            Ok(outcomes) => outcomes,
+            Err(refusal) => return Outcomes::Single(Err(refusal)),
+        };
         if rows.iter().any(|row| row.change == RowChange::Remove) {
             self.last_removal = by.index;
             self.collector.on_player_removed();
@@ -135,16 +137,14 @@ impl Leaderboard {
         by: ApplyContext,
         change: impl Fn(&mut HiddenBy),
     ) -> u64 {
-        let (number, mut boards) = (self.names.number_of(player), 0);
-        for board in self.boards.filter_mut(|it| it.is_affected(number, by)) {
-            board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
+        let number = self.names.number_of(player);
+        self.write_boards_of(number, by, |board, names| {
             let mut has_row = false;
-            board.change_hiding(&self.names, (number, player), rankings, by, |it| {
+            board.change_hiding(names, (number, player), rankings, by, |it| {
                 has_row = true;
                 change(it);
             });
-            boards += u64::from(has_row);
-        }
-        boards
+            has_row
+        })
     }
 }

@@ -22,11 +22,6 @@ pub(super) const WINNERS: usize = 100;
 pub struct RecordFinder(Option<u32>);
 
 impl RecordFinder {
-    /// Quicker than asking each ranking of the board, and most boards lack the player.
-    pub fn is_on(self, board: Board<'_>) -> bool {
-        self.0.is_some_and(|player| board.has_player(player))
-    }
-
     pub fn find(self, scores: Scores<'_>) -> Option<Row<'_>> {
         scores.row_by_number(self.0?)
     }
@@ -41,6 +36,11 @@ impl Leaderboard {
     /// Looks the name up once, for a walk over many rankings of this state.
     pub fn record_finder(&self, player: &str) -> RecordFinder {
         RecordFinder(self.names.number_of(player))
+    }
+
+    /// The boards on which the player has a row, be it a hidden one, in the order of their names.
+    pub fn boards_of(&self, player: &str) -> impl Iterator<Item = Board<'_>> + use<'_> {
+        self.boards.of_player(self.names.number_of(player)).map(|board| board.view(&self.names))
     }
 
     /// The player's display name, if one is set.
@@ -103,8 +103,7 @@ impl Leaderboard {
 impl Leaderboard {
     pub(super) fn knows_player(&self, player: &str) -> bool {
         let is_used = |number| {
-            self.names.name_store().display_name(number).is_some()
-                || self.boards.values().any(|board| board.has_player(number))
+            self.names.name_store().display_name(number).is_some() || self.boards.has_player(number)
         };
         self.bans.contains(player)
             || self.hidden.contains(player)

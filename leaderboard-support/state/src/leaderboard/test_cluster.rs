@@ -78,6 +78,8 @@ impl Cluster {
             (&response, self.state.digest())
         );
         assert_eq!(restored.to_snapshot(), self.state.to_snapshot());
+        self.state.boards.assert_matches_visit();
+        restored.boards.assert_matches_visit();
         response.outcome()
     }
 

@@ -64,20 +64,6 @@ impl Command<'_> {
     pub const fn needs_facts(&self) -> bool {
         self.condition.facts().is_some() || matches!(self.action, Action::CorrectRows { .. })
     }
-
-    /// Whether it looks for a player in every ranking of every board.
-    #[must_use]
-    pub const fn visits_all_boards(&self) -> bool {
-        matches!(
-            self.action,
-            Action::Ban { .. }
-                | Action::Unban { .. }
-                | Action::HidePlayer { .. }
-                | Action::UnhidePlayer { .. }
-                | Action::RenamePlayer { .. }
-                | Action::RemovePlayer { board: None, .. }
-        )
-    }
 }
 
 impl<'a> From<Action<'a>> for Command<'a> {

@@ -156,6 +156,8 @@ pub(crate) struct Names {
     len: usize,
     /// How many names were ever added.
     added: u64,
+    /// The numbers that were interned during [`Names::track_interned`].
+    interned: Option<Vec<u32>>,
 }
 
 impl Names {
@@ -215,7 +217,18 @@ impl Names {
         search.number = Some(number);
         // The write barrier: the name may enter a ranking that the collection has passed.
         self.mark(number as usize);
+        if let Some(interned) = self.interned.as_mut().filter(|it| it.last() != Some(&number)) {
+            interned.push(number);
+        }
         number
+    }
+
+    /// Runs `work`, and returns the numbers that it has interned. Each new row takes its number from
+    /// [`Names::intern_with_lookup`], so these are all players who may have got one.
+    pub(crate) fn track_interned<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> (T, Vec<u32>) {
+        self.interned = Some(Vec::new());
+        let result = work(self);
+        (result, self.interned.take().unwrap_or_default())
     }
 
     fn insert_new(&mut self, hash: u64, name: &str) -> u32 {

@@ -23,7 +23,8 @@ pub(super) fn state_bytes_max(limit: u64) -> u64 {
 }
 
 impl MemoryLimit {
-    /// Whether the node holds the keys, and this many copies of the boards.
+    /// Whether the node holds the keys, and this many copies of the boards. The index of players' boards
+    /// only refuses writes: the state may have been admitted without it, and must not stop its nodes.
     pub(super) fn holds(self, state: Footprint, copies: u64) -> bool {
         copies * state.boards + state.keys <= state_bytes_max(self.bytes)
     }
@@ -60,7 +61,7 @@ mod tests {
     use super::*;
 
     /// It needs a limit of 40 alone, and of 80 with a snapshot.
-    const STATE: Footprint = Footprint { boards: 30, keys: 0, large_keys: 0 };
+    const STATE: Footprint = Footprint { boards: 30, player_index: 0, keys: 0, large_keys: 0 };
 
     fn limit(bytes: u64) -> MemoryLimit {
         MemoryLimit { bytes, node: NodeId::new(1).unwrap() }
@@ -87,5 +88,12 @@ mod tests {
             assert_eq!(limit(own).is_outgrown(STATE, limit(applies)), stops, "{own} {applies}");
         }
         assert!(!limit(50).is_outgrown(Footprint { keys: 50, ..STATE }, limit(50)));
+    }
+
+    #[test]
+    fn player_index_stops_no_node_that_holds_the_rest() {
+        let state = Footprint { player_index: 3, ..STATE };
+        assert!(!limit(40).is_outgrown(state, limit(40)));
+        assert!(!limit(80).is_outgrown(state, limit(500)));
     }
 }

@@ -87,7 +87,7 @@ impl Rerun {
         let is_live_up_to_date =
             first.boards.get(&self.id).is_none_or(|live| live.next_season_deadline() > by.now);
         if is_live_up_to_date {
-            let _ = self.state.board_for_write(self.id.as_str(), by);
+            let _ = self.state.write_board(self.id.as_str(), by, |_, _, _| Ok(()));
         }
     }
 
@@ -200,9 +200,9 @@ impl Rerun {
 
     /// As [`Settled::keep_seals`], for the board of the second run.
     pub fn keep_seals(&mut self, live: Board<'_>, through: u64) {
-        if let Some(board) = self.state.boards.get_mut(&self.id) {
-            keep_seals(board, &self.state.names, live, through);
-        }
+        self.state.boards.change(&self.id, &mut self.state.names, |board, names| {
+            keep_seals(board, names, live, through);
+        });
     }
 
     /// Follows an entry whose outcome is not known: only a removal counts, because an erased player must
