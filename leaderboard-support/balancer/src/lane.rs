@@ -9,8 +9,6 @@ const WRITE_PLACES: usize = 2048;
 pub(crate) enum Lane {
     /// Waits for the disks of a majority.
     Write,
-    /// A change of a player on all boards, which also waits for others of its kind.
-    Moderation,
     /// Waits for a leader.
     Read,
     /// A weak read, a static file, or the probe for weak reads: waits for nothing.
@@ -31,9 +29,8 @@ pub(crate) enum Lane {
 
 impl Lane {
     /// In the order of their discriminants, which index the tables of lanes.
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Write,
-        Self::Moderation,
         Self::Read,
         Self::Stale,
         Self::Session,
@@ -49,7 +46,6 @@ impl Lane {
     const fn row(self) -> (&'static str, usize, usize) {
         match self {
             Self::Write => ("write", WRITE_PLACES, 256),
-            Self::Moderation => ("moderation", 64, 16),
             Self::Read => ("read", 512, 80),
             Self::Stale => ("stale", 128, 32),
             Self::Session => ("session", 128, 16),

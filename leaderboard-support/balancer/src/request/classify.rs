@@ -1,6 +1,5 @@
 //! The lane of a request. A node refuses a malformed request at once, so any lane will do for that.
 
-use http::Method;
 use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::headers::{CONSISTENCY, RAFT_MIN_INDEX};
 use leaderboard_app_http::routes::{self, Kind, Route};
@@ -25,7 +24,6 @@ impl ClientRequest {
     /// `committed` is a log index that the cluster is known to have reached.
     pub(crate) fn lane(&self, committed: u64) -> Lane {
         let strict = match self.kind {
-            Kind::Write if self.visits_all_boards() => return Lane::Moderation,
             Kind::Write | Kind::Upload => return Lane::Write,
             Kind::AdminRequest => return Lane::Operation,
             Kind::Read => Lane::Read,
@@ -55,12 +53,6 @@ impl ClientRequest {
                 Some(_) => Lane::Future,
             },
         }
-    }
-
-    fn visits_all_boards(&self) -> bool {
-        // The method spares each score the search for its route.
-        self.method != Method::POST
-            && routes::find(self.target.path()).visits_all_boards(&self.method)
     }
 
     /// Whether this is `/readyz?level=stale`, by which games learn an index before they send a score.
@@ -97,8 +89,7 @@ mod tests {
         for (line, header, lane) in [
             ("POST /add_vote?consistency=stale", None, Lane::Write),
             ("PUT /v1/players/p/name", None, Lane::Write),
-            ("PUT /v1/bans/p", None, Lane::Moderation),
-            ("PATCH /v1/players/p", None, Lane::Moderation),
+            ("PUT /v1/bans/p", None, Lane::Write),
             ("DELETE /v1/cluster/members/2", None, Lane::Operation),
             ("GET /v1/backup", None, Lane::Operation),
             ("POST /v1/boards/b/players:batchGet", None, Lane::Read),

@@ -216,26 +216,3 @@ fn callers_who_leave_give_up_their_wait_and_cause_no_work() {
         assert_eq!(count_seen(&node, BLOCKED), 24);
     });
 }
-
-#[test]
-fn wave_of_bans_leaves_all_places_to_scores() {
-    simulate(async {
-        let is_ban = |target: &str| target.starts_with("/v1/bans/");
-        let node = Node::start(move |seen| match is_ban(&seen.target) {
-            true => Action::Hang,
-            false => Action::ok("a"),
-        })
-        .await;
-        let front = Transport::Mux.start_balancer(&[&node]).await;
-        let bans = (0..100).map(|_| front.request("PUT", "/v1/bans/cheat", &[], ""));
-        let others = async {
-            sleep(MOMENT).await;
-            let lanes = front.get("/lb/status").await.json()["lanes"].take();
-            assert_eq!([&lanes["moderation"]["waiting"], &lanes["write"]["in_progress"]], [36, 0]);
-        };
-        tokio::select! {
-            _ = join_all(bans) => panic!("the bans hang"),
-            () = others => {}
-        }
-    });
-}
