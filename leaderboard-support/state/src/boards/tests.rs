@@ -16,6 +16,12 @@ impl Boards {
         self.players.pair_count()
     }
 
+    /// Drops the index, and returns how many bytes that has freed.
+    pub(crate) fn drop_index(&mut self) -> u64 {
+        let index = std::mem::take(&mut self.players);
+        allocation_counter::measure(|| drop(index)).bytes_current.unsigned_abs()
+    }
+
     /// How many boards a search for this player has to ask.
     pub(crate) fn candidate_count(&self, player: u32) -> usize {
         self.players.candidates(player).count()

@@ -207,3 +207,18 @@ fn index_of_deleted_boards_is_freed_by_the_next_entries() {
     (0..4).for_each(|_| nodes.apply(Action::Turn));
     assert_eq!(nodes.indexed.boards.pair_count(), 200);
 }
+
+#[test]
+fn index_of_many_small_boards_allocates_at_most_its_count_and_a_tenth_of_the_rest() {
+    for players in [500, 5000] {
+        let mut nodes = Nodes::new();
+        for league in 0..100 {
+            let board = format!("league-{league}");
+            nodes.create(&board, 0);
+            nodes.submit(&board, (0..50).map(|n| (league * 50 + n) * 7 % players));
+        }
+        let (counted, allocated) = (nodes.indexed.footprint(), nodes.indexed.boards.drop_index());
+        println!("{players} players: {allocated} bytes allocated, {counted:?}");
+        assert!(allocated <= counted.player_index && allocated <= counted.boards / 10);
+    }
+}
