@@ -180,7 +180,8 @@ impl Feeds {
         {
             self.all.begin = index;
             self.weight -= self.weigh(&events);
-            for event in &events.0 {
+            // Most events are in no other feed by now.
+            for event in events.0.iter().filter(|it| Arc::strong_count(it) > 1) {
                 for_each_match(&mut self.prefixes, &event.topic, |feed| {
                     if feed.begin < index {
                         feed.overdue_bytes += event.bytes;
