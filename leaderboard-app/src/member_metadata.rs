@@ -9,8 +9,12 @@ use raft_grpc::NodeConfig;
 /// The key of the HTTP address for clients.
 const HTTP: &str = "http=";
 
-/// The key of the newest version of commands that the node knows: see [`command_version`].
+/// The key of the newest version of commands that the node lets the cluster have. A hold lowers it,
+/// so that a leader of any release keeps the hold.
 const COMMANDS: &str = "commands=";
+
+/// The key of the newest version of commands that the node knows, if it holds an older one.
+const KNOWS: &str = "knows=";
 
 /// The key of the node's limit on memory, in bytes.
 const MEMORY: &str = "memory=";
@@ -20,11 +24,11 @@ const BYTES_MAX: usize = 256;
 
 /// Has a node announce its HTTP address and its version of commands, and refuse peers that cannot
 /// read the oldest version that it writes.
-pub(crate) fn configure(raft: &mut NodeConfig, http_address: Option<&str>) {
+pub(crate) fn configure(raft: &mut NodeConfig, http_address: Option<&str>, hold: Option<Version>) {
     if raft.metadata.is_empty() {
         raft.metadata = http_address.map(from_http_address).unwrap_or_default();
     }
-    raft.metadata = with_command_version(&raft.metadata);
+    raft.metadata = with_command_version(&raft.metadata, hold);
     let too_old = 1..Version::OLDEST_WRITTEN.get();
     raft.incompatible_metadata.extend(too_old.map(|version| format!("{COMMANDS}{version}")));
 }
@@ -48,15 +52,34 @@ pub(crate) fn http_address(metadata: &str) -> Option<&str> {
     address.filter(|address| !address.is_empty())
 }
 
-/// Adds to the metadata of this node the newest version of commands that it knows.
-fn with_command_version(metadata: &str) -> String {
-    format!("{metadata} {COMMANDS}{}", Version::NEWEST.get()).trim_start().to_owned()
+/// Adds to the metadata of this node the newest version of commands that it knows, and its hold.
+fn with_command_version(metadata: &str, hold: Option<Version>) -> String {
+    let newest = Version::NEWEST.get();
+    let metadata = match hold {
+        Some(hold) => format!("{metadata} {COMMANDS}{} {KNOWS}{newest}", hold.get()),
+        None => format!("{metadata} {COMMANDS}{newest}"),
+    };
+    metadata.trim_start().to_owned()
 }
 
 /// The newest version of commands that the node with this metadata knows, if it has spoken.
 pub(crate) fn command_version(metadata: &str) -> Option<Version> {
-    let version = metadata.split(' ').find_map(|word| word.strip_prefix(COMMANDS));
-    version?.parse().ok().map(Version::new)
+    version_at(metadata, KNOWS).or_else(|| allowed_version(metadata))
+}
+
+/// The newest version of commands that it lets the cluster have.
+pub(crate) fn allowed_version(metadata: &str) -> Option<Version> {
+    version_at(metadata, COMMANDS)
+}
+
+/// Whether its `--version-max` keeps the cluster below the newest version of this program.
+pub(crate) fn is_held(metadata: &str) -> bool {
+    version_at(metadata, KNOWS).is_some()
+        && allowed_version(metadata).is_some_and(|it| it < Version::NEWEST)
+}
+
+fn version_at(metadata: &str, key: &str) -> Option<Version> {
+    metadata.split(' ').find_map(|word| word.strip_prefix(key))?.parse().ok().map(Version::new)
 }
 
 /// Adds the limit on this node's memory to its metadata, if there is room.
@@ -133,12 +156,15 @@ mod tests {
         for metadata in ["", "http", "http=", "xhttp=a:1"] {
             assert_eq!(http_address(metadata), None, "{metadata}");
             assert_eq!(
-                (command_version(metadata), command_version(&with_command_version(metadata))),
+                (command_version(metadata), command_version(&with_command_version(metadata, None))),
                 (None, Some(Version::NEWEST)),
                 "{metadata}"
             );
         }
-        assert_eq!(http_address(&with_command_version(&from_http_address("a:1"))), Some("a:1"));
+        assert_eq!(
+            http_address(&with_command_version(&from_http_address("a:1"), None)),
+            Some("a:1")
+        );
         assert_eq!(command_version("commands=10"), Some(Version::new(10)));
     }
 }

@@ -15,6 +15,8 @@ use crate::inbox::admin::OrderError;
 use crate::status::NodeStatus;
 #[cfg(feature = "typed")]
 use crate::typed::Comparison;
+#[cfg(feature = "typed")]
+use crate::version_rule::holders::HoldReason;
 
 /// What an operator asks of a node, for [`RaftHandle::admin`]. In JSON: `{"status": {}}`, or
 /// `{"remove_member": {"id": 3}}`. Unknown names are refused.
@@ -96,6 +98,12 @@ pub struct AdminStatus {
     /// The cluster's [version](RaftHandle::version), if the state machine is typed.
     #[cfg(feature = "typed")]
     pub version: Option<u32>,
+    /// The [version](crate::typed::Replicated::VERSION) of this node's release.
+    #[cfg(feature = "typed")]
+    pub release_version: Option<u32>,
+    /// The [members](RaftHandle::version_holders) that keep the cluster below that version.
+    #[cfg(feature = "typed")]
+    pub version_holders: BTreeMap<NodeId, HoldReason>,
     /// The [comparison](RaftHandle::comparison) of states, if the state machine is typed.
     #[cfg(feature = "typed")]
     pub comparison: Option<Comparison>,
@@ -216,6 +224,10 @@ impl<S: StateMachine> RaftHandle<S> {
             node,
             #[cfg(feature = "typed")]
             version: self.version_if_typed(),
+            #[cfg(feature = "typed")]
+            release_version: self.release_version_if_typed(),
+            #[cfg(feature = "typed")]
+            version_holders: self.version_holders_if_typed(),
             #[cfg(feature = "typed")]
             comparison: self.comparison_if_typed(),
         }

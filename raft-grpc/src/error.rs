@@ -79,7 +79,9 @@ pub enum NotApplied {
     /// The state machine of this node, or of the leader, does not [know](crate::StateMachine::knows)
     /// this command: it is of a newer version, or invalid. Or it is a typed command that needs a
     /// later [version](crate::guide::typed#versions) than the cluster has.
-    #[error("a node does not know this command yet; upgrade all nodes first")]
+    #[error(
+        "a node does not know this command yet; upgrade all nodes first, and lift any `version_max`"
+    )]
     UnknownCommand,
     /// This node is stopping.
     #[error("the node is shutting down; try another one")]

@@ -62,7 +62,7 @@
 //! | change the members or the leader | [`RaftHandle`], [`Membership`]; [`OrderError`] |
 //! | serve operators on a route of yours | `RaftHandle::admin` and `AdminRequest`, with the feature `serde` |
 //! | run work on the leader only | [`RaftHandle::while_leading`] |
-//! | decide when a cluster may use a new format | [`VersionRule`] |
+//! | decide when a cluster may use a new format | [`VersionRule`], [`HoldReason`] |
 //! | watch a node | [`RaftHandle::status`], [`NodeStatus`], [`Unfit`], [`Events`], [`NodeEvent`] |
 //! | follow the log | [`RaftHandle::committed_entries`], [`CommittedEntries`] |
 //! | save or restore a backup, or rescue a node's data | [`RaftHandle::backup_to`], [`restore_from`], [`rescue_backup`], [`Inspector`] |
@@ -184,6 +184,9 @@ pub use telemetry::events::{Events, NodeEvent};
 pub use telemetry::facts::Fact;
 pub use unfit::{Unfit, VoterFitness};
 pub use version_rule::VersionRule;
+pub use version_rule::holders::HoldReason;
+#[doc(hidden)]
+pub use version_rule::holders::HolderLog;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -8,6 +8,9 @@ use raft_core::NodeId;
 use tokio::time::Instant;
 
 use crate::status::NodeStatus;
+use holders::HoldReason;
+
+pub(crate) mod holders;
 
 /// How long a member holds the version back while it is unclear what it runs.
 const GRACE: Duration = Duration::from_secs(30);
@@ -25,13 +28,18 @@ const GRACE: Duration = Duration::from_secs(30);
 /// | connected, or not yet called | nothing | for 30 s: it is about to speak |
 /// | unreachable | nothing | no |
 ///
-/// If silence means an old release, pass that release's version in place of nothing.
+/// If silence means an old release, pass that release's version in place of nothing. A member with a
+/// [`version_max`](crate::NodeConfig::version_max) announces no more than that.
 #[derive(Debug)]
 pub struct VersionRule<V> {
     oldest: V,
     newest: V,
+    /// This node's own hold, if that is below `newest`.
+    held_at: Option<V>,
     /// Since when each member has been in doubt.
     doubts: BTreeMap<NodeId, Instant>,
+    /// The members whose announcements have held the version back at the last decision.
+    holders: BTreeMap<NodeId, Link>,
 }
 
 /// The leader's view of another member.
@@ -55,10 +63,32 @@ impl<V: Copy + Ord> VersionRule<V> {
     #[must_use]
     pub fn new(written: RangeInclusive<V>) -> Self {
         let (oldest, newest) = written.into_inner();
-        Self { oldest, newest, doubts: BTreeMap::new() }
+        Self { oldest, newest, held_at: None, doubts: BTreeMap::new(), holders: BTreeMap::new() }
     }
 
-    /// The newest version that no other member holds back. Ask again from time to time.
+    /// The same for a node with this [`version_max`](crate::NodeConfig::version_max).
+    #[must_use]
+    pub fn held_at(self, version_max: Option<V>) -> Self {
+        Self { held_at: version_max.filter(|it| *it < self.newest), ..self }
+    }
+
+    /// The members that have held the version back at the last
+    /// [`possible_version`](Self::possible_version), and why. `is_held` tells whether another member has
+    /// announced a `version_max`. A member that has announced nothing is left out.
+    pub fn holders(
+        &self,
+        own: NodeId,
+        is_held: impl Fn(NodeId) -> bool,
+    ) -> BTreeMap<NodeId, HoldReason> {
+        let others = self.holders.iter().map(|(&id, link)| match link {
+            _ if is_held(id) => (id, HoldReason::Setting),
+            Link::Connected => (id, HoldReason::OlderRelease),
+            Link::Untried | Link::Unreachable => (id, HoldReason::Unreachable),
+        });
+        others.chain(self.held_at.map(|_| (own, HoldReason::Setting))).collect()
+    }
+
+    /// The newest version that no member holds back. Ask again from time to time.
     pub fn possible_version(
         &mut self,
         status: &NodeStatus,
@@ -77,21 +107,23 @@ impl<V: Copy + Ord> VersionRule<V> {
     }
 
     fn decide(&mut self, members: impl Iterator<Item = Member<V>>, now: Instant) -> V {
-        let (before, mut possible) = (std::mem::take(&mut self.doubts), self.newest);
+        let before = std::mem::take(&mut self.doubts);
+        let mut possible = self.held_at.unwrap_or(self.newest);
+        self.holders.clear();
         for Member { id, is_voter, link, announced } in members {
-            match announced {
-                Some(version) if !(self.oldest..self.newest).contains(&version) => {}
-                Some(version) if is_voter || link == Link::Connected => {
-                    possible = possible.min(version);
-                }
-                None if link == Link::Unreachable => {}
-                version => {
+            let holds_back = match announced {
+                Some(version) if !(self.oldest..self.newest).contains(&version) => false,
+                Some(_) if is_voter || link == Link::Connected => true,
+                None if link == Link::Unreachable => false,
+                _ => {
                     let since = before.get(&id).copied().unwrap_or(now);
                     self.doubts.insert(id, since);
-                    if now - since < GRACE {
-                        possible = possible.min(version.unwrap_or(self.oldest));
-                    }
+                    now - since < GRACE
                 }
+            };
+            if holds_back {
+                possible = possible.min(announced.unwrap_or(self.oldest));
+                self.holders.extend(announced.map(|_| (id, link)));
             }
         }
         possible

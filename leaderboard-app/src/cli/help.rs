@@ -83,7 +83,7 @@ const CLUSTER: &[Section] = &[Section {
 const NODE: &[Section] = &[
     Section {
         heading: "Membership",
-        names: "peers join cluster advertise advertise-http http-peers",
+        names: "peers join cluster advertise advertise-http http-peers version-max",
     },
     Section { heading: "TLS between nodes", names: "tls-ca tls-cert tls-key insecure-peers" },
     Section { heading: "Elections", names: "leader-priority election-timeout heartbeat-interval" },

@@ -2,15 +2,19 @@
 //!
 //! No write comes before [`Version::OLDEST_WRITTEN`]: a node that finds the cluster below it raises it.
 //! The leader raises it further as soon as no member is known to run an older release, which would
-//! stop at that entry. [`VersionRule`] decides that from the members' metadata.
+//! stop at that entry, or holds the version with `--version-max`. [`VersionRule`] decides that from
+//! the members' metadata.
 
+use std::sync::Once;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::command::{Action, Command};
 use leaderboard_app_state::version::Version;
-use raft_grpc::{Consistency, NodeId, NodeStatus, RaftHandle, ReadError, RoleKind, VersionRule};
+use raft_grpc::{
+    Consistency, HolderLog, NodeId, NodeStatus, RaftHandle, ReadError, RoleKind, VersionRule,
+};
 use tokio::sync::{SetOnce, watch};
 use tokio::time::timeout;
 
@@ -23,13 +27,21 @@ const INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct CommandVersion {
     raft: RaftHandle<Leaderboard>,
     reached: AtomicU8,
+    hold: Option<Version>,
+    late_hold_warning: Once,
     /// Set once this node has tried to raise the version, or has found that it must not.
     has_tried: SetOnce<()>,
 }
 
 impl CommandVersion {
-    pub(crate) fn new(raft: RaftHandle<Leaderboard>) -> Self {
-        Self { raft, reached: AtomicU8::new(Version::BASE.get()), has_tried: SetOnce::new() }
+    pub(crate) fn new(raft: RaftHandle<Leaderboard>, hold: Option<Version>) -> Self {
+        let reached = AtomicU8::new(Version::BASE.get());
+        Self { raft, reached, hold, late_hold_warning: Once::new(), has_tried: SetOnce::new() }
+    }
+
+    /// Whether this node keeps the cluster below the newest version.
+    pub(crate) const fn is_held(&self) -> bool {
+        self.hold.is_some()
     }
 
     /// A version that the cluster has reached, without waiting.
@@ -69,8 +81,20 @@ impl CommandVersion {
         if self.at_least() < Version::NEWEST {
             let version = self.raft.read_within(consistency, within).await?.command_version();
             self.reached.fetch_max(version.get(), Ordering::Relaxed);
+            self.warn_of_late_hold(version);
         }
         Ok(self.at_least())
+    }
+
+    fn warn_of_late_hold(&self, version: Version) {
+        let Some(hold) = self.hold.filter(|hold| *hold < version) else { return };
+        let (hold, version) = (hold.get(), version.get());
+        self.late_hold_warning.call_once(|| {
+            tracing::warn!(
+                "--version-max is {hold}, but the cluster writes commands of version {version} \
+                 already, and that never falls: an older program cannot run here"
+            );
+        });
     }
 
     /// Waits while this node is a new leader that is about to raise the version.
@@ -84,18 +108,19 @@ impl CommandVersion {
     /// Raises the version when this node leads and no member holds it back. Ends when the version
     /// is the newest, or the node stops.
     pub(crate) async fn raise_when_possible(&self, mut stopping: watch::Receiver<bool>) {
-        let (mut status, mut rule) = (self.raft.watch_status(), new_rule());
+        let (mut status, mut rule) = (self.raft.watch_status(), self.new_rule());
+        let (mut has_led, mut log) = (false, HolderLog::default());
         while self.read(Consistency::Stale, INTERVAL).await != Ok(Version::NEWEST) {
             let leads = status.borrow().raft.role == RoleKind::Leader;
+            if std::mem::replace(&mut has_led, leads) != leads {
+                rule = self.new_rule();
+            }
+            let possible = self.possible_version(&mut rule, &mut log);
             if leads {
-                let now = self.raft.status();
-                let possible = rule.possible_version(&now, |id| announced(&now, id));
                 if possible > self.at_least() {
                     self.raise(possible).await;
                 }
                 let _ = self.has_tried.set(());
-            } else {
-                rule = new_rule();
             }
             // A new cluster should get its version before its first write.
             let elected = status.wait_for(|it| !leads && it.raft.role == RoleKind::Leader);
@@ -110,6 +135,23 @@ impl CommandVersion {
             }
         }
         let _ = self.has_tried.set(());
+    }
+
+    fn new_rule(&self) -> VersionRule<Version> {
+        VersionRule::new(Version::OLDEST_WRITTEN..=Version::NEWEST).held_at(self.hold)
+    }
+
+    /// Also logs the members that hold the version back.
+    fn possible_version(&self, rule: &mut VersionRule<Version>, log: &mut HolderLog) -> Version {
+        let status = self.raft.status();
+        let allowed = |id| member_metadata::allowed_version(metadata_of(&status, id));
+        let possible = rule.possible_version(&status, allowed);
+        let is_held = |id| member_metadata::is_held(metadata_of(&status, id));
+        if let Some(holders) = log.news(&rule.holders(status.raft.id, is_held)) {
+            let version = self.at_least().get();
+            tracing::info!("the version of commands stays at {version}: {holders}");
+        }
+        possible
     }
 
     async fn raise(&self, version: Version) {
@@ -129,11 +171,38 @@ impl CommandVersion {
     }
 }
 
-fn new_rule() -> VersionRule<Version> {
-    VersionRule::new(Version::OLDEST_WRITTEN..=Version::NEWEST)
+/// The version at which a node with this setting holds the cluster, unless that is the newest anyway.
+pub(crate) fn hold_of(version_max: Option<u32>) -> Result<Option<Version>, String> {
+    let version = version_max.and_then(|it| u8::try_from(it).ok()).map(Version::new);
+    match version {
+        Some(version) if version < Version::OLDEST_WRITTEN => Err(format!(
+            "--version-max {}: this program writes no version of commands before {}. Give the \
+             `command_version` of GET /v1/cluster",
+            version.get(),
+            Version::OLDEST_WRITTEN.get()
+        )),
+        _ => Ok(version.filter(|it| *it < Version::NEWEST)),
+    }
 }
 
-fn announced(status: &NodeStatus, id: NodeId) -> Option<Version> {
-    let peer = status.peers.iter().find(|peer| peer.id == id)?;
-    member_metadata::command_version(&peer.metadata)
+/// Empty until the member has spoken.
+fn metadata_of(status: &NodeStatus, id: NodeId) -> &str {
+    status.peers.iter().find(|peer| peer.id == id).map_or("", |peer| &peer.metadata)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_max_holds_only_a_written_version_below_the_newest() {
+        let newest = u32::from(Version::NEWEST.get());
+        assert_eq!(hold_of(Some(7)), Ok(Some(Version::OLDEST_WRITTEN)));
+        for no_hold in [None, Some(newest), Some(newest + 1), Some(256 + 7)] {
+            assert_eq!(hold_of(no_hold), Ok(None));
+        }
+        for too_old in [0, 6] {
+            assert!(hold_of(Some(too_old)).is_err());
+        }
+    }
 }

@@ -8,6 +8,7 @@ mod disk;
 mod finding;
 mod network;
 mod problems;
+mod versions;
 pub mod view;
 
 use std::time::Duration;

@@ -88,7 +88,7 @@ pub(crate) struct HandleShared {
     /// Cancelled when the node has stopped.
     pub(crate) stopped: CancellationToken,
     #[cfg(feature = "typed")]
-    pub(crate) event_journal_bytes_max: u64,
+    pub(crate) typed: crate::config::TypedSettings,
     /// The node-local data of a layer above this one.
     #[cfg(feature = "typed")]
     pub(crate) extension: std::sync::OnceLock<Box<dyn std::any::Any + Send + Sync>>,

@@ -1,10 +1,11 @@
 //! Typed calls: one id for all attempts, and an error that speaks of all of them.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{LogIndex, LogPosition};
+use raft_core::{LogIndex, LogPosition, NodeId};
 use raft_state_machine::{CommandId, IdRefusal};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -15,12 +16,14 @@ use super::format::{AttemptOutcome, CALL_HEAD_BYTES, decode_outcome, encode_comm
 use super::local::NodeLocal;
 use super::machine::Typed;
 use super::replicated::Replicated;
+use super::versions::announced_version;
 use crate::api::handle::{Consistency, RaftHandle, deadline_in};
 #[cfg(doc)]
 use crate::config::NodeConfig;
 use crate::error::{NotApplied, ProposeError, ReadError};
 use crate::inbox::admin::OrderError;
 use crate::inbox::pending::Applied;
+use crate::version_rule::holders::HoldReason;
 
 /// A call lasts for so many request timeouts, because one attempt may wait at a leader that has died.
 const TIMEOUTS_PER_CALL: u32 = 3;
@@ -40,6 +43,19 @@ pub enum CallError {
     /// The command would not read back equal, so it was not sent.
     #[error("the command has no effect: {0}")]
     Unencodable(FormatError),
+    /// [`Replicated::version_needed`] is above [`Replicated::VERSION`], so no upgrade to this release
+    /// lets the command pass. It was not sent.
+    #[error(
+        "the command has no effect: `version_needed` gives {needed}, but this release has only the \
+         version {release}; raise `Replicated::VERSION`"
+    )]
+    #[non_exhaustive]
+    UnreleasedVersion {
+        /// The version that the command needs.
+        needed: u32,
+        /// The version of this release.
+        release: u32,
+    },
     /// No attempt was applied, and none will be.
     #[error("the command has no effect: {0}")]
     NotApplied(NotApplied),
@@ -80,7 +96,7 @@ impl CallError {
     /// Whether the command may have counted, or may still. If not, a new call is safe.
     #[must_use]
     pub const fn may_have_effect(&self) -> bool {
-        !matches!(self, Self::Unencodable(_) | Self::NotApplied(_))
+        !matches!(self, Self::Unencodable(_) | Self::UnreleasedVersion { .. } | Self::NotApplied(_))
     }
 
     /// Whether a retry may succeed soon, here or at another node. If the command
@@ -91,6 +107,7 @@ impl CallError {
             Self::NotApplied(why) => ProposeError::from(why.clone()).is_transient(),
             Self::Unknown { last, .. } => last.is_transient(),
             Self::Unencodable(_)
+            | Self::UnreleasedVersion { .. }
             | Self::IdRefused(_)
             | Self::ResponseLost(_)
             | Self::Panicked { .. } => false,
@@ -203,7 +220,15 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
         *NodeLocal::of(self.shared()).version.borrow()
     }
 
-    /// Waits until the cluster has at least this version, however long the upgrade takes.
+    /// The members that keep the cluster below the version of this node's release, and why. Empty
+    /// once the cluster has that version, so ask a node with the newest release.
+    #[must_use]
+    pub fn version_holders(&self) -> BTreeMap<NodeId, HoldReason> {
+        self.version_holders_if_typed()
+    }
+
+    /// Waits until the cluster has at least this version, however long the upgrade takes, or a
+    /// [`NodeConfig::version_max`] stays.
     ///
     /// # Errors
     /// [`ReadError::ShuttingDown`] if the node stops first.
@@ -224,6 +249,9 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
         command: &A::Command,
     ) -> Result<Called<A::Response>, CallError> {
         let needed = A::version_needed(command);
+        if needed > A::VERSION.max(1) {
+            return Err(CallError::UnreleasedVersion { needed, release: A::VERSION });
+        }
         let command = encode_command::<A>(command).map_err(CallError::Unencodable)?;
         let accepts = self.shared().requests.accepts;
         accepts.check_size(CALL_HEAD_BYTES + command.len()).map_err(CallError::NotApplied)?;
@@ -326,7 +354,8 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
         let is_new_cluster = link.changed_at().max(link.restored_at()) == LogIndex(0);
         if is_new_cluster {
             let until = deadline.min(Instant::now() + FIRST_RAISE_WAIT);
-            let _ = timeout_at(until, self.wait_for_version(A::VERSION)).await;
+            let version = announced_version::<A>(self.shared());
+            let _ = timeout_at(until, self.wait_for_version(version)).await;
         }
         has_caught_up.store(true, Ordering::Relaxed);
         Ok(self.version())

@@ -1,9 +1,10 @@
 //! The data of a typed node that is not replicated.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
-use raft_core::Timestamp;
+use raft_core::{NodeId, Timestamp};
 use tokio::sync::watch;
 
 use super::comparison::Comparison;
@@ -11,7 +12,9 @@ use super::journal::Journal;
 use super::mailbox::Mailbox;
 use super::notice::Announcements;
 use super::replay::ReplayCheck;
+use super::replicated::Replicated;
 use crate::api::handle::HandleShared;
+use crate::version_rule::holders::HoldReason;
 
 /// What the state machine tells the tasks and handles of its node. It outlives a restore.
 pub(super) struct Local<A> {
@@ -45,21 +48,27 @@ pub(super) struct NodeLocal {
     pub(super) has_caught_up: AtomicBool,
     pub(super) comparison: watch::Receiver<Comparison>,
     pub(super) version: watch::Receiver<u32>,
+    /// The version of this node's release.
+    pub(super) release_version: u32,
+    /// The members that keep the cluster below it.
+    pub(super) version_holders: watch::Sender<BTreeMap<NodeId, HoldReason>>,
     pub(super) journal: Arc<Journal>,
 }
 
 impl NodeLocal {
-    pub(super) fn install<A>(
+    pub(super) fn install<A: Replicated>(
         node: &HandleShared,
         local: &Local<A>,
         comparison: watch::Receiver<Comparison>,
     ) {
-        local.journal.set_bytes_max(node.event_journal_bytes_max);
+        local.journal.set_bytes_max(node.typed.event_journal_bytes_max);
         node.extension.get_or_init(|| {
             Box::new(Self {
                 has_caught_up: AtomicBool::new(false),
                 comparison,
                 version: local.version.subscribe(),
+                release_version: A::VERSION,
+                version_holders: watch::Sender::default(),
                 journal: Arc::clone(&local.journal),
             })
         });

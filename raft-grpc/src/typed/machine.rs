@@ -117,11 +117,14 @@ impl<A: Replicated> Typed<A> {
                 let poll = Some(context.position.index);
                 self.local.announcements.send_replace(Announcements { poll, ..Default::default() });
             }
-            Notice::Announce { poll, version } => self.local.announcements.send_modify(|seen| {
-                if seen.poll == Some(poll) && seen.versions.len() < ANNOUNCEMENTS_MAX {
-                    seen.versions.insert(from, version);
-                }
-            }),
+            Notice::Announce { poll, version, is_held } => {
+                self.local.announcements.send_modify(|seen| {
+                    if seen.poll == Some(poll) && seen.versions.len() < ANNOUNCEMENTS_MAX {
+                        seen.versions.insert(from, version);
+                        seen.held.extend(is_held.then_some(from));
+                    }
+                })
+            }
         }
     }
 }

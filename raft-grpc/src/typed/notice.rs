@@ -3,7 +3,7 @@
 //! Each has the bytes of a report for the mark 0, which no round has. So release 0.1.7 reads it, and
 //! does nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{LogIndex, NodeId};
 
@@ -14,6 +14,7 @@ const DROP_RESPONSES: u32 = 2;
 const POLL: u32 = 3;
 const ANNOUNCE: u32 = 4;
 const DISTRUST: u32 = 5;
+const ANNOUNCE_HELD: u32 = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Notice {
@@ -26,6 +27,8 @@ pub(super) enum Notice {
     Announce {
         poll: LogIndex,
         version: u32,
+        /// Whether this is the node's `version_max`. Release 0.2.0 takes such an answer for silence.
+        is_held: bool,
     },
     /// The node's report for this mark is of a replay that differs.
     Distrust {
@@ -40,7 +43,8 @@ impl Notice {
             Self::Tick => (TICK, 0, 0),
             Self::DropResponses => (DROP_RESPONSES, 0, 0),
             Self::Poll => (POLL, 0, 0),
-            Self::Announce { poll, version } => (ANNOUNCE, version, poll.0),
+            Self::Announce { poll, version, is_held: false } => (ANNOUNCE, version, poll.0),
+            Self::Announce { poll, version, is_held: true } => (ANNOUNCE_HELD, version, poll.0),
             Self::Distrust { mark } => (DISTRUST, 0, mark.0),
         };
         CborDigest { unordered: u64::from(kind) << 32 | u64::from(version), ordered: index }
@@ -52,7 +56,11 @@ impl Notice {
             TICK => Some(Self::Tick),
             DROP_RESPONSES => Some(Self::DropResponses),
             POLL => Some(Self::Poll),
-            ANNOUNCE => Some(Self::Announce { poll: LogIndex(digest.ordered), version }),
+            ANNOUNCE | ANNOUNCE_HELD => Some(Self::Announce {
+                poll: LogIndex(digest.ordered),
+                version,
+                is_held: kind == ANNOUNCE_HELD,
+            }),
             DISTRUST => Some(Self::Distrust { mark: LogIndex(digest.ordered) }),
             _ => None,
         }
@@ -65,21 +73,25 @@ pub(super) struct Announcements {
     /// `None` if this node has seen no poll since it has loaded its state.
     pub(super) poll: Option<LogIndex>,
     pub(super) versions: BTreeMap<NodeId, u32>,
+    /// The members whose version is their `version_max`.
+    pub(super) held: BTreeSet<NodeId>,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Logs of release 0.2.0 have these numbers, so they never change.
+    /// Logs have these numbers, so they never change.
     #[test]
     fn notice_of_each_kind_keeps_its_numbers() {
+        let answer = |is_held| Notice::Announce { poll: LogIndex(7), version: 2, is_held };
         for (notice, unordered, ordered) in [
             (Notice::Tick, 0x1_0000_0000, 0),
             (Notice::DropResponses, 0x2_0000_0000, 0),
             (Notice::Poll, 0x3_0000_0000, 0),
-            (Notice::Announce { poll: LogIndex(7), version: 2 }, 0x4_0000_0002, 7),
+            (answer(false), 0x4_0000_0002, 7),
             (Notice::Distrust { mark: LogIndex(9) }, 0x5_0000_0000, 9),
+            (answer(true), 0x6_0000_0002, 7),
         ] {
             let digest = CborDigest { unordered, ordered };
             assert_eq!((notice.to_digest(), Notice::from_digest(digest)), (digest, Some(notice)));

@@ -1,7 +1,9 @@
 //! What an operator sees and does at a node whose state machine may be typed, or wrap a typed one.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use raft_core::NodeId;
 use raft_state_machine::StateMachine;
 use tokio::time::timeout_at;
 
@@ -9,10 +11,21 @@ use super::comparison::Comparison;
 use super::local::NodeLocal;
 use crate::api::handle::{RaftHandle, deadline_in};
 use crate::inbox::admin::OrderError;
+use crate::version_rule::holders::HoldReason;
 
 impl<S: StateMachine> RaftHandle<S> {
     pub(crate) fn version_if_typed(&self) -> Option<u32> {
         NodeLocal::find(self.shared()).map(|it| *it.version.borrow())
+    }
+
+    pub(crate) fn release_version_if_typed(&self) -> Option<u32> {
+        NodeLocal::find(self.shared()).map(|it| it.release_version)
+    }
+
+    pub(crate) fn version_holders_if_typed(&self) -> BTreeMap<NodeId, HoldReason> {
+        NodeLocal::find(self.shared())
+            .map(|it| it.version_holders.borrow().clone())
+            .unwrap_or_default()
     }
 
     pub(crate) fn comparison_if_typed(&self) -> Option<Comparison> {

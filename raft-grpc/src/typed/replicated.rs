@@ -52,7 +52,8 @@ pub trait Replicated:
     fn apply(&mut self, command: Self::Command, context: Context) -> Self::Response;
 
     /// The first [version](Self::VERSION) that can read and apply this command. Until the cluster has
-    /// it, the command is refused as not applied, so it stops no node of an older release.
+    /// it, the command is refused as not applied, so it stops no node of an older release. It is
+    /// at most [`VERSION`](Self::VERSION).
     fn version_needed(command: &Self::Command) -> u32 {
         let _ = command;
         1

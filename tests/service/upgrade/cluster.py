@@ -7,7 +7,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -57,16 +57,16 @@ class Cluster:
         self.directory = directory
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
 
-    def start(self, program: Path, *numbers: int) -> None:
+    def start(self, program: Path, *numbers: int, options: Sequence[str] = ()) -> None:
         """Returns when the processes serve linearizable reads."""
         for number in numbers:
-            self.spawn(program, number)
+            self.spawn(program, number, options)
         self.wait_for(
             f"processes {numbers} to serve",
             lambda: all(self.send(number, "GET", "/top_n_scores").status == 200 for number in numbers),
         )
 
-    def spawn(self, program: Path, number: int) -> None:
+    def spawn(self, program: Path, number: int, options: Sequence[str]) -> None:
         if number == BALANCER:
             name = "balancer"
             words = ["balancer", "--listen", self.http[number], "--nodes", ",".join(self.http[it] for it in VOTERS)]
@@ -77,6 +77,7 @@ class Cluster:
             words += ["--peers", ",".join(f"{it}={self.raft[it]}" for it in VOTERS)]
             # Each program then reads snapshots that the other one wrote.
             words += ["--snapshot-after-bytes=64KiB", "--trailing-bytes-max=16KiB"]
+        words += options
         environment = {key: value for key, value in os.environ.items() if not key.startswith("LEADERBOARD_")}
         environment["XDG_DATA_HOME"] = str(self.directory.resolve())
         with (self.directory / f"{name}.log").open("ab") as log:

@@ -147,10 +147,7 @@ pub(super) fn describe_cluster(api: &Api, summary: StateSummary) -> ClusterView 
     let addresses = api.raft.addresses();
     let members =
         raft.membership.nodes().map(|id| member_status(api, &status, &addresses, id)).collect();
-    let is_outdated = |id: &NodeId| {
-        let announced = addresses.get(id).and_then(|it| member_metadata::command_version(&it.1));
-        announced.is_some_and(|version| version < Version::NEWEST)
-    };
+    let (outdated_members, held_members) = version_holders(api, &status, &addresses);
     let MemoryUsage { used_bytes, max_bytes, limiting_node, full } = api.memory.usage();
     let missing = api.raft.missing_log().map(|it| describe_missing_log(it, &status, applied));
     ClusterView {
@@ -186,7 +183,8 @@ pub(super) fn describe_cluster(api: &Api, summary: StateSummary) -> ClusterView 
         build: Some(Build::current()),
         command_version: commands.get(),
         command_version_max: Version::NEWEST.get(),
-        outdated_members: raft.membership.nodes().filter(is_outdated).map(NodeId::get).collect(),
+        outdated_members,
+        held_members,
         links: status.peers.iter().map(describe_link).collect(),
         boards_ahead_seconds: ahead.as_secs(),
         backup_age_seconds: api.backup_monitor.age().map(|it| it.as_secs()),
@@ -202,6 +200,27 @@ pub(super) fn describe_cluster(api: &Api, summary: StateSummary) -> ClusterView 
         cluster: status.cluster,
         is_unconfirmed: false,
     }
+}
+
+/// The members that run an older program, and those with a hold.
+fn version_holders(
+    api: &Api,
+    status: &NodeStatus,
+    addresses: &BTreeMap<NodeId, (String, String)>,
+) -> (Vec<u64>, Vec<u64>) {
+    let metadata = |id: &NodeId| addresses.get(id).map_or("", |it| it.1.as_str());
+    let is_outdated = |id: &NodeId| {
+        member_metadata::command_version(metadata(id)).is_some_and(|it| it < Version::NEWEST)
+    };
+    let is_held = |id: &NodeId| match *id == api.node {
+        true => api.command_version.is_held(),
+        false => member_metadata::is_held(metadata(id)),
+    };
+    let members = || status.raft.membership.nodes();
+    (
+        members().filter(is_outdated).map(NodeId::get).collect(),
+        members().filter(is_held).map(NodeId::get).collect(),
+    )
 }
 
 /// A single node records no names.

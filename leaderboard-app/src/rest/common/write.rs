@@ -188,8 +188,8 @@ impl WriteOptions {
         if version.map_err(Problem::from_read_before_write)?.has_facts() {
             return Ok(());
         }
-        let detail = "Until all nodes are upgraded, the cluster can neither check this condition nor \
-            correct several rankings at once. Finish the upgrade, and try again.";
+        let detail = "Until all nodes are upgraded, and none has --version-max, the cluster can neither \
+            check this condition nor correct several rankings at once. Finish the upgrade, and try again.";
         Err(Problem::client_error(Code::NodesDiffer, detail))
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::disk::{self, report_corruption, report_disk_space, report_inodes, report_slow_disk};
 use super::finding::{Cause, Finding, Severity};
+use super::versions::{report_command_version, report_version_skew};
 use super::view::{ClusterView, LinkView, format_add_command, most_authoritative_view, name_nodes};
 use super::{backup, bootstrap, network};
 use crate::advice;
@@ -220,34 +221,6 @@ fn report_memory_full(views: &[&ClusterView]) -> impl Iterator<Item = String> {
              board, or raise its --memory-max"
         )
     })
-}
-
-/// A member that holds the version of commands back, or that it has left behind.
-fn report_command_version(views: &[&ClusterView]) -> Option<String> {
-    views.iter().find_map(|view| {
-        let (version, node) = (view.command_version, view.outdated_members.first()?);
-        Some(match version < view.command_version_max {
-            true => format!(
-                "the cluster writes commands of version {version}, and lacks what later ones can do, \
-                 until node {node} is upgraded or removed"
-            ),
-            false => format!(
-                "node {node} last ran a program that does not know commands of version {version}: \
-                 upgrade or remove it"
-            ),
-        })
-    })
-}
-
-/// Nodes that run different programs, as during an upgrade.
-fn report_version_skew(views: &[&ClusterView]) -> Option<String> {
-    let first = views.first()?;
-    let other = views.iter().find(|view| view.build != first.build)?;
-    let [one, other] = [first, other].map(|view| match &view.build {
-        Some(build) => sanitize(&format!("node {} runs {build}", view.node)),
-        None => format!("node {} runs an older program", view.node),
-    });
-    Some(format!("the versions are mixed: {one}, and {other}. Finish the upgrade"))
 }
 
 /// Nodes that belong to different clusters.

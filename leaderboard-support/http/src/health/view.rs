@@ -42,7 +42,7 @@ pub struct ClusterView {
     pub credential_troubles: Vec<CredentialTrouble>,
     #[schemars(with = "Build")]
     pub build: Option<Build>,
-    /// The version of commands that the cluster writes. It rises when no member runs an older program.
+    /// The version of commands that the cluster writes. It rises when no member runs an older program, or holds it.
     #[serde(default)]
     pub command_version: u8,
     /// The newest version of commands that this node knows.
@@ -51,6 +51,9 @@ pub struct ClusterView {
     /// The members that have announced an older version of commands than this node knows.
     #[serde(default)]
     pub outdated_members: Vec<u64>,
+    /// The members whose `--version-max` is below the newest version that this node knows.
+    #[serde(default)]
+    pub held_members: Vec<u64>,
     pub node: u64,
     pub role: String,
     pub leader: Option<u64>,

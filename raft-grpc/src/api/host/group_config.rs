@@ -52,8 +52,8 @@ impl GroupConfig {
         Self { founders: None, settings: Vec::new() }
     }
 
-    /// Changes the host's settings for this group: timeouts, priority, leases, sizes and limits. Those that
-    /// say who and where the host is cannot differ, from `cluster` to `security`;
+    /// Changes the host's settings for this group: timeouts, priority, leases, sizes, limits and
+    /// `version_max`. Those that say who and where the host is cannot differ, from `cluster` to `security`;
     /// nor can `log_bytes_max`. The groups share the host's log, so their own
     /// `segment_bytes` and `scrub_interval` have no effect. While the group is idle, the loss of its leader is noticed after the
     /// host's election timeout.

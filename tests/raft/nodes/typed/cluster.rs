@@ -14,8 +14,9 @@ use node_tests::simulated::{
 };
 use raft_grpc::typed::{CallError, Comparison, Replicated, Typed, decode_call};
 use raft_grpc::{
-    BackupReader, CommandId, Consistency, Fatal, GroupConfig, GroupId, LogIndex, NodeConfig,
-    NodeId, NodeStatus, OrderError, Payload, RaftHandle, RoleKind, StartError, restore_backup,
+    BackupReader, CommandId, Consistency, Fatal, GroupConfig, GroupId, HoldReason, LogIndex,
+    NodeConfig, NodeId, NodeStatus, OrderError, Payload, RaftHandle, RoleKind, StartError,
+    restore_backup,
 };
 use raft_testkit::{Machine, Task};
 
@@ -117,6 +118,11 @@ impl Cluster {
         let ended = Rc::clone(&end);
         machine.spawn(async move { ended.set(task.wait().await) });
         Ok(Node { machine, handle, end, metrics: recorder.handle(), _host: host })
+    }
+
+    /// Sets the `version_max` of a machine, for its next start.
+    pub(super) fn hold(&mut self, number: usize, version_max: Option<u32>) {
+        self.machines.configs[number - 1].version_max = version_max;
     }
 
     pub(super) fn kill(&self, number: usize) {
@@ -277,6 +283,10 @@ impl<A: Replicated> Node<A> {
 
     pub(super) fn version(&self) -> u32 {
         self.handle.version()
+    }
+
+    pub(super) fn version_holders(&self) -> Vec<(u64, HoldReason)> {
+        self.handle.version_holders().into_iter().map(|(id, reason)| (id.get(), reason)).collect()
     }
 
     /// The error with which it has stopped.

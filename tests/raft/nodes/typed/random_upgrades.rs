@@ -1,6 +1,7 @@
 //! A rolling upgrade under random faults, with early calls, deadlines and subscribers:
 //!
 //! - no old node stops;
+//! - one voter's `version_max` keeps the way back open for all;
 //! - each deadline fires on all nodes at one entry;
 //! - each subscriber sees the log's events under its prefix, or a stated end.
 
@@ -233,6 +234,52 @@ fn upgrade_under_random_faults_keeps_nodes_deadlines_and_events() {
                 }
             });
             upgrade_under_faults(if seed.is_multiple_of(2) { cluster } else { cluster.on_hosts() });
+        });
+    });
+}
+
+/// Upgrades all nodes while one of them holds the version, goes back, and upgrades without the hold.
+fn held_upgrade_under_faults(mut cluster: Cluster) {
+    let held = random(3) as usize + 1;
+    cluster.hold(held, Some(1));
+    let mut run = Run::start(cluster);
+    let steps = test_size::quick_or_full(10, 20);
+    (0..steps).for_each(|_| run.step());
+    (0..3).for_each(|place| run.restart(place, true));
+    (0..steps).for_each(|_| run.step());
+    let history = run.settle();
+    for member in &run.members {
+        with_node!(member, it => it.lead());
+        advance_time(3 * SECOND);
+        assert_eq!(with_node!(member, it => it.version()), 1, "n{held} holds the version");
+    }
+    for place in 0..3 {
+        if random(2) == 0 {
+            with_node!(&run.members[place], it => it.shutdown());
+        }
+        run.members[place] = Member::Old(run.cluster.start(place + 1));
+        run.subscribe(place);
+    }
+    assert_eq!(run.settle(), history);
+    run.cluster.hold(held, None);
+    (0..3).for_each(|place| run.restart(place, true));
+    for member in &run.members {
+        wait_until("the version rises", || with_node!(member, it => it.version()) == 2);
+    }
+    assert_no_alarm_logged();
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn held_version_under_random_faults_keeps_way_back() {
+    test_size::run_seeds(test_size::share(4), |seed| {
+        simulate_seed(seed, move || {
+            let cluster = Cluster::new();
+            held_upgrade_under_faults(if seed.is_multiple_of(2) {
+                cluster
+            } else {
+                cluster.on_hosts()
+            });
         });
     });
 }

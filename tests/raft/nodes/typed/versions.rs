@@ -1,8 +1,12 @@
-//! The version of a cluster rises when all members run it.
+//! The version of a cluster rises when all members run it, and none holds it.
 
-use node_tests::simulated::{TEST_TIMEOUT, advance_time, id, simulate, wait_until};
-use raft_grpc::typed::{CallError, encode_call};
+use node_tests::simulated::{
+    TEST_TIMEOUT, advance_time, count_lines_with, id, simulate, wait_until,
+};
+use raft_grpc::HoldReason::{OlderRelease, Setting, Unreachable};
+use raft_grpc::typed::{CallError, Context, Replicated, encode_call};
 use raft_grpc::{Fatal, LogIndex, NotApplied, StartError};
+use serde::{Deserialize, Serialize};
 
 use super::cluster::{Cluster, SECOND};
 use super::leases::{Change, New, NewCommand, Old, take_for_long};
@@ -94,5 +98,104 @@ fn old_release_stops_at_raised_version_in_log_and_in_snapshot() {
         assert_eq!(cluster.start::<New>(2).version(), 2);
         let failure = cluster.start::<Old>(3).wait_for_failure().to_string();
         assert!(failure.contains("the cluster has the version 2"), "{failure}");
+    });
+}
+
+#[test]
+fn held_cluster_runs_new_release_everywhere_and_goes_back() {
+    simulate(|| {
+        let mut cluster = Cluster::with_config(|it| it.trailing_bytes_max = 1 << 20).on_hosts();
+        cluster.start_all::<Old>()[0].call(take_for_long()).unwrap();
+        cluster.hold(3, Some(1));
+        let nodes = cluster.start_all::<New>();
+        advance_time(3 * SECOND);
+        assert_eq!(nodes[0].call(NewCommand::Shout(0)), Err(EARLY));
+        for node in &nodes {
+            node.call(take_for_long()).unwrap();
+            assert_eq!(node.version_holders(), [(3, Setting)]);
+        }
+        assert!(nodes[0].commands_after(LogIndex(0)).iter().all(|it| it[0] == 0xf1));
+        nodes[1].shutdown();
+        for node in cluster.start_all::<Old>() {
+            assert_eq!(node.state().history.len(), 4);
+        }
+
+        cluster.hold(3, None);
+        let [first, _second, _third] = cluster.start_all::<New>();
+        wait_until("the version rises", || first.version() == 2);
+        assert_eq!(first.version_holders(), []);
+    });
+}
+
+#[test]
+fn members_that_hold_version_back_are_named_in_status_and_once_in_log() {
+    simulate(|| {
+        let mut cluster = Cluster::new();
+        cluster.start_all::<Old>();
+        cluster.kill(3);
+        cluster.hold(2, Some(1));
+        let second = cluster.start::<New>(2);
+        let line = "stays at the version 1: n1 runs an older release, n2 has a setting that holds \
+                    it, n3 is unreachable";
+        wait_until("the line in the log", || count_lines_with(&[line]) > 0);
+        assert_eq!(second.version_holders(), [(1, OlderRelease), (2, Setting), (3, Unreachable)]);
+        let last = second.last_index();
+        advance_time(5 * SECOND);
+        assert_eq!((count_lines_with(&["stays at the version"]), second.last_index()), (1, last));
+    });
+}
+
+/// A release whose command names the version that it needs, and gets the one that it has.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Third {}
+
+impl Replicated for Third {
+    type Command = u32;
+    type Response = u32;
+    const VERSION: u32 = 3;
+
+    fn version_needed(needed: &u32) -> u32 {
+        *needed
+    }
+
+    fn apply(&mut self, _: u32, context: Context) -> u32 {
+        context.version
+    }
+}
+
+#[test]
+fn version_of_new_cluster_rises_to_lowest_hold_and_never_falls() {
+    simulate(|| {
+        let warnings = || count_lines_with(&["`version_max` is", "which never falls"]);
+        let mut cluster = Cluster::new();
+        cluster.hold(1, Some(2));
+        cluster.hold(2, Some(4));
+        let [first, _second, _third] = cluster.start_all::<Third>();
+        wait_until("the version rises", || first.version() == 2);
+        assert_eq!([first.call(2), first.call(3)], [Ok(2), Err(EARLY)]);
+        assert_eq!(warnings(), 0);
+
+        cluster.hold(1, Some(1));
+        let first = cluster.start::<Third>(1);
+        wait_until("the warning", || warnings() == 1);
+        advance_time(2 * SECOND);
+        assert_eq!([first.call(2), first.call(3)], [Ok(2), Err(EARLY)]);
+
+        cluster.hold(1, Some(3));
+        let first = cluster.start::<Third>(1);
+        wait_until("the version rises", || first.version() == 3);
+    });
+}
+
+#[test]
+fn command_that_needs_version_above_release_is_refused_with_both() {
+    simulate(|| {
+        let cluster = Cluster::new();
+        let [first, _second, _third] = cluster.start_all::<Third>();
+        let error = first.call(4).unwrap_err();
+        assert!(matches!(error, CallError::UnreleasedVersion { needed: 4, release: 3, .. }));
+        assert!(!error.may_have_effect() && !error.is_transient());
+        wait_until("the version rises", || first.version() == 3);
+        assert_eq!(first.call(3), Ok(3));
     });
 }

@@ -127,6 +127,50 @@ async fn version_rises_once_old_voter_is_upgraded() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
+async fn version_stays_at_hold_of_follower_until_it_is_lifted() {
+    let plan = Plan::new(2);
+    let mut held = plan.settings(2);
+    (held.raft.version_max, held.raft.election_timeout) = (Some(9), Duration::from_secs(60));
+    let (first, second) = tokio::join!(plan.start(1, LARGE), Node::start(held.clone()));
+    let client = ready_client(&first).await;
+    wait_for(client, "/command_version", json!(9)).await;
+    client.vote("a", 5).await;
+    for node in [&first, second.as_ref().unwrap()] {
+        wait_for(Endpoint(node.http_address()), "/held_members", json!([2])).await;
+    }
+    let view = client.get("/v1/cluster").await.json();
+    assert_eq!((&view["command_version"], &view["outdated_members"]), (&json!(9), &json!([])));
+
+    second.unwrap().stop().await.unwrap();
+    let second = plan.start(2, LARGE).await;
+    wait_for(client, "/command_version", json!(Version::NEWEST.get())).await;
+    // A hold that comes too late lowers nothing, and stops nobody.
+    second.stop().await.unwrap();
+    let second = Node::start(held).await.unwrap();
+    wait_for(Endpoint(second.http_address()), "/command_version", json!(Version::NEWEST.get()))
+        .await;
+    first.stop().await.unwrap();
+    second.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_cluster_with_hold_rises_to_it_unless_that_is_too_old() {
+    let plan = Plan::new(1);
+    let mut settings = plan.settings(1);
+    settings.raft.version_max = Some(6);
+    assert!(matches!(Node::start(settings.clone()).await, Err(NodeError::Usage(_))));
+    settings.raft.version_max = Some(9);
+    let node = Node::start(settings).await.unwrap();
+    let client = ready_client(&node).await;
+    wait_for(client, "/command_version", json!(9)).await;
+    client.vote("a", 5).await;
+    let view = client.get("/v1/cluster").await.json();
+    assert_eq!((&view["command_version"], &view["held_members"]), (&json!(9), &json!([1])));
+    node.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn conditional_change_beside_old_voter_is_refused_until_upgrade() {
     let plan = Plan::new(2);
     let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 9));

@@ -109,6 +109,21 @@ fn each_fault_yields_one_matching_diagnosis() {
 }
 
 #[test]
+fn held_version_yields_step_for_each_member_that_holds_it() {
+    let said = |version, outdated: &[u64]| {
+        let view = json!({
+            "command_version": version, "command_version_max": 10, "outdated_members": outdated,
+            "held_members": [2], "links": [clock(1, 0)],
+        });
+        problem_texts(&[json!({}), view, json!({})]).concat()
+    };
+    let steps = "until you upgrade node 1, and upgrade or remove node 3, which is unreachable, and \
+        restart node 2 without --version-max";
+    assert!(said(9, &[1, 3]).contains(steps), "{}", said(9, &[1, 3]));
+    assert!(said(10, &[]).contains("the --version-max of node 2 keeps no way back open"));
+}
+
+#[test]
 fn lost_node_yields_advice_to_remove_it_only_while_a_node_leads() {
     let down = |id| json!({ "id": id, "address": "a:1", "connected": false });
     for (leader, links, advice, futile) in [
