@@ -35,6 +35,23 @@ pub enum AdminRequest {
         /// Its Raft address.
         address: String,
     },
+    /// See [`RaftHandle::add_member`].
+    AddLearner {
+        /// The new member.
+        id: NodeId,
+        /// Its Raft address.
+        address: String,
+    },
+    /// See [`RaftHandle::promote`].
+    Promote {
+        /// The learner.
+        id: NodeId,
+    },
+    /// See [`RaftHandle::set_voters`]. The voters that it leaves out are removed from the cluster.
+    SetVoters {
+        /// All voters after the change.
+        voters: Vec<NodeId>,
+    },
     /// See [`RaftHandle::remove_member`].
     RemoveMember {
         /// The member.
@@ -177,7 +194,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// member can fetch the state.
     ///
     /// **Check the caller first.** Whoever gets here can take over the cluster, read all its data, and
-    /// create files as this process. [The guide](crate::guide::operations#admin-routes) has a route.
+    /// create files as this process. [The guide](crate::guide::operations#admin-routes) lists the requests.
     ///
     /// # Errors
     /// See [`AdminFailure`].
@@ -202,6 +219,11 @@ impl<S: StateMachine> RaftHandle<S> {
                 drop(self.read_within(Consistency::Linearizable, timeout).await?);
             }
             AdminRequest::AddVoter { id, address } => self.add_voter(id, &address, timeout).await?,
+            AdminRequest::AddLearner { id, address } => {
+                self.add_member(id, &address, timeout).await?;
+            }
+            AdminRequest::Promote { id } => self.promote(id, timeout).await?,
+            AdminRequest::SetVoters { voters } => self.set_voters(&voters, timeout).await?,
             AdminRequest::RemoveMember { id } => self.remove_member(id, timeout).await?,
             AdminRequest::ReplaceMember { old, new, address } => {
                 self.replace_member(old, new, &address, timeout).await?;
@@ -216,7 +238,7 @@ impl<S: StateMachine> RaftHandle<S> {
         Ok(AdminResponse::Done {})
     }
 
-    fn admin_status(&self) -> AdminStatus {
+    pub(crate) fn admin_status(&self) -> AdminStatus {
         let node = self.status();
         let members = self.addresses().into_iter().filter(|it| node.raft.membership.contains(it.0));
         AdminStatus {

@@ -12,7 +12,7 @@
 //! [State machines on bytes]: crate::guide::bytes
 //! [operations]: crate::guide::operations
 //! [security]: crate::guide::operations#security
-//! [admin requests]: crate::guide::operations#admin-routes
+//! [command line]: crate::guide::operations#the-command-line
 //! [backup]: crate::guide::operations#backup
 //! [Replicate a database]: crate::guide::database
 //! [Many groups]: crate::guide::groups
@@ -47,6 +47,7 @@ pub mod typed {}
 pub mod bytes {}
 
 /// [fencing]: crate::guide#what-clocks-can-do-to-a-lease
+/// [first program]: crate::guide#run-it-on-three-machines
 /// [own server]: crate::guide#your-own-server-network-or-disk
 /// [log budget]: crate::guide::groups#the-log-budget
 /// [restore a group]: crate::guide::groups#restore-a-group
@@ -73,7 +74,7 @@ pub mod groups {}
 /// [tick]: crate::guide::bytes#timers
 /// [State machines on bytes]: crate::guide::bytes
 /// [full log]: crate::guide::operations#shutdown-and-failures
-/// [admin routes]: crate::guide::operations#admin-routes
+/// [command line]: crate::guide::operations#the-command-line
 ///
 #[doc = include_str!("../docs/database.md")]
 pub mod database {}

@@ -55,7 +55,8 @@
 //! | replicate a struct | the module `typed`, and its [guide](guide::typed) |
 //! | write a state machine [on bytes](guide::bytes) | [`StateMachine`], [`AppliedEntry`], [`Capture`], [`RestoreError`] |
 //! | try it on several nodes in one process | [`LocalCluster`] |
-//! | run a node | [`start`], [`NodeConfig`], [`PeerSecurity`], [`NodeTask`]; [`StartError`], [`Fatal`] |
+//! | run a node as a program, with a command line and graceful stops | the module `cli`, with the feature of that name |
+//! | start a node in your own way | [`start`], [`NodeConfig`], [`PeerSecurity`], [`NodeTask`]; [`StartError`], [`Fatal`] |
 //! | write | [`RaftHandle::propose`], [`Applied`]; [`ProposeError`] |
 //! | retry a write | [`ExactlyOnce`], [`CommandId`]; [`IdRefusal`] |
 //! | read | [`RaftHandle::read`], [`Consistency`], [`ReadGuard`]; [`ReadError`] |
@@ -117,6 +118,8 @@
 #[cfg(feature = "serde")]
 mod admin;
 mod api;
+#[cfg(feature = "cli")]
+pub mod cli;
 mod common;
 mod config;
 mod driver;

@@ -1,8 +1,6 @@
 //! A replicated key-value store: one node, with an HTTP interface.
 
 use std::collections::BTreeMap;
-use std::error::Error;
-use std::io::IsTerminal as _;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -13,7 +11,8 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use bytes::Bytes;
 use clap::Parser;
-use metrics_exporter_prometheus::PrometheusBuilder;
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
+use raft_grpc::cli::{BoxError, Command, Stop};
 use raft_grpc::{Consistency, NodeConfig, NodeId, NotApplied, ProposeError, RaftHandle};
 use store::Store;
 
@@ -38,60 +37,57 @@ struct Options {
     /// The directory for the data
     #[arg(long, default_value = "kv-data")]
     data: PathBuf,
+    /// The name of the cluster; a restore needs a new one
+    #[arg(long, default_value = "kv")]
+    cluster: String,
+    #[command(subcommand)]
+    command: Option<Command>,
 }
 
 type Node = State<RaftHandle<Store>>;
 /// A status for people who use curl.
 type HttpResult = Result<Vec<u8>, (StatusCode, String)>;
 
-#[tokio::main]
-async fn main() -> ExitCode {
-    match run(Options::parse()).await {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
-            eprintln!("kv: {why}");
-            ExitCode::FAILURE
-        }
-    }
+fn main() -> ExitCode {
+    let mut options = Options::parse();
+    let metrics = PrometheusBuilder::new().install_recorder().expect("it is the first recorder");
+    let directory = options.data.join(options.id.to_string());
+    options.command.take().unwrap_or_default().run(
+        || configure(&options, directory.join("raft")),
+        |_| {
+            std::fs::create_dir_all(&directory)?;
+            Store::open(&directory.join("state.redb"))
+        },
+        async |node, http, stop| serve(node, http, metrics, stop).await,
+    )
 }
 
-async fn run(options: Options) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let stderr = std::io::stderr;
-    tracing_subscriber::fmt().with_writer(stderr).with_ansi(stderr().is_terminal()).init();
-    let metrics = PrometheusBuilder::new().install_recorder()?;
-
-    let id = options.id;
-    let raft = move |id| address_of(options.address, 7000 + options.port_offset, id);
+/// The settings of the node, and its address for HTTP.
+fn configure(options: &Options, log: PathBuf) -> Result<(NodeConfig, SocketAddr), BoxError> {
+    let address = |base, id| address_of(options.address, base + options.port_offset, id);
     let members = (1..=options.nodes).filter_map(NodeId::new);
-    let peers = members.map(|id| Ok((id, raft(id)?.to_string())));
+    let peers = members.map(|id| Ok((id, address(7000, id)?.to_string())));
     let peers = peers.collect::<Result<BTreeMap<_, _>, String>>()?;
-    let data = options.data.join(id.to_string());
-    std::fs::create_dir_all(&data)?;
-    let listen = raft(id)?;
-    let mut config = NodeConfig::new("kv", id, data.join("raft"), listen, peers);
+    let listen = address(7000, options.id)?;
+    let mut config = NodeConfig::new(&options.cluster, options.id, log, listen, peers);
     config.join = options.join;
     config.advertise = Some(listen.to_string());
-    let (node, task) = raft_grpc::start(config, Store::open(&data.join("state.redb"))?).await?;
+    Ok((config, address(9000, options.id)?))
+}
 
-    let token = std::env::var("ADMIN_TOKEN").unwrap_or_default();
+async fn serve(
+    node: RaftHandle<Store>,
+    http: SocketAddr,
+    metrics: PrometheusHandle,
+    stop: Stop,
+) -> Result<(), BoxError> {
     let routes = Router::new()
         .route("/keys/{key}", get(read).put(write).delete(delete))
         .route("/status", get(status))
         .route("/metrics", get(|| async move { metrics.render() }))
-        .with_state(node.clone())
-        .merge(recipes::admin::admin(node.clone(), token));
-    let http = address_of(options.address, 9000 + options.port_offset, id)?;
+        .with_state(node);
     let listener = tokio::net::TcpListener::bind(http).await?;
-    let stop = node.clone();
-    let http = axum::serve(listener, routes).with_graceful_shutdown(async move {
-        // Hands leadership over, so that the others go on at once.
-        let _ = tokio::signal::ctrl_c().await;
-        stop.shutdown().await;
-    });
-    tokio::select! {
-        end = task.wait() => Ok(end?),
-        end = http => Ok(end?),
-    }
+    Ok(axum::serve(listener, routes).with_graceful_shutdown(stop.requested()).await?)
 }
 
 /// The address of a node, whose port is `base` and its number.

@@ -14,8 +14,6 @@ use raft_grpc::{BackupReader, NodeConfig, NodeId, StateMachine as _};
 use recipes::existing_data;
 use serde_json::{Value, json};
 
-const TOKEN: &str = "only-for-operators";
-
 /// A process that is killed with the test.
 struct Node(Child);
 
@@ -53,7 +51,7 @@ static PORTS: Mutex<()> = Mutex::new(());
 fn node_command(id: u64, data: &Path) -> Command {
     let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"));
     kv.args(["--id", &id.to_string(), "--address", &private_loopback_ip(), "--data"]).arg(data);
-    kv.arg(format!("--port-offset={}", *PORT_OFFSET)).env("ADMIN_TOKEN", TOKEN);
+    kv.arg(format!("--port-offset={}", *PORT_OFFSET));
     kv
 }
 
@@ -63,16 +61,12 @@ fn start(id: u64, data: &Path) -> Node {
 
 /// The status and the body of the answer, if there is one.
 fn request(id: u64, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
-    request_as(TOKEN, id, method, path, body)
-}
-
-fn request_as(token: &str, id: u64, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect(address_of(9000, id)).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
     let length = body.len();
     write!(
         stream,
-        "{method} {path} HTTP/1.1\r\nHost: kv\r\nAuthorization: Bearer {token}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
+        "{method} {path} HTTP/1.1\r\nHost: kv\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
     )
     .ok()?;
     let mut answer = String::new();
@@ -83,25 +77,22 @@ fn request_as(token: &str, id: u64, method: &str, path: &str, body: &str) -> Opt
 
 /// Asks these nodes in turn until one answers with a success. A repeated command has no second effect.
 fn retry_until_success(nodes: &[u64], method: &str, path: &str, body: &str) -> String {
-    retry_until_success_as(TOKEN, nodes, method, path, body)
-}
-
-fn retry_until_success_as(
-    token: &str,
-    nodes: &[u64],
-    method: &str,
-    path: &str,
-    body: &str,
-) -> String {
     let deadline = Instant::now() + Duration::from_secs(60);
     for id in nodes.iter().cycle() {
-        match request_as(token, *id, method, path, body) {
+        match request(*id, method, path, body) {
             Some((200, answer)) => return answer,
             other => assert!(Instant::now() < deadline, "{method} {path} at node {id}: {other:?}"),
         }
         std::thread::sleep(Duration::from_millis(5));
     }
     unreachable!("there are nodes to ask")
+}
+
+/// Runs a subcommand at a node. Returns its exit code, and all that it has printed.
+fn operate(id: u64, data: &Path, words: &[&str]) -> (i32, String) {
+    let output = node_command(id, data).current_dir(data).args(words).output().unwrap();
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    (output.status.code().unwrap(), said)
 }
 
 #[test]
@@ -211,7 +202,7 @@ fn failed_write_has_status_of_its_outcome() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn member_change_whose_leader_dies_gets_504() {
+fn member_change_whose_leader_dies_has_unknown_outcome() {
     let _turn = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     let directory = tempfile::tempdir().unwrap();
     let mut nodes: Vec<(u64, Node)> = (1..=3).map(|id| (id, start(id, directory.path()))).collect();
@@ -224,17 +215,16 @@ fn member_change_whose_leader_dies_gets_504() {
     let leader = status()["raft"]["leader"].as_u64().unwrap_or(1);
     let follower = 1 + leader % 3;
     // Node 4 does not run, so it is added and then waits for its promotion.
-    let add = json!({"add_voter": {"id": 4, "address": address_of(7000, 4)}}).to_string();
-    let change = std::thread::spawn(move || request(follower, "POST", "/admin", &add));
+    let (data, address) = (directory.path().to_owned(), address_of(7000, 4));
+    let change =
+        std::thread::spawn(move || operate(follower, &data, &["members", "add", "4", &address]));
     let deadline = Instant::now() + Duration::from_secs(60);
     while status()["raft"]["membership"]["learners"] != json!([4]) {
         assert!(Instant::now() < deadline, "node 4 is not added");
     }
     nodes.retain(|(id, _)| *id == follower);
-    // If the leader dies between the two steps, the promotion waits longer than this client.
-    if let Some((code, why)) = change.join().unwrap() {
-        assert_eq!(code, 504, "{why}");
-    }
+    let (code, said) = change.join().unwrap();
+    assert!(code == 1 && said.contains("may have taken effect"), "{said}");
 }
 
 /// Creates the directories of a cluster that begins with a database in which the color is blue.
@@ -261,41 +251,34 @@ fn bootstrap_with_existing_data(data: &Path) -> Result<(), Box<dyn std::error::E
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn existing_data_reaches_member_and_backup_of_admin_routes() {
+fn existing_data_reaches_member_and_backups_of_command_line() {
     let _turn = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     let data = tempfile::tempdir().unwrap();
     bootstrap_with_existing_data(data.path()).unwrap();
-    let _nodes = [1, 2, 3].map(|id| start(id, data.path()));
+    let nodes = [1, 2, 3].map(|id| start(id, data.path()));
     let _new =
         Node(node_command(4, data.path()).arg("--join").stderr(Stdio::null()).spawn().unwrap());
-    let admin = |id, request: Value| -> Value {
-        let answer = retry_until_success(&[id], "POST", "/admin", &request.to_string());
-        serde_json::from_str(&answer).unwrap()
+    let succeed = |id, words: &[&str]| {
+        let deadline = Instant::now() + Duration::from_secs(120);
+        while let (1.., said) = operate(id, data.path(), words) {
+            assert!(Instant::now() < deadline, "{words:?}: {said}");
+        }
     };
-    admin(1, json!({"ready": {}}));
-    assert_eq!(retry_until_success_as("", &[1], "GET", "/ready", ""), "");
-    retry_until_success(&[4], "GET", "/metrics", "");
-    assert_eq!(request_as("", 4, "GET", "/ready", ""), Some((503, String::new())), "no member yet");
-    for (token, body, status) in [
-        ("", r#"{"status": {}}"#, 401),
-        ("a-guess", r#"{"status": {}}"#, 401),
-        (TOKEN, r#"{"remove_member": {"id": 0}}"#, 400),
-        (TOKEN, r#"{"transfer_leadership": {"to": 9}}"#, 409),
-    ] {
-        assert_eq!(request_as(token, 1, "POST", "/admin", body).unwrap().0, status, "{body}");
-    }
-    admin(1, json!({"replace_member": {"old": 3, "new": 4, "address": address_of(7000, 4)}}));
-    while admin(1, json!({"transfer_leadership": {"to": 4}}))["leader"] != 4 {}
+    succeed(1, &["members", "replace", "3", "4", &address_of(7000, 4)]);
+    succeed(1, &["transfer", "4"]);
     assert_eq!(retry_until_success(&[4], "GET", "/keys/color", ""), "blue");
-    let status = admin(4, json!({"status": {}}));
-    assert_eq!(status["status"]["raft"]["membership"]["voters"], json!([1, 2, 4]));
+    succeed(4, &["backup", "save", "saved"]);
 
-    let path = data.path().join("state.backup");
-    admin(4, json!({"backup": {"path": path}}));
-    let mut backup = BackupReader::new(std::fs::File::open(path).unwrap()).unwrap();
-    let empty = store::Store::open(&data.path().join("restored.redb")).unwrap();
-    let restored = empty.restore(&mut backup).unwrap();
-    assert_eq!(restored.get("color").unwrap().unwrap(), b"blue");
+    drop(nodes);
+    let (code, said) = operate(1, data.path(), &["backup", "rescue", "rescued"]);
+    assert!(code == 3 && said.contains("--change-state"), "{said}");
+    succeed(1, &["backup", "rescue", "rescued", "--change-state"]);
+    for file in ["saved", "rescued"].map(|name| data.path().join(name)) {
+        let mut backup = BackupReader::new(std::fs::File::open(&file).unwrap()).unwrap();
+        let empty = store::Store::open(&file.with_extension("redb")).unwrap();
+        let restored = empty.restore(&mut backup).unwrap();
+        assert_eq!(restored.get("color").unwrap().unwrap(), b"blue");
+    }
 }
 
 #[test]

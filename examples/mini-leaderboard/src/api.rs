@@ -1,21 +1,18 @@
 //! The REST API of a node. Any node answers any request: the library finds the leader.
 
 use std::fmt::Display;
-use std::time::Duration;
 
-use hyper::{Method, StatusCode, header::AUTHORIZATION};
+use hyper::{Method, StatusCode};
 use raft_grpc::Consistency::Linearizable;
 use raft_grpc::typed::{CallError, Typed};
 use raft_grpc::{IdRefusal, RaftHandle, net::Listener};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use subtle::ConstantTimeEq;
 
 use crate::http::{self, IDEMPOTENCY_KEY, Request};
 use crate::state::{Command, Leaderboard};
 
 const NAME_BYTES_MAX: usize = 64;
-const ADMIN_TIMEOUT: Duration = Duration::from_secs(60);
 const TOO_OLD: &str = "the id is too old, and the vote may have counted; check the score";
 
 type Node = RaftHandle<Typed<Leaderboard>>;
@@ -42,31 +39,6 @@ pub async fn serve(listener: Listener, node: Node) {
         }
     })
     .await;
-}
-
-/// Answers the requests of operators who have this token, for ever.
-pub async fn serve_admin(listener: Listener, node: Node, token: String) {
-    http::serve(listener, (node, token), |(node, token), request| async move {
-        match admin(&node, &token, &request).await {
-            Ok(body) => http::json(StatusCode::OK, &body),
-            Err((status, why)) => http::error(status, why),
-        }
-    })
-    .await;
-}
-
-async fn admin(node: &Node, token: &str, request: &Request) -> Result<Value, Failure> {
-    let given = request.headers().get(AUTHORIZATION);
-    let given = given.and_then(|it| it.as_bytes().strip_prefix(b"Bearer "));
-    if token.is_empty() || !given.is_some_and(|it| it.ct_eq(token.as_bytes()).into()) {
-        return Err((StatusCode::UNAUTHORIZED, "send the operators' token".to_owned()));
-    }
-    let request = serde_json::from_slice(request.body()).map_err(bad_request)?;
-    let response = node.admin(request, ADMIN_TIMEOUT).await.map_err(|why| {
-        let status = StatusCode::from_u16(why.http_status());
-        (status.expect("the library's statuses are valid"), why.to_string())
-    })?;
-    Ok(json!(response))
 }
 
 async fn route(node: &Node, request: &Request) -> Result<Value, Failure> {

@@ -1,44 +1,34 @@
-use std::error::Error;
+use std::net::SocketAddr;
 use std::process::ExitCode;
 
-use raft_grpc::NodeConfig;
+use axum::{Router, extract::Path, http::StatusCode, routing::post};
+use raft_grpc::RaftHandle;
+use raft_grpc::cli::{self, BoxError, Stop};
 use raft_grpc::typed::Typed;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::scoreboard::{Board, Command};
 
-#[tokio::main]
-async fn main() -> ExitCode {
-    // The nodes log what they do, and what is wrong.
-    tracing_subscriber::fmt().init();
-    match run().await {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("{error}");
-            ExitCode::FAILURE
-        }
-    }
+/// The table `[app]`.
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Settings {
+    http: SocketAddr,
 }
 
-async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
-    let config: NodeConfig = toml::from_str(&std::fs::read_to_string("node.toml")?)?;
-    let (node, task) = raft_grpc::start(config, Typed::<Board>::default()).await?;
+pub fn main() -> ExitCode {
+    cli::run(|_| Ok(Typed::<Board>::default()), serve)
+}
 
-    // Hand clones of `node` to your server. A call needs a leader, and so two nodes that run.
-    match node.call(Command::Add { player: "alice".into(), points: 10 }).await {
-        Ok(score) => println!("alice has {score}"),
-        Err(error) => eprintln!("{error}"),
-    }
-
-    // On Ctrl-C, or the signal of systemd and Docker: hands leadership over, saves the state and ends.
-    let mut terminate = signal(SignalKind::terminate())?;
-    tokio::spawn(async move {
-        tokio::select! {
-            _ = tokio::signal::ctrl_c() => {}
-            _ = terminate.recv() => {}
-        }
-        node.shutdown().await;
-    });
-    // If the node has to stop, this says why.
-    Ok(task.wait().await?)
+async fn serve(node: RaftHandle<Typed<Board>>, app: Settings, stop: Stop) -> Result<(), BoxError> {
+    let add = async move |Path((player, points))| match node
+        .call(Command::Add { player, points })
+        .await
+    {
+        Ok(score) => (StatusCode::OK, score.to_string()),
+        Err(why) if why.may_have_effect() => (StatusCode::GATEWAY_TIMEOUT, why.to_string()),
+        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
+    };
+    let routes = Router::new().route("/add/{player}/{points}", post(add));
+    let listener = tokio::net::TcpListener::bind(app.http).await?;
+    Ok(axum::serve(listener, routes).with_graceful_shutdown(stop.requested()).await?)
 }

@@ -3,14 +3,12 @@
 //! `cargo test --test recipes` runs them, and with `UPDATE_GOLDENFILES=1` copies them into those pages.
 #![allow(missing_docs, reason = "the guide explains them")]
 
-pub mod admin;
 pub mod async_calls;
 pub mod change_feed;
 pub mod counter;
 pub mod exactly_once;
 pub mod exactly_once_on_disk;
 pub mod existing_data;
-#[allow(dead_code, reason = "its `main` needs three machines")]
 pub mod first_program;
 pub mod found_group;
 pub mod holds;
@@ -21,7 +19,6 @@ pub mod move_group;
 pub mod move_over;
 pub mod own_server;
 pub mod registry;
-pub mod rescue;
 pub mod scoreboard;
 pub mod versions;
 pub mod watch_holds;

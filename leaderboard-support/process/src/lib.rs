@@ -4,17 +4,13 @@
 //! |---|---|
 //! | [`config_file`], [`variables`] | options that the command line leaves out |
 //! | [`hostname`], [`peers`] | the ids and addresses of a node and its peers |
-//! | [`log_lines`] | log output that never blocks |
 //! | [`memory_limit`], [`open_files`] | the limits that the system sets |
 //! | [`secrets`] | messages that show no secret |
-//! | [`shutdown`] | the signals that stop a server |
 
 pub mod config_file;
 pub mod hostname;
-pub mod log_lines;
 pub mod memory_limit;
 pub mod open_files;
 pub mod peers;
 pub mod secrets;
-pub mod shutdown;
 pub mod variables;

@@ -19,9 +19,7 @@ use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::batch::EntryId;
 use leaderboard_app_state::snapshot::{self, Contents};
 use raft_env::durable::Draft;
-use raft_grpc::{
-    Backup, Inspector, NodeConfig, NodeId, RescueError, rescue_backup, restore_backup,
-};
+use raft_grpc::{Backup, Inspector, NodeConfig, NodeId, rescue_backup, restore_backup};
 
 use self::archive::erasures::{apply_later_erasures, unknown_after};
 use self::archive::point::PointArgs;
@@ -36,7 +34,7 @@ use crate::client::download::{
 };
 use crate::client::request_error::RequestError;
 use crate::exit;
-use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
+use crate::exit::{BAD_USAGE, Failure};
 use crate::output::{console, print_line, print_progress as tell, progress};
 
 mod archive;
@@ -346,11 +344,7 @@ fn save_from_data_dir(dir: &Path, to: &PartialFile) -> Result<BufWriter<Draft<'s
         rescue_backup(inspector.with_progress(move |bytes| bar.inc(bytes)), Leaderboard::default())
     };
     let Backup { cluster, position, timestamp, state, lost, .. } = read().map_err(|error| {
-        let exit_code = match &error {
-            RescueError::Log(error) if error.is_safety_refusal() => REFUSED_FOR_SAFETY,
-            RescueError::Log(error) if error.is_disk_failure() => DISK_FAILURE,
-            _ => FAILED,
-        };
+        let exit_code = exit::code_of_rescue(&error);
         Failure { exit_code, message: format!("{}: {error}", dir.display()) }
     })?;
     if let Some(lost) = lost {
@@ -397,10 +391,9 @@ fn restore(file: &Path, past: PastArgs, args: &RestoreArgs) -> Result<(), Failur
     let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let mut config = NodeConfig::new(&args.cluster, args.id, &args.data_dir, listen, peers);
     config.advertise = config.peers.get(&args.id).cloned();
-    restore_backup(&config, head.position, head.taken, &mut from).map_err(|error| {
-        let is_used = matches!(&error, raft_grpc::StartError::Backup(why) if why.kind() == io::ErrorKind::AlreadyExists);
-        let exit_code = if is_used { REFUSED_FOR_SAFETY } else { exit::code_of(&error) };
-        Failure { exit_code, message: error.to_string() }
+    restore_backup(&config, head.position, head.taken, &mut from).map_err(|error| Failure {
+        exit_code: exit::code_of(&error),
+        message: error.to_string(),
     })?;
     print_line(&format!("{} is ready for node {}", args.data_dir.display(), args.id.get()));
     if !past.is_given() {

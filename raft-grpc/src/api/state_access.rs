@@ -48,7 +48,7 @@ impl<S: StateMachine> ReadGuard<'_, S> {
         self.machine().applied
     }
 
-    pub(super) fn timestamp(&self) -> Timestamp {
+    pub(crate) fn timestamp(&self) -> Timestamp {
         self.machine().latest
     }
 

@@ -1,4 +1,4 @@
-//! The README's command, and `kill -9`.
+//! The README's commands, signals, and `kill -9`.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::process::Stdio;
 use std::time::Duration;
 
-use mini_leaderboard::{api, http, state::Leaderboard};
-use raft_grpc::{LocalCluster, net::Listener, typed::Typed};
+use mini_leaderboard::http;
+use raft_grpc::Inspector;
 use tokio::sync::watch;
 
 use crate::support::{PORTS, Process, ask, free_balancer_address, kill, program};
@@ -79,20 +79,37 @@ async fn votes_while_each_node_is_killed_count_once() {
     tokio::time::timeout(Duration::from_secs(120), run).await.unwrap();
 }
 
+/// Without the snapshots, the next release would apply the votes again, perhaps in another way.
 #[tokio::test]
-async fn admin_request_without_the_token_is_refused() {
-    let data = tempfile::tempdir().unwrap();
-    let cluster = LocalCluster::start(data.path(), 1, |_| Typed::<Leaderboard>::default());
-    let cluster = cluster.await.unwrap();
-    for (token, given, status) in
-        [("secret", "secret", 200), ("secret", "secre", 401), ("", "", 401)]
-    {
-        let listener = Listener::bind(SocketAddr::from(([127, 0, 0, 1], 0))).await.unwrap();
-        let address = listener.local_addr();
-        tokio::spawn(api::serve_admin(listener, cluster.nodes()[0].clone(), token.into()));
-        let request =
-            hyper::Request::post("/admin").header("authorization", format!("Bearer {given}"));
-        assert_eq!(ask(address, request.body(r#"{"status": {}}"#.into()).unwrap()).await.0, status);
+async fn sigterm_to_parent_or_to_all_processes_leaves_three_snapshots() {
+    let _turn = PORTS.lock().await;
+    for signalled_nodes in [0, 3] {
+        let (balancer, data) = (free_balancer_address(), tempfile::tempdir().unwrap());
+        let mut cluster =
+            Process(program(balancer, data.path()).stderr(Stdio::null()).spawn().unwrap());
+        let lines = BufReader::new(cluster.0.stdout.take().unwrap()).lines();
+        let lines: Vec<String> = lines.take(4).map(Result::unwrap).collect();
+        let run = async {
+            while !vote_for(balancer, "alice").await {}
+            for node in ["1", "2", "3"] {
+                // Until this node has applied the vote.
+                let mut ready = program(balancer, data.path());
+                ready.args(["--node", node, "ready"]);
+                while !ready.output().unwrap().status.success() {
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(120), run).await.unwrap();
+
+        for line in &lines[..signalled_nodes] {
+            assert!(kill("TERM", line.rsplit(' ').next().unwrap()));
+        }
+        assert!(kill("TERM", &cluster.0.id().to_string()));
+        assert!(cluster.0.wait().unwrap().success());
+        for node in ["1", "2", "3"] {
+            let snapshots = Inspector::open(data.path().join(node)).unwrap().snapshots().unwrap();
+            assert_eq!(snapshots.len(), 1, "node {node}");
+        }
     }
-    cluster.shutdown().await.unwrap();
 }

@@ -13,7 +13,9 @@ pub(crate) struct Process(pub(crate) Child);
 
 impl Drop for Process {
     fn drop(&mut self) {
-        kill("TERM", &self.0.id().to_string());
+        if let Ok(None) = self.0.try_wait() {
+            kill("TERM", &self.0.id().to_string());
+        }
         let _ = self.0.wait();
     }
 }

@@ -42,6 +42,25 @@ fn admin_request_with_unknown_name_is_refused() {
 }
 
 #[test]
+fn admin_requests_add_learner_promote_it_and_set_voters() {
+    World::run(1, async |world| {
+        let cluster = SimCluster::start(&world, 3, |_| Counter::default());
+        cluster.leader().await;
+        for (request, voters, learners) in [
+            (json!({"set_voters": {"voters": [1, 2]}}), json!([1, 2]), json!([])),
+            (json!({"add_learner": {"id": 3, "address": "n3:7081"}}), json!([1, 2]), json!([3])),
+            (json!({"promote": {"id": 3}}), json!([1, 2, 3]), json!([])),
+        ] {
+            assert_eq!(ask(&cluster, request).await, (200, json!({"done": {}})));
+            world.sleep(ms(1000)).await;
+            let status = ask(&cluster, json!({"status": {}})).await.1;
+            let members = &status["status"]["raft"]["membership"];
+            assert_eq!((&members["voters"], &members["learners"]), (&voters, &learners));
+        }
+    });
+}
+
+#[test]
 fn admin_status_has_comparison_only_if_typed() {
     World::run(1, async |world| {
         let cluster = SimCluster::start(&world, 1, |_| Typed::<Board>::default());

@@ -29,7 +29,10 @@ fn config_with_required_keys_has_defaults_of_new() {
 fn config_of_guide_is_valid() {
     let guide = std::fs::read_to_string("../../docs/library.md").unwrap();
     let file = guide.split("```").find_map(|it| it.strip_prefix("toml\n# node.toml")).unwrap();
-    let config: NodeConfig = toml::from_str(file).unwrap();
+    let path = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&path, file).unwrap();
+    let (config, own) = raft_grpc::cli::read_config::<toml::Table>(&path).unwrap();
+    assert!(own.contains_key("http"));
     assert_eq!(config.validate(), Ok(()));
     let [ca, certificate, key] = ["certs/ca.pem", "certs/n1.pem", "certs/n1.key"].map(Into::into);
     assert_eq!(config.security, PeerSecurity::Tls(TlsFiles { ca, certificate, key }));

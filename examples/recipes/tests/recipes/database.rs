@@ -1,4 +1,4 @@
-//! The steps of "Replicate a database". `examples/kv` tests existing data and the admin routes, with
+//! The steps of "Replicate a database". `examples/kv` tests existing data and the command line, with
 //! real processes.
 
 use std::io::{self, Read};

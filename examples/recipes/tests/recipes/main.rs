@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
 mod admin;
+mod command_line;
 mod config;
 mod database;
 mod exactly_once;

@@ -17,7 +17,7 @@ use raft_testkit::{Client, Observed, SimCluster, SimHosts, World};
 use recipes::counter::Counter;
 use recipes::exactly_once::{self, Add, encode_answer};
 use recipes::lock::{Command, Lock};
-use recipes::{change_feed, found_group, move_group, rescue};
+use recipes::{change_feed, found_group, move_group};
 use test_size::has_default_seeds;
 
 use crate::{FAULTS, encode, for_each_seed, ms, n};
@@ -216,9 +216,12 @@ fn rescue_after_faults_takes_the_most_complete_survivor() {
         let last = cluster.propose(cluster.leader().await, ADD_ONE).await.unwrap();
         cluster.crash(current);
         cluster.crash(lost);
-        let open =
-            |id| (Inspector::on(Arc::new(cluster.machine(id).disk()), "data"), Counter::default());
-        let rescued = rescue::rescue::<Counter>(vec![open(current), open(lagging)]).unwrap();
+        let rescue = |id| {
+            let directory = Inspector::on(Arc::new(cluster.machine(id).disk()), "data");
+            raft_grpc::rescue_backup(directory, Counter::default()).unwrap()
+        };
+        let backups = [current, lagging].map(rescue);
+        let rescued = backups.into_iter().max_by_key(|backup| backup.position).unwrap();
         let directory = tempfile::tempdir().unwrap();
         rescued.save(directory.path().join("state.backup")).unwrap();
         let count = on_restored(world, directory.path(), count_at).await;

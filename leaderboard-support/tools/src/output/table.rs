@@ -1,33 +1,15 @@
-//! Tables for people: columns as wide as they need to be.
+//! Tables for people, whose cells may come from players.
 
-use unicode_width::UnicodeWidthStr as _;
+use raft_grpc::cli::table;
+pub(crate) use raft_grpc::cli::table::or_dash;
 
 use crate::output::escape::sanitize;
 
 /// The head and the rows, in lines. The last cell of a short row spans the remaining columns.
 pub(crate) fn format_table(head: &[&str], rows: &[Vec<String>]) -> String {
-    let head: Vec<String> = head.iter().map(|&title| title.to_owned()).collect();
     let rows: Vec<Vec<String>> =
         rows.iter().map(|row| row.iter().map(|cell| sanitize(cell)).collect()).collect();
-    let width = |column: usize| {
-        let is_in_column = |row: &&Vec<String>| row.len() >= head.len() || column + 1 < row.len();
-        let cells =
-            std::iter::once(&head).chain(&rows).filter(is_in_column).map(|row| &row[column]);
-        cells.map(|cell| cell.width()).max().unwrap_or_default()
-    };
-    let widths: Vec<usize> = (0..head.len()).map(width).collect();
-    let line = |row: &Vec<String>| {
-        let cells = row.iter().zip(&widths);
-        let cells = cells
-            .map(|(cell, &width)| cell.clone() + &" ".repeat(width.saturating_sub(cell.width())));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-    };
-    std::iter::once(&head).chain(&rows).map(line).collect::<Vec<_>>().join("\n")
-}
-
-/// A value that may not be known.
-pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
-    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+    table::format_table(head, &rows)
 }
 
 #[cfg(test)]
@@ -35,18 +17,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn column_width_fits_widest_cell() {
-        let rows =
-            [vec!["1".to_owned(), "a\nb".to_owned()], vec!["1234".to_owned(), String::new()]];
-        assert_eq!(format_table(&["ID", "NAME"], &rows), "ID    NAME\n1     a\u{fffd}b\n1234");
-        let rows = [["李雷", "1"], ["ab", "2"]].map(|row| row.map(str::to_owned).to_vec());
-        assert_eq!(format_table(&["NAME", "N"], &rows), "NAME  N\n李雷  1\nab    2");
-        assert_eq!((or_dash(Some(7)), or_dash(None::<u64>)), ("7".into(), "-".into()));
-    }
-
-    #[test]
-    fn last_cell_of_short_row_widens_no_column() {
-        let rows = [vec!["12".to_owned(), "a long error".to_owned()]];
-        assert_eq!(format_table(&["A", "B", "C"], &rows), "A   B  C\n12  a long error");
+    fn control_character_in_cell_is_replaced() {
+        assert_eq!(format_table(&["NAME"], &[vec!["a\nb".to_owned()]]), "NAME\na\u{fffd}b");
     }
 }

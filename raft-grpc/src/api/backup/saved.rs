@@ -9,6 +9,7 @@ use raft_core::{LogIndex, LogPosition};
 use raft_env::durable::{Draft, publish};
 use raft_env::task::spawn_blocking;
 use raft_state_machine::StateMachine;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::{BackupReader, restore_backup};
 use crate::api::handle::RaftHandle;
@@ -52,12 +53,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// See [`BackupError`].
     pub async fn backup_to(&self, path: impl Into<PathBuf>) -> Result<LogPosition, BackupError> {
         let path = path.into();
-        let permit = Arc::clone(&self.shared().backup_permit).try_acquire_owned();
-        let permit = permit.map_err(|_| BackupError::Busy)?;
-        let backup = self.backup().await?;
-        if let Some(index) = backup.replay_differs {
-            return Err(BackupError::ReplayDiffers(index));
-        }
+        let (backup, permit) = self.begin_backup().await?;
         let position = backup.position;
         let save = move || {
             let _permit = permit;
@@ -65,6 +61,17 @@ impl<S: StateMachine> RaftHandle<S> {
         };
         spawn_blocking(save).await.map_err(io::Error::other)??;
         Ok(position)
+    }
+
+    /// Takes a backup that may be saved. Hold the permit until it is written.
+    pub(crate) async fn begin_backup(&self) -> Result<(Backup, OwnedSemaphorePermit), BackupError> {
+        let permit = Arc::clone(&self.shared().backup_permit).try_acquire_owned();
+        let permit = permit.map_err(|_| BackupError::Busy)?;
+        let backup = self.backup().await?;
+        if let Some(index) = backup.replay_differs {
+            return Err(BackupError::ReplayDiffers(index));
+        }
+        Ok((backup, permit))
     }
 }
 

@@ -97,10 +97,20 @@ fn issuer_validity(
     name: &str,
     provider: &Arc<CryptoProvider>,
 ) -> Option<Validity> {
+    trusting(authority, provider)?.verify_chain(chain, name).ok()?;
+    read_validity(authority)
+}
+
+fn trusting(authority: &CertificateDer<'_>, provider: &Arc<CryptoProvider>) -> Option<Verifiers> {
     let mut roots = RootCertStore::empty();
     roots.add(authority.clone()).ok()?;
-    let verifiers = Verifiers::new(Arc::new(roots), provider).ok()?;
-    verifiers.verify_chain(chain, name).ok()?;
+    Verifiers::new(Arc::new(roots), provider).ok()
+}
+
+/// The validity period of an authority.
+pub(crate) fn read_validity(authority: &CertificateDer<'_>) -> Option<Validity> {
+    #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
+    let verifiers = trusting(authority, &Arc::new(rustls::crypto::ring::default_provider()))?;
     // A verifier checks the time before it objects that this is no node's certificate.
     let limit = |seconds| {
         let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));

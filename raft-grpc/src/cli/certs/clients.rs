@@ -4,12 +4,13 @@ use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 
-use raft_grpc::TlsError;
 use rustls::RootCertStore;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+
+use crate::error::TlsError;
 
 /// Checks that the certificate is valid for these names, for a client that trusts this authority.
 pub(super) fn verify_as_client(

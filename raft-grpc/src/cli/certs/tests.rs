@@ -1,4 +1,4 @@
-//! `leaderboard certs` creates certificates that nodes accept.
+//! Nodes accept the certificates that are created for them.
 
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -8,8 +8,8 @@ fn id(number: u64) -> NodeId {
     NodeId::new(number).unwrap()
 }
 
-fn args(out: &Path, nodes: &[u64]) -> CertsArgs {
-    CertsArgs {
+fn args(out: &Path, nodes: &[u64]) -> Wanted {
+    Wanted {
         out: out.to_owned(),
         cluster: "prod".into(),
         nodes: nodes.iter().map(|&number| id(number)).collect(),
@@ -33,7 +33,8 @@ fn new_ca_issues_usable_node_certificates() {
     let out = dir.path().join("a/certs");
     let words = run(&args(&out, &[1, 2, 2])).unwrap();
     assert!(words.contains("new authority of the cluster \"prod\""), "{words}");
-    assert_eq!(words.matches("--tls-cert").count(), 2, "{words}");
+    let words = settings(&args(&out, &[1, 2, 2]));
+    assert_eq!(words.matches("security.tls").count(), 2, "{words}");
     assert!(words.contains("n2.key"), "{words}");
     let all = ["ca.key", "ca.pem", "n1.key", "n1.pem", "n2.key", "n2.pem"];
     assert_eq!(file_names(&out), all);
@@ -78,7 +79,7 @@ fn existing_files_are_overwritten_only_with_renew() {
     files(dir.path(), id(2)).check("prod", id(2)).unwrap();
     assert_eq!(["ca.pem", "ca.key", "n1.pem", "n1.key"].map(read), before);
     // New certificates, by the same authority.
-    assert!(!make(&CertsArgs { renew: true, ..args(dir.path(), &[1]) }).unwrap());
+    assert!(!make(&Wanted { renew: true, ..args(dir.path(), &[1]) }).unwrap());
     assert_eq!(["ca.pem", "ca.key"].map(read), before[..2]);
     assert!(["n1.pem", "n1.key"].map(read).iter().zip(&before[2..]).all(|(new, old)| new != old));
     files(dir.path(), id(1)).check("prod", id(1)).unwrap();
@@ -123,16 +124,15 @@ fn invalid_cluster_name_is_rejected() {
 fn http_certificate_is_not_valid_as_peer_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let http = vec!["game.example".to_owned(), "127.0.0.1".to_owned()];
-    let words = run(&CertsArgs { http: http.clone(), ..args(dir.path(), &[]) }).unwrap();
-    assert!(words.contains("--http-tls-cert") && words.contains("https://game.example"), "{words}");
+    run(&Wanted { http: http.clone(), ..args(dir.path(), &[]) }).unwrap();
     assert_eq!(file_names(dir.path()), ["ca.key", "ca.pem", "http.key", "http.pem"]);
-    let CertificateFiles { certificate, key } = http_files(dir.path());
+    let [certificate, key] = http_files(dir.path());
     clients::verify_as_client(&ca_cert_path(dir.path()), &certificate, &http).unwrap();
     let other = ["other.example".to_owned()];
     assert!(clients::verify_as_client(&ca_cert_path(dir.path()), &certificate, &other).is_err());
     let as_node = TlsFiles { ca: ca_cert_path(dir.path()), certificate, key };
     assert!(as_node.check("prod", id(1)).is_err());
-    let again = make(&CertsArgs { http, ..args(dir.path(), &[1]) }).unwrap_err();
+    let again = make(&Wanted { http, ..args(dir.path(), &[1]) }).unwrap_err();
     assert!(matches!(&again, CertsError::Exists(file) if file.ends_with("http.pem")), "{again}");
     assert_eq!(file_names(dir.path()).len(), 4);
 }
@@ -140,8 +140,7 @@ fn http_certificate_is_not_valid_as_peer_certificate() {
 #[test]
 fn renew_without_authority_makes_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    let error =
-        run(&CertsArgs { renew: true, ..args(&dir.path().join("typo"), &[1]) }).unwrap_err();
+    let error = run(&Wanted { renew: true, ..args(&dir.path().join("typo"), &[1]) }).unwrap_err();
     assert!(matches!(error, CertsError::NothingToRenew(_)), "{error}");
     assert!(file_names(dir.path()).is_empty());
 }

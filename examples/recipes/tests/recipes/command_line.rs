@@ -1,0 +1,234 @@
+//! The subcommands and signals of the guide's first program, on real processes.
+
+mod site;
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::UnixStream;
+
+use raft_grpc::Inspector;
+use site::Site;
+
+const UNKNOWN: &str = "may have taken effect";
+
+fn count_snapshots(site: &Site) -> usize {
+    Inspector::open(site.path("prod/n1")).unwrap().snapshots().unwrap().len()
+}
+
+#[test]
+fn help_of_each_subcommand_fits_80_columns() {
+    let site = Site::new(1);
+    let members = ["add", "promote", "remove", "replace", "set-voters"].map(|it| ("members", it));
+    let backup = ["save", "verify", "restore", "rescue"].map(|it| ("backup", it));
+    let others = ["", "run", "status", "members", "transfer", "backup", "certs"].map(|it| ("", it));
+    for (group, name) in [&members[..], &backup, &others].concat() {
+        let help = site.spawn(1, &format!("{group} {name} -h")).ends_with(0, "Usage: scoreboard");
+        assert!(help.lines().all(|line| line.len() <= 80), "{help}");
+    }
+}
+
+#[test]
+fn first_signal_leaves_snapshot_and_no_socket() {
+    for signal in ["TERM", "INT"] {
+        let site = Site::new(1);
+        let node = site.start(1);
+        site.add(1, 10);
+        node.signal("HUP");
+        site.expect(1, "ready", 0, "ready");
+        node.signal(signal);
+        node.ends_with(0, &format!("stopping because of SIG{signal}"));
+        assert_eq!(count_snapshots(&site), 1);
+        assert!(!site.path("prod/n1/admin").exists());
+        site.spawn(1, "status").ends_with(1, "The node does not run");
+    }
+}
+
+#[test]
+fn signal_before_start_stops_gracefully_and_second_one_at_once() {
+    let site = Site::new(1);
+    let file = site.path("n1.toml");
+    let settings = fs::read(&file).unwrap();
+    fs::remove_file(&file).unwrap();
+    assert!(std::process::Command::new("mkfifo").arg(&file).status().unwrap().success());
+    for is_impatient in [false, true] {
+        let node = site.start(1);
+        // This returns when the node has opened its settings, which it cannot read yet.
+        let mut pipe = fs::File::options().write(true).open(&file).unwrap();
+        node.signal("TERM");
+        node.wait_for_log("stopping because of SIGTERM");
+        if is_impatient {
+            node.signal("INT");
+            node.ends_with(130, "a second signal");
+        } else {
+            pipe.write_all(&settings).unwrap();
+            drop(pipe);
+            node.ends_with(0, "stopped");
+        }
+    }
+}
+
+#[test]
+fn request_that_never_ends_does_not_hold_back_stop() {
+    let site = Site::new(1);
+    site.configure("prod", 1, |_| "shutdown_grace = '200ms'".into());
+    let node = site.start(1);
+    site.add(1, 10);
+    let mut client = TcpStream::connect(site.http[1]).unwrap();
+    client.write_all(b"POST /add/alice/1 HTTP/1.1\r\n").unwrap();
+    site.add(1, 0);
+    node.signal("TERM");
+    node.ends_with(0, "stopped");
+}
+
+#[test]
+fn failed_start_has_exit_code_of_its_cause() {
+    let site = Site::new(1);
+    site.spawn(9, "").ends_with(2, "cannot read the settings");
+    site.configure("prod", 1, |_| "jion = true".into());
+    site.start(1).ends_with(2, "unknown field `jion`");
+    site.configure("prod", 1, |_| String::new());
+    let taken = TcpListener::bind(site.http[1]).unwrap();
+    site.start(1).ends_with(1, "stopping because of the server's error");
+    drop(taken);
+}
+
+#[test]
+fn socket_survives_second_process_and_bad_requests_and_is_replaced_after_kill() {
+    let site = Site::new(1);
+    let node = site.start(1);
+    site.expect(1, "status", 0, "n1  leader");
+    site.start(1).ends_with(3, "scoreboard: ");
+    for request in [b"nonsense\n".to_vec(), vec![b' '; 16 << 10]] {
+        let mut stream = UnixStream::connect(site.path("prod/n1/admin/socket")).unwrap();
+        stream.write_all(&request).unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).unwrap();
+        assert!(answer.contains("cannot read this request"), "{answer}");
+    }
+    let other = fs::read_to_string(site.path("n1.toml")).unwrap().replace("'prod'", "'test'");
+    fs::write(site.path("n9.toml"), other).unwrap();
+    site.spawn(9, "snapshot").ends_with(2, "correct the settings");
+
+    drop(node);
+    site.spawn(1, "status").ends_with(1, "The node does not run");
+    let _node = site.start(1);
+    site.add(1, 10);
+    for command in ["snapshot", "accept-replay", "forget"] {
+        site.expect(1, command, 0, "");
+    }
+}
+
+#[test]
+fn backup_is_saved_where_caller_is_and_restores_only_into_new_cluster() {
+    let site = Site::new(1);
+    let node = site.start(1);
+    let score = site.add(1, 10);
+    site.expect(1, "backup save monday", 0, "monday has the cluster \"prod\"");
+    assert_eq!(fs::metadata(site.path("monday")).unwrap().permissions().mode() & 0o777, 0o600);
+    site.spawn(1, "backup save monday").ends_with(1, "exists already");
+    site.spawn(1, "backup save nowhere/monday").ends_with(1, "no backup was saved");
+    site.spawn(9, "backup verify monday").ends_with(0, "whole");
+    let bytes = fs::read(site.path("monday")).unwrap();
+    fs::write(site.path("cut"), &bytes[..bytes.len() - 1]).unwrap();
+    site.spawn(1, "backup verify cut").ends_with(1, "cut: ");
+    site.spawn(1, "backup restore monday").ends_with(2, "another name");
+
+    drop(node);
+    site.configure("new", 1, |_| String::new());
+    site.spawn(2, "backup restore monday").ends_with(2, "remove `join`");
+    site.spawn(1, "backup restore cut").ends_with(1, "");
+    assert!(!site.path("new/n1").exists());
+    site.spawn(1, "backup restore monday").ends_with(0, "is ready for n1");
+    site.spawn(1, "backup restore monday").ends_with(3, "not empty");
+    let _node = site.start(1);
+    assert_eq!(site.add(1, 0), score);
+}
+
+fn assert_restores(site: &Site, file: &str, score: u64) {
+    site.configure("new", 1, |_| String::new());
+    site.spawn(1, &format!("backup restore {file}")).ends_with(0, "is ready");
+    let _node = site.start(1);
+    assert_eq!(site.add(1, 0), score);
+}
+
+#[test]
+fn rescue_needs_stopped_node_and_new_file() {
+    let site = Site::new(1);
+    let node = site.start(1);
+    let score = site.add(1, 10);
+    site.spawn(1, "backup rescue rescued").ends_with(3, "");
+    drop(node);
+    site.spawn(1, "backup rescue rescued").ends_with(0, "as of term");
+    site.spawn(1, "backup rescue rescued").ends_with(1, "exists already");
+    assert_restores(&site, "rescued", score);
+}
+
+#[test]
+fn node_whose_directory_is_gone_saves_its_memory() {
+    let site = Site::new(1);
+    let node = site.start(1);
+    let score = site.add(1, 10);
+    fs::rename(site.path("prod/n1"), site.path("moved")).unwrap();
+    let said = node.ends_with(4, "memory is saved in");
+    let name = said.trim_end().rsplit('/').next().unwrap();
+    assert_restores(&site, &format!("prod/{name}"), score);
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn members_and_leader_change_in_cluster_with_own_certificates() {
+    let site = Site::new(3);
+    let certs =
+        format!("certs --cluster prod --nodes 1,2,3,4,5 --out {}", site.path("c").display());
+    let said = site.spawn(9, &certs).ends_with(0, "new authority");
+    site.spawn(9, &certs).ends_with(1, "--renew");
+    let line = |id| said.lines().find_map(|it| it.strip_prefix(&format!("n{id}: ")));
+    site.configure("prod", 3, |id| line(id).unwrap().to_owned());
+    let _first = site.start(1);
+    site.expect(1, "status", 0, "the cluster begins when n2, n3 run too");
+    let _others = [2, 3, 4, 5].map(|id| site.start(id));
+    let score = site.add(2, 10);
+
+    site.expect(1, &format!("members add 4 {} --learner", site.raft[4]), 0, "n4 is a member");
+    site.expect_members(1, &[1, 2, 3], &[4]);
+    site.expect(2, "members promote 4", 0, "n4 is a voter");
+    site.expect(1, &format!("members replace 3 5 {}", site.raft[5]), 0, "n3 is no member");
+    site.expect(1, "transfer 5", 0, "n5 leads now");
+    site.expect(1, "transfer 9", 1, "n9");
+
+    site.expect(1, "members set-voters 1,4,5", 2, "add --remove 2");
+    site.expect(1, "members set-voters 1,4,5 --remove 2,4", 2, "n4 is none");
+    site.expect_members(1, &[1, 2, 4, 5], &[]);
+    site.expect(1, "members set-voters 1,4,5 --remove 2", 0, "the voters are n1, n4, n5");
+    site.expect(4, "members remove 1", 0, "n1 is no");
+    site.expect(4, "members remove 1", 0, "nothing to do");
+    site.expect_members(4, &[4, 5], &[]);
+    assert_eq!(site.add(5, 0), score);
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn addition_waits_for_its_node_and_says_when_its_outcome_is_unknown() {
+    let site = Site::new(1);
+    let node = site.start(1);
+    site.add(1, 10);
+    let add = format!("members add 2 {}", site.raft[2]);
+    let interrupted = site.spawn(1, &add);
+    site.expect_members(1, &[1], &[2]);
+    interrupted.signal("INT");
+    interrupted.ends_with(1, UNKNOWN);
+
+    let orphaned = site.spawn(1, &format!("members add 3 {}", site.raft[3]));
+    site.expect_members(1, &[1], &[2, 3]);
+    drop(node);
+    orphaned.ends_with(1, UNKNOWN);
+
+    let _node = site.start(1);
+    site.expect(1, "ready", 0, "");
+    let patient = site.spawn(1, &add);
+    patient.wait_for_log("n2 has not caught up yet");
+    let _new = site.start(2);
+    site.expect_members(1, &[1, 2], &[3]);
+}

@@ -1,0 +1,150 @@
+//! The subcommands for backups. **None replaces a file, or changes a directory that has data.**
+//! Each returns its output.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::Path;
+
+use indicatif::ProgressBarIter;
+use raft_core::LogPosition;
+use raft_state_machine::{Capture, StateMachine};
+use raft_wal::inspect::Inspector;
+
+use super::client::{Answer, ask};
+use super::exit::{self, BAD_USAGE, FAILED, Failure, REFUSED_FOR_SAFETY};
+use super::output::{list, print_progress};
+use super::progress::byte_progress_bar;
+use super::request::Request;
+use super::stop::Stop;
+use crate::api::backup::{BackupReader, restore_backup};
+use crate::api::rescue::{Backup, RescueError, rescue_backup};
+use crate::config::NodeConfig;
+
+pub(super) fn save(config: &NodeConfig, file: &Path, stop: &Stop) -> Result<String, Failure> {
+    refuse_existing(file)?;
+    let Answer::Backup(from) = ask(config, Request::Backup, stop)? else {
+        return Err(Failure::new(FAILED, "the node has sent no backup"));
+    };
+    copy_to_file(byte_progress_bar("saving", None).wrap_read(from), file).map_err(|why| {
+        let why = match why.kind() {
+            _ if stop.is_requested() => "interrupted".to_owned(),
+            io::ErrorKind::InvalidData => format!("{why}; the node's log may say why"),
+            _ => why.to_string(),
+        };
+        Failure::new(FAILED, format!("no backup was saved: {why}"))
+    })
+}
+
+fn copy_to_file(from: impl Read + Send + 'static, file: &Path) -> io::Result<String> {
+    let mut from = BackupReader::new(from)?;
+    let (cluster, position, timestamp) = (from.cluster.clone(), from.position, from.timestamp);
+    let saved = format!("{} has {}", file.display(), describe(&cluster, position));
+    let state = Capture::new(move |to| io::copy(&mut from, to).map(drop));
+    Backup { cluster, position, timestamp, state, lost: None, replay_differs: None }.save(file)?;
+    Ok(saved)
+}
+
+pub(super) fn verify(file: &Path) -> Result<String, Failure> {
+    let mut from = open(file, "reading")?;
+    let bytes = io::copy(&mut from, &mut io::sink()).map_err(|why| file_failure(file, &why))?;
+    let verdict = if from.has_checksums() { "whole" } else { "without checksums, so not verified" };
+    warn_of_loss(from.lost);
+    Ok(format!("{verdict}; {}, {bytes} bytes", describe(&from.cluster, from.position)))
+}
+
+pub(super) fn restore(config: &NodeConfig, file: &Path) -> Result<String, Failure> {
+    let mut from = open(file, "restoring")?;
+    let usage = |why: String| Err(Failure::new(BAD_USAGE, why));
+    if from.cluster == config.cluster {
+        return usage(format!(
+            "the old cluster is called {:?} too: give the new one another name, so that the nodes \
+             of the two clusters can't mix",
+            config.cluster
+        ));
+    }
+    if config.join {
+        return usage("a node that joins gets its state from the leader: remove `join`".into());
+    }
+    restore_backup(config, from.position, from.timestamp, &mut from)
+        .map_err(|error| Failure::new(exit::code_of(&error), error))?;
+    let mut done = format!("{} is ready for {}", config.data_dir.display(), config.id);
+    let others = list(config.peers.keys().filter(|&&id| id != config.id));
+    if !others.is_empty() {
+        done += &format!("\nRestore the same file for {others} before you start any node.");
+    }
+    Ok(done)
+}
+
+/// Calls `open` only once the directory has shown that no node runs in it.
+pub(super) fn rescue<S: StateMachine>(
+    data_dir: &Path,
+    file: &Path,
+    may_change_state: bool,
+    open: impl FnOnce() -> Result<S, Failure>,
+) -> Result<String, Failure> {
+    refuse_existing(file)?;
+    let failed = |error: RescueError| {
+        Failure::new(exit::code_of_rescue(&error), format!("{}: {error}", data_dir.display()))
+    };
+    let directory = Inspector::open(data_dir).map_err(|why| failed(why.into()))?;
+    let machine = open()?;
+    if has_files(&machine) && !may_change_state {
+        return Err(Failure::new(
+            REFUSED_FOR_SAFETY,
+            "a rescue writes entries that may not be committed into the state machine's own files, \
+             so no node may start with them again. Keep a copy of them, and add --change-state",
+        ));
+    }
+    let bar = byte_progress_bar("reading", directory.bytes().ok());
+    let directory = directory.with_progress(move |bytes| bar.inc(bytes));
+    let mut backup = rescue_backup(directory, machine).map_err(failed)?;
+    warn_of_loss(backup.lost);
+    if let Some(index) = backup.replay_differs {
+        print_progress(format!(
+            "warning: this program has replayed the log into another state than the node had at \
+             index {index}; rescue with the release that the node ran"
+        ));
+    }
+    let saved = format!("{} has {}", file.display(), describe(&backup.cluster, backup.position));
+    let (state, bar) = (backup.state, byte_progress_bar("saving", None));
+    backup.state = Capture::new(move |to| state.write(&mut bar.wrap_write(to)));
+    backup.save(file).map_err(|why| Failure::new(FAILED, why))?;
+    Ok(saved)
+}
+
+/// Whether the state machine keeps its state on disk. Files that cannot be read count too.
+pub(super) fn has_files(machine: &impl StateMachine) -> bool {
+    !matches!((machine.try_saved(), machine.saved_cluster()), (Ok(LogPosition::ZERO), Ok(None)))
+}
+
+fn open(file: &Path, what: &'static str) -> Result<BackupReader<ProgressBarIter<File>>, Failure> {
+    let read = || {
+        let from = File::open(file)?;
+        BackupReader::new(byte_progress_bar(what, Some(from.metadata()?.len())).wrap_read(from))
+    };
+    read().map_err(|why| file_failure(file, &why))
+}
+
+fn refuse_existing(file: &Path) -> Result<(), Failure> {
+    if fs::symlink_metadata(file).is_err() {
+        return Ok(());
+    }
+    Err(Failure::new(FAILED, format!("{} exists already: choose a new name", file.display())))
+}
+
+fn file_failure(file: &Path, error: &io::Error) -> Failure {
+    Failure::new(FAILED, format!("{}: {error}", file.display()))
+}
+
+/// The term comes first, as it does when two backups are compared.
+fn describe(cluster: &str, position: LogPosition) -> String {
+    format!("the cluster {cluster:?} as of term {}, entry {}", position.term.0, position.index.0)
+}
+
+fn warn_of_loss(lost: Option<LogPosition>) {
+    if let Some(lost) = lost {
+        print_progress(format!(
+            "warning: the node's disk had lost entries, up to {lost}: another node may have them"
+        ));
+    }
+}
