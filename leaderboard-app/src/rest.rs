@@ -36,7 +36,7 @@ pub(crate) mod starting;
 
 pub(crate) use admin::backup::BACKUPS_MAX;
 pub(crate) use admin::events::{LISTENERS_MAX, is_event_stream};
-use admin::{backup, cluster, events, log, metrics, operations, reset_time};
+use admin::{backup, cluster, events, log, metrics, operations, reset_time, snapshot};
 pub(crate) use boards::EXPORTS_MAX;
 use boards::{rankings, stream, votes};
 use common::api::Api;
@@ -72,7 +72,7 @@ fn routes(accepts_tokens: bool) -> Routes {
         .route(&routes::REMOVE_MEMBER, operations::remove_member)
         .route(&routes::TRANSFER_LEADERSHIP, operations::transfer_leadership)
         .route(&routes::RESET_TIME, reset_time::reset_board_time)
-        .route(&routes::CUT_SNAPSHOT, operations::take_snapshot)
+        .route(&routes::CUT_SNAPSHOT, snapshot::take_snapshot)
         .route(&routes::TAKE_BACKUP, backup::backup)
         .route(&routes::READ_LOG, log::read_log)
         .route(&routes::METRICS, metrics::metrics)

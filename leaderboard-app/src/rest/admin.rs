@@ -8,3 +8,4 @@ pub(crate) mod metrics;
 mod newcomer;
 pub(crate) mod operations;
 pub(crate) mod reset_time;
+pub(crate) mod snapshot;

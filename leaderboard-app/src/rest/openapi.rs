@@ -10,7 +10,7 @@ use leaderboard_app_http::routes;
 use raft_env::task::spawn_blocking;
 use tokio::sync::OnceCell;
 
-use super::admin::{backup, cluster, events, log, metrics, operations, reset_time};
+use super::admin::{backup, cluster, events, log, metrics, operations, reset_time, snapshot};
 use super::boards;
 use super::boards::{rankings, stream, votes};
 use super::common::page::{self, FileHandler};
@@ -55,6 +55,7 @@ fn build_document() -> Document {
     cluster::add_to_openapi(&mut document);
     events::add_to_openapi(&mut document);
     operations::add_to_openapi(&mut document);
+    snapshot::add_to_openapi(&mut document);
     reset_time::add_to_openapi(&mut document);
     backup::add_to_openapi(&mut document);
     log::add_to_openapi(&mut document);

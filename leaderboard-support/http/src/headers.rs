@@ -14,6 +14,7 @@ pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key
 pub const IDEMPOTENCY_RECORDED: HeaderName = HeaderName::from_static("idempotency-recorded");
 pub const IDEMPOTENCY_REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
 pub const IDEMPOTENCY_SINCE: HeaderName = HeaderName::from_static("idempotency-since");
+pub const PREFER: HeaderName = HeaderName::from_static("prefer");
 pub const RAFT_CLUSTER: HeaderName = HeaderName::from_static("raft-cluster");
 pub const RAFT_INDEX: HeaderName = HeaderName::from_static("raft-index");
 pub const RAFT_LEADER: HeaderName = HeaderName::from_static("raft-leader");
@@ -22,6 +23,9 @@ pub const RAFT_NODE: HeaderName = HeaderName::from_static("raft-node");
 pub const RAFT_TERM: HeaderName = HeaderName::from_static("raft-term");
 pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 pub const REQUEST_TIMEOUT: HeaderName = HeaderName::from_static("request-timeout");
+
+/// In [`PREFER`]: the caller understands 202, for a job that has not ended yet.
+pub const RESPOND_ASYNC: &str = "respond-async";
 
 /// The [`RAFT_CLUSTER`] of a balancer that does not know its cluster yet. Nodes that know theirs
 /// refuse it, and so tell the balancer.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use http_body_util::BodyExt as _;
 use leaderboard_app::cli::run_embedded;
-use raft_testkit::{Machine, World};
+use raft_testkit::{Machine, Work, World};
 use serde_json::json;
 use service_tests::client::{Client, Endpoint, request};
 use test_size::run_seeds;
@@ -88,18 +88,26 @@ impl Studio {
 
     /// Returns the output of a command that fails.
     async fn try_run(&self, line: &str) -> Result<(), String> {
+        self.output_of(line).await.map(drop)
+    }
+
+    async fn output_of(&self, line: &str) -> Result<String, String> {
         let words = line.split(' ').map(str::to_owned).collect();
         let ended = self.vault.spawn(run_embedded(words, std::future::pending())).await.unwrap();
-        if ended.exit_code == 0 { Ok(()) } else { Err(ended.output) }
+        if ended.exit_code == 0 { Ok(ended.output) } else { Err(ended.output) }
     }
 
     /// Whether the node says that its disk is free of erased players.
     async fn purge(&self, node: &Machine) -> bool {
+        self.request_snapshot(node, "60s").await["erased"].as_bool().unwrap()
+    }
+
+    async fn request_snapshot(&self, node: &Machine, timeout: &'static str) -> serde_json::Value {
         let to = Endpoint(SocketAddr::new(node.ip(), 80));
         let send = async move {
-            to.send("POST", "/v1/snapshots", &[("request-timeout", "60s")], "").await.json()
+            to.send("POST", "/v1/snapshots", &[("request-timeout", timeout)], "").await.json()
         };
-        self.front.spawn(send).await.unwrap()["erased"].as_bool().unwrap()
+        self.front.spawn(send).await.unwrap()
     }
 
     /// Runs the commands of the manual for the person.
@@ -333,6 +341,108 @@ fn purge_during_overload_succeeds() {
     });
 }
 
+/// The time for a snapshot of a large state.
+const SNAPSHOT_TIME: Duration = Duration::from_secs(5);
+
+/// Runs the command. Only the first node is slow, and `meanwhile` begins during its first snapshot.
+async fn purge_slowly(
+    studio: &Studio,
+    endpoint: &Machine,
+    timeout: &str,
+    meanwhile: impl Future<Output = ()>,
+) -> Result<String, String> {
+    studio.nodes[0].slow_down(Work::Snapshot, SNAPSHOT_TIME..=SNAPSHOT_TIME);
+    let line = format!("snapshot --timeout {timeout} --endpoints {}:80", endpoint.ip());
+    let later = async {
+        studio.world.sleep(SNAPSHOT_TIME / 2).await;
+        meanwhile.await;
+    };
+    futures_util::future::join(studio.output_of(&line), later).await.0
+}
+
+fn assert_no_disk_has_name(studio: &Studio) {
+    assert_eq!(Vec::from_iter(studio.nodes.iter().flat_map(marked_files)), [""; 0]);
+}
+
+#[test]
+fn command_shows_and_awaits_purge_that_outlasts_requests_and_further_removals() {
+    World::run(1, async |world| {
+        let studio = studio_with_erasure(world).await;
+        studio.command("transfer 1").await;
+        let removals = async {
+            for _ in 0..20 {
+                studio.send("POST /add_vote".to_owned(), json!({ "player": "other" })).await;
+                studio.send("DELETE /v1/players/other".to_owned(), json!(null)).await.unwrap();
+                studio.world.sleep(Duration::from_secs(1)).await;
+            }
+        };
+        let output = purge_slowly(&studio, &studio.vault, "4s", removals).await.unwrap();
+        for step in ["node 1 is writing a snapshot", "node 1 is writing a second snapshot"] {
+            assert_eq!(output.matches(step).count(), 1, "{output}");
+        }
+        assert_no_disk_has_name(&studio);
+    });
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn command_awaits_purge_through_restart_and_change_of_leader() {
+    World::run(1, async |world| {
+        let studio = studio_with_erasure(world).await;
+        studio.command("transfer 1").await;
+        let node = &studio.nodes[0];
+        let restart = async {
+            node.power_off();
+            studio.start_node(0);
+        };
+        purge_slowly(&studio, node, "60s", restart).await.unwrap();
+        assert_no_disk_has_name(&studio);
+    });
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn command_names_node_that_stops_or_fills_its_disk_during_purge() {
+    let faults: [fn(&Machine); 2] = [Machine::power_off, |it| it.disk().set_capacity(Some(0))];
+    for fault in faults {
+        World::run(1, async |world| {
+            let studio = studio_with_erasure(world).await;
+            studio.command("transfer 2").await;
+            let node = &studio.nodes[0];
+            let output =
+                purge_slowly(&studio, node, "4s", async { fault(node) }).await.unwrap_err();
+            assert!(output.contains("on the disk of node 1. "), "{output}");
+        });
+    }
+}
+
+#[test]
+fn repeated_request_goes_on_with_purge_and_tells_of_success_only_at_its_end() {
+    World::run(1, async |world| {
+        let studio = studio_with_erasure(world).await;
+        let node = &studio.nodes[0];
+        node.slow_down(Work::Snapshot, SNAPSHOT_TIME..=SNAPSHOT_TIME);
+        assert_eq!(studio.request_snapshot(node, "4s").await["code"], "deadline_passed");
+        assert_eq!(studio.request_snapshot(node, "4s").await["erased"], false);
+        assert_eq!(studio.request_snapshot(node, "4s").await["erased"], true);
+        assert_eq!(marked_files(node), [""; 0]);
+    });
+}
+
+#[test]
+fn erasure_during_purge_gets_purge_of_its_own() {
+    World::run(1, async |world| {
+        let studio = studio_with_person(world).await;
+        studio.send("POST /add_vote".to_owned(), json!({ "player": "other" })).await.unwrap();
+        studio.send("DELETE /v1/players/other".to_owned(), json!(null)).await.unwrap();
+        let node = &studio.nodes[0];
+        node.slow_down(Work::Snapshot, SNAPSHOT_TIME..=SNAPSHOT_TIME);
+        assert_eq!(studio.request_snapshot(node, "1s").await["code"], "deadline_passed");
+        studio.erase_as_manual_says(node).await.unwrap();
+        assert_no_disk_has_name(&studio);
+    });
+}
+
 #[test]
 fn steps_of_manual_through_balancer_or_one_node_purge_every_member() {
     for is_balancer in [true, false] {
@@ -340,7 +450,7 @@ fn steps_of_manual_through_balancer_or_one_node_purge_every_member() {
             let studio = studio_with_person(world).await;
             let endpoint = if is_balancer { &studio.vault } else { &studio.nodes[1] };
             studio.erase_as_manual_says(endpoint).await.unwrap();
-            assert_eq!(Vec::from_iter(studio.nodes.iter().flat_map(marked_files)), [""; 0]);
+            assert_no_disk_has_name(&studio);
         });
     }
 }

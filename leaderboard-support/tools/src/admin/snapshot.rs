@@ -1,30 +1,42 @@
 //! `leaderboard snapshot`: lets every member take a snapshot, and purge erased players from its disk.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use clap::Args;
 use http::Method;
 use leaderboard_app_http::address::NodeAddress;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
 use super::survey;
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
+use crate::client::request_error::RequestError;
 use crate::exit::{FAILED, Failure};
+use crate::output::escape::sanitize;
 use crate::output::{print_line, print_progress};
 
 pub(crate) const SNAPSHOT_HELP: &str = "\
-Every member takes a snapshot, and erases removed players from its disk. The command
-fails if one has not, and names it. It asks the given endpoints, and then the other
-members at the addresses that they advertise. Nodes also take a snapshot after every
---snapshot-after-bytes of writes.
+Every member in turn takes a snapshot, and erases from its disk the players who
+were removed before the command. The command waits for that, however long it
+takes, and fails if a member has not done it. If it is interrupted, the node
+goes on, and a repetition waits for the same job.
+
+It asks the given endpoints, and then the other members at the addresses that
+they advertise. Nodes also take a snapshot after every --snapshot-after-bytes of
+writes.
 
 Examples:
   leaderboard snapshot
   leaderboard snapshot --endpoints 127.0.0.1:8081";
 
+/// The wait before a node is asked again that has failed to answer during its job.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
 /// Options of `leaderboard snapshot`.
 #[derive(Clone, Debug, Args)]
-// A node answers only when its whole state is on disk.
+// It is also the time that a node has for a restart during its job.
 #[command(mut_arg("timeout", |timeout| timeout.default_value("60s")))]
 pub(crate) struct SnapshotArgs {
     #[command(flatten)]
@@ -43,7 +55,7 @@ pub(crate) async fn run(args: &SnapshotArgs) -> Result<(), Failure> {
         take_snapshot(&client, endpoint, &mut answers).await;
     }
     // A node that lags may not know a new member.
-    let members = client.fetch_leader_view().await.map_or(view, |it| it.0).members;
+    let mut members = client.fetch_leader_view().await.map_or(view, |it| it.0).members;
     for member in &members {
         match member.http.as_deref() {
             _ if answers.contains_key(&member.id) => {}
@@ -57,7 +69,14 @@ pub(crate) async fn run(args: &SnapshotArgs) -> Result<(), Failure> {
             None => print_progress(&format!("where node {} answers HTTP is unknown", member.id)),
         }
     }
-    let missed = members.iter().filter(|it| answers.get(&it.id) != Some(&true));
+    let is_erased = |id| answers.get(&id) == Some(&true);
+    // A node that has joined meanwhile may have got a snapshot from before the purge.
+    if members.iter().all(|it| is_erased(it.id))
+        && let Ok((view, _)) = client.fetch_leader_view().await
+    {
+        members.extend(view.members.into_iter().filter(|it| !is_erased(it.id)));
+    }
+    let missed = members.iter().filter(|it| !is_erased(it.id));
     let missed = Vec::from_iter(missed.map(|it| format!("node {}", it.id)));
     if missed.is_empty() && !members.is_empty() {
         return Ok(());
@@ -74,9 +93,7 @@ pub(crate) async fn run(args: &SnapshotArgs) -> Result<(), Failure> {
 }
 
 async fn take_snapshot(client: &Client, endpoint: &str, answers: &mut Answers) {
-    let (method, path) = (&Method::POST, "/v1/snapshots");
-    let taken = match client.request_json(endpoint, method, path, None, None, client.timeout).await
-    {
+    let taken = match wait_for_job(client, endpoint).await {
         Ok(taken) => taken,
         Err(error) => return print_progress(&format!("{endpoint}: {}", error.reason())),
     };
@@ -85,10 +102,44 @@ async fn take_snapshot(client: &Client, endpoint: &str, answers: &mut Answers) {
     print_line(&format!("{endpoint}: node {node} has a snapshot at index {index}, {bytes} bytes"));
     let is_erased = taken["erased"] == true;
     if !is_erased {
+        let reason =
+            taken["reason"].as_str().unwrap_or("look for the cause in the node's messages");
         print_progress(&format!(
-            "{endpoint}: it could not erase removed players. That needs a majority and free space: \
-             look for the cause in the node's messages"
+            "{endpoint}: removed players may still be there: {}",
+            sanitize(reason)
         ));
     }
     *answers.entry(node).or_default() |= is_erased;
+}
+
+/// Starts the job at this address, prints its steps, and returns the answer at its end.
+async fn wait_for_job(client: &Client, endpoint: &str) -> Result<Value, RequestError> {
+    let (client, method, path) = (client.respond_async(), &Method::POST, "/v1/snapshots");
+    let (mut job, mut shown, mut answered) = (None, String::new(), Instant::now());
+    loop {
+        let asking =
+            client.request_json(endpoint, method, path, job.as_ref(), None, client.timeout);
+        let said = match asking.await {
+            Ok(said) => said,
+            Err(error)
+                if job.is_some() && may_pass(&error) && answered.elapsed() < client.timeout =>
+            {
+                sleep(RETRY_PAUSE).await;
+                continue;
+            }
+            Err(error) => return Err(error),
+        };
+        let Some(step) = said["step"].as_str().map(sanitize) else { return Ok(said) };
+        let line =
+            format!("{endpoint}: node {} is {step}", said["node"].as_u64().unwrap_or_default());
+        if line != shown {
+            print_progress(&line);
+        }
+        (job, shown, answered) = (Some(json!({ "as_of": said["as_of"] })), line, Instant::now());
+    }
+}
+
+/// Whether only this request has failed, and not the job.
+fn may_pass(error: &RequestError) -> bool {
+    !error.is_rejection() && error.refusal_of_service().is_none_or(|it| it.code != "no_snapshot")
 }
