@@ -3,6 +3,7 @@
 //! A queue **stands** from when its oldest request is overdue and no more are served than arrive,
 //! until none is overdue. So a burst, or a slow queue that drains, stays in order. What is left of a
 //! standing queue does not hold up newer requests: its callers may have gone without a sign.
+//! While no newer ones come, it drains in order.
 
 use std::time::Duration;
 
@@ -30,6 +31,8 @@ pub(super) struct Discipline {
     order: Order,
     /// `None` while no request is overdue.
     sample: Option<Sample>,
+    /// The first turn after the last arrival.
+    quiet_since: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +53,7 @@ struct Sample {
 
 impl Discipline {
     pub(super) const fn new(oldest_share: u64) -> Self {
-        Self { oldest_share, order: Order::OldestFirst, sample: None }
+        Self { oldest_share, order: Order::OldestFirst, sample: None, quiet_since: None }
     }
 
     pub(super) fn stands(&self) -> bool {
@@ -62,6 +65,7 @@ impl Discipline {
         if sim::buggify("a queue stands", 1) {
             self.order = Order::NewestFirst;
         }
+        self.quiet_since = None;
         if let Some(sample) = &mut self.sample {
             sample.arrived += 1;
         }
@@ -79,7 +83,9 @@ impl Discipline {
         let new_sample = || Sample { begun: Instant::now(), arrived: 0, served: 0 };
         let sample = self.sample.get_or_insert_with(new_sample);
         sample.served += 1;
+        let is_quiet = self.quiet_since.get_or_insert_with(Instant::now).elapsed() > OVERDUE;
         match self.order {
+            _ if is_quiet => End::Oldest,
             Order::OldestFirst => End::Oldest,
             Order::Alternating if sample.served.is_multiple_of(self.oldest_share) => End::Oldest,
             Order::Alternating | Order::NewestFirst => End::Newest,

@@ -93,9 +93,25 @@ async fn overload_by_callers_who_leave_before_they_are_overdue_serves_most_of_th
 
 #[tokio::test(start_paused = true)]
 async fn burst_that_fits_the_time_limit_succeeds_whole() {
-    for phases in [[(850, 0)], [(850, 2)]] {
+    for phases in [[(850, 0)], [(850, 2)], [(850, 5)], [(850, 8)]] {
         assert_eq!(answered_within(&offer(&phases).await, TIMEOUT), 850);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn standing_queue_without_arrivals_drains_in_order() {
+    // Twice the capacity, for seven seconds.
+    let calls = offer(&[(1400, 5)]).await;
+    let quiet = calls.last().unwrap().0 + OVERDUE + 3 * WORK;
+    let ends = Vec::from_iter(calls.iter().map(|(_, end)| end.unwrap()));
+    assert!(!ends.is_sorted(), "the queue has stood");
+    assert!(ends.iter().filter(|end| **end > quiet).is_sorted());
+}
+
+#[tokio::test(start_paused = true)]
+async fn newcomer_to_quiet_standing_queue_does_not_wait_for_backlog() {
+    let calls = offer(&[(1000, 5), (1, 1000), (1, 0)]).await;
+    assert_eq!(answered_within(&calls[1001..], OVERDUE), 1);
 }
 
 #[tokio::test(start_paused = true)]
