@@ -102,8 +102,8 @@ impl Rest {
         request: &http::Request<B>,
         peer: IpAddr,
     ) -> Option<Response> {
-        let admitted =
-            self.guard.check(peer, request.headers(), Requirement::api_key(routes::MUX_SCOPES));
+        let required = Requirement::api_key(routes::MUX_SCOPES);
+        let admitted = self.guard.check_without_local_key(peer, request.headers(), required);
         let denied = Problem::denied(admitted.err()?);
         Some(denied.render(self.api.raft.leader()))
     }
@@ -127,7 +127,7 @@ impl Rest {
         let (key, scopes) = (request.headers().get(AUTHORIZATION).cloned(), route.scopes(method));
         let needs_room =
             route.is_public_read(method) && AnswerKind::of(route, method) == AnswerKind::Read;
-        let admitted = self.admit(&mut request, route, peer);
+        let admitted = self.admit(&mut request, route, peer).await;
         let token = admitted.as_ref().ok().cloned().flatten();
         let mut reservation = None;
         let answering = admitted.and_then(|_| {
@@ -217,7 +217,7 @@ impl Rest {
     }
 
     /// Checks the cluster and the credentials of a request, and adds its client for the handler.
-    fn admit(
+    async fn admit(
         &self,
         request: &mut Request,
         route: &routes::Path,
@@ -230,7 +230,7 @@ impl Rest {
             return Ok(None);
         }
         let required = route.requires(method, request.uri().path());
-        let caller = self.guard.check(peer, headers, required);
+        let caller = self.guard.check(peer, headers, required).await;
         let Caller { token, key_name, scope, .. } = caller.map_err(Problem::denied)?;
         if let Some(token) = &token {
             request.extensions_mut().insert(Arc::clone(token));

@@ -42,7 +42,7 @@ async fn admission_requires_one_valid_key_with_scope() {
             headers.append(AUTHORIZATION, key.parse().unwrap());
         }
         let required = Requirement { scopes, reads_rankings: false, board: None };
-        guard.check(CLIENT, &headers, required).map(drop)
+        guard.check_without_local_key(CLIENT, &headers, required).map(drop)
     };
     let (look, votes) = (Some(Scope::Read.and_above()), Some(Scope::Submit.and_above()));
     for good in ["Bearer play", "bearer play", "BEARER  play"] {
@@ -90,7 +90,8 @@ async fn rate_limit_is_per_key_or_else_per_address() {
                 headers.insert(name, value.parse().unwrap());
             }
         }
-        guard.check(peer.into(), &headers, Requirement::api_key(Scope::Read.and_above())).map(drop)
+        let required = Requirement::api_key(Scope::Read.and_above());
+        guard.check_without_local_key(peer.into(), &headers, required).map(drop)
     };
     let too_many = |answer| matches!(answer, Err(Denial::RateLimited(1..=30)));
     let (one, other, proxy) = ([1, 1, 1, 1], [2, 2, 2, 2], [10, 0, 0, 1]);
@@ -118,8 +119,8 @@ fn build_local_guard() -> (Guard, tempfile::TempDir) {
     (build_access_guard("127.0.0.1:1", access).unwrap(), home)
 }
 
-fn check_scope(guard: &Guard, headers: &HeaderMap, scope: Scope) -> Result<(), Denial> {
-    guard.check(CLIENT, headers, Requirement::api_key(scope.and_above())).map(drop)
+async fn check_scope(guard: &Guard, headers: &HeaderMap, scope: Scope) -> Result<(), Denial> {
+    guard.check(CLIENT, headers, Requirement::api_key(scope.and_above())).await.map(drop)
 }
 
 #[tokio::test]
@@ -128,10 +129,10 @@ async fn deleted_local_key_is_revoked_and_replaced() {
     let path = home.path().join("admin.key");
     let current = || bearing(&LocalKeyFile::at(&path).read().unwrap());
     let old = current();
-    assert_eq!(check_scope(&guard, &old, Scope::Admin), Ok(()));
+    assert_eq!(check_scope(&guard, &old, Scope::Admin).await, Ok(()));
     std::fs::remove_file(&path).unwrap();
-    assert_eq!(check_scope(&guard, &old, Scope::Admin), Err(Denial::NotLocalKey));
-    assert_eq!(check_scope(&guard, &current(), Scope::Admin), Ok(()));
+    assert_eq!(check_scope(&guard, &old, Scope::Admin).await, Err(Denial::NotLocalKey));
+    assert_eq!(check_scope(&guard, &current(), Scope::Admin).await, Ok(()));
 }
 
 #[tokio::test]
@@ -140,8 +141,8 @@ async fn server_that_cannot_create_local_key_refuses_only_administration() {
     let access = Access::LocalKey(LocalKeyFile::at(no_directory.path().join("admin.key")));
     let guard = build_access_guard("127.0.0.1:1", access).unwrap();
     for headers in [HeaderMap::new(), bearing("any")] {
-        assert_eq!(check_scope(&guard, &headers, Scope::Submit), Ok(()));
-        let detail = check_scope(&guard, &headers, Scope::Backup).unwrap_err().detail();
+        assert_eq!(check_scope(&guard, &headers, Scope::Submit).await, Ok(()));
+        let detail = check_scope(&guard, &headers, Scope::Backup).await.unwrap_err().detail();
         assert!(detail.contains("cannot be read or created (not a directory)"), "{detail}");
     }
 }
@@ -150,9 +151,9 @@ async fn server_that_cannot_create_local_key_refuses_only_administration() {
 async fn open_node_refuses_unchecked_key_only_for_administration() {
     let open = build_access_guard("127.0.0.1:1", Access::Open).unwrap();
     let unchecked = HeaderMap::from_iter([(API_KEY_REQUIRED, HeaderValue::from_static("true"))]);
-    assert_eq!(check_scope(&open, &unchecked, Scope::Backup), Err(Denial::NotLocalKey));
-    assert_eq!(check_scope(&open, &unchecked, Scope::Read), Ok(()));
-    assert_eq!(check_scope(&open, &HeaderMap::new(), Scope::Backup), Ok(()));
+    assert_eq!(check_scope(&open, &unchecked, Scope::Backup).await, Err(Denial::NotLocalKey));
+    assert_eq!(check_scope(&open, &unchecked, Scope::Read).await, Ok(()));
+    assert_eq!(check_scope(&open, &HeaderMap::new(), Scope::Backup).await, Ok(()));
 }
 
 /// With API keys and player tokens.
@@ -186,7 +187,7 @@ async fn read_only_token_reads_its_boards_and_public_ones_only() {
         let signing = guard.tokens.as_ref().unwrap().0.current();
         let headers = bearing(&signing.sign(claims, Duration::from_secs(3600)).unwrap());
         assert!(is_player_token(&headers[AUTHORIZATION]));
-        let allows = |required| guard.check(CLIENT, &headers, required).is_ok();
+        let allows = |required| guard.check_without_local_key(CLIENT, &headers, required).is_ok();
         assert!(allows(reading("own")));
         assert_eq!(allows(reading("other")), is_public);
         assert!(!allows(Requirement { reads_rankings: false, ..reading("own") }));
@@ -197,7 +198,7 @@ async fn read_only_token_reads_its_boards_and_public_ones_only() {
 async fn public_rankings_refuse_wrong_key_and_dropped_token() {
     let (guard, _dir) = build_token_guard(|it| it.public_rankings = true);
     assert!(!guard.has_rate_limit(), "that of players does not count");
-    let ask = |headers| guard.check(CLIENT, &headers, reading("any")).map(drop);
+    let ask = |headers| guard.check_without_local_key(CLIENT, &headers, reading("any")).map(drop);
     assert_eq!(ask(HeaderMap::new()), Ok(()));
     assert_eq!(ask(bearing("wrong")), Err(Denial::UnknownKey));
     assert_eq!(ask(bearing(local_key::PREFIX)), Ok(()));
