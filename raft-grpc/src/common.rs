@@ -9,4 +9,5 @@ pub(crate) mod saved_state;
 #[cfg_attr(not(feature = "typed"), allow(dead_code, reason = "only that feature has a layer"))]
 pub(crate) mod state_link;
 pub(crate) mod state_lock;
+pub(crate) mod traffic;
 pub(crate) mod workers;

@@ -49,6 +49,7 @@ mod leadership;
 mod members;
 mod quiescence;
 mod receive;
+mod replay_bound;
 mod requests;
 mod rollback;
 mod shutdown;
@@ -64,6 +65,7 @@ pub(crate) use founding::Founder;
 pub(crate) use intake::Intake;
 pub(crate) use leadership::Policy;
 pub(crate) use quiescence::{BusyGroups, Quiescence};
+pub(crate) use replay_bound::ReplayBound;
 pub(crate) use stored_commit::StoredCommit;
 pub(crate) use stored_verdict::StoredVerdict;
 
@@ -120,6 +122,7 @@ pub(crate) struct Driver {
     pub(crate) shutdown_grace: Duration,
     /// How much of the log before the [final snapshot](final_snapshot) stays. `None` once it is compacted.
     pub(crate) bytes_kept_at_start: Option<u64>,
+    pub(crate) replay_bound: ReplayBound,
     pub(crate) catch_up: CatchUpThrottle,
     pub(crate) deferred: Deferred,
     pub(crate) event_logger: EventLogger,
@@ -149,7 +152,7 @@ pub(crate) struct DriverState {
     is_asleep: bool,
     /// When requests with gone callers are removed next.
     sweep_due: Moment,
-    /// When a stopping node gives up the requests that are still in flight.
+    /// When a stopping node gives up the requests that are still in flight, or its wait for entries.
     give_up_at: Option<Moment>,
     /// Whether a stopping node has started to hand over its leadership.
     handing_over: bool,
@@ -436,6 +439,7 @@ impl Driver {
 
     /// Carries out the node's output.
     fn dispatch_output(&mut self, now: Moment) {
+        self.report_traffic();
         let group = self.quiescence.is_some().then_some(self.group);
         facts::report_in(group, || facts::polled(&self.node));
         let OutputBatch { node: output, messages: outbox } = &mut *self.state.output;
@@ -509,6 +513,16 @@ impl Driver {
         // After everything that was just pushed, so the snapshot reflects it.
         self.begin_snapshot_if_due();
         self.dispatch_events(now);
+    }
+
+    /// Makes snapshots yield to the writes and reads in the node's output. A node that has drained
+    /// serves nobody, although it still follows its leader.
+    fn report_traffic(&self) {
+        let Output { write, committed, reads, .. } = &self.state.output.node;
+        let has_requests = write.is_some() || !committed.is_empty() || !reads.is_empty();
+        if has_requests && self.state.final_snapshot.is_none() {
+            self.workers.traffic.on_requests();
+        }
     }
 
     fn dispatch_events(&mut self, now: Moment) {

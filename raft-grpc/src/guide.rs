@@ -26,6 +26,7 @@
 /// [Replicate a database]: crate::guide::database
 /// [members]: crate::guide::operations#members
 /// [backup]: crate::guide::operations#backup
+/// [shutdown]: crate::guide::operations#shutdown-and-failures
 /// [When snapshots fail]: crate::guide::operations#when-snapshots-fail
 ///
 #[doc = include_str!("../docs/typed.md")]
@@ -41,6 +42,7 @@ pub mod typed {}
 /// [upgrade test]: crate::guide::typed#test-an-upgrade
 /// [Replicate a database]: crate::guide::database
 /// [backup]: crate::guide::operations#backup
+/// [restarts]: crate::guide::operations#restarts
 /// [failed snapshots]: crate::guide::operations#when-snapshots-fail
 ///
 #[doc = include_str!("../docs/bytes.md")]

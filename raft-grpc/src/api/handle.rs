@@ -678,7 +678,7 @@ impl<S: StateMachine> RaftHandle<S> {
 
     /// Stops the node: it refuses new requests, lets those in flight finish for
     /// [`NodeConfig::shutdown_grace`], answers the rest, closes the log and releases the port. A
-    /// typed state machine also takes a snapshot, which may take twice that time again.
+    /// typed state machine also takes a snapshot, however long that takes.
     /// Returns when that is done; calling it again is harmless.
     pub async fn shutdown(&self) {
         self.shared.draining.cancel();

@@ -6,6 +6,7 @@ use raft_core::NodeId;
 use raft_env::pool::Pool;
 use tokio::sync::oneshot;
 
+use crate::common::traffic::Traffic;
 use crate::error::StartError;
 
 /// The sizes of the pools of a host. Each pool has one more thread for each job that blocks, so a
@@ -19,6 +20,8 @@ const BLOCKING_THREADS: usize = 6;
 pub(crate) struct Workers {
     pub(crate) apply: Pool,
     pub(crate) snapshots: Pool,
+    /// The requests to which the writing of snapshots yields.
+    pub(crate) traffic: Traffic,
     /// Starts and stops groups. It waits for the other pools, and they never wait for it.
     blocking: Pool,
 }
@@ -41,7 +44,8 @@ impl Workers {
             |name, size| start_pool(format!("{name}-{id}"), size).map_err(StartError::Thread);
         let apply = pool("apply", apply_threads)?;
         let snapshots = pool("snapshots", SNAPSHOT_THREADS)?;
-        Ok(Self { apply, snapshots, blocking: pool("blocking", BLOCKING_THREADS)? })
+        let blocking = pool("blocking", BLOCKING_THREADS)?;
+        Ok(Self { apply, snapshots, traffic: Traffic::default(), blocking })
     }
 
     /// Runs `work`, even if the future is dropped. Not on a thread of the runtime, because the

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::{Input, Instant as Moment, LogIndex, Snapshot, SnapshotId};
+use raft_core::{Input, Instant as Moment, LogIndex, NodeId, Snapshot, SnapshotId};
 use raft_wal::Wal;
 use tokio::time::Instant;
 
@@ -156,20 +156,25 @@ impl Driver {
         self.serve_state_copy_requests(now);
         self.exempt_entries_for_peers();
         self.state.compaction.is_due |= !self.state.compaction.is_trimming && self.should_trim();
+        self.state.compaction.is_due |= self.is_replay_too_long();
     }
 
-    /// The most bytes that a peer lacks. One that says that it cannot store them does not count. One
-    /// whose state machine is behind does: it may be restoring the snapshot that they follow.
+    /// The most bytes that a peer lacks.
     fn catch_up_bytes(&self) -> u64 {
-        let is_stuck = |id| {
+        self.peer_lags().map(|(_, bytes)| bytes).max().unwrap_or(0)
+    }
+
+    /// The bytes that each peer lacks. One that says that it cannot store them does not count. One
+    /// whose state machine is behind does: it may be restoring the snapshot that they follow.
+    pub(super) fn peer_lags(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        let is_stuck = move |id| {
             let voter = self.leadership.voters().find(|voter| voter.id == id);
             matches!(
                 voter.and_then(|voter| voter.unfit),
                 Some(Unfit::DiskFull | Unfit::LogBudget | Unfit::LargePackets)
             )
         };
-        let lags = self.node.peer_lag_bytes().filter(|(id, _)| !is_stuck(*id));
-        lags.map(|(_, bytes)| bytes).max().unwrap_or(0)
+        self.node.peer_lag_bytes().filter(move |(id, _)| !is_stuck(*id))
     }
 
     /// For a peer that catches up, the log may exceed the budget by the size of the snapshot. The peer

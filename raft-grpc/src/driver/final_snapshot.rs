@@ -5,13 +5,13 @@
 
 use raft_core::{Instant as Moment, LogIndex, SnapshotId};
 use tokio::sync::oneshot;
-use tokio::sync::oneshot::error::TryRecvError;
 
 use super::Driver;
 use crate::common::state_link::Replay;
 use crate::inbox::admin::OrderError;
 
-/// Each stage ends after one grace period.
+/// Each wait for entries ends after one grace period. Capturing and writing the state have no limit:
+/// their time grows with the state, and a supervisor has its own.
 #[derive(Debug)]
 pub(super) enum FinalSnapshot {
     /// The state machine applies the log up to here. A follower learns late that the last
@@ -39,6 +39,7 @@ impl Driver {
                 if !self.needs_final_snapshot() {
                     return true;
                 }
+                tracing::info!(node = %status.id, "taking a snapshot before the stop: a large state takes a while");
                 let (done, outcome) = oneshot::channel();
                 self.state.compaction.request_snapshot_for(done);
                 self.begin_stage(now, FinalSnapshot::Writing(outcome))
@@ -46,12 +47,11 @@ impl Driver {
             Some(FinalSnapshot::Writing(outcome)) => {
                 let why = match outcome.try_recv() {
                     Ok(Ok(_)) => return true,
-                    Err(TryRecvError::Empty) if !is_late => {
-                        self.begin_snapshot_if_due();
-                        return false;
-                    }
                     Ok(Err(error)) => error.to_string(),
-                    Err(_) => "it takes longer than `shutdown_grace`".into(),
+                    Err(_) if self.advance_final_snapshot(now) => return false,
+                    Err(_) => {
+                        "its entries are not applied and stored within `shutdown_grace`".into()
+                    }
                 };
                 tracing::warn!(node = %status.id, "no snapshot at this stop, so the next start replays the log: {why}");
                 true
@@ -71,6 +71,18 @@ impl Driver {
 
     pub(super) const fn is_writing_final_snapshot(&self) -> bool {
         matches!(self.state.final_snapshot, Some(FinalSnapshot::Writing(_)))
+    }
+
+    /// Returns false if it has waited too long for entries.
+    fn advance_final_snapshot(&mut self, now: Moment) -> bool {
+        // The drain may have ended without a handover, and a leader that stops takes no writes.
+        if self.hand_over_to_fit_voter(now) {
+            self.poll_node(now);
+        }
+        self.begin_snapshot_if_due();
+        let limit = self.state.give_up_at.unwrap_or(now.after(self.shutdown_grace));
+        self.state.give_up_at = self.snapshots.awaits_entries(self.state.applied).then_some(limit);
+        self.state.give_up_at.is_none_or(|at| now < at)
     }
 
     fn begin_stage(&mut self, now: Moment, stage: FinalSnapshot) -> bool {

@@ -31,6 +31,7 @@ mod shutdown;
 mod slow_disks;
 mod slow_links;
 mod slow_nodes;
+mod snapshot_times;
 mod snapshots;
 mod spares;
 mod stalls;

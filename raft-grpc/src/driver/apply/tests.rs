@@ -63,7 +63,8 @@ fn applied_index_is_published_before_proposer_is_answered() {
     let waiter = Waiter::Local { answer, claimed: Arc::new(AtomicBool::new(true)) };
     let entries = vec![command(1), command(2)];
     let waiters = VecDeque::from([(LogIndex(1), waiter)]);
-    apply_batch(&machine, &mut ApplyBatch { entries, waiters }, &applied, &NodeRef::default())
+    let mut batch = ApplyBatch { entries, waiters };
+    apply_batch(&machine, &mut batch, &applied, &NodeRef::default(), &ApplyTimes::default())
         .unwrap();
     assert!(answered.poll(&mut Context::from_waker(&waker)).is_ready());
     assert_eq!(*watcher.seen.lock().unwrap(), [LogIndex(2)]);
@@ -156,6 +157,7 @@ fn spawn_applier() -> (ApplyQueue, SharedMachine, Receivers) {
         inbox: Arc::clone(&inbox),
         seconds: Histogram::noop(),
         link: StateLink::new(id, []),
+        times: Arc::default(),
     };
     (applier.spawn(&Pool::fixed("apply-n1", 1).unwrap()), machine, (of_applied, inbox))
 }

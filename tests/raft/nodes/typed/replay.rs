@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use node_tests::simulated::{TEST_TIMEOUT, advance_time, simulate, wait_until};
+use node_tests::simulated::{
+    TEST_TIMEOUT, advance_time, block_on, count_lines_with, simulate, wait_until,
+};
 use raft_grpc::typed::{Context, Replicated};
-use raft_grpc::{AdminRequest, LogIndex, OrderError, Timestamp};
-use serde::{Deserialize, Serialize};
+use raft_grpc::{AdminRequest, Consistency, LogIndex, OrderError, Timestamp};
+use serde::{Deserialize, Serialize, Serializer};
 
-use super::board::{Board, Command, Counting};
+use super::board::{Board, Command, Counting, Receipt};
 use super::cluster::{Cluster, Node, SECOND, wait_for_round, wait_for_round_of_follower};
 use super::leases::{Old, OldCommand};
 
@@ -35,6 +37,98 @@ fn upgrade_after_graceful_stop_replays_nothing() {
 #[ignore = "slow: left to the gate"]
 fn upgrade_after_graceful_stop_of_groups_replays_nothing() {
     simulate(|| assert_planned_upgrade_replays_nothing(&Cluster::new().on_hosts()));
+}
+
+/// Once it has a total, cloning it and writing it each outlast `shutdown_grace`.
+#[derive(Debug, Default, PartialEq, Deserialize)]
+#[serde(transparent)]
+struct Large(Board);
+
+impl Large {
+    fn work(&self) {
+        if self.0.total > 0 {
+            raft_env::thread::sleep(3 * SECOND);
+        }
+    }
+}
+
+impl Clone for Large {
+    fn clone(&self) -> Self {
+        self.work();
+        Self(self.0.clone())
+    }
+}
+
+impl Serialize for Large {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.work();
+        self.0.serialize(to)
+    }
+}
+
+impl Replicated for Large {
+    type Command = Command;
+    type Response = Receipt;
+
+    fn apply(&mut self, command: Command, context: Context) -> Receipt {
+        self.0.apply(command, context)
+    }
+}
+
+fn assert_upgrade_of_large_state_replays_nothing(cluster: &Cluster) {
+    let nodes = cluster.start_all::<Large>();
+    nodes[0].add(100);
+    let term = nodes[0].status().raft.term;
+    let stops = nodes.each_ref().map(|node| node.spawn(async |node| node.shutdown().await));
+    stops.into_iter().for_each(block_on);
+    assert!(nodes[0].status().raft.term.0 <= term.0 + 3, "they do not pass the role around");
+    assert_eq!(count_lines_with(&["taking a snapshot before the stop"]), 3);
+    for node in &cluster.start_all::<Counting>() {
+        let Counting { board, votes } = node.state();
+        assert_eq!((board.total, votes), (100, 0));
+    }
+}
+
+#[test]
+fn upgrade_after_graceful_stop_of_large_state_replays_nothing() {
+    simulate(|| assert_upgrade_of_large_state_replays_nothing(&Cluster::new()));
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn upgrade_after_graceful_stop_of_large_groups_replays_nothing() {
+    simulate(|| assert_upgrade_of_large_state_replays_nothing(&Cluster::new().on_hosts()));
+}
+
+#[test]
+fn leader_without_time_to_drain_hands_over_during_its_last_snapshot() {
+    simulate(|| {
+        let cluster = Cluster::with_config(|it| it.shutdown_grace = Duration::ZERO);
+        let [leader, second, _third] = &cluster.start_all::<Large>();
+        leader.add(1);
+        let stop = leader.spawn(async |node| node.shutdown().await);
+        advance_time(SECOND);
+        assert_eq!((second.add(1), leader.has_stopped()), (2, false));
+        block_on(stop);
+    });
+}
+
+#[test]
+fn stop_gives_up_snapshot_whose_entries_are_not_applied() {
+    simulate(|| {
+        let cluster = Cluster::new();
+        let [leader, follower, _third] = &cluster.start_all::<Board>();
+        leader.add(1);
+        follower.state();
+        follower.spawn(async |node| {
+            let _blocks_apply = node.read(Consistency::Stale).await.unwrap();
+            tokio::time::sleep(8 * SECOND).await;
+        });
+        advance_time(SECOND / 10);
+        leader.add(1);
+        follower.shutdown();
+        assert_eq!(count_lines_with(&["no snapshot at this stop", "shutdown_grace"]), 1);
+    });
 }
 
 #[test]

@@ -1,0 +1,40 @@
+//! How long the state machine works. Waits for its lock do not count: a replay has none.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// Both are in nanoseconds.
+#[derive(Debug, Default)]
+pub(crate) struct ApplyTimes {
+    replay: AtomicU64,
+    capture: AtomicU64,
+}
+
+impl ApplyTimes {
+    /// The time of all entries since the last capture or restore. A start would take it again.
+    pub(crate) fn replay(&self) -> Duration {
+        Duration::from_nanos(self.replay.load(Ordering::Relaxed))
+    }
+
+    /// The time of the last capture, or zero.
+    pub(crate) fn last_capture(&self) -> Duration {
+        Duration::from_nanos(self.capture.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn on_applied(&self, took: Duration) {
+        self.replay.fetch_add(nanos(took), Ordering::Relaxed);
+    }
+
+    pub(super) fn on_captured(&self, took: Duration) {
+        self.capture.store(nanos(took), Ordering::Relaxed);
+        self.replay.store(0, Ordering::Relaxed);
+    }
+
+    pub(super) fn on_restored(&self) {
+        self.replay.store(0, Ordering::Relaxed);
+    }
+}
+
+fn nanos(time: Duration) -> u64 {
+    time.as_nanos().try_into().unwrap_or(u64::MAX)
+}

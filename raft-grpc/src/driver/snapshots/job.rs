@@ -1,0 +1,141 @@
+//! Writing one snapshot, on a thread of the pool.
+
+use std::io::{self, BufWriter, Write as _};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use metrics::Histogram;
+use raft_core::{LogBase, NodeId, Snapshot};
+use raft_state_machine::Capture;
+use raft_wal::{SnapshotStore, SnapshotWriter, WalError};
+use tokio::time::Instant;
+
+use super::pacing::WritePacer;
+use crate::common::saved_state::{MARKER, SnapshotSource};
+use crate::common::traffic::Traffic;
+use crate::error::Fatal;
+use crate::inbox::worker_result::WorkerResult;
+use crate::snapshot_failure::SnapshotFailure;
+
+pub(super) type SnapshotResult = Result<Snapshot, SnapshotFailure>;
+
+/// The error of a cancelled snapshot. The driver has ended by then, and does not report it.
+const STOPPING: &str = "the node stops";
+
+/// The size of the buffer before the snapshot file.
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// The job of writing one snapshot.
+pub(super) struct SnapshotJob {
+    pub(super) id: NodeId,
+    pub(super) store: SnapshotStore,
+    pub(super) base: LogBase,
+    pub(super) cancelled: Arc<AtomicBool>,
+    pub(super) traffic: Traffic,
+    pub(super) seconds: Histogram,
+}
+
+impl SnapshotJob {
+    pub(super) fn run(self, captured: SnapshotSource) -> Result<WorkerResult, Fatal> {
+        let (started, position, has_state) =
+            (Instant::now(), self.base.position, captured.is_copy());
+        match captured.into_content(position.index) {
+            Ok(Some(content)) => {
+                self.write(content, has_state, started).map(WorkerResult::SnapshotTaken)
+            }
+            Ok(None) => Ok(WorkerResult::SyncFellShort),
+            Err(error) if error.is_disk_full() => {
+                tracing::warn!(node = %self.id, "no snapshot as of {position}, and the log grows: {error}");
+                Ok(WorkerResult::SnapshotTaken(Err(SnapshotFailure::disk(error))))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn write(
+        self,
+        capture: Capture,
+        has_state: bool,
+        started: Instant,
+    ) -> Result<SnapshotResult, Fatal> {
+        let Self { id, store, base, cancelled, traffic, seconds } = self;
+        let position = base.position;
+        let written = store.create(base).and_then(|writer| {
+            let pacer = WritePacer::new(&traffic);
+            let (failed, start) = (None, Vec::new());
+            let mut out = CancellableWriter { writer, failed, start, cancelled: &cancelled, pacer };
+            let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, &mut out);
+            let outcome = capture.write(&mut buffered).and_then(|()| buffered.flush());
+            // After an error the buffered rest must not be written.
+            let _unwanted = buffered.into_parts();
+            let CancellableWriter { writer, failed, start, .. } = out;
+            match (failed, outcome) {
+                (Some(error), _) => Err(error),
+                (None, _) if cancelled.load(Ordering::Relaxed) => {
+                    Ok(Err(SnapshotFailure::state_machine(STOPPING)))
+                }
+                (None, Ok(())) if has_state && start == MARKER => {
+                    let error = "the state machine wrote what only this library may write";
+                    tracing::error!(node = %id, "no snapshot: {error}");
+                    Ok(Err(SnapshotFailure::state_machine(error)))
+                }
+                (None, Ok(())) => writer.finish().map(Ok),
+                (None, Err(error)) => {
+                    tracing::error!(node = %id, "the state machine cannot write a snapshot: {error}");
+                    Ok(Err(SnapshotFailure::of_capture(&error)))
+                }
+            }
+        });
+        match written {
+            Ok(Ok(snapshot)) => {
+                let (length, took) = (snapshot.length, started.elapsed());
+                seconds.record(took);
+                tracing::info!(node = %id, "took a snapshot as \
+                    of {position}: {length} bytes in {took:.1?}");
+                Ok(Ok(snapshot))
+            }
+            Ok(failed) => Ok(failed),
+            Err(error) if error.is_shortage() => {
+                tracing::warn!(node = %id, "no snapshot as of {position}, and the log grows: {error}");
+                Ok(Err(SnapshotFailure::disk(error)))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// The writer of a snapshot, which can be cancelled.
+struct CancellableWriter<'a> {
+    writer: SnapshotWriter,
+    /// The store's error, which has more detail than an [`io::Error`].
+    failed: Option<WalError>,
+    /// The first bytes: one more than [`MARKER`] has.
+    start: Vec<u8>,
+    cancelled: &'a AtomicBool,
+    pacer: WritePacer,
+}
+
+impl io::Write for CancellableWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.cancelled.load(Ordering::Relaxed) {
+            return Err(io::Error::other(STOPPING));
+        }
+        let room = MARKER.len() + 1 - self.start.len();
+        self.start.extend(bytes.iter().take(room));
+        match self.writer.write(bytes) {
+            Ok(()) => {
+                self.pacer.throttle(self.cancelled);
+                Ok(bytes.len())
+            }
+            Err(error) => {
+                let io_error = io::Error::other(error.to_string());
+                self.failed = Some(error);
+                Err(io_error)
+            }
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
