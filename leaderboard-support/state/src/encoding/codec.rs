@@ -156,7 +156,7 @@ pub(crate) fn put_varint(bytes: &mut impl BufMut, mut number: u64) {
 }
 
 /// The size of any reply, and of any record in the digest, is below this.
-const SMALL_BYTES_MAX: usize = 256;
+pub(crate) const SMALL_BYTES_MAX: usize = 256;
 
 /// Passes the bytes that `put` writes to `take`, without an allocation. They must not be more than
 /// [`SMALL_BYTES_MAX`].

@@ -43,6 +43,11 @@ impl Digest {
     pub const fn and(self, other: Self) -> Self {
         Self(self.0.wrapping_add(other.0))
     }
+
+    /// The digest of this set without a part of it.
+    pub(crate) const fn without(self, part: Self) -> Self {
+        Self(self.0.wrapping_sub(part.0))
+    }
 }
 
 /// The digest of the state right after an entry.

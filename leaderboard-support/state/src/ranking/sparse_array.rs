@@ -44,6 +44,20 @@ enum Node<T> {
 }
 
 impl<T: Clone + Default + PartialEq> SparseArray<T> {
+    /// The array of these entries, whose numbers ascend strictly.
+    pub(crate) fn from_ascending(entries: &[(u32, T)]) -> Self {
+        let last = u64::from(entries.last().map_or(0, |entry| entry.0));
+        let level = (0..).find(|level| last < range_len(*level)).expect("level 6 has all numbers");
+        Self { root: Node::new(level, entries), level, len: entries.len() as u32 }
+    }
+
+    /// The array with only the values of these numbers, which ascend strictly.
+    pub(crate) fn subset(&self, numbers: &[u32]) -> Self {
+        let mut entries = Vec::with_capacity(numbers.len().min(self.len()));
+        entries.extend(numbers.iter().filter_map(|it| Some((*it, self.get(*it)?.clone()))));
+        Self::from_ascending(&entries)
+    }
+
     pub(crate) const fn len(&self) -> usize {
         self.len as usize
     }

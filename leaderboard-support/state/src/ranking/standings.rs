@@ -7,7 +7,6 @@ use bytes::BufMut;
 use raft_state_machine::{LogIndex, Timestamp};
 
 use super::sparse_array::SparseArray;
-use crate::discard::drop_in_background;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
 use crate::hiding::HiddenBy;
@@ -23,14 +22,12 @@ use crate::types::{BoardId, Score};
 mod builder;
 mod hidden;
 mod row;
+mod truncate;
 mod view;
 pub(crate) use builder::StandingsBuilder;
 pub use row::Row;
 pub(crate) use row::erased_player_name;
 pub use view::{CapturedScores, Lines, Scores};
-
-/// With more players to remove than this, [`Standings::truncate_to_capacity`] builds a new index.
-const REMOVED_ONE_BY_ONE: u64 = 1000;
 
 /// The index of this many players, 7 MB, mostly stays in the processor's cache: a second descent to
 /// prefetch its leaves costs more than it saves.
@@ -269,41 +266,6 @@ impl Standings {
         self.put((player, row.player), row.slot(), row.metadata, row.hidden_by);
     }
 
-    /// Removes all players after the best `capacity` ones.
-    pub(crate) fn truncate_to_capacity(&mut self, capacity: u64, texts: &NameStore, by: LogIndex) {
-        if self.len().saturating_sub(capacity) > REMOVED_ONE_BY_ONE {
-            return self.bulk_truncate(capacity, texts, by);
-        }
-        while self.len() > capacity {
-            let last = self.index.at_rank(self.index.len() - 1).expect("there are some");
-            self.remove(last.player, texts.get(last.player), by);
-        }
-    }
-
-    /// Has the effect of removing all players after the best `capacity` ones one by one, the last
-    /// one first, but takes a fraction of the time.
-    fn bulk_truncate(&mut self, capacity: u64, texts: &NameStore, by: LogIndex) {
-        let capacity = usize::try_from(capacity).expect("there are more players in memory");
-        let kept = || self.index.iter_from(0).take(capacity);
-        let ascend = "the players were in order before";
-        let index = OrderedIndex::from_ascending(kept()).expect(ascend);
-        if self.ranking == Ranking::Dense {
-            let mut levels: Vec<_> = kept().map(|key| Key::first_with(key.score)).collect();
-            levels.dedup();
-            self.levels = OrderedIndex::from_ascending(levels).expect(ascend);
-        }
-        let before = std::mem::replace(&mut self.index, index);
-        for key in before.iter_from(capacity) {
-            let name = texts.get(key.player);
-            let slot = self.places.take(key.player);
-            self.update_player_digest(Digest::remove, false, name, slot);
-            self.set_metadata(key.player, name, None);
-        }
-        self.add_to_change_count((before.len() - capacity) as u64);
-        self.start_history_at(by);
-        drop_in_background(before);
-    }
-
     fn record_change(&mut self, change: PlaceChange) {
         self.add_to_change_count(1);
         self.history.push(change);
@@ -477,6 +439,16 @@ impl Standings {
 type Hash = fn(&mut Digest, &[u8]);
 
 impl RankingScope {
+    /// The digest of a ranked row.
+    fn row_digest(&self, name: &str, slot: Slot, metadata: Option<&str>) -> Digest {
+        let mut digest = Digest::default();
+        self.with_player_bytes(name, slot, |bytes| digest.add(bytes));
+        if let Some(metadata) = metadata {
+            digest.add(&self.metadata_bytes(name, metadata));
+        }
+        digest
+    }
+
     /// A player for a digest: `p`, board, player, score, seq, and the time if it is known. For a
     /// season: `q`, and the season after the board.
     fn with_player_bytes(&self, name: &str, slot: Slot, take: impl FnOnce(&[u8])) {
@@ -493,7 +465,7 @@ impl RankingScope {
     /// Metadata for a digest: `m`, board, player, metadata. For a season: `n`, and the season after
     /// the board.
     fn metadata_bytes(&self, name: &str, metadata: &str) -> Vec<u8> {
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(codec::SMALL_BYTES_MAX + metadata.len());
         self.encode_into(&mut bytes, b'm', b'n');
         codec::put_short_string(&mut bytes, name);
         bytes.extend_from_slice(metadata.as_bytes());

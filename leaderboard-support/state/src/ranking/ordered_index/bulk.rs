@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::keys::{Keys, WIDTH_MAX};
 use super::node::{Inner, Node, WIDTH_MIN};
 use super::{Key, NotAscending, OrderedIndex};
+use crate::discard::drop_in_background;
 
 /// The width of new nodes. Full ones would all split with the next changes.
 const WIDTH: usize = WIDTH_MAX * 7 / 8;
@@ -40,33 +41,65 @@ impl Builder {
 
     /// The index with all keys.
     pub(crate) fn finish(self) -> OrderedIndex {
-        let Self { leaves: mut level, leaf } = self;
-        let len = WIDTH * level.len() + leaf.len();
-        if len == 0 {
-            return OrderedIndex::default();
+        let Self { mut leaves, leaf } = self;
+        if leaf.len() > 0 {
+            leaves.push(Node::Leaf(Arc::new(leaf)));
         }
-        level.push(Node::Leaf(Arc::new(leaf)));
-        // Single inserts put so few keys into one leaf, which takes a quarter of the memory.
-        if let [left, right] = &mut level[..]
-            && len <= WIDTH_MAX
-        {
-            left.redistribute(right, len);
-            level.pop();
-        }
-        while level.len() > 1 {
-            rebalance_last_two_nodes(&mut level);
-            level = build_parent_level(level);
-        }
-        let root = level.pop().expect("no level is empty");
-        OrderedIndex { len, root }
+        OrderedIndex::from_leaves(leaves)
     }
 }
 
-/// Balances the last two nodes if the last one has too few keys or children.
-fn rebalance_last_two_nodes(level: &mut [Node]) {
-    let [.., left, right] = level else { return };
-    if right.fanout() < WIDTH_MIN {
-        let width = left.fanout() + right.fanout();
+impl OrderedIndex {
+    /// Keeps the first `len` keys. It reuses their leaves, and frees the others in the background.
+    pub(crate) fn truncate(&mut self, len: usize) {
+        if len < self.len {
+            let mut leaves = Vec::new();
+            collect_leaves(&self.root, len, &mut leaves);
+            drop_in_background(std::mem::replace(self, Self::from_leaves(leaves)));
+        }
+    }
+
+    /// Only the last of these leaves may have too few keys, and none is empty.
+    fn from_leaves(mut level: Vec<Node>) -> Self {
+        fill_last_node(&mut level);
+        while level.len() > 1 {
+            level = build_parent_level(level);
+            fill_last_node(&mut level);
+        }
+        level.pop().map_or_else(Self::default, |root| Self { len: root.key_count(), root })
+    }
+}
+
+/// Appends leaves with the first `len` keys below this node, which has at least so many.
+fn collect_leaves(node: &Node, mut len: usize, leaves: &mut Vec<Node>) {
+    match node {
+        _ if len == 0 => {}
+        Node::Leaf(keys) => {
+            let mut keys = Arc::clone(keys);
+            if len < keys.len() {
+                Arc::make_mut(&mut keys).truncate(len);
+            }
+            leaves.push(Node::Leaf(keys));
+        }
+        Node::Inner(inner) => {
+            for at in 0..inner.fanout() {
+                let taken = len.min(inner.keys_below_child(at));
+                collect_leaves(inner.child(at), taken, leaves);
+                len -= taken;
+            }
+        }
+    }
+}
+
+/// Merges the last two nodes if they fit into one, as single inserts would have it. Otherwise
+/// balances them if the last one has too few keys or children.
+fn fill_last_node(level: &mut Vec<Node>) {
+    let [.., left, right] = &mut level[..] else { return };
+    let width = left.fanout() + right.fanout();
+    if width <= WIDTH_MAX {
+        left.redistribute(right, width);
+        level.pop();
+    } else if right.fanout() < WIDTH_MIN {
         left.redistribute(right, width / 2);
     }
 }

@@ -95,6 +95,10 @@ impl Keys {
         self.len -= 1;
     }
 
+    pub(super) fn truncate(&mut self, len: usize) {
+        self.len = self.len.min(len);
+    }
+
     /// Moves keys between this list and the next one, so that this one has `len` of them.
     pub(super) fn redistribute(&mut self, right: &mut Self, len: usize) {
         let lens = (self.len, right.len);

@@ -155,6 +155,10 @@ impl Inner {
         if self.firsts.has_key_at(at, key) { at } else { at.saturating_sub(1) }
     }
 
+    pub(super) const fn keys_below_child(&self, at: usize) -> usize {
+        self.counts[at]
+    }
+
     /// The number of keys below the children before this one.
     pub(super) fn keys_before_child(&self, at: usize) -> usize {
         self.counts[..at].iter().sum()

@@ -50,6 +50,7 @@ enum Op {
     Clone,
     /// Continue with a tree that was built at once from the same keys.
     Rebuild,
+    Truncate(usize),
 }
 
 fn arb_op() -> impl Strategy<Value = Op> {
@@ -63,6 +64,7 @@ fn arb_op() -> impl Strategy<Value = Op> {
         3 => key.prop_map(Op::Query),
         1 => Just(Op::Clone),
         1 => Just(Op::Rebuild),
+        1 => prop_oneof![0..130_usize, 0..8_000_usize].prop_map(Op::Truncate),
     ]
 }
 
@@ -111,6 +113,10 @@ fn apply_and_check(index: &mut OrderedIndex, twin: &mut Vec<Key>, op: &Op) {
         }
         Op::Query(number) => check_queries(index, twin, number),
         Op::Rebuild => *index = OrderedIndex::from_ascending(twin.iter().copied()).unwrap(),
+        Op::Truncate(len) => {
+            index.truncate(len);
+            twin.truncate(len);
+        }
         Op::Clone => {}
     }
 }

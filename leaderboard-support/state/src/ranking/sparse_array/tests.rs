@@ -42,6 +42,10 @@ proptest! {
 
         let numbers = || runs.iter().flat_map(|it| &it.0);
         for (values, twin) in clones {
+            let some: Vec<u32> = twin.keys().copied().step_by(1 + count % 3).collect();
+            let subset = values.subset(&some);
+            prop_assert_eq!(&subset.numbers_from(0, usize::MAX), &some);
+            prop_assert!(some.iter().all(|number| subset.get(*number) == twin.get(number)));
             prop_assert_eq!(values.len(), twin.len());
             prop_assert!(numbers().all(|number| values.get(*number) == twin.get(number)));
             prop_assert!(values.numbers_from(0, usize::MAX).iter().eq(twin.keys()));

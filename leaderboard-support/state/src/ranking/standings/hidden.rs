@@ -104,6 +104,6 @@ impl Standings {
     }
 }
 
-fn reason_bytes(hidden_by: &HiddenBy) -> usize {
+pub(super) fn reason_bytes(hidden_by: &HiddenBy) -> usize {
     hidden_by.score.as_ref().map_or(0, |hiding| arc_allocation_size(hiding.reason.len()))
 }

@@ -4,6 +4,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::hiding::Hiding;
 use crate::ranking::names::Names;
 use crate::rules::{ORDERS, RANKINGS};
 use crate::types::Player;
@@ -215,30 +216,53 @@ fn ranking_history_keeps_only_latest_changes() {
     }
 }
 
-/// Removing many players at once has the same effect as removing one after the other.
-#[test]
-fn bulk_truncation_matches_single_removals() {
-    for ranking in RANKINGS {
-        let rules = Rules { ranking, ..Rules::default() };
+/// A score, its metadata, and whether it is hidden.
+fn arb_rows() -> impl Strategy<Value = Vec<(i64, Option<&'static str>, bool)>> {
+    let metadata = prop::sample::select(&[None, Some("1"), Some("[1, 2]")][..]);
+    prop::collection::vec((-40_i64..40, metadata, prop::bool::weighted(0.1)), 0..400)
+}
+
+fn standings_with(
+    rules: &Rules,
+    rows: &[(i64, Option<&str>, bool)],
+    names: &mut Names,
+) -> Standings {
+    let mut standings = Standings::new(all_time_scope(), rules);
+    for (number, &(points, metadata, is_hidden)) in (0..).zip(rows) {
+        let name = format!("{}{number}", "player ".repeat(number as usize % 4));
+        let player = names.intern(&name);
+        let time = (number % 5 > 0).then_some(Timestamp(number * 1001));
+        standings.set_score(player, &name, score(points), time, LogIndex(1));
+        standings.set_metadata(player, &name, metadata);
+        standings.change_hiding((player, &name), LogIndex(1), |it| {
+            it.score = is_hidden.then(|| Hiding { reason: "why".into(), time: Timestamp(1) });
+        });
+    }
+    standings
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(128)))]
+
+    #[test]
+    fn bulk_truncation_matches_single_removals(
+        rules in arb_rules(),
+        rows in arb_rows(),
+        kept in any::<prop::sample::Index>(),
+    ) {
         let mut names = Names::default();
-        let mut at_once = Standings::new(all_time_scope(), &rules);
-        for number in 0..5_000_i64 {
-            let name = format!("player {number}");
-            let player = names.intern(&name);
-            at_once.set_score(player, &name, score(number * 7_919 % 1_000), None, LogIndex(1));
-            at_once.set_metadata(player, &name, (number % 3 == 0).then_some("1"));
-        }
-        let mut step_by_step = at_once.clone();
-        at_once.truncate_to_capacity(700, names.name_store(), LogIndex(2));
-        for capacity in (700..5_000).rev() {
-            step_by_step.truncate_to_capacity(capacity, names.name_store(), LogIndex(2));
-        }
-        assert_eq!(at_once.digest(), step_by_step.digest());
+        let mut at_once = standings_with(&rules, &rows, &mut names);
+        let mut one_by_one = at_once.clone();
+        let capacity = kept.index(at_once.index.len() + 1) as u64;
+        at_once.bulk_truncate(capacity, names.name_store(), LogIndex(2));
+        one_by_one.truncate_to_capacity(capacity, names.name_store(), LogIndex(2));
         let next = names.intern("next");
-        for standings in [&mut at_once, &mut step_by_step] {
-            standings.set_score(next, "next", score(950), None, LogIndex(3));
-        }
-        assert_eq!(at_once.digest(), step_by_step.digest());
-        assert_eq!(ranked_rows(&at_once, &names), ranked_rows(&step_by_step, &names));
+        let [at_once, one_by_one] = [&mut at_once, &mut one_by_one].map(|it| {
+            let sizes = (it.places.len(), it.metadata.len(), it.levels.len(), it.text_bytes);
+            let rank = it.set_score(next, "next", score(0), None, LogIndex(3));
+            let rows: Vec<_> = it.all_rows(names.name_store()).collect();
+            (sizes, rank, it.ranked_digest(), it.digest(), rows)
+        });
+        prop_assert_eq!(at_once, one_by_one);
     }
 }
