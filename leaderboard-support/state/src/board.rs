@@ -27,11 +27,13 @@ mod lifecycle;
 mod ranking;
 mod season;
 mod set_time;
+mod shared;
 
 pub(crate) use hide::Rankings;
 pub use lifecycle::{Effects, SeasonAction};
 pub use season::{Seal, Season, SeasonKind};
 pub(crate) use season::{SeasonEnd, SeasonState};
+pub(crate) use shared::SharedBoard;
 
 /// The usual memory of a board's name, its effects, and its entry among all boards.
 const BOARD_OVERHEAD_BYTES: usize = 256;
@@ -203,13 +205,7 @@ impl BoardState {
         names: &Names,
         scores: &[Submission<'_>],
     ) -> Vec<NameLookup> {
-        let players = scores.iter().map(|score| score.player);
-        let begun = names.prefetch_lookups(players.clone());
-        let players: Vec<NameLookup> = begun
-            .into_iter()
-            .zip(players)
-            .map(|(begun, name)| names.refresh_lookup(begun, name))
-            .collect();
+        let players = names.look_up_many(scores.iter().map(|score| score.player));
         let numbers = players.iter().map(|player| player.number);
         let scores: Vec<_> = numbers.zip(scores.iter().map(|it| it.score)).collect();
         for standings in self.open_rankings() {

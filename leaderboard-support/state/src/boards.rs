@@ -6,11 +6,11 @@
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use raft_state_machine::{LogIndex, Timestamp};
 
-use crate::board::BoardState;
+use crate::board::{BoardState, SharedBoard};
 use crate::encoding::digest::Digest;
 use crate::ranking::names::Names;
 use crate::types::BoardId;
@@ -42,8 +42,8 @@ struct Entries(Vec<Option<Entry>>);
 
 #[derive(Clone, Debug)]
 struct Entry {
-    /// In a box, so that a sum over the caches reads little memory.
-    board: Box<BoardState>,
+    /// Behind a pointer, so that a sum over the caches reads little memory.
+    board: SharedBoard,
     digest: OnceLock<Digest>,
     memory: OnceLock<Memory>,
 }
@@ -60,6 +60,17 @@ impl Entry {
     fn board_mut(&mut self) -> &mut BoardState {
         (self.digest, self.memory) = Default::default();
         &mut self.board
+    }
+
+    /// Call this when all seasons of the board have just been read. After a midnight, reading those of
+    /// all boards again would take as long as the midnight did.
+    fn fill_caches(&self) {
+        self.digest();
+        self.memory();
+    }
+
+    fn digest(&self) -> Digest {
+        *self.digest.get_or_init(|| self.board.digest())
     }
 
     fn memory(&self) -> Memory {
@@ -118,6 +129,12 @@ impl Boards {
         self.numbers.values().map(|number| self.entries.board(*number).expect(NUMBER_IS_TAKEN))
     }
 
+    /// All boards as they are now, in the order of their names.
+    pub(crate) fn capture(&self) -> Vec<Arc<BoardState>> {
+        let entry = |number: &u32| self.entries.0[*number as usize].as_ref();
+        self.numbers.values().map(|it| entry(it).expect(NUMBER_IS_TAKEN).board.capture()).collect()
+    }
+
     /// Whether the player has a row on any board.
     pub(crate) fn has_player(&self, player: u32) -> bool {
         self.numbers_of(player).next().is_some()
@@ -153,13 +170,16 @@ impl Boards {
         self.deadlines.insert((board.due_at(), number));
         self.players.add_board(number, &board);
         let (digest, memory) = Default::default();
-        self.entries.0[number as usize] = Some(Entry { board: Box::new(board), digest, memory });
+        let entry = Entry { board: SharedBoard::new(board), digest, memory };
+        entry.fill_caches();
+        self.entries.0[number as usize] = Some(entry);
         replaced
     }
 
     pub(crate) fn remove(&mut self, name: &(impl Borrow<str> + ?Sized)) -> Option<BoardState> {
         let number = self.numbers.remove::<str>(name.borrow())?;
-        let board = *self.entries.0[number as usize].take().expect(NUMBER_IS_TAKEN).board;
+        let board =
+            self.entries.0[number as usize].take().expect(NUMBER_IS_TAKEN).board.into_inner();
         self.vacant.push(number);
         self.deadlines.remove(&(board.due_at(), number));
         self.players.remove_board(number, &board);
@@ -209,11 +229,14 @@ impl Boards {
         names: &mut Names,
         change: impl FnOnce(&mut BoardState, &mut Names) -> T,
     ) -> T {
-        let board = self.entries.0[number as usize].as_mut().expect(NUMBER_IS_TAKEN).board_mut();
+        let entry = self.entries.0[number as usize].as_mut().expect(NUMBER_IS_TAKEN);
+        let board = entry.board_mut();
         let (due_at, last_seal) = (board.due_at(), board.last_seal);
         // A new row needs the number of its player, so no row can pass by here.
         let (result, entrants) = names.track_interned(|names| change(board, names));
+        let board = &*entry.board;
         if board.due_at() != due_at {
+            entry.fill_caches();
             self.deadlines.remove(&(due_at, number));
             self.deadlines.insert((board.due_at(), number));
         }
@@ -241,8 +264,7 @@ impl Boards {
 
     /// The digest of all boards. It reads the rankings only of those that have changed.
     pub(crate) fn digest(&self) -> Digest {
-        let digests = self.entries.iter().map(|it| *it.digest.get_or_init(|| it.board.digest()));
-        digests.fold(Digest::default(), Digest::and)
+        self.entries.iter().map(Entry::digest).fold(Digest::default(), Digest::and)
     }
 
     /// The memory of all boards, at the same cost.

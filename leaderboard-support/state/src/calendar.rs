@@ -1,5 +1,8 @@
 //! The calendar: the names, begins and ends of days, weeks and months.
 
+use std::cell::RefCell;
+use std::sync::Arc;
+
 use jiff::civil::{Date, DateTime, Time, date};
 use jiff::{SignedDuration, ToSpan as _};
 use raft_state_machine::Timestamp;
@@ -13,6 +16,14 @@ pub const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 
 /// The calendar library ends a year later, so that there is always a next day.
 const LAST_DAY: Date = date(9998, 12, 31);
+
+const DAY_MS: u64 = 86_400_000;
+
+thread_local! {
+    /// The last span of each window, and the number of the day for which it was computed. At
+    /// midnight all boards ask for the same span, and then share its label.
+    static LAST_SPANS: RefCell<[Option<(u64, Span)>; 3]> = const { RefCell::new([const { None }; 3]) };
+}
 
 /// A season that the calendar begins and ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -58,7 +69,7 @@ impl WeekStart {
 /// One day, week or month.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Span {
-    pub(crate) label: String,
+    pub(crate) label: Arc<str>,
     pub(crate) from: Timestamp,
     /// The first moment after the end.
     pub(crate) until: Timestamp,
@@ -99,6 +110,15 @@ impl Window {
 
     /// The day, week or month in UTC that contains this moment. The last ones of the year 9998 never end.
     pub(crate) fn span_at(self, moment: Timestamp) -> Span {
+        let day = moment.0 / DAY_MS;
+        LAST_SPANS.with_borrow_mut(|spans| {
+            let last = &mut spans[self as usize];
+            last.take_if(|it| it.0 != day);
+            last.get_or_insert_with(|| (day, self.compute_span_at(moment))).1.clone()
+        })
+    }
+
+    fn compute_span_at(self, moment: Timestamp) -> Span {
         let day = day_of(moment);
         let (label, from, until) = match self {
             Self::Day => (day.to_string(), day, day + 1.day()),
@@ -113,7 +133,7 @@ impl Window {
             }
         };
         let until = if until > LAST_DAY { Timestamp(u64::MAX) } else { start_of_day(until) };
-        Span { label, from: start_of_day(from), until }
+        Span { label: label.into(), from: start_of_day(from), until }
     }
 }
 
@@ -135,7 +155,7 @@ mod tests {
     use super::*;
 
     fn calendar_labels(seconds: u64) -> [String; 3] {
-        Window::ALL.map(|window| window.span_at(Timestamp(seconds * 1000)).label)
+        Window::ALL.map(|window| window.span_at(Timestamp(seconds * 1000)).label.to_string())
     }
 
     #[test]
@@ -151,7 +171,6 @@ mod tests {
     #[test]
     #[ignore = "slow: left to the gate"]
     fn spans_of_a_whole_cycle_stay_the_same() {
-        const DAY_MS: u64 = 86_400_000;
         // A whole cycle of 400 years, and the end of the calendar.
         let days = (0..150_000).chain(2_930_000..2_940_000);
         let moments = days.map(|day| day * DAY_MS + [0, DAY_MS / 2, DAY_MS - 1][day as usize % 3]);
@@ -195,6 +214,17 @@ mod tests {
             for window in Window::ALL {
                 let span = window.local_span_at(Timestamp(moment), &[(Timestamp(0), offset)], week_start);
                 prop_assert!((span.from.0..span.until.0).contains(&moment));
+            }
+        }
+
+        #[test]
+        fn remembered_span_matches_computed_one(
+            moments in prop::collection::vec(prop_oneof![9 => 0..3 * DAY_MS, 1 => any::<u64>()], 1..20),
+        ) {
+            for moment in moments.into_iter().map(Timestamp) {
+                for window in Window::ALL {
+                    prop_assert_eq!(window.span_at(moment), window.compute_span_at(moment));
+                }
             }
         }
 

@@ -59,12 +59,28 @@ impl HashIndex {
     pub(crate) fn prefetch(&self, hashes: &[u64]) {
         let place = |hash: &u64| {
             let shard = self.shards.get(shard_index(*hash))?;
-            shard.slots.get(shard.home_slot(pack_slot(*hash, 0))).copied()
+            let home = shard.home_slot(pack_slot(*hash, 0));
+            // A search often goes on into the next cache line, of eight slots.
+            Some((shard.slots.get(home)?, shard.slots.get(home + 7).or(shard.slots.first())?))
         };
-        std::hint::black_box(hashes.iter().filter_map(place).fold(0, |all, slot| all ^ slot));
+        let places: Vec<_> = hashes.iter().filter_map(place).collect();
+        std::hint::black_box(places.into_iter().fold(0, |all, (home, next)| all ^ home ^ next));
+    }
+
+    /// Makes room for about so many numbers in all, at once and not a quarter at a time.
+    pub(crate) fn reserve(&mut self, numbers: usize) {
+        let (used, mut len) = (numbers / SHARDS, 0);
+        while is_overfull(used, len) {
+            len = next_len(len);
+        }
+        if len > 0 {
+            self.shards.resize_with(SHARDS, Shard::default);
+            self.shards.iter_mut().filter(|it| it.slots.len() < len).for_each(|it| it.resize(len));
+        }
     }
 
     /// Adds a number that is not in the index.
+    #[inline]
     pub(crate) fn insert(&mut self, hash: u64, number: u32) {
         if self.shards.is_empty() {
             self.shards.resize_with(SHARDS, Shard::default);
@@ -84,6 +100,16 @@ impl HashIndex {
 
 const fn shard_index(hash: u64) -> usize {
     (hash >> (u64::BITS - SHARD_BITS)) as usize
+}
+
+/// At most four fifths of the slots are used: with more, searches would take long.
+const fn is_overfull(used: usize, len: usize) -> bool {
+    used * 5 > len * 4
+}
+
+/// 4, 5, 6, 7, 8, 10, 12, 14, 16, 20 …: the size classes of allocators.
+fn next_len(len: usize) -> usize {
+    len.checked_ilog2().map_or(SLOTS_MIN, |log| len + (1 << log) / 4)
 }
 
 impl Shard {
@@ -113,15 +139,8 @@ impl Shard {
     }
 
     fn insert(&mut self, slot: HashSlot) {
-        // At most four fifths of the slots are used: with more, searches would take long.
-        if (self.used + 1) * 5 > self.slots.len() * 4 {
-            // 4, 5, 6, 7, 8, 10, 12, 14, 16, 20 …: the size classes of allocators.
-            let len = self
-                .slots
-                .len()
-                .checked_ilog2()
-                .map_or(SLOTS_MIN, |log| self.slots.len() + (1 << log) / 4);
-            self.resize(len);
+        if is_overfull(self.used + 1, self.slots.len()) {
+            self.resize(next_len(self.slots.len()));
         }
         self.put_in_free_slot(slot);
         self.used += 1;
@@ -190,6 +209,9 @@ mod tests {
             let mut index = HashIndex::default();
             let mut twin: Vec<u32> = Vec::new();
             for (next, (place, insert)) in (0..).zip(steps) {
+                if place % 100 == 0 {
+                    index.reserve(SHARDS * (next as usize % 40));
+                }
                 if insert || twin.is_empty() {
                     index.insert(hashes(next), next);
                     twin.push(next);

@@ -396,7 +396,29 @@ impl IdempotencyTable {
         timestamp: Timestamp,
         decision: Decision,
     ) -> bool {
-        let hash = self.hasher.hash_one(asked.key);
+        self.insert_record(self.hasher.hash_one(asked.key), asked, timestamp, decision)
+    }
+
+    /// Adds many records, which is faster than one by one. Returns false if a key was known.
+    #[must_use]
+    pub(crate) fn restore_records(&mut self, records: &[(Asked<'_>, Timestamp, Decision)]) -> bool {
+        let hashes: Vec<u64> = records.iter().map(|it| self.hasher.hash_one(it.0.key)).collect();
+        self.numbers.prefetch(&hashes);
+        records.iter().zip(hashes).all(|(it, hash)| self.insert_record(hash, it.0, it.1, it.2))
+    }
+
+    /// Makes room for so many keys in all.
+    pub(crate) fn reserve(&mut self, keys: usize) {
+        self.numbers.reserve(keys);
+    }
+
+    fn insert_record(
+        &mut self,
+        hash: u64,
+        asked: Asked<'_>,
+        timestamp: Timestamp,
+        decision: Decision,
+    ) -> bool {
         if self.find(hash, asked.key).is_some() {
             return false;
         }

@@ -121,15 +121,15 @@
 //! bytes.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::{BufMut as _, Bytes};
 use raft_state_machine::{LogIndex, RestoreError, Timestamp};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::bans::Bans;
-use crate::board::{BoardState, SeasonEnd, SeasonKind};
+use crate::board::{BoardState, SeasonEnd};
 use crate::board_time::BoardTime;
-use crate::calendar::Window;
 use crate::encoding::codec::{self, DecodeError};
 use crate::encoding::digest::Digest;
 use crate::erasure_mark::ErasureMark;
@@ -147,6 +147,7 @@ use crate::zone::Zone;
 
 mod outline;
 pub mod read;
+mod room;
 mod source;
 pub use read::{Contents, check};
 use read::{Decoder, TooLarge};
@@ -183,7 +184,7 @@ const PUT_BYTES_MAX: usize = 48 << 10;
 #[derive(Debug)]
 pub struct Captured {
     time: BoardTime,
-    boards: Vec<BoardState>,
+    boards: Vec<Arc<BoardState>>,
     names: NameStore,
     limits: Limits,
     keys: Records,
@@ -203,12 +204,12 @@ pub struct Captured {
 
 impl Leaderboard {
     /// Captures the whole state. The time depends on the number of boards and of thousands of keys,
-    /// not on the number of players.
+    /// not on the number of players or seasons.
     pub fn capture(&self) -> Captured {
         let (names, boards) = self.names_and_boards();
         Captured {
             time: self.board_time(),
-            boards: boards.values().cloned().collect(),
+            boards: boards.capture(),
             names: names.name_store().clone(),
             limits: self.keys().limits(),
             keys: self.keys().records().clone(),
@@ -425,12 +426,7 @@ fn write_board(
     for season in board.open.iter().chain(&board.ended) {
         let head = out.buffer()?;
         codec::put_short_string(head, &season.name);
-        head.put_u8(match season.kind {
-            SeasonKind::Calendar(Window::Day) => 0,
-            SeasonKind::Calendar(Window::Week) => 1,
-            SeasonKind::Calendar(Window::Month) => 2,
-            SeasonKind::Named => 3,
-        });
+        head.put_u8(season.kind.number());
         head.put_u64_le(season.from.0);
         let (kind, until) = match season.until {
             SeasonEnd::Open => (0, Timestamp::default()),
@@ -460,14 +456,15 @@ fn write_ranking(
     let head = out.buffer()?;
     head.put_u64_le(standings.change_count());
     head.put_u64_le(standings.row_count());
-    if version >= VERSION_6 {
-        return standings
-            .all_rows(players)
-            .try_for_each(|row| out.buffer().map(|it| row.encode_into(it)));
+    for rows in standings.stored_rows(players) {
+        for row in &rows {
+            match version {
+                VERSION_6.. => row.encode_into(out.buffer()?),
+                _ => row.encode_score_into(out.buffer()?),
+            }
+        }
     }
-    standings
-        .rows_after(players, 0)
-        .try_for_each(|row| out.buffer().map(|it| row.encode_score_into(it)))
+    Ok(())
 }
 
 /// A writer that hashes its output.

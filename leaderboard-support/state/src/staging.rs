@@ -207,9 +207,7 @@ pub(crate) fn parts(board: &BoardState, names: &Names, name: &BoardId) -> Vec<Ve
     let mut parts = vec![board.encode_outline(name)];
     let bytes_max = sim::knob("bytes in a part of a board", PART_BYTES, 30);
     for (number, standings) in (0..).zip(board.all_rankings()) {
-        let mut rows: Vec<_> = standings.all_rows(names.name_store()).collect();
-        rows.sort_unstable_by_key(|row| row.place.seq);
-        let mut rows = rows.iter().peekable();
+        let mut rows = standings.stored_rows_by_seq(names.name_store()).flatten().peekable();
         while rows.peek().is_some() {
             let mut part = Vec::new();
             codec::put_varint(&mut part, number);

@@ -1,5 +1,6 @@
 //! Corrections by an administrator: each affects one ranking or one player, and nothing else.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use raft_state_machine::Timestamp;
@@ -7,7 +8,7 @@ use raft_state_machine::Timestamp;
 use super::{
     ApplyContext, BoardState, Rankings, SeasonState, Submission, apply_score, player_place,
 };
-use crate::bans::Bans;
+use crate::bans::{Ban, Bans};
 use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::names::Names;
 use crate::ranking::standings::{Scores, Standings, erased_player_name};
@@ -188,7 +189,30 @@ impl BoardState {
         if !std::mem::take(&mut self.has_reopened) {
             return;
         }
-        for (name, ban) in bans.iter() {
+        // One entry may reopen seasons of all boards, so the smaller side is searched.
+        let rows: u64 = self.all_rankings().map(Standings::row_count).sum();
+        if rows < bans.len() as u64 {
+            self.carry_out_bans(names, self.banned_players(names, bans), by);
+        } else {
+            self.carry_out_bans(names, bans.iter(), by);
+        }
+    }
+
+    /// The bans of the players of any ranking, in the order of their names.
+    fn banned_players<'a>(&self, names: &'a Names, bans: &'a Bans) -> BTreeMap<&'a str, &'a Ban> {
+        let numbers =
+            self.all_rankings().flat_map(|it| it.player_places().numbers_from(0, usize::MAX));
+        let players = numbers.map(|number| names.name_store().get(number));
+        players.filter_map(|player| Some((player, bans.get(player)?))).collect()
+    }
+
+    fn carry_out_bans<'a>(
+        &mut self,
+        names: &Names,
+        bans: impl IntoIterator<Item = (&'a str, &'a Ban)>,
+        by: ApplyContext,
+    ) {
+        for (name, ban) in bans {
             let number = names.number_of(name);
             if ban.keeps_scores {
                 self.ban(names, (number, name), true, by);
@@ -227,6 +251,7 @@ pub(super) fn drop_history_if_ended(standings: &mut Standings, is_open: bool) {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
     use raft_state_machine::LogIndex;
 
     use super::*;
@@ -304,6 +329,33 @@ mod tests {
             let unknown =
                 board.set_score(&mut names, Some("week"), &submission("ann", 1), apply_context(3));
             assert_eq!(unknown, Err(Refusal::UnknownSeason));
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(64)))]
+
+        #[test]
+        fn reopened_board_with_fewer_rows_than_bans_matches_visit_of_all_bans(
+            own in prop::array::uniform3(prop::option::of(any::<bool>())),
+        ) {
+            let (mut board, mut names) = sample_board(Rules::default());
+            let mut bans = Bans::default();
+            for (player, keeps_scores) in ["ann", "bea", "cat"].into_iter().zip(own) {
+                if let Some(keeps_scores) = keeps_scores {
+                    bans.insert(player, Ban { keeps_scores, ..Ban::default() });
+                }
+            }
+            for number in 0..20 {
+                let other = format!("b{number}");
+                names.intern(&other);
+                bans.insert(&other, Ban { keeps_scores: number % 2 == 0, ..Ban::default() });
+            }
+            let mut plain = board.clone();
+            plain.carry_out_bans(&names, bans.iter(), apply_context(3));
+            board.has_reopened = true;
+            board.remove_banned(&names, &bans, apply_context(3));
+            prop_assert_eq!(board.digest(), plain.digest());
         }
     }
 

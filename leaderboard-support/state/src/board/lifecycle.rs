@@ -115,21 +115,24 @@ impl BoardState {
             (usize::from(self.rules.seasons_kept), self.version.keeps_empty_seasons());
         let is_empty = |season: &SeasonState| lists_empty && !season.standings.has_rows();
         let rules = &self.rules;
-        for kind in SeasonKind::ALL {
-            let counts = |it: &SeasonState| it.kind == kind && it.auto_seal_time(rules).is_none();
-            let of_kind = self.ended.iter().filter(|season| counts(season));
-            let mut later_with_players = of_kind.clone().filter(|it| !is_empty(it)).count();
-            let mut later = of_kind.count();
-            let goes = |season: &mut SeasonState| {
-                if !counts(season) {
-                    return false;
-                }
-                later -= 1;
-                later_with_players -= usize::from(!is_empty(season));
-                kept <= if is_empty(season) { later } else { later_with_players }
-            };
-            self.ended.extract_if(.., goes).for_each(drop_in_background);
+        let counts = |season: &SeasonState| season.auto_seal_time(rules).is_none();
+        // For each kind: the seasons that are still to come, and those of them with players.
+        let mut later_by_kind = [(0, 0); 4];
+        for season in self.ended.iter().filter(|season| counts(season)) {
+            let (later, later_with_players) = &mut later_by_kind[usize::from(season.kind.number())];
+            *later += 1;
+            *later_with_players += usize::from(!is_empty(season));
         }
+        let goes = |season: &mut SeasonState| {
+            if !counts(season) {
+                return false;
+            }
+            let (later, later_with_players) = &mut later_by_kind[usize::from(season.kind.number())];
+            *later -= 1;
+            *later_with_players -= usize::from(!is_empty(season));
+            kept <= if is_empty(season) { *later } else { *later_with_players }
+        };
+        self.ended.extract_if(.., goes).for_each(drop_in_background);
         // With room for the next one, so that a midnight seldom allocates.
         self.ended.shrink_to(self.ended.len() + 1);
     }
@@ -146,7 +149,7 @@ impl BoardState {
         if let Some(open) = self.open.iter_mut().find(|season| season.kind == SeasonKind::Named) {
             open.until = until;
         } else if let Some(name) = &self.rules.season {
-            let (kind, name) = (SeasonKind::Named, name.as_str());
+            let (kind, name) = (SeasonKind::Named, name.as_str().into());
             let season = SeasonState::new(&self.id, &self.rules, kind, name, by.now, until);
             self.begin_season(season, by.index);
         }
@@ -157,12 +160,12 @@ impl BoardState {
         let span = self.rules.span_at(window, by.now);
         let until = SeasonEnd::Planned(span.until);
         // A season that was sealed before its time was over stays, and the rest gets a number.
-        let mut name = span.label.clone();
+        let mut name = Arc::clone(&span.label);
         for number in 2.. {
             if !self.ended.iter().any(|season| season.seal.is_some() && season.has_name(&name)) {
                 break;
             }
-            name = format!("{}.{number}", span.label);
+            name = format!("{}.{number}", span.label).into();
         }
         let before = self.ended.iter().position(|season| season.has_name(&name));
         let season = match before.map(|at| self.ended.remove(at)) {
@@ -175,7 +178,7 @@ impl BoardState {
             other => {
                 other.into_iter().for_each(drop_in_background);
                 let kind = SeasonKind::Calendar(window);
-                SeasonState::new(&self.id, &self.rules, kind, &name, span.from, until)
+                SeasonState::new(&self.id, &self.rules, kind, name, span.from, until)
             }
         };
         self.begin_season(season, by.index);

@@ -21,12 +21,15 @@ pub enum SeasonKind {
 }
 
 impl SeasonKind {
-    pub(crate) const ALL: [Self; 4] = [
-        Self::Calendar(Window::Day),
-        Self::Calendar(Window::Week),
-        Self::Calendar(Window::Month),
-        Self::Named,
-    ];
+    /// A number below 4, which snapshots store.
+    pub(crate) const fn number(self) -> u8 {
+        match self {
+            Self::Calendar(Window::Day) => 0,
+            Self::Calendar(Window::Week) => 1,
+            Self::Calendar(Window::Month) => 2,
+            Self::Named => 3,
+        }
+    }
 }
 
 /// The end of a season.
@@ -68,11 +71,10 @@ impl SeasonState {
         board: &BoardId,
         rules: &Rules,
         kind: SeasonKind,
-        name: &str,
+        name: Arc<str>,
         from: Timestamp,
         until: SeasonEnd,
     ) -> Self {
-        let name: Arc<str> = Arc::from(name);
         let scope = RankingScope { board: board.clone(), season: Some(Arc::clone(&name)) };
         Self { name, kind, from, until, standings: Standings::new(scope, rules), seal: None }
     }

@@ -6,8 +6,8 @@ use super::{
 };
 use crate::calendar::Window;
 use crate::discard::drop_in_background;
-use crate::ranking::names::Names;
-use crate::ranking::standings::Standings;
+use crate::ranking::names::{NameLookup, Names};
+use crate::ranking::standings::{Row, Standings};
 use crate::rules::Rules;
 
 impl BoardState {
@@ -50,28 +50,39 @@ pub(super) fn merge_scores(
     by: ApplyContext,
 ) {
     let texts = names.name_store().clone();
-    let mut rows: Vec<_> = gathered.all_rows(&texts).collect();
-    rows.sort_unstable_by_key(|row| row.place.seq);
-    for row in rows {
-        let mut player = names.look_up(row.player);
-        let previous = player_place(into, player.number).map(|place| place.score);
-        let score = row.place.score;
-        // Two valid sums may be out of bounds together.
-        let next = rules.next_score(previous, score).filter(|next| rules.bounds.hold(*next));
-        if next.is_some() {
-            let submission = Submission { player: row.player, score, metadata: row.metadata };
-            // Hidden at once, so that it evicts nobody.
-            let by =
-                ApplyContext { score_time: row.time, is_player_hidden: row.hidden_by.any(), ..by };
-            apply_score(into, rules, names, &submission, &mut player, by);
-            let Some(number) = player.number else { continue };
-            into.change_hiding((number, row.player), by.index, |it| {
-                it.player = row.hidden_by.player;
-                it.ban |= row.hidden_by.ban;
-                it.score = row.hidden_by.score.or(it.score.take());
-            });
+    for rows in gathered.stored_rows_by_seq(&texts) {
+        let players = names.look_up_many(rows.iter().map(|row| row.player));
+        let scores = players.iter().zip(&rows).map(|(it, row)| (it.number, row.place.score));
+        into.prefetch(rules, &scores.collect::<Vec<_>>());
+        for (row, player) in rows.into_iter().zip(players) {
+            merge_row(into, (row, player), rules, names, by);
         }
     }
+}
+
+fn merge_row(
+    into: &mut Standings,
+    (row, mut player): (Row<'_>, NameLookup),
+    rules: &Rules,
+    names: &mut Names,
+    by: ApplyContext,
+) {
+    let previous = player_place(into, player.number).map(|place| place.score);
+    let score = row.place.score;
+    // Two valid sums may be out of bounds together.
+    if !rules.next_score(previous, score).is_some_and(|next| rules.bounds.hold(next)) {
+        return;
+    }
+    let submission = Submission { player: row.player, score, metadata: row.metadata };
+    // Hidden at once, so that it evicts nobody.
+    let by = ApplyContext { score_time: row.time, is_player_hidden: row.hidden_by.any(), ..by };
+    apply_score(into, rules, names, &submission, &mut player, by);
+    let Some(number) = player.number else { return };
+    into.change_hiding((number, row.player), by.index, |it| {
+        it.player = row.hidden_by.player;
+        it.ban |= row.hidden_by.ban;
+        it.score = row.hidden_by.score.or(it.score.take());
+    });
 }
 
 #[cfg(test)]

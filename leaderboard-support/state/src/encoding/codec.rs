@@ -25,6 +25,7 @@ pub enum DecodeError {
 pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Reader<'a> {
+    #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         let (array, rest) =
             self.0.split_first_chunk().ok_or(DecodeError::Damaged("they end too early"))?;
@@ -32,6 +33,7 @@ impl<'a> Reader<'a> {
         Ok(*array)
     }
 
+    #[inline]
     pub(crate) fn u8(&mut self) -> Result<u8, DecodeError> {
         self.array::<1>().map(|[byte]| byte)
     }
@@ -44,10 +46,12 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline]
     pub(crate) fn u64(&mut self) -> Result<u64, DecodeError> {
         self.array().map(u64::from_le_bytes)
     }
 
+    #[inline]
     pub(crate) fn i64(&mut self) -> Result<i64, DecodeError> {
         self.array().map(i64::from_le_bytes)
     }
@@ -57,6 +61,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A score in 8 bytes.
+    #[inline]
     pub(crate) fn score(&mut self) -> Result<Score, DecodeError> {
         Score::new(self.i64()?).ok_or(DecodeError::Damaged("a score is beyond its bounds"))
     }
@@ -79,6 +84,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a text of at most 255 bytes, after its length in one byte.
+    #[inline]
     pub(crate) fn read_short_string(&mut self) -> Result<&'a str, DecodeError> {
         let len = usize::from(self.u8()?);
         self.read_utf8(len)
@@ -120,6 +126,7 @@ impl<'a> Reader<'a> {
             .map_err(|_| DecodeError::Damaged("a text is not UTF-8"))
     }
 
+    #[inline]
     fn bytes(&mut self, len: usize) -> Result<&'a [u8], DecodeError> {
         let (bytes, rest) =
             self.0.split_at_checked(len).ok_or(DecodeError::Damaged("they end within a text"))?;

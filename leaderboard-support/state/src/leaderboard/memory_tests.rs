@@ -7,6 +7,7 @@ use raft_state_machine::{AppliedEntry, Timestamp};
 use super::test_cluster::*;
 use super::tests::log_position;
 use crate::board::{BoardState, Submission};
+use crate::encoding::digest::Digest;
 use crate::log::command::{Action, Command, Presence, RestoreStep};
 use crate::memory::Growth::{self, New, Update};
 use crate::rules::RulesChange;
@@ -129,14 +130,19 @@ fn restore_grows_the_calendar_unless_it_replaces_as_much() {
 }
 
 #[test]
-fn ban_and_turn_keep_the_caches_of_other_boards() {
-    for (action, later_ms) in [(Action::plain_ban("ann"), 0), (Action::Turn, 86_400_000)] {
+fn ban_keeps_caches_of_other_boards_and_turn_renews_its_own() {
+    let ban = (Action::plain_ban("ann"), 0, &["default"][..]);
+    for (action, later_ms, cached) in [ban, (Action::Turn, 86_400_000, &["b", "default"][..])] {
         let Cluster { mut state, index, now } = Cluster::new();
         let _ = (state.digest(), state.footprint());
         assert_eq!(state.boards.cached(), ["b", "default"]);
         let command = Command::from(action).encode(Version::NEWEST);
         let entry = AppliedEntry::new(log_position(index + 1), Timestamp(now + later_ms), command);
         state.apply_entry(&entry).outcome().unwrap();
-        assert_eq!(state.boards.cached(), ["default"]);
+        assert_eq!(state.boards.cached(), cached);
+        let bytes = state.boards.values().map(BoardState::memory_bytes);
+        assert_eq!(state.boards.memory().boards, bytes.sum::<usize>());
+        let digests = state.boards.values().map(BoardState::digest);
+        assert_eq!(Some(state.boards.digest()), digests.reduce(Digest::and));
     }
 }

@@ -13,14 +13,15 @@ use super::ordered_index::OrderedIndex;
 use super::sparse_array::SparseArray;
 use crate::encoding::digest::Digest;
 use crate::hash_index::HashIndex;
-use crate::ranking::arc_allocation_size;
+use crate::ranking::{arc_allocation_size, prefetch_texts};
 
+mod bulk;
 mod display;
 mod fold;
 mod search;
 
 pub use display::DISPLAY_NAME_BYTES_MAX;
-pub(crate) use display::DisplayName;
+pub(crate) use display::{DisplayName, DisplayNameLoader};
 pub use fold::fold_name;
 pub use search::Matches;
 
@@ -42,12 +43,26 @@ pub(crate) struct NameStore {
 impl NameStore {
     /// The name with this number, which must have been assigned.
     pub(crate) fn get(&self, number: u32) -> &str {
-        let bytes = self.name_bytes(number).expect("only numbers that were given are kept");
-        std::str::from_utf8(bytes).expect("a name was text when it came")
+        as_name(self.name_bytes(number))
+    }
+
+    /// The same for many numbers, which is faster than one by one.
+    pub(crate) fn get_many(&self, numbers: &[u32]) -> Vec<&str> {
+        self.get_many_bytes(numbers).into_iter().map(as_name).collect()
+    }
+
+    fn get_many_bytes(&self, numbers: &[u32]) -> Vec<Option<&[u8]>> {
+        let cells = self.cells.get_many(numbers.iter().copied()).into_iter().zip(numbers);
+        let names: Vec<_> = cells.map(|(cell, number)| self.bytes_in(cell?, *number)).collect();
+        prefetch_texts(names.iter().flatten().copied());
+        names
     }
 
     fn name_bytes(&self, number: u32) -> Option<&[u8]> {
-        let cell = self.cells.get(number)?;
+        self.bytes_in(self.cells.get(number)?, number)
+    }
+
+    fn bytes_in<'a>(&'a self, cell: &'a InlineName, number: u32) -> Option<&'a [u8]> {
         if cell[0] == IS_LONG {
             return self.long.name_bytes(number);
         }
@@ -56,21 +71,26 @@ impl NameStore {
     }
 
     fn put(&mut self, number: u32, name: &str) {
-        let mut cell = InlineName::default();
-        if let Some(room) = cell.get_mut(..name.len()) {
-            room.copy_from_slice(name.as_bytes());
-        } else {
-            cell[0] = IS_LONG;
+        let cell = cell_of(name);
+        if cell[0] == IS_LONG {
             self.long.replace(number, name);
         }
         self.cells.insert(number, cell);
     }
+}
 
-    fn remove(&mut self, number: u32) {
-        if self.cells.take(number)[0] == IS_LONG {
-            self.long.replace(number, "");
-        }
+fn cell_of(name: &str) -> InlineName {
+    let mut cell = InlineName::default();
+    match cell.get_mut(..name.len()) {
+        Some(room) => room.copy_from_slice(name.as_bytes()),
+        None => cell[0] = IS_LONG,
     }
+    cell
+}
+
+fn as_name(bytes: Option<&[u8]>) -> &str {
+    let bytes = bytes.expect("only numbers that were given are kept");
+    str::from_utf8(bytes).expect("a name was text when it came")
 }
 
 /// How many consecutive numbers share a page of long names.
@@ -174,20 +194,26 @@ impl Names {
         )
     }
 
-    /// Begins to search for several names, which is then faster than one by one.
-    pub(crate) fn prefetch_lookups<'a>(
+    /// Searches for several names, which is faster than one by one.
+    pub(crate) fn look_up_many<'a>(
         &self,
-        names: impl Iterator<Item = &'a str>,
+        names: impl Iterator<Item = &'a str> + Clone,
     ) -> Vec<NameLookup> {
+        let hashes = self.prefetch_hashes(names.clone());
+        let look_up =
+            |(hash, name)| NameLookup { hash, number: self.find(hash, name), seen: self.added };
+        hashes.into_iter().zip(names).map(look_up).collect()
+    }
+
+    fn prefetch_hashes<'a>(&self, names: impl Iterator<Item = &'a str>) -> Vec<u64> {
         // All hashes first: between two reads of memory there must be little to do.
         let hashes: Vec<u64> = names.map(|name| self.hasher.hash_one(name)).collect();
         self.numbers.prefetch(&hashes);
         // Then the texts that the searches will most likely compare.
         let likely: Vec<u32> =
             hashes.iter().filter_map(|hash| self.numbers.find(*hash, |_| true)).collect();
-        let cells = likely.into_iter().filter_map(|number| self.texts.cells.get(number));
-        std::hint::black_box(cells.fold(0, |all, cell| all ^ cell[0]));
-        hashes.into_iter().map(|hash| NameLookup { hash, number: None, seen: 0 }).collect()
+        std::hint::black_box(self.texts.get_many_bytes(&likely));
+        hashes
     }
 
     /// Searches, unless the number is known or no name is new since the last time.
@@ -232,6 +258,13 @@ impl Names {
     }
 
     fn insert_new(&mut self, hash: u64, name: &str) -> u32 {
+        let number = self.take_number(hash);
+        self.texts.put(number, name);
+        number
+    }
+
+    /// The lowest free number, for a name with this hash. The caller stores the name.
+    fn take_number(&mut self, hash: u64) -> u32 {
         let word = self.vacant.first().copied().unwrap_or_else(|| {
             self.vacant.insert(self.taken.len());
             self.taken.push(0);
@@ -243,7 +276,6 @@ impl Names {
             self.vacant.remove(&word);
         }
         let number = name_number_from_bitmap(word, bit);
-        self.texts.put(number, name);
         self.numbers.insert(hash, number);
         self.len += 1;
         self.added += 1;
@@ -301,12 +333,8 @@ impl Names {
             self.taken[word] &= !unused;
             self.vacant.insert(word);
             self.len -= count;
-        }
-        while unused != 0 {
-            let number = name_number_from_bitmap(word, unused.trailing_zeros());
-            self.numbers.remove(self.hasher.hash_one(self.texts.get(number)), number);
-            self.texts.remove(number);
-            unused &= unused - 1;
+            let bits = (0..u64::BITS).filter(|bit| (unused >> bit) & 1 == 1);
+            self.remove_many(&Vec::from_iter(bits.map(|bit| name_number_from_bitmap(word, bit))));
         }
         Some(count)
     }
@@ -357,6 +385,23 @@ mod tests {
             names.unmark_all();
             while names.sweep().is_some() {}
             prop_assert_eq!(names.memory_bytes(), 0);
+        }
+
+        #[test]
+        fn bulk_interning_matches_single_names(
+            batches in prop::collection::vec(prop::collection::vec(arb_name(), 0..100), 1..5),
+        ) {
+            let (mut at_once, mut one_by_one) = (Names::default(), Names::default());
+            for batch in &batches {
+                let expected: Vec<_> = batch.iter().map(|name| one_by_one.intern(name)).collect();
+                let batch: Vec<&str> = batch.iter().map(String::as_str).collect();
+                prop_assert_eq!(&at_once.intern_many(&batch), &expected);
+                prop_assert_eq!(at_once.name_store().get_many(&expected), batch);
+            }
+            for name in batches.iter().flatten() {
+                prop_assert_eq!(at_once.number_of(name), one_by_one.number_of(name));
+            }
+            prop_assert_eq!(at_once.memory_bytes(), one_by_one.memory_bytes());
         }
 
         #[test]

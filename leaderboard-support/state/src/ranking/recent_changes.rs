@@ -72,7 +72,7 @@ pub(crate) struct History {
 }
 
 /// Where the changes of a ranking are.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct HistoryLink {
     recent: Arc<RecentChanges>,
     /// The number of the ranking in `recent`, which gets all changes after the entry `from`.
@@ -90,6 +90,11 @@ impl History {
     /// The history of a ranking that this entry created.
     pub(crate) const fn beginning_at(index: LogIndex) -> Self {
         Self { changed: Some(index), kept: None }
+    }
+
+    /// The history for a ranking that takes the place of this one's.
+    pub(crate) fn continued(&self) -> Self {
+        Self { changed: self.changed, kept: self.kept.clone() }
     }
 
     /// Keeps the changes by the entry `next` and all later ones in `recent`.

@@ -9,6 +9,8 @@
 
 use std::sync::Arc;
 
+mod bulk;
+
 /// The range of a node on level 0. With values of 16 bytes, a page and the counts of its `Arc` take
 /// a kilobyte; with one more value, allocators would reserve a quarter more.
 const PAGE: usize = 63;
@@ -44,20 +46,6 @@ enum Node<T> {
 }
 
 impl<T: Clone + Default + PartialEq> SparseArray<T> {
-    /// The array of these entries, whose numbers ascend strictly.
-    pub(crate) fn from_ascending(entries: &[(u32, T)]) -> Self {
-        let last = u64::from(entries.last().map_or(0, |entry| entry.0));
-        let level = (0..).find(|level| last < range_len(*level)).expect("level 6 has all numbers");
-        Self { root: Node::new(level, entries), level, len: entries.len() as u32 }
-    }
-
-    /// The array with only the values of these numbers, which ascend strictly.
-    pub(crate) fn subset(&self, numbers: &[u32]) -> Self {
-        let mut entries = Vec::with_capacity(numbers.len().min(self.len()));
-        entries.extend(numbers.iter().filter_map(|it| Some((*it, self.get(*it)?.clone()))));
-        Self::from_ascending(&entries)
-    }
-
     pub(crate) const fn len(&self) -> usize {
         self.len as usize
     }
@@ -71,10 +59,24 @@ impl<T: Clone + Default + PartialEq> SparseArray<T> {
 
     #[inline]
     pub(crate) fn get(&self, number: u32) -> Option<&T> {
+        self.locate(number).filter(|it| is_present(*it))
+    }
+
+    /// The values of these numbers. It finds all places before it reads any, so that the processor
+    /// waits for many of them together.
+    pub(crate) fn get_many(&self, numbers: impl Iterator<Item = u32>) -> Vec<Option<&T>> {
+        let mut values: Vec<_> = numbers.map(|number| self.locate(number)).collect();
+        for value in &mut values {
+            value.take_if(|it| !is_present(*it));
+        }
+        values
+    }
+
+    /// The place of a number, which may be empty if it is in a page.
+    #[inline]
+    fn locate(&self, number: u32) -> Option<&T> {
         match self.leaf(number) {
-            Node::Page { values, .. } => {
-                Some(&values[number as usize % PAGE]).filter(|it| is_present(*it))
-            }
+            Node::Page { values, .. } => Some(&values[number as usize % PAGE]),
             Node::List(list) => search(list, number).ok().map(|at| &list[at].1),
             Node::Empty | Node::Branch { .. } => None,
         }
@@ -92,6 +94,7 @@ impl<T: Clone + Default + PartialEq> SparseArray<T> {
     }
 
     /// The lowest node whose range has this number.
+    #[inline]
     fn leaf(&self, number: u32) -> &Node<T> {
         if u64::from(number) >= range_len(self.level) {
             return &Node::Empty;
@@ -118,14 +121,7 @@ impl<T: Clone + Default + PartialEq> SparseArray<T> {
     /// Sets the value of this number, and returns the one before, or the default.
     pub(crate) fn insert(&mut self, number: u32, value: T) -> T {
         debug_assert!(is_present(&value));
-        while u64::from(number) >= range_len(self.level) {
-            self.level += 1;
-            if let Node::Page { len, .. } | Node::Branch { len, .. } = self.root {
-                let mut children = [const { Node::Empty }; FANOUT];
-                children[0] = std::mem::take(&mut self.root);
-                self.root = Node::Branch { len, children: Arc::new(children) };
-            }
-        }
+        self.grow_to(number);
         let added = u32::from(self.get(number).is_none());
         self.len += added;
         let (mut node, mut level) = (&mut self.root, self.level);
@@ -142,6 +138,19 @@ impl<T: Clone + Default + PartialEq> SparseArray<T> {
                     return std::mem::replace(place, value);
                 }
                 Node::Empty | Node::List(_) => return node.insert_into_list(level, number, value),
+            }
+        }
+    }
+
+    /// Adds levels until the root's range has this number.
+    #[inline]
+    fn grow_to(&mut self, number: u32) {
+        while u64::from(number) >= range_len(self.level) {
+            self.level += 1;
+            if let Node::Page { len, .. } | Node::Branch { len, .. } = self.root {
+                let mut children = [const { Node::Empty }; FANOUT];
+                children[0] = std::mem::take(&mut self.root);
+                self.root = Node::Branch { len, children: Arc::new(children) };
             }
         }
     }

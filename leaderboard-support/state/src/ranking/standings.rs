@@ -22,6 +22,7 @@ use crate::types::{BoardId, Score};
 mod builder;
 mod hidden;
 mod row;
+mod stored;
 mod truncate;
 mod view;
 pub(crate) use builder::StandingsBuilder;
@@ -282,6 +283,11 @@ impl Standings {
         self.history.attach_to_buffer(recent, next);
     }
 
+    /// Lets a clone go on with the history of its original, which must not change any more.
+    pub(crate) fn continue_history_of(&mut self, original: &Self) {
+        self.history = original.history.continued();
+    }
+
     /// Records the entry that created this ranking, without players.
     pub(crate) fn start_history_at(&mut self, index: LogIndex) {
         self.history = History::beginning_at(index);
@@ -328,7 +334,10 @@ impl Standings {
             return;
         }
         let before = match metadata {
-            Some(metadata) => self.replace_metadata(player, metadata),
+            Some(metadata) => {
+                self.text_bytes += arc_allocation_size(metadata.len());
+                self.metadata.insert(player, Some(Arc::from(metadata)))
+            }
             None => self.metadata.take(player),
         };
         if let Some(before) = before {
@@ -338,11 +347,6 @@ impl Standings {
         if let Some(metadata) = metadata {
             self.update_metadata_digest(Digest::add, self.is_hidden(player), name, metadata);
         }
-    }
-
-    fn replace_metadata(&mut self, player: u32, metadata: &str) -> Option<Arc<str>> {
-        self.text_bytes += arc_allocation_size(metadata.len());
-        self.metadata.insert(player, Some(Arc::from(metadata)))
     }
 
     pub(crate) fn metadata_of(&self, player: u32) -> Option<&str> {

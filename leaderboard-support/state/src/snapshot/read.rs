@@ -1,12 +1,13 @@
 //! The decoder for snapshots. It refuses any bytes that are not a valid state.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use raft_state_machine::{LogIndex, LogPosition, Term, Timestamp};
 
+use super::room::Room;
 use super::source::Source;
 use super::{
     VERSION_1, VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9,
@@ -25,7 +26,7 @@ use crate::idempotency::{
     Asked, Batch, Decision, IdempotencyKey, IdempotencyTable, Limits, Timeline, Watermark,
 };
 use crate::leaderboard::Leaderboard;
-use crate::ranking::names::{DisplayName, Names};
+use crate::ranking::names::{DisplayName, DisplayNameLoader, Names};
 use crate::ranking::standings::{RankingScope, Row, Standings, StandingsBuilder};
 use crate::reply::Outcome;
 use crate::revisions::{self, Revisions};
@@ -79,6 +80,8 @@ pub(super) struct Decoder<'a> {
     pub(super) source: Source<'a>,
     pub(super) version: u8,
     names: Names,
+    /// Boards share the names of their seasons, so that a search among them reads little memory.
+    season_names: HashSet<Arc<str>>,
     /// Whether to keep players and keys; otherwise they only count for the digest.
     keeps: bool,
     /// The number of lines in the rankings of all time.
@@ -97,6 +100,7 @@ impl<'a> Decoder<'a> {
             source,
             version: 0,
             names,
+            season_names: HashSet::new(),
             keeps,
             scores: 0,
             complete_bytes: 0,
@@ -225,14 +229,20 @@ impl<'a> Decoder<'a> {
             return Ok(HiddenPlayers::default());
         }
         let (hidden, mut last) = (self.decode_hidden_players()?, String::new());
-        for _ in 0..self.source.read_record(Reader::u64)? {
-            let (player, name) = self
-                .source
-                .read_record(|it| Ok((read_next_name(it, &mut last)?, DisplayName::read(it)?)))?;
+        let mut left = self.source.read_record(Reader::u64)?;
+        let mut loader = DisplayNameLoader::default();
+        while left > 0 {
+            let some = self.source.read_buffered_records(left, |it| {
+                Ok((read_next_name(it, &mut last)?, DisplayName::read(it)?))
+            })?;
+            left -= some.len() as u64;
             if self.keeps {
-                self.names.set_display_name(player, Some(name));
+                loader.add(&mut self.names, &some);
             } else {
-                self.names.add_to_display_digest(player, name);
+                some.into_iter().for_each(|it| self.names.add_to_display_digest(it.0, it.1));
+            }
+            if left == 0 {
+                loader.store(&mut self.names);
             }
             self.check_memory(0)?;
         }
@@ -274,16 +284,17 @@ impl<'a> Decoder<'a> {
 
     fn decode_keys(&mut self, limits: Limits) -> Result<IdempotencyTable, DecodeError> {
         let mut keys = IdempotencyTable::with_limits(limits);
-        let mut left = self.source.read_record(Reader::u64)?;
+        let count = self.source.read_record(Reader::u64)?;
+        let (mut left, mut room) = (count, Room::default());
         while left > 0 {
             let some = self.source.read_buffered_records(left, read_idempotency_record)?;
             left -= some.len() as u64;
-            for (asked, timestamp, decision) in some {
-                if !self.keeps {
-                    keys.add_to_digest(asked, timestamp, decision);
-                } else if !keys.restore_record(asked, timestamp, decision) {
-                    return Err(DecodeError::Damaged("an idempotency key is there twice"));
-                }
+            if !self.keeps {
+                some.into_iter().for_each(|it| keys.add_to_digest(it.0, it.1, it.2));
+            } else if keys.restore_records(&some) {
+                room.grow(count - left, count, |room| keys.reserve(room));
+            } else {
+                return Err(DecodeError::Damaged("an idempotency key is there twice"));
             }
             self.check_memory(keys.memory_bytes())?;
         }
@@ -435,7 +446,8 @@ impl<'a> Decoder<'a> {
         board: &BoardId,
         rules: &Rules,
     ) -> Result<SeasonState, DecodeError> {
-        let read = |reader: &mut Reader<'_>| read_season(reader, board, rules);
+        let read =
+            |reader: &mut Reader<'_>| read_season(reader, board, rules, &mut self.season_names);
         let mut season = self.source.read_record(read)?;
         let sealing =
             if self.version >= VERSION_5 { self.source.read_record(Reader::u8)? } else { 0 };
@@ -473,7 +485,7 @@ impl<'a> Decoder<'a> {
     ) -> Result<(Standings, u64), DecodeError> {
         let [changes, lines] = self.source.read_record(|it| Ok([it.u64()?, it.u64()?]))?;
         let mut ranking = StandingsBuilder::new(scope, rules, changes)?;
-        let mut left = lines;
+        let (mut left, mut room) = (lines, Room::default());
         while left > 0 {
             let Self { source, names, version, keeps, .. } = self;
             let rows = source.read_buffered_records(left, |reader| match *version {
@@ -482,10 +494,9 @@ impl<'a> Decoder<'a> {
             })?;
             left -= rows.len() as u64;
             if *keeps {
-                let players = names.prefetch_lookups(rows.iter().map(|row| row.player));
-                for (row, mut player) in rows.iter().zip(players) {
-                    ranking.add_row(row, names.intern_with_lookup(&mut player, row.player))?;
-                }
+                room.grow(lines - left, lines, |room| names.reserve(room));
+                let players: Vec<&str> = rows.iter().map(|row| row.player).collect();
+                ranking.add_rows(&rows, &names.intern_many(&players))?;
             } else {
                 rows.iter().try_for_each(|row| ranking.check_row(row))?;
             }
@@ -553,6 +564,7 @@ fn read_season(
     reader: &mut Reader<'_>,
     board: &BoardId,
     rules: &Rules,
+    known_names: &mut HashSet<Arc<str>>,
 ) -> Result<SeasonState, DecodeError> {
     let name = types::checked(reader.read_short_string()?)
         .map_err(|_| DecodeError::Damaged("a season has no valid name"))?;
@@ -570,6 +582,11 @@ fn read_season(
         (2, end) => SeasonEnd::Ended(end),
         _ => return Err(DecodeError::Damaged("a season has no such end")),
     };
+    let name = known_names.get(name).cloned().unwrap_or_else(|| {
+        let name: Arc<str> = name.into();
+        known_names.insert(Arc::clone(&name));
+        name
+    });
     Ok(SeasonState::new(board, rules, kind, name, from, until))
 }
 

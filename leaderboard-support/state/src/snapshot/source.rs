@@ -11,7 +11,7 @@ use crate::encoding::codec::{DecodeError, Reader};
 const WINDOW_BYTES: usize = 256 << 10;
 
 /// How many records are returned together.
-const TOGETHER: u64 = 128;
+const TOGETHER: u64 = 256;
 
 pub(super) struct Source<'a> {
     from: &'a mut dyn io::Read,
@@ -48,12 +48,12 @@ impl<'a> Source<'a> {
     pub(super) fn read_buffered_records<'s, T>(
         &'s mut self,
         count: u64,
-        read: impl Fn(&mut Reader<'s>) -> Result<T, DecodeError>,
+        mut read: impl FnMut(&mut Reader<'s>) -> Result<T, DecodeError>,
     ) -> Result<Vec<T>, DecodeError> {
         self.refill_buffer();
         let Self { window, read: at, is_at_end, .. } = self;
         let mut reader = Reader(&window[*at..]);
-        let mut records = Vec::new();
+        let mut records = Vec::with_capacity(count.min(TOGETHER) as usize);
         while records.is_empty()
             || (records.len() as u64) < count.min(TOGETHER)
                 && (*is_at_end || reader.0.len() >= PUT_BYTES_MAX)

@@ -5,10 +5,11 @@
 use bytes::BufMut;
 
 use super::search::{index_keys, named_players};
-use super::{NameStore, Names};
+use super::{InlineName, NameStore, Names};
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::Digest;
-use crate::ranking::ordered_index::OrderedIndex;
+use crate::ranking::is_worth_storing;
+use crate::ranking::ordered_index::{Key, OrderedIndex};
 
 /// The longest display name: 32 characters of any script.
 pub const DISPLAY_NAME_BYTES_MAX: usize = 128;
@@ -34,6 +35,11 @@ impl<'a> DisplayName<'a> {
         Ok(Self { text: reader.read_line(DISPLAY_NAME_BYTES_MAX)?, is_claim: reader.read_bool()? })
     }
 
+    /// The text after one byte: `c` for a claim, else `s`.
+    fn stored_text(self) -> String {
+        [if self.is_claim { "c" } else { "s" }, self.text].concat()
+    }
+
     fn hash(self, player: &str, take: impl FnOnce(&[u8])) {
         let put = |bytes: &mut &mut [u8]| {
             bytes.put_u8(b'N');
@@ -44,7 +50,6 @@ impl<'a> DisplayName<'a> {
 }
 
 impl NameStore {
-    /// It is stored after one byte: `c` for a claim, else `s`.
     pub(crate) fn display_name(&self, number: u32) -> Option<DisplayName<'_>> {
         let (source, text) = self.display.name_bytes(number)?.split_first()?;
         let text = str::from_utf8(text).expect("a name was text when it came");
@@ -57,9 +62,57 @@ impl NameStore {
         index: &OrderedIndex,
     ) -> impl ExactSizeIterator<Item = (&str, DisplayName<'_>)> {
         let mut players: Vec<u32> = named_players(index).collect();
-        players.sort_unstable_by_key(|player| self.name_bytes(*player));
+        players.sort_unstable();
+        // With the beginning of each id beside it, few comparisons read the ids.
+        let mut players: Vec<_> = players.into_iter().map(|it| (self.head_of(it), it)).collect();
+        players.sort_unstable_by(|(left_head, left), (right_head, right)| {
+            let by_head = u128::from_be_bytes(*left_head).cmp(&u128::from_be_bytes(*right_head));
+            by_head.then_with(|| self.name_bytes(*left).cmp(&self.name_bytes(*right)))
+        });
         let name = |player| self.display_name(player).expect("the index has only named players");
-        players.into_iter().map(move |player| (self.get(player), name(player)))
+        players.into_iter().map(move |(_, player)| (self.get(player), name(player)))
+    }
+
+    /// The first bytes of a name, padded with zeros.
+    fn head_of(&self, number: u32) -> InlineName {
+        let mut head = InlineName::default();
+        head.iter_mut().zip(self.get(number).bytes()).for_each(|(to, byte)| *to = byte);
+        head
+    }
+}
+
+/// Sets the display names of a snapshot. It gathers some, and stores them in the order of the memory.
+#[derive(Default)]
+pub(crate) struct DisplayNameLoader {
+    texts: Vec<(u32, String)>,
+    keys: Vec<Key>,
+    stored: usize,
+}
+
+impl DisplayNameLoader {
+    /// Adds the names of players who have none.
+    pub(crate) fn add(&mut self, names: &mut Names, records: &[(&str, DisplayName<'_>)]) {
+        let players: Vec<&str> = records.iter().map(|it| it.0).collect();
+        for (&(player, name), number) in records.iter().zip(names.intern_many(&players)) {
+            names.add_to_display_digest(player, name);
+            self.keys.extend(index_keys(name.text, number));
+            self.texts.push((number, name.stored_text()));
+        }
+        if is_worth_storing(self.texts.len(), self.stored) {
+            self.store(names);
+        }
+    }
+
+    /// Call this after the last [`add`](Self::add).
+    pub(crate) fn store(&mut self, names: &mut Names) {
+        self.texts.sort_unstable_by_key(|it| it.0);
+        names.texts.display.replace_ascending(&self.texts);
+        self.stored += self.texts.len();
+        self.texts.clear();
+        self.keys.sort_unstable();
+        for key in self.keys.drain(..) {
+            names.display_index.insert(key);
+        }
     }
 }
 
@@ -95,7 +148,7 @@ impl Names {
             for key in index_keys(name.text, number) {
                 self.display_index.insert(key);
             }
-            stored = [if name.is_claim { "c" } else { "s" }, name.text].concat();
+            stored = name.stored_text();
         }
         self.texts.display.replace(number, &stored);
         true
@@ -103,5 +156,45 @@ impl Names {
 
     pub(crate) fn add_to_display_digest(&mut self, player: &str, name: DisplayName<'_>) {
         name.hash(player, |bytes| self.display_digest.add(bytes));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(64)))]
+
+        #[test]
+        fn loaded_display_names_match_those_set_one_by_one(
+            named in prop::collection::btree_map(
+                prop::string::string_regex("(a{15})?[ab]{1,7}").unwrap(),
+                (prop::string::string_regex("[aB][aB ]{0,30}").unwrap(), any::<bool>()),
+                0..150,
+            ),
+        ) {
+            let records = named.iter().map(|(player, (text, is_claim))| {
+                (player.as_str(), DisplayName { text, is_claim: *is_claim })
+            });
+            let records: Vec<_> = records.collect();
+            let (mut loaded, mut plain) = (Names::default(), Names::default());
+            // So that numbers are not in the order of the ids.
+            for (player, _) in records.iter().rev().step_by(2) {
+                prop_assert_eq!(loaded.intern(player), plain.intern(player));
+            }
+            let mut loader = DisplayNameLoader::default();
+            records.chunks(3).for_each(|some| loader.add(&mut loaded, some));
+            loader.store(&mut loaded);
+            for (player, name) in &records {
+                plain.set_display_name(player, Some(*name));
+            }
+            prop_assert!(loaded.display_index.iter_from(0).eq(plain.display_index.iter_from(0)));
+            prop_assert_eq!(loaded.display_digest, plain.display_digest);
+            prop_assert_eq!(loaded.memory_bytes(), plain.memory_bytes());
+            prop_assert!(loaded.texts.display_names(&loaded.display_index).eq(records));
+        }
     }
 }

@@ -35,7 +35,7 @@ impl Builder {
             let full = std::mem::replace(&mut self.leaf, Keys::EMPTY);
             self.leaves.push(Node::Leaf(Arc::new(full)));
         }
-        self.leaf.insert(self.leaf.len(), key);
+        self.leaf.push(key);
         Ok(())
     }
 

@@ -79,6 +79,12 @@ impl Keys {
         all
     }
 
+    /// Appends a key; there must be room.
+    pub(super) fn push(&mut self, key: Key) {
+        self.set(self.len, key);
+        self.len += 1;
+    }
+
     /// Inserts a key; there must be room.
     pub(super) fn insert(&mut self, at: usize, key: Key) {
         self.scores.copy_within(at..self.len, at + 1);

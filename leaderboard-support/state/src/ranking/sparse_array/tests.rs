@@ -20,12 +20,18 @@ proptest! {
 
     #[test]
     fn sparse_array_and_clones_match_map_model(
-        runs in prop::collection::vec((arb_run(), prop::bool::weighted(0.7)), 1..8),
+        runs in prop::collection::vec((arb_run(), prop::bool::weighted(0.7), any::<bool>()), 1..8),
         count in 0..100_usize,
     ) {
         let (mut values, mut twin) = (SparseArray::default(), BTreeMap::new());
         let (mut clones, mut fresh) = (Vec::new(), 1_u64..);
-        for (run, inserts) in &runs {
+        for (run, inserts, begins_in_bulk) in &runs {
+            if *inserts && *begins_in_bulk {
+                let entries: BTreeMap<_, _> = run.iter().copied().zip(&mut fresh).collect();
+                twin.extend(entries.clone());
+                values.insert_ascending(&Vec::from_iter(entries));
+                clones.push((values.clone(), twin.clone()));
+            }
             for (&number, value) in run.iter().zip(&mut fresh) {
                 let (before, expected) = match inserts {
                     true => (values.insert(number, value), twin.insert(number, value)),

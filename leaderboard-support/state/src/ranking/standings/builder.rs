@@ -1,9 +1,13 @@
 //! Restores a ranking from its lines, or only checks them.
 
+use std::sync::Arc;
+
 use super::{RankingScope, Row, Standings};
 use crate::encoding::codec::DecodeError;
 use crate::encoding::digest::Digest;
 use crate::ranking::ordered_index::{Builder, Key, OrderedIndex};
+use crate::ranking::place::Slot;
+use crate::ranking::{arc_allocation_size, is_worth_storing};
 use crate::rules::{Ranking, Rules};
 
 /// More changes than any log can make.
@@ -19,6 +23,9 @@ pub(crate) struct StandingsBuilder {
     last: Option<Key>,
     index: Builder,
     rows: usize,
+    /// The places and the metadata of the last lines, which `standings` lacks so far.
+    places: Vec<(u32, Slot)>,
+    metadata: Vec<(u32, Option<Arc<str>>)>,
 }
 
 impl StandingsBuilder {
@@ -32,7 +39,8 @@ impl StandingsBuilder {
             return Err(DecodeError::Damaged("a board has had more changes than a log can hold"));
         }
         let standings = Standings::empty_with_change_count(scope, rules, changes);
-        Ok(Self { standings, last: None, index: Builder::default(), rows: 0 })
+        let (places, metadata) = Default::default();
+        Ok(Self { standings, last: None, index: Builder::default(), rows: 0, places, metadata })
     }
 
     /// Checks the next line, and adds it to the digest only. Ignores its rank.
@@ -56,35 +64,62 @@ impl StandingsBuilder {
         Ok(())
     }
 
-    /// Adds the next line, of the player with this number.
-    pub(crate) fn add_row(&mut self, row: &Row<'_>, player: u32) -> Result<(), DecodeError> {
-        self.check_row(row)?;
-        if self.standings.places.insert(player, row.slot()).exists() {
-            return Err(DecodeError::Damaged("a board has a player twice"));
+    /// Adds the next lines, of the players with these numbers.
+    pub(crate) fn add_rows(
+        &mut self,
+        rows: &[Row<'_>],
+        players: &[u32],
+    ) -> Result<(), DecodeError> {
+        for (row, &player) in rows.iter().zip(players) {
+            self.check_row(row)?;
+            self.places.push((player, row.slot()));
+            if let Some(metadata) = row.metadata {
+                self.standings.text_bytes += arc_allocation_size(metadata.len());
+                self.metadata.push((player, Some(metadata.into())));
+            }
+            if row.hidden_by.any() {
+                self.standings.insert_causes(player, row.hidden_by.clone());
+            } else {
+                self.index.push(row.place.index_key(self.standings.order, player)).expect(ASCEND);
+            }
         }
-        if let Some(metadata) = row.metadata {
-            self.standings.replace_metadata(player, metadata);
+        self.rows += rows.len();
+        // New players ascend, and gain nothing by waiting.
+        if is_worth_storing(self.places.len(), self.standings.places.len())
+            || self.places.is_sorted_by_key(|it| it.0)
+        {
+            self.store_gathered()?;
         }
-        if row.hidden_by.any() {
-            self.standings.insert_causes(player, row.hidden_by.clone());
-        } else {
-            self.index.push(row.place.index_key(self.standings.order, player)).expect(ASCEND);
-        }
-        self.rows += 1;
         Ok(())
+    }
+
+    fn store_gathered(&mut self) -> Result<(), DecodeError> {
+        const TWICE: DecodeError = DecodeError::Damaged("a board has a player twice");
+        self.places.sort_unstable_by_key(|it| it.0);
+        if !self.places.is_sorted_by(|left, right| left.0 < right.0) {
+            return Err(TWICE);
+        }
+        self.metadata.sort_unstable_by_key(|it| it.0);
+        self.standings.places.insert_ascending(&self.places);
+        self.standings.metadata.insert_ascending(&self.metadata);
+        self.places.clear();
+        self.metadata.clear();
+        if self.standings.places.len() == self.rows { Ok(()) } else { Err(TWICE) }
     }
 
     /// An estimate of the memory of the lines so far.
     pub(crate) fn memory_bytes(&self) -> usize {
         let ranked = self.rows - self.standings.hidden.len();
-        self.standings.memory_bytes() + ranked * OrderedIndex::KEY_BYTES
+        let gathered = size_of_val(&self.places[..]) + size_of_val(&self.metadata[..]);
+        self.standings.memory_bytes() + ranked * OrderedIndex::KEY_BYTES + gathered
     }
 
     /// The ranking with the lines that were added.
     ///
     /// # Errors
     /// If no log could have led to this ranking.
-    pub(crate) fn finish(self) -> Result<Standings, DecodeError> {
+    pub(crate) fn finish(mut self) -> Result<Standings, DecodeError> {
+        self.store_gathered()?;
         let Self { mut standings, index, rows, .. } = self;
         let index = index.finish();
         let keys = index.iter_from(0).chain(standings.hidden_keys());

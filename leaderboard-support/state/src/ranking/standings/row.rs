@@ -48,6 +48,7 @@ impl<'a> Row<'a> {
         self.hidden_by.encode_into(bytes);
     }
 
+    #[inline]
     pub(crate) fn read(reader: &mut Reader<'a>, is_sealed: bool) -> Result<Self, DecodeError> {
         let row = Self::read_score(reader, true, is_sealed)?;
         let time = Some(Timestamp(reader.varint()?)).filter(|time| time.0 > 0);
@@ -67,6 +68,7 @@ impl<'a> Row<'a> {
         codec::put_varint_bytes(bytes, self.metadata.unwrap_or_default().as_bytes());
     }
 
+    #[inline]
     pub(crate) fn read_score(
         reader: &mut Reader<'a>,
         has_metadata: bool,

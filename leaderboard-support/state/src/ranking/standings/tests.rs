@@ -167,7 +167,8 @@ proptest! {
         let mut other_names = Names::default();
         let mut again = StandingsBuilder::new(all_time_scope(), &rules, standings.change_count()).unwrap();
         for row in standings.rows_after(names.name_store(), 0) {
-            again.add_row(&row, other_names.intern(row.player)).unwrap();
+            let player = other_names.intern(row.player);
+            again.add_rows(&[row], &[player]).unwrap();
         }
         let mut again = again.finish().unwrap();
         prop_assert_eq!(again.digest(), standings.digest());
@@ -243,6 +244,38 @@ fn standings_with(
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(test_size::share(128)))]
+
+    #[test]
+    fn stored_rows_match_rows_read_one_by_one(rules in arb_rules(), rows in arb_rows()) {
+        let mut names = Names::default();
+        let standings = standings_with(&rules, &rows, &mut names);
+        let texts = names.name_store();
+        let mut expected: Vec<_> = standings.all_rows(texts).map(|it| Row { rank: 0, ..it }).collect();
+        prop_assert_eq!(&standings.stored_rows(texts).flatten().collect::<Vec<_>>(), &expected);
+        expected.sort_by_key(|row| row.place.seq);
+        prop_assert_eq!(standings.stored_rows_by_seq(texts).flatten().collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn rows_added_in_batches_restore_ranking(rules in arb_rules(), rows in arb_rows(), batch in 1..20_usize) {
+        let mut names = Names::default();
+        let standings = standings_with(&rules, &rows, &mut names);
+        let rows: Vec<_> = standings.all_rows(names.name_store()).collect();
+        let restore = |players: &[u32]| {
+            let mut again = StandingsBuilder::new(all_time_scope(), &rules, standings.seq)?;
+            let mut batches = rows.chunks(batch).zip(players.chunks(batch));
+            batches.try_for_each(|(rows, players)| again.add_rows(rows, players))?;
+            again.finish()
+        };
+        let mut players: Vec<_> = rows.iter().map(|it| names.number_of(it.player).unwrap()).collect();
+        let again = restore(&players).unwrap();
+        prop_assert_eq!(&again.all_rows(names.name_store()).collect::<Vec<_>>(), &rows);
+        prop_assert_eq!((again.digest(), again.text_bytes), (standings.digest(), standings.text_bytes));
+        if let Some(earlier) = players.len().checked_sub(1 + batch) {
+            players[earlier + batch] = players[earlier];
+            prop_assert!(restore(&players).is_err(), "a player is there twice");
+        }
+    }
 
     #[test]
     fn bulk_truncation_matches_single_removals(
