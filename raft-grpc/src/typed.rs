@@ -53,6 +53,7 @@ mod budget;
 mod cache;
 mod call;
 mod cbor;
+mod check;
 mod codec;
 mod comparison;
 mod convert;

@@ -12,6 +12,7 @@ pub mod existing_data;
 pub mod first_program;
 pub mod found_group;
 pub mod holds;
+pub mod large_state;
 pub mod leader_duties;
 pub mod lock;
 pub mod long_query;

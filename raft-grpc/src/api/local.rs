@@ -176,7 +176,9 @@ impl<S: StateMachine> LocalCluster<S> {
     pub async fn restart(&mut self, id: NodeId, machine: S) -> Result<(), StartError> {
         let member = self.members.get_mut(&id).filter(|member| member.running.is_none());
         let member = member.unwrap_or_else(|| panic!("{id} is no stopped node of this cluster"));
-        member.running = Some(start(member.config.clone(), machine).await?);
+        let (handle, task) = start(member.config.clone(), machine).await?;
+        handle.shared().requests.link.mark_as_test();
+        member.running = Some((handle, task));
         Ok(())
     }
 

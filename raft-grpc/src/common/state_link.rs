@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
@@ -42,6 +42,7 @@ pub(crate) struct StateLink {
     restored: Mutex<Option<Attach>>,
     restored_at: AtomicU64,
     changed_at: AtomicU64,
+    is_test: AtomicBool,
 }
 
 /// What a typed state machine adds to the requests of its node.
@@ -83,7 +84,17 @@ impl StateLink {
             restored: Mutex::new(None),
             restored_at: AtomicU64::new(0),
             changed_at: AtomicU64::new(0),
+            is_test: AtomicBool::new(raft_env::is_simulated()),
         })
+    }
+
+    pub(crate) fn mark_as_test(&self) {
+        self.is_test.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the node is simulated, or one of a `LocalCluster`.
+    pub(crate) fn is_test(&self) -> bool {
+        self.is_test.load(Ordering::Relaxed)
     }
 
     pub(crate) fn take_reports(&self) -> Vec<Bytes> {

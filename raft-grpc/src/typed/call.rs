@@ -10,7 +10,7 @@ use raft_state_machine::{CommandId, IdRefusal};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::codec::FormatError;
+use super::codec::{FormatError, ReadBack};
 use super::comparison::Comparison;
 use super::format::{AttemptOutcome, CALL_HEAD_BYTES, decode_outcome, encode_command, join_call};
 use super::local::NodeLocal;
@@ -252,7 +252,8 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
         if needed > A::VERSION.max(1) {
             return Err(CallError::UnreleasedVersion { needed, release: A::VERSION });
         }
-        let command = encode_command::<A>(command).map_err(CallError::Unencodable)?;
+        let read_back = ReadBack::of::<A>(self.shared().requests.link.is_test());
+        let command = encode_command::<A>(command, read_back).map_err(CallError::Unencodable)?;
         let accepts = self.shared().requests.accepts;
         accepts.check_size(CALL_HEAD_BYTES + command.len()).map_err(CallError::NotApplied)?;
         let usual = self.shared().request_timeout.saturating_mul(TIMEOUTS_PER_CALL);

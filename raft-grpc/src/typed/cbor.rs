@@ -67,6 +67,28 @@ pub(super) fn has_nan(mut input: &[u8]) -> bool {
     std::iter::from_fn(|| next_token(&mut input)).any(|token| token == CborToken::Nan)
 }
 
+/// The length of the longest token, with its head.
+pub(super) fn longest_token(mut input: &[u8]) -> usize {
+    let next_length = || {
+        let before = input.len();
+        next_token(&mut input).map(|_| before - input.len())
+    };
+    std::iter::from_fn(next_length).max().unwrap_or(0)
+}
+
+/// Takes the first item of `input`. It must have passed [`Nesting`], which bounds the recursion.
+pub(super) fn skip_item(input: &mut &[u8]) {
+    let (mut left, items_per_member) = match next_token(input) {
+        Some(CborToken::List(length)) => (length, 1),
+        Some(CborToken::Map(length)) => (length, 2),
+        Some(CborToken::Tag(_)) => (Some(1), 1),
+        _ => return,
+    };
+    while has_member(&mut left, input) {
+        (0..items_per_member).for_each(|_| skip_item(input));
+    }
+}
+
 /// Whether a list or a map has a further member. Counts `left` down, and takes the break.
 pub(super) fn has_member(left: &mut Length, input: &mut &[u8]) -> bool {
     match (left, input.first()) {
@@ -112,25 +134,33 @@ enum OpenContainer {
 }
 
 impl Nesting {
+    #[inline]
     pub(super) const fn new(depth_max: usize) -> Self {
         Self { depth_max, open: Vec::new(), is_complete: false }
     }
 
-    /// Takes all whole tokens of `input`, and returns how many bytes they have.
-    pub(super) fn advance(&mut self, input: &[u8]) -> Result<usize, StructureError> {
+    /// Takes all whole tokens of `input`, and returns how many bytes they have. `visit` gets each
+    /// token, and the number of containers that are open after it.
+    pub(super) fn advance(
+        &mut self,
+        input: &[u8],
+        mut visit: impl FnMut(CborToken<'_>, usize),
+    ) -> Result<usize, StructureError> {
         let mut rest = input;
         while let Some(token) = next_token(&mut rest) {
             self.on_token(token)?;
+            visit(token, self.open.len());
         }
         Ok(input.len() - rest.len())
     }
 
     /// Takes the last bytes, which must complete the item.
     pub(super) fn finish(mut self, input: &[u8]) -> Result<(), StructureError> {
-        let is_whole = self.advance(input)? == input.len() && self.is_complete;
+        let is_whole = self.advance(input, |_, _| {})? == input.len() && self.is_complete;
         if is_whole { Ok(()) } else { Err(StructureError::Malformed) }
     }
 
+    #[inline]
     fn on_token(&mut self, token: CborToken<'_>) -> Result<(), StructureError> {
         if self.is_complete {
             return Err(StructureError::Malformed);
@@ -171,6 +201,7 @@ impl Nesting {
     }
 
     /// Counts an item, and closes the containers that it completes.
+    #[inline]
     fn end_item(&mut self) {
         while let Some(OpenContainer::Counted(1)) = self.open.last() {
             self.open.pop();

@@ -2,14 +2,18 @@
 //! and nothing is read of which a part would be dropped.
 
 use std::fmt::{self, Debug};
-use std::io;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::cbor::{Nesting, has_nan};
+use self::writers::{Buffering, Digesting, Expected};
+use super::cbor::{Nesting, has_nan, longest_token};
 use super::debug_text;
+use super::digest::CborDigest;
 use super::parts::{Edits, find_missing};
+use super::replicated::Replicated;
+
+mod writers;
 
 /// A reason may quote the input, which may have a megabyte.
 const REASON_CHARS_MAX: usize = 500;
@@ -18,13 +22,15 @@ const AFTER_EDIT: &str = ". If you have edited the type, undo that, or see \"Upg
     typed state machines: a new field needs `serde(default)`, a new name `serde(rename)`, and other \
     edits `Replicated::RENAMED` with `serde(alias)`, `REMOVED` or `CONVERTED`";
 
-/// After so many bytes the encoder checks its depth. A level has at least one byte, so this bounds
-/// its recursion.
-const UNCHECKED_BYTES_MAX: usize = 64;
+const UNEQUAL: &str = "Look for `Some(None)`, `Some(())`, `Some` of a JSON null, untagged variants of one \
+    shape, and a skipped field that is no `Cache`";
 
-/// Every node checks a response while writes wait, and its `Debug` text takes far longer than its
-/// bytes. So a longer one is only compared with `==`.
-const RESPONSE_TEXT_BYTES_MAX: usize = 4 << 10;
+const BESIDE_NAN: &str =
+    ". A NaN equals nothing, so beside one the `Debug` text must stay the same";
+
+const INEXACT: &str = "Only tests refuse this. Look for a skipped field that a hand-written `==` \
+    ignores. If nothing is lost, as with a decimal, add `const READS_BACK_EXACTLY: bool = false;` to \
+    your `impl Replicated`";
 
 /// How often a value is read to see whether its text varies, and how many bytes that may take in all.
 const READINGS_MAX: usize = 32;
@@ -50,6 +56,10 @@ impl FormatError {
         Self::new::<T>("cannot be read", why)
     }
 
+    fn not_read_back<T>(why: impl fmt::Display) -> Self {
+        Self::unreadable::<T>(why).on_read_back()
+    }
+
     fn on_read_back(self) -> Self {
         Self { failure: "does not read back", ..self }
     }
@@ -67,6 +77,22 @@ pub(super) trait Data: Debug + PartialEq + Serialize + DeserializeOwned {}
 
 impl<T: Debug + PartialEq + Serialize + DeserializeOwned> Data for T {}
 
+/// How closely a value must read back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ReadBack {
+    /// `==` decides.
+    Equal,
+    /// Also with the same `Debug` text and the same bytes. That finds a skipped field which `==`
+    /// ignores. But Rust promises nothing about either, so a false alarm must cost only a test.
+    Exact,
+}
+
+impl ReadBack {
+    pub(super) const fn of<A: Replicated>(is_test: bool) -> Self {
+        if is_test && A::READS_BACK_EXACTLY { Self::Exact } else { Self::Equal }
+    }
+}
+
 /// The rules for one kind of value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Codec {
@@ -76,38 +102,30 @@ pub(super) struct Codec {
 }
 
 impl Codec {
-    /// Appends a value to `head`, unless it would read back as another.
-    pub(super) fn write<T: Data>(self, head: Vec<u8>, value: &T) -> Result<Vec<u8>, FormatError> {
-        let start = head.len();
-        let bytes = self.encode(head, value)?;
-        self.check_reads_back(value, &bytes[start..])?;
-        Ok(bytes)
-    }
-
-    /// [`write`](Self::write) for a response. Every node writes it, and only its one reader checks
-    /// that nothing is dropped.
-    pub(super) fn write_response<T: Data>(
+    /// Appends bytes to `head` for which [`read`](Self::read) gives `value`.
+    pub(super) fn write<T: Data>(
         self,
         head: Vec<u8>,
         value: &T,
+        read_back: ReadBack,
     ) -> Result<Vec<u8>, FormatError> {
         let start = head.len();
-        let bytes = self.encode(head, value)?;
-        let encoded = &bytes[start..];
-        let checks_text = encoded.len() <= RESPONSE_TEXT_BYTES_MAX;
-        decode_equal(value, encoded, checks_text).map_err(FormatError::on_read_back)?;
+        let mut bytes = self.encode(head, value)?;
+        let back = decode_equal(value, &bytes[start..], read_back)?;
+        let Err(change) = self.check_nothing_dropped(&back, &bytes[start..]) else {
+            return Ok(bytes);
+        };
+        if read_back == ReadBack::Exact {
+            return Err(FormatError::not_read_back::<T>(format!("{}. {INEXACT}", change.reason)));
+        }
+        // A decimal writes `-0.00`, and reads that as the equal `0.00`. A reader cannot tell this
+        // from a loss, so it gets the second form.
+        bytes.truncate(start);
+        let bytes = self.encode(bytes, &back)?;
+        drop(back);
+        let back = decode_equal(value, &bytes[start..], read_back)?;
+        self.check_nothing_dropped(&back, &bytes[start..]).map_err(FormatError::on_read_back)?;
         Ok(bytes)
-    }
-
-    /// Checks that [`read`](Self::read) gives `value` for its encoding.
-    pub(super) fn check_reads_back<T: Data>(
-        self,
-        value: &T,
-        encoded: &[u8],
-    ) -> Result<(), FormatError> {
-        let back = decode_equal(value, encoded, true);
-        let checked = back.and_then(|back| self.check_nothing_dropped(&back, encoded));
-        checked.map_err(FormatError::on_read_back)
     }
 
     /// Reads a value, unless a part of it would be dropped. New fields with defaults are fine.
@@ -143,37 +161,42 @@ impl Codec {
 
     /// Appends a value to `head`, and checks only its depth.
     pub(super) fn encode<T: Data>(self, head: Vec<u8>, value: &T) -> Result<Vec<u8>, FormatError> {
-        let nesting = Nesting::new(self.depth_max);
-        let mut writer = DepthLimit { checked: head.len(), bytes: head, nesting };
-        ciborium::into_writer(value, &mut writer).map_err(|error| match error {
-            ciborium::ser::Error::Io(why) => FormatError::unencodable::<T>(why),
-            ciborium::ser::Error::Value(why) => FormatError::unencodable::<T>(why),
-        })?;
-        let DepthLimit { bytes, checked, nesting } = writer;
-        nesting.finish(&bytes[checked..]).map_err(FormatError::unencodable::<T>)?;
-        Ok(bytes)
+        let mut writer = Buffering::new(head, self.depth_max);
+        serialize(value, &mut writer)?;
+        writer.finish().map_err(FormatError::unencodable::<T>)
+    }
+
+    /// The digest and the length of what [`encode`](Self::encode) gives, without the memory for that.
+    pub(super) fn digest<T: Data>(self, value: &T) -> Result<(CborDigest, usize), FormatError> {
+        let mut writer = Digesting::new(self.depth_max);
+        serialize(value, &mut writer)?;
+        writer.finish().map_err(FormatError::unencodable::<T>)
     }
 }
 
-/// Decodes the encoding of `value`, which must give that value.
-fn decode_equal<T: Data>(value: &T, encoded: &[u8], checks_text: bool) -> Result<T, FormatError> {
-    let back = decode(encoded)?;
-    let is_same = if *value == back {
-        // A hand-written `==` may ignore a field that `Debug` shows.
-        !checks_text || debug_text::is_same(value, &back) || is_text_unstable(&back, encoded)
+fn serialize<T: Serialize>(value: &T, to: &mut impl std::io::Write) -> Result<(), FormatError> {
+    ciborium::into_writer(value, to).map_err(|error| match error {
+        ciborium::ser::Error::Io(why) => FormatError::unencodable::<T>(why),
+        ciborium::ser::Error::Value(why) => FormatError::unencodable::<T>(why),
+    })
+}
+
+/// Decodes an encoding of `value`, which must give that value.
+fn decode_equal<T: Data>(value: &T, encoded: &[u8], read_back: ReadBack) -> Result<T, FormatError> {
+    let back = decode(encoded).map_err(FormatError::on_read_back)?;
+    let (change, advice, note) = if !is_equal(value, &back, encoded) {
+        ("value", UNEQUAL, if has_nan(encoded) { BESIDE_NAN } else { "" })
+    } else if read_back == ReadBack::Exact
+        && !debug_text::is_same(value, &back)
+        && !is_text_unstable(&back, encoded)
+    {
+        ("`Debug` text", INEXACT, "")
     } else {
-        is_equal(value, &back, encoded)
-    };
-    if is_same {
         return Ok(back);
-    }
+    };
     let field = debug_text::differing_field(value, &back);
     let part = field.map_or("it".into(), |name| format!("the field `{name}`"));
-    Err(FormatError::unreadable::<T>(format_args!(
-        "{part} gets another value. Look for `Some(None)`, `Some(())`, `Some` of a JSON null, \
-         untagged variants of one shape, a skipped field that is no `Cache`, and a `Debug` that shows \
-         what is not stored"
-    )))
+    Err(FormatError::not_read_back::<T>(format!("{part} gets another {change}. {advice}{note}")))
 }
 
 /// Whether the text differs even between readings, as an address or a sample of a `HashSet` does.
@@ -187,55 +210,12 @@ fn is_text_unstable<T: Data>(back: &T, encoded: &[u8]) -> bool {
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, FormatError> {
     // ciborium refuses a key that is longer than its buffer.
     let mut short = [0; 128];
-    let scratch =
-        if bytes.len() <= short.len() { &mut short[..] } else { &mut vec![0; bytes.len()] };
+    let longest = if bytes.len() <= short.len() { bytes.len() } else { longest_token(bytes) };
+    let scratch = if longest <= short.len() { &mut short[..] } else { &mut vec![0; longest] };
     ciborium::de::from_reader_with_buffer(bytes, scratch).map_err(|error| match error {
         ciborium::de::Error::Semantic(_, why) => FormatError::unreadable::<T>(why),
         _ => FormatError::unreadable::<T>("the bytes have another shape"),
     })
-}
-
-/// A writer that takes only these bytes.
-struct Expected<'a>(&'a [u8]);
-
-impl io::Write for Expected<'_> {
-    #[inline]
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0 = self.0.strip_prefix(bytes).ok_or(io::ErrorKind::InvalidData)?;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// A writer that stops the serializer before too deep a value overflows the stack.
-struct DepthLimit {
-    bytes: Vec<u8>,
-    /// How many of them `nesting` has taken.
-    checked: usize,
-    nesting: Nesting,
-}
-
-impl io::Write for DepthLimit {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.write_all(bytes).map(|()| bytes.len())
-    }
-
-    #[inline]
-    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.bytes.extend_from_slice(bytes);
-        let unchecked = &self.bytes[self.checked..];
-        if unchecked.len() > UNCHECKED_BYTES_MAX {
-            self.checked += self.nesting.advance(unchecked).map_err(io::Error::other)?;
-        }
-        Ok(())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }
 
 /// `==`, but a NaN equals itself. `encoded` is the encoding of `value`.

@@ -26,6 +26,7 @@ pub struct Comparison {
     /// The members with another state.
     pub different: BTreeSet<NodeId>,
     /// Why this node's state does not read back. While that lasts, it has no new snapshot or backup.
+    /// A comparison finds that out, or for a large state the next snapshot.
     pub unencodable: Option<FormatError>,
     /// Set if the replay of the log has given another state at this index than the node had before
     /// its start. It then takes no snapshot, and each start sets this again, until the previous release

@@ -2,6 +2,7 @@
 
 use raft_state_machine::RestoreError;
 
+use super::codec::ReadBack;
 use super::format::Contents;
 use super::machine::capture;
 use super::replicated::Replicated;
@@ -27,6 +28,6 @@ pub fn convert_backup<A: Replicated>(
     let mut snapshot = Vec::new();
     old.state.write(&mut snapshot)?;
     let responses = Responses::refusing_until(old.position.index);
-    let state = capture(Contents { responses, ..Contents::new(convert(&snapshot)?) });
-    Ok(Backup { state, ..old })
+    let contents = Contents { responses, ..Contents::new(convert(&snapshot)?) };
+    Ok(Backup { state: capture(contents, ReadBack::Equal, drop), ..old })
 }

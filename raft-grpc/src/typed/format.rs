@@ -7,7 +7,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use raft_core::{LogIndex, NodeId};
 use raft_state_machine::{CommandId, IdRefusal, RESPONSE_BYTES_MAX};
 
-use super::codec::{Codec, FormatError};
+use super::codec::{Codec, FormatError, ReadBack};
 use super::digest::CborDigest;
 use super::notice::Notice;
 use super::parts::Edits;
@@ -132,11 +132,15 @@ pub fn encode_call<A: Replicated>(
     id: CommandId,
     command: &A::Command,
 ) -> Result<Bytes, FormatError> {
-    Ok(join_call(id, &encode_command::<A>(command)?))
+    let read_back = ReadBack::of::<A>(raft_env::is_simulated());
+    Ok(join_call(id, &encode_command::<A>(command, read_back)?))
 }
 
-pub(super) fn encode_command<A: Replicated>(command: &A::Command) -> Result<Vec<u8>, FormatError> {
-    command_codec::<A>().write(Vec::with_capacity(SHORT_BYTES), command)
+pub(super) fn encode_command<A: Replicated>(
+    command: &A::Command,
+    read_back: ReadBack,
+) -> Result<Vec<u8>, FormatError> {
+    command_codec::<A>().write(Vec::with_capacity(SHORT_BYTES), command, read_back)
 }
 
 /// A call with this id and this CBOR.
@@ -217,10 +221,15 @@ pub(super) enum AttemptOutcome<R> {
     Refused(IdRefusal),
 }
 
-pub(super) fn encode_response<A: Replicated>(response: &A::Response) -> Vec<u8> {
+/// Releases may disagree on whether a response reads back. That is safe, because it is in no digest,
+/// and decides nothing about later commands.
+pub(super) fn encode_response<A: Replicated>(
+    response: &A::Response,
+    read_back: ReadBack,
+) -> Vec<u8> {
     let mut head = Vec::with_capacity(SHORT_BYTES);
     head.push(VALUE);
-    match state_codec::<A>().write_response(head, response) {
+    match state_codec::<A>().write(head, response, read_back) {
         Ok(bytes) if bytes.len() <= RESPONSE_BYTES_MAX => bytes,
         Ok(bytes) => encode_loss(&format!(
             "it has {} bytes, and the limit is {RESPONSE_BYTES_MAX}",
@@ -258,7 +267,6 @@ pub(super) fn decode_outcome<A: Replicated>(bytes: &[u8]) -> AttemptOutcome<A::R
 }
 
 /// All that is replicated.
-#[derive(Clone)]
 pub(super) struct Contents<A> {
     pub(super) state: A,
     pub(super) responses: Responses,
@@ -273,13 +281,14 @@ impl<A> Contents<A> {
 
 pub(super) fn encode_snapshot<A: Replicated>(
     contents: &Contents<A>,
+    read_back: ReadBack,
 ) -> Result<Vec<u8>, FormatError> {
     let mut head = match contents.version {
         1 => vec![FORMAT_1, SNAPSHOT],
         version => [&[FORMAT_2, SNAPSHOT][..], &version.to_be_bytes()].concat(),
     };
     contents.responses.write_to(&mut head);
-    state_codec::<A>().write(head, &contents.state)
+    state_codec::<A>().write(head, &contents.state, read_back)
 }
 
 pub(super) fn decode_snapshot<A: Replicated>(bytes: &[u8]) -> Result<Contents<A>, FormatError> {

@@ -10,6 +10,7 @@ use raft_core::{LogIndex, LogPosition, Term, Timestamp};
 use raft_state_machine::{AppliedEntry, CommandId, StateMachine};
 use serde::{Deserialize, Serialize};
 
+use super::codec::ReadBack;
 use super::format::{
     Contents, decode_outcome, encode_snapshot, join_call, split_snapshot, state_codec,
 };
@@ -79,7 +80,8 @@ pub fn bytes(input: &[u8]) {
     check_command(&join_call(CommandId::new(LogIndex(0), 1), input));
     decode_outcome::<AnyShape>(input);
     check_snapshot(input);
-    let empty = encode_snapshot(&Contents::new(AnyShape::Unit)).expect("a unit reads back");
+    let empty = encode_snapshot(&Contents::new(AnyShape::Unit), ReadBack::Equal)
+        .expect("a unit reads back");
     let unit = split_snapshot(&empty).expect("it is a snapshot").state;
     check_snapshot(&[&empty[..empty.len() - unit.len()], input].concat());
 }

@@ -9,9 +9,10 @@ use bytes::Bytes;
 use raft_core::{LogIndex, NodeId, Timestamp};
 use raft_state_machine::{AppliedEntry, Capture, CommandId, NodeRef, RestoreError, StateMachine};
 
-use super::codec::FormatError;
+use super::codec::{FormatError, ReadBack};
 use super::format::{self, Contents, LoggedCommand};
 use super::local::Local;
+use super::mailbox::StateCopy;
 use super::notice::{Announcements, Notice};
 use super::replicated::{Context, Replicated};
 use super::{deadlines, events, tasks};
@@ -57,7 +58,9 @@ impl<A: Replicated> Typed<A> {
         let context = Context { version, ..Context::new(entry.position, entry.timestamp) };
         match format::decode_logged::<A>(&entry.command)? {
             LoggedCommand::Call(id, command) => {
-                return Ok(self.change(context, |it| apply_call(it, id, command, context)).into());
+                let read_back = self.read_back();
+                let apply = |it: &mut Contents<A>| apply_call(it, id, command, context, read_back);
+                return Ok(self.change(context, apply).into());
             }
             LoggedCommand::Mark => self.on_mark(index),
             LoggedCommand::Report(report) => self.local.mailbox.on_report(report),
@@ -94,6 +97,10 @@ impl<A: Replicated> Typed<A> {
 
     fn is_due(&self, context: Context) -> bool {
         self.deadline.is_some_and(|deadline| deadline <= context.timestamp)
+    }
+
+    fn read_back(&self) -> ReadBack {
+        ReadBack::of::<A>(self.local.replay.get().is_some_and(|it| it.link.is_test()))
     }
 
     fn on_mark(&self, index: LogIndex) {
@@ -134,8 +141,9 @@ fn apply_call<A: Replicated>(
     id: CommandId,
     command: A::Command,
     context: Context,
+    read_back: ReadBack,
 ) -> Vec<u8> {
-    let act = || format::encode_response::<A>(&state.apply(command, context));
+    let act = || format::encode_response::<A>(&state.apply(command, context), read_back);
     match responses.apply(id, context.position.index, act) {
         Ok(Some(response)) => response,
         Ok(None) => format::encode_loss("newer responses have displaced it"),
@@ -165,7 +173,11 @@ impl<A: Replicated> StateMachine for Typed<A> {
     }
 
     fn snapshot(&self) -> Capture {
-        capture(self.contents.clone())
+        let mailbox = Arc::clone(&self.local.mailbox);
+        let StateCopy { number, state, .. } = mailbox.copy(&self.contents.state);
+        let (responses, version) = (self.contents.responses.clone(), self.contents.version);
+        let on_checked = move |failure| mailbox.on_read_back(number, failure);
+        capture(Contents { state, responses, version }, self.read_back(), on_checked)
     }
 
     fn restore(&self, snapshot: &mut dyn Read) -> Result<Self, RestoreError> {
@@ -184,10 +196,16 @@ impl<A: Replicated> StateMachine for Typed<A> {
 }
 
 /// A capture that writes nothing unless it reads back. After its error, the node keeps its log.
-pub(super) fn capture<A: Replicated>(contents: Contents<A>) -> Capture {
+pub(super) fn capture<A: Replicated>(
+    contents: Contents<A>,
+    read_back: ReadBack,
+    on_checked: impl FnOnce(Option<FormatError>) + Send + 'static,
+) -> Capture {
     Capture::new(move |to| {
-        let bytes = format::encode_snapshot(&contents).map_err(io::Error::other)?;
+        let encoded = format::encode_snapshot(&contents, read_back);
         drop(contents);
+        on_checked(encoded.as_ref().err().cloned());
+        let bytes = encoded.map_err(io::Error::other)?;
         // In pieces, because the node can pause or cancel a snapshot only between two writes.
         bytes.chunks(64 << 10).try_for_each(|piece| to.write_all(piece))
     })

@@ -10,18 +10,29 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::budget::processor_time;
+use super::codec::FormatError;
 use super::digest::CborDigest;
 use super::format::DigestReport;
 
 /// Far more than a group has members.
 const REPORTS_MAX: usize = 1024;
 
-/// A copy of the state at a mark.
-pub(super) struct Marked<A> {
-    pub(super) index: LogIndex,
+/// A copy that takes so much processor time stalls writes. A busy machine adds nothing to that time.
+const STALL: Duration = Duration::from_millis(100);
+
+/// A copy of the state, for a comparison or a snapshot.
+pub(super) struct StateCopy<A> {
+    /// A later copy has a greater number.
+    pub(super) number: u64,
     pub(super) state: A,
     /// The processor time that the copy has taken.
     pub(super) cost: Duration,
+}
+
+/// A copy of the state at a mark.
+pub(super) struct Marked<A> {
+    pub(super) index: LogIndex,
+    pub(super) copy: StateCopy<A>,
 }
 
 /// The news since the task has last looked.
@@ -33,6 +44,8 @@ pub(super) struct Mail<A> {
     pub(super) pause: Duration,
     /// Whether a round is needed: the state may have changed since that copy, or a mark was left out.
     pub(super) is_changed: bool,
+    /// The cost of a copy that has stalled writes.
+    pub(super) stall: Option<Duration>,
 }
 
 #[derive(Default)]
@@ -47,6 +60,13 @@ struct MailboxSlots<A> {
     digests: BTreeMap<NodeId, CborDigest>,
     pause: Duration,
     is_changed: bool,
+    stall: Option<Duration>,
+    /// The number of the newest copy.
+    copies: u64,
+    /// The number of the newest copy that was read back.
+    read_back: u64,
+    /// Why that has failed.
+    unencodable: Option<FormatError>,
     last_mark: Option<LogIndex>,
     /// Whether the node has caught up since its start. Never without a node, as in a rescue.
     is_open: bool,
@@ -71,14 +91,42 @@ impl<A: Clone> Mailbox<A> {
             drop(slots);
             return self.on_change();
         }
-        // The task runs on the runtime, and must not wait for the copy.
         drop(slots);
-        let (state, cost) = processor_time(|| state.clone());
+        let copy = self.copy(state);
         let mut slots = lock(&self.slots);
-        slots.marked = Some(Marked { index, state, cost });
+        slots.marked = Some(Marked { index, copy });
         (slots.last_mark, slots.is_changed) = (Some(index), false);
         slots.digests.clear();
         self.arrived.notify_one();
+    }
+
+    pub(super) fn copy(&self, state: &A) -> StateCopy<A> {
+        // The task runs on the runtime, and must not wait for the copy.
+        let (state, cost) = processor_time(|| state.clone());
+        let mut slots = lock(&self.slots);
+        slots.copies += 1;
+        if cost >= STALL {
+            slots.stall = Some(cost);
+            self.arrived.notify_one();
+        }
+        StateCopy { number: slots.copies, state, cost }
+    }
+
+    /// A snapshot and a comparison may end in any order, so the newer copy counts.
+    pub(super) fn on_read_back(&self, copy: u64, failure: Option<FormatError>) {
+        let mut slots = lock(&self.slots);
+        if copy < slots.read_back {
+            return;
+        }
+        if slots.unencodable != failure {
+            self.arrived.notify_one();
+        }
+        (slots.read_back, slots.unencodable) = (copy, failure);
+    }
+
+    /// Why the state does not read back, as far as is known.
+    pub(super) fn unencodable(&self) -> Option<FormatError> {
+        lock(&self.slots).unencodable.clone()
     }
 
     pub(super) fn on_report(&self, report: DigestReport) {
@@ -111,6 +159,7 @@ impl<A: Clone> Mailbox<A> {
             digests: std::mem::take(&mut slots.digests),
             pause: std::mem::take(&mut slots.pause),
             is_changed: slots.is_changed,
+            stall: slots.stall.take(),
         }
     }
 
@@ -129,6 +178,17 @@ mod tests {
         mailbox.on_mark(LogIndex(index), &());
         let mail = mailbox.take();
         (mail.marked.map(|it| it.index.0), mail.is_changed)
+    }
+
+    #[test]
+    fn read_back_of_older_copy_changes_no_alarm() {
+        let (mailbox, failure) = (Mailbox::default(), FormatError::unencodable::<()>("too deep"));
+        let [first, second, third] = [(); 3].map(|()| mailbox.copy(&()).number);
+        mailbox.on_read_back(second, Some(failure.clone()));
+        mailbox.on_read_back(first, None);
+        assert_eq!(mailbox.unencodable(), Some(failure));
+        mailbox.on_read_back(third, None);
+        assert_eq!((mailbox.unencodable(), mailbox.take().stall), (None, None));
     }
 
     #[test]

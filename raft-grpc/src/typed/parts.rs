@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::cbor::{CborToken, has_member, next_token};
+use super::cbor::{CborToken, has_member, next_token, skip_item};
 use super::digest::{CborDigest, hash_token, mix};
 
 /// How much of a path an error shows.
@@ -91,7 +91,7 @@ impl<F: FnMut(u64) -> bool> Walk<'_, F> {
             // Only the old form is excused. A struct that is still a struct must keep its fields.
             let is_old_form = self.is_at_any(self.edits.converted);
             self.input = whole;
-            CborDigest::take(&mut self.input);
+            skip_item(&mut self.input);
             self.last = (!is_old_form).then_some(token);
             return is_old_form;
         }
@@ -121,7 +121,7 @@ impl<F: FnMut(u64) -> bool> Walk<'_, F> {
         self.names.push(name);
         let path = mix(path, self.hash_renamed(key));
         let goes_on = if self.is_at_any(self.edits.removed) {
-            CborDigest::take(&mut self.input);
+            skip_item(&mut self.input);
             true
         } else if self.is_at_any(self.edits.converted) {
             // The field itself must still be there.

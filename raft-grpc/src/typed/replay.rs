@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use raft_core::LogIndex;
 
+use super::check::check;
+use super::codec::ReadBack;
 use super::digest::CborDigest;
 use super::format::{DigestReport, state_codec};
 use super::notice::Notice;
@@ -77,9 +79,11 @@ impl ReplayCheck {
 
     /// The order of lists does not count, because that of a `HashSet` changes with each start.
     fn is_expected<A: Replicated>(&self, state: &A) -> bool {
-        let encoded = catch_panic("a comparison", || state_codec::<A>().encode(Vec::new(), state));
-        let Ok(Ok(encoded)) = encoded else { return false };
-        let own = CborDigest::of(&encoded);
-        self.expected.iter().any(|it| it.digest.unordered == own.unordered)
+        let is_reported =
+            |own: CborDigest| self.expected.iter().any(|it| it.digest.unordered == own.unordered);
+        // Only a state that reads back in another form needs more than its digest in memory.
+        let in_memory = catch_panic("a comparison", || state_codec::<A>().digest(state));
+        matches!(in_memory, Ok(Ok((own, _))) if is_reported(own))
+            || check(state, ReadBack::Equal, true).digests.is_some_and(|it| is_reported(it.stored))
     }
 }

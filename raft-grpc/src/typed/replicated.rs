@@ -10,8 +10,8 @@ use serde::de::DeserializeOwned;
 /// A state in memory, and the commands that change it. [`Typed`](super::Typed) replicates it.
 ///
 /// Derive all the required traits. A new cluster begins with [`Default`]. Writes wait while
-/// [`Clone`] copies the state for a snapshot or a comparison. [`PartialEq`] and [`Debug`] tell
-/// whether a value reads back as it was written.
+/// [`Clone`] copies the state for a snapshot or a comparison. [`PartialEq`] tells whether a
+/// value reads back as it was written.
 pub trait Replicated:
     Clone + Debug + Default + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static
 {
@@ -41,6 +41,14 @@ pub trait Replicated:
     /// in place of a number. Their `Deserialize` must read both forms, and nothing checks that it
     /// keeps all of the old one. The paths are as in [`REMOVED`](Self::REMOVED).
     const CONVERTED: &'static [&'static str] = &[];
+
+    /// Whether each value reads back in the very form that it had. Set it to `false` for a type that
+    /// only reads back equal, such as a decimal whose `-0.00` becomes `0.00`.
+    ///
+    /// In production `==` decides either way. While this is `true`, tests also compare the [`Debug`]
+    /// texts, which shows a skipped field that a hand-written `==` ignores. With `false`, the
+    /// comparisons of a [large state](crate::guide::typed#a-large-state) read it back, and so cost more.
+    const READS_BACK_EXACTLY: bool = true;
 
     /// Carries out a command. Every node calls this with the same commands in the same order, and
     /// again after a restart, so:

@@ -17,16 +17,16 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::alarms::Alarms;
 use super::budget;
-use super::codec::FormatError;
+use super::check::{Checked, StateDigests, check};
+use super::codec::ReadBack;
 use super::comparison::Comparison;
 use super::digest::CborDigest;
-use super::format::{DigestReport, MARK_COMMAND, encode_notice, state_codec};
-use super::mailbox::{Mail, Mailbox, Marked};
+use super::format::{DigestReport, MARK_COMMAND, encode_notice};
+use super::mailbox::{Mail, Mailbox, Marked, StateCopy};
 use super::notice::Notice;
 use super::replicated::Replicated;
 use crate::api::handle::{HandleShared, deadline_in};
 use crate::common::state_link::Replay;
-use crate::error::catch_panic;
 use crate::status::NodeStatus;
 
 /// From a change until the mark. A follower waits this long again for the leader's mark, and then
@@ -55,7 +55,7 @@ pub(super) async fn run<A: Replicated>(
         mailbox,
         alarms,
         comparison: Comparison::default(),
-        digest: None,
+        digests: None,
         changed_at: None,
         jitter: Duration::ZERO,
         paused_until: Instant::now(),
@@ -69,8 +69,8 @@ struct Rounds<A> {
     mailbox: Arc<Mailbox<A>>,
     alarms: Alarms,
     comparison: Comparison,
-    /// This node's digest at its last mark.
-    digest: Option<CborDigest>,
+    /// This node's digests at its last mark.
+    digests: Option<StateDigests>,
     /// Since when a change waits for a mark.
     changed_at: Option<Instant>,
     jitter: Duration,
@@ -82,7 +82,10 @@ impl<A: Replicated> Rounds<A> {
     async fn run(mut self) {
         self.open_after_catching_up().await;
         loop {
-            let Mail { marked, digests, pause, is_changed } = self.mailbox.take();
+            let Mail { marked, digests, pause, is_changed, stall } = self.mailbox.take();
+            if let Some(cost) = stall {
+                self.alarms.on_stall(cost);
+            }
             self.paused_until = self.paused_until.max(Instant::now() + pause.min(PAUSE_MAX));
             if marked.is_some() {
                 self.changed_at = None;
@@ -121,21 +124,31 @@ impl<A: Replicated> Rounds<A> {
     }
 
     async fn check_and_report(&mut self, marked: Marked<A>) {
-        let (mark, copy_cost) = (marked.index, marked.cost);
+        let Marked { index: mark, copy: StateCopy { number, state, cost: copy_cost } } = marked;
+        let read_back = ReadBack::of::<A>(self.node.requests.link.is_test());
+        // Otherwise the alarm of a large state would last until its next snapshot.
+        let doubt = self.mailbox.unencodable().is_some();
+        let work = move || {
+            let checked = check(&state, read_back, doubt);
+            drop(state); // That is part of the cost.
+            checked
+        };
         let (done, outcome) = oneshot::channel();
-        self.pool.spawn(move || drop(done.send(budget::processor_time(|| check(marked.state)))));
+        self.pool.spawn(move || drop(done.send(budget::processor_time(work))));
         // Only the pool of a node that ends drops its work.
-        let Ok((Checked { digest, unencodable }, cost)) = outcome.await else { return };
+        let Ok((Checked { digests, read_back }, cost)) = outcome.await else { return };
         let cost = cost + copy_cost;
         let pause = budget::charge(cost);
         self.paused_until = self.paused_until.max(Instant::now() + pause);
         self.mailbox.reopen_at(Instant::now() + budget::refusal_after(cost));
         self.alarms.record_check(cost);
-        (self.digest, self.comparison.index) = (digest, Some(mark));
-        self.comparison.unencodable = unencodable;
+        (self.digests, self.comparison.index) = (digests, Some(mark));
+        if let Some(outcome) = read_back {
+            self.mailbox.on_read_back(number, outcome.err());
+        }
         self.publish();
 
-        let Some(digest) = digest else { return };
+        let Some(StateDigests { stored: digest, .. }) = digests else { return };
         let report = DigestReport { mark, node: self.node.requests.id, digest, pause };
         if !self.report(report).await {
             // The others may not have heard of this state, so it needs another round.
@@ -151,9 +164,9 @@ impl<A: Replicated> Rounds<A> {
     }
 
     fn compare(&mut self, digests: impl IntoIterator<Item = (NodeId, CborDigest)>) {
-        if let Some(own) = self.digest {
+        if let Some(own) = self.digests {
             for (member, other) in digests {
-                self.comparison.record(member, own, other);
+                self.comparison.record(member, own.counterpart(other), other);
             }
         }
         let members = self.node.status.borrow().raft.membership.clone();
@@ -163,6 +176,7 @@ impl<A: Replicated> Rounds<A> {
 
     fn publish(&mut self) {
         self.comparison.replay_differs = self.node.requests.link.replay_differs();
+        self.comparison.unencodable = self.mailbox.unencodable();
         self.alarms.publish(&self.comparison);
     }
 
@@ -209,23 +223,4 @@ impl<A: Replicated> Rounds<A> {
         let deadline = deadline_in(self.node.request_timeout);
         self.node.requests.propose(command, deadline).await.is_ok()
     }
-}
-
-struct Checked {
-    /// `None` if the state cannot even be encoded.
-    digest: Option<CborDigest>,
-    unencodable: Option<FormatError>,
-}
-
-/// Takes the digest, and checks what a snapshot would. A panic in the user's code stops nothing.
-fn check<A: Replicated>(state: A) -> Checked {
-    let mut digest = None;
-    let outcome = catch_panic("a comparison", || {
-        let (codec, state) = (state_codec::<A>(), state);
-        let encoded = codec.encode(Vec::new(), &state)?;
-        digest = Some(CborDigest::of(&encoded));
-        codec.check_reads_back(&state, &encoded)
-    });
-    let outcome = outcome.unwrap_or_else(|panic| Err(FormatError::unencodable::<A>(panic)));
-    Checked { digest, unencodable: outcome.err() }
 }

@@ -2,14 +2,38 @@
 //! difference, or returns `None`.
 
 use bytes::Bytes;
+use raft_core::NodeId;
+use raft_state_machine::{CommandId, NodeRef, StateMachine as _};
 
-use super::codec::{Codec, Data, FormatError, is_equal};
+use super::codec::{Codec, Data, FormatError, ReadBack, is_equal};
 use super::digest::CborDigest;
 use super::format::{self, AttemptOutcome, command_codec, state_codec};
+use super::machine::Typed;
 use super::parts::{Edits, find_missing};
 use super::replicated::Replicated;
+use crate::common::state_link::StateLink;
 
 const UNTYPED: &str = "the recording is not of a typed state machine";
+
+/// A new state machine that checks its responses and snapshots as in a test cluster.
+pub fn machine<A: Replicated>() -> Typed<A> {
+    let link = StateLink::new(NodeId::new(1).expect("it is not zero"), []);
+    link.mark_as_test();
+    let machine = Typed::<A>::default();
+    machine.on_node_start(&NodeRef::new(&link));
+    machine
+}
+
+/// The bytes of a call, checked as in a test cluster.
+///
+/// # Errors
+/// If the command does not read back.
+pub fn encode_call<A: Replicated>(
+    id: CommandId,
+    command: &A::Command,
+) -> Result<Bytes, FormatError> {
+    Ok(format::join_call(id, &format::encode_command::<A>(command, ReadBack::of::<A>(true))?))
+}
 
 /// The command that raises a new cluster to the version of this release, if that needs one.
 pub fn raise_command<A: Replicated>() -> Option<Bytes> {
@@ -18,7 +42,11 @@ pub fn raise_command<A: Replicated>() -> Option<Bytes> {
 
 /// Compares two states of this release.
 pub fn state_difference<A: Replicated>(first: &A, second: &A) -> Option<String> {
-    let encode = |state| state_codec::<A>().encode(Vec::new(), state);
+    let codec = state_codec::<A>();
+    // As a snapshot has it, because one of the two may come from a snapshot.
+    let encode = |state: &A| {
+        codec.write(Vec::new(), state, ReadBack::Equal).or_else(|_| codec.encode(Vec::new(), state))
+    };
     let (left, right) = match (encode(first), encode(second)) {
         (Ok(left), Ok(right)) => (left, right),
         (Err(why), _) | (_, Err(why)) => return Some(why.to_string()),

@@ -1,6 +1,6 @@
 //! The upgrade test of a typed state machine, which can also look into what it stores.
 
-use raft_grpc::typed::{Replicated, Typed, decode_call, encode_call, testing};
+use raft_grpc::typed::{Replicated, Typed, decode_call, testing};
 use raft_grpc::{CommandId, LogIndex, StateMachine as _};
 
 use super::{Comparer, Recording, UpgradeError, failed, meaning};
@@ -19,7 +19,8 @@ impl Recording {
         let raises = entries.len();
         for command in commands {
             let before = entries.len();
-            let call = encode_call::<A>(CommandId::new(LogIndex(before as u64), 0), &command);
+            let id = CommandId::new(LogIndex(before as u64), 0);
+            let call = testing::encode_call::<A>(id, &command);
             entries.push(call.map_err(|why| UpgradeError::Command {
                 command: before + 1,
                 reason: why.to_string(),
@@ -28,7 +29,7 @@ impl Recording {
         if entries.len() == raises {
             return Err(UpgradeError::Empty);
         }
-        let mut recording = Self::record(Typed::<A>::default(), entries)?;
+        let mut recording = Self::record(testing::machine::<A>(), entries)?;
         for place in raises..recording.steps.len() {
             if let Some(reason) = testing::response_loss::<A>(&recording.steps[place].response) {
                 return Err(UpgradeError::ResponseLost { command: place + 1, reason });
@@ -48,7 +49,7 @@ impl Recording {
         let states =
             |first: &Typed<A>, second: &Typed<A>| testing::state_difference::<A>(first, second);
         let compare = Comparer { states: &states, responses: testing::response_difference::<A> };
-        let outcome = self.replay_with(Typed::<A>::default, &compare);
+        let outcome = self.replay_with(testing::machine::<A>, &compare);
         if matches!(outcome, Ok(()) | Err(UpgradeError::Response { .. })) {
             self.check_meaning::<A>()?;
         }

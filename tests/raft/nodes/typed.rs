@@ -12,6 +12,8 @@ mod events;
 mod faults;
 mod format;
 mod idle;
+mod inexact;
+mod large;
 mod leases;
 mod panics;
 mod random_upgrades;

@@ -10,6 +10,7 @@ mod faults;
 mod groups;
 mod guide;
 mod holds;
+mod large_state;
 mod leases;
 mod operations;
 mod registry;

@@ -6,7 +6,8 @@ use serde_json::json;
 
 use super::*;
 use crate::typed::Cache;
-use crate::typed::digest::CborDigest;
+use crate::typed::cbor::{CborToken, has_member, next_token, skip_item};
+use crate::typed::digest::{hash_token, mix};
 use crate::typed::fuzz::{AnyShape, Tagged, Untagged};
 
 const NO_EDITS: Edits = Edits { renamed: &[], removed: &[], converted: &[] };
@@ -17,7 +18,11 @@ macro_rules! data {
 }
 
 fn write<T: Data>(value: &T) -> Result<Vec<u8>, FormatError> {
-    CODEC.write(Vec::new(), value)
+    CODEC.write(Vec::new(), value, ReadBack::Equal)
+}
+
+fn write_exactly<T: Data>(value: &T) -> Result<Vec<u8>, String> {
+    CODEC.write(Vec::new(), value, ReadBack::Exact).map_err(|error| error.to_string())
 }
 
 /// Reads with one type what another has written.
@@ -71,6 +76,29 @@ fn is_plain(value: &AnyShape) -> bool {
     }
 }
 
+/// The definition of the digest, which every release shares.
+fn take_digest(input: &mut &[u8]) -> CborDigest {
+    let token = next_token(input).unwrap();
+    let (mut unordered, mut ordered) = (hash_token(token), hash_token(token));
+    let mut left = match token {
+        CborToken::List(length) | CborToken::Map(length) => length,
+        CborToken::Tag(_) => Some(1),
+        _ => Some(0),
+    };
+    let mut place = 0;
+    while has_member(&mut left, input) {
+        let key = match token {
+            CborToken::Map(_) => take_digest(input),
+            _ => CborDigest { unordered: 0, ordered: place },
+        };
+        let value = take_digest(input);
+        unordered = unordered.wrapping_add(mix(key.unordered, value.unordered));
+        ordered = ordered.wrapping_add(mix(key.ordered, value.ordered));
+        place += 1;
+    }
+    CborDigest { unordered, ordered }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(test_size::quick_or_full(500, 10_000)))]
 
@@ -84,6 +112,17 @@ proptest! {
             }
             Err(error) => prop_assert!(!is_plain(&value), "{}", error),
         }
+    }
+
+    #[test]
+    fn random_value_has_one_digest_with_and_without_buffer(value in any_value()) {
+        let bytes = CODEC.encode(Vec::new(), &value).unwrap();
+        let expected = take_digest(&mut &bytes[..]);
+        prop_assert_eq!(CborDigest::of(&bytes), expected);
+        prop_assert_eq!(CODEC.digest(&value).unwrap(), (expected, bytes.len()));
+        let mut rest = &[&bytes[..], &[7]].concat()[..];
+        skip_item(&mut rest);
+        prop_assert_eq!(rest, [7]);
     }
 
     #[test]
@@ -131,6 +170,15 @@ fn json_with_long_key_reads_back() {
 }
 
 #[test]
+fn key_of_each_length_fits_buffer_of_decoder() {
+    data! { struct Holds { #[serde(flatten)] rest: BTreeMap<String, Vec<u8>> } }
+    for length in 100..300 {
+        write(&Holds { rest: [("x".repeat(length), vec![1; 200])].into() }).unwrap();
+    }
+    assert_eq!(longest_token(&write(&(vec![1; 500], "four", 7)).unwrap()), 5);
+}
+
+#[test]
 fn depth_limit_is_exact_in_both_directions() {
     let nested = |depth| (0..depth).fold(json!(1), |inner, _| json!([inner]));
     CODEC.read::<serde_json::Value>(&write(&nested(64)).unwrap()).unwrap();
@@ -146,6 +194,7 @@ fn very_deep_value_is_refused_before_stack_overflows() {
     data! { enum Chain { End, Link(Box<Chain>) } }
     let mut chain = (0..100_000).fold(Chain::End, |inner, _| Chain::Link(Box::new(inner)));
     write(&chain).unwrap_err();
+    CODEC.digest(&chain).unwrap_err();
     while let Chain::Link(inner) = chain {
         chain = *inner;
     }
@@ -316,13 +365,13 @@ impl<const SHOWN: usize> Debug for Tags<SHOWN> {
 fn text_in_order_of_hash_set_is_never_refused() {
     let tags = || HashSet::from(["red", "green"].map(String::from));
     for _ in 0..100 {
-        write(&Tags::<2>(tags())).unwrap();
-        write(&Tags::<1>(tags())).unwrap();
+        write_exactly(&Tags::<2>(tags())).unwrap();
+        write_exactly(&Tags::<1>(tags())).unwrap();
     }
 }
 
 #[test]
-fn field_that_eq_ignores_is_found_in_long_value_unless_that_is_response() {
+fn field_that_eq_ignores_is_refused_only_in_tests() {
     #[derive(Debug, Serialize, Deserialize)]
     struct Page(String, #[serde(skip)] u8);
 
@@ -332,7 +381,41 @@ fn field_that_eq_ignores_is_found_in_long_value_unless_that_is_response() {
         }
     }
 
-    let [short, long] = [1, RESPONSE_TEXT_BYTES_MAX].map(|bytes| Page("x".repeat(bytes), 1));
-    assert!(write(&long).is_err() && CODEC.write_response(Vec::new(), &short).is_err());
-    assert!(long.1 == 1 && CODEC.write_response(Vec::new(), &long).is_ok());
+    let error = write_exactly(&Page("x".into(), 1)).unwrap_err();
+    assert!(error.contains("`const READS_BACK_EXACTLY: bool = false;`"), "{error}");
+    write_exactly(&Page("x".into(), 0)).unwrap();
+    let page = Page("x".into(), 1);
+    assert!(page.1 == 1 && write(&page).is_ok());
+}
+
+/// Equals every other, and reads back one less, down to zero.
+#[derive(Serialize, Deserialize)]
+#[serde(from = "u8")]
+struct Fading(u8);
+
+impl From<u8> for Fading {
+    fn from(stored: u8) -> Self {
+        Self(stored.saturating_sub(1))
+    }
+}
+
+impl PartialEq for Fading {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Debug for Fading {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Fading")
+    }
+}
+
+#[test]
+fn equal_value_with_other_bytes_is_written_as_it_reads_back() {
+    let bytes = CODEC.write(vec![9], &Fading(1), ReadBack::Equal).unwrap();
+    assert_eq!(bytes, [9, 0]);
+    CODEC.read::<Fading>(&bytes[1..]).unwrap();
+    assert!(write_exactly(&Fading(1)).unwrap_err().contains("READS_BACK_EXACTLY"));
+    write(&Fading(2)).expect_err("no reader would take its second form either");
 }

@@ -1,8 +1,8 @@
 //! Mistakes that no comparison of bytes would show.
 
 use node_tests::simulated::{TEST_TIMEOUT, simulate};
-use raft_grpc::typed::{CallError, Context, Replicated, encode_call};
-use raft_grpc::{CommandId, LogIndex, NotApplied};
+use raft_grpc::NotApplied;
+use raft_grpc::typed::{CallError, Context, Replicated};
 use serde::{Deserialize, Serialize};
 
 use super::board::{Board, Command};
@@ -73,7 +73,7 @@ fn forget_leaves_no_response_with_secret() {
 }
 
 #[test]
-fn field_that_eq_ignores_is_not_lost() {
+fn field_that_eq_ignores_is_found_by_tests() {
     #[derive(Clone, Debug, Default, Serialize, Deserialize)]
     struct User {
         id: u64,
@@ -96,9 +96,13 @@ fn field_that_eq_ignores_is_not_lost() {
         }
     }
 
-    let id = CommandId::new(LogIndex(0), 0);
-    let refused = encode_call::<User>(id, &User { id: 1, hash: "abc".into() }).unwrap_err();
-    assert!(refused.to_string().contains("the field `hash`"), "{refused}");
+    simulate(|| {
+        let [node, _second, _third] = Cluster::new().start_all::<User>();
+        let refused = node.call(User { id: 1, hash: "abc".into() }).unwrap_err();
+        assert!(refused.to_string().contains("the field `hash`"), "{refused}");
+        node.call(User::default()).unwrap();
+        assert!(node.backup().unwrap_err().to_string().contains("the field `hash`"));
+    });
     let in_state = raft_testkit::Recording::record_typed::<User>([User::default()]).unwrap_err();
     assert!(in_state.to_string().contains("the field `hash`"), "{in_state}");
 }
