@@ -1,0 +1,90 @@
+//! A typed scoreboard beside the same on raw bytes, at the leader of three new nodes.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+
+use bytes::Bytes;
+use raft_grpc::typed::{Context, Replicated, Typed};
+use raft_grpc::{AppliedEntry, Capture, RaftHandle, RestoreError, StateMachine};
+use serde::{Deserialize, Serialize};
+
+use crate::Outcome;
+use crate::cluster::{Cluster, Load, Rate, compare_rates};
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Board {
+    scores: BTreeMap<String, u64>,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+enum Command {
+    Add { player: String, points: u64 },
+}
+
+impl Replicated for Board {
+    type Command = Command;
+    type Response = u64;
+
+    fn apply(&mut self, Command::Add { player, points }: Command, _: Context) -> u64 {
+        let score = self.scores.entry(player).or_default();
+        *score = score.saturating_add(points);
+        *score
+    }
+}
+
+/// A command is the name of a player.
+#[derive(Default)]
+struct Raw(BTreeMap<Vec<u8>, u64>);
+
+impl StateMachine for Raw {
+    fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
+        let score = self.0.entry(entry.command.to_vec()).or_default();
+        *score += 1;
+        Bytes::copy_from_slice(&score.to_be_bytes())
+    }
+
+    fn snapshot(&self) -> Capture {
+        let pairs = Vec::from_iter(self.0.clone());
+        Capture::new(move |to| Ok(serde_json::to_writer(to, &pairs)?))
+    }
+
+    fn restore(&self, snapshot: &mut dyn Read) -> Result<Self, RestoreError> {
+        let pairs: Vec<(Vec<u8>, u64)> = serde_json::from_reader(snapshot)?;
+        Ok(Self(pairs.into_iter().collect()))
+    }
+}
+
+pub(crate) async fn compare(callers: &[u64]) -> Outcome {
+    for &callers in callers {
+        let load = Load { callers, offered: None };
+        let raw = ("raw", async || pass(load, propose).await);
+        let typed = ("typed", async || pass(load, call).await);
+        println!("{callers} callers: {}", compare_rates(raw, typed).await?);
+    }
+    Ok(())
+}
+
+async fn propose(node: RaftHandle<Raw>, number: u64) -> Outcome {
+    Ok(node.propose(player(number).into()).await.map(drop)?)
+}
+
+async fn call(node: RaftHandle<Typed<Board>>, number: u64) -> Outcome {
+    Ok(node.call(Command::Add { player: player(number), points: 1 }).await.map(drop)?)
+}
+
+fn player(number: u64) -> String {
+    format!("player-{number}")
+}
+
+async fn pass<S: StateMachine + Default, F>(
+    load: Load,
+    write: fn(RaftHandle<S>, u64) -> F,
+) -> Outcome<Rate>
+where
+    F: Future<Output = Outcome> + Send + 'static,
+{
+    let cluster = Cluster::start(3).await?;
+    let rate = load.run(&cluster.leader, write).await?;
+    cluster.shutdown().await?;
+    Ok(rate)
+}
