@@ -53,6 +53,6 @@ fn join_instructions(why: Joining, id: NodeId, Addresses { raft, http }: &Addres
     }
     format!(
         "this node is not a member yet: run `{add}`. If it is an initial member of a cluster that has \
-         never run, start it without --join instead"
+         never run, start it without --join instead, and name it in the --peers of all nodes"
     )
 }

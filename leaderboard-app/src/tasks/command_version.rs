@@ -147,7 +147,11 @@ impl CommandVersion {
         let allowed = |id| member_metadata::allowed_version(metadata_of(&status, id));
         let possible = rule.possible_version(&status, allowed);
         let is_held = |id| member_metadata::is_held(metadata_of(&status, id));
-        if let Some(holders) = log.news(&rule.holders(status.raft.id, is_held)) {
+        let mut holders = rule.holders(status.raft.id, is_held);
+        if status.raft.leader.is_none() {
+            holders.clear(); // Then nobody could raise it.
+        }
+        if let Some(holders) = log.news(&holders) {
             let version = self.at_least().get();
             tracing::info!("the version of commands stays at {version}: {holders}");
         }

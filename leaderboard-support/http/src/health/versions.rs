@@ -12,6 +12,7 @@ pub(super) fn report_command_version(views: &[&ClusterView]) -> Option<String> {
 }
 
 fn report_holders(view: &ClusterView) -> Option<String> {
+    view.leader?; // Otherwise these steps would not raise the version.
     let outdated = view.outdated_members.iter().map(|&node| {
         match view.links.iter().any(|link| link.id == node && link.connected) {
             true => format!("upgrade node {node}"),
