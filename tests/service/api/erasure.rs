@@ -417,6 +417,25 @@ fn command_names_node_that_stops_or_fills_its_disk_during_purge() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
+fn command_gives_up_on_node_that_crashes_in_each_purge() {
+    World::run(1, async |world| {
+        let studio = studio_with_erasure(world).await;
+        studio.command("transfer 2").await;
+        let node = &studio.nodes[0];
+        let crashes = async {
+            for _ in 0..8 {
+                node.kill();
+                studio.start_node(0);
+                studio.world.sleep(SNAPSHOT_TIME).await;
+            }
+        };
+        let output = purge_slowly(&studio, node, "60s", crashes).await.unwrap_err();
+        assert!(output.contains("on the disk of node 1. "), "{output}");
+    });
+}
+
+#[test]
 fn repeated_request_goes_on_with_purge_and_tells_of_success_only_at_its_end() {
     World::run(1, async |world| {
         let studio = studio_with_erasure(world).await;

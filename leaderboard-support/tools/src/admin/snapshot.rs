@@ -34,6 +34,10 @@ Examples:
 /// The wait before a node is asked again that has failed to answer during its job.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
+/// How often a node may vanish during its job. If the snapshot itself makes it crash, as for lack of
+/// memory, each new request would crash it again.
+const OUTAGES_MAX: u32 = 3;
+
 /// Options of `leaderboard snapshot`.
 #[derive(Clone, Debug, Args)]
 // It is also the time that a node has for a restart during its job.
@@ -115,27 +119,33 @@ async fn take_snapshot(client: &Client, endpoint: &str, answers: &mut Answers) {
 /// Starts the job at this address, prints its steps, and returns the answer at its end.
 async fn wait_for_job(client: &Client, endpoint: &str) -> Result<Value, RequestError> {
     let (client, method, path) = (client.respond_async(), &Method::POST, "/v1/snapshots");
-    let (mut job, mut shown, mut answered) = (None, String::new(), Instant::now());
+    let (mut job, mut shown, mut outages) = (None, String::new(), 0);
+    // Not from the last answer: after a power loss, the first failure alone takes the whole timeout.
+    let (mut failing_since, mut has_vanished) = (None, false);
     loop {
         let asking =
             client.request_json(endpoint, method, path, job.as_ref(), None, client.timeout);
         let said = match asking.await {
             Ok(said) => said,
-            Err(error)
-                if job.is_some() && may_pass(&error) && answered.elapsed() < client.timeout =>
-            {
+            Err(error) if job.is_none() || !may_pass(&error) => return Err(error),
+            Err(error) => {
+                has_vanished |= error.refusal_of_service().is_none_or(|it| it.unknown);
+                let waited = failing_since.get_or_insert_with(Instant::now).elapsed();
+                if waited >= client.timeout || has_vanished && outages == OUTAGES_MAX {
+                    return Err(error);
+                }
                 sleep(RETRY_PAUSE).await;
                 continue;
             }
-            Err(error) => return Err(error),
         };
+        outages += u32::from(std::mem::take(&mut has_vanished));
         let Some(step) = said["step"].as_str().map(sanitize) else { return Ok(said) };
         let line =
             format!("{endpoint}: node {} is {step}", said["node"].as_u64().unwrap_or_default());
         if line != shown {
             print_progress(&line);
         }
-        (job, shown, answered) = (Some(json!({ "as_of": said["as_of"] })), line, Instant::now());
+        (job, shown, failing_since) = (Some(json!({ "as_of": said["as_of"] })), line, None);
     }
 }
 
