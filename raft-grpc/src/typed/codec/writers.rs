@@ -109,7 +109,11 @@ impl io::Write for Expected<'_> {
 
     #[inline]
     fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.0 = self.0.strip_prefix(bytes).ok_or(io::ErrorKind::InvalidData)?;
+        // ciborium writes an empty slice after each short head. Its pointer dangles, and `memcmp`
+        // with AVX-512 then takes longer than all the rest of the token.
+        if !bytes.is_empty() {
+            self.0 = self.0.strip_prefix(bytes).ok_or(io::ErrorKind::InvalidData)?;
+        }
         Ok(())
     }
 
