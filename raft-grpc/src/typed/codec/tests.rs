@@ -175,7 +175,7 @@ fn key_of_each_length_fits_buffer_of_decoder() {
     for length in 100..300 {
         write(&Holds { rest: [("x".repeat(length), vec![1; 200])].into() }).unwrap();
     }
-    assert_eq!(longest_token(&write(&(vec![1; 500], "four", 7)).unwrap()), 5);
+    assert_eq!(longest_token(&write(&(vec![1; 500], "four".to_owned(), 7)).unwrap()), 5);
 }
 
 #[test]
