@@ -53,7 +53,8 @@ pub struct Subscription<A: Emits> {
 
 impl<A: Emits> Subscription<A> {
     /// Limits the subscription to the events whose [topic](Emits::topic) begins with this text. Other
-    /// events then cost it nothing, and cannot make it miss its own. Replaces an earlier prefix.
+    /// events then cost it nothing, and cannot make it miss its own. Replaces an earlier prefix, for
+    /// the entries after the last one that [`recv`](Self::recv) has returned.
     #[doc(alias("prefix", "filter"))]
     #[must_use]
     pub fn under(self, prefix: impl Into<String>) -> Self {
