@@ -16,7 +16,7 @@ use super::format::{AttemptOutcome, CALL_HEAD_BYTES, decode_outcome, encode_comm
 use super::local::NodeLocal;
 use super::machine::Typed;
 use super::replicated::Replicated;
-use super::versions::announced_version;
+use super::versions::{announced_version, warn_of_endless_wait};
 use crate::api::handle::{Consistency, RaftHandle, deadline_in};
 #[cfg(doc)]
 use crate::config::NodeConfig;
@@ -227,12 +227,13 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
         self.version_holders_if_typed()
     }
 
-    /// Waits until the cluster has at least this version, however long the upgrade takes, or a
-    /// [`NodeConfig::version_max`] stays.
+    /// Waits until the cluster has at least this version, however long the upgrade takes. A version
+    /// above this node's release, or above its [`NodeConfig::version_max`], logs a warning.
     ///
     /// # Errors
     /// [`ReadError::ShuttingDown`] if the node stops first.
     pub async fn wait_for_version(&self, version: u32) -> Result<(), ReadError> {
+        warn_of_endless_wait::<A>(self.shared(), version);
         let mut current = NodeLocal::of(self.shared()).version.clone();
         tokio::select! {
             biased;

@@ -46,6 +46,7 @@ impl<A: Default> Default for Local<A> {
 pub(super) struct NodeLocal {
     /// Whether this node has once applied all that was committed.
     pub(super) has_caught_up: AtomicBool,
+    pub(super) has_warned_of_wait: AtomicBool,
     pub(super) comparison: watch::Receiver<Comparison>,
     pub(super) version: watch::Receiver<u32>,
     /// The version of this node's release.
@@ -65,6 +66,7 @@ impl NodeLocal {
         node.extension.get_or_init(|| {
             Box::new(Self {
                 has_caught_up: AtomicBool::new(false),
+                has_warned_of_wait: AtomicBool::new(false),
                 comparison,
                 version: local.version.subscribe(),
                 release_version: A::VERSION,

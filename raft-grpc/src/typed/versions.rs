@@ -11,6 +11,7 @@
 //! an older release says nothing.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft_core::{Consistency, LogIndex};
@@ -40,6 +41,19 @@ pub(super) fn is_early<A: Replicated>(command: &[u8], version: u32) -> bool {
 /// The highest version that this node lets the cluster have.
 pub(super) fn announced_version<A: Replicated>(node: &HandleShared) -> u32 {
     node.typed.version_max.map_or(A::VERSION, |it| it.min(A::VERSION))
+}
+
+/// While this node runs, the cluster rises no higher than the node announces. Warns once for each start.
+pub(super) fn warn_of_endless_wait<A: Replicated>(node: &HandleShared, wanted: u32) {
+    let local = NodeLocal::of(node);
+    let highest = announced_version::<A>(node).max(*local.version.borrow());
+    if wanted > highest && !local.has_warned_of_wait.swap(true, Ordering::Relaxed) {
+        tracing::warn!(
+            node = %node.requests.id, group = node.requests.group.0,
+            "`wait_for_version` waits for the version {wanted}, but this node keeps the cluster at \
+             {highest}. Restart it with a `VERSION` that high, and without `version_max`"
+        );
+    }
 }
 
 pub(super) async fn run<A: Replicated>(node: &HandleShared, local: &Local<A>) {

@@ -7,6 +7,7 @@ use raft_grpc::HoldReason::{OlderRelease, Setting, Unreachable};
 use raft_grpc::typed::{CallError, Context, Replicated, encode_call};
 use raft_grpc::{Fatal, LogIndex, NotApplied, StartError};
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
 use super::cluster::{Cluster, SECOND};
 use super::leases::{Change, New, NewCommand, Old, take_for_long};
@@ -184,6 +185,21 @@ fn version_of_new_cluster_rises_to_lowest_hold_and_never_falls() {
         cluster.hold(1, Some(3));
         let first = cluster.start::<Third>(1);
         wait_until("the version rises", || first.version() == 3);
+    });
+}
+
+#[test]
+fn wait_for_version_above_hold_or_release_warns_once() {
+    simulate(|| {
+        let mut cluster = Cluster::new();
+        cluster.hold(1, Some(2));
+        let nodes = cluster.start_all::<Third>();
+        for (place, version, warnings) in [(0, 2, 0), (1, 3, 0), (0, 3, 1), (0, 3, 1), (1, 4, 2)] {
+            nodes[place].run(async move |node| {
+                let _ = timeout(SECOND / 10, node.wait_for_version(version)).await;
+            });
+            assert_eq!(count_lines_with(&["`wait_for_version` waits for"]), warnings);
+        }
     });
 }
 
