@@ -80,11 +80,12 @@ async fn converse<S: StateMachine>(node: &RaftHandle<S>, mut stream: UnixStream)
     let began = Instant::now();
     loop {
         let line = tokio::select! {
+            biased;
+            // The operator has interrupted the command, perhaps long ago, so no further step begins.
+            _ = stream.read_u8() => return Ok(()),
             outcome = &mut outcome => {
                 return send(&mut stream, &outcome.map_or_else(Reply::Failed, Reply::Done)).await;
             }
-            // The operator has interrupted the command, so no further step begins.
-            _ = stream.read_u8() => return Ok(()),
             _ = news.changed() => news.borrow().clone(),
             () = sleep(SILENCE_MAX) => format!("still at work, after {} s", began.elapsed().as_secs()),
         };

@@ -65,6 +65,7 @@ pub(super) fn restore(config: &NodeConfig, file: &Path) -> Result<String, Failur
     if config.join {
         return usage("a node that joins gets its state from the leader: remove `join`".into());
     }
+    warn_of_loss(from.lost);
     restore_backup(config, from.position, from.timestamp, &mut from)
         .map_err(|error| Failure::new(exit::code_of(&error), error))?;
     let mut done = format!("{} is ready for {}", config.data_dir.display(), config.id);
@@ -112,9 +113,11 @@ pub(super) fn rescue<S: StateMachine>(
     Ok(saved)
 }
 
-/// Whether the state machine keeps its state on disk. Files that cannot be read count too.
+/// Whether the state machine keeps its state on disk. Files that are still empty, or that
+/// cannot be read, count too.
 pub(super) fn has_files(machine: &impl StateMachine) -> bool {
-    !matches!((machine.try_saved(), machine.saved_cluster()), (Ok(LogPosition::ZERO), Ok(None)))
+    let saved = (machine.try_saved(), machine.saved_cluster());
+    !matches!(saved, (Ok(LogPosition::ZERO), Ok(None))) || machine.sync().is_some()
 }
 
 fn open(file: &Path, what: &'static str) -> Result<BackupReader<ProgressBarIter<File>>, Failure> {

@@ -57,10 +57,15 @@ pub(super) async fn run<S: StateMachine>(
     if let Some(Err(fatal)) = ended.take_output() {
         let mut failure = Failure::new(exit::code_of_fatal(&fatal), fatal);
         if let Some(missing) = node.missing_log() {
-            failure.message += &match memory::save(&node, missing, &data_dir, signals).await {
-                Some(file) => format!("\nThe node's memory is saved in {}", file.display()),
-                None => "\nThe node's memory could not be saved".to_owned(),
+            let saved = match memory::save(&node, missing, &data_dir, signals).await {
+                Some(file) => format!("The node's memory is saved in {}", file.display()),
+                None => "The node's memory could not be saved".to_owned(),
             };
+            // A supervisor would start the node on an empty directory, where it may begin an empty
+            // cluster, and in a new container, which lacks that file.
+            tracing::error!("{saved}. This process stays until you stop it");
+            signals.requested().await;
+            failure.message += &format!("\n{saved}");
         }
         return Err(failure);
     }

@@ -4,11 +4,12 @@ mod site;
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 
 use raft_grpc::Inspector;
+use serde_json::json;
 use site::Site;
 
 const UNKNOWN: &str = "may have taken effect";
@@ -121,6 +122,24 @@ fn socket_survives_second_process_and_bad_requests_and_is_replaced_after_kill() 
 }
 
 #[test]
+fn change_whose_command_has_gone_does_not_begin() {
+    let site = Site::new(1);
+    let _node = site.start(1);
+    site.expect(1, "ready", 0, "");
+    let add = json!({"add": {"id": 2, "address": site.raft[2], "learner": true}});
+    let request = json!({"cluster": "prod", "node": 1, "request": {"members": add}});
+    for _ in 0..20 {
+        let mut stream = UnixStream::connect(site.path("prod/n1/admin/socket")).unwrap();
+        // Without the end of the line, the node has the request only when the command has gone.
+        stream.write_all(request.to_string().as_bytes()).unwrap();
+        stream.shutdown(Shutdown::Write).unwrap();
+        assert_eq!(std::io::read_to_string(stream).unwrap(), "");
+    }
+    site.add(1, 0);
+    site.expect_members(1, &[1], &[]);
+}
+
+#[test]
 fn backup_is_saved_where_caller_is_and_restores_only_into_new_cluster() {
     let site = Site::new(1);
     let node = site.start(1);
@@ -166,12 +185,14 @@ fn rescue_needs_stopped_node_and_new_file() {
 }
 
 #[test]
-fn node_whose_directory_is_gone_saves_its_memory() {
+fn node_whose_directory_is_gone_saves_its_memory_and_stays() {
     let site = Site::new(1);
     let node = site.start(1);
     let score = site.add(1, 10);
     fs::rename(site.path("prod/n1"), site.path("moved")).unwrap();
-    let said = node.ends_with(4, "memory is saved in");
+    node.wait_for_log("stays until you stop it");
+    node.signal("TERM");
+    let said = node.ends_with(4, "stopping because of SIGTERM");
     let name = said.trim_end().rsplit('/').next().unwrap();
     assert_restores(&site, &format!("prod/{name}"), score);
 }
