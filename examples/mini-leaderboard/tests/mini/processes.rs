@@ -10,7 +10,7 @@ use mini_leaderboard::http;
 use raft_grpc::Inspector;
 use tokio::sync::watch;
 
-use crate::support::{PORTS, Process, ask, free_balancer_address, kill, program};
+use crate::support::{PORTS, Process, free_balancer_address, kill, program};
 use crate::{assert_counted_once, vote_for};
 
 #[tokio::test]

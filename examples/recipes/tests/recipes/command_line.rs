@@ -147,7 +147,7 @@ fn backup_is_saved_where_caller_is_and_restores_only_into_new_cluster() {
     site.expect(1, "backup save monday", 0, "monday has the cluster \"prod\"");
     assert_eq!(fs::metadata(site.path("monday")).unwrap().permissions().mode() & 0o777, 0o600);
     site.spawn(1, "backup save monday").ends_with(1, "exists already");
-    site.spawn(1, "backup save nowhere/monday").ends_with(1, "no backup was saved");
+    site.expect(1, "backup save nowhere/monday", 1, "no backup was saved");
     site.spawn(9, "backup verify monday").ends_with(0, "whole");
     let bytes = fs::read(site.path("monday")).unwrap();
     fs::write(site.path("cut"), &bytes[..bytes.len() - 1]).unwrap();
@@ -217,7 +217,7 @@ fn members_and_leader_change_in_cluster_with_own_certificates() {
     site.expect(2, "members promote 4", 0, "n4 is a voter");
     site.expect(1, &format!("members replace 3 5 {}", site.raft[5]), 0, "n3 is no member");
     site.expect(1, "transfer 5", 0, "n5 leads now");
-    site.expect(1, "transfer 9", 1, "n9");
+    site.expect(1, "transfer 9", 1, "is no voter");
 
     site.expect(1, "members set-voters 1,4,5", 2, "add --remove 2");
     site.expect(1, "members set-voters 1,4,5 --remove 2,4", 2, "n4 is none");
