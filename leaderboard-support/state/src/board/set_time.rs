@@ -182,6 +182,23 @@ mod tests {
         }
     }
 
+    /// More rows than are read at once, of known and of new players, with many ties.
+    #[test]
+    fn clock_rewind_with_many_rows_matches_right_clock() {
+        let [mut wrong, right] = [40 * DAY, 0].map(|later| {
+            let mut run = TestBoard::new(Operator::Sum);
+            for number in (0..300).step_by(2) {
+                run.submit(0, &format!("p{number}"), 1 + number % 7);
+            }
+            for number in (0..300).rev() {
+                run.submit(later, &format!("p{number}"), 1 + number % 5);
+            }
+            run
+        });
+        wrong.set_time(1);
+        assert_eq!(wrong.seasons(), right.seasons());
+    }
+
     #[test]
     fn season_ended_by_wrong_clock_restarts_on_its_real_day() {
         let mut run = TestBoard::new(Operator::Sum);

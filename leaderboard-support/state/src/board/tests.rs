@@ -110,6 +110,43 @@ proptest! {
         }
     }
 
+    /// Compares with the rule in its plainest form, which counts the later seasons anew for each.
+    #[test]
+    fn ended_season_goes_when_enough_later_ones_of_its_kind_count(
+        seasons in prop::collection::vec((0..4_usize, any::<bool>(), any::<bool>()), 0..40),
+        seasons_kept in 0..4_u16,
+        seal_after_seconds in prop::option::of(Just(60)),
+        version in prop::sample::select(vec![Version::V1, Version::V5]),
+    ) {
+        let rules = Rules { seasons_kept, seal_after_seconds, ..Rules::default() };
+        let mut board = BoardState::new(BoardId::new("b").unwrap(), rules, LogIndex(1));
+        board.version = version;
+        for (number, &(kind, has_rows, is_sealed)) in seasons.iter().enumerate() {
+            let kind = Window::ALL.get(kind).map_or(SeasonKind::Named, |it| SeasonKind::Calendar(*it));
+            let (name, end) = (number.to_string().into(), SeasonEnd::Ended(Timestamp(1)));
+            let mut season = SeasonState::new(&board.id, &board.rules, kind, name, Timestamp(0), end);
+            if has_rows {
+                season.standings.set_score(0, "ann", score(1), None, LogIndex(2));
+            }
+            if is_sealed {
+                season.seal(LogIndex(3));
+            }
+            board.ended.push(season);
+        }
+        let counts = |at: usize| seasons[at].2 || seal_after_seconds.is_none();
+        let is_empty = |at: usize| !seasons[at].1 && version.keeps_empty_seasons();
+        let pushes_out = |later: usize, at: usize| {
+            seasons[later].0 == seasons[at].0 && counts(later) && (is_empty(at) || !is_empty(later))
+        };
+        let stays = |&at: &usize| {
+            let later = (at + 1..seasons.len()).filter(|later| pushes_out(*later, at));
+            !counts(at) || later.count() < usize::from(seasons_kept)
+        };
+        let expected: Vec<_> = (0..seasons.len()).filter(stays).map(|at| at.to_string()).collect();
+        board.end_seasons(|_| false, Timestamp(2));
+        prop_assert_eq!(board.ended.iter().map(|it| it.name.to_string()).collect::<Vec<_>>(), expected);
+    }
+
     /// A full board keeps the best players that it ever had, as long as scores only get better.
     #[test]
     fn full_board_keeps_best_scores(

@@ -234,6 +234,43 @@ fn snapshots_written_during_votes_restore_correctly() {
     }
 }
 
+/// A state with more keys than the decoder reads at once, and the votes that have brought them.
+fn state_with_many_keys() -> (TestState, Vec<Step>) {
+    let limits = Limits { kept_at_least: 3_000, kept_at_most: 3_000, ..LIMITS };
+    let mut run = TestState { leaderboard: Leaderboard::with_limits(limits), index: 0, now: 0 };
+    let keys = (0..2_500).map(|number| format!("key-{number:04}"));
+    let votes: Vec<Step> = keys.map(|key| (0, vote_command("a", 1, Some(&key)))).collect();
+    for vote in &votes {
+        run.apply(vote);
+    }
+    (run, votes)
+}
+
+#[test]
+fn restored_snapshot_with_many_keys_counts_no_repetition() {
+    let (mut original, votes) = state_with_many_keys();
+    let snapshot = original.leaderboard.to_snapshot();
+    let leaderboard = Leaderboard::from_snapshot(&snapshot).unwrap();
+    assert_eq!(leaderboard.to_snapshot(), snapshot);
+    let mut restored = TestState { leaderboard, index: original.index, now: original.now };
+    for vote in &votes {
+        assert_eq!(restored.apply(vote), original.apply(vote));
+    }
+    let board = restored.leaderboard.names_and_boards().1.get(&BoardId::default()).unwrap();
+    assert_eq!(board.all_time.change_count(), 2_500);
+}
+
+#[test]
+fn snapshot_with_first_key_again_at_its_end_is_rejected() {
+    let mut bytes = state_with_many_keys().0.leaderboard.to_snapshot().to_vec();
+    let last = bytes.windows(8).position(|it| it == b"key-2499").unwrap();
+    bytes[last..][..8].copy_from_slice(b"key-0000");
+    assert_eq!(
+        Leaderboard::from_snapshot(&with_valid_digest(&bytes)).unwrap_err(),
+        DecodeError::Damaged("an idempotency key is there twice")
+    );
+}
+
 /// Forging unchanged bytes gives the same snapshot, so the refusals above come from the reader.
 #[test]
 fn recomputed_checksums_leave_valid_snapshot_unchanged() {

@@ -11,8 +11,10 @@ impl Names {
         self.numbers.reserve(names);
     }
 
-    /// The numbers that [`Names::intern`] would give to these names, outside a collection.
+    /// The numbers that [`Names::intern`] would give to these names. Only for a state that is being
+    /// decoded: neither a collection nor [`Names::track_interned`] learns of them.
     pub(crate) fn intern_many(&mut self, names: &[&str]) -> Vec<u32> {
+        debug_assert!(self.unmarked.is_empty() && self.interned.is_none());
         let hashes = self.prefetch_hashes(names.iter().copied());
         // The lowest free number goes first, so these ascend.
         let mut new: Vec<(u32, &str)> = Vec::with_capacity(names.len());
