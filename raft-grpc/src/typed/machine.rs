@@ -130,7 +130,7 @@ impl<A: Replicated> Typed<A> {
                         seen.versions.insert(from, version);
                         seen.held.extend(is_held.then_some(from));
                     }
-                })
+                });
             }
         }
     }
