@@ -202,8 +202,11 @@ fn create_dir_durably(dir: &Path, mode: u32) -> io::Result<()> {
     if dir.is_dir() {
         return Ok(());
     }
-    // Other users may keep their directories in the same parent.
-    create_dir_durably(parent_of(dir), 0o777)?;
+    // An empty path is its own parent, and so is a working directory that this user may not enter.
+    if parent_of(dir) != dir {
+        // Other users may keep their directories in the same parent.
+        create_dir_durably(parent_of(dir), 0o777)?;
+    }
     let created = DirBuilder::new().mode(mode).create(dir);
     // Another process may have created it at the same time; the lock decides who owns it.
     if dir.is_dir() { sync_parent(dir).map_err(explain_directory_sync) } else { created }
@@ -413,6 +416,11 @@ mod tests {
         assert!(matches!(FileDisk::open(&dir), Err(OpenError::Locked { .. })));
         drop(disk);
         FileDisk::open(&dir).unwrap();
+    }
+
+    #[test]
+    fn open_of_path_without_existing_ancestor_fails() {
+        assert!(FileDisk::open(Path::new("")).is_err());
     }
 
     #[test]
