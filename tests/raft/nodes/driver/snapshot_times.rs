@@ -171,7 +171,7 @@ async fn take_snapshot(node: RaftHandle<Slow>, busy: Option<RaftHandle<Slow>>) {
             busy.propose(Bytes::new()).await.unwrap();
             tokio::time::sleep(TENTH / 2).await;
         }
-        std::future::pending().await
+        std::future::pending::<()>().await;
     };
     tokio::select! {
         biased;
