@@ -138,13 +138,32 @@ async fn carry_out<S: StateMachine>(
         }
         Request::Ready => (AdminRequest::Ready {}, "ready"),
         Request::Snapshot => (AdminRequest::Snapshot {}, "the snapshot is taken"),
-        Request::Forget => (AdminRequest::Forget {}, "the log of this node is purged"),
+        Request::Forget => {
+            check_majority_for_forget(node).await?;
+            (AdminRequest::Forget {}, "the log of this node is purged")
+        }
+        Request::AcceptReplay if node.shared().requests.link.replay_differs().is_none() => {
+            return Ok("this node has no alarm about its replay: nothing to do".to_owned());
+        }
         Request::AcceptReplay => (AdminRequest::AcceptReplay {}, "this node's state is accepted"),
         Request::Backup => unreachable!("a backup has a conversation of its own"),
     };
     // A snapshot takes as long as the state needs, and `Ready` has a limit of its own.
     node.admin(request, Duration::MAX).await?;
     Ok(done.to_owned())
+}
+
+/// With a typed state machine, `forget` replicates commands, and would wait for a majority as
+/// patiently as for its snapshots.
+async fn check_majority_for_forget<S: StateMachine>(
+    node: &RaftHandle<S>,
+) -> Result<(), AdminFailure> {
+    if node.shared().requests.link.layer.get().is_none() {
+        return Ok(());
+    }
+    node.admin(AdminRequest::Ready {}, Duration::MAX).await.map(drop).map_err(|why| {
+        AdminFailure::Unavailable(format!("nothing is purged, because that needs a leader: {why}"))
+    })
 }
 
 /// The command writes the file, with its own rights, working directory and mounts.

@@ -8,6 +8,7 @@ use std::path::Path;
 use indicatif::ProgressBarIter;
 use raft_core::LogPosition;
 use raft_state_machine::{Capture, StateMachine};
+use raft_wal::OpenError;
 use raft_wal::inspect::Inspector;
 
 use super::client::{Answer, ask};
@@ -21,7 +22,7 @@ use crate::api::rescue::{Backup, RescueError, rescue_backup};
 use crate::config::NodeConfig;
 
 pub(super) fn save(config: &NodeConfig, file: &Path, stop: &Stop) -> Result<String, Failure> {
-    refuse_existing(file)?;
+    check_new_file(file)?;
     let Answer::Backup(from) = ask(config, Request::Backup, stop)? else {
         return Err(Failure::new(FAILED, "the node has sent no backup"));
     };
@@ -83,11 +84,24 @@ pub(super) fn rescue<S: StateMachine>(
     may_change_state: bool,
     open: impl FnOnce() -> Result<S, Failure>,
 ) -> Result<String, Failure> {
-    refuse_existing(file)?;
+    check_new_file(file)?;
     let failed = |error: RescueError| {
         Failure::new(exit::code_of_rescue(&error), format!("{}: {error}", data_dir.display()))
     };
-    let directory = Inspector::open(data_dir).map_err(|why| failed(why.into()))?;
+    let shown = data_dir.display();
+    let directory = Inspector::open(data_dir).map_err(|why| match why {
+        OpenError::Locked { .. } => {
+            Failure::new(REFUSED_FOR_SAFETY, format!("a node runs in {shown}: stop it first"))
+        }
+        OpenError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => Failure::new(
+            BAD_USAGE,
+            format!(
+                "{shown} does not exist: correct `data_dir`. A relative one begins at the working \
+                 directory"
+            ),
+        ),
+        other => failed(other.into()),
+    })?;
     let machine = open()?;
     if has_files(&machine) && !may_change_state {
         return Err(Failure::new(
@@ -128,7 +142,10 @@ fn open(file: &Path, what: &'static str) -> Result<BackupReader<ProgressBarIter<
     read().map_err(|why| file_failure(file, &why))
 }
 
-fn refuse_existing(file: &Path) -> Result<(), Failure> {
+fn check_new_file(file: &Path) -> Result<(), Failure> {
+    if file == Path::new("-") {
+        return Err(Failure::new(BAD_USAGE, "a backup cannot go to standard output: name a file"));
+    }
     if fs::symlink_metadata(file).is_err() {
         return Ok(());
     }

@@ -4,6 +4,7 @@ use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::time::Duration;
 
 use super::exit::{BAD_USAGE, FAILED, Failure};
 use super::output::print_progress;
@@ -15,6 +16,9 @@ use crate::config::NodeConfig;
 
 const UNKNOWN: &str =
     "The change may have taken effect, wholly or in part, or may yet: look at `status`";
+
+/// A node that is silent for so long is frozen: while it works, it sends progress far more often.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The answer to a request that has succeeded.
 pub(super) enum Answer {
@@ -32,7 +36,12 @@ pub(super) fn ask(config: &NodeConfig, request: Request, stop: &Stop) -> Result<
         match reply {
             Reply::Progress(line) => print_progress(line),
             Reply::Done(text) => return Ok(Answer::Text(text)),
-            Reply::Backup => return Ok(Answer::Backup(from)),
+            Reply::Backup => {
+                // The state machine may pause between bytes for any time. On macOS this call fails
+                // if the node has sent all, and then no read waits.
+                let _ = from.get_ref().set_read_timeout(None);
+                return Ok(Answer::Backup(from));
+            }
             Reply::Failed(AdminFailure::Invalid(why)) => return Err(Failure::new(BAD_USAGE, why)),
             Reply::Failed(AdminFailure::InDoubt(why)) => {
                 return Err(Failure::new(FAILED, format!("{why}\n{UNKNOWN}")));
@@ -47,6 +56,8 @@ pub(super) fn ask(config: &NodeConfig, request: Request, stop: &Stop) -> Result<
 /// After an error, the node has no whole request.
 fn send(config: &NodeConfig, request: Request, stop: &Stop) -> io::Result<UnixStream> {
     let mut stream = socket::connect(&config.data_dir)?;
+    // The read with which a backup begins sends no progress.
+    stream.set_read_timeout(Some(SILENCE_TIMEOUT.saturating_add(config.request_timeout)))?;
     let (interrupted, same) = (stop.requested(), stream.try_clone()?);
     tokio::spawn(async move {
         interrupted.await;

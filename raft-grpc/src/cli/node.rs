@@ -8,12 +8,13 @@ use futures_util::future::{MaybeDone, maybe_done};
 use raft_state_machine::StateMachine;
 use tokio::time::timeout;
 
-use super::exit::{self, BoxError, FAILED, Failure};
+use super::exit::{self, BAD_USAGE, BoxError, FAILED, Failure};
 use super::stop::Stop;
 use super::{answer, memory, socket};
 use crate::api::handle::RaftHandle;
 use crate::api::node::start;
 use crate::config::NodeConfig;
+use crate::error::StartError;
 
 pub(super) async fn run<S: StateMachine>(
     config: NodeConfig,
@@ -24,7 +25,10 @@ pub(super) async fn run<S: StateMachine>(
     let (data_dir, grace) = (config.data_dir.clone(), config.shutdown_grace);
     // A signal does not cancel the start, because only a node that runs can take its snapshot.
     let started = start(config, machine).await;
-    let (node, task) = started.map_err(|error| Failure::new(exit::code_of(&error), error))?;
+    let (node, task) = started.map_err(|error| {
+        let is_setting = matches!(error, StartError::Tls(_));
+        Failure::new(if is_setting { BAD_USAGE } else { exit::code_of(&error) }, error)
+    })?;
 
     let stop = signals.child();
     let mut ended = pin!(maybe_done(task.wait()));

@@ -115,6 +115,7 @@ fn printable(text: &str) -> String {
 #[cfg(feature = "typed")]
 mod typed {
     use super::{AdminStatus, list};
+    use crate::version_rule::holders::HoldReason;
 
     pub(super) fn describe(
         status: &AdminStatus,
@@ -124,8 +125,12 @@ mod typed {
         if let (Some(version), Some(release)) = (status.version, status.release_version) {
             lines.push(format!("the cluster has version {version}, and this release {release}"));
         }
-        let holders = status.version_holders.iter();
-        lines.extend(holders.map(|(id, why)| format!("the version is held back: {id} {why}")));
+        for (id, why) in &status.version_holders {
+            // A member that has just joined is as silent as an old one.
+            let is_silent = *why == HoldReason::OlderRelease;
+            let doubt = if is_silent { ", or has not announced its version yet" } else { "" };
+            lines.push(format!("the version is held back: {id} {why}{doubt}"));
+        }
         let Some(comparison) = &status.comparison else { return };
         if !comparison.equal.is_empty() {
             lines.push(format!("the state equals that of {}", list(&comparison.equal)));

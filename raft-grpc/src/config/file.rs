@@ -120,15 +120,27 @@ fn read_peers<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<NodeId, Str
 }
 
 /// A whole number with its unit.
-#[derive(Deserialize)]
-#[serde(try_from = "String")]
 struct TextDuration(Duration);
 
-impl TryFrom<String> for TextDuration {
-    type Error = String;
+impl<'de> Deserialize<'de> for TextDuration {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_str(DurationVisitor).map(Self)
+    }
+}
 
-    fn try_from(text: String) -> Result<Self, String> {
-        let invalid = || format!("{text:?} is no duration: write a whole number and ms, s, m or h");
+struct DurationVisitor;
+
+impl Visitor<'_> for DurationVisitor {
+    type Value = Duration;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a whole number of ms, s, m or h, as in \"300ms\"")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<Duration, E> {
+        let invalid = || {
+            E::custom(format!("{text:?} is no duration: write a whole number and ms, s, m or h"))
+        };
         let unit_start = text.find(|it: char| !it.is_ascii_digit()).ok_or_else(invalid)?;
         let (number, unit) = text.split_at(unit_start);
         let unit_millis = match unit {
@@ -139,7 +151,7 @@ impl TryFrom<String> for TextDuration {
             _ => return Err(invalid()),
         };
         let number: u32 = number.parse().map_err(|_| invalid())?;
-        Ok(Self(Duration::from_millis(u64::from(number) * unit_millis)))
+        Ok(Duration::from_millis(u64::from(number) * unit_millis))
     }
 }
 

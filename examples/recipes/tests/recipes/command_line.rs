@@ -89,10 +89,22 @@ fn failed_start_has_exit_code_of_its_cause() {
     site.spawn(9, "").ends_with(2, "cannot read the settings");
     site.configure("prod", 1, |_| "jion = true".into());
     site.start(1).ends_with(2, "unknown field `jion`");
+    let tls = "security.tls = { ca = 'lost', certificate = 'lost', key = 'lost' }";
+    site.configure("prod", 1, |_| tls.into());
+    site.start(1).ends_with(2, "cannot read lost");
     site.configure("prod", 1, |_| String::new());
     let taken = TcpListener::bind(site.http[1]).unwrap();
-    site.start(1).ends_with(1, "stopping because of the server's error");
+    let said = site.start(1).ends_with(1, "stopping because of the server's error");
+    assert!(said.contains(&format!("cannot listen on {}", site.http[1])), "{said}");
     drop(taken);
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn forget_without_majority_fails() {
+    let site = Site::new(3);
+    let _node = site.start(1);
+    site.expect(1, "forget", 1, "needs a leader");
 }
 
 #[test]
@@ -116,9 +128,9 @@ fn socket_survives_second_process_and_bad_requests_and_is_replaced_after_kill() 
     site.spawn(1, "status").ends_with(1, "The node does not run");
     let _node = site.start(1);
     site.add(1, 10);
-    for command in ["snapshot", "accept-replay", "forget"] {
-        site.expect(1, command, 0, "");
-    }
+    site.expect(1, "snapshot", 0, "");
+    site.expect(1, "accept-replay", 0, "nothing to do");
+    site.expect(1, "forget", 0, "");
 }
 
 #[test]
@@ -147,6 +159,7 @@ fn backup_is_saved_where_caller_is_and_restores_only_into_new_cluster() {
     site.expect(1, "backup save monday", 0, "monday has the cluster \"prod\"");
     assert_eq!(fs::metadata(site.path("monday")).unwrap().permissions().mode() & 0o777, 0o600);
     site.spawn(1, "backup save monday").ends_with(1, "exists already");
+    site.spawn(1, "backup save -").ends_with(2, "name a file");
     site.expect(1, "backup save nowhere/monday", 1, "no backup was saved");
     site.spawn(9, "backup verify monday").ends_with(0, "whole");
     let bytes = fs::read(site.path("monday")).unwrap();
@@ -177,7 +190,8 @@ fn rescue_needs_stopped_node_and_new_file() {
     let site = Site::new(1);
     let node = site.start(1);
     let score = site.add(1, 10);
-    site.spawn(1, "backup rescue rescued").ends_with(3, "");
+    site.spawn(1, "backup rescue rescued").ends_with(3, "stop it first");
+    site.spawn(2, "backup rescue rescued").ends_with(2, "correct `data_dir`");
     drop(node);
     site.spawn(1, "backup rescue rescued").ends_with(0, "as of term");
     site.spawn(1, "backup rescue rescued").ends_with(1, "exists already");

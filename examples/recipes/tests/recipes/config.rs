@@ -68,7 +68,7 @@ fn event_journal_takes_any_size_but_zero() {
 fn config_with_mistake_is_refused_with_reason() {
     for (line, reason) in [
         ("jion = true", "unknown field `jion`"),
-        ("election_timeout = 300", "expected a string"),
+        ("election_timeout = 300", "ms, s, m or h"),
         ("election_timeout = '300'", "is no duration"),
         ("election_timeout = '1.5s'", "is no duration"),
         ("election_timeout = 'ms'", "is no duration"),

@@ -62,6 +62,12 @@ impl Credentials {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifiers = Verifiers::new(roots, &provider).map_err(|why| of_ca(&why))?;
         let validity = verifiers.verify_chain(&chain, name).map_err(|why| {
+            if matches!(
+                why,
+                rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext { .. })
+            ) {
+                return of_certificate(&format_args!("it is for another node or cluster: {why}"));
+            }
             let ca = ca.path.display();
             of_certificate(&format_args!("not with the authorities of {ca}: {why}"))
         })?;

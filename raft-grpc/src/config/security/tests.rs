@@ -49,6 +49,7 @@ fn certificate_must_name_own_node() {
     ] {
         let why = with(&[wrong]).unwrap_err();
         assert!(why.contains(NAME) && why.contains(wrong), "{why}");
+        assert!(!why.contains("authorities"), "{why}");
     }
     // A wildcard beside the node's own name does no harm, because a wildcard matches no node.
     assert_eq!(with(&[NAME, "*.prod.raft.internal"]), Ok(()));
