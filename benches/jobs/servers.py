@@ -155,13 +155,9 @@ class Valkey:
         return [self._cli, "-e", "-h", HOST, "-p", str(port or self.port), *arguments]
 
     def _in_background(self, port: int, command: str) -> None:
-        def is_idle() -> bool:
-            return "_in_progress:1" not in self._ask(port, "info", "persistence")
-
-        self._processes.wait_until(is_idle)
-        if "started" not in (answer := self._ask(port, command)):
-            raise CannotRun(f"Valkey answered `{command}` with: {answer}")
-        self._processes.wait_until(is_idle)
+        # A server refuses it while it loads its data, or does another such job.
+        self._processes.wait_until(lambda: "started" in self._ask(port, command))
+        self._processes.wait_until(lambda: "_in_progress:1" not in self._ask(port, "info", "persistence"))
 
     def _ask(self, port: int, *arguments: str) -> str:
         command = self.command(*arguments, port=port)
