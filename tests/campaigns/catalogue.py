@@ -21,7 +21,7 @@ def under(folder: str, *names: str) -> tuple[str, ...]:
     return tuple(f"{folder}/{name}" for name in names)
 
 
-RAFT, NODES, INNER = "tests/raft", "tests/raft/nodes", "leaderboard-support"
+RAFT, NODES, INNER = "tests/raft", "tests/raft/nodes", "leaderboard-app/crates"
 
 CAMPAIGNS = [
     Campaign("raft-sim", "the protocol and the log in simulated clusters", under(RAFT, "search/simulation"), 4),

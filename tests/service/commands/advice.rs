@@ -155,7 +155,7 @@ fn sources_format_no_value_into_a_command() {
     );
     let formatted = Regex::new(&formatted).unwrap();
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let mut paths = vec![root.join("leaderboard-app/src"), root.join("leaderboard-support")];
+    let mut paths = vec![root.join("leaderboard-app/src"), root.join("leaderboard-app/crates")];
     while let Some(path) = paths.pop() {
         if path.file_stem().is_some_and(|it| it == "tests") {
             continue;

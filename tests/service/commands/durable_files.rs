@@ -306,7 +306,7 @@ fn restore_killed_at_any_call_never_starts_empty_and_can_be_repeated() {
 fn product_outside_log_writes_and_renames_only_through_durable_module() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut paths = vec![root.join("raft-grpc/src"), root.join("leaderboard-app/src")];
-    let inner = fs::read_dir(root.join("leaderboard-support")).unwrap();
+    let inner = fs::read_dir(root.join("leaderboard-app/crates")).unwrap();
     paths.extend(inner.map(|it| it.unwrap().path().join("src")).filter(|it| it.exists()));
     let mut found = Vec::new();
     while let Some(path) = paths.pop() {

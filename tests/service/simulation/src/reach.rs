@@ -6,7 +6,7 @@ use std::{fs, io};
 
 /// The folders that may have marks, from the root of the repository.
 const SOURCES: [&str; 4] =
-    ["raft-wal/src", "raft-grpc/src", "leaderboard-app/src", "leaderboard-support"];
+    ["raft-wal/src", "raft-grpc/src", "leaderboard-app/src", "leaderboard-app/crates"];
 
 /// The names in all calls of `raft_env::sim::probe` and `buggify`.
 ///
