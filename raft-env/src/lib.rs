@@ -16,6 +16,8 @@ pub mod net;
 mod network;
 pub mod pool;
 #[cfg(feature = "tokio")]
+pub mod reload;
+#[cfg(feature = "tokio")]
 pub mod resolver;
 pub mod sim;
 pub mod simulator;

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 
-use followed_files::FileError;
 use raft_core::{GroupId, LogPosition, NodeId};
+use raft_env::reload::FileError;
 use raft_state_machine::{NoRoom, RestoreError};
 use raft_wal::WalError;
 

@@ -161,7 +161,6 @@ pub use config::security::{CertificateStatus, PeerSecurity, TlsFiles};
 pub use error::{
     ConfigError, Fatal, NotApplied, ProposeError, ReadError, StartError, TlsError, Unknown,
 };
-pub use followed_files::{Validity, Validness};
 pub use inbox::QueueDepths;
 pub use inbox::admin::{Lag, OrderError};
 pub use inbox::committed::{CommittedEntries, EntriesError};
@@ -173,6 +172,7 @@ pub use raft_core::{
     Membership, NodeId, NodeIdError, Payload, PeerStatus, ReplicationState, RoleKind, SnapshotId,
     Status, Term, Timestamp, TransferRefusal, VoteRefusal,
 };
+pub use raft_env::reload::{Validity, Validness};
 pub use raft_env::{Disk, DiskFile, net};
 pub use raft_state_machine::{
     AppliedEntry, Capture, CommandId, ExactlyOnce, IdRefusal, NoRoom, NodeRef, ParseCommandIdError,

@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
-use followed_files::{Validness, roughly};
 use raft_core::{NodeId, ReplicationState};
+use raft_env::reload::{Validness, roughly};
 use raft_wal::Space;
 
 use super::output::list;

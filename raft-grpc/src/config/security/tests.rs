@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use followed_files::{Validity, Validness, roughly};
+use raft_env::reload::{Validity, Validness, roughly};
 use test_certificates::{Authority, DAY, VALID};
 
 use super::*;
@@ -110,7 +110,7 @@ fn expired_or_future_certificate_loads_and_reports_validity() {
     let now = SystemTime::now();
     let validness = |valid| {
         let paths = tls_files(authority.write(dir.path(), "n1", &[NAME], valid));
-        let read = followed_files::read_all(&paths.paths()).unwrap();
+        let read = raft_env::reload::read_all(&paths.paths()).unwrap();
         Credentials::load(&read, NAME).unwrap().validity.at(now)
     };
     assert_eq!(validness(VALID), Validness::Valid);
@@ -140,7 +140,7 @@ fn chain_validity_is_intersection_of_its_certificates() {
         let own = std::fs::read_to_string(&paths.certificate).unwrap();
         std::fs::write(&paths.certificate, own + &delegate.pem()).unwrap();
         std::fs::write(&paths.ca, ours.pem()).unwrap();
-        let read = followed_files::read_all(&paths.paths()).unwrap();
+        let read = raft_env::reload::read_all(&paths.paths()).unwrap();
         Credentials::load(&read, NAME).unwrap().validity.at(now)
     };
     assert_eq!(validness(VALID, VALID), Validness::Valid);
@@ -166,7 +166,7 @@ fn authority_validity_among_several_is_that_of_signer() {
     for (lifetime, signer) in &authorities {
         let paths = tls_files(signer.write(dir.path(), "n1", &[NAME], VALID));
         std::fs::write(&paths.ca, &trusted).unwrap();
-        let read = followed_files::read_all(&paths.paths()).unwrap();
+        let read = raft_env::reload::read_all(&paths.paths()).unwrap();
         let validity = Credentials::load(&read, NAME).unwrap().authority_validity.unwrap();
         assert_eq!(validity.until - validity.from, lifetime.unsigned_abs());
     }

@@ -1,6 +1,6 @@
 //! Certificates and files of keys with which a process works only until its next connection or start.
 
-use followed_files::{Validity, Validness, roughly};
+use raft_env::reload::{Validity, Validness, roughly};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -7,10 +7,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use followed_files::Followed;
 use http::header::{ACCESS_CONTROL_REQUEST_METHOD, AUTHORIZATION};
 use http::{HeaderMap, HeaderValue, Request};
 use raft_env::net;
+use raft_env::reload::Followed;
 use raft_env::task::spawn_blocking;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

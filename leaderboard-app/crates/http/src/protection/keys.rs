@@ -8,8 +8,8 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use clap::ValueEnum as _;
-use followed_files::{Content, FileError};
 use http::HeaderValue;
+use raft_env::reload::{Content, FileError};
 use ring::digest::{SHA256, digest};
 
 use super::scope::Scope;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::builder::ArgPredicate;
 use clap::{Args, Subcommand};
-use followed_files::Followed;
+use raft_env::reload::Followed;
 use serde_json::json;
 use unicode_normalization::is_nfc;
 

@@ -10,8 +10,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use followed_files::{Content, FileError, Followed, Validity, Validness, roughly};
 use raft_env::net;
+use raft_env::reload::{Content, FileError, Followed, Validity, Validness, roughly};
 use raft_env::sync::lock;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use followed_files::{Content, FileError, Followed};
+use raft_env::reload::{Content, FileError, Followed};
 use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde_json::Value;

@@ -147,7 +147,7 @@ impl<T: Send + Sync + 'static> Followed<T> {
             tokio::time::sleep(LOOK_INTERVAL).await;
             let this = Arc::clone(&self);
             // A blocking thread reads the files, because a file system may hang.
-            let looked = raft_env::task::spawn_blocking(move || {
+            let looked = crate::task::spawn_blocking(move || {
                 let news = watch.reload_if_changed(&this);
                 this.is_refused.store(watch.refused.is_some(), Ordering::Relaxed);
                 (watch, news)
