@@ -15,7 +15,7 @@ use crate::record::{self, Record};
 use crate::{exit_code, out, run, screen};
 
 /// How often the finished part is appended.
-const PIECE: Duration = Duration::from_secs(120);
+const PIECE: Duration = Duration::from_mins(2);
 
 /// Runs a campaign, with progress, and prints the result.
 pub(crate) fn run(campaign: &Campaign, file: Option<&Path>) -> Result<ExitCode, String> {

@@ -174,7 +174,7 @@ fn print_columns(about: &str, rows: &[(String, u64)]) {
 fn layout_columns(rows: &[(String, u64)]) -> Vec<String> {
     let rows: Vec<(&str, String)> = rows
         .iter()
-        .map(|(name, count)| (name.strip_prefix(STRIKES).unwrap_or(name), format_thousands(*count)))
+        .map(|(name, count)| (name.trim_prefix(STRIKES), format_thousands(*count)))
         .collect();
     let longest = |of: &dyn Fn(&(&str, String)) -> usize| rows.iter().map(of).max().unwrap_or(0);
     let (names, counts) = (longest(&|row| row.0.len()), longest(&|row| row.1.len()).max(9));
@@ -192,7 +192,7 @@ pub(crate) fn print_counter_legend() {
     for Section { name: about, counts } in Report::sections() {
         out::print_line(format!("\n{about}"));
         for (name, about) in counts {
-            let name = name.strip_prefix(STRIKES).unwrap_or(&name).to_owned();
+            let name = name.trim_prefix(STRIKES).to_owned();
             out::print_line(format!("  {name:<46} {about}").trim_end());
         }
     }

@@ -204,7 +204,7 @@ mod tests {
             let files = std::fs::read_dir(format!("{}/{directory}", env!("CARGO_MANIFEST_DIR")));
             for file in files.unwrap() {
                 let name = file.unwrap().file_name().into_string().unwrap();
-                let name = name.strip_suffix(".html").unwrap_or(&name);
+                let name = name.trim_suffix(".html");
                 let path = match name {
                     "index" if under.is_empty() => "/".to_owned(),
                     "index" => under.to_owned(),

@@ -26,7 +26,7 @@ const BYTES_MAX: usize = 256;
 /// read the oldest version that it writes.
 pub(crate) fn configure(raft: &mut NodeConfig, http_address: Option<&str>, hold: Option<Version>) {
     if raft.metadata.is_empty() {
-        raft.metadata = http_address.map(from_http_address).unwrap_or_default();
+        raft.metadata = http_address.map_or_default(from_http_address);
     }
     raft.metadata = with_command_version(&raft.metadata, hold);
     let too_old = 1..Version::OLDEST_WRITTEN.get();

@@ -237,7 +237,7 @@ impl Config {
             Rule {
                 field: "election_timeout",
                 value: election.as_nanos(),
-                holds: election <= Duration::from_secs(3600),
+                holds: election <= Duration::from_hours(1),
                 rule: "must be at most an hour",
             },
             Rule {
@@ -346,7 +346,7 @@ mod tests {
     #[test]
     fn values_at_their_limits_are_valid() {
         let mut config = config();
-        config.election_timeout = Duration::from_secs(3600);
+        config.election_timeout = Duration::from_hours(1);
         config.heartbeat_interval = config.election_timeout / 4;
         config.lease_clock_drift_ppm = Some(500_000);
         config.frame_bytes_max = config.append_bytes_max + 1024;

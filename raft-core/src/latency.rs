@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn initial_estimate_has_same_cap() {
-        let estimate = Estimate::new(Duration::from_secs(60), Duration::from_millis(100));
+        let estimate = Estimate::new(Duration::from_mins(1), Duration::from_millis(100));
         assert_eq!(estimate.get().as_millis(), 1600);
     }
 }

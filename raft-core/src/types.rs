@@ -54,7 +54,7 @@ impl FromStr for NodeId {
 
     /// Parses the number, or the `Display` notation.
     fn from_str(text: &str) -> Result<Self, NodeIdError> {
-        let number = text.strip_prefix('n').unwrap_or(text);
+        let number = text.trim_prefix('n');
         number.parse().ok().and_then(Self::new).ok_or(NodeIdError)
     }
 }

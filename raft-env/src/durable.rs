@@ -184,7 +184,7 @@ pub fn sync_file(file: &File) -> io::Result<()> {
     if crate::is_simulated() {
         return Ok(());
     }
-    file.sync_all().or_else(|error| if is_not_offered(&error) { Ok(()) } else { Err(error) })
+    file.sync_all().or_else(|error| is_not_offered(&error).ok_or(error))
 }
 
 /// Makes the name of a file durable.

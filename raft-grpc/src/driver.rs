@@ -85,7 +85,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 const AWAKE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The longest time without a turn while a timer runs. Waking too early is harmless.
-const SLEEP_MAX: Duration = Duration::from_secs(3600);
+const SLEEP_MAX: Duration = Duration::from_hours(1);
 
 /// The buffers and the link status that the turns of one round share.
 pub(crate) struct TurnContext<'a> {

@@ -184,7 +184,7 @@ fn capture_panic(panic: &PanicHookInfo<'_>) -> Broken {
     let literal = payload.downcast_ref::<&str>().map(ToString::to_string);
     let message = literal.or_else(|| payload.downcast_ref::<String>().cloned());
     let message = message.unwrap_or_else(|| "a panic without words".to_owned());
-    let place = panic.location().map(Location::to_string).unwrap_or_default();
+    let place = panic.location().map_or_default(Location::to_string);
     Broken { message, place }
 }
 

@@ -78,7 +78,7 @@ type SpecResult = Result<(), Violation>;
 
 /// Checks a precondition of an action.
 fn require(holds: bool, action: &'static str, otherwise: &'static str) -> SpecResult {
-    if holds { Ok(()) } else { Err(Violation { action, broken: otherwise }) }
+    holds.ok_or(Violation { action, broken: otherwise })
 }
 
 /// Whether these servers are a majority of the voters, in a joint phase of both sets of voters.
@@ -168,7 +168,7 @@ impl Spec {
         if disk.base.membership_index == LogIndex(0) && has_joined {
             configurations[0].1 = disk.base.membership.clone();
         }
-        let promised = self.servers.get(&id).map(|before| before.promised).unwrap_or_default();
+        let promised = self.servers.get(&id).map_or_default(|before| before.promised);
         let server = SpecServer {
             role: RoleKind::Follower,
             current_term: term,

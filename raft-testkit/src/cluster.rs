@@ -26,7 +26,7 @@ use node::{Factory, SimNode};
 pub use random_run::Client;
 
 /// How long a test waits for what a healthy cluster does within seconds.
-const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The timeout of one attempt of a request that is retried.
 const TRY_TIME: Duration = Duration::from_secs(2);

@@ -35,7 +35,7 @@ pub use random_run::GroupClient;
 const PORT: u16 = 7081;
 
 /// How long a test waits for what healthy hosts do within seconds.
-const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The timeout of one attempt of a request that is retried.
 const TRY_TIME: Duration = Duration::from_secs(2);

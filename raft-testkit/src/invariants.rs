@@ -381,7 +381,7 @@ impl NodeDisk {
         let log = (lost > LogPosition::ZERO).then(|| self.recover_after_power_cut().ok());
         let Some(log) = log.flatten() else { return Ok(()) };
         let last = log.entries.last().map_or(log.base.position, Entry::position);
-        (log.lost.max(last) >= lost).then_some(()).ok_or_else(|| {
+        (log.lost.max(last) >= lost).ok_or_else(|| {
             format!(
                 "durability: the entries up to {lost} are lost, but the next start forgets that"
             )

@@ -30,7 +30,7 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(10);
 const EPOCH: Duration = Duration::from_secs(1_767_614_400);
 
 /// A test that takes longer waits for something that will not happen.
-const TIME_MAX: Duration = Duration::from_secs(3600);
+const TIME_MAX: Duration = Duration::from_hours(1);
 
 /// How much of the trace a failed test prints.
 const LINES_SHOWN: usize = 200;

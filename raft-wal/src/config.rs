@@ -104,7 +104,7 @@ impl WalConfig {
             long_batch_bytes: u64::MAX,
             write_bytes_max: 256 << 20,
             sync_marker_after: Duration::from_millis(10),
-            scrub_interval: Duration::from_secs(60),
+            scrub_interval: Duration::from_mins(1),
             accept_data_loss: false,
             first_disk_epoch: DiskEpoch::default(),
             is_restoring: false,
@@ -145,6 +145,8 @@ impl WalConfig {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -169,7 +171,7 @@ mod tests {
             changed(|c| c.write_bytes_max = 1),
             changed(|c| c.write_bytes_max = u64::MAX),
         ] {
-            assert!(matches!(bad.validate(), Err(OpenError::BadConfig { .. })), "{bad:?}");
+            assert_matches!(bad.validate(), Err(OpenError::BadConfig { .. }), "{bad:?}");
         }
         for just_right in [
             changed(|c| c.cluster = "x".repeat(CLUSTER_BYTES_MAX)),

@@ -183,7 +183,7 @@ pub(crate) fn sync_directory(disk: &dyn Disk) -> Result<(), DiskError> {
 
 /// Checks that the next start would find this file.
 pub(crate) fn check_file_present(disk: &dyn Disk, name: &str) -> Result<(), WalError> {
-    if disk.is_in_place(name) { Ok(()) } else { Err(WalError::Missing { file: name.to_owned() }) }
+    disk.is_in_place(name).ok_or_else(|| WalError::Missing { file: name.to_owned() })
 }
 
 /// Removes a file. It is not an error if the file is already gone.

@@ -441,21 +441,23 @@ fn file_kind_from_name(name: &str) -> FileKind {
 }
 
 fn check_both_copies_intact(intact: bool) -> Result<(), String> {
-    if intact { Ok(()) } else { Err("one of its two copies is damaged".to_owned()) }
+    intact.ok_or_else(|| "one of its two copies is damaged".to_owned())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn file_kind_is_derived_from_name() {
-        assert!(matches!(file_kind_from_name(LOCK_FILE), FileKind::Lock));
-        assert!(matches!(file_kind_from_name("notes.txt"), FileKind::Foreign));
-        assert!(matches!(file_kind_from_name("spare-3.tmp"), FileKind::Temporary));
+        assert_matches!(file_kind_from_name(LOCK_FILE), FileKind::Lock);
+        assert_matches!(file_kind_from_name("notes.txt"), FileKind::Foreign);
+        assert_matches!(file_kind_from_name("spare-3.tmp"), FileKind::Temporary);
         let segment = format!("segment-{:020}-{:020}", 1, 2);
-        assert!(matches!(file_kind_from_name(&format!("{segment}.broken")), FileKind::Quarantined));
-        assert!(matches!(file_kind_from_name("segment-of-nothing"), FileKind::Unreadable(_)));
-        assert!(matches!(file_kind_from_name("notes.broken"), FileKind::Foreign));
+        assert_matches!(file_kind_from_name(&format!("{segment}.broken")), FileKind::Quarantined);
+        assert_matches!(file_kind_from_name("segment-of-nothing"), FileKind::Unreadable(_));
+        assert_matches!(file_kind_from_name("notes.broken"), FileKind::Foreign);
     }
 }

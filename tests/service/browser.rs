@@ -339,7 +339,7 @@ async fn race_shows_times_display_names_and_sealed_season(
         let (status, answer) = others
             .write(cluster.balancer_address(), method, &format!("/v1/{path}"), &key, &body)
             .await?;
-        if status.is_success() { Ok(()) } else { Err(format!("{method} {path}: {answer}").into()) }
+        status.is_success().ok_or_else(|| format!("{method} {path}: {answer}").into())
     };
     let rules = json!({
         "order": "asc", "format": "time", "decimals": 3, "season": "Spring",

@@ -47,7 +47,7 @@ async fn launcher_names_pages_and_nodes_log_no_warning(keep: &Path) -> Result<()
     let long_timeout = ["env", "LEADERBOARD_ELECTION_TIMEOUT=1500ms"].map(str::to_owned);
     let launcher = Launcher::start_under(keep, &long_timeout, &[]).await?;
     for node in 1..=3 {
-        let log = timeout(Duration::from_secs(60), log_with_leader(&launcher, node)).await??;
+        let log = timeout(Duration::from_mins(1), log_with_leader(&launcher, node)).await??;
         let mut warnings = log.lines().filter(|line| line.contains("WARN"));
         assert!(warnings.all(|line| ABOUT_MACHINE.iter().any(|it| line.contains(it))), "{log}");
         assert_eq!(log.matches("RecoveryReport").count(), 1, "{log}");

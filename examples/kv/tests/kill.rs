@@ -77,7 +77,7 @@ fn request(id: u64, method: &str, path: &str, body: &str) -> Option<(u16, String
 
 /// Asks these nodes in turn until one answers with a success. A repeated command has no second effect.
 fn retry_until_success(nodes: &[u64], method: &str, path: &str, body: &str) -> String {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     for id in nodes.iter().cycle() {
         match request(*id, method, path, body) {
             Some((200, answer)) => return answer,
@@ -118,7 +118,7 @@ fn acknowledged_values_survive_killed_processes() {
             node.0.wait().unwrap();
             // The others go on without it.
             let goal = written.load(Ordering::Relaxed) + 20;
-            let deadline = Instant::now() + Duration::from_secs(60);
+            let deadline = Instant::now() + Duration::from_mins(1);
             while written.load(Ordering::Relaxed) < goal {
                 assert!(Instant::now() < deadline, "nothing is written without node {id}");
                 std::thread::sleep(Duration::from_millis(5));
@@ -159,7 +159,7 @@ fn start_with_database_of_another_cluster_is_refused() {
             let index = |name: &str| status["raft"][name].as_u64();
             !status["cluster_id"].is_null() && index("durable") >= index("commit")
         };
-        let deadline = Instant::now() + Duration::from_secs(60);
+        let deadline = Instant::now() + Duration::from_mins(1);
         while !has_id(status()) {
             assert!(Instant::now() < deadline, "node 3 does not learn the id of its cluster");
             retry_until_success(&[3], "DELETE", "/keys/color", "");
@@ -218,7 +218,7 @@ fn member_change_whose_leader_dies_has_unknown_outcome() {
     let (data, address) = (directory.path().to_owned(), address_of(7000, 4));
     let change =
         std::thread::spawn(move || operate(follower, &data, &["members", "add", "4", &address]));
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     while status()["raft"]["membership"]["learners"] != json!([4]) {
         assert!(Instant::now() < deadline, "node 4 is not added");
     }
@@ -259,7 +259,7 @@ fn existing_data_reaches_member_and_backups_of_command_line() {
     let _new =
         Node(node_command(4, data.path()).arg("--join").stderr(Stdio::null()).spawn().unwrap());
     let succeed = |id, words: &[&str]| {
-        let deadline = Instant::now() + Duration::from_secs(120);
+        let deadline = Instant::now() + Duration::from_mins(2);
         while let (1.., said) = operate(id, data.path(), words) {
             assert!(Instant::now() < deadline, "{words:?}: {said}");
         }

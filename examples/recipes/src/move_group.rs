@@ -13,7 +13,7 @@ pub async fn then_on_one_member<S: StateMachine>(
     shard: &RaftHandle<S>,
     voters: &[NodeId],
 ) -> Result<(), Box<dyn Error>> {
-    Ok(shard.move_to(voters, Duration::from_secs(60)).await?)
+    Ok(shard.move_to(voters, Duration::from_mins(1)).await?)
 }
 
 pub async fn then_on_each_old_host(host: &Host) -> Result<(), Box<dyn Error>> {

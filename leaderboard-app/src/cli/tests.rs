@@ -1,5 +1,7 @@
 //! Flags, variables and configuration files are read as documented.
 
+use std::assert_matches;
+
 use clap::error::ErrorKind;
 
 use super::*;
@@ -137,10 +139,10 @@ fn flags_override_config_file_defaults() {
         parse_node_args(&format!("leaderboard --config {path} node --id 1 --election-timeout 1s"));
     assert_eq!((args.id.get(), args.election_timeout.as_millis()), (1, 1000));
     let cli = parse_line(&format!("leaderboard balancer --config={path}")).unwrap();
-    assert!(matches!(cli.command, Command::Balancer(_)));
+    assert_matches!(cli.command, Command::Balancer(_));
     let cli = parse_line(&format!("leaderboard log dump d --config {path}")).unwrap();
     assert_eq!(cli.common.log_format, LogFormat::Json);
-    assert!(matches!(cli.command, Command::Log(_)));
+    assert_matches!(cli.command, Command::Log(_));
 }
 
 #[test]

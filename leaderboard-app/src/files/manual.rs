@@ -108,7 +108,7 @@ fn split_transcript(transcript: &str) -> Vec<(Part, String)> {
             (None, Some((Part::Input, text)))
                 if line.starts_with("> ") || text.ends_with("\\\n") =>
             {
-                *text += line.strip_prefix("> ").unwrap_or(line);
+                *text += line.trim_prefix("> ");
             }
             (None, Some((Part::Output, text))) => *text += line,
             (None, _) => parts.push((Part::Output, line.to_owned())),

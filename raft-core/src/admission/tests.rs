@@ -3,6 +3,8 @@
 mod bookkeeping;
 mod row_conditions;
 
+use core::assert_matches;
+
 use super::*;
 
 const GROUP: GroupId = GroupId(0);
@@ -288,7 +290,7 @@ fn restored_node_admits_only_voters_from_same_backup() {
     };
     let one = restored(1, 5);
     assert_eq!(one.admits(&restored(2, 5)), Ok(()));
-    assert!(matches!(one.admits(&restored(2, 6)), Err(AdmissionError::OtherCluster { .. })));
+    assert_matches!(one.admits(&restored(2, 6)), Err(AdmissionError::OtherCluster { .. }));
     let empty = Peer::new(2, &[(0, members(&[1, 2, 3], &[]))]);
     assert_eq!(one.admits(&empty), Err(AdmissionError::OtherDirectory));
     let bootstrapping = Peer::new(2, &[(1, members(&[1, 2, 3], &[]))]);

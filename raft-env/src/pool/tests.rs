@@ -3,7 +3,7 @@ use std::collections::HashSet;
 use super::*;
 
 /// Only a failing test waits this long.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 #[test]
 fn jobs_of_many_queues_keep_their_order_on_few_threads() {

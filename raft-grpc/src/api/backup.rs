@@ -184,7 +184,7 @@ mod tests {
         let from_backup = |config: &mut NodeConfig| {
             // A busy machine must cause neither an election nor a timeout.
             config.election_timeout = Duration::from_secs(1);
-            config.request_timeout = Duration::from_secs(60);
+            config.request_timeout = Duration::from_mins(1);
             config.segment_bytes = 2 << 20;
             let (position, words) = (POSITION, &mut &b"before, "[..]);
             restore_backup(config, position, Timestamp(5), words).unwrap();

@@ -721,6 +721,6 @@ fn time_until(deadline: Instant) -> Duration {
 
 /// The deadline after `timeout`, which is capped at a year so that the sum cannot overflow.
 pub(crate) fn deadline_in(timeout: Duration) -> Instant {
-    const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+    const YEAR: Duration = Duration::from_hours(365 * 24);
     Instant::now() + timeout.min(YEAR)
 }

@@ -24,7 +24,7 @@ const REQUEST_BYTES_MAX: u64 = 16 << 10;
 const CONNECTIONS_MAX: usize = 32;
 
 /// How long a command may take to send its request, or to take the next bytes of an answer.
-const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How long a command gets no news about work that goes on.
 const SILENCE_MAX: Duration = Duration::from_secs(15);

@@ -100,7 +100,7 @@ impl CertsError {
 const AUTHORITY_DAYS: u64 = 3650;
 
 /// How far a clock may be behind and still accept a new certificate.
-const CLOCKS_BEHIND: Duration = Duration::from_secs(60 * 60);
+const CLOCKS_BEHIND: Duration = Duration::from_hours(1);
 
 /// The certificate of the authority.
 #[must_use]
@@ -297,7 +297,7 @@ fn set_validity(params: &mut CertificateParams, days: u64) {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970;
     params.not_before = now - CLOCKS_BEHIND;
-    params.not_after = now + Duration::from_secs(days * 24 * 60 * 60);
+    params.not_after = now + Duration::from_hours(days * 24);
 }
 
 /// File modes: only the owner may read keys; everybody may read certificates.

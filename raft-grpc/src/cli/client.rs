@@ -18,7 +18,7 @@ const UNKNOWN: &str =
     "The change may have taken effect, wholly or in part, or may yet: look at `status`";
 
 /// A node that is silent for so long is frozen: while it works, it sends progress far more often.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+const SILENCE_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The answer to a request that has succeeded.
 pub(super) enum Answer {

@@ -21,7 +21,7 @@ const BACKLOG_BYTES_MAX: usize = 64 << 20;
 /// A follower that can catch up needs no more snapshots than these.
 const DOWNLOADS_MAX: u32 = 2;
 
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 #[derive(Debug)]
 pub(crate) struct CatchUpThrottle {

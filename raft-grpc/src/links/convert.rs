@@ -359,7 +359,7 @@ impl From<GroupMembers> for wire::GroupMembers {
         let GroupMembers { group, membership, index, cluster, is_empty } = members;
         let mut membership = wire::Membership::from(membership);
         // Only a committed name identifies a cluster.
-        membership.cluster = cluster.map(|it| directory_id_to_wire(it.get())).unwrap_or_default();
+        membership.cluster = cluster.map_or_default(|it| directory_id_to_wire(it.get()));
         let membership = Some(membership);
         Self { group: group.0, membership, membership_index: index.0, is_empty }
     }

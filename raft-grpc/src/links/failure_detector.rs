@@ -151,6 +151,8 @@ impl Drop for Connected {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const INTERVAL: Duration = Duration::from_millis(100);
@@ -167,7 +169,7 @@ mod tests {
         let _connected = detector.on_connected(peer, Some(2 * INTERVAL));
         let up = presence();
         (0..2 * KEEPALIVES_PER_TIMEOUT).for_each(|_| detector.tick());
-        assert!(matches!(presence(), PeerPresence::Up { .. }));
+        assert_matches!(presence(), PeerPresence::Up { .. });
         detector.tick();
         assert_eq!(presence(), PeerPresence::Down);
         detector.on_frame(peer, false);

@@ -232,7 +232,7 @@ impl LocalNode {
         let needed = rotation.dns_name(decode_node_id(from, "Hello.from")?);
         let names = names.cloned().unwrap_or_default();
         let text = || format!("its certificate names {names}, not {needed}, which it claims to be");
-        if names.contains(&needed) { Ok(()) } else { Err(RefusalReason::Certificate.with(text())) }
+        names.contains(&needed).ok_or_else(|| RefusalReason::Certificate.with(text()))
     }
 
     /// Accepts or refuses a caller by its `Hello`. [`check_certificate`](Self::check_certificate)

@@ -177,7 +177,7 @@ impl Inquiries {
         let met = self.identity.book.directory(caller);
         Ok(wire::InquiryReply {
             directory: directory_id_to_wire(self.identity.directory_id),
-            caller_directory: met.map(|it| directory_id_to_wire(it.get())).unwrap_or_default(),
+            caller_directory: met.map_or_default(|it| directory_id_to_wire(it.get())),
             has_joined: self.has_joined(),
             groups,
         })
@@ -395,7 +395,7 @@ impl Inquiry {
         let hosts = identity.book.ids().into_iter().chain(identity.evidence.callers().into_keys());
         let hosts = hosts.filter(|&id| id != identity.id);
         let InquiryState { open, pollers, .. } = &mut *lock(state);
-        let mut answers = open.get(&self.group).map(|it| it.answers.clone()).unwrap_or_default();
+        let mut answers = open.get(&self.group).map_or_default(|it| it.answers.clone());
         for host in hosts {
             answers.entry(host).or_default();
             pollers.entry(host).or_insert_with(|| {

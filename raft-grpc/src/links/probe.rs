@@ -78,5 +78,5 @@ async fn probe_member(
             Some(reason) => reason == RefusalReason::Itself,
         },
     };
-    if is_member { Ok(()) } else { Err(OrderError::LostDirectory(id)) }
+    is_member.ok_or(OrderError::LostDirectory(id))
 }

@@ -50,7 +50,7 @@ pub(crate) struct LogDeduplicator {
 }
 
 /// How long the same text is suppressed.
-const REPEATED_AFTER: Duration = Duration::from_secs(60);
+const REPEATED_AFTER: Duration = Duration::from_mins(1);
 
 /// How many different texts are remembered.
 const WORDS_MAX: usize = 16;

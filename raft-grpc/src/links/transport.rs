@@ -75,7 +75,7 @@ pub(crate) async fn accept_tls(
 fn peer_certificate_names(stream: &TlsStream<Stream>) -> CertificateNames {
     let certificates = stream.get_ref().1.peer_certificates();
     let own = certificates.and_then(<[_]>::first);
-    own.map(CertificateNames::from_certificate).unwrap_or_default()
+    own.map_or_default(CertificateNames::from_certificate)
 }
 
 /// Describes why a handshake failed, in plain words for common mistakes.

@@ -6,13 +6,13 @@ use raft_core::Instant as Moment;
 use raft_wal::WalStats;
 
 /// An older sync says nothing about the disk now.
-const SAMPLE_LIFETIME: Duration = Duration::from_secs(60);
+const SAMPLE_LIFETIME: Duration = Duration::from_mins(1);
 
 /// A sync that takes this long is logged while it runs.
 const HANG_TIME: Duration = Duration::from_secs(3);
 
 /// The least time between two such warnings.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Default)]
 pub(super) struct SyncTimes {

@@ -157,7 +157,7 @@ impl Nesting {
     /// Takes the last bytes, which must complete the item.
     pub(super) fn finish(mut self, input: &[u8]) -> Result<(), StructureError> {
         let is_whole = self.advance(input, |_, _| {})? == input.len() && self.is_complete;
-        if is_whole { Ok(()) } else { Err(StructureError::Malformed) }
+        is_whole.ok_or(StructureError::Malformed)
     }
 
     #[inline]

@@ -200,7 +200,7 @@ mod tests {
         assert_eq!(mark(&mailbox, 7), (None, true), "the check runs");
         mailbox.reopen_at(Instant::now());
         assert_eq!(mark(&mailbox, 8), (Some(8), false));
-        mailbox.reopen_at(Instant::now() + Duration::from_secs(3600));
+        mailbox.reopen_at(Instant::now() + Duration::from_hours(1));
         assert_eq!(mark(&mailbox, 9), (None, true), "the pause");
     }
 }

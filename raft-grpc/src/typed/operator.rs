@@ -23,9 +23,7 @@ impl<S: StateMachine> RaftHandle<S> {
     }
 
     pub(crate) fn version_holders_if_typed(&self) -> BTreeMap<NodeId, HoldReason> {
-        NodeLocal::find(self.shared())
-            .map(|it| it.version_holders.borrow().clone())
-            .unwrap_or_default()
+        NodeLocal::find(self.shared()).map_or_default(|it| it.version_holders.borrow().clone())
     }
 
     pub(crate) fn comparison_if_typed(&self) -> Option<Comparison> {

@@ -40,7 +40,7 @@ const JITTER_MS: u64 = 5000;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// No report can switch the comparisons off.
-const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
+const PAUSE_MAX: Duration = Duration::from_hours(24);
 
 /// Runs the rounds of this node, for ever.
 pub(super) async fn run<A: Replicated>(

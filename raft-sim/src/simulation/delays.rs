@@ -26,7 +26,7 @@ const CHUNK_SLOWNESS: u32 = 4;
 const CHUNK_TIMEOUTS_MAX: u32 = 4;
 
 /// Longer than any wait of a node.
-const A_CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+const A_CENTURY: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// The delays in one boot of a node.
 #[derive(Default)]

@@ -38,7 +38,7 @@ pub(super) const FAULTS: &[Kind] = &[
 const LEADER_AWAITED_MAX: u32 = 20;
 
 /// The error of a wall clock that has jumped.
-const LEAP: Duration = Duration::from_secs(40 * 86_400);
+const LEAP: Duration = Duration::from_hours(40 * 24);
 
 /// The longest pause, in election timeouts.
 const PAUSE_MAX: u32 = 20;

@@ -256,6 +256,8 @@ fn checksum(area: &[u8]) -> u32 {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use raft_core::Membership;
 
     use super::super::{FORMAT_VERSION, SECTOR_BYTES, is_unwritten};
@@ -308,7 +310,7 @@ mod tests {
                 assert_eq!(SegmentHeader::decode(&changed), Ok((header.clone(), false)), "{at}");
                 changed[(at + bytes.len() / 2) % bytes.len()] ^= 1;
                 let error = SegmentHeader::decode(&changed).unwrap_err();
-                assert!(matches!(error, HeaderError::Invalid(_)), "byte {at}");
+                assert_matches!(error, HeaderError::Invalid(_), "byte {at}");
             }
         }
     }

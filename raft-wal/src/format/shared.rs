@@ -237,8 +237,7 @@ impl ReadableContent {
 
     pub(crate) fn tail(&self) -> LastBatch {
         let last = self.batches.last_key_value();
-        let (sequence, rows) =
-            last.map(|(sequence, rows)| (*sequence, rows.clone())).unwrap_or_default();
+        let (sequence, rows) = last.map_or_default(|(sequence, rows)| (*sequence, rows.clone()));
         LastBatch { sequence, rows, space: self.tail_space.clone() }
     }
 }

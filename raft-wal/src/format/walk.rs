@@ -231,6 +231,8 @@ fn corruption_result(what: &str) -> WalkStep {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use raft_core::{HardState, LogIndex, LogPosition, Term};
 
     use super::super::batch::{BatchPlacement, Encoder};
@@ -303,7 +305,7 @@ mod tests {
             zero_sector(&mut bytes, sector);
             let (batches, _, end) = scan_batches(&bytes);
             assert_eq!(batches, 1);
-            assert!(matches!(end, WalkEnd::Torn { .. }), "{sector}: {end:?}");
+            assert_matches!(end, WalkEnd::Torn { .. }, "{sector}");
         }
     }
 
@@ -313,7 +315,7 @@ mod tests {
             let mut bytes = build_segment(|own| own);
             zero_sector(&mut bytes, sector);
             let (_, _, end) = scan_batches(&bytes);
-            assert!(matches!(end, WalkEnd::Damaged { .. }), "{sector}: {end:?}");
+            assert_matches!(end, WalkEnd::Damaged { .. }, "{sector}");
         }
     }
 
@@ -323,7 +325,7 @@ mod tests {
             let mut bytes = build_segment(|_| START as u64);
             zero_sector(&mut bytes, sector);
             let (_, _, end) = scan_batches(&bytes);
-            assert!(matches!(end, WalkEnd::Torn { .. }), "{sector}: {end:?}");
+            assert_matches!(end, WalkEnd::Torn { .. }, "{sector}");
         }
     }
 
@@ -333,7 +335,7 @@ mod tests {
             let mut bytes = build_segment(|_| START as u64);
             bytes[at] ^= 0x10;
             let (_, _, end) = scan_batches(&bytes);
-            assert!(matches!(end, WalkEnd::Damaged { .. }), "{at}: {end:?}");
+            assert_matches!(end, WalkEnd::Damaged { .. }, "{at}");
         }
     }
 
@@ -382,10 +384,10 @@ mod tests {
     fn stale_or_misplaced_batch_is_rejected() {
         let bytes = build_segment(|own| own);
         let mut other_salt = Walker::new(&bytes, SALT + 1, 1, START, 9);
-        assert!(matches!(other_salt.next_batch(), WalkStep::End(WalkEnd::Damaged { .. })));
+        assert_matches!(other_salt.next_batch(), WalkStep::End(WalkEnd::Damaged { .. }));
         let mut other_segment = Walker::new(&bytes, SALT, 2, START, 9);
-        assert!(matches!(other_segment.next_batch(), WalkStep::End(WalkEnd::Damaged { .. })));
+        assert_matches!(other_segment.next_batch(), WalkStep::End(WalkEnd::Damaged { .. }));
         let mut other_past = Walker::new(&bytes, SALT, 1, START, 8);
-        assert!(matches!(other_past.next_batch(), WalkStep::End(WalkEnd::Damaged { .. })));
+        assert_matches!(other_past.next_batch(), WalkStep::End(WalkEnd::Damaged { .. }));
     }
 }

@@ -73,16 +73,16 @@ impl SegmentSummary {
         let first = records().find_map(index);
         let last = scan.batches.iter().rev();
         let last = last.flat_map(|batch| batch.records.iter().rev()).find_map(index);
-        let hard_state = header.map(|header| header.hard_state).unwrap_or_default();
+        let hard_state = header.map_or_default(|header| header.hard_state);
         Self {
             name: scan.file.name.clone(),
             id: scan.file.id,
             first_id: scan.lowest_superseded_id(),
             header_copies: copies,
-            base: header.map(|header| header.base.position).unwrap_or_default(),
+            base: header.map_or_default(|header| header.base.position),
             hard_state,
-            disk_epoch: header.map(|header| header.repairs.disk_epoch).unwrap_or_default(),
-            lost: header.map(|header| header.repairs.lost).unwrap_or_default(),
+            disk_epoch: header.map_or_default(|header| header.repairs.disk_epoch),
+            lost: header.map_or_default(|header| header.repairs.lost),
             previous: header.and_then(|header| header.previous).map(|link| link.id),
             successor: scan.sealed_for,
             batches: scan.batches.len() as u64,

@@ -125,7 +125,7 @@ impl Log {
         let batches = self.split_into_batches(entries, &mut state, self.state.group());
         let batches = batches.map_err(|_| OTHERS)?;
         let fits = total_batch_bytes(&batches) <= SEGMENT_BYTES_MAX;
-        fits.then_some(()).ok_or("more than a segment can be made to hold")?;
+        fits.ok_or("more than a segment can be made to hold")?;
         let is_this = state.next_segment_base() == self.state.next_segment_base()
             && state.last_vote_and_entry() == self.state.last_vote_and_entry();
         is_this.then_some((place, RecoveredTail { header, batches })).ok_or(OTHERS)

@@ -316,7 +316,7 @@ impl DirectoryScan<'_> {
         let prefix = runs.find_map(|(run, replay)| Some((run, replay.filter(usable)?)));
         drop(runs);
         let damage = self.corruption_after_prefix(prefix.as_ref().map(|(run, _)| run));
-        let before = self.last_segment_header().map(|header| header.repairs).unwrap_or_default();
+        let before = self.last_segment_header().map_or_default(|header| header.repairs);
         let kept = match (&prefix, &snapshot) {
             (Some((_, replay)), _) => Some(replay.state.last_position()),
             (None, snapshot) => snapshot.as_ref().map(|snapshot| snapshot.base.position),
@@ -362,7 +362,7 @@ impl DirectoryScan<'_> {
         let run = prefix.and_then(|prefix| self.runs.iter().position(|run| run == prefix));
         let at_end = || last.and_then(|scan| scan.fault.clone());
         let missing = || Damage {
-            file: self.scans.first().map(|scan| scan.file.name.clone()).unwrap_or_default(),
+            file: self.scans.first().map_or_default(|scan| scan.file.name.clone()),
             offset: 0,
             what: "the segments before it are missing, and no whole snapshot stands for them"
                 .to_owned(),

@@ -260,8 +260,7 @@ impl GroupLogState {
     pub(super) fn add_row(&self, group: GroupId, is_first: bool, batch: &mut SharedBatch) {
         let unwritten =
             self.slots.range(self.first_unwritten()..).filter(|it| it.segment == UNWRITTEN);
-        let (hard_state, last) =
-            self.head.as_ref().map(|it| (it.hard_state, it.last)).unwrap_or_default();
+        let (hard_state, last) = self.head.as_ref().map_or_default(|it| (it.hard_state, it.last));
         let details = if is_first || self.has_new_details { &self.details[..] } else { &[] };
         batch.push(GroupRow {
             group,

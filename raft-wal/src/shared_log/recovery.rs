@@ -71,7 +71,7 @@ pub(super) fn file_name(id: u64) -> String {
 pub(super) fn segment_ids(names: &[String]) -> Result<Vec<u64>, OpenError> {
     let mut ids = Vec::new();
     for name in GroupNames::of_shared_log().select(names) {
-        let name = name.strip_suffix(RENAMED_SUFFIX).unwrap_or(&name);
+        let name = name.trim_suffix(RENAMED_SUFFIX);
         let Some(number) = name.strip_prefix("segment-").filter(|it| !it.ends_with(".broken"))
         else {
             continue;

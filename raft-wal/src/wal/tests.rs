@@ -1,5 +1,6 @@
 //! Tests of a log that waits for room: what wakes it, and how often it asks.
 
+use std::assert_matches;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Instant;
@@ -79,7 +80,7 @@ fn submit_until_blocked(wal: &Wal, completions: &Receiver<Completion>) -> u64 {
             return index;
         }
         let completion = completions.recv_timeout(TIMEOUT).unwrap();
-        assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
+        assert_matches!(completion, Completion::Durable(_));
     }
     unreachable!("the disk is full")
 }
@@ -100,9 +101,9 @@ fn close_wakes_writer_waiting_for_space() {
     let (done, closed) = channel();
     thread::spawn(move || done.send(wal.close()));
     let outcome = closed.recv_timeout(TIMEOUT).expect("it is woken up");
-    assert!(matches!(outcome, Err(WalError::Poisoned)), "{outcome:?}");
+    assert_matches!(outcome, Err(WalError::Poisoned));
     let told = completions.recv_timeout(TIMEOUT).unwrap();
-    assert!(matches!(told, Completion::Failed(WalError::NoSpace { .. })), "{told:?}");
+    assert_matches!(told, Completion::Failed(WalError::NoSpace { .. }));
     // One request for the next segment, one for the write, and possibly one more after the first
     // has failed.
     let attempts = disk.stats().slow_operations;
@@ -118,7 +119,7 @@ fn disk_full_status_persists_until_new_segment_fits() {
     let (wal, completions) = open_on_full_disk_with_hook(&disk, move || drop(lock(&pass)));
     let hear = || {
         let completion = completions.recv_timeout(TIMEOUT).unwrap();
-        assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
+        assert_matches!(completion, Completion::Durable(_));
     };
     // Write until the next segment should be prepared, and cannot be.
     let mut index = 0;
@@ -156,7 +157,7 @@ fn preallocation_io_error_fails_wal() {
     wal.submit(entry_write(2));
     let mut told = completions.iter().filter(|it| !matches!(it, Completion::Durable(_)));
     let failure = told.next().unwrap();
-    assert!(matches!(failure, Completion::Failed(WalError::Disk { .. })), "{failure:?}");
+    assert_matches!(failure, Completion::Failed(WalError::Disk { .. }));
     assert!(wal.close().is_err());
 }
 
@@ -167,17 +168,17 @@ fn rewrite_callback_reports_no_space_and_rejection() {
     let (wal, completions) = open_on_full_disk(&disk);
     wal.submit(entry_write(1));
     let completion = completions.recv_timeout(TIMEOUT).unwrap();
-    assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
+    assert_matches!(completion, Completion::Durable(_));
     let rewrite = |index| {
         let (tell, told) = channel();
         wal.rewrite_then(entry_write(index).entries().to_vec(), move |done| drop(tell.send(done)));
         told.recv_timeout(TIMEOUT).unwrap()
     };
     let done = rewrite(1);
-    assert!(matches!(done, Err(WalError::NoSpace { .. })), "{done:?}");
+    assert_matches!(done, Err(WalError::NoSpace { .. }));
     disk.set_capacity(None);
     let done = rewrite(2);
-    assert!(matches!(done, Err(WalError::Refused { .. })), "{done:?}");
+    assert_matches!(done, Err(WalError::Refused { .. }));
     rewrite(1).unwrap();
     wal.close().unwrap();
 }
@@ -194,7 +195,7 @@ fn compactions_between_queued_writes_cost_no_sync() {
         drop(lock(&pass));
     };
     let wal = Wal::open_on(Arc::new(disk.for_this_boot()), config, on_completion).unwrap().wal;
-    let hear = || assert!(matches!(completions.recv_timeout(TIMEOUT), Ok(Completion::Durable(_))));
+    let hear = || assert_matches!(completions.recv_timeout(TIMEOUT), Ok(Completion::Durable(_)));
     let standstill = lock(&gate);
     wal.submit(entry_write(1));
     hear();

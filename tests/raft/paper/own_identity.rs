@@ -1,6 +1,7 @@
 //! Votes, acknowledgements and read confirmations count only from the directory that the
 //! configuration names, and nothing is taken from another cluster.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use raft_core::{
@@ -73,7 +74,7 @@ impl TestNode {
 
     /// Campaigns, and gets all votes that it asks for from this origin.
     fn campaign(&mut self, voter: Origin) -> RoleKind {
-        self.now = self.now.after(Duration::from_secs(60));
+        self.now = self.now.after(Duration::from_mins(1));
         self.node.step(self.now, Input::Timer);
         let mut sent = self.drain_messages();
         while let Some(&Message::RequestVote { ballot, .. }) = sent.first() {
@@ -132,10 +133,10 @@ fn read_is_not_confirmed_by_another_directory() {
     leader.receive_ack(MEMBER, 1, 1);
     let request = Message::ReadIndex { ticket: RequestId { boot_id: 3, number: 1 }, lease: false };
     assert_eq!(leader.receive(OTHER, request.clone()), []);
-    assert!(matches!(
+    assert_matches!(
         leader.receive(MEMBER, request)[..],
         [Message::ReadIndexReply { index: Some(_), .. }]
-    ));
+    );
     leader.node.read(leader.now, Consistency::Linearizable).expect("it leads");
     leader.drain_messages();
     leader.receive_ack(OTHER, 1, 2);

@@ -1,5 +1,7 @@
 //! Backpressure: what fits a limit exactly is taken, and nothing waits for ever because it is large.
 
+use std::assert_matches;
+
 use raft_core::{Config, ENTRY_OVERHEAD_BYTES, ProposeRefusal, Restored, Timestamp};
 
 use crate::builders::{append, at, entries, heartbeat, n, vote_request, voters, with_learners};
@@ -22,7 +24,7 @@ fn entry_above_byte_limits_is_taken_and_applied_alone() {
     (config.append_bytes_max, config.uncommitted_bytes_max, config.unapplied_bytes_max) = (1, 1, 1);
     let mut stand = TestNode::leader_with_config(config, voters(&[1, 2, 3]));
     stand.propose(&["a"]).unwrap();
-    assert!(matches!(stand.propose(&["b"]), Err(ProposeRefusal::Busy { .. })));
+    assert_matches!(stand.propose(&["b"]), Err(ProposeRefusal::Busy { .. }));
     stand.receive_all_acks();
     assert_eq!(stand.take_applied(), "2@1=a");
 }

@@ -1,5 +1,6 @@
 //! §5.4 to §5.6, and the five properties of Figure 3.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use raft_core::{Config, Event, Fate, Ignored, Node, StartError, VoteRefusal};
@@ -41,7 +42,7 @@ fn uncommitted_entries_count_in_log_comparison() {
     stand.advance(600);
     stand.receive(3, 2, vote_request(at(0, 0)));
     assert_eq!(stand.voted_for(), None);
-    assert!(matches!(stand.events[stand.events.len() - 1], Event::VoteRefused { .. }));
+    assert_matches!(stand.events[stand.events.len() - 1], Event::VoteRefused { .. });
 }
 
 /// §5.4.1: a candidate's request contains the position of its last entry.

@@ -1,5 +1,7 @@
 //! §7: snapshots and log compaction, and sending them; `s7_install` has the receiver's side.
 
+use std::assert_matches;
+
 use raft_core::{
     ChunkOrder, Config, Entry, Event, Ignored, LogIndex, Message, ReplicationState, Restored,
     Snapshot, SnapshotId,
@@ -338,10 +340,10 @@ fn replication_resumes_after_snapshot_install() {
     stand.receive(3, 2, append_rejected(3, at(1, 1), round));
     stand.propose(&["c"]).unwrap();
     stand.clear_output();
-    assert!(matches!(
+    assert_matches!(
         stand.node.status().peers[1].replication_state,
         ReplicationState::Snapshot { .. }
-    ));
+    );
     stand.receive(3, 2, append_accepted(4, 4, round));
     assert_eq!(stand.take_sent_to(3), ["AppendEntries prev=4@2 commit=4 round=1 [5@2=c]"]);
     assert_eq!(stand.node.status().peers[1].match_index, LogIndex(4));

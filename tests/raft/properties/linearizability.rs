@@ -5,6 +5,7 @@
 //! A failure prints the smallest history that shows it, and the line to keep in
 //! `../proptest-regressions/`, which is run first from then on.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::collections::HashSet;
 
@@ -226,7 +227,7 @@ fn exhausted_budget_gives_unknown_verdict() {
     for operation in &mut history[..30] {
         operation.input = 1;
     }
-    assert!(matches!(check(&Sum, &history, 10_000), Verdict::NotLinearizable(_)));
+    assert_matches!(check(&Sum, &history, 10_000), Verdict::NotLinearizable(_));
     history[30] = ask(17);
     assert_eq!(check(&Sum, &history, 10_000), Verdict::Linearizable);
 }

@@ -144,5 +144,5 @@ fn leader_counts_itself_as_live_leader() {
     assert!(node.led_until() <= now);
     node.step(now, Input::Timer);
     poll_until_idle(&mut node, now);
-    assert!(node.led_until() > now.after(Duration::from_secs(3600)));
+    assert!(node.led_until() > now.after(Duration::from_hours(1)));
 }

@@ -30,7 +30,7 @@ fn with_normalized_time(node: &Node, passed: Option<Alarm>) -> Node {
     node
 }
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 /// The moments lie all in the past of [`Alarm::ORIGIN`], or all in its future.
 #[test]

@@ -4,6 +4,7 @@
 //! The fuzz target `recovery` in `tests/fuzz` reads its input in the same way, and coverage guides
 //! it.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
@@ -177,7 +178,7 @@ fn unknown_version_or_conflicting_copies_are_rejected() {
         let other = identity(8, &[7]);
         assert_rejected(&other, "another version");
         let error = open(&other, &wal_tests::config()).err().unwrap();
-        assert!(matches!(error, OpenError::UnsupportedVersion { found: 7, .. }), "{error}");
+        assert_matches!(error, OpenError::UnsupportedVersion { found: 7, .. });
         if one != two {
             assert_rejected(&identity(16, &[7, 7]), "two directory ids");
         }
@@ -200,7 +201,7 @@ fn unknown_version_or_conflicting_copies_are_rejected() {
                 &Corruption::Garbage { at: 0, bytes: u64::from(damaged) * 64, seed: 1 },
             );
             let error = open(&copy, &wal_tests::config()).err().unwrap();
-            assert!(matches!(error, OpenError::UnsupportedVersion { found: 7, .. }), "{error}");
+            assert_matches!(error, OpenError::UnsupportedVersion { found: 7, .. });
         }
     }
     let name = disk.names().into_iter().find(|name| name.starts_with("snapshot-")).unwrap();

@@ -60,7 +60,7 @@ struct Limits {
 const GENEROUS: Limits = Limits {
     connections: 100,
     per_client: None,
-    head_timeout: Duration::from_secs(60 * 60),
+    head_timeout: Duration::from_hours(1),
     memory_max: None,
 };
 const SOON: Duration = Duration::from_millis(300);

@@ -44,7 +44,7 @@ async fn put(cluster: &Cluster, path: &str, body: Value) -> Result<()> {
     let (path, key) = (format!("/v1/{path}"), format!("{:x}", fastrand::u128(..)));
     let (status, answer) =
         Client::new().write(cluster.balancer_address(), "PUT", &path, &key, &body).await?;
-    if status.is_success() { Ok(()) } else { Err(format!("{path}: {answer}").into()) }
+    status.is_success().ok_or_else(|| format!("{path}: {answer}").into())
 }
 
 /// The players and scores of a ranking, the best first.

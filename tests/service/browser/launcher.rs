@@ -100,7 +100,7 @@ impl Launcher {
     pub(crate) async fn stop(mut self) -> Result<()> {
         kill_process(self.pid()?, Signal::INT)?;
         let status = timeout(LAUNCHER_TIMEOUT, self.launcher.wait()).await??;
-        if status.success() { Ok(()) } else { Err(format!("the launcher: {status}").into()) }
+        status.success().ok_or_else(|| format!("the launcher: {status}").into())
     }
 }
 

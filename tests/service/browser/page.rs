@@ -388,7 +388,7 @@ impl Page {
             .filter(|entry| entry["source"] != "network")
             .map(ToString::to_string)
             .collect();
-        if wrong.is_empty() { Ok(()) } else { Err(wrong.join("\n").into()) }
+        wrong.is_empty().ok_or_else(|| wrong.join("\n").into())
     }
 
     async fn devtools(&self, command: &str, parameters: Value) -> Result<()> {

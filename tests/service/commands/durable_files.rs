@@ -1,6 +1,7 @@
 //! Files outside the log: the order of their syncs, failed syncs, and killed restores. The tests
 //! under `strace` are skipped with one line where that is missing.
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
@@ -219,7 +220,7 @@ impl Site {
     fn kill_restore(&self, call: &str, number: u32) -> bool {
         let inject = format!("inject=/^{call}$:signal=KILL:when={number}");
         let (code, stderr, _) = self.trace(RESTORE, &["-e", &inject]);
-        assert!(matches!(code, Some(0) | None), "{call} {number}: {stderr}");
+        assert_matches!(code, Some(0) | None, "{call} {number}: {stderr}");
         code.is_none()
     }
 

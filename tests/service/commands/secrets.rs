@@ -43,7 +43,7 @@ fn secret_from_any_option_is_never_shown() {
     let mut tried = BTreeSet::new();
     for (command, option) in options() {
         let name = option.get_long().unwrap();
-        let kind = option.get_value_names().map(|it| it[0].to_string()).unwrap_or_default();
+        let kind = option.get_value_names().map_or_default(|it| it[0].to_string());
         let sounds_secret = ["key", "secret", "token", "pass", "credential"]
             .iter()
             .any(|word| format!("{name} {kind}").to_lowercase().contains(word));

@@ -18,7 +18,7 @@ fn starting_node_serves_only_livez() {
         let id = NodeId::new(1).unwrap();
         let peers = BTreeMap::from([(id, "127.0.0.1:1".to_owned())]);
         let raft = NodeConfig::new("c", id, "/data", "127.0.0.1:7081".parse().unwrap(), peers);
-        machine.set_sync_time(Some(Duration::from_secs(3600))); // The log cannot be opened.
+        machine.set_sync_time(Some(Duration::from_hours(1))); // The log cannot be opened.
         let _running = machine.spawn(async move {
             let _node = Node::start(node_settings(raft, client.0)).await.unwrap();
             std::future::pending::<()>().await;

@@ -25,7 +25,7 @@ pub(crate) fn check_figures_not_repeated(pages: &[PathBuf]) -> Result<()> {
             repeated.iter().map(|it| format!("{}: {it} stands in {MEASURED}", page.display())),
         );
     }
-    if wrong.is_empty() { Ok(()) } else { Err(wrong.join("\n").into()) }
+    wrong.is_empty().ok_or_else(|| wrong.join("\n").into())
 }
 
 /// The numbers such as 14,270 in a text. Round numbers and powers of two are limits, not

@@ -53,7 +53,7 @@ pub(crate) fn check_all_links(pages: &[PathBuf]) -> Result<()> {
             .filter(|page| !page.ends_with("SUMMARY.md"))
             .map(|page| format!("{} is not in SUMMARY.md", page.display())),
     );
-    if wrong.is_empty() { Ok(()) } else { Err(wrong.join("\n").into()) }
+    wrong.is_empty().ok_or_else(|| wrong.join("\n").into())
 }
 
 /// Returns the blocks that name a file, as in ```` ```toml files/node.toml ````, but differ from

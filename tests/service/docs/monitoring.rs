@@ -88,7 +88,7 @@ pub(crate) fn promtool_trial() -> Trial {
         let cases = repo_root().join(CASES);
         let output = promtool().args(["test", "rules"]).arg(cases).output()?;
         let said = String::from_utf8([output.stdout, output.stderr].concat())?;
-        if output.status.success() { Ok(()) } else { Err(said.into()) }
+        output.status.success().ok_or_else(|| said.into())
     });
     crate::skip_if(!crate::must_not_skip() && promtool().arg("--version").output().is_err(), trial)
 }

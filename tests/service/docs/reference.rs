@@ -191,7 +191,7 @@ fn table_row(name: &str, description: &str) -> String {
 }
 
 fn describe_choice(choice: &PossibleValue) -> String {
-    let help = choice.get_help().map(|help| format!(" ({help})")).unwrap_or_default();
+    let help = choice.get_help().map_or_default(|help| format!(" ({help})"));
     format!("`{}`{help}", choice.get_name())
 }
 
@@ -208,5 +208,5 @@ fn syntax(arg: &Arg) -> String {
 }
 
 fn help_text(help: Option<&StyledStr>) -> String {
-    help.map(ToString::to_string).unwrap_or_default()
+    help.map_or_default(ToString::to_string)
 }

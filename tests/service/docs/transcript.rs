@@ -58,7 +58,7 @@ fn parse_commands(lines: &[&str], block: Range<usize>) -> Vec<Command> {
         at += 1;
         // A shell shows `> ` while a command is incomplete.
         while at < block.end && (lines[at].starts_with("> ") || text.ends_with('\\')) {
-            text = format!("{text}\n{}", lines[at].strip_prefix("> ").unwrap_or(lines[at]));
+            text = format!("{text}\n{}", lines[at].trim_prefix("> "));
             at += 1;
         }
         let output = at;

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 use super::Result;
 
 /// The time after which a test gives up, even on a busy machine.
-pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+pub const TEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The beginning of a loop that polls.
 pub struct Polling(Instant);

@@ -151,7 +151,7 @@ async fn assert_program_refuses(data: &Path) {
     for flags in [&[][..], &["--node", "2"]] {
         let mut command = tokio::process::Command::from(program(free_balancer_address(), data));
         let output = command.args(flags).kill_on_drop(true).output();
-        let output = tokio::time::timeout(Duration::from_secs(60), output).await.unwrap().unwrap();
+        let output = tokio::time::timeout(Duration::from_mins(1), output).await.unwrap().unwrap();
         let said = String::from_utf8(output.stderr).unwrap();
         let remedy = format!("cargo run --bin convert-mini-leaderboard -- --data {data:?}");
         assert!(output.status.code() == Some(1) && said.contains(&remedy), "{said}");

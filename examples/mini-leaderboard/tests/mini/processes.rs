@@ -76,7 +76,7 @@ async fn votes_while_each_node_is_killed_count_once() {
         }
         assert_counted_once(balancer, await_votes().await).await;
     };
-    tokio::time::timeout(Duration::from_secs(120), run).await.unwrap();
+    tokio::time::timeout(Duration::from_mins(2), run).await.unwrap();
 }
 
 /// Without the snapshots, the next release would apply the votes again, perhaps in another way.
@@ -100,7 +100,7 @@ async fn sigterm_to_parent_or_to_all_processes_leaves_three_snapshots() {
                 }
             }
         };
-        tokio::time::timeout(Duration::from_secs(120), run).await.unwrap();
+        tokio::time::timeout(Duration::from_mins(2), run).await.unwrap();
 
         for line in &lines[..signalled_nodes] {
             assert!(kill("TERM", line.rsplit(' ').next().unwrap()));

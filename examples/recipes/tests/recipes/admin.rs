@@ -1,5 +1,6 @@
 //! An operator's requests, backups in files, and the options of a call.
 
+use std::assert_matches;
 use std::fs;
 use std::io::{ErrorKind, Read};
 use std::os::unix::fs::PermissionsExt as _;
@@ -245,7 +246,7 @@ fn call_with_options_tells_position_and_ends_at_timeout() {
         let (begin, options) = (world.now(), CallOptions::default().timeout(ms(200)));
         let end =
             cluster.with_handle(leader, async move |node| node.call_with(add(), options).await);
-        assert!(matches!(end.await, Some(Err(CallError::Unknown { .. }))));
+        assert_matches!(end.await, Some(Err(CallError::Unknown { .. })));
         assert!(world.now() - begin < ms(250));
     });
 }

@@ -1,5 +1,6 @@
 //! Ordinary edits and values lose no data: a node reads a command or a snapshot whole, or stops.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, HashSet};
 use std::io::Read;
 use std::path::Path;
@@ -19,7 +20,7 @@ use serde_json::{Value, json};
 
 use crate::{encode, n};
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 fn versioned(json: &str) -> Bytes {
     format!("\x01{json}").into()
@@ -221,7 +222,7 @@ async fn junk_in_log_stops_mended_release_until_old_one_has_purged_it() {
     });
     tokio::time::timeout(MINUTE, futures_util::future::select_all(ends)).await.unwrap();
     let end = new.shutdown().await.unwrap_err();
-    assert!(matches!(end, Fatal::UnreadableCommand { position, .. } if position == junk), "{end}");
+    assert_matches!(end, Fatal::UnreadableCommand { position, .. } if position == junk);
 
     let old = start(dir.path(), 3, Lenient::default()).await;
     for node in old.nodes() {

@@ -1,5 +1,6 @@
 //! Reads, members, backups, change feeds and groups.
 
+use std::assert_matches;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fs;
@@ -138,7 +139,7 @@ fn feed_behind_compaction_continues_from_backup() {
                 node.propose(ADD_ONE.into()).await.unwrap();
             }
             let refusal = change_feed::feed(&node, LogIndex(0), |_, _| {}).await;
-            assert!(matches!(refusal, Err(EntriesError::Compacted { .. })));
+            assert_matches!(refusal, Err(EntriesError::Compacted { .. }));
             let (backup, mut bytes) = (node.backup().await.unwrap(), Vec::new());
             let write = move || backup.state.write(&mut bytes).map(|()| bytes).unwrap();
             let bytes = raft_env::task::spawn_blocking(write).await.unwrap();
@@ -364,7 +365,7 @@ fn replace_without_majority_does_not_call_a_member_unknown() {
         let replace =
             async |node: RaftHandle<_>| node.replace_member(n(33), n(4), "n4:7081", ms(9000)).await;
         let end = cluster.call(n(1), replace).await.unwrap();
-        assert!(matches!(end, Err(OrderError::NotLeader { .. })), "{end:?}");
+        assert_matches!(end, Err(OrderError::NotLeader { .. }));
     });
 }
 

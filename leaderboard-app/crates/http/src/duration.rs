@@ -18,7 +18,7 @@ const UNITS: [(&str, u64); 8] = [
 ];
 
 /// About 8,000 years, which no clock overflows with. Longer ones mean for ever too.
-const LONGEST: Duration = Duration::from_secs(60 * u32::MAX as u64);
+const LONGEST: Duration = Duration::from_mins(u32::MAX as u64);
 
 /// Reads a whole number below 2^32 and its unit, with nothing before, between or after.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
@@ -43,7 +43,7 @@ pub fn parse_nonzero_duration(text: &str) -> Result<Duration, String> {
 }
 
 /// The longest time limit that a request may set.
-pub const REQUEST_TIMEOUT_MAX: Duration = Duration::from_secs(60);
+pub const REQUEST_TIMEOUT_MAX: Duration = Duration::from_mins(1);
 
 /// Parses the header `Request-Timeout`, for nodes and the balancer: a duration from 1ms to 60s.
 #[must_use]
@@ -71,7 +71,7 @@ mod tests {
     fn duration_requires_integer_and_unit() {
         assert_eq!(parse_duration("800ms"), Ok(Duration::from_millis(800)));
         assert_eq!(parse_duration("10s"), Ok(Duration::from_secs(10)));
-        assert_eq!(parse_duration("2m"), Ok(Duration::from_secs(120)));
+        assert_eq!(parse_duration("2m"), Ok(Duration::from_mins(2)));
         assert_eq!(parse_duration("0s"), Ok(Duration::ZERO));
         for text in
             ["", "10", "ms", "-1s", "+1s", "1.5s", "10 s", "4294967296ms", "6M", "1d2h", "٣s"]
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn request_timeout_is_nonzero_and_at_most_one_minute() {
-        assert_eq!(parse_request_timeout("1m"), Some(Duration::from_secs(60)));
+        assert_eq!(parse_request_timeout("1m"), Some(Duration::from_mins(1)));
         for text in ["0ms", "60001ms", "61s", "2m"] {
             assert_eq!(parse_request_timeout(text), None, "{text}");
         }

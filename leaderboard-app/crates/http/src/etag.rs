@@ -31,9 +31,7 @@ impl IfNoneMatch {
 /// Whether this list of tags contains the tag, weak or strong.
 fn list_contains_etag(tags: &HeaderValue, tag: &HeaderValue) -> bool {
     let (Ok(tags), Ok(tag)) = (tags.to_str(), tag.to_str()) else { return false };
-    tags.split(',')
-        .map(str::trim)
-        .any(|other| other == "*" || other.strip_prefix("W/").unwrap_or(other) == tag)
+    tags.split(',').map(str::trim).any(|other| other == "*" || other.trim_prefix("W/") == tag)
 }
 
 #[cfg(test)]

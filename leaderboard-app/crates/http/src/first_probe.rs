@@ -27,7 +27,7 @@ pub const PROBE_TARGET: &str = "/readyz?level=stale";
 pub const FIRST_PROBE_VIA: &str = "1.1 leaderboard-balancer (greeting)";
 
 /// Requests have their own time limits. This one ends a first probe for which none waits any more.
-const FIRST_PROBE_TIMEOUT: Duration = Duration::from_secs(60);
+const FIRST_PROBE_TIMEOUT: Duration = Duration::from_mins(1);
 
 type AnyError = Box<dyn Error + Send + Sync>;
 

@@ -12,7 +12,7 @@ pub enum IntegerError {
 
 /// The whole number in a text; `None` if it does not fit.
 pub fn parse_integer(text: &str) -> Result<Option<i64>, IntegerError> {
-    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    let unsigned = text.trim_prefix('-');
     if are_digits(unsigned) {
         return Ok(text.parse().ok());
     }
@@ -42,7 +42,7 @@ pub fn parse_integer(text: &str) -> Result<Option<i64>, IntegerError> {
 
 /// An exponent that does not fit is as good as the highest or lowest one.
 fn parse_exponent(text: &str) -> Result<i64, IntegerError> {
-    let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let digits = text.trim_prefix(['+', '-']);
     if !are_digits(digits) {
         return Err(IntegerError::NotANumber);
     }

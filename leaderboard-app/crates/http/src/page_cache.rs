@@ -97,6 +97,8 @@ fn size_bytes(key: &str, body: &Bytes) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// Whether the page had to be rendered.
@@ -106,7 +108,7 @@ mod tests {
             is_rendered = true;
             Ok::<_, ()>(Response::new(vec![0; bytes].into()))
         });
-        assert!(matches!(response.unwrap().body(), Body::Full(body) if body.len() == bytes));
+        assert_matches!(response.unwrap().body(), Body::Full(body) if body.len() == bytes);
         is_rendered
     }
 

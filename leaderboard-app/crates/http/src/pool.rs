@@ -43,7 +43,7 @@ impl PooledClient {
         match &*self.0 {
             PoolKind::Shared(client) => client.request(request),
             PoolKind::PerHost { builder, connector, clients } => {
-                let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
+                let host = request.uri().authority().map_or_default(ToString::to_string);
                 let mut clients = raft_env::sync::lock(clients);
                 clients
                     .entry(host)

@@ -37,7 +37,7 @@ pub fn init_recorder() {
 
 /// All metrics; empty if the program has its own recorder.
 pub fn render() -> String {
-    recorder().map(PrometheusHandle::render).unwrap_or_default()
+    recorder().map_or_default(PrometheusHandle::render)
 }
 
 /// Appends a metric with a series for each value of a label, as they are now. The recorder would

@@ -221,7 +221,7 @@ impl<R: Row + PartialEq + Serialize> List<R> {
 }
 
 fn encode_event(name: &str, id: Option<u64>, data: &impl Serialize) -> Bytes {
-    let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
+    let id = id.map_or_default(|id| format!("id: {id}\n"));
     let mut bytes = format!("event: {name}\n{id}data: ").into_bytes();
     // JSON escapes line ends, so the data is one line.
     serde_json::to_writer(&mut bytes, data).expect("structs of texts and numbers are JSON");

@@ -61,7 +61,7 @@ impl<'a> ClockTime<'a> {
 
     /// The usual spelling if the last part is a fraction.
     pub(crate) fn with_fraction_last(self) -> String {
-        let hours = self.hours.map(|hours| format!("{hours}:")).unwrap_or_default();
+        let hours = self.hours.map_or_default(|hours| format!("{hours}:"));
         format!("{hours}{}:{}.{}", self.first, self.second, self.last)
     }
 }

@@ -101,7 +101,7 @@ impl Header {
             return Ok(None);
         }
         let mut columns =
-            Columns::with_names(heading.map(Record::texts).unwrap_or_default(), options.quoting);
+            Columns::with_names(heading.map_or_default(Record::texts), options.quoting);
         let [player, score] = columns.named(options, width).or_else(|wanted| {
             let why = format!(
                 "there is no column {}, so {}",

@@ -266,7 +266,7 @@ impl Json {
             Some(".") => String::new(),
             Some(path) => format!(", the rows in {}", quoted(path)),
         };
-        format!("JSON{place}{}", self.columns.as_ref().map(Columns::reading).unwrap_or_default())
+        format!("JSON{place}{}", self.columns.as_ref().map_or_default(Columns::reading))
     }
 
     /// The line, the key and the text of the next row.
@@ -343,7 +343,7 @@ impl Json {
                 }
             }
             first.has_unlisted_keys |= names.len() > first.names.len();
-            of_first.map(|name| fields.get(name).copied().map(cell).unwrap_or_default()).collect()
+            of_first.map(|name| fields.get(name).copied().map_or_default(cell)).collect()
         };
         if !name.starts_with(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) {
             let why = format!("the name is neither a text nor a number, but {}", quoted(name));

@@ -66,6 +66,8 @@ fn minify_json(json: &str) -> (String, usize) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -75,15 +77,13 @@ mod tests {
         for json in [nested(DEPTH_MAX), text(4096)] {
             assert_eq!(validate_and_compact(&format!(" {json}\n")).unwrap(), Some(json));
         }
-        assert!(matches!(
-            validate_and_compact(&nested(DEPTH_MAX + 1)),
-            Err(MetadataError::TooDeep)
-        ));
-        assert!(matches!(validate_and_compact(&text(4097)), Err(MetadataError::TooLong)));
-        assert!(matches!(validate_and_compact("1 2"), Err(MetadataError::NotJson)));
+        assert_matches!(validate_and_compact(&nested(DEPTH_MAX + 1)), Err(MetadataError::TooDeep));
+        assert_matches!(validate_and_compact(&text(4097)), Err(MetadataError::TooLong));
+        assert_matches!(validate_and_compact("1 2"), Err(MetadataError::NotJson));
         for json in ["1e999", r#""\ud83d""#, r#"{"\ud83d":1}"#] {
-            assert!(
-                matches!(validate_and_compact(json), Err(MetadataError::Unreadable(_))),
+            assert_matches!(
+                validate_and_compact(json),
+                Err(MetadataError::Unreadable(_)),
                 "{json}"
             );
         }

@@ -260,7 +260,7 @@ fn split_sign(text: &str) -> (bool, &str) {
     if let Some(text) = in_brackets.or_else(|| text.strip_prefix('-')).or_else(after) {
         return (true, text.trim());
     }
-    (false, text.strip_prefix('+').unwrap_or(text).trim_start())
+    (false, text.trim_prefix('+').trim_start())
 }
 
 /// Splits a number into the digits before and after its decimal mark.

@@ -100,7 +100,7 @@ impl RedisLayout {
                 Self::Piped => after_gap = true,
                 Self::Terminal => {
                     if let Some(item) = strip_list_numbers(&item) {
-                        let item = item.strip_prefix("(double) ").unwrap_or(item);
+                        let item = item.trim_prefix("(double) ");
                         return unquote(line, item).map(|item| Some((line, item, false)));
                     }
                 }

@@ -26,7 +26,7 @@ pub(crate) fn read_score(
         (Err(NumberError::NotWhole), Some(scale)) if scale.0 > 0 => {
             let larger = (scale.0..=9).map(Scale).find(|it| parse(Some(*it)).is_ok());
             let larger = larger.filter(|_| options.board_scale.is_none());
-            let larger = larger.map(|it| format!(", or --scale {it}")).unwrap_or_default();
+            let larger = larger.map_or_default(|it| format!(", or --scale {it}"));
             format!("has too many decimals: use --round to keep {}{larger}", scale.0)
         }
         (Err(_), _) if text.is_empty() => return row.clone().reject("the score is missing"),

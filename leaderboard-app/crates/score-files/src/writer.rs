@@ -126,7 +126,7 @@ impl RowCounter {
 /// The header of a file with bad rows. It has the scale, so that they come in the unit of the others.
 pub fn bad_rows_header(scale: Option<Scale>) -> String {
     let [line, reason, player, score, metadata] = BAD_ROWS_COLUMNS;
-    let scale = scale.map(|scale| format!("{SCALED}{scale}")).unwrap_or_default();
+    let scale = scale.map_or_default(|scale| format!("{SCALED}{scale}"));
     format!("{BYTE_ORDER_MARK}{line},{reason},{player},{score}{scale},{metadata}\n")
 }
 

@@ -78,8 +78,7 @@ pub fn board_of<'s>(state: &'s Leaderboard, action: &Action<'_>) -> Option<Board
 /// The score as the board shows it.
 #[must_use]
 pub fn format_score(board: Option<Board<'_>>, score: Score) -> String {
-    let (format, decimals) =
-        board.map(|it| (it.rules().format, it.rules().decimals)).unwrap_or_default();
+    let (format, decimals) = board.map_or_default(|it| (it.rules().format, it.rules().decimals));
     format_score_as(score.get(), format, decimals)
 }
 
@@ -103,15 +102,13 @@ pub fn describe(
         (Action::SetBoard { .. }, Ok(_)) => "created the board".to_owned(),
         (Action::DeleteBoard { .. }, Ok(_)) => format!("deleted the board, with {}", had?),
         (Action::Restore { .. }, Ok(Applied::BoardCreated)) => {
-            let instead = had.map(|it| format!(" in place of {it}")).unwrap_or_default();
-            let undone = undo_record(action, response)
-                .map(|it| {
-                    format!(
-                        ", and undid {}",
-                        list_some(it.items().map(format_item), it.items().count())
-                    )
-                })
-                .unwrap_or_default();
+            let instead = had.map_or_default(|it| format!(" in place of {it}"));
+            let undone = undo_record(action, response).map_or_default(|it| {
+                format!(
+                    ", and undid {}",
+                    list_some(it.items().map(format_item), it.items().count())
+                )
+            });
             format!(
                 "restored the board, with {}{instead}{undone}",
                 pluralize(board?.all_time().len(), "player")
@@ -201,7 +198,7 @@ fn describe_moderation(
         (Action::RenamePlayer { to, .. }, Ok(_)) => format!("renamed {player} to {}", quote(to)),
         (Action::Ban { reason, keeps_scores, .. }, Ok(Applied::Banned(count))) => {
             let kept = if *keeps_scores { ", and kept the scores" } else { "" };
-            let reason = reason.map(|it| format!(": {it:?}")).unwrap_or_default();
+            let reason = reason.map_or_default(|it| format!(": {it:?}"));
             format!("banned {player}, who was on {}{kept}{reason}", boards(count))
         }
         (Action::Unban { .. }, Ok(_)) => format!("lifted the ban of {player}"),

@@ -570,7 +570,7 @@ mod tests {
     fn default_idempotency_limits_match_documentation() {
         let Limits { kept_at_least, kept_at_most, age, .. } = Limits::default();
         assert!(kept_at_least >= 1_000_000 && kept_at_most > kept_at_least);
-        assert_eq!(age, Duration::from_secs(600));
+        assert_eq!(age, Duration::from_mins(10));
     }
 
     #[test]

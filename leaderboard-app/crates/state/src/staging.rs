@@ -192,7 +192,7 @@ impl Staging {
     pub(crate) fn add_to_digest(&self, name: &BoardId, digest: &mut Digest) {
         let mut bytes = vec![b'R'];
         self.encode_head(name, &mut bytes);
-        bytes.put_u128_le(self.board.as_ref().map(BoardState::digest).unwrap_or_default().get());
+        bytes.put_u128_le(self.board.as_ref().map_or_default(BoardState::digest).get());
         bytes.put_u128_le(self.backlog_digest.get());
         if let Some(Terms { reserved_bytes, bans, hidden }) = &self.terms {
             bytes.put_u64_le(*reserved_bytes);

@@ -60,7 +60,7 @@ pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, 
         let scores = view.scores.capture();
         let body = slot
             .stream_body(move |to| write_export(&scores.into_lines(), format, for_spreadsheet, to));
-        let name = view.season.map(|season| format!("-{season}")).unwrap_or_default();
+        let name = view.season.map_or_default(|season| format!("-{season}"));
         let name = format!("{}{name}.{extension}", view.board.id());
         // `curl -OJ` knows only the plain name.
         let plain = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-.".contains(c), "_");

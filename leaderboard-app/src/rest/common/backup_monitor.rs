@@ -14,10 +14,10 @@ use tokio::time::Instant;
 use crate::data_dir::{DataDir, StoredTime};
 
 /// How often the time of a report is stored.
-const STORE_INTERVAL: Duration = Duration::from_secs(60 * 60);
+const STORE_INTERVAL: Duration = Duration::from_hours(1);
 
 /// A start forgets a backup that has been silent for so long: it has been ended for good.
-const SILENCE_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+const SILENCE_MAX: Duration = Duration::from_hours(7 * 24);
 
 pub(crate) struct BackupMonitor {
     reported: Mutex<Option<Instant>>,

@@ -521,7 +521,7 @@ mod tests {
         let score = Submission { player: "new", score: Score::default(), metadata: None };
         let scores = vec![score; 1000];
         let list = Command::from(Action::Submit { board: "default", season: None, scores });
-        let deadline = Deadline::from_headers(&HeaderMap::new(), Duration::from_secs(60)).unwrap();
+        let deadline = Deadline::from_headers(&HeaderMap::new(), Duration::from_mins(1)).unwrap();
         let mut in_progress = Vec::new();
         let refusal = loop {
             match memory.reserve_for_write(&raft, &list, None, deadline).await {

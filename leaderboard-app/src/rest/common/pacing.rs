@@ -65,7 +65,7 @@ mod tests {
     #[tokio::test]
     async fn lists_wait_only_while_an_import_runs() {
         let pacing = Pacing::new();
-        let deadline = Deadline::from_headers(&HeaderMap::new(), Duration::from_secs(60)).unwrap();
+        let deadline = Deadline::from_headers(&HeaderMap::new(), Duration::from_mins(1)).unwrap();
         let list = || pacing.make_way_for_imports(SCORES_MAX, deadline).now_or_never();
         let import = pacing.begin_import();
         let _running = [(); 4].map(|()| list().unwrap().unwrap());

@@ -1,5 +1,7 @@
 //! Peers that meet all conditions of a row in the table of verdicts, except one.
 
+use core::assert_matches;
+
 use super::*;
 
 /// Row 1.
@@ -9,7 +11,7 @@ fn single_group_refuses_other_cluster() {
     let one = Peer::new(1, &of_cluster(10)).admission;
     let admit = |it| one.admit_to_any_group(&Peer::new(2, &of_cluster(it)).hello(), None);
     assert_eq!(admit(10), Ok(()));
-    assert!(matches!(admit(77), Err(AdmissionError::OtherCluster { .. })));
+    assert_matches!(admit(77), Err(AdmissionError::OtherCluster { .. }));
 }
 
 /// Row 2.

@@ -1,6 +1,8 @@
 //! The members that a host knows as its groups start and stop, and its shutdown on a disk that does
 //! not respond.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use raft_wal::Disk;
 use raft_wal::sim::SimDisk;
@@ -68,5 +70,5 @@ fn host_and_runtime_shut_down_despite_hung_disk() {
         }
         ends
     });
-    assert!(matches!(ends[..], [Err(Fatal::DiskHangs), Err(Fatal::DiskHangs)]), "{ends:?}");
+    assert_matches!(ends[..], [Err(Fatal::DiskHangs), Err(Fatal::DiskHangs)]);
 }

@@ -160,5 +160,5 @@ pub(crate) fn run_in_own_runtime<T: Send + 'static, F: Future<Output = T>>(
         drop(runtime);
         done.send(outcome)
     });
-    ended.recv_timeout(Duration::from_secs(60)).expect("it ends")
+    ended.recv_timeout(Duration::from_mins(1)).expect("it ends")
 }

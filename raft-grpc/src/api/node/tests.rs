@@ -1,5 +1,6 @@
 //! Nodes on disks that fail or are full.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -38,7 +39,7 @@ async fn disk_error_stops_node_and_answers_all_callers() {
             });
         }
         let end = task.wait().await;
-        assert!(matches!(end, Err(Fatal::Disk(_))), "seed {seed}: {end:?}");
+        assert_matches!(end, Err(Fatal::Disk(_)), "seed {seed}");
         let mut sure = 1;
         let mut unsure = 0;
         for (applied, error) in callers.join_all().await {
@@ -80,7 +81,7 @@ async fn segment_preallocation_error_stops_node() {
         [NotApplied::ShuttingDown.into(), Unknown::ShuttingDown.into()];
     assert!(stopped.contains(&refusal), "{refusal}");
     let end = task.wait().await;
-    assert!(matches!(end, Err(Fatal::Disk(_))), "{end:?}");
+    assert_matches!(end, Err(Fatal::Disk(_)));
 }
 
 #[tokio::test]
@@ -100,7 +101,7 @@ async fn full_disk_rejects_writes_serves_reads_and_recovers() {
         assert!(acknowledged < 200, "the disk is full");
     };
     assert_eq!(refusal, NotApplied::DiskFull.into());
-    let (started, timeout) = (std::time::Instant::now(), Duration::from_secs(60));
+    let (started, timeout) = (std::time::Instant::now(), Duration::from_mins(1));
     let refusal = handle.propose_within(command.clone(), timeout).await;
     assert_eq!(refusal, Err(NotApplied::DiskFull.into()));
     assert!(started.elapsed() < timeout / 5, "refused at once, not after a timeout");
@@ -155,5 +156,5 @@ fn node_and_runtime_shut_down_despite_hung_disk() {
         handle.shutdown().await;
         task.wait().await
     });
-    assert!(matches!(end, Err(Fatal::DiskHangs)), "{end:?}");
+    assert_matches!(end, Err(Fatal::DiskHangs));
 }

@@ -1,5 +1,6 @@
 //! Nodes accept the certificates that are created for them.
 
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt as _;
 
 use super::*;
@@ -71,7 +72,7 @@ fn existing_files_are_overwritten_only_with_renew() {
     make(&args(dir.path(), &[1])).unwrap();
     let before = ["ca.pem", "ca.key", "n1.pem", "n1.key"].map(read);
     let error = make(&args(dir.path(), &[2, 1])).unwrap_err();
-    assert!(matches!(&error, CertsError::Exists(file) if file.ends_with("n1.pem")), "{error}");
+    assert_matches!(&error, CertsError::Exists(file) if file.ends_with("n1.pem"));
     assert_eq!(file_names(dir.path()).len(), 4, "not even node 2");
     // Another node, by the same authority.
     let words = run(&args(dir.path(), &[2])).unwrap();
@@ -102,9 +103,9 @@ fn unusable_ca_leaves_files_unchanged() {
     make(&args(&theirs, &[1])).unwrap();
     fs::copy(theirs.join("ca.key"), ours.join("ca.key")).unwrap();
     let error = make(&args(&ours, &[2])).unwrap_err();
-    assert!(matches!(error, CertsError::Unusable { .. }), "{error}");
+    assert_matches!(error, CertsError::Unusable { .. });
     fs::write(ours.join("ca.key"), "nonsense").unwrap();
-    assert!(matches!(make(&args(&ours, &[2])), Err(CertsError::Sign { .. })));
+    assert_matches!(make(&args(&ours, &[2])), Err(CertsError::Sign { .. }));
     fs::remove_file(ours.join("ca.key")).unwrap();
     let error = make(&args(&ours, &[2])).unwrap_err();
     assert!(error.to_string().contains("ca.key is missing"), "{error}");
@@ -116,7 +117,7 @@ fn invalid_cluster_name_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let mut wrong = args(dir.path(), &[1]);
     wrong.cluster = "Our Cluster".into();
-    assert!(matches!(make(&wrong), Err(CertsError::Name(_))));
+    assert_matches!(make(&wrong), Err(CertsError::Name(_)));
     assert!(file_names(dir.path()).is_empty());
 }
 
@@ -133,7 +134,7 @@ fn http_certificate_is_not_valid_as_peer_certificate() {
     let as_node = TlsFiles { ca: ca_cert_path(dir.path()), certificate, key };
     assert!(as_node.check("prod", id(1)).is_err());
     let again = make(&Wanted { http, ..args(dir.path(), &[1]) }).unwrap_err();
-    assert!(matches!(&again, CertsError::Exists(file) if file.ends_with("http.pem")), "{again}");
+    assert_matches!(&again, CertsError::Exists(file) if file.ends_with("http.pem"));
     assert_eq!(file_names(dir.path()).len(), 4);
 }
 
@@ -141,7 +142,7 @@ fn http_certificate_is_not_valid_as_peer_certificate() {
 fn renew_without_authority_makes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let error = run(&Wanted { renew: true, ..args(&dir.path().join("typo"), &[1]) }).unwrap_err();
-    assert!(matches!(error, CertsError::NothingToRenew(_)), "{error}");
+    assert_matches!(error, CertsError::NothingToRenew(_));
     assert!(file_names(dir.path()).is_empty());
 }
 

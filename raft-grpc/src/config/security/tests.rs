@@ -1,5 +1,6 @@
 //! Certificates of nodes are checked before they are used.
 
+use std::assert_matches;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use raft_env::reload::{Validity, Validness, roughly};
@@ -117,11 +118,11 @@ fn expired_or_future_certificate_loads_and_reports_validity() {
     // The certificates are created slightly later than `now`.
     let near = |seconds: u64, expected: i64| seconds.abs_diff(expected.unsigned_abs()) < 30;
     let ending = validness(-100 * DAY..13 * DAY);
-    assert!(matches!(ending, Validness::Ending(rest) if near(rest, 13 * DAY)), "{ending:?}");
+    assert_matches!(ending, Validness::Ending(rest) if near(rest, 13 * DAY));
     let expired = validness(-100 * DAY..-DAY);
-    assert!(matches!(expired, Validness::Expired(since) if near(since, DAY)), "{expired:?}");
+    assert_matches!(expired, Validness::Expired(since) if near(since, DAY));
     let early = validness(DAY..9 * DAY);
-    assert!(matches!(early, Validness::NotYet(rest) if near(rest, DAY)), "{early:?}");
+    assert_matches!(early, Validness::NotYet(rest) if near(rest, DAY));
     // A certificate from another authority is never accepted, expired or not.
     let paths =
         tls_files(Authority::new("theirs").write(dir.path(), "n1", &[NAME], -9 * DAY..-DAY));
@@ -145,15 +146,9 @@ fn chain_validity_is_intersection_of_its_certificates() {
     };
     assert_eq!(validness(VALID, VALID), Validness::Valid);
     let ending = validness(-100 * DAY..9 * DAY, -100 * DAY..100 * DAY);
-    assert!(
-        matches!(ending, Validness::Ending(rest) if rest < 10 * DAY.unsigned_abs()),
-        "{ending:?}"
-    );
+    assert_matches!(ending, Validness::Ending(rest) if rest < 10 * DAY.unsigned_abs());
     let expired = validness(-100 * DAY..-3 * DAY, -100 * DAY..-DAY);
-    assert!(
-        matches!(expired, Validness::Expired(since) if since > 2 * DAY.unsigned_abs()),
-        "{expired:?}"
-    );
+    assert_matches!(expired, Validness::Expired(since) if since > 2 * DAY.unsigned_abs());
 }
 
 #[test]

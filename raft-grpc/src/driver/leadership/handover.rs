@@ -29,7 +29,7 @@ const SETTLING_STALL_TIMEOUTS: u32 = 3;
 const DOUBLINGS_MAX: u32 = 9;
 
 /// A voter that has led for so long begins again with the shortest time.
-const STABLE_TENURE: Duration = Duration::from_secs(600);
+const STABLE_TENURE: Duration = Duration::from_mins(10);
 
 /// A voter whose time is up this soon is awaited, so that one handover does the work of two.
 const LOOKAHEAD: Duration = Duration::from_secs(1);

@@ -13,11 +13,11 @@ pub(super) const AFTER_DISK: BackoffBounds = Duration::from_millis(100)..=Durati
 
 /// A state machine that keeps failing usually needs a new release, whose start ends the pause.
 pub(super) const AFTER_STATE_MACHINE: BackoffBounds =
-    Duration::from_millis(100)..=Duration::from_secs(300);
+    Duration::from_millis(100)..=Duration::from_mins(5);
 
 /// The copy of a state on disk is large, and no write waits for it.
 pub(super) const AFTER_COPY_FOR_PEER: BackoffBounds =
-    Duration::from_secs(5)..=Duration::from_secs(300);
+    Duration::from_secs(5)..=Duration::from_mins(5);
 
 #[derive(Default)]
 pub(super) struct SnapshotBackoff {

@@ -79,7 +79,7 @@ fn promotion_requires_active_learner_with_small_lag() {
 async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
     let inbox = Inbox::new();
     let admin_requests = AdminSender::new(Arc::clone(&inbox));
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     let carry_out = |wanted| {
         let admin_requests = admin_requests.clone();
         tokio::spawn(async move { admin_requests.execute(&wanted, deadline).await })
@@ -200,7 +200,7 @@ async fn log_purge_retries_until_disk_has_space() {
 async fn invalid_address_is_rejected_before_queueing() {
     let inbox = Inbox::new();
     let admin_requests = AdminSender::new(Arc::clone(&inbox));
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     let metadata = String::new();
     for (address, metadata) in [("no port", metadata), ("there:1", "two\nlines".to_owned())] {
         let address = address.to_owned();

@@ -103,7 +103,7 @@ async fn timeout_of_submitted_proposal_reports_unknown_outcome() {
 
 #[tokio::test]
 async fn dropped_proposal_fails_with_shutdown_error() {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_mins(1);
     let (proposal, ticket) = Proposal::local(Bytes::new());
     drop(proposal);
     assert_eq!(ticket.wait_until(deadline).await, Err(NotApplied::ShuttingDown.into()));

@@ -129,7 +129,7 @@ fn protocol_version_1_encoding_matches_golden_bytes() {
             Envelope { group, from: node_id(1), to: node_id(2), term, disk_epoch, message };
         let bytes = wire::Envelope::from(envelope.clone()).encode_to_vec();
         compare_with_golden(name, &bytes, &mut wrong);
-        let known = golden_hex(name).map(from_hex).unwrap_or_default();
+        let known = golden_hex(name).map_or_default(from_hex);
         let back = wire::Envelope::decode(known).map(Envelope::try_from);
         if !matches!(&back, Ok(Ok(back)) if *back == envelope) {
             wrong.push(format!("{name} is read as {back:?}"));

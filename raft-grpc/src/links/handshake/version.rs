@@ -30,5 +30,5 @@ pub(crate) fn negotiate_version(oldest: u32, newest: u32) -> Result<u32, Handsha
 pub(crate) fn check_release(metadata: &MetadataMap) -> Result<(), HandshakeRefusal> {
     let text = "one of the two nodes runs release 0.1.0, which cannot run beside this one; stop \
                 all nodes, and start them with the new program";
-    if metadata.contains_key(RECEIPTS) { Ok(()) } else { Err(RefusalReason::Version.with(text)) }
+    metadata.contains_key(RECEIPTS).ok_or_else(|| RefusalReason::Version.with(text))
 }

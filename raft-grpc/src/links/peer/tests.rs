@@ -91,5 +91,5 @@ async fn status_reads_during_link_changes_do_not_deadlock() {
             state.connected.send_replace(true);
         }
     });
-    ended.recv_timeout(Duration::from_secs(60)).expect("the statuses are read");
+    ended.recv_timeout(Duration::from_mins(1)).expect("the statuses are read");
 }

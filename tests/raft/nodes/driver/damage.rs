@@ -1,5 +1,6 @@
 //! Logs that are damaged, missing or out of room, while the other nodes have theirs.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use node_tests::simulated::{
@@ -188,7 +189,7 @@ fn sole_voter_with_corrupt_log_needs_data_loss_flag() {
         let damaged = corrupt_last_segment(&machine);
         let start = raft_grpc::start(cluster.configs[0].clone(), Counter::default());
         let refusal = block_on(machine.spawn(start)).map(drop).expect_err("no node has the rest");
-        assert!(matches!(&refusal, StartError::Log(it) if it.is_safety_refusal()), "{refusal}");
+        assert_matches!(&refusal, StartError::Log(it) if it.is_safety_refusal());
         assert!(refusal.to_string().contains("--accept-data-loss"), "{refusal}");
 
         cluster.configs[0].accept_data_loss = true;

@@ -1,5 +1,6 @@
 //! Snapshots that keep failing: the report, the backoff, the cost, and the recovery.
 
+use std::assert_matches;
 use std::io::{self, Read};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use raft_grpc::{
 use raft_testkit::{PlantedFailure, SimCluster, SimHosts, World};
 
 const SECOND: Duration = Duration::from_secs(1);
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 const BUDGET: u64 = 64 << 10;
 
 /// Eleven pauses from 100 ms on take 205 s, and the twelfth as long again.
@@ -84,7 +85,7 @@ fn size_trigger_backs_off_and_mended_release_has_all_commands() {
             counter.captures()
         );
         let status = cluster.status(id).unwrap();
-        assert!(matches!(status.snapshot_failure, Some(SnapshotFailure::StateMachine { .. })));
+        assert_matches!(status.snapshot_failure, Some(SnapshotFailure::StateMachine { .. }));
         assert_eq!((status.raft.base.index, status.unfit), (LogIndex(0), None));
 
         counter.mend();
@@ -207,7 +208,7 @@ fn trim_after_long_lack_of_room_succeeds_within_half_a_minute() {
         let counter = Counter::with_fault(|_| Err(NoRoom::default().into()));
         let host = OneHost::start(&world, &counter).await;
         host.write_for(&world, 4 * MINUTE).await;
-        assert!(matches!(host.failure().await, Some(SnapshotFailure::Disk { .. })));
+        assert_matches!(host.failure().await, Some(SnapshotFailure::Disk { .. }));
         counter.mend();
         world.sleep(31 * SECOND).await;
         assert_eq!((host.failure().await, host.write(1).await), (None, Ok(())));

@@ -1,5 +1,6 @@
 //! The loss of a leader, or of the majority.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use node_tests::simulated::{Cluster, id, simulate, wait_for, wait_until, world};
@@ -61,7 +62,7 @@ fn leader_without_quorum_fails_reads_and_writes() {
         let handle = cluster.node(leader);
         let short = Duration::from_millis(1500);
         let read = handle.with_timeout(short).read(Consistency::Linearizable);
-        assert!(matches!(read.err(), Some(ReadError::NoLeader | ReadError::Timeout)));
+        assert_matches!(read.err(), Some(ReadError::NoLeader | ReadError::Timeout));
         let write = handle.with_timeout(short).propose(1);
         assert!(write.is_err(), "{write:?}");
     });

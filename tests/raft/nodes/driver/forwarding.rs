@@ -1,5 +1,6 @@
 //! Writes at a follower while the leader changes.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -95,7 +96,7 @@ fn forwarded_write_at_deposed_leader_with_hung_apply_ends_before_its_deadline() 
             node.propose_within(number_command(1), 30 * SECOND).await
         };
         let outcome = world.timeout(12 * SECOND, cluster.call(follower, write)).await.flatten();
-        assert!(matches!(outcome, Some(Err(ProposeError::Unknown(_)))), "{outcome:?}");
+        assert_matches!(outcome, Some(Err(ProposeError::Unknown(_))));
     });
 }
 

@@ -1,5 +1,6 @@
 //! The lifecycle of a group on hosts: it is founded once, moved and deleted.
 
+use std::assert_matches;
 use std::io::Cursor;
 use std::time::Duration;
 
@@ -159,7 +160,7 @@ fn single_founder_of_existing_group_stops_and_can_join() {
         let (cluster, _hosts, new) = moved_group();
         let host = wipe(&cluster, 1);
         let again = host.found(GROUP, &[1]);
-        assert!(matches!(again.wait_for_exit(), Err(Fatal::GroupExists)));
+        assert_matches!(again.wait_for_exit(), Err(Fatal::GroupExists));
         let joined = host.join(GROUP);
         new[0].move_to(&[1, 4, 5, 6]).unwrap();
         assert_eq!(joined.propose(1), Ok(6));

@@ -1,6 +1,7 @@
 //! New disks, wrong backups and failing disks on hosts. Each repair of the guide ends with the leader
 //! killed, and a write accepted.
 
+use std::assert_matches;
 use std::io::Cursor;
 use std::time::Duration;
 
@@ -107,7 +108,7 @@ fn host_with_new_disk_founds_nothing_that_its_callers_have() {
         let (cluster, _hosts, others) = grown_group(&ALL);
         let host = wipe(&cluster, 1);
         advance_time(Duration::from_secs(5));
-        assert!(matches!(host.found(GROUP, &[1]).wait_for_exit(), Err(Fatal::GroupExists)));
+        assert_matches!(host.found(GROUP, &[1]).wait_for_exit(), Err(Fatal::GroupExists));
         let nodes = [host.join(GROUP), others[0].clone(), others[1].clone()];
         add_again(&nodes[1], 1);
         assert_survives_leader(&cluster, &nodes, 1, 5);
@@ -132,8 +133,8 @@ fn younger_history_stops_when_older_one_reaches_it() {
             }
             advance_time(Duration::from_secs(5));
             world().heal();
-            assert!(matches!(younger.wait_for_exit(), Err(Fatal::OlderHistory { .. })));
-            assert!(matches!(host.join(GROUP).wait_for_exit(), Err(Fatal::OlderHistory { .. })));
+            assert_matches!(younger.wait_for_exit(), Err(Fatal::OlderHistory { .. }));
+            assert_matches!(host.join(GROUP).wait_for_exit(), Err(Fatal::OlderHistory { .. }));
             [&host, &fourth].iter().for_each(|it| it.delete_group(GROUP));
             let nodes = [host.join(GROUP), others[0].clone(), others[1].clone()];
             add_again(&nodes[1], 1);
@@ -153,7 +154,7 @@ fn younger_history_stops_although_older_one_has_moved_away() {
         let younger = wipe(&cluster, 1).found(GROUP, &[1]);
         assert_eq!(younger.propose(100), Ok(100));
         world().heal();
-        assert!(matches!(younger.wait_for_exit(), Err(Fatal::OlderHistory { .. })));
+        assert_matches!(younger.wait_for_exit(), Err(Fatal::OlderHistory { .. }));
     });
 }
 

@@ -1,6 +1,7 @@
 //! A node that is still restoring a snapshot has the whole log and could win an election, but could
 //! not answer requests: another node must lead until it is ready.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,10 +42,7 @@ fn transfer_to_restoring_node_is_refused_until_restored() {
             let refused = cluster.node(leader).with_timeout(soon).transfer_leadership(id(loading));
             let is_loading =
                 |lag: &Lag| matches!(lag, Lag::Loading { applied, commit } if applied < commit);
-            assert!(
-                matches!(&refused, Err(OrderError::NotCaughtUp { id: of, lag }) if *of == id(loading) && is_loading(lag)),
-                "{refused:?}"
-            );
+            assert_matches!(&refused, Err(OrderError::NotCaughtUp { id: of, lag }) if *of == id(loading) && is_loading(lag));
             // The refused transfer delayed no requests.
             assert_eq!(cluster.propose(leader, 1), Ok(1_101));
         });

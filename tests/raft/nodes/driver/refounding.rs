@@ -1,5 +1,6 @@
 //! A host with a new disk founds a group again, and a supervisor restarts it.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,7 +78,7 @@ fn lone_founder_within_reach_takes_no_write_in_any_boot() {
             advance_time(3 * SECOND + Duration::from_millis(world().random() % 1000));
             let again = RunningHost::start(&cluster, 1).found(7, &[1]);
             assert!(again.propose(100).is_err(), "boot {boot}");
-            assert!(matches!(again.wait_for_exit(), Err(Fatal::GroupExists)));
+            assert_matches!(again.wait_for_exit(), Err(Fatal::GroupExists));
             cluster.machine(1).kill();
             if boot % 2 == 1 {
                 cluster.machine(1).wipe();
@@ -131,7 +132,7 @@ fn refused_founder_stays_refused_after_it_began_to_join() {
                 if group == 0 {
                     wait_until("the verdict", || again.status().joining.is_some());
                 } else {
-                    assert!(matches!(again.wait_for_exit(), Err(Fatal::GroupExists)));
+                    assert_matches!(again.wait_for_exit(), Err(Fatal::GroupExists));
                 }
                 assert_eq!(again.status().raft.last, LogPosition::ZERO);
                 if boot == 1 {

@@ -1,5 +1,6 @@
 //! Restores that a power cut interrupts, at each change to the disk, and those under a number in use.
 
+use std::assert_matches;
 use std::io::Cursor;
 use std::sync::Arc;
 use std::time::Duration;
@@ -131,10 +132,7 @@ fn restore_on(host: &RunningHost, position: LogPosition) -> Result<(), StartErro
 #[track_caller]
 fn assert_taken_by(number: usize, outcome: &Result<(), StartError>) {
     let by = id(number);
-    assert!(
-        matches!(outcome, Err(StartError::GroupNumberTaken { host, .. }) if *host == by),
-        "{outcome:?}"
-    );
+    assert_matches!(outcome, Err(StartError::GroupNumberTaken { host, .. }) if *host == by);
 }
 
 #[test]

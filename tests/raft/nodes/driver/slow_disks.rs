@@ -1,5 +1,6 @@
 //! Slow disks delay each write, which is no overload. Their nodes report them.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use node_tests::simulated::{
@@ -85,7 +86,7 @@ fn hanging_sync_of_follower_is_published_and_logged_while_it_runs() {
         assert_eq!(cluster.propose(leader, 1), Ok(1));
         advance_time(Duration::from_secs(10));
         let pending = |number| cluster.node(number).status().log.pending_sync.as_secs();
-        assert!(matches!([leader, follower].map(pending), [0, 9..=10]));
+        assert_matches!([leader, follower].map(pending), [0, 9..=10]);
         assert_eq!(count_lines_with(&["its disk hangs"]), 1);
         cluster.machine(follower).slow_down(Work::Sync, Duration::ZERO..=Duration::ZERO);
         advance_time(2 * sync);

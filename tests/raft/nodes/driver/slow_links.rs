@@ -1,5 +1,6 @@
 //! The fixed times of links and admin requests, with round trips of up to two seconds.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use node_tests::simulated::{Cluster, advance_time, id, simulate, wait_until, world};
@@ -40,6 +41,6 @@ fn admin_request_over_slow_link_gets_leaders_reason_in_time() {
         cluster.set_links(Link::delayed(SECOND), |from, to| from == far || to == far);
         advance_time(3 * SECOND);
         let refusal = cluster.node(far).with_timeout(15 * SECOND).promote(id(absent));
-        assert!(matches!(refusal, Err(raft_grpc::OrderError::NotCaughtUp { .. })), "{refusal:?}");
+        assert_matches!(refusal, Err(raft_grpc::OrderError::NotCaughtUp { .. }));
     });
 }

@@ -1,5 +1,7 @@
 //! Snapshots keep the log short, and bring nodes up to date that need deleted entries.
 
+use std::assert_matches;
+
 use node_tests::simulated::{
     Cluster, Node, id, number_command, segment_names, simulate, wait_until,
 };
@@ -52,18 +54,13 @@ fn reader_of_log_gets_committed_entries_until_they_are_compacted() {
             }
         }
         assert_eq!(commands, Vec::from_iter((1..=5).map(number_command)));
-        assert!(matches!(
-            read(&cluster.node(old), last.next(), 0),
-            Err(EntriesError::Ahead { .. })
-        ));
+        assert_matches!(read(&cluster.node(old), last.next(), 0), Err(EntriesError::Ahead { .. }));
 
         let new = cluster.wait_for_new_leader(old);
         cluster.node(new).increment(500);
         wait_until("compaction", || cluster.log_base(new) > last);
         let compacted = read(&cluster.node(new), last, u64::MAX);
-        assert!(
-            matches!(compacted, Err(EntriesError::Compacted { through, .. }) if through > last)
-        );
+        assert_matches!(compacted, Err(EntriesError::Compacted { through, .. }) if through > last);
     });
 }
 

@@ -1,5 +1,6 @@
 //! State machines whose database fails, panics or runs out of room.
 
+use std::assert_matches;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -190,7 +191,7 @@ async fn full_disk_of_state_machine_shows_in_status_and_metrics_until_next_snaps
         set_fault(&fault, what, place);
         let said = node.snapshot(TEST_TIMEOUT).await.unwrap_err().to_string();
         assert_eq!(said, "no snapshot was taken: there is no room on the disk");
-        assert!(matches!(node.status().snapshot_failure, Some(SnapshotFailure::Disk { .. })));
+        assert_matches!(node.status().snapshot_failure, Some(SnapshotFailure::Disk { .. }));
         assert_metrics(failed, 1);
         set_fault(&fault, "", "");
         node.snapshot(TEST_TIMEOUT).await.unwrap();

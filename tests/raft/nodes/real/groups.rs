@@ -1,5 +1,6 @@
 //! Hosts of several groups: their directories, backups, metrics and ports.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Cursor;
@@ -122,7 +123,7 @@ async fn any_group_is_rescued_and_restored() {
         assert!(!ids.contains(&node.status().cluster_id));
         ids.push(node.status().cluster_id);
     }
-    assert!(matches!(restore(&host, 1, rescue(None)).await, Err(StartError::GroupRuns(_))));
+    assert_matches!(restore(&host, 1, rescue(None)).await, Err(StartError::GroupRuns(_)));
     let _empty =
         host.start_group_with(GroupId(9), GroupConfig::join(), Counter::default()).await.unwrap();
     host.stop_group(GroupId(9)).await;
@@ -133,7 +134,7 @@ async fn any_group_is_rescued_and_restored() {
     );
     host.delete_group(GroupId(1)).await.unwrap();
     let again = restore(&host, 1, rescue(Some(1))).await;
-    assert!(matches!(again, Err(StartError::GroupDeleted(_))), "it has voted under that id");
+    assert_matches!(again, Err(StartError::GroupDeleted(_)), "it has voted under that id");
     host.shutdown().await;
 }
 
@@ -160,7 +161,7 @@ async fn deleted_group_is_restored_under_its_number_but_runs_only_once() {
     restore_again().await.unwrap();
     restore_again().await.expect("the first one has never run");
     assert_eq!(add(&start_group(&host, 1).await, 1).await, 6);
-    assert!(matches!(restore_again().await, Err(StartError::GroupDeleted(_))));
+    assert_matches!(restore_again().await, Err(StartError::GroupDeleted(_)));
     host.shutdown().await;
 }
 
@@ -253,7 +254,7 @@ async fn hosts_of_release_0_1_2_open_whole() {
     }
     for host in &hosts {
         let again = host.start_group(GroupId(2), Counter::default()).await.map(drop);
-        assert!(matches!(again, Err(StartError::GroupDeleted(_))), "{again:?}");
+        assert_matches!(again, Err(StartError::GroupDeleted(_)));
     }
     let restored = hosts[0].group::<Counter>(GroupId(3)).unwrap().status().cluster_id;
     assert_ne!(restored, hosts[0].group::<Counter>(GroupId(4)).unwrap().status().cluster_id);
@@ -303,7 +304,7 @@ async fn hosts_of_release_0_1_3_open_whole() {
                 nodes.push((group, node));
             }
             let again = host.start_group(GroupId(2), Counter::default()).await.map(drop);
-            assert!(matches!(again, Err(StartError::GroupDeleted(_))), "{again:?}");
+            assert_matches!(again, Err(StartError::GroupDeleted(_)));
         }
         for (group, node) in &nodes {
             assert_eq!(state_of(node).await, states[group], "group {group}");
@@ -369,8 +370,8 @@ async fn host_of_release_0_1_4_keeps_its_verdicts() {
         let end_of = async |group| {
             host.start_group(GroupId(group), Counter::default()).await.unwrap().1.wait().await
         };
-        assert!(matches!(end_of(0).await, Err(Fatal::LostDirectory { by }) if by == id(2)));
-        assert!(matches!(end_of(7).await, Err(Fatal::OlderHistory { by }) if by == id(2)));
+        assert_matches!(end_of(0).await, Err(Fatal::LostDirectory { by }) if by == id(2));
+        assert_matches!(end_of(7).await, Err(Fatal::OlderHistory { by }) if by == id(2));
         assert_eq!(add(&start_group(&host, 8).await, 0).await, 108);
         host.shutdown().await;
     }
@@ -393,7 +394,7 @@ async fn contradicted_logs_of_release_0_1_5_stay_stopped() {
         ] {
             let (_node, task) = started.unwrap();
             let end = tokio::time::timeout(TEST_TIMEOUT, task.wait()).await.unwrap();
-            assert!(matches!(end, Err(Fatal::Contradicted { by, .. }) if by == id(2)), "{end:?}");
+            assert_matches!(end, Err(Fatal::Contradicted { by, .. }) if by == id(2));
         }
         host.shutdown().await;
     }
@@ -433,7 +434,7 @@ async fn damaged_backup_leaves_no_log_of_group() {
         let file = BackupReader::new(Cursor::new(bytes.to_vec())).unwrap();
         host.restore_group(GroupId(2), [id(1)], file.position, file.timestamp, file).await
     };
-    assert!(matches!(restore(&whole[..whole.len() - 1]).await, Err(StartError::Backup(_))));
+    assert_matches!(restore(&whole[..whole.len() - 1]).await, Err(StartError::Backup(_)));
     assert_eq!(host.stored_groups(), [GroupId(1)]);
     restore(&whole).await.unwrap();
     restore(&whole).await.expect_err("the group has a log, which must stay");

@@ -1,5 +1,6 @@
 //! Data directories that go missing under running nodes.
 
+use std::assert_matches;
 use std::fs;
 
 use node_tests::logs;
@@ -39,7 +40,7 @@ fn leader_with_missing_log_rejects_requests_and_fails_over() {
 
     cluster.block_on(hit.handle.shutdown());
     let end = cluster.block_on(hit.wait_for_exit());
-    assert!(matches!(*end, Err(Fatal::Disk(WalError::Missing { .. }))), "{end:?}");
+    assert_matches!(*end, Err(Fatal::Disk(WalError::Missing { .. })));
 }
 
 #[test]
@@ -88,7 +89,7 @@ fn missing_data_directory_fails_writes_in_all_groups() {
         }
         host.shutdown().await;
         for (_, task) in groups {
-            assert!(matches!(task.wait().await, Err(Fatal::Disk(WalError::Missing { .. }))));
+            assert_matches!(task.wait().await, Err(Fatal::Disk(WalError::Missing { .. })));
         }
     });
 }
@@ -100,7 +101,7 @@ fn missing_log_ends_node_task_but_keeps_state_readable() {
     move_data_dir(&cluster, 1);
     let hit = cluster.take_node(1);
     let end = cluster.block_on(hit.wait_for_exit());
-    assert!(matches!(*end, Err(Fatal::Disk(WalError::Missing { .. }))), "{end:?}");
+    assert_matches!(*end, Err(Fatal::Disk(WalError::Missing { .. })));
     assert!(hit.handle.missing_log().is_some());
     assert_eq!(cluster.block_on(hit.handle.query(Consistency::Stale, |it| it.sum)), Ok(5));
 }

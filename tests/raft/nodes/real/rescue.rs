@@ -1,5 +1,7 @@
 //! Backups from the directories of stopped nodes.
 
+use std::assert_matches;
+
 use node_tests::real::{Cluster, Counter, TEST_TIMEOUT};
 use raft_grpc::{Inspector, RescueError, rescue_backup, restore_backup};
 
@@ -43,5 +45,5 @@ fn offline_backup_includes_entries_beyond_known_commit() {
 fn offline_backup_of_empty_directory_is_refused() {
     let empty = tempfile::tempdir().unwrap();
     let rescued = rescue_backup(Inspector::open(empty.path()).unwrap(), Counter::default());
-    assert!(matches!(rescued, Err(RescueError::NoLog)), "{rescued:?}");
+    assert_matches!(rescued, Err(RescueError::NoLog));
 }

@@ -10,7 +10,7 @@ use raft_grpc::{
     StateMachine, Term,
 };
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 /// The files on the disk.
 #[derive(Clone, Default)]

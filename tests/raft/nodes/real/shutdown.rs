@@ -1,5 +1,6 @@
 //! Shutdown: a stopping node answers all requests, releases its resources, and can start again.
 
+use std::assert_matches;
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -144,7 +145,7 @@ fn state_machine_panic_stops_node_and_answers_callers() {
         let outcome = node.handle.propose(Bytes::from_static(b"panic")).await;
         assert_eq!(outcome, Err(Unknown::ShuttingDown.into()));
         let end = node.wait_for_exit().await;
-        assert!(matches!(*end, Err(Fatal::StateMachinePanicked { .. })), "{end:?}");
+        assert_matches!(*end, Err(Fatal::StateMachinePanicked { .. }));
         let outcome = node.handle.propose(Bytes::new()).await;
         assert_eq!(outcome, Err(NotApplied::ShuttingDown.into()));
     });
@@ -197,7 +198,7 @@ fn unknown_command_stops_old_node_until_upgrade() {
     let old =
         RunningNode::start(config(), VersionedMachine::<1>::default()).expect("the log is sound");
     let end = cluster.block_on(old.wait_for_exit());
-    assert!(matches!(*end, Err(Fatal::UnknownCommand { .. })), "{end:?}");
+    assert_matches!(*end, Err(Fatal::UnknownCommand { .. }));
     assert_eq!(
         old.handle.read_stale().0,
         commands[..1],
@@ -240,7 +241,7 @@ fn start_fails_if_directory_or_port_is_in_use() {
     let error = refused(|_| {});
     assert!(error.is_safety_refusal() && !error.is_disk_failure(), "{error}");
     let error = refused(|config| config.data_dir.set_file_name("elsewhere"));
-    assert!(matches!(error, raft_grpc::StartError::Listen { .. }), "{error}");
+    assert_matches!(error, raft_grpc::StartError::Listen { .. });
     let error = refused(|config| config.heartbeat_interval = config.election_timeout);
-    assert!(matches!(error, raft_grpc::StartError::Config(_)), "{error}");
+    assert_matches!(error, raft_grpc::StartError::Config(_));
 }

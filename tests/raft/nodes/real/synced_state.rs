@@ -12,7 +12,7 @@ use raft_grpc::{
     Term, rescue_backup,
 };
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 const COPY_BYTES: usize = 8 << 20;
 
 /// The files on the disk of a node, and what was done with them.

@@ -21,7 +21,7 @@ pub use crate::counter::{Counter, decode_number, id, number_command};
 use crate::logs;
 
 /// The time limit for anything in a test.
-pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+pub const TEST_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// An address that no other program uses: on Linux the whole of 127/8 is this machine. Where only
 /// 127.0.0.1 is, all nodes share it.

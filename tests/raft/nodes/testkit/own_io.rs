@@ -16,7 +16,7 @@ use raft_grpc::{
 use raft_wal::sim::SimDisk;
 use tokio::sync::mpsc;
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 /// Pipes within the process.
 #[derive(Debug, Default)]

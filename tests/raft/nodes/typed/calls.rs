@@ -1,5 +1,7 @@
 //! The cost of a call, its ids and its errors.
 
+use std::assert_matches;
+
 use futures_util::future::join_all;
 use node_tests::simulated::{TEST_TIMEOUT, advance_time, block_on, id, simulate, world};
 use raft_grpc::typed::{CallError, convert_backup};
@@ -105,10 +107,7 @@ fn call_without_majority_is_not_applied_unless_it_brings_id() {
         assert!(!error.may_have_effect() && error.is_transient());
         let error = nodes[2].call_with_id(id, ADD_ONE).unwrap_err();
         let no_leader = ProposeError::from(NotApplied::NoLeader);
-        assert!(
-            matches!(&error, CallError::Unknown { id: own, last, .. } if (*own, last) == (id, &no_leader)),
-            "{error}"
-        );
+        assert_matches!(&error, CallError::Unknown { id: own, last, .. } if (*own, last) == (id, &no_leader));
         world().heal();
         assert_eq!(nodes[2].state().total, 10);
     });
@@ -133,7 +132,7 @@ fn call_that_no_retry_at_this_node_can_help_fails_at_once() {
         let _second = cluster.start::<Board>(2);
         nodes[0].add(1);
         let large = Command::SetTree("x".repeat(2 << 10).into());
-        assert!(matches!(not_applied(&nodes[0], large), NotApplied::TooLarge { .. }));
+        assert_matches!(not_applied(&nodes[0], large), NotApplied::TooLarge { .. });
         advance_time(5 * SECOND);
         assert_eq!(not_applied(&nodes[2], ADD_ONE), NotApplied::NotAMember);
     });
@@ -181,7 +180,7 @@ fn assert_id_is_renewed_after(nodes: &[Node<Board>; 3], write: impl FnOnce()) {
     nodes[2].machine.resume();
     assert_eq!(block_on(call).unwrap().total, total + 1);
     let attempts = nodes[0].calls_after(last);
-    assert!(matches!(attempts[..], [(old, _), (new, _)] if old < new), "{attempts:?}");
+    assert_matches!(attempts[..], [(old, _), (new, _)] if old < new);
     assert_eq!(nodes[2].state().total, total + 1);
 }
 

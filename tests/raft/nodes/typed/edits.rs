@@ -1,5 +1,7 @@
 //! Releases that rename or remove a field or a variant.
 
+use std::assert_matches;
+
 use node_tests::simulated::{advance_time, block_on, simulate};
 use raft_grpc::typed::{Context, Replicated};
 use raft_grpc::{Fatal, StartError};
@@ -232,7 +234,7 @@ fn edited_command_stops_node_with_its_type_and_loses_nothing() {
 
             let edited = cluster.start::<careless::Poll>(1);
             let failure = edited.wait_for_failure();
-            assert!(matches!(failure, Fatal::UnreadableCommand { .. }), "{failure}");
+            assert_matches!(failure, Fatal::UnreadableCommand { .. });
             let text = failure.to_string();
             assert!(text.contains("careless::Command`") && text.contains(name), "{text}");
 
@@ -260,7 +262,7 @@ fn edited_state_refuses_start_with_its_type_and_loses_nothing() {
             let before = node.state();
 
             let error = cluster.try_start::<careless::Poll>(1).err().expect("it is refused");
-            assert!(matches!(error, StartError::Snapshot(Fatal::Restore { .. })), "{error}");
+            assert_matches!(error, StartError::Snapshot(Fatal::Restore { .. }));
             let text = error.to_string();
             assert!(text.contains("careless::Poll`") && text.contains(name), "{text}");
 

@@ -173,7 +173,7 @@ fn mark_and_report_keep_their_bytes() {
             for (shape, _) in shapes() {
                 node.call(shape).await.unwrap();
             }
-            tokio::time::sleep(Duration::from_secs(60)).await;
+            tokio::time::sleep(Duration::from_mins(1)).await;
             node.committed_entries(LogIndex(8), 1 << 20).await.unwrap().entries
         });
         let payloads = Vec::from_iter(round.await.unwrap().into_iter().map(|it| it.payload));

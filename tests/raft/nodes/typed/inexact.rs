@@ -1,5 +1,7 @@
 //! Values that read back equal, but in another form.
 
+use std::assert_matches;
+
 use node_tests::real::{TEST_TIMEOUT, configure_for_test, free_address, id};
 use node_tests::simulated::simulate;
 use raft_grpc::typed::{CallError, Context, Replicated, Typed};
@@ -147,7 +149,7 @@ fn response_that_only_old_release_loses_changes_no_state() {
         for (calls, (compute, value)) in (1..).zip(CASES) {
             old.lead();
             let call = old.new_id();
-            assert!(matches!(new.call_with_id(call, compute), Err(CallError::ResponseLost(_))));
+            assert_matches!(new.call_with_id(call, compute), Err(CallError::ResponseLost(_)));
             new.lead();
             assert_eq!(old.call_with_id(call, compute), Ok(value));
             assert_eq!([old.state().calls, second.state().calls, new.state().calls], [calls; 3]);

@@ -1,5 +1,7 @@
 //! A panic in `apply` names its entry, and a mended release goes on there.
 
+use std::assert_matches;
+
 use node_tests::simulated::{simulate, world};
 use raft_grpc::Fatal;
 use raft_grpc::typed::{CallError, Context, Replicated};
@@ -33,7 +35,7 @@ fn assert_mended_release_goes_on(caller: usize) {
         let CallError::Panicked { id, position, .. } = error else { panic!("{error}") };
         assert!(error.may_have_effect() && !error.is_transient());
         let failure = nodes[caller].wait_for_failure();
-        assert!(matches!(failure, Fatal::StateMachinePanicked { .. }), "{failure}");
+        assert_matches!(failure, Fatal::StateMachinePanicked { .. });
         assert!(failure.to_string().contains(&format!("entry {position}: out of stock")));
         assert!(world().take_panics().iter().all(|it| it.contains("out of stock")));
 

@@ -1,5 +1,6 @@
 //! The upgrade test of `raft-testkit` finds the edits that lose data or split nodes.
 
+use std::assert_matches;
 use std::io::{ErrorKind, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -137,14 +138,14 @@ fn response_may_gain_field_but_not_change() {
         |it, by| Total { total: add(&mut it.total, by.step).total - by.step });
     first_release().replay_typed::<Longer>().unwrap();
     let changed = first_release().replay_typed::<Before>();
-    assert!(matches!(changed, Err(UpgradeError::Response { command: 1, .. })), "{changed:?}");
+    assert_matches!(changed, Err(UpgradeError::Response { command: 1, .. }));
 }
 
 #[test]
 fn response_that_does_not_read_back_is_not_recorded() {
     release!(Lossy {} Nothing {} Option<()>, |_, _| Some(()));
     let lost = Recording::record_typed::<Lossy>([Nothing {}]);
-    assert!(matches!(lost, Err(UpgradeError::ResponseLost { command: 1, .. })), "{lost:?}");
+    assert_matches!(lost, Err(UpgradeError::ResponseLost { command: 1, .. }));
 }
 
 #[test]
@@ -191,10 +192,7 @@ fn changed_default_is_found_unless_accepted() {
     let recording = Recording::load(&path).unwrap();
     recording.replay_typed::<Year>().unwrap();
     let changed = recording.replay_typed::<Month>();
-    assert!(
-        matches!(&changed, Err(UpgradeError::Meaning { word, .. }) if word == "365"),
-        "{changed:?}"
-    );
+    assert_matches!(&changed, Err(UpgradeError::Meaning { word, .. }) if word == "365");
     recording.accept(&["days"]).replay_typed::<Month>().unwrap();
 }
 
@@ -227,7 +225,7 @@ fn capture_that_changes_later_is_found() {
         |it, by| _ = it.total.0.fetch_add(by.step, Ordering::Relaxed));
     let recording = Recording::record_typed::<Till>((1..=8).map(|step| Pay { step })).unwrap();
     let changed = recording.replay_typed::<Till>();
-    assert!(matches!(changed, Err(UpgradeError::Diverges { after: 2, .. })), "{changed:?}");
+    assert_matches!(changed, Err(UpgradeError::Diverges { after: 2, .. }));
 }
 
 #[test]
@@ -240,10 +238,10 @@ fn recording_replays_in_its_own_version() {
         recording.replay_typed::<New>().unwrap();
         recording.check_rolling_upgrade::<New>().unwrap();
     }
-    assert!(matches!(
+    assert_matches!(
         new.unwrap().replay_typed::<Old>(),
         Err(UpgradeError::Command { command: 1, .. })
-    ));
+    );
 }
 
 /// A counter on bytes. It skips commands that do not begin with `KIND`.
@@ -283,6 +281,6 @@ fn state_machine_on_bytes_with_skipped_command_or_new_effect_is_found() {
         recording.replay(Raw::<KIND, COUNTS_VOTES>::default, |it| (it.total, it.votes))
     }
     assert_eq!(replay::<1, false>(), Ok(()));
-    assert!(matches!(replay::<2, false>(), Err(UpgradeError::Diverges { after: 3, .. })));
-    assert!(matches!(replay::<1, true>(), Err(UpgradeError::Diverges { after: 3, .. })));
+    assert_matches!(replay::<2, false>(), Err(UpgradeError::Diverges { after: 3, .. }));
+    assert_matches!(replay::<1, true>(), Err(UpgradeError::Diverges { after: 3, .. }));
 }

@@ -1,5 +1,6 @@
 //! An upgrade does not rewrite history. `Counting` gives an old command a new effect.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use node_tests::simulated::{
@@ -158,7 +159,7 @@ fn upgrade_after_crash(cluster: &Cluster) -> [Node<Counting>; 3] {
 
 #[track_caller]
 fn assert_alarm(node: &Node<Counting>) {
-    assert!(matches!(node.snapshot(), Err(OrderError::NoSnapshot(_))));
+    assert_matches!(node.snapshot(), Err(OrderError::NoSnapshot(_)));
     let comparison = node.comparison();
     assert!(comparison.replay_differs.is_some() && comparison.is_alarm(), "{comparison:?}");
     assert_eq!(node.metric("raft_state_replay_differs"), 1);

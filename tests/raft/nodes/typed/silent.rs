@@ -1,5 +1,7 @@
 //! Mistakes that no comparison of bytes would show.
 
+use std::assert_matches;
+
 use node_tests::simulated::{TEST_TIMEOUT, simulate};
 use raft_grpc::NotApplied;
 use raft_grpc::typed::{CallError, Context, Replicated};
@@ -45,7 +47,7 @@ fn response_with_renamed_field_is_right_or_lost() {
         third.snapshot().unwrap();
         let new = cluster.start::<RenamedLock>(3);
         assert_eq!(new.call(None).unwrap().held_by.as_deref(), Some("bob"));
-        assert!(matches!(new.call_with_id(id, None), Err(CallError::ResponseLost(_))));
+        assert_matches!(new.call_with_id(id, None), Err(CallError::ResponseLost(_)));
     });
 }
 
@@ -113,6 +115,6 @@ fn too_large_command_with_id_is_not_applied() {
         let nodes = Cluster::with_config(|it| it.command_bytes_max = 1 << 10).start_all::<Board>();
         let large = Command::SetTree("x".repeat(2 << 10).into());
         let error = nodes[1].call_with_id(nodes[1].new_id(), large).unwrap_err();
-        assert!(matches!(error, CallError::NotApplied(NotApplied::TooLarge { .. })), "{error}");
+        assert_matches!(error, CallError::NotApplied(NotApplied::TooLarge { .. }));
     });
 }

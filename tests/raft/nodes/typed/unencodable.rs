@@ -1,5 +1,7 @@
 //! Values that the format would change, or that are too deep.
 
+use std::assert_matches;
+
 use node_tests::simulated::{advance_time, count_lines_with, simulate, wait_until};
 use raft_grpc::typed::CallError;
 use raft_grpc::{NodeConfig, OrderError, SnapshotFailure};
@@ -24,7 +26,7 @@ fn too_deep_command_is_refused_before_log() {
         let last = leader.last_index();
         for node in [&leader, &follower] {
             let error = node.call(Command::SetTree(nest(Value::Null, 70))).unwrap_err();
-            assert!(matches!(error, CallError::Unencodable(_)), "{error}");
+            assert_matches!(error, CallError::Unencodable(_));
             assert!(error.to_string().contains("board::Command`"), "{error}");
             assert!(!error.may_have_effect() && !error.is_transient());
         }
@@ -43,7 +45,7 @@ fn assert_alarm(node: &Node<Board>) {
 
 #[track_caller]
 fn assert_no_snapshot_or_backup(node: &Node<Board>) {
-    assert!(matches!(node.snapshot(), Err(OrderError::NoSnapshot(why)) if !why.contains("disk")));
+    assert_matches!(node.snapshot(), Err(OrderError::NoSnapshot(why)) if !why.contains("disk"));
     let failure = node.status().snapshot_failure;
     let Some(SnapshotFailure::StateMachine { error, .. }) = failure else { panic!("{failure:?}") };
     assert!(error.contains("board::Board`"), "{error}");

@@ -1,5 +1,7 @@
 //! Releases with new variants, new fields and longer responses.
 
+use std::assert_matches;
+
 use node_tests::simulated::simulate;
 use raft_grpc::typed::{CallError, Replicated};
 use raft_grpc::{Fatal, NotApplied, StartError};
@@ -91,7 +93,7 @@ fn early_novelty_of_new_leader_stops_old_nodes_until_they_are_upgraded() {
             assert_eq!(first.call(command).unwrap().total, total);
             for old in [second, third] {
                 let failure = old.wait_for_failure();
-                assert!(matches!(failure, Fatal::UnreadableCommand { .. }), "{failure}");
+                assert_matches!(failure, Fatal::UnreadableCommand { .. });
                 let text = failure.to_string();
                 assert!(text.contains("board::Command`") && text.contains(name), "{text}");
             }
@@ -114,7 +116,7 @@ fn new_field_that_is_always_written_stops_lagging_old_follower_until_it_is_upgra
 
         let third = cluster.start::<Board>(3);
         let failure = third.wait_for_failure();
-        assert!(matches!(failure, Fatal::Restore { .. }), "{failure}");
+        assert_matches!(failure, Fatal::Restore { .. });
         let text = failure.to_string();
         assert!(text.contains("board::Board`") && text.contains("`votes`"), "{text}");
         assert_eq!(cluster.start::<Counting>(3).state(), first.state());
@@ -135,9 +137,9 @@ fn way_back_ends_with_first_use_of_novelty() {
         nodes[0].call(NextCommand::CountVotes).unwrap();
         nodes[1].snapshot().unwrap();
         let refused = cluster.try_start::<Board>(2).err().expect("its snapshot has the novelty");
-        assert!(matches!(refused, StartError::Snapshot(Fatal::Restore { .. })), "{refused}");
+        assert_matches!(refused, StartError::Snapshot(Fatal::Restore { .. }));
         let old = cluster.start::<Board>(3);
-        assert!(matches!(old.wait_for_failure(), Fatal::UnreadableCommand { .. }));
+        assert_matches!(old.wait_for_failure(), Fatal::UnreadableCommand { .. });
     });
 }
 
@@ -205,11 +207,11 @@ fn length_of_responses_does_not_decide_whether_command_acts() {
         let long = cluster.start::<Next>(3);
         long.lead();
         let lost = short.call_with_id(retried, add(1));
-        assert!(matches!(lost, Err(CallError::ResponseLost(_))), "{lost:?}");
+        assert_matches!(lost, Err(CallError::ResponseLost(_)));
         assert_eq!(short.call_with_id(later, add(4)).unwrap().total, total + 6);
         for id in [late, later] {
             let again = long.call_with_id(id, NextCommand::add(8));
-            assert!(matches!(again, Ok(_) | Err(CallError::ResponseLost(_))), "{again:?}");
+            assert_matches!(again, Ok(_) | Err(CallError::ResponseLost(_)));
         }
 
         assert_eq!([short.state().total, second.state().total, long.state().total], [total + 6; 3]);

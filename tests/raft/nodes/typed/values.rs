@@ -1,5 +1,6 @@
 //! The values that a state may have, and those that make `apply` depend on the node.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::CString;
 
@@ -72,7 +73,7 @@ impl Replicated for Shelf {
         let mut response = Record::default();
         match command {
             Command::Put(records) => {
-                response = records.last().map(|(_, last)| last.clone()).unwrap_or_default();
+                response = records.last().map_or_default(|(_, last)| last.clone());
                 self.records.extend(records);
                 self.rating_sum.take();
             }
@@ -198,7 +199,7 @@ fn nan_switches_no_check_off() {
     simulate(|| {
         let nodes = Cluster::new().start_all::<Shelf>();
         let refused = put(&nodes[0], 1, Record { choice: Some(None), ..with_nan() });
-        assert!(matches!(refused, Err(CallError::Unencodable(_))), "{refused:?}");
+        assert_matches!(refused, Err(CallError::Unencodable(_)));
 
         put_many(&nodes[0]);
         put(&nodes[0], 1, with_nan()).unwrap();
@@ -210,7 +211,7 @@ fn nan_switches_no_check_off() {
             assert!(comparison.different.len() == 2, "{comparison:?}");
             assert!(comparison.unencodable.is_some(), "{comparison:?}");
         }
-        assert!(matches!(nodes[0].snapshot(), Err(OrderError::NoSnapshot(_))));
+        assert_matches!(nodes[0].snapshot(), Err(OrderError::NoSnapshot(_)));
     });
 }
 
@@ -250,7 +251,7 @@ fn skipped_field_that_affects_state_raises_alarm_and_enters_no_snapshot() {
             let why = node.comparison().unencodable.expect("an alarm").to_string();
             assert!(why.contains("values::Shelf`") && why.contains("skipped field"), "{why}");
         }
-        assert!(matches!(nodes[0].snapshot(), Err(OrderError::NoSnapshot(_))));
+        assert_matches!(nodes[0].snapshot(), Err(OrderError::NoSnapshot(_)));
 
         let restarted = cluster.start::<Shelf>(1);
         restarted.call(Command::PickStreak).unwrap();
@@ -284,10 +285,7 @@ fn response_that_is_too_large_or_would_change_is_lost() {
             (Command::AnswerSomeNone, "values::Record`"),
         ] {
             let error = nodes[1].call(command).unwrap_err();
-            assert!(
-                matches!(&error, CallError::ResponseLost(why) if why.contains(cause)),
-                "{error}"
-            );
+            assert_matches!(&error, CallError::ResponseLost(why) if why.contains(cause));
             assert!(error.may_have_effect() && !error.is_transient());
         }
     });

@@ -1,5 +1,7 @@
 //! The version of a cluster rises when all members run it, and none holds it.
 
+use std::assert_matches;
+
 use node_tests::simulated::{
     TEST_TIMEOUT, advance_time, count_lines_with, id, simulate, wait_until,
 };
@@ -95,7 +97,7 @@ fn old_release_stops_at_raised_version_in_log_and_in_snapshot() {
         nodes[0].call(take_for_long()).unwrap();
         nodes[1].shutdown();
         let refused = cluster.try_start::<Old>(2).err().expect("its snapshot has the version");
-        assert!(matches!(refused, StartError::Snapshot(Fatal::Restore { .. })), "{refused}");
+        assert_matches!(refused, StartError::Snapshot(Fatal::Restore { .. }));
         assert_eq!(cluster.start::<New>(2).version(), 2);
         let failure = cluster.start::<Old>(3).wait_for_failure().to_string();
         assert!(failure.contains("the cluster has the version 2"), "{failure}");
@@ -209,7 +211,7 @@ fn command_that_needs_version_above_release_is_refused_with_both() {
         let cluster = Cluster::new();
         let [first, _second, _third] = cluster.start_all::<Third>();
         let error = first.call(4).unwrap_err();
-        assert!(matches!(error, CallError::UnreleasedVersion { needed: 4, release: 3, .. }));
+        assert_matches!(error, CallError::UnreleasedVersion { needed: 4, release: 3, .. });
         assert!(!error.may_have_effect() && !error.is_transient());
         wait_until("the version rises", || first.version() == 3);
         assert_eq!(first.call(3), Ok(3));

@@ -81,7 +81,7 @@ pub fn check_durable_before_send(envelope: &Envelope, disk: &Durable) -> Result<
             } => *durable <= disk.last().index,
             _ => true,
         };
-    if kept { Ok(()) } else { Err(format!("durable before visible: {envelope}")) }
+    kept.ok_or_else(|| format!("durable before visible: {envelope}"))
 }
 
 /// Checks one step of a node, and records what concerns the others.

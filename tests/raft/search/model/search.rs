@@ -187,7 +187,7 @@ impl Search {
             lines.extend(self.model.describe_lost_messages(&row, by, &next));
             row = next;
         }
-        lines.extend(stop.by.map(|by| self.model.describe_move(&row, by)).unwrap_or_default());
+        lines.extend(stop.by.map_or_default(|by| self.model.describe_move(&row, by)));
         lines
     }
 }

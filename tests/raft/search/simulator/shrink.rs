@@ -1,5 +1,7 @@
 //! Shrinking removes the faults that a failure does not need.
 
+use std::assert_matches;
+
 use raft_sim::campaign::quietly;
 use raft_sim::registers::Registers;
 use raft_sim::shrink::{Shrinking, shrink};
@@ -43,5 +45,5 @@ fn shrinking_removes_irrelevant_faults() {
 #[test]
 fn passing_run_is_not_shrunk() {
     let run = |plan: &Plan, watch: Watch| simulate(plan, Registers, watch);
-    assert!(matches!(shrink(&run, &Plan::new(1, 100), None, 10), Shrinking::Passes));
+    assert_matches!(shrink(&run, &Plan::new(1, 100), None, 10), Shrinking::Passes);
 }

@@ -76,7 +76,7 @@ fn open_once(disk: &SimDisk, history: &[LogModel], damage: &str) -> (Verdict, Op
         }
     };
     let remembered = model_from_restored(&opened.restored);
-    let last = twin.entries.last().map(Entry::position).unwrap_or_default();
+    let last = twin.entries.last().map_or_default(Entry::position);
     assert_eq!(remembered.hard_state, twin.hard_state, "{damage}: the vote");
     let verdict = if remembered == *twin {
         assert!(!opened.report.degraded, "{damage}");

@@ -1,5 +1,6 @@
 //! An inspection changes nothing, and predicts what a start does.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use proptest::prelude::*;
@@ -239,7 +240,7 @@ fn inspection_predicts_recovery() {
 fn inspection_predicts_empty_and_new_directories() {
     let disk = SimDisk::new(1);
     let inspection = inspector(&disk).inspect().unwrap();
-    assert!(matches!(inspection.start, RecoveryOutcome::Create));
+    assert_matches!(inspection.start, RecoveryOutcome::Create);
     assert!(inspection.identity.is_none() && inspection.files.is_empty());
     assert!(disk.names().is_empty(), "nothing was created");
     disk.put("notes", b"hello".to_vec());
@@ -250,11 +251,11 @@ fn inspection_predicts_empty_and_new_directories() {
     );
     let inspection = inspector(&disk).inspect().unwrap();
     let [notes, preallocated] = &inspection.files[..] else { panic!("{inspection:?}") };
-    assert!(matches!((&notes.kind, notes.action), (FileKind::Foreign, RecoveryAction::Keep)));
-    assert!(matches!(
+    assert_matches!((&notes.kind, notes.action), (FileKind::Foreign, RecoveryAction::Keep));
+    assert_matches!(
         (&preallocated.kind, preallocated.action),
         (FileKind::Temporary, RecoveryAction::Removed)
-    ));
+    );
 
     // The very first start was interrupted.
     let disk = SimDisk::new(1);

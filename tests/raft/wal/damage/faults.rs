@@ -1,5 +1,6 @@
 //! A disk that fails while a directory is read or written causes an error, never another log.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
@@ -85,7 +86,7 @@ fn failed_log_rejects_further_writes() {
         disk.add_fault(FaultRule::new(Fault::Error).on(&[operation]).files("segment-"));
         let append = Write::detached(None, None, vec![command_entry(1, 1, 10)]);
         let error = log.append(&[append]).and_then(|()| log.sync()).unwrap_err();
-        assert!(matches!(error, WalError::Disk { .. }), "{operation:?}: {error}");
+        assert_matches!(error, WalError::Disk { .. }, "{operation:?}");
         let again = Write::detached(None, None, vec![command_entry(2, 1, 10)]);
         let base = raft_core::LogBase::initial(wal_tests::members(&[1]));
         for outcome in [
@@ -95,10 +96,10 @@ fn failed_log_rejects_further_writes() {
             log.compact(&base),
             log.rewrite(&[]),
         ] {
-            assert!(matches!(outcome, Err(WalError::Poisoned)), "{operation:?}: {outcome:?}");
+            assert_matches!(outcome, Err(WalError::Poisoned), "{operation:?}");
         }
         assert!(log.preallocation_wanted().is_none());
-        assert!(matches!(log.close(), Err(WalError::Poisoned)));
+        assert_matches!(log.close(), Err(WalError::Poisoned));
         assert_eq!(disk.stats().syncs_after_failure, 0);
     }
 }
@@ -113,7 +114,7 @@ fn failed_preallocation_is_retried_at_roll() {
         log.sync().unwrap();
         if let Some(job) = log.preallocation_wanted() {
             disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Write]).files("spare-"));
-            assert!(matches!(job.run(), Err(WalError::Disk { .. })));
+            assert_matches!(job.run(), Err(WalError::Disk { .. }));
             log.on_preallocation_failure();
             disk.clear_faults();
         }
@@ -179,7 +180,7 @@ fn directory_sync_failure_on_other_thread_fails_log() {
         let failing = disk.clone();
         *meanwhile.0.lock().unwrap() = Some(Box::new(move || {
             failing.add_fault(FaultRule::new(Fault::Error).on(&[Operation::SyncDirectory]));
-            assert!(matches!(writer.finish(), Err(WalError::Disk { .. })));
+            assert_matches!(writer.finish(), Err(WalError::Disk { .. }));
         }));
         let mut acknowledged = 2;
         for index in 3..20 {
@@ -229,7 +230,7 @@ fn compaction_to_position_not_in_log_is_rejected() {
         let mut other = log_base(CLUSTER, index);
         other.position.term.0 = 1;
         let outcome = log.compact(&other);
-        assert!(matches!(outcome, Err(WalError::Refused { .. })), "{index}: {outcome:?}");
+        assert_matches!(outcome, Err(WalError::Refused { .. }), "{index}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests the results of an inspection.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -92,7 +93,7 @@ fn inspection_locates_corruption() {
     disk.put(first, content);
     disk.put("segment-of-\u{1b}[31mnothing", vec![]);
     let inspection = inspector(&disk).inspect().unwrap();
-    assert!(matches!(inspection.start, RecoveryOutcome::Refuse(OpenError::Corrupt { .. })));
+    assert_matches!(inspection.start, RecoveryOutcome::Refuse(OpenError::Corrupt { .. }));
     assert!(inspection.damages.iter().any(|damage| damage.what.contains("no segment has such")));
     // The inspection still reports all other files.
     assert_eq!(inspection.identity.unwrap().identity.node, node(1));
@@ -110,7 +111,7 @@ fn unreadable_file_does_not_hide_other_files() {
         assert!(disk.corrupt(&segments[0], &Corruption::Unreadable { sector }));
     }
     let inspection = inspector(&disk).inspect().unwrap();
-    assert!(matches!(&inspection.start, RecoveryOutcome::Refuse(error) if error.is_disk_failure()));
+    assert_matches!(&inspection.start, RecoveryOutcome::Refuse(error) if error.is_disk_failure());
     for name in &segments {
         let file = inspection.files.iter().find(|file| file.name == *name).unwrap();
         match &file.kind {
@@ -286,7 +287,7 @@ fn inspection_never_interferes_with_running_node() {
     let config = configure(config(), |it| it.dir = dir.clone());
     let wal = raft_wal::Wal::open(config.clone(), |_| {}).unwrap().wal;
     let in_use = Inspector::open(&dir).err().unwrap();
-    assert!(matches!(in_use, OpenError::Locked { .. }), "{in_use}");
+    assert_matches!(in_use, OpenError::Locked { .. });
     wal.close().unwrap();
 
     let list = || {

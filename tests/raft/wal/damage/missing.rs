@@ -1,5 +1,6 @@
 //! Real files that are deleted, moved or replaced while their log is open.
 
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, channel};
@@ -37,7 +38,7 @@ impl RunningWal {
         let wal = opened.unwrap().wal;
         let mut running = Self { wal, completions, last: 0, dir, _shared: shared, _parent: parent };
         while files_with_prefix(&running.dir, "segment-").len() < 3 {
-            assert!(matches!(running.append_and_wait(), Completion::Durable(_)));
+            assert_matches!(running.append_and_wait(), Completion::Durable(_));
         }
         running.take_snapshot(1);
         running
@@ -54,7 +55,7 @@ impl RunningWal {
         let before = files_with_prefix(&self.dir, "segment-").pop();
         while files_with_prefix(&self.dir, "segment-").pop() == before {
             let completion = self.append_and_wait();
-            assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
+            assert_matches!(completion, Completion::Durable(_));
         }
     }
 
@@ -200,7 +201,7 @@ fn missing_snapshot_temp_file_reports_disk_failure() {
     let writer = running.wal.snapshots().create(LogBase::initial(members(&[1]))).unwrap();
     fs::remove_file(&files_with_prefix(&running.dir, "incomplete-")[0]).unwrap();
     let finished = writer.finish();
-    assert!(matches!(finished, Err(WalError::Disk { .. })), "{finished:?}");
+    assert_matches!(finished, Err(WalError::Disk { .. }));
 }
 
 #[test]
@@ -209,5 +210,5 @@ fn directory_move_during_snapshot_reports_missing_file() {
     let writer = running.wal.snapshots().create(LogBase::initial(members(&[1]))).unwrap();
     move_directory_away(&running.dir);
     let finished = writer.finish();
-    assert!(matches!(finished, Err(WalError::Missing { .. })), "{finished:?}");
+    assert_matches!(finished, Err(WalError::Missing { .. }));
 }

@@ -1,5 +1,6 @@
 //! Damage at rest that is found and repaired while the log runs.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use raft_core::{
@@ -203,7 +204,7 @@ fn segment_repair_rejects_stale_entries() {
     log.sync().unwrap();
     for entries in [entries_after(after, 30), Vec::new(), vec![command_entry(1, 2, 900)]] {
         let refusal = log.rewrite(&entries).unwrap_err();
-        assert!(matches!(refusal, WalError::Refused { .. }), "{refusal}");
+        assert_matches!(refusal, WalError::Refused { .. });
     }
     log.append(&[Write::detached(None, None, vec![command_entry(3, 3, 10)])]).unwrap();
     log.close().unwrap();
@@ -224,7 +225,7 @@ fn segment_repair_rejects_mismatched_entries() {
         entries
     }] {
         let outcome = log.rewrite(&wrong);
-        assert!(matches!(outcome, Err(WalError::Refused { .. })), "{outcome:?}");
+        assert_matches!(outcome, Err(WalError::Refused { .. }));
     }
     append(&mut log, 2, 61..=62);
     log.rewrite(&entries(62)).unwrap();

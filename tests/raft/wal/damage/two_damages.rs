@@ -1,5 +1,7 @@
 //! Two damages at once, where the log could repair or detect each of them alone.
 
+use std::assert_matches;
+
 use raft_core::{DiskEpoch, HardState, LogIndex, LogPosition, Term, Write};
 use raft_wal::OpenError;
 use raft_wal::internal::{Log, OpenedLog};
@@ -53,7 +55,7 @@ fn missing_last_segment_is_detected_despite_corruption() {
             assert!(disk.corrupt(&names[1], &flip));
         }
         let outcome = open(&disk.fork(1)).map(|opened| opened.restored.hard_state);
-        assert!(matches!(outcome, Err(OpenError::Corrupt { .. })), "{damaged}: {outcome:?}");
+        assert_matches!(outcome, Err(OpenError::Corrupt { .. }), "{damaged}");
     }
 }
 

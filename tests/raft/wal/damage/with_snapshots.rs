@@ -1,5 +1,6 @@
 //! Damage to any file of a directory with snapshots, in a cluster and with a single voter.
 
+use std::assert_matches;
 use std::io::Read as _;
 use std::sync::Arc;
 
@@ -277,7 +278,7 @@ fn snapshot_chunks_are_served_until_found_damaged() {
     let [_, name] = <[String; 2]>::try_from(storage.files_with_prefix("snapshot-")).unwrap();
     storage.disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Read]).after(1));
     let failed = store.read_chunk(&order(0, 9)).unwrap_err();
-    assert!(matches!(failed, WalError::Disk { .. }), "{failed}");
+    assert_matches!(failed, WalError::Disk { .. });
     assert_eq!(store.held().len(), 2, "a disk that fails says nothing about what is on it");
     storage.disk.corrupt(&name, &Corruption::FlipBit { at: 1000, bit: 1 });
     assert_eq!(read(65_900, 10).unwrap(), content[65_900..65_910], "in the other chunk");
@@ -303,9 +304,6 @@ fn misplaced_snapshot_footer_is_corruption() {
         fork.disk.put(&newest, [before, &vec![0; between], behind].concat());
         let described = inspector(&fork.disk).snapshots().unwrap().remove(0);
         assert_eq!(described.content.unwrap_err(), "its length changed");
-        assert!(matches!(
-            fork.open_and_classify("a footer that was moved"),
-            Verdict::OlderSnapshot
-        ));
+        assert_matches!(fork.open_and_classify("a footer that was moved"), Verdict::OlderSnapshot);
     }
 }

@@ -1,6 +1,7 @@
 //! Long batches get allocated segments, in a log of one group and in a shared one. The writer here submits
 //! only what has room, and relies on the log to wake it.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::task::{Wake, Waker};
@@ -81,7 +82,7 @@ impl Writer {
                 vec![command_entry(self.last, 1, bytes)],
             ));
             let completion = self.completions.recv_timeout(TIMEOUT).unwrap();
-            assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
+            assert_matches!(completion, Completion::Durable(_));
         }
         true
     }

@@ -1,6 +1,7 @@
 //! Tests the exact disk operations of a log: its safety depends on their order, and its speed on
 //! doing no others.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use raft_core::{ChunkOrder, Incoming};
@@ -173,8 +174,8 @@ fn failed_snapshot_rewrite_keeps_segments() {
     }
     let failing = FaultRule::new(Fault::Error).on(&[Operation::Read]).files("snapshot-").after(1);
     let (_, mut log, outcome) = compact(&|disk| disk.add_fault(failing.clone()));
-    assert!(matches!(outcome, Err(WalError::Disk { .. })), "{outcome:?}");
-    assert!(matches!(log.sync(), Err(WalError::Poisoned)));
+    assert_matches!(outcome, Err(WalError::Disk { .. }));
+    assert_matches!(log.sync(), Err(WalError::Poisoned));
     let (disk, mut log, outcome) = compact(&|disk| disk.set_capacity(Some(disk.used_bytes())));
     outcome.unwrap();
     assert_eq!(log.snapshots().held(), [snapshot(10), snapshot(20)]);
@@ -215,8 +216,8 @@ fn damaged_obsolete_segment_is_removed_when_possible() {
     let (sim, _, mut log, found) = compacted();
     sim.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Remove]));
     let outcome = log.on_scrub_result(&found);
-    assert!(matches!(outcome, Err(WalError::Disk { .. })), "{outcome:?}");
-    assert!(matches!(log.sync(), Err(WalError::Poisoned)));
+    assert_matches!(outcome, Err(WalError::Disk { .. }));
+    assert_matches!(log.sync(), Err(WalError::Poisoned));
 }
 
 /// It is reported even if another snapshot is taken meanwhile, but not if the same one is taken

@@ -1,5 +1,6 @@
 //! Segments whose preparation beside the log is late or fails.
 
+use std::assert_matches;
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, channel, sync_channel};
 use std::sync::{Arc, Mutex};
@@ -55,7 +56,7 @@ impl Fixture {
         self.last += 1;
         self.wal.submit(Write::detached(None, None, vec![command_entry(self.last, 1, 900)]));
         let completion = self.completions.recv_timeout(TIMEOUT).unwrap();
-        assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
+        assert_matches!(completion, Completion::Durable(_));
     }
 
     fn segment_count(&self) -> usize {

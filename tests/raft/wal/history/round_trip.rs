@@ -1,5 +1,6 @@
 //! A log returns what was written to it: compared with a twin, over many segments and restarts.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use proptest::prelude::*;
@@ -159,9 +160,9 @@ fn invalid_write_poisons_log_and_is_not_persisted() {
         log.append(&[write(1)]).unwrap();
         log.sync().unwrap();
         let refusal = log.append(&[wrong]).unwrap_err();
-        assert!(matches!(refusal, WalError::Refused { .. }), "{refusal}");
-        assert!(matches!(log.append(&[write(2)]), Err(WalError::Poisoned)));
-        assert!(matches!(log.sync(), Err(WalError::Poisoned)));
+        assert_matches!(refusal, WalError::Refused { .. });
+        assert_matches!(log.append(&[write(2)]), Err(WalError::Poisoned));
+        assert_matches!(log.sync(), Err(WalError::Poisoned));
         disk.restart();
         assert_eq!(open(&disk).unwrap().restored.entries, [command_entry(1, 2, 5)]);
     }
@@ -223,7 +224,7 @@ fn directory_of_other_node_is_rejected_unchanged() {
         configure(config(), |it| it.cluster = "other".to_owned()),
     ] {
         let error = Log::open(Arc::new(disk.clone()), &foreign).err().unwrap();
-        assert!(matches!(error, OpenError::ForeignDirectory { .. }), "{error}");
+        assert_matches!(error, OpenError::ForeignDirectory { .. });
         assert!(error.is_safety_refusal());
         assert!(error.to_string().contains("n1 of the cluster \"tests\""), "{error}");
     }

@@ -1,6 +1,7 @@
 //! A full disk: votes find room, waiting writes continue, and operations that free space do not
 //! wait.
 
+use std::assert_matches;
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -81,7 +82,7 @@ impl FullDiskWal {
 
     pub(crate) fn expect_durable(&self) {
         let completion = self.completions.recv_timeout(TIMEOUT).unwrap();
-        assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
+        assert_matches!(completion, Completion::Durable(_));
     }
 
     /// Takes all free space, and writes until an entry waits.

@@ -1,5 +1,6 @@
 //! Tests how writes share syncs, and the counts and metrics of a log.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -47,7 +48,7 @@ fn stats_after_queueing(config: WalConfig, queued: u64) -> WalStats {
     open_gate.send(()).unwrap();
     for _ in 0..=queued {
         let completion = completions.recv_timeout(TIMEOUT).unwrap();
-        assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
+        assert_matches!(completion, Completion::Durable(_));
     }
     let stats = wal.stats();
     wal.close().unwrap();
@@ -98,8 +99,8 @@ fn io_error_is_not_handled_as_full_disk() {
     wal.submit(entry_write(2));
     drop(open_gate);
     let told = completions.recv_timeout(TIMEOUT).unwrap();
-    assert!(matches!(told, Completion::Failed(WalError::Disk { .. })), "{told:?}");
-    assert!(matches!(wal.close(), Err(WalError::Poisoned)));
+    assert_matches!(told, Completion::Failed(WalError::Disk { .. }));
+    assert_matches!(wal.close(), Err(WalError::Poisoned));
     assert!(completions.recv().is_err(), "it was told already");
     // The log tried once to write both.
     let mut done = watched.take_operations();
@@ -208,7 +209,7 @@ fn open(disk: &SimDisk, config: WalConfig) -> (Collector, Wal, Receiver<Completi
 
 fn expect_durable(completions: &Receiver<Completion>) {
     let completion = completions.recv_timeout(TIMEOUT).unwrap();
-    assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
+    assert_matches!(completion, Completion::Durable(_));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests of the log on its thread and on real files.
 
+use std::assert_matches;
 use std::io::{BufRead, BufReader, Write as _};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -118,9 +119,9 @@ fn failure_is_reported_once_as_last_completion() {
                 other @ Completion::Damaged(_) => panic!("{other:?}"),
             }
         };
-        assert!(matches!(error, WalError::Disk { .. }), "seed {seed}: {error}");
+        assert_matches!(error, WalError::Disk { .. }, "seed {seed}");
         opened.wal.submit(entry_write(index + 1));
-        assert!(matches!(opened.wal.close(), Err(WalError::Poisoned)), "seed {seed}");
+        assert_matches!(opened.wal.close(), Err(WalError::Poisoned), "seed {seed}");
         assert!(completions.recv().is_err(), "seed {seed}");
         assert_eq!(disk.stats().syncs_after_failure, 0, "seed {seed}");
         disk.crash();
@@ -137,7 +138,7 @@ fn segment_is_preallocated_in_background_and_used() {
     for index in 1..=400 {
         opened.wal.submit(entry_write(index));
         let completion = completions.recv_timeout(TIMEOUT).unwrap();
-        assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
+        assert_matches!(completion, Completion::Durable(_));
     }
     opened.wal.close().unwrap();
     let (opened, _) = open_in_directory(dir.path()).unwrap();
@@ -151,7 +152,7 @@ fn callback_panic_does_not_hang_owner() {
     let panics = |_| panic!("this panic is part of the test");
     let opened = Wal::open_on(Arc::new(disk), config(), panics).unwrap();
     opened.wal.submit(entry_write(1));
-    assert!(matches!(opened.wal.close(), Err(WalError::WriterPanicked)));
+    assert_matches!(opened.wal.close(), Err(WalError::WriterPanicked));
 }
 
 #[test]
@@ -190,7 +191,7 @@ fn background_scrub_finds_corruption_for_repair() {
         // Submit one at a time, so that the entries do not share one long segment.
         wal.submit(entry_write(index));
         let completion = completions.recv_timeout(TIMEOUT).unwrap();
-        assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
+        assert_matches!(completion, Completion::Durable(_));
     }
     // These entries belong to another log or come too late, so this changes nothing.
     wal.rewrite(vec![command_entry(7, 9, 1)]);
@@ -255,7 +256,7 @@ fn dropping_failed_wal_does_not_panic() {
     let (opened, completions) = open_on_sim_disk(&disk);
     disk.add_fault(FaultRule::new(Fault::Error).files("segment-"));
     opened.wal.submit(entry_write(1));
-    assert!(matches!(completions.recv_timeout(TIMEOUT).unwrap(), Completion::Failed(_)));
+    assert_matches!(completions.recv_timeout(TIMEOUT).unwrap(), Completion::Failed(_));
     drop(opened);
 }
 
@@ -273,7 +274,7 @@ fn child_process() {
     for index in 1.. {
         opened.wal.submit(entry_write(index));
         let completion = completions.recv_timeout(TIMEOUT).unwrap();
-        assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
+        assert_matches!(completion, Completion::Durable(_));
         // Write the line at once, so that the reader never gets a part of a number.
         std::io::stderr().write_all(format!("acknowledged {index}\n").as_bytes()).unwrap();
     }
@@ -300,7 +301,7 @@ fn killed_process_keeps_acked_writes_and_releases_lock() {
     };
     while note(lines.next().expect("the child writes until it is killed")) < 100 {}
     let error = open_in_directory(dir.path()).err().unwrap();
-    assert!(matches!(error, OpenError::Locked { .. }), "{error}");
+    assert_matches!(error, OpenError::Locked { .. });
     assert!(error.is_safety_refusal());
     child.kill().unwrap();
     child.wait().unwrap();
@@ -333,12 +334,12 @@ fn writer_panic_is_reported_and_stops_queueing() {
     let Opened { wal, .. } = Wal::open_on(disk, config(), tell).unwrap();
     let next = || completions.recv_timeout(TIMEOUT).unwrap();
     wal.submit(entry_write(1));
-    assert!(matches!(next(), Completion::Durable(_)));
+    assert_matches!(next(), Completion::Durable(_));
     bug.0.store(true, Ordering::Relaxed);
     wal.submit(entry_write(2));
-    assert!(matches!(next(), Completion::Failed(WalError::WriterPanicked)));
+    assert_matches!(next(), Completion::Failed(WalError::WriterPanicked));
     let backlog = wal.backlog_bytes();
     wal.submit(entry_write(3));
     assert_eq!(wal.backlog_bytes(), backlog);
-    assert!(matches!(wal.close(), Err(WalError::Poisoned)));
+    assert_matches!(wal.close(), Err(WalError::Poisoned));
 }

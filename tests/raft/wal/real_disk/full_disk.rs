@@ -20,7 +20,7 @@ const SEGMENT_BYTES: u64 = 64 << 10;
 /// An entry takes as much room as a vote: one sector. So if one finds no room, neither does the
 /// other, except in the reserve for votes.
 const ENTRY_BYTES: usize = 100;
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// How often to check whether a write waits for room.
 const POLL: Duration = Duration::from_millis(5);
 

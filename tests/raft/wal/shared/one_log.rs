@@ -553,7 +553,7 @@ fn group_is_created_as_soon_as_there_is_room() {
 #[test]
 fn last_vote_survives_zeroed_sector_without_marker() {
     let (disk, vote) = (SimDisk::new(1), HardState { term: Term(4), voted_for: None });
-    let unmarked = configure(config(), |it| it.sync_marker_after = Duration::from_secs(3600));
+    let unmarked = configure(config(), |it| it.sync_marker_after = Duration::from_hours(1));
     let log = SharedLog::open_on(Arc::new(disk.for_this_boot()), &unmarked, u64::MAX).unwrap();
     let open = Open::new(&log, 1, &config()).unwrap().0;
     open.wal.submit(Write::detached(Some(vote), None, Vec::new()));

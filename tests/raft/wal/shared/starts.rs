@@ -23,7 +23,7 @@ const INTERRUPTIONS: [(Fault, bool); 3] =
 fn alone() -> WalConfig {
     configure(config(), |it| {
         it.membership = members(&[1]);
-        it.sync_marker_after = Duration::from_secs(3600);
+        it.sync_marker_after = Duration::from_hours(1);
     })
 }
 

@@ -2,6 +2,7 @@
 //! keep showing a name that it never wrote. Nothing is removed because of such a snapshot before it
 //! is written again.
 
+use std::assert_matches;
 use std::io::Write as _;
 
 use raft_wal::WalError;
@@ -27,7 +28,7 @@ fn snapshot_with_failed_dir_sync(disk: &SimDisk, index: u64) {
     let mut writer = log.snapshots().create(log_base(CLUSTER, index)).unwrap();
     writer.write_all(&snapshot_content(index)).unwrap();
     disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::SyncDirectory]));
-    assert!(matches!(writer.finish(), Err(WalError::Disk { .. })));
+    assert_matches!(writer.finish(), Err(WalError::Disk { .. }));
     disk.restart();
 }
 

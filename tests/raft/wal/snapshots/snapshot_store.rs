@@ -1,5 +1,6 @@
 //! Tests how snapshots arrive, are taken, replace the log, free space, and are abandoned.
 
+use std::assert_matches;
 use std::io::{Read as _, Write as _};
 
 use bytes::Bytes;
@@ -74,7 +75,7 @@ fn snapshot_received_corrupt_is_discarded() {
     assert_eq!(told, Some((snapshot.id(), 0)));
     assert_eq!(temp_file_count(&disk), 0);
     let refusal = log.append(&[snapshot_install_write(&snapshot)]).unwrap_err();
-    assert!(matches!(refusal, WalError::Refused { .. }), "{refusal}");
+    assert_matches!(refusal, WalError::Refused { .. });
     assert_eq!(store.held(), []);
 }
 
@@ -139,9 +140,9 @@ fn full_disk_aborts_snapshot_and_keeps_log() {
                 store.create(log_base(CLUSTER, 1)).and_then(|mut writer| {
                     let written = writer.write(&snapshot_content(20));
                     if written.is_err() {
-                        assert!(matches!(writer.write(&[1]), Err(WalError::Poisoned)));
+                        assert_matches!(writer.write(&[1]), Err(WalError::Poisoned));
                         assert!(std::io::Write::write(&mut writer, &[1]).is_err());
-                        assert!(matches!(writer.finish(), Err(WalError::Poisoned)));
+                        assert_matches!(writer.finish(), Err(WalError::Poisoned));
                         return written;
                     }
                     writer.finish().map(drop)
@@ -171,7 +172,7 @@ fn disk_failure_aborts_snapshot_with_cause() {
             writer.finish()
         });
         let error = cut.unwrap_err();
-        assert!(matches!(error, WalError::Disk { .. }), "{operation:?}: {error}");
+        assert_matches!(error, WalError::Disk { .. }, "{operation:?}");
         assert_eq!(store.held(), [], "{operation:?}");
     }
     // If the removal fails too, the next start removes the file.

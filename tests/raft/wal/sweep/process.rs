@@ -108,7 +108,7 @@ pub(super) fn run(
     let config = configure(config(), |it| {
         it.membership = members(script.members);
         // The last write gets no marker, and nothing is scrubbed.
-        (it.sync_marker_after, it.scrub_interval) = (Duration::from_secs(3600), Duration::ZERO);
+        (it.sync_marker_after, it.scrub_interval) = (Duration::from_hours(1), Duration::ZERO);
     });
     let directory = Directory::open(script, disk, &config)?;
     let mut logs = BTreeMap::new();

@@ -19,7 +19,7 @@ const STACK_WORDS: usize = (1 << 20) / size_of::<usize>();
 const PREEMPT_ONE_IN: u64 = 4;
 
 /// A process that runs for longer hangs.
-const ELAPSED_MAX: Duration = Duration::from_secs(120);
+const ELAPSED_MAX: Duration = Duration::from_mins(2);
 
 /// Runs `main`, and then the threads that it has started, until all have ended.
 pub(super) fn run<T>(seed: u64, main: impl FnOnce() -> T) -> T {

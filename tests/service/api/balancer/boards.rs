@@ -1,5 +1,7 @@
 //! Boards behind the balancer, on real nodes.
 
+use std::assert_matches;
+
 use serde_json::{Value, json};
 use service_tests::access::balancer_config;
 use service_tests::response::TestResponse;
@@ -19,7 +21,7 @@ fn balancer_adds_idempotency_key_and_spreads_reads() {
             TestBalancer::with_config(balancer_config("127.0.0.1:0".parse().unwrap(), nodes)).await;
         let send = async |method, target, body: Value| {
             let reply = front.request(method, target, JSON, &body.to_string()).await;
-            assert!(matches!(reply.status.as_u16(), 200 | 201), "{reply:?}");
+            assert_matches!(reply.status.as_u16(), 200 | 201, "{reply:?}");
             reply
         };
         let has_key = |reply: &TestResponse| reply.header("idempotency-key").is_some();

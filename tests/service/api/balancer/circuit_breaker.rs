@@ -29,7 +29,7 @@ async fn node_status(front: &TestBalancer, node: usize) -> Value {
 async fn recovered_node_gets_slow_start(way: Transport) {
     let mut nodes = [Node::replying_with_name("a").await, Node::replying_with_name("b").await];
     let mut config = test_config(&nodes.each_ref());
-    config.slow_start = Duration::from_secs(24 * 3600);
+    config.slow_start = Duration::from_hours(24);
     let front = way.start_with_config(config, &nodes.each_ref()).await;
     assert_eq!(node_status(&front, 0).await["share"], 1.0, "it was never out");
     nodes[0].kill().await;

@@ -82,7 +82,7 @@ impl TcpProxy {
 async fn start_balancer(addresses: &[TcpProxy]) -> TestBalancer {
     let mut config = test_config(&[]);
     config.nodes = addresses.iter().map(|address| address.0.into()).collect();
-    TestBalancer::with_config(BalancerConfig { probe_interval: Duration::from_secs(600), ..config })
+    TestBalancer::with_config(BalancerConfig { probe_interval: Duration::from_mins(10), ..config })
         .await
 }
 

@@ -24,7 +24,7 @@ both_ways![simulate:
     pinned_write_stays_for_a_try_timeout_after_a_recovery,
 ];
 
-const NEVER: Duration = Duration::from_secs(3600);
+const NEVER: Duration = Duration::from_hours(1);
 const TRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A balancer that sends writes to the first node, and whose timeouts end no try.

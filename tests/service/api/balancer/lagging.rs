@@ -1,5 +1,6 @@
 //! A browser and a cluster of real nodes, of which one is cut off from the others.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -37,7 +38,7 @@ const VOTE: &str = "/add_vote?player=a";
 
 /// The score in a reply, or 0 if the node does not know the player yet.
 fn score(reply: &TestResponse) -> i64 {
-    assert!(matches!(reply.status.as_u16(), 200 | 404), "{reply:?}");
+    assert_matches!(reply.status.as_u16(), 200 | 404, "{reply:?}");
     reply.json()["score"].as_i64().unwrap_or(0)
 }
 
@@ -132,7 +133,7 @@ fn browser_reads_stay_monotonic_while_node_lags() {
         let nodes = cluster.nodes.clone();
         let front = TestBalancer::with_config(BalancerConfig {
             // Without probes the balancer does not notice which node lags.
-            probe_interval: Duration::from_secs(3600),
+            probe_interval: Duration::from_hours(1),
             try_timeout: Some(Duration::from_millis(400)),
             ..balancer_config("127.0.0.1:0".parse().unwrap(), nodes)
         })

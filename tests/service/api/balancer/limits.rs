@@ -1,5 +1,6 @@
 //! The limits that only a balancer has, and its shutdown. `connections` has those of every server.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -127,7 +128,7 @@ async fn shutdown_drains_in_flight_requests(way: Transport) {
     let (feed, streaming) = streaming_behaviour();
     let node = Node::start(streaming).await;
     let mut config = test_config(&[&node]);
-    config.drain_timeout = Duration::from_secs(60 * 60);
+    config.drain_timeout = Duration::from_hours(1);
     let mut front = way.start_with_config(config, &[&node]).await;
     let idle = connect(front.address).await.unwrap();
     let mut raw = RawClient::connect(front.address).await;
@@ -188,19 +189,19 @@ async fn disconnected_client_releases_in_flight_count(way: Transport) {
 async fn invalid_config_is_rejected_at_bind() {
     let any = "127.0.0.1:0".parse().unwrap();
     let nothing = Balancer::bind(balancer_config(any, Vec::new())).await;
-    assert!(matches!(nothing.unwrap_err(), BalancerError::NoNodes));
+    assert_matches!(nothing.unwrap_err(), BalancerError::NoNodes);
 
     let node = Node::replying_with_name("a").await;
     let taken = Balancer::bind(balancer_config(node.address, vec![any.into()])).await;
     let error = taken.unwrap_err();
-    assert!(matches!(error, BalancerError::Listen { .. }));
+    assert_matches!(error, BalancerError::Listen { .. });
     assert!(error.to_string().contains(&node.address.to_string()), "{error}");
 
     let mut stopped = Node::replying_with_name("b").await;
     stopped.kill().await;
     let address = stopped.address;
     let itself = Balancer::bind(balancer_config(address, vec![address.into()])).await;
-    assert!(matches!(itself.unwrap_err(), BalancerError::ListensOnNode(_)));
+    assert_matches!(itself.unwrap_err(), BalancerError::ListensOnNode(_));
 }
 
 #[test]

@@ -326,7 +326,7 @@ async fn hung_node_costs_one_attempt_and_counts_as_failure(way: Transport) {
     let mut config = test_config(&[&hanging, &good]);
     config.try_timeout = Some(Duration::from_millis(200));
     // A successful probe would bring the node back, so allow none during this test.
-    config.probe_interval = Duration::from_secs(60);
+    config.probe_interval = Duration::from_mins(1);
     let front = way.start_with_config(config, &[&hanging, &good]).await;
     assert_eq!(front.post("/add_vote", "{}").await.text(), "a");
     assert_eq!(hanging.requests()[0].idempotency_key(), good.requests()[0].idempotency_key());
@@ -358,8 +358,8 @@ async fn request_fails_over_when_node_stops_answering_probes(way: Transport) {
     let hanging = Node::start(|_| Action::Hang).await;
     let good = Node::replying_with_name("a").await;
     let mut config = test_config(&[&hanging, &good]);
-    config.try_timeout = Some(Duration::from_secs(3600));
-    config.request_timeout = Duration::from_secs(3600);
+    config.try_timeout = Some(Duration::from_hours(1));
+    config.request_timeout = Duration::from_hours(1);
     config.probe_timeout = Duration::from_millis(200);
     let front = way.start_with_config(config, &[&hanging, &good]).await;
     hanging.set_probe_reply(ProbeReply::Silent);

@@ -24,7 +24,7 @@ both_ways!(simulate:
 
 fn config_without_probes(nodes: &[&Node]) -> BalancerConfig {
     let nodes_key = Some(HeaderValue::from_static("Bearer own"));
-    BalancerConfig { probe_interval: Duration::from_secs(600), nodes_key, ..test_config(nodes) }
+    BalancerConfig { probe_interval: Duration::from_mins(10), nodes_key, ..test_config(nodes) }
 }
 
 async fn stranger_between_two_probes_gets_no_request_and_no_key(way: Transport) {

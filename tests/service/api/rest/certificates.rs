@@ -31,7 +31,7 @@ fn simulate_after_expiry(test: impl AsyncFnOnce(&Path) + 'static) {
     };
     certs::make(&args).unwrap();
     World::run(seed(), async |world| {
-        world.set_epoch(UNIX_EPOCH.elapsed().unwrap() + Duration::from_secs(50 * 365 * 86_400));
+        world.set_epoch(UNIX_EPOCH.elapsed().unwrap() + Duration::from_hours(50 * 365 * 24));
         run_in_simulation(&world, async move { test(directory.path()).await }).await;
     });
 }

@@ -55,7 +55,7 @@ impl Plan {
     async fn start_old(&self, id: u64, version: u8) -> RaftHandle<Leaderboard> {
         let mut config = self.settings(id).raft;
         (config.metadata, config.election_timeout) =
-            (format!("commands={version}"), Duration::from_secs(60));
+            (format!("commands={version}"), Duration::from_mins(1));
         raft_grpc::start(config, Leaderboard::default()).await.unwrap().0
     }
 
@@ -130,7 +130,7 @@ async fn version_rises_once_old_voter_is_upgraded() {
 async fn version_stays_at_hold_of_follower_until_it_is_lifted() {
     let plan = Plan::new(2);
     let mut held = plan.settings(2);
-    (held.raft.version_max, held.raft.election_timeout) = (Some(9), Duration::from_secs(60));
+    (held.raft.version_max, held.raft.election_timeout) = (Some(9), Duration::from_mins(1));
     let (first, second) = tokio::join!(plan.start(1, LARGE), Node::start(held.clone()));
     let client = ready_client(&first).await;
     wait_for(client, "/command_version", json!(9)).await;
@@ -260,7 +260,7 @@ async fn voter_before_oldest_written_version_is_refused() {
 async fn follower_raises_version_before_its_first_write() {
     let plan = Plan::new(2);
     let (leading, mut following) = (plan.settings(2).raft, plan.settings(1));
-    following.raft.election_timeout = Duration::from_secs(60);
+    following.raft.election_timeout = Duration::from_mins(1);
     let (first, old) =
         tokio::join!(Node::start(following), raft_grpc::start(leading, Leaderboard::default()));
     let (first, old) = (first.unwrap(), old.unwrap().0);

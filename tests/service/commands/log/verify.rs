@@ -1,5 +1,6 @@
 //! The output of `leaderboard log verify`: what is damaged, and what a start would do.
 
+use std::assert_matches;
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -226,8 +227,8 @@ fn random_corruption_is_reported_without_panic() {
             fs::write(dir.join(path.file_name().unwrap()), content).unwrap();
         }
         let (verified, dumped) = (verify(&dir), dump(&dir));
-        assert!(matches!(verified.code, Some(0 | 3)), "{:?}: {}", verified.code, verified.err);
-        assert!(matches!(dumped.code, Some(0 | 3)), "{:?}: {}", dumped.code, dumped.err);
+        assert_matches!(verified.code, Some(0 | 3), "{:?}: {}", verified.code, verified.err);
+        assert_matches!(dumped.code, Some(0 | 3), "{:?}: {}", dumped.code, dumped.err);
         serde_json::from_str::<Value>(&run(&["log", "verify", "-ojson"], &dir).out).unwrap();
         damaged.fetch_add(u64::from(verified.code == Some(3)), Relaxed);
     });

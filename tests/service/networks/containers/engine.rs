@@ -138,7 +138,7 @@ impl Engine {
         let pid = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
         kill_process(pid.ok_or("it has ended")?, Signal::TERM)?;
         let status = child.wait().await?;
-        if status.success() { Ok(()) } else { Err(format!("container {at}: {status}").into()) }
+        status.success().ok_or_else(|| format!("container {at}: {status}").into())
     }
 
     /// Kills a container, and starts it on an empty volume.

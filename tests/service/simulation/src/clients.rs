@@ -157,10 +157,7 @@ impl History {
     /// Leaves the board `default` alone: in a restored cluster, it does not begin empty.
     #[must_use]
     pub fn without_default_board(self) -> Self {
-        Self {
-            boards: self.boards.strip_prefix(&[BoardId::Default]).unwrap_or(self.boards),
-            ..self
-        }
+        Self { boards: self.boards.trim_prefix(&[BoardId::Default]), ..self }
     }
 
     pub(crate) fn prefix(&self) -> &str {

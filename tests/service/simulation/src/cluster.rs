@@ -63,7 +63,7 @@ impl Cluster {
         let election = random_election_timeout_ms(site);
         let heartbeat = if election == 300 { 50 } else { election / 4 };
         let keys_max = site.pick(&[Some(3), Some(30), None, None]).flatten();
-        let keys = keys_max.map(|max| format!(" --keys-max {max}")).unwrap_or_default();
+        let keys = keys_max.map_or_default(|max| format!(" --keys-max {max}"));
         // A backup may be too large for that.
         let has_little_memory = site.one_in(5)
             && !site.has_happened(Kind::Restore)
@@ -307,7 +307,7 @@ impl Cluster {
     fn addresses(&self, servers: fn(&Self) -> Servers) -> AddressList {
         let cluster = Weak::clone(&self.this);
         Rc::new(move || {
-            let servers = cluster.upgrade().map(|it| servers(&it)).unwrap_or_default();
+            let servers = cluster.upgrade().map_or_default(|it| servers(&it));
             servers.iter().map(|it| it.http_ip_address()).collect()
         })
     }

@@ -198,7 +198,6 @@ pub(crate) async fn check_status(
         ended = run("status --wait 1m").await;
     }
     (ended.exit_code == 0)
-        .then_some(())
         .ok_or(format!("recovery: without faults, `status` fails: {}", ended.output))
 }
 
@@ -224,7 +223,7 @@ pub(crate) async fn check_commands(
 pub(crate) fn check_history(history: &History) -> Result<(), Violation> {
     history.check()?;
     let is_decided = history.stats().get("undecided").is_none_or(|count| *count == 0);
-    is_decided.then_some(()).ok_or("the history has too many unknown outcomes to check".into())
+    is_decided.ok_or("the history has too many unknown outcomes to check".into())
 }
 
 /// Compares the own states of the nodes. A late copy of a write may still arrive, so it tries again.

@@ -180,7 +180,7 @@ impl Replicas {
         *copies -= 1;
         let why =
             || format!("outcome: a node has answered not_applied to {key}, and it is in the log");
-        (*copies >= 0).then_some(()).ok_or_else(why)
+        (*copies >= 0).ok_or_else(why)
     }
 
     /// Checks the keys of which a client has only heard `not_applied`.

@@ -28,7 +28,7 @@ use crate::oracles::{
 use crate::site::{RunContext, Violation};
 
 /// For how long faults and procedures begin.
-const FAULTY_TIME: Duration = Duration::from_secs(60);
+const FAULTY_TIME: Duration = Duration::from_mins(1);
 
 /// How often the supervisors look at their processes.
 const SUPERVISION_INTERVAL: Duration = Duration::from_millis(50);

@@ -209,7 +209,7 @@ impl Server {
             REFUSED_FOR_SAFETY | DISK_FAILURE => !self.is_sound.get() || self.is_retired.get(),
             _ => false,
         };
-        is_excused.then_some(()).ok_or_else(|| format!("{self} exits with {code}: {output}"))
+        is_excused.ok_or_else(|| format!("{self} exits with {code}: {output}"))
     }
 
     /// Turns off a retired machine that has the address. Returns whether the address is free.

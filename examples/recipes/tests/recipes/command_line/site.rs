@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 /// Asks until there is an answer.
 pub(super) fn eventually<T>(mut ask: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(120);
+    let deadline = Instant::now() + Duration::from_mins(2);
     loop {
         match ask() {
             Ok(answer) => return answer,
@@ -37,7 +37,7 @@ impl Process {
     pub(super) fn wait_for_log(&self, words: &str) {
         eventually(|| {
             let log = fs::read_to_string(&self.log).unwrap();
-            if log.contains(words) { Ok(()) } else { Err(log) }
+            log.contains(words).ok_or(log)
         });
     }
 
@@ -137,7 +137,7 @@ impl Site {
             let members = &status["raft"]["membership"];
             let is_as_wanted = members["voters"] == Value::from(voters)
                 && members["learners"] == Value::from(learners);
-            if is_as_wanted { Ok(()) } else { Err(said) }
+            is_as_wanted.ok_or(said)
         });
     }
 

@@ -1,5 +1,6 @@
 //! The second half of an attempt: sending the request, and waiting for as long as that makes sense.
 
+use std::fmt::NumBuffer;
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
@@ -322,9 +323,8 @@ fn timeout_header(request: &ClientRequest, limit: Duration) -> Option<HeaderValu
     request.announces_timeout.then(|| {
         // A little less than the balancer waits, so that the node's response to a timeout arrives.
         let margin = (limit / 10).min(Duration::from_millis(100));
-        let (mut digits, milliseconds) =
-            (itoa::Buffer::new(), (limit - margin).as_millis().max(1) as u64);
-        HeaderValue::try_from([digits.format(milliseconds), "ms"].concat())
+        let milliseconds = (limit - margin).as_millis().max(1) as u64;
+        HeaderValue::try_from([milliseconds.format_into(&mut NumBuffer::new()), "ms"].concat())
             .expect("digits and a unit")
     })
 }

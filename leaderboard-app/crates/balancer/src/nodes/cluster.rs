@@ -92,7 +92,7 @@ mod tests {
         };
         let claims: Vec<_> = nodes.bytes().map(claim).collect();
         let shown = |it: ServedCluster| display_id(&it.id) + if it.is_confirmed { "" } else { "?" };
-        choose_cluster(&claims).map(shown).unwrap_or_default()
+        choose_cluster(&claims).map_or_default(shown)
     }
 
     #[test]

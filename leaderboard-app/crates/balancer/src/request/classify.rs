@@ -72,7 +72,7 @@ impl ClientRequest {
 
     fn min_index(&self) -> Option<u64> {
         let value = self.headers.get(RAFT_MIN_INDEX)?.as_bytes();
-        Some(parse_index(value.strip_suffix(b";seen").unwrap_or(value)).unwrap_or(u64::MAX))
+        Some(parse_index(value.trim_suffix(b";seen")).unwrap_or(u64::MAX))
     }
 }
 

@@ -94,7 +94,7 @@ impl BodyLease {
         let BodyBudget { held, bytes_max } = &*self.bodies;
         let limit = if is_large { self.bodies.large_bytes_max() } else { *bytes_max };
         let fits = held.fetch_add(added, Ordering::Relaxed) + added <= limit;
-        fits.then_some(()).ok_or(NoRoomForBody)
+        fits.ok_or(NoRoomForBody)
     }
 
     /// Ends the reservation when its time is over. The reader calls this whenever it polls the body.

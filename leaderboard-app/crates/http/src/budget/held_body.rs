@@ -135,6 +135,6 @@ impl http_body::Body for HeldBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.remaining.map(SizeHint::with_exact).unwrap_or_default()
+        self.remaining.map_or_default(SizeHint::with_exact)
     }
 }

@@ -206,9 +206,7 @@ impl<B: Body + Unpin> Body for TrackedBody<B> {
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
             Source::Connection(body, _) => body.size_hint(),
-            Source::Stream(body, _) => {
-                body.remaining().map(SizeHint::with_exact).unwrap_or_default()
-            }
+            Source::Stream(body, _) => body.remaining().map_or_default(SizeHint::with_exact),
         }
     }
 }

@@ -277,7 +277,7 @@ fn parse_framing(head: &[u8]) -> Result<Phase, FramingError> {
         if number >= HEADERS_MAX {
             return Err(FramingError::TooManyHeaders);
         }
-        let line = line.strip_suffix(b"\r").unwrap_or(line);
+        let line = line.trim_suffix(b"\r");
         if line.first().is_some_and(|byte| is_blank(*byte)) {
             return Err(FramingError::FoldedHeader);
         }

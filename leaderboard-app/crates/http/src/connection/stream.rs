@@ -439,7 +439,7 @@ mod tests {
         let (mut client, server) = tokio::io::duplex(1);
         let slot = uncontended_slot().await;
         let server = ClientStream::new(server, 1024, Exchange::default());
-        let mut server = server.with_write_timeout(Duration::from_secs(60 * 60), slot);
+        let mut server = server.with_write_timeout(Duration::from_hours(1), slot);
         let mut read = [0; 3];
         let (sent, received) =
             tokio::join!(server.write_all(&[1; 3]), client.read_exact(&mut read));

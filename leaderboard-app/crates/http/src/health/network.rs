@@ -24,7 +24,7 @@ pub(super) fn link_faults(
     let own = views.iter().find(|view| view.node == id);
     let mut found = Vec::new();
     if let Some((_, link)) = down.iter().max_by_key(|(_, link)| link.error.is_some()) {
-        let why = link.error.as_ref().map(|error| format!(" ({error})")).unwrap_or_default();
+        let why = link.error.as_ref().map_or_default(|error| format!(" ({error})"));
         let (from, at) = (format_node_list(&down), sanitize(&format!("{}{why}", link.address)));
         found.push(if own.is_none() && up.is_empty() {
             let report = format!(

@@ -1,5 +1,6 @@
 //! A multiplexed connection gives each request its own answer, or reports that there is none.
 
+use std::assert_matches;
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -163,8 +164,8 @@ async fn reads_over_memory_budget_need_separate_connection() {
         waiting.spawn(async move { send_request(&mux, "/never", b"").await });
     }
     let refused = waiting.join_next().await.expect("one too many").unwrap();
-    assert!(matches!(refused, Err(MuxError::UseSeparate)));
-    assert!(matches!(send_request(&mux, "/", b"").await, Err(MuxError::UseSeparate)));
+    assert_matches!(refused, Err(MuxError::UseSeparate));
+    assert_matches!(send_request(&mux, "/", b"").await, Err(MuxError::UseSeparate));
 }
 
 #[tokio::test]
@@ -172,9 +173,9 @@ async fn large_or_streamed_response_needs_separate_connection() {
     let node = Node::start(true).await;
     let mux = node.connect_mux().await;
     for body in [&b""[..], b"a read with a body"] {
-        assert!(matches!(send_request(&mux, "/long", body).await, Err(MuxError::UseSeparate)));
+        assert_matches!(send_request(&mux, "/long", body).await, Err(MuxError::UseSeparate));
     }
-    assert!(matches!(send_request(&mux, "/events", b"").await, Err(MuxError::UseSeparate)));
+    assert_matches!(send_request(&mux, "/events", b"").await, Err(MuxError::UseSeparate));
     assert!(send_request(&mux, "/", b"").await.is_ok(), "the others do not notice");
 }
 
@@ -190,7 +191,7 @@ async fn stopping_node_drains_and_rejects_new_requests() {
     let (answer, ()) = tokio::join!(late, stopping);
     assert_eq!(answer.unwrap().body(), "late");
     assert!(mux.is_closed());
-    assert!(matches!(send_request(&mux, "/", b"").await, Err(MuxError::UseSeparate)));
+    assert_matches!(send_request(&mux, "/", b"").await, Err(MuxError::UseSeparate));
 }
 
 #[tokio::test]
@@ -199,7 +200,7 @@ async fn handler_panic_fails_only_its_request() {
     let mux = node.connect_mux().await;
     let (panicked, late) =
         tokio::join!(send_request(&mux, "/panic", b""), send_request(&mux, "/late", b"late"));
-    assert!(matches!(panicked, Err(MuxError::Broken(_))), "{panicked:?}");
+    assert_matches!(panicked, Err(MuxError::Broken(_)));
     assert_eq!(late.unwrap().body(), "late");
     assert!(!mux.is_closed());
 }
@@ -218,7 +219,7 @@ async fn unparsable_mux_request_does_not_affect_others() {
         RequestHead { method: &Method::GET, target: &target, headers: &headers, instead: None };
     let (refused, late) =
         tokio::join!(mux.request(&head, b""), send_request(&mux, "/late", b"late"));
-    assert!(matches!(refused, Err(MuxError::UseSeparate)), "{refused:?}");
+    assert_matches!(refused, Err(MuxError::UseSeparate));
     assert_eq!(late.unwrap().body(), "late");
 }
 
@@ -239,7 +240,7 @@ async fn broken_connection_fails_pending_requests() {
     let asked = async {
         let mux = open_mux(address).await.unwrap().expect("it supports multiplexing");
         let lost = send_request(&mux, "/", b"question").await;
-        assert!(matches!(lost, Err(MuxError::Broken(_))), "{lost:?}");
+        assert_matches!(lost, Err(MuxError::Broken(_)));
         assert!(mux.is_closed());
     };
     tokio::join!(node, asked);

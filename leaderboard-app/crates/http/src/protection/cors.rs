@@ -78,7 +78,7 @@ impl FromStr for Origin {
             return Err(OriginError);
         }
         // The form that browsers send.
-        let rest = rest.strip_suffix(default_port).unwrap_or(rest).to_ascii_lowercase();
+        let rest = rest.trim_suffix(default_port).to_ascii_lowercase();
         HeaderValue::try_from(format!("{scheme}://{rest}")).map(Self).map_err(|_| OriginError)
     }
 }

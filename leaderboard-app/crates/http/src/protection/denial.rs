@@ -76,7 +76,7 @@ impl Denial {
         };
         // Only one, because a list would mean that the key needs all of them.
         let least = if let Self::NeedsScope(scopes) = self { scopes.least().next() } else { None };
-        let scope = least.map(|it| format!(r#", scope="{it}""#)).unwrap_or_default();
+        let scope = least.map_or_default(|it| format!(r#", scope="{it}""#));
         let challenge = format!(r#"Bearer realm="leaderboard"{error}{scope}"#);
         Some((WWW_AUTHENTICATE, challenge.try_into().expect("it is printable ASCII")))
     }

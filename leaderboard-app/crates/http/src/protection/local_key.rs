@@ -86,7 +86,7 @@ impl LocalKeyFile {
 
     /// The error with the file's path, for the user of this machine.
     pub fn explain(&self, error: LocalKeyError) -> String {
-        let place = self.0.as_ref().map(|it| format!(" in {}", it.display())).unwrap_or_default();
+        let place = self.0.as_ref().map_or_default(|it| format!(" in {}", it.display()));
         format!("no local admin key{place}: {error}")
     }
 

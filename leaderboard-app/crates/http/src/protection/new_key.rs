@@ -96,7 +96,7 @@ const PREFIX: &str = "lbk_";
 /// The same for the secrets that sign player tokens.
 const SECRET_PREFIX: &str = "lbs_";
 
-const TOKEN_LIFETIME: Duration = Duration::from_secs(3600);
+const TOKEN_LIFETIME: Duration = Duration::from_hours(1);
 
 /// Runs the command; returns the texts for standard error and for standard output.
 pub fn run(args: &KeyArgs) -> Result<(String, String), String> {

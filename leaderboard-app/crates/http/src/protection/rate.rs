@@ -40,7 +40,7 @@ impl FromStr for RateLimit {
         let (count, unit) = text.split_once('/').ok_or(RateLimitError)?;
         let period = match unit {
             "s" => Duration::from_secs(1),
-            "m" => Duration::from_secs(60),
+            "m" => Duration::from_mins(1),
             _ => return Err(RateLimitError),
         };
         let is_plain = count.bytes().all(|byte| byte.is_ascii_digit());

@@ -54,10 +54,10 @@ const ALPN_HTTP2: &[u8] = b"h2";
 pub(crate) type Stream = Either<net::Stream, Box<TlsStream<net::Stream>>>;
 
 /// How often the log repeats that the certificate expires soon, or has expired.
-const REMIND_INTERVAL: Duration = Duration::from_secs(60 * 60);
+const REMIND_INTERVAL: Duration = Duration::from_hours(1);
 
 /// The least time between two warnings of failed handshakes, which any stranger can cause.
-const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
+const FAILURE_LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 const FAILURES: &str = "http_tls_handshake_failures_total";
 

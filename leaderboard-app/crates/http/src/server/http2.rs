@@ -231,7 +231,7 @@ impl<H: Handler> Connection<H> {
 fn normalize_head<B>(request: &mut Request<B>, bytes_max: usize) -> Result<(), FramingError> {
     let authority =
         request.uri().authority().and_then(|it| HeaderValue::from_str(it.as_str()).ok());
-    *request.uri_mut() = request.uri().path_and_query().cloned().map(Uri::from).unwrap_or_default();
+    *request.uri_mut() = request.uri().path_and_query().cloned().map_or_default(Uri::from);
     let target_bytes = request.uri().path_and_query().map_or(0, |it| it.as_str().len());
     let headers = request.headers_mut();
     let host = authority.or_else(|| headers.get(HOST).cloned()).ok_or(FramingError::NotOneHost)?;

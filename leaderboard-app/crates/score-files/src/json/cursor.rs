@@ -163,7 +163,7 @@ pub(super) fn peek_value<R: Read>(text: &mut TextReader<R>) -> Result<Option<&[u
 pub(super) fn has_several_documents(head: &[u8]) -> bool {
     let head = skip_comments(head);
     let rest = skip_comments(&head[first_value(head).unwrap_or(head).len()..]);
-    skip_comments(rest.strip_prefix(b",").unwrap_or(rest)).starts_with(b"{")
+    skip_comments(rest.trim_prefix(b",")).starts_with(b"{")
 }
 
 fn first_value(ahead: &[u8]) -> Option<&[u8]> {

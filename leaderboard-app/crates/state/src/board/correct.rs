@@ -251,6 +251,8 @@ pub(super) fn drop_history_if_ended(standings: &mut Standings, is_open: bool) {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use proptest::prelude::*;
     use raft_state_machine::LogIndex;
 
@@ -313,12 +315,12 @@ mod tests {
                 let at = if season == Some("1970-01-02") { 3 } else { at };
                 let told =
                     board.set_score(&mut names, season, &submission("ann", 2), apply_context(3));
-                assert!(matches!(told, Ok(Applied::NotImproved(receipt)) if receipt.rank == 3));
+                assert_matches!(told, Ok(Applied::NotImproved(receipt)) if receipt.rank == 3);
                 let mut after = all_rows(&board, &names);
                 assert_eq!(after[at][2], (3, "ann".to_owned(), 2), "{operator:?} {season:?}");
                 let told =
                     board.set_score(&mut names, season, &submission("ann", 100), apply_context(3));
-                assert!(matches!(told, Ok(Applied::Improved(receipt)) if receipt.rank == 1));
+                assert_matches!(told, Ok(Applied::Improved(receipt)) if receipt.rank == 1);
                 after = all_rows(&board, &names);
                 assert_eq!(after[at][0], (1, "ann".to_owned(), 100));
                 let others = (0..4).filter(|other| *other > at || season.is_none() && *other > 0);

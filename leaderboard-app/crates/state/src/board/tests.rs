@@ -1,6 +1,7 @@
 //! Compares the rankings of a board with a list of all submissions, from which each ranking is
 //! computed again.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
@@ -183,13 +184,13 @@ fn receipt_reports_whether_score_improved() {
         new_board(&Rules { operator: Operator::Latest, ..Rules::default() });
     let mut submit =
         |points| board.submit(&mut names, &submission("a", points), None, apply_context(2, 0));
-    assert!(matches!(
+    assert_matches!(
         submit(5),
         Ok(Applied::Improved(Receipt { previous: None, rank: 1, of: 1, .. }))
-    ));
+    );
     let receipt = Receipt { previous: Some(score(5)), score: score(3), rank: 1, of: 1 };
     assert_eq!(submit(3), Ok(Applied::NotImproved(receipt)));
-    assert!(matches!(submit(4), Ok(Applied::Improved(_))));
+    assert_matches!(submit(4), Ok(Applied::Improved(_)));
 }
 
 #[test]

@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn timeline_calls_entries_old_after_their_age_and_at_most_a_step_later() {
-        let (mut timeline, age) = (Timeline::default(), Duration::from_secs(600));
+        let (mut timeline, age) = (Timeline::default(), Duration::from_mins(10));
         for second in 1..2000 {
             let now = Timestamp(1000 * second);
             timeline.note(now, LogIndex(second), age);

@@ -1,5 +1,7 @@
 //! Tests of extra rules, the end of seasons, and bans.
 
+use std::assert_matches;
+
 use proptest::prelude::*;
 use raft_state_machine::{LogPosition, Term};
 
@@ -394,7 +396,7 @@ fn banned_player_is_removed_and_rejected_until_unbanned() {
         );
         assert!(game.run(Action::RenamePlayer { player: "ann", to: "cheat" }).is_err());
         game.run(Action::Unban { player: "cheat" }).unwrap();
-        assert!(matches!(game.submit("cheat", 9), Ok(Applied::Improved(_))));
+        assert_matches!(game.submit("cheat", 9), Ok(Applied::Improved(_)));
     }
 }
 

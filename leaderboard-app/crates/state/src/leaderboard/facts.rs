@@ -151,7 +151,7 @@ impl<'a> Facts<'a> {
     fn put_row(self, bytes: &mut Vec<u8>, ranking: RankingOf<'_>, player: &str) {
         let scores = ranking.scores();
         bytes.put_u128_le(scores.score_digest(player).get());
-        scores.any_row_of(player).map(|it| it.hidden_by).unwrap_or_default().encode_into(bytes);
+        scores.any_row_of(player).map_or_default(|it| it.hidden_by).encode_into(bytes);
         let dropped = ranking.board.dropped_by_return(ranking.season, player);
         bytes.put_u8(dropped.map_or(0, |row| if row.player == player { 1 } else { 2 }));
         bytes.put_u8(self.is_due(ranking).into());
@@ -207,7 +207,7 @@ impl<'a> Facts<'a> {
         let holds = ranking.scores().score_of(player).is_some()
             && (ranking.scores().score_digest(player) == expected
                 || subtracts && self.subtraction(ranking, player) == Some(expected));
-        if holds { Ok(()) } else { Err(Refusal::ConditionFailed) }
+        holds.ok_or(Refusal::ConditionFailed)
     }
 
     fn ranking(self, board: &str, season: &str) -> Result<RankingOf<'a>, Refusal> {

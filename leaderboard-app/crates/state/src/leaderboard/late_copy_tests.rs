@@ -15,7 +15,7 @@ use crate::snapshot::read::TooLarge;
 use crate::types::{Player, Score};
 
 const LIMITS: Limits =
-    Limits { kept_at_least: 2, kept_at_most: 4, age: Duration::from_secs(600), dropped_at_once: 8 };
+    Limits { kept_at_least: 2, kept_at_most: 4, age: Duration::from_mins(10), dropped_at_once: 8 };
 
 /// A state, which each entry reaches through a snapshot too.
 struct Cluster {

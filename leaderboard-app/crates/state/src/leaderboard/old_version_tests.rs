@@ -1,5 +1,7 @@
 //! Old logs replay to the state that they had, and their requests can be repeated in later versions.
 
+use std::assert_matches;
+
 use raft_state_machine::{AppliedEntry, Timestamp};
 
 use super::Leaderboard;
@@ -64,7 +66,7 @@ fn v1_idempotency_key_collision_never_double_counts() {
     log.apply(vote("z", 1, Some(&derive_per_score_key("k", 1))));
     let batch = keyed(Some("k"), submit("default", &[("a", 1), ("b", 2)]));
     let first = log.apply(batch.clone()).outcomes;
-    assert!(matches!(first.as_slice(), [Ok(Applied::Improved(_)), Ok(Applied::Improved(_))]));
+    assert_matches!(first.as_slice(), [Ok(Applied::Improved(_)), Ok(Applied::Improved(_))]);
     let again = log.apply(batch).outcomes;
     assert_eq!(again.as_slice(), [first.as_slice()[0], Err(Refusal::KeyReused)]);
     assert_eq!(log.score_of("b"), Some(2));

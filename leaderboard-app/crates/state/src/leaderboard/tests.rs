@@ -1,5 +1,7 @@
 //! Tests of commands, applied one after another.
 
+use std::assert_matches;
+
 use proptest::prelude::*;
 use raft_state_machine::{LogPosition, Term};
 
@@ -118,7 +120,7 @@ fn rejected_scores_stay_rejected_on_retry() {
         log.apply(submit("default", &[("a", Score::MAX.get()), ("a", 1)]));
         let more = submit("default", &[("a", 1), ("a", 2)]);
         let first = log.apply(keyed(Some("o"), more.clone()));
-        assert!(matches!(first.outcomes.as_slice(), [Err(_), Err(_)]));
+        assert_matches!(first.outcomes.as_slice(), [Err(_), Err(_)]);
         refused.push(("o", &more, first));
         log.apply(REMOVE);
         let digest = log.state.digest();
@@ -172,7 +174,7 @@ fn batch_idempotency_keys_are_stored_separately() {
         let digest = log.state.digest();
         let again = log.apply(import("import", &rows[..]));
         assert_eq!(again, replayed(counted));
-        assert!(matches!(again.outcomes.as_slice()[3], Err(Refusal::OutOfBounds { .. })));
+        assert_matches!(again.outcomes.as_slice()[3], Err(Refusal::OutOfBounds { .. }));
         for other in [&rows[..1], &rows[1..]] {
             let refused = log.apply(import("import", other));
             assert_eq!(refused.outcomes, Outcomes::Single(Err(Refusal::KeyReused)));

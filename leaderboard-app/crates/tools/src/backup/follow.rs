@@ -30,10 +30,10 @@ use crate::exit::{FAILED, Failure, REFUSED_FOR_SAFETY};
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// A base that fails may fill the disk each time, and so stop the log for a moment.
-const BASE_PAUSE_MAX: Duration = Duration::from_secs(600);
+const BASE_PAUSE_MAX: Duration = Duration::from_mins(10);
 
 /// How often a lasting failure is logged.
-const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+const REMINDER_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Writes that fail for so long are reported to the nodes.
 const UNWRITABLE_TIME: Duration = Duration::from_secs(3);

@@ -69,8 +69,8 @@ impl Refusal {
         };
         Self {
             status,
-            code: text("code").map(sanitize).unwrap_or_default(),
-            title: text("title").map(sanitize).unwrap_or_default(),
+            code: text("code").map_or_default(sanitize),
+            title: text("title").map_or_default(sanitize),
             detail,
             may_try_again: !unknown && text("retry") == Some("safe"),
             is_final: text("retry") == Some("never"),

@@ -181,7 +181,7 @@ fn format_bounds(value: &Value, style: ScoreStyle) -> String {
     let end = |name: &str| {
         let limit =
             value[name].as_i64().filter(|it| ![Score::MIN.get(), Score::MAX.get()].contains(it));
-        limit.map(|it| style.format(it)).unwrap_or_default()
+        limit.map_or_default(|it| style.format(it))
     };
     format!("{}..{}", end("min"), end("max"))
 }

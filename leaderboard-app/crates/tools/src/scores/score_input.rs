@@ -25,7 +25,7 @@ impl FromStr for ScoreInput {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         // Files may group thousands. Here `83,456` and `1.12.350` are more likely mistyped times.
-        let mut parts = text.strip_prefix('-').unwrap_or(text).split(['.', ':']);
+        let mut parts = text.trim_prefix('-').split(['.', ':']);
         let is_plain = parts.all(|it| !it.is_empty() && it.bytes().all(|it| it.is_ascii_digit()));
         if is_plain && text.contains(['.', ':']) && text.matches('.').count() <= 1 {
             return Ok(Self::Shown(text.to_owned()));

@@ -25,7 +25,7 @@ pub(super) fn row_standing(causes: &[String], hiding: Option<&Hiding>) -> String
     if causes.is_empty() {
         return "ranked".to_owned();
     }
-    let why = hiding.map(|it| format!(" {}", it.describe())).unwrap_or_default();
+    let why = hiding.map_or_default(|it| format!(" {}", it.describe()));
     format!("hidden ({}){why}", causes.join(", "))
 }
 

@@ -157,7 +157,7 @@ fn take_event(bytes: &mut BytesMut) -> Option<Event> {
         let block = String::from_utf8_lossy(&block);
         let field = |name: &str| {
             let lines = block.lines().filter_map(|line| line.strip_prefix(name));
-            lines.map(|line| line.strip_prefix(' ').unwrap_or(line)).collect::<String>()
+            lines.map(|line| line.trim_prefix(' ')).collect::<String>()
         };
         let (name, data) = (field("event:"), field("data:"));
         // A block without data is a comment, or sets the retry interval.

@@ -129,7 +129,7 @@ pub(super) fn partial_import_problem(
     let (code, detail) = problem.code_and_detail();
     // The sentences after the first are advice for a request that is not in parts.
     let why = detail.split(". ").next().unwrap_or_default().trim_end_matches('.');
-    let why = why.strip_prefix("Nothing was added: ").unwrap_or(why);
+    let why = why.trim_prefix("Nothing was added: ");
     let why = format!("Part of the file has counted. The rest was stopped: {why}");
     let Some(first) = first.filter(|_| code != Code::IdempotencyKeyExpired) else {
         return Problem::unknown_outcome(code, &why, false);

@@ -1,5 +1,6 @@
 //! Nodes return with fewer entries than they have acknowledged, and their disks show no damage.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -115,7 +116,7 @@ fn forked(cluster: Cluster, elections: usize) -> Cluster {
 #[track_caller]
 fn assert_contradicted(node: &Node) {
     let end = node.wait_for_exit();
-    assert!(matches!(end, Err(Fatal::Contradicted { .. })), "{end:?}");
+    assert_matches!(end, Err(Fatal::Contradicted { .. }));
     let reads = [Consistency::Linearizable, Consistency::AtLeast(LogIndex(0)), Consistency::Stale];
     assert_eq!(reads.map(|how| node.read(how)), [Err(ReadError::ShuttingDown); 3]);
     assert!(node.propose(1).is_err_and(|error| error.is_retry_safe()));
@@ -152,7 +153,7 @@ fn contradicted_node_stays_stopped_until_rescued_and_replaced() {
             advance_time(SECOND);
         }
         let markers = markers(cluster.machine(1));
-        assert!(matches!(&markers[..], [name] if name.starts_with("contradicted-")), "{markers:?}");
+        assert_matches!(&markers[..], [name] if name.starts_with("contradicted-"));
         cluster.kill(1);
         assert_eq!(rescued_sum(cluster.machine(1), None), 201);
 

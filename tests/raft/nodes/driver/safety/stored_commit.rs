@@ -1,5 +1,6 @@
 //! A restarted node knows what was committed, and no state of that record stops it.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use node_tests::simulated::{Cluster, RunningHost, advance_time, simulate, wait_until, world};
@@ -85,7 +86,7 @@ fn restarted_survivor_stops_with_its_entries() {
         cluster.node(2).increment(1);
         cluster.start(1);
         let survivor = cluster.take_node(1);
-        assert!(matches!(survivor.wait_for_exit(), Err(Fatal::Contradicted { .. })));
+        assert_matches!(survivor.wait_for_exit(), Err(Fatal::Contradicted { .. }));
         assert_eq!(survivor.handle.read_stale().sum, 20);
     });
 }

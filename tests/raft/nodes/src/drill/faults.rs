@@ -7,7 +7,7 @@ use raft_testkit::{Link, Promise, Work, World};
 
 use crate::fitness::{Group, Trouble};
 
-pub(super) const FOR_EVER: Duration = Duration::from_secs(3600);
+pub(super) const FOR_EVER: Duration = Duration::from_hours(1);
 
 pub(super) fn pick<T: Copy>(world: &World, items: &[T]) -> T {
     items[world.random() as usize % items.len()]

@@ -231,7 +231,7 @@ pub(super) fn method_path_and_body(
     let board = format!("/v1/boards/{name}");
     let player = |number| format!("{}{name}-{number}", if is_legacy { prefix } else { "" });
     let season = |season: Option<Season>| season.map(|number| format!("s-{number}"));
-    let query = |it| season(it).map(|name| format!("?season={name}")).unwrap_or_default();
+    let query = |it| season(it).map_or_default(|name| format!("?season={name}"));
     let row = |it, number| format!("{board}/players/{}{}", player(number), query(it));
     let ban = |number| format!("/v1/bans/{}", player(number));
     let score = |number, score: i64| {
@@ -327,7 +327,7 @@ fn support_request(
 
 /// Each board has names of its own, so a search concerns only one. `None` gives their prefix.
 fn display_name(board: &str, name: Option<Name>) -> String {
-    format!("Name-{board}-{}", name.map(|it| it.to_string()).unwrap_or_default())
+    format!("Name-{board}-{}", name.map_or_default(|it| it.to_string()))
 }
 
 fn correction(call: &Call, score: i64) -> Value {

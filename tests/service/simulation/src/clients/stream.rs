@@ -90,7 +90,7 @@ impl Follower<'_> {
     /// Whether the event changes the display name of a player in the list.
     fn has_other_name(&self, event: &Value) -> bool {
         let rows = |it: &Value| parse_list::<_, Vec<_>>(&it["rows"], parse_row).unwrap_or_default();
-        let before = self.list.as_ref().map(|(_, it)| rows(it)).unwrap_or_default();
+        let before = self.list.as_ref().map_or_default(|(_, it)| rows(it));
         rows(event).iter().any(|new| before.iter().any(|old| old.0 == new.0 && old.2 != new.2))
     }
 

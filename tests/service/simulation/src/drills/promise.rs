@@ -53,7 +53,7 @@ impl Drill<'_> {
         };
         callers.write_during(limit, with_last_pauses(&callers, drill)).await?;
         let why = || format!("liveness: trouble at {} has cost a term", self.followers[0]);
-        (self.term() == term).then_some(()).ok_or_else(why)
+        (self.term() == term).ok_or_else(why)
     }
 
     /// Slowness that all nodes share from now on costs no term later than 10 s + 10 *d*.
@@ -64,7 +64,7 @@ impl Drill<'_> {
         let (term, may_hand_over) = (self.term(), is_handover_due(site, cluster));
         site.world.sleep(STEADY_ROUNDS * (cluster.election_timeout + promise.latency)).await;
         let why = || format!("liveness: slowness still costs terms after {settling_time:.1?}");
-        (self.term() == term || may_hand_over).then_some(()).ok_or_else(why)
+        (self.term() == term || may_hand_over).ok_or_else(why)
     }
 
     fn term(&self) -> Option<Term> {

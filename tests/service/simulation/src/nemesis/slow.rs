@@ -56,6 +56,6 @@ impl Nemesis {
     fn link(&self, from: &Server, to: &Server) -> Link {
         let path = (from.machine.ip(), to.machine.ip());
         let mut links = self.faults.iter().flat_map(|fault| &fault.links);
-        links.rfind(|it| (it.0.ip(), it.1.ip()) == path).map(|it| it.2).unwrap_or_default()
+        links.rfind(|it| (it.0.ip(), it.1.ip()) == path).map_or_default(|it| it.2)
     }
 }

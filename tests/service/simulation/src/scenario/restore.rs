@@ -62,7 +62,7 @@ pub(super) async fn restore_backup(
         );
         node.claim_address(&site.servers.borrow());
         let ended = site.run_command(&node.machine, &line).await;
-        (ended.exit_code == 0).then_some(()).ok_or(format!("`{line}` fails: {}", ended.output))?;
+        (ended.exit_code == 0).ok_or(format!("`{line}` fails: {}", ended.output))?;
         node.machine.kill();
     }
     launch(site, &new).await?;

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use serde_json::{Value, json};
 
 use super::*;
@@ -150,7 +152,7 @@ fn full_memory_is_blamed_on_limiting_node() {
     let memory = json!({ "full": true, "limiting_node": 3 });
     let said = problem_texts(&[json!({}), json!({ "memory": memory }), json!({})]);
     let words = "the memory of node 3 is full";
-    assert!(matches!(&said[..], [text] if text.starts_with(words)), "{said:?}");
+    assert_matches!(&said[..], [text] if text.starts_with(words));
 }
 
 #[test]
@@ -163,7 +165,7 @@ fn joining_node_diagnosis_is_member_add_hint() {
         let empty =
             json!({ "joining": why, "members": members, "leader": null, "applied_index": 0 });
         let said = problem_texts(&[json!({}), json!({}), empty]);
-        assert!(matches!(&said[..], [text] if text.ends_with(words)), "{said:?}");
+        assert_matches!(&said[..], [text] if text.ends_with(words));
     }
 }
 
@@ -269,10 +271,7 @@ fn fitness_and_credentials_have_their_severity() {
         (json!({ "unfit": "disk_full", "unfit_detail": "x" }), Severity::Lasting, "is full"),
     ] {
         let found = diagnose(&[&view(1, &fields)], &[]);
-        assert!(
-            matches!(&found[..], [it] if it.kind == kind && it.text.contains(words)),
-            "{found:?}"
-        );
+        assert_matches!(&found[..], [it] if it.kind == kind && it.text.contains(words));
     }
 }
 
@@ -398,5 +397,5 @@ fn follower_with_wrong_address_of_leader_gets_only_that_diagnosis() {
     let leader = json!({ "members": [voter(1, true), voter(2, false), voter(3, true)] });
     let link = json!({ "id": 1, "address": "a:3", "error": "refused: the address is that of n3" });
     let texts = problem_texts(&[leader, json!({ "links": [link] }), json!({})]);
-    assert!(matches!(&texts[..], [only] if only.ends_with("that of n3")), "{texts:?}");
+    assert_matches!(&texts[..], [only] if only.ends_with("that of n3"));
 }

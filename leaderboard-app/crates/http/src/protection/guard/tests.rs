@@ -185,7 +185,7 @@ async fn read_only_token_reads_its_boards_and_public_ones_only() {
         let (guard, _dir) = build_token_guard(|it| it.public_rankings = is_public);
         let claims = serde_json::json!({ "sub": "ann", "boards": ["own"], "read_only": true });
         let signing = guard.tokens.as_ref().unwrap().0.current();
-        let headers = bearing(&signing.sign(claims, Duration::from_secs(3600)).unwrap());
+        let headers = bearing(&signing.sign(claims, Duration::from_hours(1)).unwrap());
         assert!(is_player_token(&headers[AUTHORIZATION]));
         let allows = |required| guard.check_without_local_key(CLIENT, &headers, required).is_ok();
         assert!(allows(reading("own")));

@@ -23,7 +23,7 @@ pub(super) fn put_step(to: &mut Vec<u8>, step: RestoreStep<'_>, version: Version
         }
         RestoreStep::Finish { id, parts, undo } => {
             put(&[2, id.0, parts]);
-            to.put_slice(undo.map(UndoRecord::as_bytes).unwrap_or_default());
+            to.put_slice(undo.map_or_default(UndoRecord::as_bytes));
         }
         RestoreStep::Cancel { id } => put(&[3, id.0]),
     }

@@ -177,6 +177,8 @@ fn plan_node(leader: &ClusterView, id: u64, node: &ClusterView) -> Step {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// `members` has a letter for each id: `v`oter, voter that is `d`own, `l`earner.
@@ -223,7 +225,7 @@ mod tests {
 
     #[test]
     fn plan_from_view_of_replaced_leader_is_not_done() {
-        assert!(matches!(step("vvv", "dll"), Step::Wait(_)));
+        assert_matches!(step("vvv", "dll"), Step::Wait(_));
     }
 
     #[test]
@@ -231,7 +233,7 @@ mod tests {
         for (members, nodes) in
             [("vvd", "dd-"), ("vvv", "dde"), ("vvdvv", "ddd"), ("vvvvv", "dd-"), ("vvv", "dddf")]
         {
-            assert!(matches!(step(members, nodes), Step::Wait(_)), "{members} {nodes}");
+            assert_matches!(step(members, nodes), Step::Wait(_), "{members} {nodes}");
         }
     }
 }

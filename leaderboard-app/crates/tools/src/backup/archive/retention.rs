@@ -10,10 +10,10 @@ use leaderboard_app_state::text::format_timestamp;
 
 use super::manifest::{Base, Manifest, Retention};
 
-const KEEP_DEFAULT: Duration = Duration::from_secs(7 * 86_400);
+const KEEP_DEFAULT: Duration = Duration::from_hours(7 * 24);
 
 /// A longer step of the monotonic clock was not seen to pass, and may be a jump too.
-const STEP_MAX: Duration = Duration::from_secs(60);
+const STEP_MAX: Duration = Duration::from_mins(1);
 
 /// How late a deletion may be, beyond the time between two bases.
 const DELAY_MAX_MS: u64 = 30_000;

@@ -212,8 +212,9 @@ impl Source {
     /// The line that says where damage at this entry ends, if it does.
     fn describe_next_base(&self, index: u64) -> String {
         let next = self.manifest.bases.iter().find(|it| it.index > index);
-        next.map(|it| format!("\nFrom entry {} on, no restore needs this part.", it.index))
-            .unwrap_or_default()
+        next.map_or_default(|it| {
+            format!("\nFrom entry {} on, no restore needs this part.", it.index)
+        })
     }
 
     /// Refuses a number that looks like a time, and is far from the indexes of this source.

@@ -34,7 +34,7 @@ const IDLE_INTERVAL_MS: u64 = 2000;
 /// A base that is due is overdue after this time. If the archive has a base, it gets the time between
 /// two bases on top, but no more than [`BASE_DELAY_MAX`].
 const BASE_DELAY_MIN: Duration = Duration::from_secs(20);
-const BASE_DELAY_MAX: Duration = Duration::from_secs(3600);
+const BASE_DELAY_MAX: Duration = Duration::from_hours(1);
 
 const INCOMPLETE_BASE: &str = "base.incomplete";
 

@@ -30,7 +30,7 @@ use crate::output::progress;
 use crate::scores::requests::{board_path, new_idempotency_key, unexpected_response};
 
 /// For how long a step is repeated, as through an election.
-const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+const STEP_TIMEOUT: Duration = Duration::from_mins(1);
 const PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) struct Cluster<'a> {
@@ -194,7 +194,7 @@ impl Site for Cluster<'_> {
                 json!({ "step": "part", "id": id.0, "parts": number, "data": base64(bytes) })
             }
             RestoreStep::Finish { id, parts, undo } => {
-                let record = base64(undo.map(UndoRecord::as_bytes).unwrap_or_default());
+                let record = base64(undo.map_or_default(UndoRecord::as_bytes));
                 json!({ "step": "finish", "id": id.0, "parts": parts, "data": record })
             }
             RestoreStep::Cancel { id } => json!({ "step": "cancel", "id": id.0 }),

@@ -94,7 +94,7 @@ fn run_with_output(
 }
 
 fn check(holds: bool, why: impl FnOnce() -> String) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(why()) }
+    holds.ok_or_else(why)
 }
 
 /// Restores a moment of the past, which must do no harm.

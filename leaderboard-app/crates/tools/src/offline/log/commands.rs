@@ -350,7 +350,7 @@ fn format_step(step: RestoreStep<'_>) -> String {
 }
 
 fn season_suffix(season: Option<&str>) -> String {
-    season.map(|season| format!("  season={}", quote_if_needed(season))).unwrap_or_default()
+    season.map_or_default(|season| format!("  season={}", quote_if_needed(season)))
 }
 
 impl From<Submission<'_>> for ScoreField {

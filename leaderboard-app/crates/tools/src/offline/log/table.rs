@@ -25,7 +25,7 @@ pub(super) fn file_row(file: &FileSummary) -> Option<String> {
         FileKind::Segment(segment) if segment.header_copies > 0 => segment.records.to_string(),
         _ => String::new(),
     };
-    let size = file.bytes.map(text::format_size).unwrap_or_default();
+    let size = file.bytes.map_or_default(text::format_size);
     let row = format!("{name:<NAME_COLUMNS$}  {state:<10} {records:>7} {size:>8}");
     Some(row.trim_end().to_owned())
 }

@@ -154,7 +154,7 @@ impl Findings<'_> {
         if let Some(identity) = &inspection.identity {
             let (owner, version) = (&identity.identity, identity.format_version);
             let members = inspection.members.as_ref();
-            let members = members.map(|members| format!(", members {members}")).unwrap_or_default();
+            let members = members.map_or_default(|members| format!(", members {members}"));
             out.print_line(&format!("cluster {:?}, node {}{members}", owner.cluster, owner.node))?;
             out.print_line(&format!("format {version}, directory {:032x}", owner.directory_id))?;
             out.print_line("")?;
@@ -261,7 +261,7 @@ fn describe_recovery(forecast: &RecoveryForecast) -> String {
     };
     let kept = format!("{vote} and {entries} after index {} up to {last}", base.index);
     let from = |snapshot: &Snapshot| format!(", with the snapshot {}", snapshot.id());
-    let snapshot_told = snapshot.as_ref().map(from).unwrap_or_default();
+    let snapshot_told = snapshot.as_ref().map_or_default(from);
     if report.degraded && *lost == LogPosition::ZERO {
         clauses.push(format!("keeps {kept}{snapshot_told}, and drops what followed"));
     } else if report.degraded {

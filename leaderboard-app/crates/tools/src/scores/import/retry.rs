@@ -11,7 +11,7 @@ use crate::client::request_error::RequestError;
 use crate::output::print_progress as tell;
 
 /// How long an import waits for a cluster that does not answer.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_TIMEOUT: Duration = Duration::from_mins(1);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Repeats a request until a node has decided it. `ask` gets an address and a time limit.

@@ -322,7 +322,7 @@ impl Import<'_> {
     }
 
     fn progress_file_name(&self) -> String {
-        self.note.as_ref().map(|note| note.display().to_string()).unwrap_or_default()
+        self.note.as_ref().map_or_default(|note| note.display().to_string())
     }
 
     fn mismatched_import_failure(&self) -> Failure {

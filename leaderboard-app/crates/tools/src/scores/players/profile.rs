@@ -50,7 +50,7 @@ impl Ban {
             format_timestamp(self.time_ms?),
             if self.keep_scores { "keeps" } else { "has removed" },
         );
-        let reason = self.reason.as_ref().map(|it| format!(": {it:?}")).unwrap_or_default();
+        let reason = self.reason.as_ref().map_or_default(|it| format!(": {it:?}"));
         Some(format!("the ban of {since} {effect} the scores{reason}"))
     }
 }

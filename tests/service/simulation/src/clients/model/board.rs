@@ -50,17 +50,17 @@ impl Board {
             }
             Action::StartSeason(season) => self.start_season(season)?,
             Action::Correct(season, player, score) => {
-                (!players.banned.contains(&player)).then_some(()).ok_or("player_banned")?;
+                (!players.banned.contains(&player)).ok_or("player_banned")?;
                 let has_ended = ![None, self.open].contains(&season);
                 let (mut rules, table) = (self.rules, self.writable_table(season)?);
                 if has_ended {
                     rules.capacity = table.lenient_capacity(rules);
                 }
-                rules.allows_score(score).then_some(()).ok_or("score_out_of_bounds")?;
+                rules.allows_score(score).ok_or("score_out_of_bounds")?;
                 table.set_score(rules, player, score, players.hidden.contains(&player))
             }
             Action::Remove(None, player) => {
-                self.has_player(player).then_some(()).ok_or("unknown_player")?;
+                self.has_player(player).ok_or("unknown_player")?;
                 self.erase(player);
                 Answer::Done
             }
@@ -243,8 +243,8 @@ impl Board {
             scores.push((open, next, previous == Some(next) || rules.allows_score(next)));
         }
         let told = scores.iter().position(|it| it.0 == season).ok_or("season_over")?;
-        (!players.banned.contains(&player)).then_some(()).ok_or("player_banned")?;
-        scores.iter().all(|it| it.2).then_some(()).ok_or("score_out_of_bounds")?;
+        (!players.banned.contains(&player)).ok_or("player_banned")?;
+        scores.iter().all(|it| it.2).ok_or("score_out_of_bounds")?;
         let (is_hidden, mut answers) = (players.hidden.contains(&player), Vec::new());
         for (open, next, _) in scores {
             answers.push(self.writable_table(open)?.set_score(rules, player, next, is_hidden));
@@ -257,7 +257,7 @@ impl Board {
         let open = self.open;
         if (rules.operator, rules.ascending) != (self.rules.operator, self.rules.ascending) {
             let is_empty = self.tables.values().all(|it| it.entries.is_empty());
-            is_empty.then_some(()).ok_or("board_not_empty")?;
+            is_empty.ok_or("board_not_empty")?;
             *self = Self::new(rules);
         }
         self.rules = rules;

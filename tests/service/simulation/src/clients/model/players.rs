@@ -60,7 +60,7 @@ impl State {
     pub(super) fn erase(&mut self, player: Player) -> Result<(), &'static str> {
         let was_hidden = self.players.hidden.remove(&player);
         let had_name = self.players.names.remove(&player).is_some();
-        (was_hidden || had_name || self.has_row(player)).then_some(()).ok_or("unknown_player")?;
+        (was_hidden || had_name || self.has_row(player)).ok_or("unknown_player")?;
         self.board.iter_mut().for_each(|it| it.erase(player));
         Ok(())
     }
@@ -69,7 +69,7 @@ impl State {
         if from != to && self.players.banned.contains(&from) {
             return Err("player_banned");
         }
-        self.has_row(from).then_some(()).ok_or("unknown_player")?;
+        self.has_row(from).ok_or("unknown_player")?;
         let Standing { is_banned, is_hidden, .. } = self.players.standing(to);
         if from != to && (is_banned || is_hidden || self.has_row(to)) {
             return Err("player_exists");
@@ -130,6 +130,6 @@ impl State {
 
     fn require(&self, player: Player) -> Result<(), &'static str> {
         let is_known = self.players.standing(player) != Standing::default() || self.has_row(player);
-        is_known.then_some(()).ok_or("unknown_player")
+        is_known.ok_or("unknown_player")
     }
 }

@@ -65,7 +65,7 @@ fn harms(live: &Board, restored: &Board) -> bool {
         let new = restored.tables.get(season);
         let ranks = |it: &Table| Vec::from_iter(it.shown().map(|it| it.score));
         let is_shown = |player| new.and_then(|it| it.get(player)).is_some_and(Entry::is_shown);
-        old.is_sealed && ranks(old) != new.filter(|it| it.is_sealed).map(ranks).unwrap_or_default()
+        old.is_sealed && ranks(old) != new.filter(|it| it.is_sealed).map_or_default(ranks)
             || old.entries.iter().any(|it| !it.is_shown() && is_shown(it.player))
     })
 }

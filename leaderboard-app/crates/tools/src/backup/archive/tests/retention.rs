@@ -254,7 +254,7 @@ impl World {
         }
         (0..20).for_each(|_| self.tick());
         old.retain(|it| !it.starts_with("ARCHIVE") && self.disks[0].names().contains(it));
-        if old.is_empty() { Ok(()) } else { Err(format!("{old:?} never expire")) }
+        old.is_empty().ok_or_else(|| format!("{old:?} never expire"))
     }
 }
 

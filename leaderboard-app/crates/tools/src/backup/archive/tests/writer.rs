@@ -140,7 +140,7 @@ fn expired_file_stays_listed_until_it_is_gone() {
 fn base_with_new_inode_number_needs_no_successor_until_removed() {
     let dir = tempfile::tempdir().unwrap();
     let disk = Arc::new(raft_wal::FileDisk::open(dir.path()).unwrap());
-    let options = Options { base_interval: Duration::from_secs(86_400), ..options(None) };
+    let options = Options { base_interval: Duration::from_hours(24), ..options(None) };
     let mut writer = Writer::open(dir.path(), disk, options).unwrap();
     run_scrub(&mut writer).unwrap();
     store(&mut writer, LAST).unwrap();

@@ -151,7 +151,7 @@ pub(super) fn harms(
     new: &Listing,
     seals: &Seals,
 ) -> BTreeSet<(Kind, String)> {
-    let mut found = old.map(|old| harms_to_rows_and_rules(old, new)).unwrap_or_default();
+    let mut found = old.map_or_default(|old| harms_to_rows_and_rules(old, new));
     for (name, ranking) in &new.rankings {
         if seals.latest.get(name).is_some_and(|it| Some(it.digest) != ranking.seal) {
             found.insert((Kind::Harm(Harm::SealChanged), name.clone()));

@@ -395,7 +395,7 @@ impl World {
     fn batch(&self, after: usize, through: usize) -> LogBatch {
         LogBatch {
             cluster: 7,
-            previous: after.checked_sub(1).map(|it| self.log[it].id).unwrap_or_default(),
+            previous: after.checked_sub(1).map_or_default(|it| self.log[it].id),
             entries: self.log[after..through].iter().map(|it| (it.id, it.bytes.clone())).collect(),
             complete_at_ms: (through == self.log.len()).then_some(self.now),
         }

@@ -213,7 +213,7 @@ impl<'a> Ranking<'a> {
         }
         let (player, season) = (player_query(&row.player), percent_encode(&self.season));
         let path = format!("{}/players/-?{player}&season={season}", self.board.path());
-        let condition = old.map(|old| format!(",\"if_score\":{old}")).unwrap_or_default();
+        let condition = old.map_or_default(|old| format!(",\"if_score\":{old}"));
         // As text, so that its numbers keep their digits.
         let metadata = row.metadata.as_ref().map(|json| format!(",\"metadata\":{json}"));
         let body =
