@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use leaderboard_app_ledger::Account;
 use libtest_mimic::Trial;
 use service_tests::Result;
 use service_tests::client::Client;
@@ -59,10 +60,12 @@ async fn failed_sync_terminates_node(keep: &Path) -> Result<()> {
     let under = |_| strace::strace_command_line(&trace, &calls, &inject);
     let mut cluster = Cluster::start_with_prefix(keep, 1, under).await?;
     let client = Client::new();
-    let mut acknowledged = 0;
+    let (mut account, mut acknowledged) = (Account::default(), 0);
     let polling = Polling::start();
     loop {
-        match add_score(&client, &cluster, 1).await? {
+        let outcome = add_score(&client, &cluster, 1).await?;
+        account.record(1, outcome);
+        match outcome {
             Outcome::Acknowledged => acknowledged += 1,
             // The node does not lead yet.
             Outcome::NotApplied if acknowledged == 0 => polling.sleep_or_fail("no leader").await?,
@@ -96,12 +99,7 @@ async fn failed_sync_terminates_node(keep: &Path) -> Result<()> {
         return Err(format!("synced again after the failure: {again:?}").into());
     }
     cluster.restart(1)?;
-    let total = total_after_restart(&client, &cluster).await?;
-    // The vote whose sync failed may have been written.
-    if total != acknowledged && total != acknowledged + 1 {
-        return Err(format!("{total} votes of {acknowledged} acknowledged").into());
-    }
-    Ok(())
+    Ok(account.check(total_after_restart(&client, &cluster).await?)?)
 }
 
 /// Two nodes, so that a majority needs both. Before one of them answers a vote with 200, each must
@@ -189,12 +187,12 @@ async fn add_score(client: &Client, cluster: &Cluster, node: usize) -> Result<Ou
 }
 
 /// The score of the player, once the only node leads again.
-async fn total_after_restart(client: &Client, cluster: &Cluster) -> Result<u64> {
+async fn total_after_restart(client: &Client, cluster: &Cluster) -> Result<i64> {
     let path = format!("/player_rankings?player={PLAYER}");
     let polling = Polling::start();
     loop {
         match client.get(cluster.address_of(1), &path).await {
-            Ok(ranking) => return Ok(ranking["score"].as_u64().ok_or("no score")?),
+            Ok(ranking) => return Ok(ranking["score"].as_i64().ok_or("no score")?),
             Err(error) => polling.sleep_or_fail(error).await?,
         }
     }

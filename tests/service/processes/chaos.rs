@@ -2,83 +2,24 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
+use leaderboard_app_ledger::Ledger;
 use service_tests::Result;
 use service_tests::client::Client;
 use service_tests::cluster::Cluster;
 use service_tests::polling::Polling;
 use service_tests::votes::{Outcome, Vote};
-use tokio::task::LocalSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-const CLIENTS: u64 = 32;
+const CLIENTS: usize = 32;
 /// How many votes all nodes take before each kill, and at the end.
-const BETWEEN_KILLS: u64 = 200;
+const BETWEEN_KILLS: usize = 200;
 /// How many votes a killed node misses: more than the log keeps, so that it needs a snapshot.
-const MISSED: u64 = 400;
-const PLAYERS: u64 = 150;
-
-/// The results that the clients know, to compare with the state of the nodes.
-#[derive(Default)]
-pub(super) struct Ledger {
-    acknowledged: Cell<u64>,
-    totals: RefCell<BTreeMap<String, i64>>,
-    /// Votes without a client's key whose outcome is unknown.
-    doubtful: RefCell<BTreeMap<String, Vec<i64>>>,
-    unknown: Cell<u64>,
-    is_complete: Cell<bool>,
-}
-
-impl Ledger {
-    /// The number of acknowledged votes.
-    pub(super) fn acknowledged(&self) -> u64 {
-        self.acknowledged.get()
-    }
-
-    pub(super) fn acknowledge(&self, vote: &Vote) {
-        self.acknowledged.set(self.acknowledged.get() + 1);
-        *self.totals.borrow_mut().entry(vote.player.clone()).or_default() += vote.score;
-    }
-
-    async fn wait_for_more(&self, votes: u64) -> Result<()> {
-        let goal = self.acknowledged() + votes;
-        // The time limit is for a standstill: the rate depends on the machine.
-        while self.acknowledged() < goal {
-            let before = self.acknowledged();
-            wait_until(|| self.acknowledged() > before).await?;
-        }
-        Ok(())
-    }
-
-    /// Checks that the totals contain all acknowledged votes, and each doubtful vote at most once.
-    fn check_totals(&self, totals: &BTreeMap<String, i64>) -> Result<()> {
-        let doubtful = self.doubtful.borrow();
-        for (player, &acknowledged) in self.totals.borrow().iter() {
-            let extra = totals.get(player).copied().unwrap_or_default() - acknowledged;
-            let scores = doubtful.get(player).map_or(&[][..], Vec::as_slice);
-            if !is_subset_sum(scores, extra) {
-                let what = if extra < 0 { "lost" } else { "counted twice" };
-                return Err(format!("{player}: {extra} of {acknowledged} {what}").into());
-            }
-        }
-        let strangers = totals.keys().find(|player| {
-            !self.totals.borrow().contains_key(*player) && !doubtful.contains_key(*player)
-        });
-        match strangers {
-            Some(player) => Err(format!("nobody voted for {player}").into()),
-            None => Ok(()),
-        }
-    }
-}
-
-fn is_subset_sum(scores: &[i64], sum: i64) -> bool {
-    match scores.split_first() {
-        None => sum == 0,
-        Some((first, rest)) => is_subset_sum(rest, sum) || is_subset_sum(rest, sum - first),
-    }
-}
+const MISSED: usize = 400;
+const PLAYERS: usize = 150;
 
 /// 32 clients add scores through the balancer, half of them with their own keys, while nodes
 /// are killed and restarted: the third is a follower, and the others lead.
@@ -86,50 +27,34 @@ pub(crate) async fn acknowledged_scores_count_once_despite_kills(
     cluster: &mut Cluster,
     kills: u32,
 ) -> Result<()> {
-    let ledger = Rc::new(Ledger::default());
-    let clients = LocalSet::new();
-    let started = Instant::now();
-    let tasks: Vec<_> = (0..CLIENTS)
-        .map(|client| {
-            clients.spawn_local(run_client(cluster.balancer_address(), client, ledger.clone()))
-        })
-        .collect();
-    clients
-        .run_until(async {
-            for turn in 1..=kills {
-                ledger.wait_for_more(BETWEEN_KILLS).await?;
-                let leader = leader_of(cluster).await?;
-                let victim = if turn == 3 { leader % 3 + 1 } else { leader };
-                cluster.kill(victim).await?;
-                // The other nodes continue without the victim before it returns.
-                ledger.wait_for_more(MISSED).await?;
-                cluster.restart(victim)?;
-            }
-            ledger.wait_for_more(BETWEEN_KILLS).await?;
-            ledger.is_complete.set(true);
-            for task in tasks {
-                task.await??;
-            }
-            Ok::<_, Box<dyn std::error::Error + Send + Sync>>(())
-        })
-        .await?;
-    println!(
-        "{} scores acknowledged in {:.1} s, {} outcomes unknown at first, {} to the end",
-        ledger.acknowledged.get(),
-        started.elapsed().as_secs_f64(),
-        ledger.unknown.get(),
-        ledger.doubtful.borrow().values().map(Vec::len).sum::<usize>(),
-    );
-    wait_for_convergence(cluster, &ledger).await
+    let (ledger, enough) = (RefCell::new(Ledger::new(PLAYERS)), Cell::new(false));
+    let balancer = cluster.balancer_address();
+    let clients = try_join_all((0..CLIENTS).map(|_| run_client(balancer, &ledger, &enough)));
+    let killer = async {
+        for turn in 1..=kills {
+            wait_for_more(&ledger, BETWEEN_KILLS).await?;
+            let leader = leader_of(cluster).await?;
+            let victim = if turn == 3 { leader % 3 + 1 } else { leader };
+            cluster.kill(victim).await?;
+            // The other nodes continue without the victim before it returns.
+            wait_for_more(&ledger, MISSED).await?;
+            cluster.restart(victim)?;
+        }
+        wait_for_more(&ledger, BETWEEN_KILLS).await.map(|()| enough.set(true))
+    };
+    tokio::try_join!(clients, killer)?;
+    let ledger = ledger.into_inner();
+    println!("{ledger}");
+    wait_for_convergence(cluster, &ledger, &[]).await
 }
 
 /// Acknowledged votes are on disk, so killing all three nodes with SIGKILL at once loses nothing.
 pub(crate) async fn killing_all_nodes_loses_no_scores(cluster: &mut Cluster) -> Result<()> {
-    let (client, ledger) = (Client::new(), Ledger::default());
-    for number in 0..200 {
-        let key = Some(format!("before-{number}"));
-        let vote = Vote { player: format!("player-{}", number % 7), score: 3, key };
-        add_until_acknowledged(&client, cluster, &vote, &ledger).await?;
+    let (client, mut ledger) = (Client::new(), Ledger::new(7));
+    let writes = Vec::from_iter((0..200).map(|_| ledger.new_write()));
+    for &write in &writes {
+        client.add_until_acknowledged(&[cluster.balancer_address()], &Vote::of(write)).await?;
+        ledger.record(write, Outcome::Acknowledged);
     }
     for id in cluster.ids().collect::<Vec<_>>() {
         cluster.kill(id).await?;
@@ -137,72 +62,48 @@ pub(crate) async fn killing_all_nodes_loses_no_scores(cluster: &mut Cluster) -> 
     for id in cluster.ids().collect::<Vec<_>>() {
         cluster.restart(id)?;
     }
-    wait_for_convergence(cluster, &ledger).await?;
+    wait_for_convergence(cluster, &ledger, &[]).await?;
     // The nodes also remember the keys: a retry from before the crash does not count again.
-    let key = Some("before-0".to_owned());
-    let again = Vote { player: "player-0".to_owned(), score: 3, key };
-    let answered = client.add_score(cluster.balancer_address(), &again).await?;
+    let answered = client.add_score(cluster.balancer_address(), &Vote::of(writes[0])).await?;
     if answered != Outcome::Acknowledged {
         return Err(format!("a retry after the restart: {answered:?}").into());
     }
-    wait_for_convergence(cluster, &ledger).await
+    wait_for_convergence(cluster, &ledger, &[]).await
 }
 
-async fn add_until_acknowledged(
-    client: &Client,
-    cluster: &Cluster,
-    vote: &Vote,
-    ledger: &Ledger,
-) -> Result<()> {
-    let polling = Polling::start();
-    while client.add_score(cluster.balancer_address(), vote).await? != Outcome::Acknowledged {
-        polling.sleep_or_fail(format!("never acknowledged: {vote:?}")).await?;
-    }
-    ledger.acknowledge(vote);
-    Ok(())
-}
-
-/// A client that votes until the ledger is complete. It repeats each one until it is acknowledged, if that is safe.
+/// Votes until it is enough. It repeats each vote until it is acknowledged, if that is safe.
 async fn run_client(
-    balancer: std::net::SocketAddr,
-    client_number: u64,
-    ledger: Rc<Ledger>,
+    balancer: SocketAddr,
+    ledger: &RefCell<Ledger>,
+    enough: &Cell<bool>,
 ) -> Result<()> {
     let client = Client::new();
-    for number in (0..).take_while(|_| !ledger.is_complete.get()) {
-        let mixed = (client_number * 1_000_003 + number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let vote = Vote {
-            player: format!("player-{}", (mixed >> 32) % PLAYERS),
-            score: 1 + (mixed >> 40) as i64 % 100,
-            key: (number % 2 == 0).then(|| format!("client-{client_number}-{number}")),
-        };
-        loop {
+    for has_key in [true, false].into_iter().cycle().take_while(|_| !enough.get()) {
+        let write = ledger.borrow_mut().new_write();
+        let mut vote = Vote::of(write);
+        vote.key = vote.key.filter(|_| has_key);
+        let outcome = loop {
             match client.add_score(balancer, &vote).await? {
-                Outcome::Acknowledged => {
-                    ledger.acknowledge(&vote);
-                    break;
-                }
-                Outcome::NotApplied => {}
-                Outcome::Unknown if vote.key.is_some() => {
-                    ledger.unknown.set(ledger.unknown.get() + 1);
-                }
-                Outcome::Unknown => {
-                    ledger.unknown.set(ledger.unknown.get() + 1);
-                    let mut doubtful = ledger.doubtful.borrow_mut();
-                    doubtful.entry(vote.player.clone()).or_default().push(vote.score);
-                    break;
-                }
+                Outcome::Acknowledged => break Outcome::Acknowledged,
+                Outcome::Unknown if !has_key => break Outcome::Unknown,
+                Outcome::NotApplied | Outcome::Unknown => sleep(Duration::from_millis(20)).await,
             }
-            sleep(Duration::from_millis(20)).await;
-        }
+        };
+        ledger.borrow_mut().record(write, outcome);
     }
     Ok(())
 }
 
-pub(super) async fn wait_until(reached: impl Fn() -> bool) -> Result<()> {
-    let polling = Polling::start();
-    while !reached() {
-        polling.sleep_or_fail("the clients make no progress").await?;
+/// Waits until this many more votes are acknowledged.
+pub(super) async fn wait_for_more(ledger: &RefCell<Ledger>, votes: usize) -> Result<()> {
+    let acknowledged = || ledger.borrow().count(Outcome::Acknowledged);
+    let goal = acknowledged() + votes;
+    // The time limit is for a standstill: the rate depends on the machine.
+    while acknowledged() < goal {
+        let (before, polling) = (acknowledged(), Polling::start());
+        while acknowledged() == before {
+            polling.sleep_or_fail("the clients make no progress").await?;
+        }
     }
     Ok(())
 }
@@ -228,8 +129,13 @@ pub(crate) async fn leader_of(cluster: &Cluster) -> Result<usize> {
     }
 }
 
-/// Waits until all nodes have the same index and digest. Their totals must match the ledger.
-pub(super) async fn wait_for_convergence(cluster: &Cluster, ledger: &Ledger) -> Result<()> {
+/// Waits until all nodes have the same index and digest. Their scores must match the ledger.
+/// `others` are the players that it does not know, in the order of their names.
+pub(super) async fn wait_for_convergence(
+    cluster: &Cluster,
+    ledger: &Ledger,
+    others: &[(&str, i64)],
+) -> Result<()> {
     let client = Client::new();
     let (polling, ids): (_, Vec<usize>) = (Polling::start(), cluster.ids().collect());
     for &id in &ids {
@@ -240,15 +146,21 @@ pub(super) async fn wait_for_convergence(cluster: &Cluster, ledger: &Ledger) -> 
     }
     cluster.wait_for_equal_digests(&ids).await?;
     for id in ids {
-        let path = "/player_rankings?limit=1000";
-        let rankings = client.get(cluster.address_of(id), path).await?;
-        let rows = rankings.as_array().ok_or("the rankings are no list")?;
-        let total = |row: &serde_json::Value| {
-            Some((row["player"].as_str()?.to_owned(), row["score"].as_i64()?))
-        };
-        let totals: Option<BTreeMap<_, _>> = rows.iter().map(total).collect();
-        let totals = totals.ok_or_else(|| format!("odd rankings: {rankings}"))?;
-        ledger.check_totals(&totals).map_err(|error| format!("node {id}: {error}"))?;
+        let export = client.get_text(cluster.address_of(id), "/v1/boards/default/export").await?;
+        let (mut scores, mut found) = (BTreeMap::new(), Vec::new());
+        for row in export.strip_prefix("player,score\n").ok_or(export.as_str())?.lines() {
+            let (player, score) = row.split_once(',').ok_or(row)?;
+            let score: i64 = score.parse()?;
+            match player.strip_prefix("player-") {
+                Some(number) => {
+                    assert_eq!(scores.insert(number.parse::<usize>()?, score), None, "{row}")
+                }
+                None => found.push((player, score)),
+            }
+        }
+        found.sort_unstable();
+        assert_eq!(found, others, "node {id}");
+        ledger.check(&scores).map_err(|error| format!("node {id}: {error}"))?;
     }
     Ok(())
 }

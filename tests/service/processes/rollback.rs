@@ -12,18 +12,14 @@ use service_tests::client::Client;
 use service_tests::cluster::Cluster;
 use service_tests::polling::Polling;
 use service_tests::program::{leaderboard_command, run};
-use service_tests::votes::{Outcome, Vote};
+use service_tests::votes::Vote;
 
 const SURVIVOR: usize = 1;
 const COPIES: [usize; 2] = [2, 3];
 
 async fn add_score(cluster: &Cluster, at: usize, player: String) -> Result<()> {
-    let (client, polling) = (Client::new(), Polling::start());
     let vote = Vote { key: Some(player.clone()), player, score: 1 };
-    while client.add_score(cluster.address_of(at), &vote).await? != Outcome::Acknowledged {
-        polling.sleep_or_fail("no acknowledgement").await?;
-    }
-    Ok(())
+    Client::new().add_until_acknowledged(&[cluster.address_of(at)], &vote).await
 }
 
 async fn term_of(cluster: &Cluster, id: usize) -> Result<u64> {

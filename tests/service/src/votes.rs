@@ -4,9 +4,12 @@ use std::net::SocketAddr;
 
 use http::{Request, StatusCode};
 use http_body_util::Full;
+pub use leaderboard_app_ledger::Outcome;
+use leaderboard_app_ledger::Write;
 
 use crate::Result;
 use crate::client::Client;
+use crate::polling::Polling;
 
 /// A score to be added.
 #[derive(Clone, Debug)]
@@ -17,21 +20,30 @@ pub struct Vote {
     pub key: Option<String>,
 }
 
-/// The outcome of a vote, as far as the client knows it.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// The vote counts, and is durable on a majority.
-    Acknowledged,
-    /// The vote certainly does not count.
-    NotApplied,
-    /// The vote may count, now or later.
-    Unknown,
+impl Vote {
+    /// A write of a ledger, with a key of its own.
+    pub fn of(write: Write) -> Self {
+        let (player, key) = (format!("player-{}", write.player()), format!("vote-{}", write.key()));
+        Self { player, score: write.score(), key: Some(key) }
+    }
 }
 
 impl Client {
     /// Adds a score at a node or balancer.
     pub async fn add_score(&self, to: SocketAddr, vote: &Vote) -> Result<Outcome> {
         Ok(self.add_score_within(to, vote, "30s").await?.0)
+    }
+
+    /// Repeats a vote, which must have a key, at these addresses in turn until it is acknowledged.
+    pub async fn add_until_acknowledged(&self, to: &[SocketAddr], vote: &Vote) -> Result<()> {
+        let polling = Polling::start();
+        for &address in to.iter().cycle() {
+            if self.add_score(address, vote).await? == Outcome::Acknowledged {
+                break;
+            }
+            polling.sleep_or_fail(format!("never acknowledged: {vote:?}")).await?;
+        }
+        Ok(())
     }
 
     /// Like [`Client::add_score`] with a timeout. Also returns the player's score if the vote is

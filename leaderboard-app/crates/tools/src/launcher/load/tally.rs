@@ -7,6 +7,8 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use leaderboard_app_ledger::{Account, Discrepancy, Outcome};
+
 /// The value of each score. Visitors can write to the board too, but hardly a multiple of this
 /// prime, so their points pass neither for a lost score nor for a doubled one.
 pub(super) const POINTS: i64 = 10_007;
@@ -16,10 +18,10 @@ const BAR: Duration = Duration::from_millis(500);
 const BARS: usize = 60;
 
 /// The expected score of a player.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Player {
-    /// The expected points; `None` until the board was read.
-    points: Option<i64>,
+    /// `None` until the board was read.
+    account: Option<Account>,
     /// How many scores were begun.
     begun: u64,
     /// Whether one of them has no answer yet.
@@ -92,7 +94,9 @@ impl Tally {
     /// Counts the acknowledged score of this player.
     pub(super) fn record_ack(&mut self, player: usize, now: Instant) {
         let player = &mut self.players[player];
-        player.points = player.points.map(|points| points + POINTS);
+        if let Some(account) = &mut player.account {
+            account.record(POINTS, Outcome::Acknowledged);
+        }
         player.waits = false;
         self.acknowledged += 1;
         self.longest = self.longest_ack_gap(now);
@@ -125,12 +129,14 @@ impl Tally {
             if player.waits || before[at] != Some(player.begun) {
                 continue;
             }
-            let missing = player.points.unwrap_or(*has) - has;
-            if missing % POINTS == 0 || *has == 0 {
-                self.lost += u64::try_from(missing / POINTS).unwrap_or(0);
-                self.doubled += u64::try_from(-missing / POINTS).unwrap_or(0);
+            let whole_scores = |points: i64| {
+                if points % POINTS == 0 || *has == 0 { (points / POINTS).unsigned_abs() } else { 0 }
+            };
+            match player.account.replace(Account::new(*has)).map(|account| account.check(*has)) {
+                Some(Err(Discrepancy::Lost(points))) => self.lost += whole_scores(points),
+                Some(Err(Discrepancy::Excess(points))) => self.doubled += whole_scores(points),
+                Some(Ok(())) | None => {}
             }
-            player.points = Some(*has);
             if !player.is_free {
                 player.is_free = true;
                 self.free.push_back(at);
