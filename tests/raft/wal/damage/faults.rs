@@ -114,7 +114,7 @@ fn failed_preallocation_is_retried_at_roll() {
         log.sync().unwrap();
         if let Some(job) = log.preallocation_wanted() {
             disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Write]).files("spare-"));
-            assert_matches!(job.run(), Err(WalError::Disk { .. }));
+            assert!(matches!(job.run(), Err(WalError::Disk { .. })));
             log.on_preallocation_failure();
             disk.clear_faults();
         }
