@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::list::{ListedPlayer, NotFound, Subscription, TopList};
-use crate::turns::{Turns, Work};
+use crate::time_slice::{Turns, Work};
 
 /// The pause after a step with a change: there are at most ten per second.
 const STEP: Duration = Duration::from_millis(100);

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::feed::{Feed, State, Step};
 use super::list::{NotFound, Subscription};
-use crate::turns::Turns;
+use crate::time_slice::Turns;
 
 /// Rankings are updated at full speed if clients follow fewer than this; with more, less often.
 const FEEDS_AT_FULL_SPEED: usize = 64;

@@ -33,11 +33,11 @@ use leaderboard_app_http::protection::{
 use leaderboard_app_http::routes::{self, Route};
 use raft_env::net::root_cause;
 use request_error::RequestError;
+use rotation::EndpointRotation;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
-use turn::EndpointRotation;
 use view::{ClusterView, Refusal};
 
 use crate::exit::{FAILED, Failure};
@@ -511,7 +511,7 @@ pub(crate) mod failover;
 mod hung;
 pub(crate) mod keyed_write;
 pub(crate) mod request_error;
-mod turn;
+mod rotation;
 pub(crate) mod view;
 
 #[cfg(test)]

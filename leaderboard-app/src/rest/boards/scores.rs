@@ -27,7 +27,7 @@ use crate::rest::common::refusal::{not_understood, refusal_to_problem};
 use crate::rest::common::request::Deadline;
 use crate::rest::common::response::json;
 use crate::rest::common::write::{WriteOptions, WriteResult, mark_idempotency_unrecorded};
-use crate::turns::{Turn, Work};
+use crate::time_slice::{Turn, Work};
 
 /// The result of a submitted score.
 #[derive(Serialize, JsonSchema)]

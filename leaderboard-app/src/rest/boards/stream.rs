@@ -29,7 +29,7 @@ use crate::rest::common::path;
 use crate::rest::common::problem::{Code, Problem};
 use crate::rest::common::read::parse_min_index;
 use crate::rest::common::request::Deadline;
-use crate::turns::Work;
+use crate::time_slice::Work;
 
 mod subscriber;
 #[cfg(test)]

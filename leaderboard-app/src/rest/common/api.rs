@@ -23,7 +23,7 @@ use crate::tasks::command_version::CommandVersion;
 use crate::tasks::disk_space::DiskMonitor;
 use crate::tasks::erasure::Erasure;
 use crate::tasks::summary;
-use crate::turns::Turns;
+use crate::time_slice::Turns;
 
 /// A node, as its handlers see it.
 pub(crate) struct Api {

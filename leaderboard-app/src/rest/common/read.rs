@@ -24,7 +24,7 @@ use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::{Deadline, single_header};
 use super::response::set_position_headers;
-use crate::turns::Work;
+use crate::time_slice::Work;
 
 /// The parameter that names a level; all reads of boards allow it.
 pub(crate) const PARAMETER: &str = "consistency";

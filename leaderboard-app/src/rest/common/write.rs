@@ -29,7 +29,7 @@ use super::refusal::{not_understood, refusal_to_problem};
 use super::request::{Deadline, MediaType};
 use super::response::{json, mark_replayed, set_position_headers};
 use super::{etag, request, spelling};
-use crate::turns::{StateInTurn, Work};
+use crate::time_slice::{StateInTurn, Work};
 
 /// XXH3 folds its seed into a shorter input, so that other inputs give the same hash with other seeds.
 const SEEDED_BYTES_MIN: usize = 17;
