@@ -622,7 +622,7 @@ export class Leaderboard extends Methods {
     budget?.join(follower);
     signal?.addEventListener("abort", leave);
     try {
-      await budget?.turn(signal);
+      await budget?.acquire(signal);
       const deadline = performance.now() + this.#timeoutMs;
       while (!signal?.aborted) {
         const isHealthy = yield* this.#update(follower, deadline);
@@ -630,7 +630,7 @@ export class Leaderboard extends Methods {
         if (!isHealthy && follower.list?.live) yield structuredClone((follower.list = { ...follower.list, live: false }));
         if (!follower.list && performance.now() > deadline) throw new LeaderboardError("no_answer", "The stream brought no list.");
         await (isHealthy ? budget?.rest(follower) : sleep(backoff(++follower.failures), signal));
-        await budget?.turn(signal);
+        await budget?.acquire(signal);
       }
     } catch (error) {
       if (!signal?.aborted) throw error;
@@ -716,7 +716,7 @@ export class Leaderboard extends Methods {
    * @param {string} target
    * @param {{ method?: string, headers: Record<string, string>, body?: string }} init
    * @param {{ write?: { key: string, isInDoubt: boolean, isKeyed: boolean, since?: number, mayMoveSince: boolean },
-   *   signal?: AbortSignal, deadline: number, budget?: FollowBudget }} call With a `budget`, each retry waits for its turn.
+   *   signal?: AbortSignal, deadline: number, budget?: FollowBudget }} call With a `budget`, each retry waits for it.
    * @param {(response: Response) => Promise<T>} read Reads a successful response.
    * @returns {Promise<T>}
    */
@@ -770,7 +770,7 @@ export class Leaderboard extends Methods {
           console.warn(`Leaderboard: ${error.message} The write keeps trying.`);
         }
         await sleep(waitMs, signal);
-        await budget?.turn(signal);
+        await budget?.acquire(signal);
         if (budget && performance.now() + ATTEMPT_MIN_MS > deadline) throw error;
         if (write?.isInDoubt && Date.now() - doubtSince > DOUBT_MAX_MS) throw error;
       }
@@ -1166,7 +1166,7 @@ function applyEvent(list, event, data) {
 // The connections and requests that the tabs of a browser may spend on lists.
 
 /** Four requests a second: a token may send ten, and have 32 streams, of which closed ones count for 6 s. */
-const TURN_MS = 250;
+const REQUEST_GAP_MS = 250;
 const POLL_VISIBLE_MS = 1000;
 const POLL_HIDDEN_MS = 5000;
 const HEARTBEAT_MS = 20_000;
@@ -1189,7 +1189,7 @@ const TAB_SILENCE_MAX_MS = 90_000;
 /**
  * Keeps lists from using up what a score needs: the browser's six HTTP/1.1 connections to a host, and the token's rate.
  *
- * Invariant: all tabs of an origin together hold `streamsMax` streams, and their lists average one request in `TURN_MS`.
+ * Invariant: all tabs of an origin together hold `streamsMax` streams, and their lists average one request in `REQUEST_GAP_MS`.
  * Tabs only tell each other what they want, so none waits for another. Web Locks would need a secure context.
  */
 class FollowBudget {
@@ -1203,8 +1203,8 @@ class FollowBudget {
   #channel;
   #disconnect = () => {};
   #queue = Promise.resolve();
-  #lastTurnAt = -Infinity;
-  /** The requests since the last turn began. */
+  #lastGrantAt = -Infinity;
+  /** The requests since the last grant. */
   #spent = 0;
 
   /** @param {Follower} follower */
@@ -1234,22 +1234,22 @@ class FollowBudget {
    * @param {AbortSignal} [signal]
    * @returns {Promise<void>}
    */
-  turn(signal) {
+  acquire(signal) {
     return new Promise((resolve) => {
       const cancel = watchdog(Infinity, signal, resolve);
       this.#queue = this.#queue.then(async () => {
         // With jitter, so that tabs that were opened together do not send in bursts.
-        const gapMs = TURN_MS * (0.5 + Math.random());
-        const waitMs = () => this.#lastTurnAt + gapMs * this.#spent * (this.#tabs.size + 1) - performance.now();
+        const gapMs = REQUEST_GAP_MS * (0.5 + Math.random());
+        const waitMs = () => this.#lastGrantAt + gapMs * this.#spent * (this.#tabs.size + 1) - performance.now();
         while (!signal?.aborted && waitMs() > 0) await sleep(waitMs(), signal);
-        if (!signal?.aborted) [this.#lastTurnAt, this.#spent] = [performance.now(), 1];
+        if (!signal?.aborted) [this.#lastGrantAt, this.#spent] = [performance.now(), 1];
         cancel();
         resolve();
       });
     });
   }
 
-  /** Counts a second request of a turn, which delays the next turn. */
+  /** Counts a second request under one grant, which delays the next grant. */
   charge() {
     this.#spent += 1;
   }
@@ -1528,7 +1528,7 @@ export class Outbox {
     this.#isRunning = false;
   }
 
-  /** The queues take turns, so that a score that is stuck holds up no other player or board. */
+  /** The queues are served in turn, so that a score that is stuck holds up no other player or board. */
   #next() {
     const firsts = [...this.#held.values()].filter((it) => it === this.#queueOf(it)[0]);
     return firsts.sort((a, b) => a.triedAt - b.triedAt).at(0);

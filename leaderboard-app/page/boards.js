@@ -96,7 +96,7 @@ export function ending() {
 /** The own name of the season whose rows are shown; `undefined` for all time. */
 export const seasonName = () => (shown.season === "all" ? undefined : shown.season);
 
-/** The rows know first that a season has turned, ended or been sealed. */
+/** The rows know first that a season has rolled over, ended or been sealed. */
 export function follow({ season: name, ended, sealed }) {
   if (name === shown.season && ended === shown.ended && sealed === shown.sealed) return;
   shown = { season: name, ended, sealed };

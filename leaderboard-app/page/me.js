@@ -81,7 +81,7 @@ export function moved() {
 }
 
 export async function look() {
-  const turn = (looks += 1);
+  const generation = (looks += 1);
   looked = Date.now();
   const name = player;
   if (name === "") $("found").hidden = true;
@@ -95,7 +95,7 @@ export async function look() {
     name === "" ? null : standingOf(name, `${board}/players/-/${around}`),
     hasRules(),
   ]);
-  if (turn !== looks) return;
+  if (generation !== looks) return;
   if (spread.passing || standing?.passing) changed(AGAIN_MS);
   if (!(spread instanceof Problem)) of = spread.of;
   const row = standing?.row;
@@ -274,10 +274,10 @@ export function start(found) {
   };
   $("find").addEventListener("submit", async (event) => {
     event.preventDefault();
-    const turn = (searches += 1);
+    const generation = (searches += 1);
     const name = typed($("find-player"));
     const result = await matches(name);
-    if (turn !== searches) return;
+    if (generation !== searches) return;
     if (result instanceof Problem) drawMatches(`${reason(result)} Try again.`, [], choose);
     else if (result.rows.length === 1 && result.areEqual) await choose(result.rows[0]);
     else if (result.rows.length === 0 && !result.isPartial) await choose({ player: name });

@@ -231,10 +231,10 @@ async fn write(
         let (nodes, next) = (Arc::clone(&nodes), Arc::clone(&next));
         async move {
             let mut writes = 0;
-            while let Some(turn) =
+            while let Some(number) =
                 Some(next.fetch_add(1, Ordering::Relaxed)).filter(|&it| goes_on(it))
             {
-                let node = &nodes[turn % nodes.len()];
+                let node = &nodes[number % nodes.len()];
                 while node.propose_within(COMMAND, TRY_TIME).await.is_err() {
                     tokio::time::sleep(Duration::from_millis(1)).await;
                 }

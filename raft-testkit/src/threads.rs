@@ -1,6 +1,6 @@
 //! The threads of a simulated process, as coroutines.
 //!
-//! A thread runs until it blocks through `raft-env`. It has no waker: after each turn of the
+//! A thread runs until it blocks through `raft-env`. It has no waker: after each poll of the
 //! process's tasks, every thread checks whether it can go on.
 
 use std::cell::{Cell, RefCell};
@@ -16,10 +16,10 @@ use tokio::time::Instant;
 /// As much as `std` gives a thread, in words. Only the pages in use take memory.
 const STACK_WORDS: usize = (2 << 20) / size_of::<usize>();
 
-/// A thread that could go on waits for the next turn once in so many times.
+/// A thread that could go on waits for the next run once in so many times.
 const PREEMPT_ONE_IN: u8 = 16;
 
-/// How often all threads may run before the tasks get their turn.
+/// How often all threads may run before the tasks are polled.
 const ROUNDS_MAX: usize = 4;
 
 /// In a killed process, destructors run, and so may a thread that has caught its unwinding. Their timeouts
@@ -91,7 +91,7 @@ impl SimThreads {
         self.running.borrow().is_some()
     }
 
-    /// Runs the threads until all wait. Returns when they or the tasks need their next turn.
+    /// Runs the threads until all wait. Returns when they or the tasks must run next.
     pub(crate) fn run(&self) -> Option<Instant> {
         let rounds = (0..ROUNDS_MAX).take_while(|_| self.run_round()).count();
         // A thread that has done something may have woken a task.

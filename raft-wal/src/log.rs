@@ -67,7 +67,7 @@ pub struct Log {
     /// 0.
     preallocations: u64,
     /// The position of the next scrub.
-    scrub_turn: usize,
+    scrub_cursor: usize,
     poisoned: bool,
     /// The buffer for batches; kept for its capacity.
     buffer: Vec<u8>,
@@ -106,7 +106,7 @@ impl Log {
             preallocation_ordered: false,
             preallocation_missed: false,
             preallocations: 0,
-            scrub_turn: 0,
+            scrub_cursor: 0,
             poisoned: false,
             buffer,
         })

@@ -4,7 +4,7 @@ import { sleep, watchdog } from "./time.js";
 /** @import { List } from "./events.js" */
 
 /** Four requests a second: a token may send ten, and have 32 streams, of which closed ones count for 6 s. */
-const TURN_MS = 250;
+const REQUEST_GAP_MS = 250;
 const POLL_VISIBLE_MS = 1000;
 const POLL_HIDDEN_MS = 5000;
 const HEARTBEAT_MS = 20_000;
@@ -27,7 +27,7 @@ const TAB_SILENCE_MAX_MS = 90_000;
 /**
  * Keeps lists from using up what a score needs: the browser's six HTTP/1.1 connections to a host, and the token's rate.
  *
- * Invariant: all tabs of an origin together hold `streamsMax` streams, and their lists average one request in `TURN_MS`.
+ * Invariant: all tabs of an origin together hold `streamsMax` streams, and their lists average one request in `REQUEST_GAP_MS`.
  * Tabs only tell each other what they want, so none waits for another. Web Locks would need a secure context.
  */
 class FollowBudget {
@@ -41,8 +41,8 @@ class FollowBudget {
   #channel;
   #disconnect = () => {};
   #queue = Promise.resolve();
-  #lastTurnAt = -Infinity;
-  /** The requests since the last turn began. */
+  #lastGrantAt = -Infinity;
+  /** The requests since the last grant. */
   #spent = 0;
 
   /** @param {Follower} follower */
@@ -72,22 +72,22 @@ class FollowBudget {
    * @param {AbortSignal} [signal]
    * @returns {Promise<void>}
    */
-  turn(signal) {
+  acquire(signal) {
     return new Promise((resolve) => {
       const cancel = watchdog(Infinity, signal, resolve);
       this.#queue = this.#queue.then(async () => {
         // With jitter, so that tabs that were opened together do not send in bursts.
-        const gapMs = TURN_MS * (0.5 + Math.random());
-        const waitMs = () => this.#lastTurnAt + gapMs * this.#spent * (this.#tabs.size + 1) - performance.now();
+        const gapMs = REQUEST_GAP_MS * (0.5 + Math.random());
+        const waitMs = () => this.#lastGrantAt + gapMs * this.#spent * (this.#tabs.size + 1) - performance.now();
         while (!signal?.aborted && waitMs() > 0) await sleep(waitMs(), signal);
-        if (!signal?.aborted) [this.#lastTurnAt, this.#spent] = [performance.now(), 1];
+        if (!signal?.aborted) [this.#lastGrantAt, this.#spent] = [performance.now(), 1];
         cancel();
         resolve();
       });
     });
   }
 
-  /** Counts a second request of a turn, which delays the next turn. */
+  /** Counts a second request under one grant, which delays the next grant. */
   charge() {
     this.#spent += 1;
   }

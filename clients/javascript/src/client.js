@@ -205,7 +205,7 @@ export class Leaderboard extends Methods {
     budget?.join(follower);
     signal?.addEventListener("abort", leave);
     try {
-      await budget?.turn(signal);
+      await budget?.acquire(signal);
       const deadline = performance.now() + this.#timeoutMs;
       while (!signal?.aborted) {
         const isHealthy = yield* this.#update(follower, deadline);
@@ -213,7 +213,7 @@ export class Leaderboard extends Methods {
         if (!isHealthy && follower.list?.live) yield structuredClone((follower.list = { ...follower.list, live: false }));
         if (!follower.list && performance.now() > deadline) throw new LeaderboardError("no_answer", "The stream brought no list.");
         await (isHealthy ? budget?.rest(follower) : sleep(backoff(++follower.failures), signal));
-        await budget?.turn(signal);
+        await budget?.acquire(signal);
       }
     } catch (error) {
       if (!signal?.aborted) throw error;
@@ -299,7 +299,7 @@ export class Leaderboard extends Methods {
    * @param {string} target
    * @param {{ method?: string, headers: Record<string, string>, body?: string }} init
    * @param {{ write?: { key: string, isInDoubt: boolean, isKeyed: boolean, since?: number, mayMoveSince: boolean },
-   *   signal?: AbortSignal, deadline: number, budget?: FollowBudget }} call With a `budget`, each retry waits for its turn.
+   *   signal?: AbortSignal, deadline: number, budget?: FollowBudget }} call With a `budget`, each retry waits for it.
    * @param {(response: Response) => Promise<T>} read Reads a successful response.
    * @returns {Promise<T>}
    */
@@ -353,7 +353,7 @@ export class Leaderboard extends Methods {
           console.warn(`Leaderboard: ${error.message} The write keeps trying.`);
         }
         await sleep(waitMs, signal);
-        await budget?.turn(signal);
+        await budget?.acquire(signal);
         if (budget && performance.now() + ATTEMPT_MIN_MS > deadline) throw error;
         if (write?.isInDoubt && Date.now() - doubtSince > DOUBT_MAX_MS) throw error;
       }

@@ -221,7 +221,7 @@ export class Outbox {
     this.#isRunning = false;
   }
 
-  /** The queues take turns, so that a score that is stuck holds up no other player or board. */
+  /** The queues are served in turn, so that a score that is stuck holds up no other player or board. */
   #next() {
     const firsts = [...this.#held.values()].filter((it) => it === this.#queueOf(it)[0]);
     return firsts.sort((a, b) => a.triedAt - b.triedAt).at(0);

@@ -22,7 +22,7 @@ const env = {
   FAKETIME_CACHE_DURATION: "1",
   FAKETIME_DONT_FAKE_MONOTONIC: "1",
 };
-// To Wednesday, so that no week turns unasked.
+// To Wednesday, so that no week rolls over unasked.
 const aheadS = ((10 - new Date().getUTCDay()) % 7) * 86_400;
 setClock(aheadS);
 
@@ -518,7 +518,7 @@ test("game_in_frame_of_other_site_keeps_round_or_says_what_browser_forbids", asy
 });
 
 // Last, because the clock cannot go back.
-test("week_turns_while_game_and_page_are_open_both_show_new_week", async (t) => {
+test("week_rolls_over_while_game_and_page_are_open_both_show_new_week", async (t) => {
   const [playing, watching] = [await newTab(t), await newTab(t)];
   await playing.goto(game);
   await play(playing, "Ravi");

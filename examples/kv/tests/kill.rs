@@ -45,7 +45,7 @@ fn address_of(base: u16, id: u64) -> String {
     format!("{}:{}", private_loopback_ip(), u64::from(base + *PORT_OFFSET) + id)
 }
 
-/// The tests share the ports, so they take turns.
+/// The tests share the ports, so they run one at a time.
 static PORTS: Mutex<()> = Mutex::new(());
 
 fn node_command(id: u64, data: &Path) -> Command {
@@ -98,7 +98,7 @@ fn operate(id: u64, data: &Path, words: &[&str]) -> (i32, String) {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn acknowledged_values_survive_killed_processes() {
-    let _turn = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let _ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     let directory = tempfile::tempdir().unwrap();
     let mut nodes: Vec<Node> = (1..=3).map(|id| start(id, directory.path())).collect();
     let all = [1, 2, 3];
@@ -149,7 +149,7 @@ fn acknowledged_values_survive_killed_processes() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn start_with_database_of_another_cluster_is_refused() {
-    let _turn = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let _ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     let [ours, theirs] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     for data in [&ours, &theirs] {
         let _nodes = [1, 2, 3].map(|id| start(id, data.path()));
@@ -180,7 +180,7 @@ fn start_with_database_of_another_cluster_is_refused() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn failed_write_has_status_of_its_outcome() {
-    let _turn = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let _ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     let directory = tempfile::tempdir().unwrap();
     let mut nodes: Vec<(u64, Node)> = (1..=3).map(|id| (id, start(id, directory.path()))).collect();
     retry_until_success(&[1], "PUT", "/keys/color", "blue");
@@ -203,7 +203,7 @@ fn failed_write_has_status_of_its_outcome() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn member_change_whose_leader_dies_has_unknown_outcome() {
-    let _turn = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let _ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     let directory = tempfile::tempdir().unwrap();
     let mut nodes: Vec<(u64, Node)> = (1..=3).map(|id| (id, start(id, directory.path()))).collect();
     for id in 1..=3 {
@@ -252,7 +252,7 @@ fn bootstrap_with_existing_data(data: &Path) -> Result<(), Box<dyn std::error::E
 #[test]
 #[ignore = "slow: left to the gate"]
 fn existing_data_reaches_member_and_backups_of_command_line() {
-    let _turn = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let _ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     let data = tempfile::tempdir().unwrap();
     bootstrap_with_existing_data(data.path()).unwrap();
     let nodes = [1, 2, 3].map(|id| start(id, data.path()));

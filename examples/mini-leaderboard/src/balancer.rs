@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 struct Balancer {
     nodes: Vec<Arc<Node>>,
-    turn: AtomicUsize,
+    requests: AtomicUsize,
 }
 
 struct Node {
@@ -32,7 +32,7 @@ struct Node {
 pub async fn serve(listener: Listener, nodes: Vec<SocketAddr>) {
     let node =
         |address| Arc::new(Node { address, is_dead: false.into(), has_answered: false.into() });
-    let balancer = Balancer { nodes: nodes.into_iter().map(node).collect(), turn: 0.into() };
+    let balancer = Balancer { nodes: nodes.into_iter().map(node).collect(), requests: 0.into() };
     http::serve(listener, Arc::new(balancer), Balancer::answer).await;
 }
 
@@ -76,7 +76,7 @@ impl Balancer {
                 sleep(PAUSE).await;
                 continue;
             }
-            let node = live[self.turn.fetch_add(1, Relaxed) % live.len()];
+            let node = live[self.requests.fetch_add(1, Relaxed) % live.len()];
             if let Some(response) = node.attempt(request.clone()).await {
                 return Some(response);
             }

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::list::{ListedPlayer, NotFound, Subscription, TopList};
-use crate::time_slice::{Turns, Work};
+use crate::time_slice::{TimeSlicer, Work};
 
 /// The pause after a step with a change: there are at most ten per second.
 const STEP: Duration = Duration::from_millis(100);
@@ -199,7 +199,7 @@ impl Feed {
     /// slow down, and `is_over` decides whether to end when no client follows.
     pub(crate) async fn run(
         &self,
-        turns: &Turns,
+        slicer: &TimeSlicer,
         crowd: impl Fn() -> u32,
         is_over: impl Fn() -> bool,
     ) {
@@ -224,10 +224,10 @@ impl Feed {
                 () = sleep_until(quiet_until) => true,
             };
             let leader = if is_due { confirmed_leader(&self.raft).await } else { None };
-            let published = turns
-                .take_with_state(Work::Feed, Priority::Begun, &self.raft, READ_TIMEOUT)
+            let published = slicer
+                .enter_with_state(Work::Feed, Priority::Begun, &self.raft, READ_TIMEOUT)
                 .await
-                .map(|(state, _turn)| self.publish_if_changed(state, &mut digest));
+                .map(|(state, _slice)| self.publish_if_changed(state, &mut digest));
             let told = match published {
                 Ok(Ok(told)) => told,
                 Ok(Err(missing)) => {

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::feed::{Feed, State, Step};
 use super::list::{NotFound, Subscription};
-use crate::time_slice::Turns;
+use crate::time_slice::TimeSlicer;
 
 /// Rankings are updated at full speed if clients follow fewer than this; with more, less often.
 const FEEDS_AT_FULL_SPEED: usize = 64;
@@ -34,7 +34,7 @@ pub(crate) enum FollowRefusal {
 pub(crate) struct Streams {
     raft: RaftHandle<Leaderboard>,
     stopping: watch::Receiver<bool>,
-    turns: Arc<Turns>,
+    slicer: Arc<TimeSlicer>,
     /// The weights of the running feeds, and their limit.
     rows: AtomicUsize,
     rows_max: AtomicUsize,
@@ -47,14 +47,14 @@ impl Streams {
     /// Leaves a quarter of the node's connections to everything else.
     pub(crate) fn new(
         raft: RaftHandle<Leaderboard>,
-        turns: Arc<Turns>,
+        slicer: Arc<TimeSlicer>,
         stopping: watch::Receiver<bool>,
         connections_max: usize,
     ) -> Arc<Self> {
         let places_max = (connections_max - connections_max / 4).min(Semaphore::MAX_PERMITS);
         Arc::new(Self {
             raft,
-            turns,
+            slicer,
             rows: AtomicUsize::new(0),
             rows_max: AtomicUsize::new(ROWS_MIN),
             stopping,
@@ -135,7 +135,7 @@ impl RunningFeed {
             u32::try_from(more).unwrap_or(u32::MAX).saturating_add(1)
         };
         tokio::select! {
-            () = feed.run(&streams.turns, crowd, || streams.remove_feed(feed, true)) => {}
+            () = feed.run(&streams.slicer, crowd, || streams.remove_feed(feed, true)) => {}
             _ = stopping.wait_for(|stopping| *stopping) => {}
         }
     }

@@ -106,7 +106,7 @@ mod tests {
             ];
             let (mut state, mut now) = (Leaderboard::default(), NEW_YEAR_2027);
             for (index, action) in
-                (1..800).zip(set_up.into_iter().chain(std::iter::repeat(Action::Turn)))
+                (1..800).zip(set_up.into_iter().chain(std::iter::repeat(Action::RollOver)))
             {
                 let command = Command::from(action).encode(Version::NEWEST);
                 state.apply_entry(&AppliedEntry::new(

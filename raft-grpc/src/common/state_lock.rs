@@ -13,11 +13,11 @@ use raft_env::sync::{self, unless_locked};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// How long the writer may go on from batch to batch before the waiting readers get their turn.
-const WRITERS_TURN: Duration = Duration::from_millis(10);
+/// How long the writer may go on from batch to batch before the waiting readers get the lock.
+const WRITE_PHASE: Duration = Duration::from_millis(10);
 
 /// How long the writer waits for woken readers to take the lock.
-const READERS_TURN_MAX: Duration = Duration::from_millis(100);
+const READ_PHASE_MAX: Duration = Duration::from_millis(100);
 
 /// A readers-writer lock for a single writer, in which neither side starves.
 pub(crate) struct StateLock<T> {
@@ -26,12 +26,12 @@ pub(crate) struct StateLock<T> {
     /// The writer has left the value half changed.
     is_broken: AtomicBool,
     released: Notify,
-    turns: Mutex<Fairness>,
+    fairness: Mutex<Fairness>,
 }
 
 #[derive(Default)]
 struct Fairness {
-    /// Each waiting reader holds a sender, so the channel closes when all have had their turn.
+    /// Each waiting reader holds a sender, so the channel closes when all have had the lock.
     waiting: Option<(mpsc::Sender<()>, mpsc::Receiver<()>)>,
     writer_since: Option<Instant>,
 }
@@ -92,7 +92,7 @@ impl<T> StateLock<T> {
             value: RwLock::new(Some(value)),
             is_broken: AtomicBool::new(false),
             released: Notify::new(),
-            turns: Mutex::default(),
+            fairness: Mutex::default(),
         }
     }
 
@@ -150,16 +150,16 @@ impl<T> StateLock<T> {
 
     /// A writer with a backlog takes the lock again long before a woken task runs.
     fn yield_to_readers(&self) {
-        let mut turns = self.lock_fairness();
-        let is_due = turns.writer_since.is_none_or(|since| since.elapsed() >= WRITERS_TURN);
-        let Some((own, readers)) = turns.waiting.take_if(|_| is_due) else { return };
-        drop((turns, own));
-        let _ = sync::recv_timeout(&readers, READERS_TURN_MAX);
+        let mut fairness = self.lock_fairness();
+        let is_due = fairness.writer_since.is_none_or(|since| since.elapsed() >= WRITE_PHASE);
+        let Some((own, readers)) = fairness.waiting.take_if(|_| is_due) else { return };
+        drop((fairness, own));
+        let _ = sync::recv_timeout(&readers, READ_PHASE_MAX);
         self.lock_fairness().writer_since = Some(Instant::now());
     }
 
     fn lock_fairness(&self) -> MutexGuard<'_, Fairness> {
-        self.turns.lock().unwrap_or_else(PoisonError::into_inner)
+        self.fairness.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -190,7 +190,7 @@ mod tests {
         let writer = std::thread::spawn(move || {
             while let Some(lock) = backlog.upgrade() {
                 let (mut value, begin) = (lock.blocking_write(), Instant::now());
-                while begin.elapsed() < WRITERS_TURN {
+                while begin.elapsed() < WRITE_PHASE {
                     *value += 1;
                 }
             }

@@ -335,7 +335,7 @@ impl AdminSender {
         bytes_max: u64,
         deadline: Instant,
     ) -> Result<CommittedEntries, EntriesError> {
-        let _turn =
+        let _permit =
             timeout_at(deadline, self.log_reads.acquire()).await.map_err(|_| ReadError::Timeout)?;
         let read = self.submit(|answer| AdminRequest::ReadLog(after, bytes_max, answer), deadline);
         read.await.map_err(|error| match error {

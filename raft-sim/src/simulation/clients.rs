@@ -134,7 +134,7 @@ impl<W: Workload> Simulation<W> {
         self.schedule(wait, SimEvent::Traffic(Traffic::Tick(client)));
     }
 
-    /// Gives a client that got its answer a new turn soon, besides its regular turns.
+    /// Gives a client that got its answer a new step soon, besides its regular steps.
     fn schedule_client_step(&mut self, client: u64) {
         let wait = self.random_delay(self.options.client_interval);
         if self.chaos {
@@ -142,7 +142,7 @@ impl<W: Workload> Simulation<W> {
         }
     }
 
-    /// Gives a client its turn: it begins an operation, or tries another node if it has waited too
+    /// Steps a client: it begins an operation, or tries another node if it has waited too
     /// long.
     pub(super) fn step_client(&mut self, client: u64) {
         let (now, prober) = (self.cluster.now, self.probe_client_id());

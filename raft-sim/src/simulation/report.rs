@@ -53,7 +53,7 @@ counters! {
 /// The statistics of a run, or of many. In the names of the counters, a *cut* is a snapshot that
 /// was taken.
 Report {
-    /// Things that happened: messages that arrived, timers, syncs, faults, clients' turns.
+    /// Things that happened: messages that arrived, timers, syncs, faults, clients' steps.
     events,
     /// Terms in which a leader was elected.
     elections,

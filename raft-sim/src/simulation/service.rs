@@ -95,7 +95,7 @@ impl<W: Workload> Simulation<W> {
         service
     }
 
-    /// Handles a message between clients and nodes, or the turn of a client.
+    /// Handles a message between clients and nodes, or a step of a client.
     pub(super) fn on_client_traffic(&mut self, traffic: Traffic) {
         if let Some(to) = traffic.destination().filter(|to| self.paused.contains(to)) {
             let held = self.trouble.held.entry(to).or_default();

@@ -56,12 +56,12 @@ pub(super) enum ClientRefusal {
     NotReached,
 }
 
-/// A message between clients and nodes, or the turn of a client.
+/// A message between clients and nodes, or a step of a client.
 #[derive(Clone, Debug)]
 pub(super) enum Traffic {
-    /// A regular turn of a client.
+    /// A regular step of a client.
     Tick(u64),
-    /// An additional turn of a client.
+    /// An additional step of a client.
     Step(u64),
     /// A request to a node.
     Request(NodeId, ClientRequest),
@@ -128,7 +128,7 @@ impl fmt::Display for ClientRefusal {
 impl fmt::Display for Traffic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Tick(client) | Self::Step(client) => write!(f, "c{client}'s turn"),
+            Self::Tick(client) | Self::Step(client) => write!(f, "c{client}'s step"),
             Self::Request(to, asked) => write!(f, "{} → {to} request", asked.caller),
             Self::Forward(from, to, asked) => {
                 write!(f, "{from} → {to} {}, forwarded", asked.caller)

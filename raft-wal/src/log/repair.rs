@@ -30,15 +30,15 @@ impl Log {
     fn next_scrub_target(&mut self) -> Option<ScrubTarget> {
         let held = self.snapshots.held();
         let places = self.sealed.len() + held.len();
-        let turn = self.scrub_turn.checked_rem(places)?;
-        self.scrub_turn = turn + 1;
-        Some(match self.sealed.get(turn) {
+        let cursor = self.scrub_cursor.checked_rem(places)?;
+        self.scrub_cursor = cursor + 1;
+        Some(match self.sealed.get(cursor) {
             Some(SealedSegment { name, header, .. }) => {
-                let next = self.sealed.get(turn + 1).map_or(&self.header, |it| &it.header);
+                let next = self.sealed.get(cursor + 1).map_or(&self.header, |it| &it.header);
                 let link = next.previous?;
                 ScrubTarget::Segment { name: name.clone(), id: header.id, link }
             }
-            None => ScrubTarget::Snapshot(held.get(turn - self.sealed.len())?.clone()),
+            None => ScrubTarget::Snapshot(held.get(cursor - self.sealed.len())?.clone()),
         })
     }
 

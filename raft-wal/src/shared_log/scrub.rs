@@ -16,7 +16,7 @@ use crate::wal::Completion;
 
 /// Runs until the sender of `stopped` is dropped.
 pub(super) fn run(shared: &SharedLogState, interval: Duration, stopped: &Receiver<()>) {
-    let (mut segment, mut turn) = (0, 0);
+    let (mut segment, mut round) = (0, 0);
     while recv_timeout(stopped, interval) == Err(RecvTimeoutError::Timeout) {
         let current = shared.segment.load(Ordering::Relaxed);
         let groups = shared.groups();
@@ -34,9 +34,9 @@ pub(super) fn run(shared: &SharedLogState, interval: Duration, stopped: &Receive
         let ids: Vec<_> = shared.queue().open.keys().copied().collect();
         for id in ids {
             let group = shared.queue().open.get(&id).cloned();
-            group.iter().for_each(|group| scrub_snapshot(shared, group, turn, stopped));
+            group.iter().for_each(|group| scrub_snapshot(shared, group, round, stopped));
         }
-        turn += 1;
+        round += 1;
     }
 }
 
@@ -53,9 +53,14 @@ fn scrub_segment(shared: &SharedLogState, id: u64) {
         .for_each(|offset| shared.push(WriterTask::Repair(id, damage(id, offset))));
 }
 
-fn scrub_snapshot(shared: &SharedLogState, group: &OpenGroup, turn: usize, stopped: &Receiver<()>) {
+fn scrub_snapshot(
+    shared: &SharedLogState,
+    group: &OpenGroup,
+    round: usize,
+    stopped: &Receiver<()>,
+) {
     let (store, held) = (&group.snapshots, group.snapshots.held());
-    let next = || held.get(turn.checked_rem(held.len())?).cloned();
+    let next = || held.get(round.checked_rem(held.len())?).cloned();
     let Some(snapshot) = store.next_unreported_damaged().or_else(next) else { return };
     let (mut bytes, mut goes_on) = (0, true);
     let damage = store.verify(&snapshot, &mut |piece| {

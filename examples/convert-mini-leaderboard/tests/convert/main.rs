@@ -146,7 +146,7 @@ fn assert_has_all_votes(data: &Path) {
 }
 
 async fn assert_program_refuses(data: &Path) {
-    let _turn = PORTS.lock().await;
+    let _ports = PORTS.lock().await;
     let before = files(data);
     for flags in [&[][..], &["--node", "2"]] {
         let mut command = tokio::process::Command::from(program(free_balancer_address(), data));
@@ -205,7 +205,7 @@ async fn assert_moves_over(released: &Released) {
     assert_eq!(files(&kept), old);
     assert_changes_nothing(data, true, "converted already");
 
-    let _turn = PORTS.lock().await;
+    let _ports = PORTS.lock().await;
     let balancer = free_balancer_address();
     let mut cluster = Process(program(balancer, data).stderr(Stdio::null()).spawn().unwrap());
     // The fourth line says that the balancer listens.

@@ -15,7 +15,7 @@ use crate::{assert_counted_once, vote_for};
 
 #[tokio::test]
 async fn first_start_with_early_vote_logs_no_warning() {
-    let _turn = PORTS.lock().await;
+    let _ports = PORTS.lock().await;
     let (balancer, data) = (free_balancer_address(), tempfile::tempdir().unwrap());
     let log = tempfile::NamedTempFile::new().unwrap();
     let mut command = program(balancer, data.path());
@@ -34,7 +34,7 @@ async fn first_start_with_early_vote_logs_no_warning() {
 
 #[tokio::test]
 async fn votes_while_each_node_is_killed_count_once() {
-    let _turn = PORTS.lock().await;
+    let _ports = PORTS.lock().await;
     let balancer = free_balancer_address();
     let data = tempfile::tempdir().unwrap();
     let start = |arguments: &[&str]| {
@@ -62,7 +62,7 @@ async fn votes_while_each_node_is_killed_count_once() {
     };
     let mut restarted = Vec::new();
     let run = async {
-        // A leader keeps its role until it dies, so at least one of the three leads at its turn.
+        // A leader keeps its role until it dies, so at least one of the three leads when it is killed.
         for (number, line) in (1..=3).zip(&lines) {
             let node = SocketAddr::new(balancer.ip(), balancer.port() + number);
             await_votes().await;
@@ -82,7 +82,7 @@ async fn votes_while_each_node_is_killed_count_once() {
 /// Without the snapshots, the next release would apply the votes again, perhaps in another way.
 #[tokio::test]
 async fn sigterm_to_parent_or_to_all_processes_leaves_three_snapshots() {
-    let _turn = PORTS.lock().await;
+    let _ports = PORTS.lock().await;
     for signalled_nodes in [0, 3] {
         let (balancer, data) = (free_balancer_address(), tempfile::tempdir().unwrap());
         let mut cluster =

@@ -25,7 +25,7 @@ pub(crate) fn kill(signal: &str, process: &str) -> bool {
     Command::new("sh").args(["-c", &command]).status().is_ok_and(|it| it.success())
 }
 
-/// The tests would choose the same ports, so they take turns.
+/// The tests would choose the same ports, so they run one at a time.
 pub(crate) static PORTS: Mutex<()> = Mutex::const_new(());
 
 /// An address for the balancer at which the ports of all processes are free.

@@ -170,11 +170,11 @@ impl Forwarder {
     pub(crate) async fn forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         self.budgets.for_request(request.is_write()).record_request(request.arrived);
         let _request = self.lane_limits.track_request();
-        let turn = match request.coalescing_key(|| self.nodes.allow_coalescing()) {
-            Some(key) => self.coalescer.wait_for_turn(key, request.deadline).await,
+        let step = match request.coalescing_key(|| self.nodes.allow_coalescing()) {
+            Some(key) => self.coalescer.next_step(key, request.deadline).await,
             None => ReadStep::Alone,
         };
-        let mut response = match turn {
+        let mut response = match step {
             ReadStep::Shared(response) if is_as_good_as_own(&response, request) => {
                 sim::probe("a read shares the answer to another");
                 response.map(ReplyBody::from)

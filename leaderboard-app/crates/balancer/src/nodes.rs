@@ -38,7 +38,7 @@ use crate::lane::Lane;
 pub(crate) struct Nodes {
     all: RwLock<Arc<[Arc<Node>]>>,
     /// Counts rounds; its remainder selects the first node.
-    turn: AtomicUsize,
+    rounds: AtomicUsize,
     /// The number of the leader, as the nodes report it; 0 while none is known.
     leader: AtomicU64,
     /// The last such number other than 0.
@@ -63,7 +63,7 @@ impl Nodes {
         let all = addresses.iter().map(node).collect();
         Self {
             all: RwLock::new(all),
-            turn: AtomicUsize::new(0),
+            rounds: AtomicUsize::new(0),
             leader: AtomicU64::new(0),
             last_leader: AtomicU64::new(0),
             index: AtomicU64::new(0),
@@ -255,8 +255,8 @@ impl Nodes {
         let mut shares: Vec<u32> = near.iter().map(share).collect();
         // During a slow start, the rest of a share goes round all nodes.
         shares.extend(rotation::WHOLE.checked_sub(shares.iter().sum()).filter(|rest| *rest > 0));
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        near.get(rotation::pick_weighted(turn, &shares)).copied().cloned()
+        let sequence = self.rounds.fetch_add(1, Ordering::Relaxed);
+        near.get(rotation::pick_weighted(sequence, &shares)).copied().cloned()
     }
 
     /// If the node is crowded: one that is not, and no farther away.
@@ -309,7 +309,7 @@ impl Nodes {
     }
 
     fn attempt_order_at(&self, now: Instant) -> VecDeque<Arc<Node>> {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        let sequence = self.rounds.fetch_add(1, Ordering::Relaxed);
         let all = self.all();
         let is_well = |node: &Arc<Node>| {
             node.availability_and_weight(now, self.slow_start)
@@ -318,7 +318,7 @@ impl Nodes {
                 && !node.is_half_open_and_busy()
         };
         if all.iter().all(is_well) {
-            let (before, from) = all.split_at(turn % all.len().max(1));
+            let (before, from) = all.split_at(sequence % all.len().max(1));
             return from.iter().chain(before).cloned().collect();
         }
         let (mut round, mut shares) = (VecDeque::with_capacity(all.len()), Vec::new());
@@ -337,9 +337,9 @@ impl Nodes {
             };
             group.push_back(Arc::clone(node));
         }
-        round.rotate_left(rotation::pick_weighted(turn, &shares));
+        round.rotate_left(rotation::pick_weighted(sequence, &shares));
         for mut others in [resting, leaderless, down] {
-            let first = turn % others.len().max(1);
+            let first = sequence % others.len().max(1);
             others.rotate_left(first);
             round.append(&mut others);
         }

@@ -89,7 +89,7 @@ impl Queue {
         Self::with_oldest_share(places, 2)
     }
 
-    /// While this queue stands without growing, the oldest request gets one of so many turns.
+    /// While this is a standing queue that does not grow, one in so many served requests is the oldest.
     pub(crate) fn with_oldest_share(places: usize, oldest_share: u64) -> Self {
         Self(Arc::new(Mutex::new(State {
             places,

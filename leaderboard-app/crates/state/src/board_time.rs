@@ -56,18 +56,18 @@ impl BoardTime {
     }
 
     /// The action that a leader should propose when its clock shows `now`. `latest` is the
-    /// timestamp of the newest entry, `next_turn` the end of the next season.
+    /// timestamp of the newest entry, `next_rollover` the end of the next season.
     pub(crate) fn due_time_command(
         self,
         now: Timestamp,
         latest: Timestamp,
-        next_turn: Option<Timestamp>,
+        next_rollover: Option<Timestamp>,
     ) -> Option<Action<'static>> {
-        let is_over = next_turn.is_some_and(|end| end <= now);
+        let is_over = next_rollover.is_some_and(|end| end <= now);
         if self.behind_ms == 0 {
             // If the log is ahead of the clock, it has ended the season already, or setting the
             // time will.
-            return (is_over && latest <= now).then_some(Action::Turn);
+            return (is_over && latest <= now).then_some(Action::RollOver);
         }
         let is_late = self.at_log_time(latest).0.saturating_add(STEP_MS) <= now.0;
         (is_over || is_late || latest <= now).then_some(Action::SetTime { now, back: false })
@@ -100,6 +100,6 @@ mod tests {
         assert!(time.due_time_command(late, log, None).is_some());
         time.set(late, Timestamp(late.0 + 20));
         assert_eq!(time, BoardTime::default());
-        assert_eq!(time.due_time_command(late, late, Some(late)), Some(Action::Turn));
+        assert_eq!(time.due_time_command(late, late, Some(late)), Some(Action::RollOver));
     }
 }

@@ -116,7 +116,7 @@ fn gc_threshold(names: &Names) -> u64 {
 }
 
 impl MarkCursor {
-    /// Marks some players, or turns to the next ranking or board. Returns false at the end.
+    /// Marks some players, or moves to the next ranking or board. Returns false at the end.
     fn mark_next_places(&mut self, names: &mut Names, boards: &Boards) -> bool {
         let Some(places) = self.rankings.last() else {
             let Some(board) = boards.next_after(self.board.as_ref()) else { return false };

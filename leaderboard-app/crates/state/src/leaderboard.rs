@@ -233,7 +233,7 @@ impl Leaderboard {
 
     /// The action that the leader should propose now; `now` is the clock of the cluster.
     pub fn due_action(&self, now: Timestamp) -> Option<Action<'static>> {
-        self.time.due_time_command(now, self.latest, self.next_turn())
+        self.time.due_time_command(now, self.latest, self.next_rollover())
     }
 
     /// The newest timestamp of the entries that this node has applied since it restored a snapshot.
@@ -268,7 +268,7 @@ impl Leaderboard {
 
     /// When the next season ends or is sealed.
     #[must_use]
-    pub fn next_turn(&self) -> Option<Timestamp> {
+    pub fn next_rollover(&self) -> Option<Timestamp> {
         let next = self.boards.values().map(BoardState::next_season_deadline).min()?;
         (next.0 < u64::MAX).then_some(next)
     }

@@ -290,9 +290,9 @@ pub(crate) mod tests {
     use crate::log::response::{Outcomes, Response};
     use crate::version::Version;
 
-    /// The response to a turn, for which every stored outcome has a meaning.
+    /// The response to a rollover, for which every stored outcome has a meaning.
     fn decode(bytes: &[u8]) -> Result<Response, DecodeError> {
-        Response::decode(bytes, b"\x01\x06", &Action::Turn)
+        Response::decode(bytes, b"\x01\x06", &Action::RollOver)
     }
 
     pub(crate) fn arb_outcome() -> impl Strategy<Value = Outcome> {
@@ -329,7 +329,7 @@ pub(crate) mod tests {
             cut in any::<prop::sample::Index>(),
         ) {
             let position = LogPosition::new(Term(term), LogIndex(index));
-            let outcomes = Outcomes::Single(Action::Turn.outcome(outcome));
+            let outcomes = Outcomes::Single(Action::RollOver.outcome(outcome));
             let reply = Response { replayed, ..Response::new(position, outcomes) };
             let bytes = reply.encode(Version::V1);
             prop_assert!(bytes.len() <= 59);
@@ -340,8 +340,8 @@ pub(crate) mod tests {
         #[test]
         fn batch_reply_encoding_round_trips(outcomes in prop::collection::vec(arb_outcome(), 0..5), one in arb_outcome()) {
             let position = LogPosition::new(Term(3), LogIndex(4));
-            let all = outcomes.into_iter().map(|it| Action::Turn.outcome(it)).collect();
-            for outcomes in [Outcomes::PerScore(all), Outcomes::Single(Action::Turn.outcome(one))] {
+            let all = outcomes.into_iter().map(|it| Action::RollOver.outcome(it)).collect();
+            for outcomes in [Outcomes::PerScore(all), Outcomes::Single(Action::RollOver.outcome(one))] {
                 let reply = Response { replayed: true, ..Response::new(position, outcomes) };
                 prop_assert_eq!(decode(&reply.encode(Version::V1)), Ok(reply));
             }

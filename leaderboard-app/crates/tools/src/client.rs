@@ -1,6 +1,6 @@
 //! The HTTP client of the commands: requests to one address.
 //!
-//! `failover` tries one address after another, from the one whose `turn` it is; `cluster` keeps them
+//! `failover` tries one address after another, from the current one of its `rotation`; `cluster` keeps them
 //! to one cluster; `hung` spares them a second wait; `download` saves long responses; `view` has the
 //! types of responses, `request_error` the errors, `keyed_write` what the attempts of a write share,
 //! and `args` the options that all commands share.
@@ -61,7 +61,7 @@ pub(crate) struct Client {
     connector: Connector,
     pub(crate) endpoints: Vec<NodeAddress>,
     /// Clones with the same endpoints share it.
-    turn: Arc<EndpointRotation>,
+    rotation: Arc<EndpointRotation>,
     /// The endpoints before a command has narrowed them, or added the leader.
     given_endpoints: Arc<[NodeAddress]>,
     pub(crate) timeout: Duration,
@@ -123,7 +123,7 @@ impl Client {
             connector,
             given_endpoints: endpoints.as_slice().into(),
             endpoints,
-            turn: Arc::default(),
+            rotation: Arc::default(),
             timeout,
             guessing,
             key,

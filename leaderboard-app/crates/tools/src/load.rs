@@ -28,7 +28,7 @@ impl<T: Send + 'static> LoadGenerator<T> {
 
     /// Waits until a request is due, and a connection is free. Returns when it was due. `record` gets
     /// the results of earlier requests.
-    pub(crate) async fn next_turn(&mut self, mut record: impl FnMut(T)) -> Instant {
+    pub(crate) async fn next_due(&mut self, mut record: impl FnMut(T)) -> Instant {
         let due = match &mut self.schedule {
             Some(schedule) => Some(schedule.tick().await),
             None => None,

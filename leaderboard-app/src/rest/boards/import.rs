@@ -58,7 +58,7 @@ const PARAMETERS: &[&str] = &[
     "strict",
 ];
 
-/// How many names are checked before other tasks get their turn, heartbeats among them.
+/// How many names are checked before other tasks run, heartbeats among them.
 const NAMES_AT_ONCE: usize = 5000;
 
 /// Reads the whole file before anything counts.

@@ -27,7 +27,7 @@ use crate::rest::common::refusal::{not_understood, refusal_to_problem};
 use crate::rest::common::request::Deadline;
 use crate::rest::common::response::json;
 use crate::rest::common::write::{WriteOptions, WriteResult, mark_idempotency_unrecorded};
-use crate::time_slice::{Turn, Work};
+use crate::time_slice::{SliceGuard, Work};
 
 /// The result of a submitted score.
 #[derive(Serialize, JsonSchema)]
@@ -262,12 +262,12 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
     let season =
         target_season(params.text("season")?, params.boolean("all_time_only")?.unwrap_or(false))?;
     let wants_ranks = params.boolean("season_ranks")?.unwrap_or(false);
-    let turn = match params.has("scores") {
-        true => Some(take_turn_for_list(&api, writing.deadline).await?),
+    let slice = match params.has("scores") {
+        true => Some(enter_slice_for_list(&api, writing.deadline).await?),
         false => None,
     };
     let rows = read_batch(&mut params)?;
-    drop(turn);
+    drop(slice);
     if let Some(rows) = rows {
         let rows = normalize_player_names(&api, &writing, rows).await?;
         return submit_batch(
@@ -292,10 +292,10 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
     Ok(decided.respond(&Told::One(receipt)))
 }
 
-async fn take_turn_for_list(api: &Api, deadline: Deadline) -> Result<Turn<'_>, Problem> {
+async fn enter_slice_for_list(api: &Api, deadline: Deadline) -> Result<SliceGuard<'_>, Problem> {
     let detail = "Too many lists of scores are waiting at this node; try again in a second.";
-    let turn = Box::pin(api.turns.take(Work::List, deadline.remaining())).await;
-    turn.ok_or_else(|| Problem::retryable(Code::Overloaded, detail))
+    let slice = Box::pin(api.slicer.enter(Work::List, deadline.remaining())).await;
+    slice.ok_or_else(|| Problem::retryable(Code::Overloaded, detail))
 }
 
 /// The scores that can be read, each for the player that its sender means.
@@ -343,12 +343,12 @@ async fn submit_batch(
         writing.propose(api, Action::Submit { board: board.as_str(), season, scores }).await?;
     drop(beside_import);
     if wants_ranks
-        && let Some((state, _turn)) =
-            Box::pin(writing.read_after_in_turn(api, &decided, Work::List)).await
+        && let Some((state, _slice)) =
+            Box::pin(writing.read_after_in_slice(api, &decided, Work::List)).await
     {
         return batch_response(rows, &decided, board, state.board(board));
     }
-    let _turn = api.turns.take_for_answer(Work::List).await;
+    let _slice = api.slicer.enter_for_answer(Work::List).await;
     batch_response(rows, &decided, board, None)
 }
 

@@ -85,14 +85,14 @@ pub(crate) async fn stream_ranking(api: Arc<Api>, request: Request) -> Result<Re
     let missing = |missing| not_found(&wanted, missing).with_read_position(position, level);
     let is_heavy = wanted.weight() > ROWS_PER_WEIGHT;
     let work = if is_heavy { Work::HeavyRead } else { Work::LightRead };
-    let in_turn = async {
+    let in_slice = async {
         let taken =
-            api.turns.take_with_state(work, Priority::New, &api.raft, deadline.remaining()).await;
+            api.slicer.enter_with_state(work, Priority::New, &api.raft, deadline.remaining()).await;
         taken.map_err(Problem::from_read_error)
     };
     let body = if let Some(place) = place {
         let subscribed =
-            in_turn.await.map(|(state, _turn)| streams.subscribe(wanted.clone(), &state));
+            in_slice.await.map(|(state, _slice)| streams.subscribe(wanted.clone(), &state));
         let (feed, steps) = subscribed?.map_err(|refusal| match refusal {
             FollowRefusal::NotFound(what) => missing(what),
             FollowRefusal::NoRoom => Problem::retryable(Code::Overloaded, NO_ROOM_FOR_LIST),
@@ -104,9 +104,9 @@ pub(crate) async fn stream_ranking(api: Arc<Api>, request: Request) -> Result<Re
         }
         Subscriber::new(feed, steps, had, SubscriberGuard::new(place)).into_body()
     } else {
-        let (feed, _turn) = {
-            let (state, turn) = in_turn.await?;
-            (Feed::new(wanted.clone(), api.raft.clone(), &state).map_err(missing)?, turn)
+        let (feed, _slice) = {
+            let (state, slice) = in_slice.await?;
+            (Feed::new(wanted.clone(), api.raft.clone(), &state).map_err(missing)?, slice)
         };
         subscriber::join_body(&feed, had).await
     };

@@ -23,7 +23,7 @@ use crate::tasks::command_version::CommandVersion;
 use crate::tasks::disk_space::DiskMonitor;
 use crate::tasks::erasure::Erasure;
 use crate::tasks::summary;
-use crate::time_slice::Turns;
+use crate::time_slice::TimeSlicer;
 
 /// A node, as its handlers see it.
 pub(crate) struct Api {
@@ -61,7 +61,7 @@ pub(crate) struct Api {
     pub(crate) pages: PageCache,
     pub(crate) answers: AnswerBudget,
     pub(crate) sizes: AnswerSizes,
-    pub(crate) turns: Arc<Turns>,
+    pub(crate) slicer: Arc<TimeSlicer>,
     pub(crate) pacing: Pacing,
     pub(crate) summaries: summary::SummaryCache,
 }

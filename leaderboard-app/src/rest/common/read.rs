@@ -293,19 +293,19 @@ impl ReadOptions {
                 0 if self.cost.weight > 1 && rows_max(&state) > ROWS_PER_WEIGHT => Work::HeavyRead,
                 0 => Work::LightRead,
             };
-            if let Some(_turn) = api.turns.try_take(work) {
+            if let Some(_slice) = api.slicer.try_enter(work) {
                 return self.respond(api, &state, level, work, look);
             }
             (work, level)
         };
         // A later state is as fresh. Boxed, so that the future of a read that need not wait stays small.
-        let waiting = Box::pin(api.turns.take_with_state(
+        let waiting = Box::pin(api.slicer.enter_with_state(
             work,
             Priority::New,
             &api.raft,
             self.deadline.remaining(),
         ));
-        let (state, _turn) = waiting.await.map_err(|error| match (error, work) {
+        let (state, _slice) = waiting.await.map_err(|error| match (error, work) {
             (ReadError::Busy, Work::HeavyRead) if !api.answers.long_answers().has_room() => {
                 cost::no_room()
             }

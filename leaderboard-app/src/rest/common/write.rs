@@ -29,7 +29,7 @@ use super::refusal::{not_understood, refusal_to_problem};
 use super::request::{Deadline, MediaType};
 use super::response::{json, mark_replayed, set_position_headers};
 use super::{etag, request, spelling};
-use crate::time_slice::{StateInTurn, Work};
+use crate::time_slice::{StateInSlice, Work};
 
 /// XXH3 folds its seed into a shorter input, so that other inputs give the same hash with other seeds.
 const SEEDED_BYTES_MIN: usize = 17;
@@ -218,16 +218,16 @@ impl WriteOptions {
             .ok()
     }
 
-    /// The same, and a turn to render many details.
-    pub(crate) async fn read_after_in_turn<'a>(
+    /// The same within a time slice, to render many details.
+    pub(crate) async fn read_after_in_slice<'a>(
         &self,
         api: &'a Api,
         change: &WriteResult,
         work: Work,
-    ) -> Option<StateInTurn<'a>> {
+    ) -> Option<StateInSlice<'a>> {
         drop(self.read_after(api, change).await?);
         let time_left = self.deadline.remaining() / 2; // The rest is for the answer.
-        api.turns.take_with_state(work, Priority::Begun, &api.raft, time_left).await.ok()
+        api.slicer.enter_with_state(work, Priority::Begun, &api.raft, time_left).await.ok()
     }
 
     /// Proposes the action, and waits until it is committed and applied.

@@ -33,7 +33,7 @@ pub(crate) fn fair_queue<T: HasGroup>(
 ) -> (FairSender<T>, Receiver<T>) {
     let state = FairQueueState {
         shares: BTreeMap::new(),
-        turns: VecDeque::new(),
+        active: VecDeque::new(),
         buffers: Vec::new(),
         closed: false,
     };
@@ -51,7 +51,7 @@ struct FairQueueShared<T> {
 struct FairQueueState<T> {
     shares: BTreeMap<GroupId, GroupQueue<T>>,
     /// The groups with waiting items, the next one first.
-    turns: VecDeque<GroupId>,
+    active: VecDeque<GroupId>,
     /// The buffers of dropped shares, so that a group with one message allocates none.
     buffers: Vec<VecDeque<T>>,
     /// Whether the sender or the receiver was dropped.
@@ -74,7 +74,7 @@ impl<T> FairQueueShared<T> {
     fn close(&self) -> BTreeMap<GroupId, GroupQueue<T>> {
         let mut state = self.lock_state();
         state.closed = true;
-        state.turns.clear();
+        state.active.clear();
         std::mem::take(&mut state.shares)
     }
 }
@@ -92,7 +92,7 @@ impl<T: HasGroup> FairSender<T> {
     pub(crate) fn try_send(&self, item: T) -> Result<(), QueueError<T>> {
         let (group, bytes) = (item.group(), item.size_bytes());
         let mut state = self.shared.lock_state();
-        let FairQueueState { shares, turns, buffers, closed } = &mut *state;
+        let FairQueueState { shares, active, buffers, closed } = &mut *state;
         if *closed {
             return Err(QueueError::Closed(item));
         }
@@ -103,7 +103,7 @@ impl<T: HasGroup> FairSender<T> {
             return Err(QueueError::Full(item));
         }
         if share.items.is_empty() {
-            turns.push_back(group);
+            active.push_back(group);
         }
         share.items.push_back(item);
         share.bytes += bytes;
@@ -133,7 +133,7 @@ impl<T: HasGroup> Receiver<T> {
         self.recv_matching(|_| true).await
     }
 
-    /// Returns the next item of a group that may send now; the other groups keep their turns.
+    /// Returns the next item of a group that may send now; the other groups keep their positions.
     pub(crate) async fn recv_matching(&mut self, may_send: impl Fn(GroupId) -> bool) -> Option<T> {
         loop {
             if let Some(item) = self.try_recv_matching(&may_send) {
@@ -156,15 +156,15 @@ impl<T: HasGroup> Receiver<T> {
     /// Returns the next item of a group that may send, if there is one now.
     pub(crate) fn try_recv_matching(&mut self, may_send: impl Fn(GroupId) -> bool) -> Option<T> {
         let mut state = self.shared.lock_state();
-        let FairQueueState { shares, turns, buffers, .. } = &mut *state;
-        let turn = turns.iter().position(|group| may_send(*group))?;
-        let group = turns.remove(turn)?;
+        let FairQueueState { shares, active, buffers, .. } = &mut *state;
+        let position = active.iter().position(|group| may_send(*group))?;
+        let group = active.remove(position)?;
         let has_many = shares.len() > SHARES_KEPT;
         let share = shares.get_mut(&group)?;
         let item = share.items.pop_front()?;
         share.bytes -= item.size_bytes();
         if !share.items.is_empty() {
-            turns.push_back(group);
+            active.push_back(group);
         } else if has_many {
             let buffer = shares.remove(&group)?.items;
             if buffer.capacity() <= BUFFER_ROOM && buffers.len() < BUFFERS_KEPT {
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_have_separate_limits_and_take_turns() {
+    fn groups_have_separate_limits_and_alternate() {
         let (sender, mut receiver) = fair_queue(3, 10);
         for weight in [4, 5, 1] {
             sender.try_send(Item(1, weight)).unwrap();

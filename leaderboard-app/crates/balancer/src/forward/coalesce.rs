@@ -65,8 +65,8 @@ pub(crate) struct Flight<'a> {
 }
 
 impl Coalescer {
-    /// Waits for the turn of a read. Reads with the same `key` must get the same answer from a node.
-    pub(crate) async fn wait_for_turn(&self, key: Bytes, deadline: Instant) -> ReadStep<'_> {
+    /// Waits for a read's next step. Reads with the same `key` must get the same answer from a node.
+    pub(crate) async fn next_step(&self, key: Bytes, deadline: Instant) -> ReadStep<'_> {
         let joined = {
             let mut pages = lock(&self.0);
             let flights = pages.entry(key.clone()).or_default();
@@ -152,11 +152,11 @@ mod tests {
     use super::*;
 
     fn read(coalescer: &Coalescer, seconds: u64) -> impl Future<Output = ReadStep<'_>> {
-        coalescer.wait_for_turn("top".into(), Instant::now() + Duration::from_secs(seconds))
+        coalescer.next_step("top".into(), Instant::now() + Duration::from_secs(seconds))
     }
 
-    fn flight(turn: Option<ReadStep<'_>>) -> Flight<'_> {
-        let Some(ReadStep::Send(flight)) = turn else { panic!("it is not its turn to be sent") };
+    fn flight(step: Option<ReadStep<'_>>) -> Flight<'_> {
+        let Some(ReadStep::Send(flight)) = step else { panic!("it is not to be sent yet") };
         flight
     }
 

@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn heaviest_request_gets_its_turn_among_light_ones_in_every_lane() {
+    async fn heaviest_request_is_served_among_light_ones_in_every_lane() {
         let lane_limits = with_connections_max(60_000);
         for lane in Lane::ALL {
             let light = fill(&lane_limits, lane).await;

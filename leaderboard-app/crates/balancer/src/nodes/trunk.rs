@@ -160,7 +160,7 @@ impl TrunkSlot {
             let (state, dialer, key) = (self.state.clone(), Arc::clone(&self.dialer), key.cloned());
             tokio::spawn(async move {
                 state.send_replace(match open(&dialer, key).await {
-                    // Otherwise two wrong keys would take turns without any pause.
+                    // Otherwise two wrong keys would alternate without any pause.
                     State::Denied { until, .. } if is_second_key => State::Refused { until },
                     next => next,
                 });

@@ -115,7 +115,7 @@ impl Feed {
         Some((*number, viewer.authorization.clone()))
     }
 
-    /// Wakes all viewers after each change. Each takes the step that is the newest at its turn.
+    /// Wakes all viewers after each change. Each takes the step that is the newest when it runs.
     pub(super) async fn fan_out(self: Arc<Self>, is_overloaded: impl Fn() -> bool) {
         let mut quiet_until = Instant::now() + QUIET_MAX;
         loop {

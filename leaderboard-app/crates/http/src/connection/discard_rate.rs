@@ -1,7 +1,7 @@
 //! The rate at which a server discards the bodies of refused requests. Discarding costs as much as
 //! reading, so under overload it would take the time of the requests that were admitted.
 //!
-//! Beyond the rate, a connection is cut off. If it waited for its turn, its socket's buffers would
+//! Beyond the rate, a connection is cut off. If it waited instead, its socket's buffers would
 //! stay full, and some thousands of those use up the kernel's memory for all connections.
 
 use std::sync::Mutex;

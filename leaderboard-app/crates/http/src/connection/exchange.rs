@@ -38,7 +38,7 @@ struct Flags {
     /// With HTTP/2, each request that was not read to its end has a clone.
     unfinished_streams: Arc<()>,
     departure: Departure,
-    /// The unread request has waited long for its turn.
+    /// The unread request has waited long at the request gate.
     overdue: AtomicBool,
 }
 

@@ -41,7 +41,7 @@ pub struct ClientStream<S> {
     write_timeout: Option<WriteTimeout>,
     closing: Option<LingeringClose>,
     /// What an upgraded connection has read since it last gave way to other tasks.
-    bytes_in_turn: usize,
+    bytes_since_yield: usize,
 }
 
 /// Ends a connection whose client has stopped reading for too long, because it keeps its slot.
@@ -62,7 +62,7 @@ struct LingeringClose {
 impl<S> ClientStream<S> {
     pub fn new(stream: S, head_bytes_max: usize, exchange: Exchange) -> Self {
         let gate = FramingFilter::new(head_bytes_max);
-        Self { stream, gate, exchange, write_timeout: None, closing: None, bytes_in_turn: 0 }
+        Self { stream, gate, exchange, write_timeout: None, closing: None, bytes_since_yield: 0 }
     }
 
     /// Ends the connection if the client does not read on within `limit`.
@@ -127,27 +127,28 @@ impl<S: AsyncRead + Unpin> ClientStream<S> {
         }
     }
 
-    /// Whether the stream ends behind a short request. A long one has to wait in a lane or for a turn
-    /// anyway, where its caller is watched.
+    /// Whether the stream ends behind a short request. A long one has to wait in a lane or for a
+    /// time slice anyway, where its caller is watched.
     fn is_abandoned(&mut self, cx: &mut Context<'_>) -> bool {
         let mut read = || self.poll_fill_buffer(cx);
         matches!(read(), Poll::Ready(Ok(1..))) && matches!(read(), Poll::Ready(Ok(0) | Err(_)))
     }
 
-    /// HTTP/2 queues frames for as long as it can read, and limits that queue. So the handlers get turns to empty it.
-    fn poll_read_in_turns(
+    /// HTTP/2 queues frames for as long as it can read, and limits that queue. So this
+    /// yields, and the handlers empty it.
+    fn poll_read_yielding(
         &mut self,
         cx: &mut Context<'_>,
         to: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.bytes_in_turn >= READ_BYTES {
-            self.bytes_in_turn = 0;
+        if self.bytes_since_yield >= READ_BYTES {
+            self.bytes_since_yield = 0;
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
         let before = to.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, to);
-        self.bytes_in_turn += to.filled().len() - before;
+        self.bytes_since_yield += to.filled().len() - before;
         read
     }
 
@@ -197,7 +198,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for ClientStream<S> {
         if this.exchange.is_upgraded() {
             return match this.gate.read_raw(to) {
                 true => Poll::Ready(Ok(())),
-                false => this.poll_read_in_turns(cx, to),
+                false => this.poll_read_yielding(cx, to),
             };
         }
         if this.exchange.take_overdue() && this.is_abandoned(cx) {

@@ -26,7 +26,7 @@ const KEPT_BYTES_MAX: usize = 256 << 10;
 const STALL_MAX: Duration = Duration::from_secs(10);
 
 /// With this many frames, the task that adds the last one writes them. The writing task runs only
-/// after all tasks that are ready; with hundreds of those, the two ends would take turns instead of
+/// after all tasks that are ready; with hundreds of those, the two ends would alternate instead of
 /// working at the same time. Fewer frames make the batches of the log too small.
 const EARLY_WRITE_FRAMES: usize = 64;
 

@@ -31,7 +31,7 @@ pub(super) struct Discipline {
     order: Order,
     /// `None` while no request is overdue.
     sample: Option<Sample>,
-    /// The first turn after the last arrival.
+    /// When the first request was chosen after the last arrival.
     quiet_since: Option<Instant>,
 }
 

@@ -168,7 +168,7 @@ impl<H: Handler> Connection<H> {
         tokio::select! {
             biased;
             reason = poll_fn(|cx| respond.poll_reset(cx)) => return Err(reason?.into()),
-            () = self.gate.take_turn() => {}
+            () = self.gate.acquire() => {}
         }
         let wants_body = request.method() != Method::HEAD;
         // Boxed, so that an event stream does not keep the room.

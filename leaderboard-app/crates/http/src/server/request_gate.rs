@@ -2,11 +2,11 @@
 //!
 //! The scheduler runs tasks in the order in which they are woken. Under overload, each answer and
 //! each probe would wait behind thousands of new requests, until their callers have left. So a new
-//! request, and each step of a TLS handshake, needs a **turn**. Spent turns come back only after the
-//! tasks that are ready have run. A turn is not held while a request waits for anything, so blocked
+//! request, and each step of a TLS handshake, needs a **permit**. Spent permits come back only after the
+//! tasks that are ready have run. A permit is not held while a request waits for anything, so blocked
 //! requests cannot use them up.
 //!
-//! While requests queue for turns, new connections stay in the kernel's backlog, where they cost nothing.
+//! While requests queue for permits, new connections stay in the kernel's backlog, where they cost nothing.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -27,11 +27,11 @@ use super::busy_time::BusyTime;
 use crate::connection::slots::ConnectionSlot;
 use crate::queue::{Permit, Priority, Queue, Ticket};
 
-/// Fewer turns make the batches to the nodes smaller, and more let work in progress wait longer.
-const TURNS: usize = 256;
+/// Fewer permits make the batches to the nodes smaller, and more let work in progress wait longer.
+const PERMITS: usize = 256;
 
-/// Callers who leave stay in this queue until their turn, so a flood can look like a steady queue. The
-/// oldest requests therefore get few turns.
+/// Callers who leave stay in this queue until they are served, so a flood can look like a steady queue.
+/// The oldest requests therefore get few permits.
 const OLDEST_SHARE: u64 = 8;
 
 /// So many connections are accepted between two pauses.
@@ -49,7 +49,7 @@ pub(super) struct RequestGate {
     /// It has at most one request for each connection, or each stream of HTTP/2.
     queue: Queue,
     spent: AtomicUsize,
-    /// Half of the turns, so that the other half can be used while these come back.
+    /// Half of the permits, so that the other half can be used while these come back.
     refill_at: usize,
     needs_refill: Notify,
     busy_time: Mutex<BusyTime>,
@@ -57,17 +57,18 @@ pub(super) struct RequestGate {
 
 impl RequestGate {
     pub(super) fn new() -> Arc<Self> {
-        let turns = sim::knob("turns of the gate", TURNS, 2);
+        // A seed draws a knob's value by its name, so another name would change all recorded runs.
+        let permits = sim::knob("turns of the gate", PERMITS, 2);
         Arc::new(Self {
-            queue: Queue::with_oldest_share(turns, OLDEST_SHARE),
+            queue: Queue::with_oldest_share(permits, OLDEST_SHARE),
             spent: AtomicUsize::new(0),
-            refill_at: turns / 2,
+            refill_at: permits / 2,
             needs_refill: Notify::new(),
             busy_time: Mutex::new(BusyTime::new("requests")),
         })
     }
 
-    /// Brings spent turns back. Runs for ever, and needs a task of its own.
+    /// Brings spent permits back. Runs for ever, and needs a task of its own.
     pub(super) async fn run(self: Arc<Self>) {
         let scheduler = Handle::current().metrics();
         loop {
@@ -83,13 +84,13 @@ impl RequestGate {
         }
     }
 
-    pub(super) async fn take_turn(&self) {
-        if let Some(ticket) = self.take_turn_or_ticket() {
+    pub(super) async fn acquire(&self) {
+        if let Some(ticket) = self.acquire_or_join() {
             self.spend(ticket.await);
         }
     }
 
-    /// Drives a connection, which needs a turn whenever it wakes between two requests.
+    /// Drives a connection, which needs a permit whenever it wakes between two requests.
     pub(super) async fn pace(
         self: Arc<Self>,
         slot: Arc<ConnectionSlot>,
@@ -98,7 +99,7 @@ impl RequestGate {
         let (mut connection, mut ticket) = (pin!(connection), None);
         poll_fn(|cx| {
             if ticket.is_none() && slot.awaits_request() {
-                ticket = self.take_turn_or_ticket();
+                ticket = self.acquire_or_join();
             }
             if let Some(waiting) = &mut ticket {
                 self.spend(ready!(Pin::new(&mut *waiting).poll(cx)));
@@ -112,7 +113,7 @@ impl RequestGate {
         .await;
     }
 
-    /// Pauses for as long as requests wait for their turns.
+    /// Pauses for as long as requests wait for permits.
     pub(super) async fn pause_accepting(&self) {
         yield_now().await;
         let delay = self.queue.delay();
@@ -121,9 +122,9 @@ impl RequestGate {
         }
     }
 
-    fn take_turn_or_ticket(&self) -> Option<Ticket> {
-        if let turn @ Some(_) = self.queue.try_acquire(1) {
-            self.spend(turn);
+    fn acquire_or_join(&self) -> Option<Ticket> {
+        if let permit @ Some(_) = self.queue.try_acquire(1) {
+            self.spend(permit);
             return None;
         }
         if self.queue.waiting() == 0 {
@@ -132,8 +133,8 @@ impl RequestGate {
         Some(self.queue.join(1, Priority::New))
     }
 
-    fn spend(&self, turn: Option<Permit>) {
-        turn.expect("the gate evicts nothing").forget();
+    fn spend(&self, permit: Option<Permit>) {
+        permit.expect("the gate evicts nothing").forget();
         if self.spent.fetch_add(1, Relaxed) + 1 == self.refill_at {
             self.needs_refill.notify_one();
         }

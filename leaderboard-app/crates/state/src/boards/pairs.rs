@@ -77,7 +77,7 @@ impl Pairs {
     }
 
     /// Goes on round the set, and removes the pairs for which `holds` is false. A step is a pair, or the
-    /// turn to the next bucket.
+    /// move to the next bucket.
     pub(super) fn prune(&mut self, steps: usize, holds: impl Fn(u32, u32) -> bool) {
         let mut left = steps.min(self.steps_per_round());
         while left > 0 {

@@ -491,6 +491,6 @@ proptest! {
         let mut game = Game::new(Version::V5, named_season_rules("b"));
         let command = Bytes::from([&[5, kind, 0, 0, 0], &rest[..]].concat());
         let reply = game.apply(command.clone());
-        prop_assert!(Response::decode(&reply, &command, &Action::Turn).is_ok());
+        prop_assert!(Response::decode(&reply, &command, &Action::RollOver).is_ok());
     }
 }

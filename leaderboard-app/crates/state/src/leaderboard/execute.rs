@@ -91,7 +91,7 @@ impl Leaderboard {
                 self.hide_scores((board, season), player, None, by)
             }
             Action::SetDisplayName { player, name } => Ok(self.name_player(player, name, by)),
-            Action::Turn => self.turn(by),
+            Action::RollOver => self.roll_over(by),
             Action::SetTime { .. } => {
                 self.move_seasons(by, |board, names| board.set_time(names, by))
             }
@@ -287,7 +287,7 @@ impl Leaderboard {
         Ok(Applied::SeasonChanged)
     }
 
-    fn turn(&mut self, by: ApplyContext) -> Outcome {
+    fn roll_over(&mut self, by: ApplyContext) -> Outcome {
         self.collector.request_collection();
         self.boards.change_affected(None, by.now, &mut self.names, |board, names| {
             board.roll_over_seasons(by);

@@ -118,7 +118,7 @@ impl Game {
             let players = self.sample(40);
             self.submit(board, &players, None);
             self.now += 9 * DAY_MS;
-            self.apply(Action::Turn);
+            self.apply(Action::RollOver);
         }
     }
 
@@ -179,8 +179,8 @@ fn check(seed: u64, shapes: &[Shape]) {
     }
     // The latest changes count as a part of the program too. They would keep unused names.
     let _recent: Arc<_> = std::mem::take(&mut game.state.recent);
-    game.apply(Action::Turn);
-    game.apply(Action::Turn);
+    game.apply(Action::RollOver);
+    game.apply(Action::RollOver);
 
     let (snapshot, before) = (game.state.to_snapshot(), game.state.footprint().boards);
     let loaded = Leaderboard::from_snapshot(&snapshot).unwrap();
@@ -270,7 +270,7 @@ fn footprint_of_idle_board_grows_by_at_most_its_calendar_bytes() {
         let bound = game.state.footprint().boards + game.state.calendar_bytes();
         for day in 0..300 {
             game.now += DAY_MS;
-            game.apply(Action::Turn);
+            game.apply(Action::RollOver);
             assert!(game.state.footprint().boards <= bound, "day {day}");
         }
     });

@@ -106,7 +106,7 @@ fn late_copy_of_retry_with_later_index_is_refused() {
         let mut cluster = Cluster::new(Limits::default());
         cluster.run(Action::RaiseVersion);
         cluster.send("a", scores, 1);
-        cluster.run(Action::Turn);
+        cluster.run(Action::RollOver);
         assert!(cluster.send("a", scores, 3).replayed);
         cluster.trim();
         assert_eq!(cluster.send("a", scores, 3).outcome(), Err(Refusal::KeyExpired));

@@ -130,9 +130,9 @@ fn restore_grows_the_calendar_unless_it_replaces_as_much() {
 }
 
 #[test]
-fn ban_keeps_caches_of_other_boards_and_turn_renews_its_own() {
+fn ban_keeps_caches_of_other_boards_and_rollover_renews_its_own() {
     let ban = (Action::plain_ban("ann"), 0, &["default"][..]);
-    for (action, later_ms, cached) in [ban, (Action::Turn, 86_400_000, &["b", "default"][..])] {
+    for (action, later_ms, cached) in [ban, (Action::RollOver, 86_400_000, &["b", "default"][..])] {
         let Cluster { mut state, index, now } = Cluster::new();
         let _ = (state.digest(), state.footprint());
         assert_eq!(state.boards.cached(), ["b", "default"]);

@@ -285,7 +285,7 @@ fn search_finds_id_then_equal_then_longer_names_in_any_case() {
     ] {
         cluster.apply(name(player, text)).unwrap();
     }
-    cluster.apply(Action::Turn).unwrap(); // Collects unused names.
+    cluster.apply(Action::RollOver).unwrap(); // Collects unused names.
     cluster.apply(hide("cat")).unwrap();
     assert_eq!(cluster.state.find_players("ann").players, ["ann", "cat", "bea"]);
     assert_eq!(cluster.scores("all").find_players("ann").players, ["ann", "bea"]);
@@ -431,7 +431,7 @@ proptest! {
         scores in prop::collection::vec((0..PLAYERS.len(), -2..3_i64), 0..30),
     ) {
         let hiding = [hide("ann"), Action::UnhidePlayer { player: "ann" }];
-        let [one, other] = [hiding, [Action::Turn, Action::Turn]].map(|[first, last]| {
+        let [one, other] = [hiding, [Action::RollOver, Action::RollOver]].map(|[first, last]| {
             let mut cluster = Cluster::new();
             let scores = scores.iter().map(|&(player, score)| submit(PLAYERS[player], score, None));
             for action in [first].into_iter().chain(scores).chain([last]) {

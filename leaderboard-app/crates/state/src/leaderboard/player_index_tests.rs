@@ -128,7 +128,7 @@ fn random_action(random: &mut Rng, now: u64) -> Action<'static> {
             let row = RowCorrection { season, change: RowChange::Remove, expected: None };
             Action::CorrectRows { board, player, rows: vec![row] }
         }
-        22 => Action::Turn,
+        22 => Action::RollOver,
         23 => Action::SetTime { now: Timestamp(now - random.u64(..50) * HOUR_MS), back: true },
         24 => Action::Vote { board: "default", player, delta: score.score },
         25 => Action::Submit { board, season: Some(ALL_TIME_ONLY), scores: vec![score] },
@@ -204,7 +204,7 @@ fn index_of_deleted_boards_is_freed_by_the_next_entries() {
         nodes.submit(board, 0..200);
     }
     BOARDS[1..].iter().for_each(|board| nodes.apply(Action::DeleteBoard { board }));
-    (0..4).for_each(|_| nodes.apply(Action::Turn));
+    (0..4).for_each(|_| nodes.apply(Action::RollOver));
     assert_eq!(nodes.indexed.boards.pair_count(), 200);
 }
 

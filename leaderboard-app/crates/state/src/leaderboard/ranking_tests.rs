@@ -97,7 +97,7 @@ fn undo_of_switch_spares_season_sealed_during_upload() {
 fn undo_of_switch_spares_season_sealed_since() {
     let mut without = ordinal_board(Version::NEWEST);
     let mut live = without.clone();
-    without.apply(Action::Turn).unwrap();
+    without.apply(Action::RollOver).unwrap();
     live.apply(switch(Ranking::Competition)).unwrap();
     for cluster in [&mut without, &mut live] {
         cluster.apply(change_season("summer", SeasonAction::Seal)).unwrap();

@@ -337,7 +337,7 @@ proptest! {
         for (index, command) in (1..).zip(commands) {
             let entry = AppliedEntry::new(log_position(index), Timestamp(index), command);
             let answer = one.apply(&entry);
-            prop_assert!(Response::decode(&answer, &entry.command, &Action::Turn).is_ok());
+            prop_assert!(Response::decode(&answer, &entry.command, &Action::RollOver).is_ok());
             prop_assert_eq!(answer, other.apply(&entry));
             prop_assert_eq!(one.digest(), other.digest());
         }
@@ -353,7 +353,7 @@ fn only_votes_and_small_batches_apply_inline() {
         assert!(is_quick(vote("a", 1, None).action));
         assert!(is_quick(submit("race", &[("alice", 1)])));
         assert!(!is_quick(submit("race", &[("a", 1); 16])));
-        assert!(!is_quick(Action::Turn) && !is_quick(REMOVE));
+        assert!(!is_quick(Action::RollOver) && !is_quick(REMOVE));
     }
 }
 

@@ -27,7 +27,7 @@
 //! | zone | and from version 6, only if it changes: the [time zone](crate::zone) | |
 //! | text | 4, *delete a board* | 1 to 3 |
 //! | text, text | 5, *remove a player*: the board, empty for all; the player | 1 to 3 |
-//! | | 6, *turn* | 1 to 3 |
+//! | | 6, *roll over* | 1 to 3 |
 //! | 8, 16 | 7, *compare*: an index, and unless it is 0 the digest of the state right after it | 1 to 3 |
 //! | 8, 1 | 8, *set the time*: milliseconds since 1970; 1 if it may be set back, else 0 | 1 to 3 |
 //! | text, text, score | 9, *set a score*: the board, the season (empty for all time), a score as in *submit* | 1 to 3 |
@@ -89,7 +89,7 @@ pub(crate) mod kind {
     pub(crate) const SET_BOARD: u8 = 3;
     pub(crate) const DELETE_BOARD: u8 = 4;
     pub(crate) const REMOVE_PLAYER: u8 = 5;
-    pub(crate) const TURN: u8 = 6;
+    pub(crate) const ROLL_OVER: u8 = 6;
     pub(crate) const COMPARE: u8 = 7;
     pub(crate) const SET_TIME: u8 = 8;
     pub(crate) const SET_SCORE: u8 = 9;

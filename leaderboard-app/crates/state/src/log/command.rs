@@ -119,7 +119,7 @@ pub enum Action<'a> {
     /// Lifts a ban.
     Unban { player: &'a str },
     /// Ends the seasons that are over, and begins the next ones.
-    Turn,
+    RollOver,
     /// Lets each node compare its state with the leader's, right after the previous comparison.
     Compare { before: Option<Mark> },
     /// Sets the time of the boards; only with `back` may it go back.
@@ -206,7 +206,7 @@ impl<'a> Action<'a> {
             | Self::SetDisplayName { .. }
             | Self::RenewZone { .. }
             | Self::Note { .. }
-            | Self::Turn
+            | Self::RollOver
             | Self::Compare { .. }
             | Self::SetTime { .. }
             | Self::TrimKeys { .. }

@@ -414,7 +414,7 @@ fn clock_rewind_reopens_season_from_legacy_snapshot() {
         (run.leaderboard.board_time(), run.leaderboard.digest())
     );
     // The day ends at midnight, though the time of the log stands still.
-    let midnight = run.leaderboard.next_turn().unwrap();
+    let midnight = run.leaderboard.next_rollover().unwrap();
     assert_eq!(run.leaderboard.due_action(NOW), None);
     let due = run.leaderboard.due_action(midnight).unwrap();
     run.apply(&(0, Command::from(due).encode(Version::NEWEST)));

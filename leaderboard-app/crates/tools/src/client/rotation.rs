@@ -16,7 +16,7 @@ pub(super) struct EndpointRotation {
 impl Client {
     /// The same client, for other addresses.
     pub(crate) fn with_endpoints(&self, endpoints: Vec<NodeAddress>) -> Self {
-        Self { endpoints, turn: Arc::default(), ..self.clone() }
+        Self { endpoints, rotation: Arc::default(), ..self.clone() }
     }
 
     /// The same client, but it tries this address before its own.
@@ -27,7 +27,7 @@ impl Client {
 
     /// The place of the endpoint that gets the next request.
     pub(crate) fn current_place(&self) -> usize {
-        self.turn.current.load(Relaxed)
+        self.rotation.current.load(Relaxed)
     }
 
     /// Each endpoint once, with its place, from the current one on.
@@ -39,7 +39,7 @@ impl Client {
     /// Leaves the endpoint at this place, unless another request has done so. Returns the next place.
     pub(crate) fn fail_over(&self, place: usize) -> usize {
         let next = (place + 1) % self.endpoints.len();
-        let _ = self.turn.current.compare_exchange(place, next, Relaxed, Relaxed);
+        let _ = self.rotation.current.compare_exchange(place, next, Relaxed, Relaxed);
         next
     }
 }

@@ -85,8 +85,8 @@ pub(crate) fn parse(line: &str) -> LauncherCommand {
         "backup" => Some(Member::Backup),
         id => node(id).map(Member::Node),
     };
-    let pause = |name, turn| member(name).map(|member| LauncherCommand::Pause(member, turn));
-    let cut = |id, turn| node(id).map(|id| LauncherCommand::Partition(id, turn));
+    let pause = |name, switch| member(name).map(|member| LauncherCommand::Pause(member, switch));
+    let cut = |id, switch| node(id).map(|id| LauncherCommand::Partition(id, switch));
     let command = match words[..] {
         ["k" | "kill", name] => member(name).map(LauncherCommand::Kill),
         ["r" | "restart", name] => member(name).map(LauncherCommand::Restart),
@@ -145,7 +145,7 @@ mod tests {
         assert_eq!(parse("load off"), LauncherCommand::Load(Switch::Off));
         for (is_on, ways) in [(false, [true, false, true]), (true, [true, false, false])] {
             assert_eq!(
-                [Switch::On, Switch::Off, Switch::Toggle].map(|turn| turn.apply(is_on)),
+                [Switch::On, Switch::Off, Switch::Toggle].map(|switch| switch.apply(is_on)),
                 ways
             );
         }

@@ -170,7 +170,7 @@ async fn write_scores(work: &Arc<Workload>) {
     let mut load =
         LoadGenerator::new(WAITING_MAX, Some(WRITES_PER_SECOND), MissedTickBehavior::Delay);
     loop {
-        load.next_turn(drop).await;
+        load.next_due(drop).await;
         if is_on.wait_for(|is_on| *is_on).await.is_err() {
             return;
         }

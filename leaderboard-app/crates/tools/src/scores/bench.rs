@@ -144,7 +144,7 @@ async fn run(args: BenchArgs, arena: Arc<BenchBoard>) -> (Duration, Stats, Stats
         LoadGenerator::new(args.connections.into(), args.rate, MissedTickBehavior::Burst);
     let mut stats = [Stats::default(), Stats::default()];
     for request in 0_u64.. {
-        let due = load.next_turn(|(kind, result): (usize, _)| stats[kind].record(result)).await;
+        let due = load.next_due(|(kind, result): (usize, _)| stats[kind].record(result)).await;
         if due - begin >= Duration::from_secs(args.seconds) {
             break;
         }

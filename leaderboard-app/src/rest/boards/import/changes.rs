@@ -26,7 +26,7 @@ use crate::rest::common::request::Deadline;
 /// The most players in the list.
 const PLAYERS_MAX: usize = 10_000;
 
-/// How many rows are compared before other tasks get their turn. Each may search display names.
+/// How many rows are compared before other tasks run. Each may search display names.
 const ROWS_AT_ONCE: usize = 50;
 
 /// How many of the best matches of a name are looked at for a namesake.

@@ -1,4 +1,4 @@
-//! The rows of a file while they wait for their turn. As a list of [`Row`]s, they could take thirty
+//! The rows of a file while they wait to be proposed. As a list of [`Row`]s, they could take thirty
 //! times the bytes of the file.
 
 use std::iter::from_fn;

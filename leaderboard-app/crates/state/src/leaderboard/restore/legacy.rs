@@ -188,7 +188,7 @@ fn later_changes<'a>(
         | Action::HidePlayer { .. }
         | Action::UnhidePlayer { .. }
         | Action::RenewZone { .. }
-        | Action::Turn
+        | Action::RollOver
         | Action::SetTime { .. } => first.is_ok(),
         Action::DeleteBoard { .. }
         | Action::CorrectRows { .. }

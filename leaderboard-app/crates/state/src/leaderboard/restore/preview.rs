@@ -78,7 +78,7 @@ impl Rerun {
         self.pass_time(first, entry);
     }
 
-    /// Ends the seasons that are over. The leader logs no `Turn` for a board that only the second run has,
+    /// Ends the seasons that are over. The leader logs no `RollOver` for a board that only the second run has,
     /// so each entry must do that, also one that concerns no board.
     fn pass_time(&mut self, first: &Leaderboard, entry: EntryId) {
         let by = self.context(first, entry);

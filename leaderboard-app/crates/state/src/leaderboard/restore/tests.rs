@@ -13,7 +13,7 @@ fn restored_board_appears_at_last_step_with_seals_and_ties() {
     let (parts, before) = (cluster.parts("copy"), cluster.list("b"));
     cluster.apply(Action::DeleteBoard { board: "b" }).unwrap();
     let finish = cluster.stage("copy", &parts, false).unwrap();
-    cluster.apply(Action::Turn).unwrap(); // Collects unused names.
+    cluster.apply(Action::RollOver).unwrap(); // Collects unused names.
     assert_eq!(cluster.list("copy"), None);
     assert_eq!(cluster.step("copy", finish), Ok(Applied::BoardCreated));
     assert_eq!(cluster.step("copy", finish), Err(Refusal::RestoreEnded));
@@ -46,7 +46,7 @@ fn incomplete_superseded_or_abandoned_restore_shows_nothing() {
     cluster.stage("copy", &parts[..2], false).unwrap();
     assert_eq!(cluster.step("copy", first), Err(Refusal::RestoreEnded));
     cluster.now += 600_000;
-    cluster.apply(Action::Turn).unwrap();
+    cluster.apply(Action::RollOver).unwrap();
     assert!(cluster.state.stagings.is_empty() && cluster.list("copy").is_none());
 }
 
@@ -178,7 +178,7 @@ proptest! {
             let _ = cluster.apply(action);
         }
         let mut untouched = cluster.clone();
-        untouched.apply(Action::Turn).unwrap();
+        untouched.apply(Action::RollOver).unwrap();
         cluster.step("b", finish).unwrap();
         prop_assert_eq!(cluster.list("b"), untouched.list("b"));
     }
@@ -189,7 +189,7 @@ proptest! {
         let mut parts = cluster.parts("copy");
         *at.get_mut(&mut parts[part]) = byte;
         let restored = cluster.stage("copy", &parts, false).and_then(|it| cluster.step("copy", it));
-        cluster.apply(Action::Turn).unwrap();
+        cluster.apply(Action::RollOver).unwrap();
         prop_assert_eq!(restored.is_ok(), cluster.list("copy").is_some());
         prop_assert!(cluster.state.stagings.is_empty());
     }

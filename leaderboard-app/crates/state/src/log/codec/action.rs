@@ -25,7 +25,7 @@ impl<'a> Action<'a> {
             Self::SetBoard { .. } => kind::SET_BOARD,
             Self::DeleteBoard { .. } => kind::DELETE_BOARD,
             Self::RemovePlayer { .. } => kind::REMOVE_PLAYER,
-            Self::Turn => kind::TURN,
+            Self::RollOver => kind::ROLL_OVER,
             Self::Compare { .. } => kind::COMPARE,
             Self::SetTime { .. } => kind::SET_TIME,
             Self::SetScore { .. } => kind::SET_SCORE,
@@ -69,7 +69,7 @@ impl<'a> Action<'a> {
             Self::RemovePlayer { board, player } => {
                 put_names(bytes, [board.unwrap_or_default(), player]);
             }
-            Self::Turn | Self::RaiseVersion => {}
+            Self::RollOver | Self::RaiseVersion => {}
             Self::Compare { before } => put_mark(bytes, before),
             Self::SetTime { now, back } => {
                 bytes.put_u64_le(now.0);
@@ -137,7 +137,7 @@ impl<'a> Action<'a> {
                 board: read_optional_name(reader)?,
                 player: read_name(reader)?,
             },
-            kind::TURN => Self::Turn,
+            kind::ROLL_OVER => Self::RollOver,
             kind::COMPARE => Self::Compare {
                 before: match LogIndex(reader.u64()?) {
                     LogIndex(0) => None,

@@ -46,7 +46,7 @@ pub(crate) enum OwnedAction {
     SetBoard { board: String, presence: Presence, rules: RulesChange },
     DeleteBoard { board: String },
     RemovePlayer { board: Option<String>, player: String },
-    Turn,
+    RollOver,
     Compare(u64, u128),
     SetTime(u64, bool),
     SetScore { board: String, season: Option<String>, score: (String, i64, Option<String>) },
@@ -73,7 +73,7 @@ impl OwnedAction {
             Self::RemovePlayer { board, player } => {
                 Action::RemovePlayer { board: board.as_deref(), player }
             }
-            Self::Turn => Action::Turn,
+            Self::RollOver => Action::RollOver,
             Self::Compare(0, _) => Action::Compare { before: None },
             Self::Compare(index, digest) => {
                 let (index, digest) = (LogIndex(*index), Digest::of(*digest));
@@ -110,7 +110,7 @@ pub(crate) fn arb_action() -> impl Strategy<Value = OwnedAction> {
         1 => board().prop_map(|board| OwnedAction::DeleteBoard { board }),
         1 => (prop::option::of(board()), "[a-e]")
             .prop_map(|(board, player)| OwnedAction::RemovePlayer { board, player }),
-        1 => Just(OwnedAction::Turn),
+        1 => Just(OwnedAction::RollOver),
         1 => (0_u64..3, any::<u128>()).prop_map(|(index, digest)| OwnedAction::Compare(index, digest)),
         1 => (0_u64..60_000_000_000, any::<bool>()).prop_map(|(now, back)| OwnedAction::SetTime(now, back)),
         2 => (board(), prop::option::of(some_season()), score)
@@ -215,7 +215,7 @@ proptest! {
 #[test]
 fn command_for_an_older_cluster_is_in_the_oldest_written_version() {
     let written =
-        [5, 6, 7, 8].map(|it| Command::from(Action::Turn).encode(Version(it).written())[0]);
+        [5, 6, 7, 8].map(|it| Command::from(Action::RollOver).encode(Version(it).written())[0]);
     assert_eq!(written, [7, 7, 7, 8]);
 }
 
@@ -283,7 +283,7 @@ fn v1_to_v3_encoding_is_stable() {
     assert_eq!(&in_v1(Action::DeleteBoard { board: "b" })[..], b"\x01\x04\x00\x01b");
     let remove = Action::RemovePlayer { board: None, player: "a" };
     assert_eq!(&in_v1(remove)[..], b"\x01\x05\x00\x00\x01a");
-    assert_eq!(&in_v1(Action::Turn)[..], b"\x01\x06\x00");
+    assert_eq!(&in_v1(Action::RollOver)[..], b"\x01\x06\x00");
     assert_eq!(&in_v1(Action::Compare { before: None })[..], b"\x01\x07\x00\0\0\0\0\0\0\0\0");
     let before = Some(Mark { index: LogIndex(3), digest: Digest::of(1) });
     let bytes = b"\x01\x07\x00\x03\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0";

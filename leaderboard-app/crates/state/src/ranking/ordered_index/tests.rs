@@ -178,7 +178,7 @@ fn check_long_run(seed: u64) {
     let mut kept = (index.clone(), twin.clone());
     for step in 0..steps {
         let number = random();
-        // Inserts and removals take turns in being more frequent.
+        // Inserts and removals alternate in being more frequent.
         match (random() % 10, step / 30_000 % 2) {
             (0..6, 0) | (0..3, _) => insert_and_check(&mut index, &mut twin, sample_key(number)),
             (6..9, 0) | (3..9, _) => remove_and_check(&mut index, &mut twin, sample_key(number)),

@@ -70,10 +70,10 @@ impl Launcher<'_> {
         match command {
             LauncherCommand::Kill(member) => self.kill(member),
             LauncherCommand::Restart(member) => self.restart(member),
-            LauncherCommand::Pause(member, turn) => self.set_paused(member, turn),
-            LauncherCommand::Partition(id, turn) => self.set_partitioned(id, turn),
-            LauncherCommand::Load(turn) => {
-                self.load.set_enabled(turn.apply(self.load.is_on()));
+            LauncherCommand::Pause(member, switch) => self.set_paused(member, switch),
+            LauncherCommand::Partition(id, switch) => self.set_partitioned(id, switch),
+            LauncherCommand::Load(switch) => {
+                self.load.set_enabled(switch.apply(self.load.is_on()));
                 self.screen.print_load_stats(&self.load.stats());
                 Ok(())
             }
@@ -128,10 +128,10 @@ impl Launcher<'_> {
         Ok(())
     }
 
-    fn set_paused(&mut self, member: Member, turn: Switch) -> Result<(), String> {
+    fn set_paused(&mut self, member: Member, switch: Switch) -> Result<(), String> {
         let not_running = self.not_running_error(member);
         let process = self.running.get_mut(&member).ok_or(not_running)?;
-        let is_paused = turn.apply(process.is_paused);
+        let is_paused = switch.apply(process.is_paused);
         if is_paused == process.is_paused {
             return Ok(());
         }
@@ -152,7 +152,7 @@ impl Launcher<'_> {
         Ok(())
     }
 
-    fn set_partitioned(&mut self, id: u16, turn: Switch) -> Result<(), String> {
+    fn set_partitioned(&mut self, id: u16, switch: Switch) -> Result<(), String> {
         let Some(relays) = &self.relays else {
             return Err("no node can be cut off: that needs Linux with 127.0.0.2, and no --direct"
                 .to_owned());
@@ -160,7 +160,7 @@ impl Launcher<'_> {
         if !self.plan.node_ids().any(|known| known == id) {
             return Err(self.not_running_error(Member::Node(id)));
         }
-        let is_cut = turn.apply(relays.is_partitioned(id));
+        let is_cut = switch.apply(relays.is_partitioned(id));
         if is_cut == relays.is_partitioned(id) {
             return Ok(());
         }

@@ -80,7 +80,8 @@ pub(super) enum CommandField {
         step: String,
         key: Option<String>,
     },
-    Turn,
+    #[serde(rename = "turn")]
+    RollOver,
     RaiseVersion {
         version: u8,
     },
@@ -201,7 +202,7 @@ impl CommandField {
             Action::Restore { board, step } => {
                 Self::Restore { board: board.into(), step: format_step(step), key }
             }
-            Action::Turn => Self::Turn,
+            Action::RollOver => Self::RollOver,
             Action::Compare { before } => Self::Compare {
                 index: before.map(|mark| mark.index.0),
                 digest: before.map(|mark| mark.digest.to_string()),
@@ -292,7 +293,7 @@ impl CommandField {
             Self::Restore { board, step, key } => {
                 (format!("restore {} {step}", quote_if_needed(board)), key)
             }
-            Self::Turn => ("turn seasons".to_owned(), &None),
+            Self::RollOver => ("turn seasons".to_owned(), &None),
             Self::RaiseVersion { version } => {
                 (format!("raise commands to version {version}"), &None)
             }

@@ -239,7 +239,7 @@ pub(super) fn replay_without(
             plain.note(entry, &command.action, mistake.contains(&index));
         }
         if let Some(deleted) = entry.deleted.as_ref().filter(|_| left_out.contains(&index)) {
-            plain.run(entry, Action::Turn);
+            plain.run(entry, Action::RollOver);
             let found =
                 list(&plain.state).map(|it| plain.harms(Some(deleted), &it, &Seals::default()));
             let found = found.into_iter().flatten().filter(|it| !matches!(it, Kind::Harm(_)));
@@ -256,8 +256,8 @@ pub(super) fn replay_without(
             }
             plain.follow(entry, command.action);
         }
-        if !entry.is_turn_due {
-            plain.run(entry, Action::Turn);
+        if !entry.is_rollover_due {
+            plain.run(entry, Action::RollOver);
         }
         plain.keep_seals(entry.sealed.as_ref().or(entry.restored.as_ref()));
         plain.has_sealed_while_gone |= seals_before.is_some_and(|it| !plain.seals().is_subset(&it));

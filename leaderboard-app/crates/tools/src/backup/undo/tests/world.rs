@@ -49,7 +49,7 @@ pub(super) struct Decided {
     bytes: Bytes,
     pub(super) response: Response,
     /// Whether a season of the board is over, and still waits for an entry that ends it.
-    pub(super) is_turn_due: bool,
+    pub(super) is_rollover_due: bool,
     /// The board after an entry that has sealed a season.
     pub(super) sealed: Option<Listing>,
     /// The board before an entry that has deleted it.
@@ -210,7 +210,7 @@ impl World {
         let id = EntryId { index: self.log.len() as u64 + 1, term: 1, time_ms: self.now };
         let action = Logged::decode(&bytes).unwrap().command.action;
         let deletes = matches!(action, Action::DeleteBoard { .. });
-        let before = deletes.then(|| list(&self.turned())).flatten();
+        let before = deletes.then(|| list(&self.rolled_over())).flatten();
         let response = apply(&mut self.state, id, bytes.clone());
         let deleted = before.filter(|_| self.state.board(&board()).is_none());
         if let Some(deleted) = &deleted {
@@ -224,26 +224,27 @@ impl World {
                 .flat_map(Board::seasons)
                 .map(|it| (it.name(), it.seal().map(|it| it.digest.get()))),
         );
-        let is_turn_due = self.is_turn_due();
+        let is_rollover_due = self.is_rollover_due();
         let restored =
             (response.outcome() == Ok(Applied::BoardCreated)).then(|| list(&self.state)).flatten();
-        let has_sealed = self.state.new_seals(&Action::Turn, LogIndex(id.index)).next().is_some();
+        let has_sealed =
+            self.state.new_seals(&Action::RollOver, LogIndex(id.index)).next().is_some();
         let sealed = if has_sealed { list(&self.state) } else { None };
-        self.log.push(Decided { id, bytes, response, is_turn_due, sealed, deleted, restored });
+        self.log.push(Decided { id, bytes, response, is_rollover_due, sealed, deleted, restored });
         self.log[self.log.len() - 1].response.outcome()
     }
 
     /// The state after an entry that ends the seasons which are over.
-    fn turned(&self) -> Leaderboard {
+    fn rolled_over(&self) -> Leaderboard {
         let mut state = self.state.clone();
         let id = EntryId { index: self.log.len() as u64 + 1, term: 1, time_ms: self.now };
-        apply(&mut state, id, Command::from(Action::Turn).encode(self.version));
+        apply(&mut state, id, Command::from(Action::RollOver).encode(self.version));
         state
     }
 
-    fn is_turn_due(&self) -> bool {
-        self.state.next_turn().is_some_and(|it| it.0 <= self.now)
-            && self.turned().next_turn() != self.state.next_turn()
+    fn is_rollover_due(&self) -> bool {
+        self.state.next_rollover().is_some_and(|it| it.0 <= self.now)
+            && self.rolled_over().next_rollover() != self.state.next_rollover()
     }
 
     /// Appends up to so many requests. At the end, the leader has ended the seasons that are over.
@@ -251,16 +252,16 @@ impl World {
         for _ in 0..self.rng.usize(..=most) {
             self.now += if self.rng.u8(..30) == 0 { DAY } else { self.rng.u64(..2500) };
             if self.rng.u8(..4) > 0 {
-                self.turn_if_due();
+                self.roll_over_if_due();
             }
             self.request();
         }
-        self.turn_if_due();
+        self.roll_over_if_due();
     }
 
-    fn turn_if_due(&mut self) {
-        if self.is_turn_due() {
-            self.propose(Action::Turn).unwrap();
+    fn roll_over_if_due(&mut self) {
+        if self.is_rollover_due() {
+            self.propose(Action::RollOver).unwrap();
         }
     }
 
@@ -359,7 +360,7 @@ impl World {
             }
             20 => rng
                 .choice([
-                    Action::Turn,
+                    Action::RollOver,
                     Action::Compare { before: None },
                     Action::Note { text: "note" },
                     Action::SetDisplayName { player, name: Some(name) },
@@ -457,7 +458,7 @@ impl Site for World {
             // Not for a whole day, after which the nodes would drop the parts.
             self.now += self.rng.u64(..2500);
             (0..self.rng.usize(1..4)).for_each(|_| self.request());
-            self.turn_if_due();
+            self.roll_over_if_due();
         }
         if let RestoreStep::Begin { reserved_bytes, .. } = &mut step {
             (*reserved_bytes, self.begins) = (Some(1 << 20), self.begins + 1);
