@@ -75,10 +75,13 @@ const CLIENT_LIMITS: Section = Section {
             token-connections-max",
 };
 
-const CLUSTER: &[Section] = &[Section {
-    heading: CLIENT_ACCESS.heading,
-    names: "api-keys no-api-keys insecure-clients api-key token-keys public-rankings cors-origin",
-}];
+const CLUSTER: &[Section] = &[
+    Section {
+        heading: CLIENT_ACCESS.heading,
+        names: "api-keys no-api-keys insecure-clients api-key token-keys public-rankings cors-origin",
+    },
+    Section { heading: "Options for the processes", names: "node-option balancer-option" },
+];
 
 const NODE: &[Section] = &[
     Section {

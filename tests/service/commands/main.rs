@@ -7,6 +7,7 @@ mod admin;
 mod advice;
 mod archive;
 mod closed_output;
+mod cluster;
 mod data_dir;
 mod durable_files;
 mod embedded;

@@ -3,7 +3,7 @@
 //!
 //! The program starts itself again for every process. In the order of use:
 //!
-//! - `plan`: addresses and directories, checked before anything starts;
+//! - `plan`: addresses, directories and each `extra_option`, checked before anything starts;
 //! - `relays`: relays the connections between the nodes, so that one can be cut off;
 //! - `process`: one child process, from its start to its end;
 //! - `supervisor`: the loop that reacts to children, signals, `commands` and, from the page, the `control_socket`;
@@ -15,6 +15,7 @@ use crate::exit::{BAD_USAGE, FAILED, Failure};
 
 mod commands;
 mod control_socket;
+mod extra_option;
 mod load;
 mod observer;
 mod plan;
@@ -38,7 +39,10 @@ While it runs, these commands are read from standard input:
   h    show the commands
   q    stop everything (as Ctrl-C does)
 Instead of a number, `b` means the balancer, and `backup` the continuous backup.
-The page /cluster has buttons for all this.";
+The page /cluster has buttons for all this.
+
+With --output json, a line of JSON with the addresses and process ids follows the
+start and each command, and the end of the input stops everything.";
 
 /// Runs the cluster until it is told to stop. The data stays for the next start.
 pub async fn run(args: &ClusterArgs) -> Result<(), Failure> {

@@ -5,6 +5,7 @@ use std::io::{self, BufRead, IsTerminal};
 use tokio::sync::mpsc;
 
 use super::plan::Member;
+use crate::output::Output;
 
 /// The maximum number of commands typed ahead.
 const COMMANDS_MAX: usize = 8;
@@ -49,9 +50,9 @@ impl Switch {
 }
 
 /// Reads commands on a separate thread, because reading a terminal cannot be cancelled. At the end
-/// of the input the cluster stops if it was Ctrl-D on a terminal; a file or `/dev/null` just has no
-/// more commands.
-pub(crate) fn spawn_stdin_reader() -> mpsc::Receiver<LauncherCommand> {
+/// of the input the cluster stops if it was Ctrl-D on a terminal, or if a program is in control.
+/// Otherwise a file or `/dev/null` just has no more commands.
+pub(crate) fn spawn_stdin_reader(output: Output) -> mpsc::Receiver<LauncherCommand> {
     let (commands, received) = mpsc::channel(COMMANDS_MAX);
     std::thread::spawn(move || {
         let stdin = io::stdin();
@@ -60,7 +61,7 @@ pub(crate) fn spawn_stdin_reader() -> mpsc::Receiver<LauncherCommand> {
                 return;
             }
         }
-        if stdin.is_terminal() {
+        if stdin.is_terminal() || output == Output::Json {
             let _ = commands.blocking_send(LauncherCommand::Quit);
         }
     });

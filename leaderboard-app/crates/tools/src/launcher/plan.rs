@@ -16,10 +16,12 @@ use raft_env::durable::{self, Draft};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
+use super::extra_option::ExtraOption;
 use super::relays::RelayRoute;
 use crate::client::ApiKey;
 use crate::offline::certs;
 use crate::offline::certs::CertsArgs;
+use crate::output::Output;
 
 /// The default port of the balancer; node *i* answers HTTP *i* ports above it.
 const BASE_PORT: u16 = 8080;
@@ -100,6 +102,16 @@ pub struct ClusterArgs {
     /// as `http://localhost:3000`, or * for all
     #[arg(long = "cors-origin", value_name = "ORIGIN,…", value_delimiter = ',')]
     cors_origins: Vec<Origin>,
+    /// Pass an option of `leaderboard node` on to every node, as in --node-option=--threads=2; may be
+    /// repeated
+    #[arg(long = "node-option", value_name = "OPTION", allow_hyphen_values = true)]
+    node_options: Vec<ExtraOption>,
+    /// Pass an option of `leaderboard balancer` on to the balancer; may be repeated
+    #[arg(long = "balancer-option", value_name = "OPTION", allow_hyphen_values = true)]
+    balancer_options: Vec<ExtraOption>,
+    /// Output format
+    #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+    output: Output,
 }
 
 impl ClusterArgs {
@@ -168,6 +180,9 @@ pub(crate) struct LaunchPlan {
     insecure_clients: bool,
     api_key: Option<ApiKey>,
     player_arguments: Vec<OsString>,
+    node_options: Vec<ExtraOption>,
+    balancer_options: Vec<ExtraOption>,
+    output: Output,
 }
 
 /// Relays need a second loopback address, and Linux, whose kernel shows who has connected.
@@ -219,6 +234,9 @@ impl LaunchPlan {
             api_key,
             no_backup: options.no_backup,
             player_arguments: options.player_arguments(),
+            node_options: options.node_options.clone(),
+            balancer_options: options.balancer_options.clone(),
+            output: options.output,
         };
         match plan.node_ids().find(|&id| listen.port() == plan.http_address(id).port()) {
             Some(id) => Err(format!(
@@ -366,6 +384,10 @@ impl LaunchPlan {
         self.listen
     }
 
+    pub(crate) fn output(&self) -> Output {
+        self.output
+    }
+
     /// The key for requests to the nodes, if they require one.
     pub(crate) fn api_key(&self) -> Option<&ApiKey> {
         self.api_key.as_ref()
@@ -460,6 +482,7 @@ impl LaunchPlan {
                     option("--tls-cert", files.certificate.into());
                     option("--tls-key", files.key.into());
                 }
+                arguments.extend(self.node_options.iter().map(ExtraOption::argument));
                 arguments.insert(0, "node".into());
             }
             Member::Backup => {
@@ -475,6 +498,7 @@ impl LaunchPlan {
                 option("--nodes", list(&|id| self.http_address(id).to_string()));
                 option("--launcher", self.socket_path().into());
                 arguments.extend(self.insecure_clients.then(|| "--insecure-clients".into()));
+                arguments.extend(self.balancer_options.iter().map(ExtraOption::argument));
                 arguments.insert(0, "balancer".into());
             }
         }
@@ -606,6 +630,32 @@ mod tests {
         let is_open = |argument: &OsString| argument == "--no-api-keys";
         assert!(open.process_arguments(Member::Balancer).iter().any(is_open));
         assert!(open.process_arguments(Member::Node(1)).iter().any(is_open));
+    }
+
+    #[test]
+    fn extra_option_reaches_only_its_kind_of_process() {
+        let plan = parse_plan(&["--node-option", "--threads=2", "--balancer-option=--no-tls12"]);
+        let plan = plan.expect("it can run");
+        for member in plan.processes() {
+            let has = |word: &str| plan.process_arguments(member).contains(&word.into());
+            assert_eq!(has("--threads=2"), matches!(member, Member::Node(_)), "{member}");
+            assert_eq!(has("--no-tls12"), member == Member::Balancer, "{member}");
+        }
+    }
+
+    #[test]
+    fn extra_option_that_launcher_sets_is_refused() {
+        let with_keys =
+            "--api-keys=k --api-key=s --token-keys=t --public-rankings --insecure-clients";
+        for options in [with_keys, "--no-api-keys --tls --cors-origin=*"] {
+            let plan = parse_plan(&Vec::from_iter(options.split(' '))).expect("it can run");
+            let words = [Member::Node(1), Member::Balancer].map(|it| plan.process_arguments(it));
+            let words = words.iter().flatten().filter_map(|word| word.to_str());
+            for flag in words.filter(|word| word.starts_with("--")) {
+                let why = flag.parse::<ExtraOption>().expect_err(flag);
+                assert!(why.contains("`leaderboard cluster`"), "{why}");
+            }
+        }
     }
 
     #[test]

@@ -124,6 +124,8 @@ pub(crate) fn last_matching_line(log: &Path, start: u64, about: &str) -> Option<
     file.take(LOG_TAIL_BYTES).read_to_end(&mut tail).ok()?;
     let tail = String::from_utf8_lossy(&tail);
     let mut lines = tail.lines().map(str::trim);
-    let line = lines.rfind(|line| !line.is_empty() && line.contains(about))?;
+    // A usage error ends with lines that only point to the help.
+    let usage_error = lines.clone().find(|line| line.starts_with("error: "));
+    let line = usage_error.or_else(|| lines.rfind(|it| !it.is_empty() && it.contains(about)))?;
     Some(line.chars().filter(|character| !character.is_control()).collect())
 }

@@ -10,6 +10,7 @@ use leaderboard_app_http::protection::LocalKeyFile;
 use super::load::LoadStats;
 use super::plan::{LaunchPlan, Member, display_path, web_ui_url};
 use crate::client::view::ClusterView;
+use crate::output::Output;
 
 /// The status of a node at one moment.
 #[derive(Debug)]
@@ -25,9 +26,10 @@ pub(crate) struct NodeRow {
     pub(crate) is_cut: bool,
 }
 
-/// Standard output, with colours if it is a terminal that wants them.
+/// Standard output, with colours if it is a terminal that wants them. Beside JSON, standard error.
 #[derive(Debug)]
 pub(crate) struct Screen {
+    output: Output,
     colours: bool,
     started: Instant,
 }
@@ -75,11 +77,11 @@ impl<T: Display> Display for Styled<'_, T> {
 
 impl Screen {
     /// Colours only on a terminal, and not if `NO_COLOR` is set.
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(output: Output) -> Self {
         let wanted = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
         let able = std::env::var_os("TERM").is_some_and(|term| term != "dumb");
-        let colours = wanted && able && io::stdout().is_terminal();
-        Self { colours, started: Instant::now() }
+        let colours = wanted && able && output == Output::Text && io::stdout().is_terminal();
+        Self { output, colours, started: Instant::now() }
     }
 
     fn styled<T>(&self, look: Style, text: T) -> Styled<'_, T> {
@@ -88,7 +90,10 @@ impl Screen {
 
     /// Prints a line. If the output is closed, the cluster runs on.
     fn print_line(&self, text: impl Display) {
-        let _ = writeln!(io::stdout(), "{text}");
+        let _ = match self.output {
+            Output::Text => writeln!(io::stdout(), "{text}"),
+            Output::Json => writeln!(io::stderr(), "{text}"),
+        };
     }
 
     /// Prints an event with its time.

@@ -24,8 +24,10 @@ use super::screen::{NodeRow, Screen};
 use crate::client::view::ClusterView;
 use crate::client::{ApiKey, Client};
 use crate::exit::{FAILED, Failure};
+use crate::output::Output;
 
 mod admin;
+mod json;
 
 /// How often each node is asked for its status.
 const ASK_INTERVAL: Duration = Duration::from_millis(150);
@@ -39,6 +41,9 @@ const LOAD_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time limit for a killed process to end.
 const KILL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How many commands may wait for their answers before no more are read.
+const UNANSWERED_MAX: usize = 32;
 
 /// The exit code after a second request to stop, such as Ctrl-C.
 const INTERRUPTED: u8 = 130;
@@ -57,7 +62,10 @@ pub(super) async fn run(plan: &LaunchPlan) -> Result<(), Failure> {
     let mut launcher = Launcher::new(plan, exe, relays);
     let ended = match launcher.start_all() {
         Ok(()) => {
-            launcher.print_banner();
+            match plan.output() {
+                Output::Text => launcher.print_banner(),
+                Output::Json => launcher.print_json(None),
+            }
             launcher.run_event_loop(&mut stop_requests).await
         }
         Err(error) => Err(failure(error)),
@@ -124,6 +132,8 @@ struct Launcher<'a> {
     /// The relays between the nodes, unless they connect directly.
     relays: Option<Relays>,
     load: CheckedLoad,
+    /// The outcomes of the commands whose lines of JSON are still to come.
+    unanswered: Vec<Result<(), String>>,
 }
 
 impl<'a> Launcher<'a> {
@@ -131,7 +141,7 @@ impl<'a> Launcher<'a> {
         let client = Client::for_launcher(plan.api_key().cloned());
         Self {
             plan,
-            screen: Screen::new(),
+            screen: Screen::new(plan.output()),
             exe,
             running: BTreeMap::new(),
             exits: JoinSet::new(),
@@ -143,6 +153,7 @@ impl<'a> Launcher<'a> {
             dying: BTreeMap::new(),
             relays,
             load: CheckedLoad::new(connect_address(plan.balancer_address()), client),
+            unanswered: Vec::new(),
         }
     }
 
@@ -203,7 +214,7 @@ impl<'a> Launcher<'a> {
 
     /// Reacts to events until it is told to stop, or until all nodes have failed on their own.
     async fn run_event_loop(&mut self, stop_requests: &mut StopSignals) -> Result<(), Failure> {
-        let mut commands = spawn_stdin_reader();
+        let mut commands = spawn_stdin_reader(self.plan.output());
         let mut page_requests =
             control_socket::listen(&self.plan.socket_path()).unwrap_or_else(|error| {
                 self.screen.print_hint(&format!("the page has no buttons to kill nodes: {error}"));
@@ -211,7 +222,9 @@ impl<'a> Launcher<'a> {
             });
         let mut ask_time = interval(ASK_INTERVAL);
         ask_time.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
+        let mut has_quit = false;
+        while !has_quit || !self.unanswered.is_empty() {
+            let takes_commands = !has_quit && self.unanswered.len() < UNANSWERED_MAX;
             tokio::select! {
                 () = stop_requests.next() => return Ok(()),
                 Some(Ok((member, status))) = self.exits.join_next() => {
@@ -223,19 +236,26 @@ impl<'a> Launcher<'a> {
                 Some(Ok((node, pid, view))) = self.view_requests.join_next() => {
                     self.on_node_status(node, pid, view);
                 }
-                _ = ask_time.tick() => self.poll_nodes(),
+                // A program asks the nodes itself, and may be measuring them.
+                _ = ask_time.tick(), if self.plan.output() == Output::Text => self.poll_nodes(),
                 Some(PageRequest { line, answer }) = page_requests.recv() => {
                     // The client may have closed the connection.
                     let _ = answer.send(self.handle_web_ui_request(&line));
                 }
-                Some(command) = commands.recv() => match command {
-                    LauncherCommand::Quit => return Ok(()),
+                Some(command) = commands.recv(), if takes_commands => match command {
+                    LauncherCommand::Quit => has_quit = true,
+                    other if self.plan.output() == Output::Json => {
+                        let outcome = self.execute(other);
+                        self.unanswered.push(outcome);
+                    }
                     other => if let Err(why) = self.execute(other) {
                         self.screen.print_hint(&why);
                     },
                 },
             }
+            self.answer_commands();
         }
+        Ok(())
     }
 
     /// Requests the status of every node that runs and has no request under way.

@@ -11,6 +11,7 @@ use super::super::commands::{LauncherCommand, Switch, parse};
 use super::super::load::LoadStats;
 use super::super::plan::Member;
 use super::{Launcher, NodeRow};
+use crate::output::Output;
 
 /// The answer to the page.
 #[derive(Debug, Serialize)]
@@ -77,6 +78,8 @@ impl Launcher<'_> {
                 self.screen.print_load_stats(&self.load.stats());
                 Ok(())
             }
+            // The answer to each command has the status.
+            LauncherCommand::Status if self.plan.output() == Output::Json => Ok(()),
             LauncherCommand::Status => {
                 let rows: Vec<NodeRow> = self.plan.node_ids().map(|id| self.node_row(id)).collect();
                 self.screen.print_status(&rows);
