@@ -138,7 +138,7 @@ fn stored_data_trials() -> Vec<Trial> {
             Box::pin(released::directories_open_whole(cluster, "0.1.3"))
         }),
         trial("release_0_1_3_directories_take_writes_with_a_voter_down", |cluster, _| {
-            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.3", 7))
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.3", 10))
         }),
         trial("release_0_1_3_backup_restores_whole", |cluster, _| {
             Box::pin(released::backup_restores_whole(cluster, "0.1.3"))
@@ -165,7 +165,7 @@ fn last_release_trials() -> Vec<Trial> {
             Box::pin(released::directories_open_whole(cluster, "0.1.7"))
         }),
         trial("release_0_1_7_directories_take_writes_with_a_voter_down", |cluster, _| {
-            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.7", 8))
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.7", 10))
         }),
         trial("release_0_1_7_backup_restores_whole", |cluster, _| {
             Box::pin(released::backup_restores_whole(cluster, "0.1.7"))

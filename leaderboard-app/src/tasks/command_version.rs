@@ -180,8 +180,8 @@ pub(crate) fn hold_of(version_max: Option<u32>) -> Result<Option<Version>, Strin
     let version = version_max.and_then(|it| u8::try_from(it).ok()).map(Version::new);
     match version {
         Some(version) if version < Version::OLDEST_WRITTEN => Err(format!(
-            "--version-max {}: this program writes no version of commands before {}. Give the \
-             `command_version` of GET /v1/cluster",
+            "--version-max {}: this program writes no version of commands before {}. Leave the \
+             option out, and keep a backup from before the upgrade as your way back",
             version.get(),
             Version::OLDEST_WRITTEN.get()
         )),
@@ -201,11 +201,11 @@ mod tests {
     #[test]
     fn version_max_holds_only_a_written_version_below_the_newest() {
         let newest = u32::from(Version::NEWEST.get());
-        assert_eq!(hold_of(Some(7)), Ok(Some(Version::OLDEST_WRITTEN)));
-        for no_hold in [None, Some(newest), Some(newest + 1), Some(256 + 7)] {
+        assert_eq!(hold_of(Some(9)), Ok(Some(Version::OLDEST_WRITTEN)));
+        for no_hold in [None, Some(newest), Some(newest + 1), Some(256 + 9)] {
             assert_eq!(hold_of(no_hold), Ok(None));
         }
-        for too_old in [0, 6] {
+        for too_old in [0, 6, 7, 8] {
             assert!(hold_of(Some(too_old)).is_err());
         }
     }

@@ -163,7 +163,7 @@ impl Streams {
             .headers
             .insert(SHARED_STREAM, if opens { HeaderValue::from_static("open") } else { JOIN });
         let mut answer = self.forwarder.forward(request).await;
-        // A refusal, or the stream of a node of an earlier release.
+        // A refusal.
         if answer.headers_mut().remove(SHARED_STREAM).is_none() {
             drop(subscription);
             return self.pass_on(answer, permit);

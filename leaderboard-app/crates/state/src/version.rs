@@ -29,7 +29,7 @@ impl Version {
     /// The version of a cluster whose log has raised none.
     pub const BASE: Self = Self::V5;
     /// The oldest version that a node writes. It raises a cluster to this before it takes a write.
-    pub const OLDEST_WRITTEN: Self = Self::V7;
+    pub const OLDEST_WRITTEN: Self = Self::V9;
     /// The newest version that this program knows.
     pub const NEWEST: Self = Self::V10;
 
@@ -105,8 +105,7 @@ impl Version {
     }
 
     /// Whether what a request leaves out can stay: metadata, or the reason of a ban.
-    #[must_use]
-    pub fn has_omissions(self) -> bool {
+    pub(crate) fn has_omissions(self) -> bool {
         self >= Self::V9
     }
 

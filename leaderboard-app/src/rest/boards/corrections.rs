@@ -36,7 +36,7 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
     let only_new = request.headers().get_all(IF_NONE_MATCH).iter().any(|tags| tags == "*");
     let (season, mut params, mut writing) =
         WriteOptions::parse_with_season(request, allowed, api.request_timeout).await?;
-    let mut keeps_metadata = !params.has("metadata");
+    let keeps_metadata = !params.has("metadata");
     let sent = ParsedScore::from_params_for_player(player, &mut params)?
         .normalize_player_name(&api, writing.deadline)
         .await?;
@@ -61,10 +61,6 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
             }
             Ok(_) => {}
         }
-    }
-    if keeps_metadata && !writing.can_keep_omitted(&api).await? {
-        let advice = "Send `metadata` with the correction: that of the score, or null for none.";
-        (veto, keeps_metadata) = (Some(Veto::omission_before_upgrade(advice)), false);
     }
     let score = sent.to_submission();
     let action = Action::SetScore { board: board.as_str(), season, score, keeps_metadata };

@@ -176,12 +176,6 @@ impl WriteOptions {
         Ok(state.await.map_err(Problem::from_read_before_write)?.was_raised_before(first))
     }
 
-    /// Whether the cluster's version of commands keeps what a request leaves out.
-    pub(crate) async fn can_keep_omitted(&self, api: &Api) -> Result<bool, Problem> {
-        let version = api.command_version.current(self.deadline.remaining()).await;
-        Ok(version.map_err(Problem::from_read_before_write)?.has_omissions())
-    }
-
     /// Refuses a command that the cluster's version cannot carry. It is never made without its condition.
     async fn check_has_facts(&self, api: &Api) -> Result<(), Problem> {
         let version = api.command_version.current(self.deadline.remaining()).await;
@@ -296,16 +290,6 @@ pub(crate) struct Veto {
     pub(crate) refusal: Refusal,
     /// The answer to the client.
     pub(crate) problem: Problem,
-}
-
-impl Veto {
-    /// For a request whose omission the cluster's version of commands would take for a deletion.
-    pub(crate) fn omission_before_upgrade(advice: &str) -> Self {
-        let detail =
-            format!("Until all nodes are upgraded, what you leave out cannot stay. {advice}");
-        let problem = Problem::client_error(Code::NodesDiffer, detail);
-        Self { refusal: Refusal::ConditionFailed, problem }
-    }
 }
 
 /// Adds the JSON object in the body to `params`.

@@ -59,6 +59,15 @@ impl Plan {
         raft_grpc::start(config, Leaderboard::default()).await.unwrap().0
     }
 
+    /// Node 1, and its leader, which raises no version: as one of 0.2.0 whose absent voter is older still.
+    async fn start_behind_old_leader(&self) -> (Node, RaftHandle<Leaderboard>) {
+        let (leading, mut following) = (self.settings(2).raft, self.settings(1));
+        following.raft.election_timeout = Duration::from_secs(60);
+        let (first, old) =
+            tokio::join!(Node::start(following), raft_grpc::start(leading, Leaderboard::default()));
+        (first.unwrap(), old.unwrap().0)
+    }
+
     pub(super) async fn add(&self, client: Endpoint, id: u64, learner: bool) -> TestResponse {
         let member = json!({ "id": id, "raft": self.address(id).to_string(), "learner": learner });
         client.post_json("/v1/cluster/members", &member.to_string()).await
@@ -106,12 +115,12 @@ async fn silent_members_hold_back_no_version() {
 #[ignore = "slow: left to the gate"]
 async fn version_rises_once_old_voter_is_upgraded() {
     let plan = Plan::new(2);
-    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 7));
+    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 9));
     let client = ready_client(&first).await;
     assert_eq!(plan.add(client, 3, true).await.status, StatusCode::OK);
     assert_eq!(client.send("PUT", "/v1/bans/a", &[], "").await.status, StatusCode::OK);
     let view = client.get("/v1/cluster").await.json();
-    assert_eq!((&view["command_version"], &view["outdated_members"]), (&json!(7), &json!([2])));
+    assert_eq!((&view["command_version"], &view["outdated_members"]), (&json!(9), &json!([2])));
     old.shutdown().await;
     let again = json!({ "id": 2, "raft": plan.address(2).to_string(), "http": "127.0.0.1:1" });
     let headers = [("content-type", "application/json"), ("request-timeout", "200ms")];
@@ -157,7 +166,7 @@ async fn version_stays_at_hold_of_follower_until_it_is_lifted() {
 async fn new_cluster_with_hold_rises_to_it_unless_that_is_too_old() {
     let plan = Plan::new(1);
     let mut settings = plan.settings(1);
-    settings.raft.version_max = Some(6);
+    settings.raft.version_max = Some(8);
     assert!(matches!(Node::start(settings.clone()).await, Err(NodeError::Usage(_))));
     settings.raft.version_max = Some(9);
     let node = Node::start(settings).await.unwrap();
@@ -200,34 +209,41 @@ async fn conditional_change_beside_old_voter_is_refused_until_upgrade() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
-async fn omission_beside_old_voter_is_refused_and_retry_keeps_its_first_answer() {
+async fn omission_in_cluster_of_version_8_keeps_data_and_retry_keeps_its_first_answer() {
     let plan = Plan::new(2);
-    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 8));
+    let (first, old) = plan.start_behind_old_leader().await;
     let client = ready_client(&first).await;
+    let store = async |key: Option<&'static str>, action: Action<'static>| {
+        let command = Command { key, ..Command::from(action) }.encode(Version::new(8));
+        old.propose_within(command, TEST_TIMEOUT).await.unwrap().position.index.0
+    };
+    let set_score = |score, metadata| Action::SetScore {
+        board: "default",
+        season: None,
+        score: Submission { player: "a", score: Score::new(score).unwrap(), metadata },
+        keeps_metadata: false,
+    };
+    store(None, Action::RaiseVersion).await;
+    let accepted = store(Some("one"), set_score(1, None)).await;
+    store(None, set_score(2, Some(r#""kept""#))).await;
+    store(None, Action::Ban { player: "b", reason: Some("why"), keeps_scores: true }).await;
+    wait_for(client, "/command_version", json!(8)).await;
+
     let correct = async |key, body: &str| {
         let headers = [("content-type", "application/json"), ("idempotency-key", key)];
         client.send("PUT", "/v1/boards/default/players/a", &headers, body.to_owned()).await
     };
-    // A node of the last release logs both of these bodies alike.
-    let accepted = correct("one", r#"{"score":1,"metadata":null}"#).await.raft_index();
-    assert_eq!(correct("one", r#"{"score":1}"#).await.raft_index(), accepted);
-    assert_eq!(correct("two", r#"{"score":2,"metadata":"kept"}"#).await.status, StatusCode::OK);
-    let refused = correct("three", r#"{"score":3}"#).await;
-    refused.assert_problem(501, "nodes_differ", "not_applied", "never");
-    for (body, status) in [("{}", 200), (r#"{"reason":"why"}"#, 200), ("{}", 501)] {
-        let headers = [("content-type", "application/json")];
-        assert_eq!(client.send("PUT", "/v1/bans/b", &headers, body).await.status, status, "{body}");
+    assert_eq!(correct("two", r#"{"score":3}"#).await.status, StatusCode::OK);
+    // Version 8 logs both of these bodies alike.
+    for body in [r#"{"score":1,"metadata":null}"#, r#"{"score":1}"#] {
+        assert_eq!(correct("one", body).await.raft_index(), accepted, "{body}");
     }
-
-    old.shutdown().await;
-    let second = plan.start(2, LARGE).await;
-    wait_for(client, "/command_version", json!(Version::NEWEST.get())).await;
-    assert_eq!(correct("one", r#"{"score":1}"#).await.raft_index(), accepted);
-    assert_eq!(correct("four", r#"{"score":4}"#).await.status, StatusCode::OK);
     let row = client.get("/v1/boards/default/players/a").await.json();
-    assert_eq!((&row["score"], &row["metadata"]), (&json!(4), &json!("kept")));
+    assert_eq!((&row["score"], &row["metadata"]), (&json!(3), &json!("kept")));
+    assert_eq!(client.send("PUT", "/v1/bans/b", &[], "").await.status, StatusCode::OK);
+    assert_eq!(client.get("/v1/bans").await.json()["bans"]["b"]["reason"], "why");
+    old.shutdown().await;
     first.stop().await.unwrap();
-    second.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -239,7 +255,7 @@ async fn voter_before_oldest_written_version_is_refused() {
     let client = ready_client(&first).await;
     ready_client(&third).await;
     third.stop().await.unwrap();
-    let old = plan.start_old(3, 6).await;
+    let old = plan.start_old(3, 8).await;
     let is_refused =
         |peer: &PeerLink| peer.error.as_ref().is_some_and(|it| it.contains("upgrade n3"));
     let deadline = Instant::now() + TEST_TIMEOUT;
@@ -254,22 +270,17 @@ async fn voter_before_oldest_written_version_is_refused() {
     second.stop().await.unwrap();
 }
 
-/// The leader raises no version, as one of 0.1.6 or 0.1.7 whose voter has last announced version 5.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn follower_raises_version_before_its_first_write() {
     let plan = Plan::new(2);
-    let (leading, mut following) = (plan.settings(2).raft, plan.settings(1));
-    following.raft.election_timeout = Duration::from_mins(1);
-    let (first, old) =
-        tokio::join!(Node::start(following), raft_grpc::start(leading, Leaderboard::default()));
-    let (first, old) = (first.unwrap(), old.unwrap().0);
+    let (first, old) = plan.start_behind_old_leader().await;
     let client = ready_client(&first).await;
     assert_eq!(client.get("/v1/cluster").await.json()["command_version"], 5);
     let headers = [("content-type", "application/json")];
     let ban = client.send("PUT", "/v1/bans/a", &headers, r#"{"reason":"why"}"#).await;
     assert_eq!(ban.status, StatusCode::OK);
-    wait_for(client, "/command_version", json!(7)).await;
+    wait_for(client, "/command_version", json!(9)).await;
     old.shutdown().await;
     first.stop().await.unwrap();
 }
@@ -307,7 +318,7 @@ async fn import_repeated_after_upgrade_counts_once() {
 #[ignore = "slow: left to the gate"]
 async fn node_older_than_cluster_is_not_added() {
     let plan = Plan::new(1);
-    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 7));
+    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 9));
     let client = ready_client(&first).await;
     for learner in [false, true] {
         let refused = plan.add(client, 2, learner).await.json();

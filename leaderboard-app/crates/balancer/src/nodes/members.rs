@@ -314,7 +314,7 @@ fn url_authority(http: &str) -> &str {
 /// The descriptions of the members by the nodes that answer.
 #[derive(Debug)]
 struct MemberReports {
-    /// The id of the cluster that they describe. Earlier releases have none.
+    /// The id of the cluster that they describe, once it has one.
     cluster: Option<HeaderValue>,
     /// The number of nodes that answer probes. Some may not have described the cluster.
     asked: usize,

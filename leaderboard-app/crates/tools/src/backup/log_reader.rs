@@ -78,8 +78,8 @@ impl LogReader {
     }
 
     fn accept(&mut self, (batch, directories): (LogBatch, Directories)) -> LogBatch {
-        // Any other cluster has an id of its own, and a node of 0.1.2 names no directories.
-        if batch.last().index >= RESTORED_INDEX_MIN && !directories.0.is_empty() {
+        // Any other cluster has an id of its own.
+        if batch.last().index >= RESTORED_INDEX_MIN {
             self.directories = directories;
         }
         batch

@@ -214,9 +214,9 @@ proptest! {
 
 #[test]
 fn command_for_an_older_cluster_is_in_the_oldest_written_version() {
-    let written =
-        [5, 6, 7, 8].map(|it| Command::from(Action::RollOver).encode(Version(it).written())[0]);
-    assert_eq!(written, [7, 7, 7, 8]);
+    let written = [5, 6, 7, 8, 9, 10]
+        .map(|it| Command::from(Action::RollOver).encode(Version(it).written())[0]);
+    assert_eq!(written, [9, 9, 9, 9, 9, 10]);
 }
 
 /// A retry may be answered by a node of another version: the fingerprint must not change.
