@@ -1,4 +1,4 @@
-//! The reasons why a node should not lead. `driver/leadership/fitness.rs` decides which one holds.
+//! The reasons why a node should not lead. `driver/leadership/eligibility.rs` decides which one holds.
 
 use std::fmt;
 

@@ -20,14 +20,14 @@ use crate::links::convert::{decode_node_id, decode_raw_directory_id, directory_i
 use crate::links::slow_links::SlowLinks;
 use crate::links::wire;
 
-mod evidence;
 mod members;
+mod peer_reports;
 mod refusal;
 mod sessions;
 mod updates;
 mod version;
 
-use evidence::Sightings;
+use peer_reports::Sightings;
 pub(crate) use refusal::{HandshakeRefusal, RefusalReason};
 pub(crate) use sessions::{PeerProcess, PeerSession, Sessions};
 pub(crate) use updates::{ReceivedUpdates, SentUpdates};

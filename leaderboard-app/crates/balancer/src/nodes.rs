@@ -5,13 +5,13 @@ pub(crate) mod dialer;
 pub(crate) mod health;
 pub(crate) mod members;
 mod monitor;
+pub(crate) mod mux;
 pub(crate) mod node;
 pub(crate) mod outliers;
 pub(crate) mod pool;
 pub(crate) mod probe;
 pub(crate) mod proximity;
 mod rotation;
-pub(crate) mod trunk;
 pub(crate) mod view;
 
 use std::collections::VecDeque;

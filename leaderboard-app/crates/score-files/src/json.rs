@@ -15,12 +15,12 @@ use super::record::{Cell, Record};
 use super::text::TextReader;
 use super::{BadRow, Cells, Format, RowError, fatal_error, quoted};
 
+mod candidates;
 mod cursor;
-mod places;
+use candidates::{JsonPlaces, note};
 use cursor::{
     JsonCursor, OUTSIDE, Step, has_several_documents, peek_value, skip_comments, take_value,
 };
-use places::{JsonPlaces, note};
 
 /// How many names a column such as `user.profile.name` can have.
 const PARTS_MAX: usize = 4;

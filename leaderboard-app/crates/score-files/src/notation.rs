@@ -7,8 +7,8 @@ use super::number::{self, DecimalMark};
 use super::options::Times;
 use super::record::CellKind;
 
-mod evidence;
-pub(crate) use evidence::ColumnShapes;
+mod shapes;
+pub(crate) use shapes::ColumnShapes;
 
 /// A time in the wrong unit is off by a factor of 60. The times of one race differ by far less.
 const TIMES_RATIO_MAX: i128 = 10;

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 
 mod advice;
-mod evidence;
+mod inference;
 
 fn open<R: io::Read + io::Seek>(from: R, options: Options) -> Result<Reader<R>, RowError> {
     let mut input = Input::Text(from);

@@ -1,4 +1,4 @@
-//! When a leader gives its role away, and to whom. Each handover asks [fitness](super::fitness).
+//! When a leader gives its role away, and to whom. Each handover asks [fitness](super::eligibility).
 //!
 //! | a leader hands over | to |
 //! |---|---|
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use raft_core::{GroupId, Instant as Moment, Membership, NodeId, Status};
 
-use super::fitness::{Voter, Voters};
+use super::eligibility::{Voter, Voters};
 use super::observation::LeadershipObservation;
 use super::spread;
 use crate::config::{LEADER_PRIORITY_DEFAULT, NodeConfig};

@@ -1,7 +1,7 @@
 //! The leadership policy: whether a leader keeps its role, and when another node campaigns.
 //!
 //! It has no I/O, clock or randomness. An [`LeadershipObservation`] goes in, and a [`LeadershipDecision`] comes out:
-//! the [watchdog](super::watchdog) finds stalls, [fitness](super::fitness) judges this node and the
+//! the [watchdog](super::watchdog) finds stalls, [fitness](super::eligibility) judges this node and the
 //! other voters, the [handover](super::handover) chooses a successor, and the
 //! [head start](super::head_start) delays this node's campaign.
 
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use raft_core::{GroupId, Instant as Moment, NodeId};
 
-use super::fitness::{Fitness, Voter};
+use super::eligibility::{Fitness, Voter};
 use super::handover::{Handover, preference_for};
 use super::head_start::{HeadStart, Timing};
 use super::observation::LeadershipObservation;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use node_tests::drill::Drill;
-use node_tests::fitness::{Group, Trouble, assert_highest_leads};
+use node_tests::eligibility::{Group, Trouble, assert_highest_leads};
 use node_tests::simulated::{Counter, number_command};
 use raft_grpc::{
     Consistency, Fact, GroupId, Lag, NodeConfig, NodeId, NotApplied, OrderError, RaftHandle,

@@ -22,7 +22,7 @@ use std::time::Duration;
 use raft_grpc::{LogIndex, NodeId, RoleKind, StateMachine, Term};
 use raft_testkit::{Promise, Work, World};
 
-use crate::fitness::{COMMAND, Group};
+use crate::eligibility::{COMMAND, Group};
 use callers::Callers;
 pub use catch_up::CatchUp;
 use faults::{FOR_EVER, Fault, Slowness, pick};

@@ -6,7 +6,7 @@
 
 mod counter;
 pub mod drill;
-pub mod fitness;
+pub mod eligibility;
 pub mod logs;
 pub mod real;
 pub mod seeds;

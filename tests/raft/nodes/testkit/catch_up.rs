@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use node_tests::drill::{CatchUp, Drill};
-use node_tests::fitness::Group;
+use node_tests::eligibility::Group;
 use node_tests::seeds::PrintTrace;
 use node_tests::simulated::Counter;
 use raft_grpc::{GroupId, NodeConfig};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::select;
 use node_tests::drill::Drill;
-use node_tests::fitness::{Group, assert_highest_leads};
+use node_tests::eligibility::{Group, assert_highest_leads};
 use node_tests::seeds::PrintTrace;
 use node_tests::simulated::{Counter, number_command};
 use raft_env::sync::lock;

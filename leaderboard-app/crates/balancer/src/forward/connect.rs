@@ -15,9 +15,9 @@ use super::failover::SLOW;
 use super::failures::{Failures, LEADER_CHANGED, SILENT};
 use crate::lane::Lane;
 use crate::nodes::health::LATE;
+use crate::nodes::mux::Trunk;
 use crate::nodes::node::Node;
 use crate::nodes::pool::Connection;
-use crate::nodes::trunk::Trunk;
 use crate::request::ClientRequest;
 
 /// A request with a longer body uses a separate connection, so that it does not hold up others.

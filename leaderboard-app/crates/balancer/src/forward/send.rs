@@ -26,9 +26,9 @@ use super::poison::StalledNodes;
 use crate::lane::Lane;
 use crate::nodes::cluster::{ClusterClaim, FOREIGN};
 use crate::nodes::health::{LATE, Observation};
+use crate::nodes::mux::Trunk;
 use crate::nodes::node::Node;
 use crate::nodes::pool::{Connection, SendError};
-use crate::nodes::trunk::Trunk;
 use crate::request::ClientRequest;
 
 /// How often a slow write checks that its node still leads.

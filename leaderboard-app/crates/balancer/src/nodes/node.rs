@@ -21,10 +21,10 @@ use crate::nodes::health::circuit_breaker::{Availability, CircuitBreaker};
 use crate::nodes::health::{
     Connections, Health, HealthAlarm, HealthChange, HealthVerdict, Observation,
 };
+use crate::nodes::mux::TrunkSlot;
 use crate::nodes::pool::ConnectionPool;
 use crate::nodes::proximity::RoundTrips;
 use crate::nodes::rotation;
-use crate::nodes::trunk::TrunkSlot;
 
 /// The number in a header.
 pub(crate) fn header_u64(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {

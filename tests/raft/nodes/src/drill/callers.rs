@@ -9,7 +9,7 @@ use futures_util::future::LocalBoxFuture;
 use raft_grpc::{NodeId, ProposeError, StateMachine};
 use raft_testkit::{Pauses, World};
 
-use crate::fitness::Group;
+use crate::eligibility::Group;
 
 const STEP: Duration = Duration::from_millis(10);
 

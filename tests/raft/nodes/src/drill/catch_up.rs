@@ -8,7 +8,7 @@ use raft_testkit::{Link, Work, World};
 
 use super::faults::{pick, set_links};
 use super::{Drill, SECOND};
-use crate::fitness::COMMAND;
+use crate::eligibility::COMMAND;
 
 const WRITES_PER_SECOND: u32 = 10;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_grpc::{NodeId, StateMachine};
 use raft_testkit::{Link, Promise, Work, World};
 
-use crate::fitness::{Group, Trouble};
+use crate::eligibility::{Group, Trouble};
 
 pub(super) const FOR_EVER: Duration = Duration::from_hours(1);
 

@@ -12,10 +12,10 @@
 //! | this one | where the two runs begin |
 //! | [`observer`] | what happens at each entry |
 //! | [`left_out`] | which entries are mistakes |
-//! | [`evidence`] | the conflicts that the end of the log would no longer show |
+//! | [`interim`] | the conflicts that the end of the log would no longer show |
 //! | [`outcome`] | the restored board, its conflicts, and its description |
 
-mod evidence;
+mod interim;
 mod left_out;
 mod observer;
 mod outcome;
@@ -30,7 +30,7 @@ use leaderboard_app_state::log::command::Action;
 use leaderboard_app_state::types::BoardId;
 use serde_json::{Map, Value};
 
-use self::evidence::Evidence;
+use self::interim::Evidence;
 use super::conflicts::Conflicts;
 use super::mistake::Mistake;
 use super::search::last_state_with;

@@ -7,7 +7,7 @@
 //! founder sends an inquiry about the group to every host that it knows, or that has called it.
 //!
 //! If all founders are empty, and no host that has the group answers, a second history begins. Evidence
-//! of the older history then stops the younger one (`cluster_history.rs`); for that rule, group 0 is
+//! of the older history then stops the younger one (`lineage.rs`); for that rule, group 0 is
 //! like a node of `start`.
 //!
 //! If one of several founders finds that the group exists, it stores only that it must join, just
