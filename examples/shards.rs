@@ -53,15 +53,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
         ports.push((id, port));
     }
 
-    // Each host founds the shards that are placed on it.
+    // Each host bootstraps the shards that are placed on it.
     let mut hosts = BTreeMap::new();
     for (id, port) in ports {
         let data_dir = dir.path().join(id.to_string());
         let config = NodeConfig::new("shards", id, data_dir, port.local_addr()?, peers.clone());
         let host = Host::start_on(port, config).await?;
         for shard in (0..SHARDS).map(GroupId).filter(|&shard| placement(shard).contains(&id)) {
-            let founders = GroupConfig::found(placement(shard));
-            let (_handle, _task) = host.start_group_with(shard, founders, Shard::default()).await?;
+            let config = GroupConfig::found(placement(shard));
+            let (_handle, _task) = host.start_group_with(shard, config, Shard::default()).await?;
         }
         hosts.insert(id, host);
     }

@@ -74,7 +74,7 @@ function warn(error) {
   if (error.code === "no_answer") console.warn(`If the service runs, check that it has --cors-origin ${location.origin}`);
 }
 
-/** @param {LeaderboardError} [error] Whether it is the developer's to mend, such as a missing board or a wrong key for tokens. */
+/** @param {LeaderboardError} [error] Whether it is the developer's to fix, such as a missing board or a wrong key for tokens. */
 function isSetupMistake(error) {
   return error?.code !== "unexpected_response" && [400, 401, 403, 404].includes(error?.status ?? 0);
 }

@@ -84,8 +84,8 @@ function state() {
   if (problem.status === 429) return "limited";
   if (problem.code === "key_required") return "locked";
   if (isMissing(problem)) return "missing";
-  if (problem.noLeader || (problem.passing && leaderless > 0)) return "no-leader";
-  return problem.passing && fresh > 0 ? "reconnecting" : "error";
+  if (problem.noLeader || (problem.transient && leaderless > 0)) return "no-leader";
+  return problem.transient && fresh > 0 ? "reconnecting" : "error";
 }
 
 function drawState() {

@@ -171,7 +171,7 @@ async function look() {
 
 /** The ranking itself tells that there is no such board. */
 const unlessRefused = (asking) => asking.catch((problem) => {
-  if (!(problem instanceof Problem) || problem.passing) throw problem;
+  if (!(problem instanceof Problem) || problem.transient) throw problem;
 });
 
 async function lookAtRules() {

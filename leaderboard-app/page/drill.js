@@ -13,7 +13,7 @@ const EVERY_MS = 500;
 let drill = null; // as the launcher has told it last
 let roles = new Map(); // node id -> what it does, as the nodes tell
 let wake = null;
-let refusal = null; // of the last order: `{ words, passing }`
+let refusal = null; // of the last order: `{ words, transient }`
 
 /** Takes in a picture of the cluster, and adds to its nodes what was done to them. */
 export function mark({ balancer, nodes }) {
@@ -76,7 +76,7 @@ function take({ body }) {
   $("drill").hidden = false;
   for (const { http, id } of body.nodes) learnId(http, id);
   // The launcher answers again, or the nodes are no longer as they were at the refusal.
-  const isOver = refusal?.passing || JSON.stringify(body.nodes) !== JSON.stringify(before?.nodes);
+  const isOver = refusal?.transient || JSON.stringify(body.nodes) !== JSON.stringify(before?.nodes);
   setRefusal(isOver ? null : refusal);
   if (before !== null) body.nodes.forEach((victim, at) => tell(before.nodes[at], victim));
   drawScore(body.load);

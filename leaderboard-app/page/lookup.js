@@ -113,7 +113,7 @@ function called(name, rows) {
 const search = (path, params) => read(path, { ...params, n: `${MATCHES_MAX}` });
 
 /**
- * The answer, a passing `Problem`, or `null` if the service refuses the search, as it does for some keys.
+ * The answer, a transient `Problem`, or `null` if the service refuses the search, as it does for some keys.
  * @param {string} path
  * @param {Record<string, string>} params
  */
@@ -124,6 +124,6 @@ async function read(path, params, request = {}) {
     return (await ask(`${path}?${query}`, { ...request, quiet: true })).body;
   } catch (problem) {
     if (!(problem instanceof Problem)) throw problem;
-    return problem.passing && problem.status !== 501 ? problem : null;
+    return problem.transient && problem.status !== 501 ? problem : null;
   }
 }

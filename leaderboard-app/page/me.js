@@ -96,12 +96,12 @@ export async function look() {
     hasRules(),
   ]);
   if (generation !== looks) return;
-  if (spread.passing || standing?.passing) changed(AGAIN_MS);
+  if (spread.transient || standing?.transient) changed(AGAIN_MS);
   if (!(spread instanceof Problem)) of = spread.of;
   const row = standing?.row;
   if (row !== undefined && nameOf(row) !== label) remember(name, nameOf(row));
   if (name !== "") drawStanding(name, standing, row);
-  if (!standing?.passing) drawYou(row);
+  if (!standing?.transient) drawYou(row);
   // What is there stays while the service is away: its age is that of the ranking.
   if (!(spread instanceof Problem)) drawSpread(spread, row);
 }

@@ -15,7 +15,7 @@ export function drawNodes(picture, actions) {
   nodes.forEach((n, at) => {
     if (list.children[at] === undefined) list.append(fromTemplate("node-template"));
     drawNode(list.children[at], n, last, commit);
-    drawFitness(list.children[at], n, picture.leader);
+    drawEligibility(list.children[at], n, picture.leader);
     actions(list.children[at], n);
   });
   while (list.children.length > nodes.length) list.lastElementChild.remove();
@@ -57,7 +57,7 @@ function drawNode(item, n, end, commit) {
 }
 
 /** The node's own verdict, or else the leader's, which alone sees a node lag. */
-function drawFitness(item, n, leader) {
+function drawEligibility(item, n, leader) {
   const seen = leader?.voters?.find((m) => String(m.id) === n.id)?.unfit_detail;
   const why = n.unfit ?? (seen && !n.serves ? "it answers this page, but not the leader" : seen);
   const words = why && n.state !== "down" ? `Not fit to lead: ${why}.` : "";

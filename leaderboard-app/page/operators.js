@@ -49,7 +49,7 @@ function state() {
   const { problem } = page;
   if (problem?.status === 429) return "limited";
   if (problem?.code === "key_required") return "locked";
-  if (problem !== null) return problem.passing && cluster.view !== null ? "reconnecting" : "error";
+  if (problem !== null) return problem.transient && cluster.view !== null ? "reconnecting" : "error";
   if (cluster.view === null) return "loading";
   return cluster.view.leader === null ? "no-leader" : "live";
 }

@@ -47,7 +47,7 @@ export class Problem extends Error {
   }
 
   /** Whether it may be gone by itself in a moment. */
-  get passing() {
+  get transient() {
     return this.status === 0 || this.status === 429 || this.status >= 500;
   }
 

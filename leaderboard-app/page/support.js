@@ -92,7 +92,7 @@ function replaceView(loaded, moved) {
 function failed(problem) {
   if (!(problem instanceof Problem)) return;
   const isLocked = key.wouldHelp(problem.code);
-  const isStale = problem.passing && shown.hash === location.hash;
+  const isStale = problem.transient && shown.hash === location.hash;
   if (!isStale) {
     fill(view, []);
     shown = {};

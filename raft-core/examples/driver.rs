@@ -332,10 +332,11 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// The disk of a founder of the cluster. Draw `directory` at random, and store it before the
-    /// first start. A node that has lost its disk is no founder: see `Config::joined`.
-    pub(crate) fn new(founders: Membership, directory: DirectoryId) -> Self {
-        let log = Restored::empty(founders);
+    /// The disk of an initial member of the cluster. Draw `directory` at random, and store it
+    /// before the first start. A node that has lost its disk is no initial member: see
+    /// `Config::joined`.
+    pub(crate) fn new(initial_members: Membership, directory: DirectoryId) -> Self {
+        let log = Restored::empty(initial_members);
         Self { directory, log, snapshots: Vec::new(), download: None, contradicted_by: None }
     }
 

@@ -139,14 +139,14 @@ mod tests {
         let named = |directory: Option<DirectoryId>| {
             unnamed.named(None, directory.map(|it| (NodeId::new(1).unwrap(), it)))
         };
-        let (founder, newcomer) = (node(old, false), node(new, true));
-        assert!(mean(&[&unnamed], &founder) && !mean(&[&unnamed], &newcomer));
+        let (initial_member, newcomer) = (node(old, false), node(new, true));
+        assert!(mean(&[&unnamed], &initial_member) && !mean(&[&unnamed], &newcomer));
         let (before, without, after) = (named(old), membership(2), named(new));
         let removed = [&before, &without];
-        assert!(mean(&removed, &founder), "it may be needed until it is certain");
+        assert!(mean(&removed, &initial_member), "it may be needed until it is certain");
         assert!(!mean(&removed, &newcomer));
         let replaced = [&before, &without, &after];
-        assert!(!mean(&replaced, &founder) && mean(&replaced, &newcomer));
+        assert!(!mean(&replaced, &initial_member) && mean(&replaced, &newcomer));
         assert!(mean(&replaced, &node(None, false)), "a node that was told nothing of directories");
     }
 

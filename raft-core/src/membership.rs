@@ -379,17 +379,18 @@ mod tests {
         let [n1, n2, n3] = [1, 2, 3].map(|id| NodeId::new(id).unwrap());
         let [a, b, c] = [7, 8, 9].map(DirectoryId::new);
         let names = |members: &Membership| [n1, n2, n3].map(|id| members.directory(id));
-        let founders = Membership::new([n1, n2]).unwrap();
-        assert_eq!((founders.cluster(), names(&founders)), (None, [None; 3]));
-        let known = founders.named(a, [(n1, a.unwrap()), (n3, c.unwrap())]);
+        let initial_members = Membership::new([n1, n2]).unwrap();
+        assert_eq!((initial_members.cluster(), names(&initial_members)), (None, [None; 3]));
+        let known = initial_members.named(a, [(n1, a.unwrap()), (n3, c.unwrap())]);
         assert_eq!(names(&known), [a, None, None], "n3 is no member");
         let known = known.named(b, [(n1, b.unwrap()), (n2, b.unwrap())]);
         assert_eq!((known.cluster(), names(&known)), (a, [a, b, None]), "the first name counts");
         // A request for a change need not contain any names, and cannot change them.
-        let target = founders.with_voter(n3).named(None, [(n2, c.unwrap()), (n3, c.unwrap())]);
+        let target =
+            initial_members.with_voter(n3).named(None, [(n2, c.unwrap()), (n3, c.unwrap())]);
         let grown = known.toward(&target);
         assert_eq!((grown.cluster(), names(&grown)), (a, [a, b, c]));
-        assert_eq!(known.toward(&founders), known);
+        assert_eq!(known.toward(&initial_members), known);
         assert_eq!(names(&grown.with_learner(n2).unwrap()), [a, b, c]);
         // A node that comes back is a new member.
         let again = grown.without(n2).unwrap().with_learner(n2).unwrap();

@@ -113,7 +113,7 @@ impl DirectoryId {
         }
     }
 
-    /// Whether this is the id of a history that was restored from a backup.
+    /// Whether this is the id of a lineage that was restored from a backup.
     #[doc(hidden)]
     #[must_use]
     pub const fn is_restored(self) -> bool {

@@ -186,11 +186,11 @@ impl Drop for Process {
 /// Runs a host, and answers each line of its input with a number.
 #[tokio::main]
 async fn serve(id: NodeId, groups: u64, dir: &str, peers: BTreeMap<NodeId, String>) -> Outcome<()> {
-    let (listen, founders) = (peers[&id].parse()?, GroupConfig::found(peers.keys().copied()));
+    let (listen, config) = (peers[&id].parse()?, GroupConfig::found(peers.keys().copied()));
     let host = Host::start(NodeConfig::new("groups", id, dir, listen, peers)).await?;
     let mut nodes = Vec::new();
     for group in (1..=groups).map(GroupId) {
-        nodes.push(host.start_group_with(group, founders.clone(), Counter::default()).await?.0);
+        nodes.push(host.start_group_with(group, config.clone(), Counter::default()).await?.0);
     }
     let led = |groups| {
         nodes.iter().take(groups).filter(|it| it.leader() == Some(id)).cloned().collect::<Vec<_>>()

@@ -60,7 +60,7 @@ mod stored_verdict;
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use catch_up::CatchUpThrottle;
 pub(crate) use event_log::EventLogger;
-pub(crate) use group_bootstrap::Founder;
+pub(crate) use group_bootstrap::GroupBootstrap;
 pub(crate) use intake::Intake;
 pub(crate) use leadership::Policy;
 pub(crate) use lineage::Inheritance;
@@ -128,9 +128,9 @@ pub(crate) struct Driver {
     pub(crate) event_logger: EventLogger,
     pub(crate) bootstrap: Bootstrap,
     /// Only the groups of a host have these two.
-    pub(crate) founder: Option<Founder>,
+    pub(crate) group_bootstrap: Option<GroupBootstrap>,
     pub(crate) quiescence: Option<Quiescence>,
-    /// That the group has an older history. A log that has joined its group has that history itself.
+    /// That the group has an older lineage. A log that has joined its group has that lineage itself.
     pub(crate) superseded: Option<StoredVerdict>,
     /// That a leader lacks entries that this node has committed.
     pub(crate) contradicted: StoredVerdict,
@@ -265,7 +265,8 @@ impl Driver {
 
     fn next_deadline(&mut self, now: Moment) -> Moment {
         let give_up_at = self.state.give_up_at.unwrap_or(Moment::FAR_FUTURE);
-        let begin_due = self.founder.as_ref().map_or(self.bootstrap.due, |it| it.next_due(now));
+        let begin_due =
+            self.group_bootstrap.as_ref().map_or(self.bootstrap.due, |it| it.next_due(now));
         let due = match self.node_deadline(now) {
             None => Moment::FAR_FUTURE,
             Some(due) => due.min(now.after(AWAKE_INTERVAL)),
@@ -307,7 +308,7 @@ impl Driver {
         // These four decide which input the node may take.
         self.stop_if_contradicted()?;
         self.stop_if_superseded()?;
-        self.poll_founding(now)?;
+        self.poll_group_bootstrap(now)?;
         self.mark_joined_if_added()?;
         self.step_inputs(now, turn)?;
         self.run_periodic_duties(now)
@@ -390,9 +391,9 @@ impl Driver {
     /// duties of a leader follow the timer, which may have changed the node's role.
     fn run_periodic_duties(&mut self, now: Moment) -> Result<(), Fatal> {
         if now >= self.state.sweep_due {
-            self.stop_if_younger_history()?;
+            self.stop_if_younger_lineage()?;
         }
-        // The losses of other histories end when the node learns which one it has joined.
+        // The losses of other lineages end when the node learns which one it has joined.
         self.publisher.lost = self.publisher.lost.min(self.node.lost());
         self.poll_bootstrap(now)?;
         self.schedule_campaign();
@@ -488,8 +489,8 @@ impl Driver {
             self.state.changes.on_outcome(outcome);
         }
         self.snapshots.dispatch_chunk_jobs(chunks, incoming);
-        // A single founder has an id before it knows whether it may found the group.
-        if self.founder.is_none() || restore.is_some() || !committed.is_empty() {
+        // A single initial member has an id before it knows whether it may bootstrap the group.
+        if self.group_bootstrap.is_none() || restore.is_some() || !committed.is_empty() {
             self.apply.propagate_cluster_id(&self.node);
         }
         if let Some(snapshot) = restore.take() {

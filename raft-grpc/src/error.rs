@@ -351,7 +351,7 @@ pub enum Fatal {
     )]
     DiskHangs,
     /// The state machine panicked while it applied an entry. A
-    /// [mended release](crate::guide::typed#a-panic-in-apply) continues there.
+    /// [fixed release](crate::guide::typed#a-panic-in-apply) continues there.
     #[error(
         "the state machine panicked at entry {position}: {message}. So will every node that applies it, at each \
          start. Nothing is lost: keep the data directory, and start a release that applies or refuses the command"
@@ -398,14 +398,15 @@ pub enum Fatal {
         /// The reason that it gives.
         why: String,
     },
-    /// A host was to [found](crate::GroupConfig::found) a group alone, which exists already. Its
+    /// A host was to [bootstrap](crate::GroupConfig::found) a group alone, which exists already. Its
     /// empty log has the id of a new group, so it cannot wait to be added, as one of several
-    /// founders would. The host [remembers](crate::guide::groups#repair-a-second-founding) that.
+    /// initial members would. The host [remembers](crate::guide::groups#repair-a-second-founding) that.
     #[error("the group exists already on other hosts; start it here with `GroupConfig::join`")]
     GroupExists,
-    /// This host has founded a group that had existed before, with an earlier disk of this host. The
-    /// older history counts; the writes that the younger one has taken are not in it. Every later
-    /// start of this log [ends the same way](crate::guide::groups#repair-a-second-founding).
+    /// This host has bootstrapped a group that had existed before, with an earlier disk of this
+    /// host. The older lineage counts; the writes that the younger one has taken are not in it.
+    /// Every later start of this log
+    /// [ends the same way](crate::guide::groups#repair-a-second-founding).
     #[error(
         "{by} has an older history of this group, from before this host's disk. If {by} is left over from \
          an earlier cluster, stop it and this host, remove the file `group-<number>.superseded-*` from this \

@@ -120,7 +120,7 @@ fn fuzz_welcome(bytes: &[u8]) {
                     | RefusalReason::Replaced
                     | RefusalReason::Displaced
                     | RefusalReason::NotReady
-                    | RefusalReason::OtherFounders
+                    | RefusalReason::OtherInitialMembers
                     | RefusalReason::MustJoin
             );
             assert!(named != 2 || may_be, "n2 was not taken for itself");

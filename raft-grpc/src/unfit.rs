@@ -4,7 +4,7 @@ use std::fmt;
 
 use raft_core::NodeId;
 
-/// Why a node is not fit to lead. No leader hands over to it, unless that leader cannot stay and has
+/// Why a node is ineligible to lead. No leader hands over to it, unless that leader cannot stay and has
 /// no better choice. It votes as ever, and is still elected if no other node can be.
 #[doc(alias = "readiness")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub enum Unfit {
     /// Its links lose large packets.
     LargePackets,
     /// It follows a leader, to which it cannot forward commands. It still takes over on request, or
-    /// from an unfit leader, because that may be the cure.
+    /// from an ineligible leader, because that may be the cure.
     Forwarding,
     /// Its leader cannot open a new connection to it, so nodes that restart could not reach it.
     /// Only its leader knows this. It takes over in the same cases as with `Forwarding`.

@@ -119,10 +119,10 @@ Kind {
     NumberReused => "numbers used again",
     /// A voter lost its disk, and a new node is a voter under its number.
     BackUnderItsNumber => "nodes back under their number",
-    /// Nodes that were to join are told to found a cluster, so many that they could.
-    FoundedBeside => "founders beside a cluster",
-    /// A founder notices that a cluster exists, and stops.
-    FounderEnded => "founders that stopped",
+    /// Nodes that were to join are told to bootstrap a cluster, so many that they could.
+    BootstrappedBeside => "founders beside a cluster",
+    /// An initial member notices that a cluster exists, and stops.
+    BootstrapAborted => "founders that stopped",
     /// All nodes are restarted at other addresses.
     Moved => "clusters moved",
     /// A leader records the members' directories in the log.

@@ -82,7 +82,7 @@ pub struct Simulation<W: Workload> {
     next_probe: Instant,
     /// The connections of the nodes that have run, and the addresses, which outlive the nodes.
     doors: BTreeMap<NodeId, Endpoint>,
-    places: BTreeMap<NodeId, NodeSetup>,
+    setups: BTreeMap<NodeId, NodeSetup>,
     /// The numbers of nodes that are gone for good.
     retired: BTreeSet<NodeId>,
     wires: LinkUsage,
@@ -188,7 +188,7 @@ impl<W: Workload> Simulation<W> {
             pieces_stored: 0,
             next_probe: Instant::default(),
             doors: BTreeMap::new(),
-            places: BTreeMap::new(),
+            setups: BTreeMap::new(),
             retired: BTreeSet::new(),
             wires: LinkUsage::default(),
             gave_way: BTreeSet::new(),

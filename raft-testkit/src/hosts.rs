@@ -311,7 +311,7 @@ impl<S: StateMachine> SimHosts<S> {
         Ok(StateSample { id, time: self.world.now(), applied, view })
     }
 
-    /// The voters that run the group's own history.
+    /// The voters that run the group's own lineage.
     fn servers(&self, group: GroupId) -> Vec<NodeId> {
         self.voters(group).into_iter().filter(|&id| !self.host(id).is_stray(group)).collect()
     }

@@ -266,7 +266,7 @@ impl Promises {
         Ok(())
     }
 
-    /// A new log takes over the term and the vote only if it has `joined`: another begins a new history.
+    /// A new log takes over the term and the vote only if it has `joined`: another begins a new lineage.
     fn check_start(
         &mut self,
         (log, joined): (u128, bool),

@@ -17,7 +17,7 @@ pub(crate) const RESERVE_FILE: &str = "RESERVE";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MarkerKind {
-    /// The group has an older history elsewhere.
+    /// The group has an older lineage elsewhere.
     Superseded,
     /// A leader lacks entries that this log has committed.
     Contradicted,

@@ -38,8 +38,8 @@ pub(crate) struct Streams {
     /// The weights of the running feeds, and their limit.
     rows: AtomicUsize,
     rows_max: AtomicUsize,
-    places: Arc<Semaphore>,
-    pub(crate) places_max: usize,
+    permits: Arc<Semaphore>,
+    pub(crate) capacity: usize,
     feeds: Mutex<HashMap<Subscription, Arc<Feed>>>,
 }
 
@@ -51,15 +51,15 @@ impl Streams {
         stopping: watch::Receiver<bool>,
         connections_max: usize,
     ) -> Arc<Self> {
-        let places_max = (connections_max - connections_max / 4).min(Semaphore::MAX_PERMITS);
+        let capacity = (connections_max - connections_max / 4).min(Semaphore::MAX_PERMITS);
         Arc::new(Self {
             raft,
             slicer,
             rows: AtomicUsize::new(0),
             rows_max: AtomicUsize::new(ROWS_MIN),
             stopping,
-            places: Arc::new(Semaphore::new(places_max)),
-            places_max,
+            permits: Arc::new(Semaphore::new(capacity)),
+            capacity,
             feeds: Mutex::default(),
         })
     }
@@ -71,7 +71,7 @@ impl Streams {
 
     /// Reserves a slot for one more subscriber, if there is one.
     pub(crate) fn try_subscriber_permit(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.places).try_acquire_owned().ok()
+        Arc::clone(&self.permits).try_acquire_owned().ok()
     }
 
     fn lock_feeds(&self) -> MutexGuard<'_, HashMap<Subscription, Arc<Feed>>> {

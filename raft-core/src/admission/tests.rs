@@ -166,7 +166,7 @@ fn member_is_admitted_until_its_removal_commits() {
     assert_eq!((let_in, cut_off.admits(&other)), (Ok(()), Ok(())));
 }
 
-/// Two of three nodes have lost their directories, and found a new cluster with the third in their
+/// Two of three nodes have lost their directories, and bootstrap a new cluster with the third in their
 /// list.
 #[test]
 fn old_member_rejects_peers_of_rebootstrapped_cluster() {
@@ -174,8 +174,8 @@ fn old_member_rejects_peers_of_rebootstrapped_cluster() {
     let survivor = Peer::new(1, &survivor);
     let anew = members(&[1, 2, 3], &[]);
     let anew = anew.named(Some(directory(22)), [(id(2), directory(22)), (id(3), directory(33))]);
-    let founder = Peer::new(2, &[(2, anew)]).with_directory_id(22);
-    assert_eq!(survivor.admits(&founder), Err(AdmissionError::Unrelated));
+    let initial_member = Peer::new(2, &[(2, anew)]).with_directory_id(22);
+    assert_eq!(survivor.admits(&initial_member), Err(AdmissionError::Unrelated));
 }
 
 /// The removal is only in the leader's own log, and needs the others to be committed.
@@ -202,24 +202,25 @@ fn node_of_other_cluster_is_refused() {
 
 #[test]
 fn bootstrap_requires_matching_initial_members() {
-    let founder = |number, voters: &[u64]| Peer::new(number, &[(0, members(voters, &[]))]);
-    let (one, two) = (founder(1, &[1, 2, 3]), founder(2, &[1, 2, 3]));
+    let initial_member = |number, voters: &[u64]| Peer::new(number, &[(0, members(voters, &[]))]);
+    let (one, two) = (initial_member(1, &[1, 2, 3]), initial_member(2, &[1, 2, 3]));
     assert_eq!((one.admits(&two), two.admits(&one)), (Ok(()), Ok(())));
-    let refused = one.admits(&founder(3, &[1, 3]));
+    let refused = one.admits(&initial_member(3, &[1, 3]));
     let (theirs, ours) = (members(&[1, 3], &[]), members(&[1, 2, 3], &[]));
     assert_eq!(refused, Err(AdmissionError::OtherFounders { theirs, ours }));
-    // A founder that comes late is admitted, whatever members it is configured with.
+    // An initial member that comes late is admitted, whatever members it is configured with.
     let late = Peer::new(1, &[(2, with_directories(&[1, 2], &[], &[]).with_voter(id(3)))]);
-    let three = founder(3, &[1, 2, 3]);
+    let three = initial_member(3, &[1, 2, 3]);
     assert_eq!(late.admits(&three), Err(AdmissionError::Unverified), "it may belong to others");
     let hello = three.admission.hello(Some(three.directory));
     let found = late.admission.admit_inbound(&hello, Some(three.directory));
     assert_eq!(found, Ok(()), "it is where this node looks for it");
-    // A cluster of one node does not admit a founder that merely lists it as a member.
+    // A cluster of one node does not admit an initial member that merely lists it as a member.
     let alone = Peer::new(1, &[(2, members(&[1], &[]))]);
     assert_eq!(alone.admits(&two), Err(AdmissionError::NonMember));
-    let founded_without_it = Peer::new(2, &[(9, with_directories(&[1, 2, 3], &[], &[(1, 11)]))]);
-    assert_eq!(alone.admits(&founded_without_it), Err(AdmissionError::NonMember));
+    let bootstrapped_without_it =
+        Peer::new(2, &[(9, with_directories(&[1, 2, 3], &[], &[(1, 11)]))]);
+    assert_eq!(alone.admits(&bootstrapped_without_it), Err(AdmissionError::NonMember));
     assert!(two.admission.is_founder() && !alone.admission.is_founder());
 }
 

@@ -110,7 +110,7 @@ impl Node {
         let is_ready = |peer: &&Progress| {
             let is_loaded =
                 peer.applied.is_some() && self.lagging_peer_applied_index(peer).is_none();
-            // A slow leader is better than one that the caller knows to be unfit.
+            // A slow leader is better than one that the caller knows to be ineligible.
             is_loaded && peer.preference != Some(0)
         };
         let able = leader.peers.iter().filter(|peer| self.can_take_over(leader, peer));

@@ -65,7 +65,7 @@ impl Node {
     /// Takes [`Origin::committed`]. The greatest position counts, so a late one changes nothing.
     pub(super) fn track_peer_commit(&mut self, peer: NodeId, origin: Origin) {
         let Some((position, timestamp)) = origin.committed else { return };
-        if !self.shares_history_with(peer, origin) {
+        if !self.shares_lineage_with(peer, origin) {
             return;
         }
         if matches!(self.role, Role::Leader(_)) {
@@ -129,9 +129,9 @@ impl Node {
         self.report_ignored_input(Some(leader), Ignored::ContradictsCommit);
     }
 
-    /// The terms and indexes of one history mean nothing in another. After a restart, either node may
+    /// The terms and indexes of one lineage mean nothing in another. After a restart, either node may
     /// have the cluster's id in its log, and not know yet that it is committed.
-    fn shares_history_with(&self, peer: NodeId, origin: Origin) -> bool {
+    fn shares_lineage_with(&self, peer: NodeId, origin: Origin) -> bool {
         let members = self.membership();
         let is_named = origin.directory.is_some() && origin.directory == members.directory(peer);
         origin.cluster == self.cluster.or(members.cluster()) || origin.cluster.is_none() && is_named

@@ -570,9 +570,10 @@ impl<S: StateMachine> RaftHandle<S> {
         self.set_voters(voters, left()).await
     }
 
-    /// Transfers leadership to the voter `to`, or without `to` to the fit voter with the highest
-    /// priority, and then with most of the log. While the target is [unfit](crate::Unfit), this waits,
-    /// and writes go on. A voter with a higher [priority](NodeConfig::leader_priority) gets the role back.
+    /// Transfers leadership to the voter `to`, or without `to` to the eligible voter with the highest
+    /// priority, and then with most of the log. While the target is [ineligible](crate::Unfit),
+    /// this waits, and writes go on. A voter with a higher [priority](NodeConfig::leader_priority)
+    /// gets the role back.
     ///
     /// Returns the new leader, which may be a third node if an election came in between. Works
     /// on any node, as [`add_member`](Self::add_member) does. Does nothing if `to` already leads;

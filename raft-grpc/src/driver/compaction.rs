@@ -82,7 +82,7 @@ impl CompactionTriggers {
 impl Driver {
     pub(super) fn begin_snapshot_if_due(&mut self) {
         let CompactionTriggers { is_due, retry_due, next_callers, .. } = &mut self.state.compaction;
-        // A caller does not wait for the backoff: it may have mended the cause.
+        // A caller does not wait for the backoff: it may have fixed the cause.
         *retry_due = self.snapshots.paused_until().filter(|_| *is_due && next_callers.is_empty());
         let is_ready =
             *is_due && retry_due.is_none() && self.requests.link.replay() != Replay::Unchecked;

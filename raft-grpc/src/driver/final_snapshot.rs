@@ -76,7 +76,7 @@ impl Driver {
     /// Returns false if it has waited too long for entries.
     fn advance_final_snapshot(&mut self, now: Moment) -> bool {
         // The drain may have ended without a handover, and a leader that stops takes no writes.
-        if self.hand_over_to_fit_voter(now) {
+        if self.hand_over_to_eligible_voter(now) {
             self.poll_node(now);
         }
         self.begin_snapshot_if_due();

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn proposals_without_room_wait_until_node_is_unfit_for_that_reason() {
+    fn proposals_without_room_wait_until_node_is_ineligible_for_that_reason() {
         let released = LogSpace { segment_bytes: 64 << 10, ..LogSpace::default() };
         let throttled = LogSpace { is_throttled: true, ..released };
         assert!(released.delays_proposals(Some(Unfit::LogBudget), false));

@@ -1,18 +1,18 @@
-//! The first election of a group on a host. **A group has one history**: a node with an empty log
+//! The bootstrap of a group on a host. **A group has one lineage**: a node with an empty log
 //! votes, campaigns and takes entries only as the [`rule`] allows, from the answers of all hosts
 //! that it knows.
 //!
-//! A *history* is one log with one cluster id. A node of `start` learns of an existing history from
-//! the handshake. A group can't, because its host's connections are older than the group. So a
-//! founder sends an inquiry about the group to every host that it knows, or that has called it.
+//! A *lineage* is one log with one cluster id. A node of `start` learns of an existing lineage from
+//! the handshake. A group can't, because its host's connections are older than the group. So an
+//! initial member sends an inquiry about the group to every host that it knows, or that has called it.
 //!
-//! If all founders are empty, and no host that has the group answers, a second history begins. Evidence
-//! of the older history then stops the younger one (`lineage.rs`); for that rule, group 0 is
-//! like a node of `start`.
+//! If all initial members are empty, and no host that has the group answers, a second lineage
+//! begins. A report of the older lineage then stops the younger one (`lineage.rs`); for that rule,
+//! group 0 is like a node of `start`.
 //!
-//! If one of several founders finds that the group exists, it stores only that it must join, just
-//! after its status says `joining`. That record lasts until the empty log is started with other
-//! members.
+//! If one of several initial members finds that the group exists, it stores only that it must join,
+//! just after its status says `joining`. That record lasts until the empty log is started with
+//! other members.
 
 mod rule;
 
@@ -30,37 +30,37 @@ use crate::error::Fatal;
 use crate::links::connect::{CONNECT_TIMEOUT, PAUSE_MAX};
 use crate::links::inquiry::{GroupState, HostAnswer, Inquiries, Inquiry};
 use crate::status::{FoundingWait, Joining};
-use rule::{Founding, FoundingVerdict};
+use rule::{BootstrapVerdict, BootstrapView};
 
-/// A founding that takes longer is worth a warning.
+/// A bootstrap that takes longer is worth a warning.
 const QUIET_WAIT: Duration = Duration::from_secs(2);
 
-/// A lone founder campaigns only when its host has listened for so long. It may not know the hosts
-/// that have the group. Their last call may have met a silent address, so the next one comes after a
-/// timeout and a pause, and needs time to connect.
+/// A lone initial member campaigns only when its host has listened for so long. It may not know the
+/// hosts that have the group. Their last call may have met a silent address, so the next one comes
+/// after a timeout and a pause, and needs time to connect.
 const CALLERS_WAIT: Duration =
     CONNECT_TIMEOUT.saturating_add(PAUSE_MAX).saturating_add(Duration::from_millis(500));
 
-/// How often a founder looks whether its verdict is stored.
+/// How often an initial member looks whether its verdict is stored.
 const STORING_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The state of a group on a host until its log has an entry.
-pub(crate) struct Founder {
+pub(crate) struct GroupBootstrap {
     inquiries: Arc<Inquiries>,
     /// `None` once the node waits to be added.
     inquiry: Option<Inquiry>,
     answers: BTreeMap<NodeId, HostAnswer>,
-    verdict: FoundingVerdict,
+    verdict: BootstrapVerdict,
     has_voted: bool,
     had_term_at_start: bool,
     callers_wait_ends: Moment,
-    /// Set while the verdict of a lone founder is on its way to the disk.
+    /// Set while the verdict of a lone initial member is on its way to the disk.
     storing: Option<oneshot::Receiver<Result<(), Fatal>>>,
     warns_from: Moment,
     warned: Option<FoundingWait>,
 }
 
-impl Founder {
+impl GroupBootstrap {
     /// Begins the inquiry, unless the log has joined.
     pub(crate) fn new(
         inquiries: &Arc<Inquiries>,
@@ -76,7 +76,7 @@ impl Founder {
             inquiries: Arc::clone(inquiries),
             inquiry: (!joined).then(|| inquiries.begin(group, node.membership().clone())),
             answers: BTreeMap::new(),
-            verdict: FoundingVerdict::Join(Joining::NewMember),
+            verdict: BootstrapVerdict::Join(Joining::NewMember),
             has_voted: false,
             had_term_at_start: node.role().1 > Term(0),
             callers_wait_ends: now.after(wait),
@@ -94,7 +94,7 @@ impl Founder {
     }
 
     pub(super) fn earliest_campaign(&self) -> Moment {
-        if self.verdict == FoundingVerdict::Found {
+        if self.verdict == BootstrapVerdict::Proceed {
             self.callers_wait_ends
         } else {
             Moment::FAR_FUTURE
@@ -112,12 +112,12 @@ impl Founder {
 
 impl Driver {
     /// Decides what the node may do in this turn. Call this before it gets any input.
-    pub(super) fn poll_founding(&mut self, now: Moment) -> Result<(), Fatal> {
-        let Some(founder) = &mut self.founder else { return Ok(()) };
+    pub(super) fn poll_group_bootstrap(&mut self, now: Moment) -> Result<(), Fatal> {
+        let Some(state) = &mut self.group_bootstrap else { return Ok(()) };
         let status = self.node.status();
-        founder.has_voted |= status.voted_for.is_some();
+        state.has_voted |= status.voted_for.is_some();
         if status.last > LogPosition::ZERO {
-            (self.founder, self.state.sweep_due) = (None, now); // The sweep looks at the evidence.
+            (self.group_bootstrap, self.state.sweep_due) = (None, now); // The sweep reads the peers' reports.
             self.identity.lock_admission().on_first_entry(self.group);
             self.publisher.set_founding(None);
             self.publisher.set_missing_members(&[]);
@@ -125,83 +125,85 @@ impl Driver {
             return Ok(());
         }
         let (mut missing, mut asks_again) = (Vec::new(), false);
-        if let Some(inquiry) = &founder.inquiry {
-            founder.answers = inquiry.answers();
-            let founding = Founding {
+        if let Some(inquiry) = &state.inquiry {
+            state.answers = inquiry.answers();
+            let view = BootstrapView {
                 id: self.identity.id,
                 directory: self.identity.directory_id(),
-                has_joined: founder.inquiries.has_joined(),
-                has_voted: founder.may_have_voted(self.identity.id),
-                founders: self.node.membership(),
-                answers: &founder.answers,
+                has_joined: state.inquiries.has_joined(),
+                has_voted: state.may_have_voted(self.identity.id),
+                initial_members: self.node.membership(),
+                answers: &state.answers,
             };
             // A caller counts too, which this host may not be able to ask.
-            let sightings = self.identity.evidence.sightings(self.group);
-            let caller = sightings.iter().find(|it| it.has_predecessor).map(|it| it.by);
+            let lineages = self.identity.peer_reports.lineages(self.group);
+            let caller = lineages.iter().find(|it| it.has_predecessor).map(|it| it.by);
             let told_by = self.superseded.as_ref().and_then(|it| it.by).or(caller);
-            if founder.storing.is_none() {
-                founder.verdict = match told_by {
-                    Some(_) => FoundingVerdict::Join(Joining::Replacement),
-                    None => founding.verdict(),
+            if state.storing.is_none() {
+                state.verdict = match told_by {
+                    Some(_) => BootstrapVerdict::Join(Joining::Replacement),
+                    None => view.verdict(),
                 };
             }
-            if let FoundingVerdict::Wait(FoundingWait::MissingFounder(_)) = founder.verdict {
-                missing = founding.missing_founders().collect();
-                asks_again = founding.waits_for_replaced_founder();
+            if let BootstrapVerdict::Wait(FoundingWait::MissingFounder(_)) = state.verdict {
+                missing = view.missing_members().collect();
+                asks_again = view.waits_for_replaced_member();
             }
-            // One of several founders needs no marker: it founds nothing without asking the others.
-            if founding.founders.voters() == [founding.id]
+            // One of several initial members needs no marker: it bootstraps nothing without asking
+            // the others.
+            if view.initial_members.voters() == [view.id]
                 && let Some(superseded) = &mut self.superseded
             {
-                superseded.by = told_by.or_else(|| founding.host_to_join());
+                superseded.by = told_by.or_else(|| view.host_to_join());
             }
         }
         if asks_again {
-            founder.inquiry = None; // First, because its end closes the group's inquiry.
-            founder.inquiry = Some(founder.inquiries.begin(self.group, status.membership.clone()));
+            state.inquiry = None; // First, because its end closes the group's inquiry.
+            state.inquiry = Some(state.inquiries.begin(self.group, status.membership.clone()));
         }
         self.publisher.set_missing_members(&missing);
-        let (verdict, node) = (founder.verdict, self.identity.id);
+        let (verdict, node) = (state.verdict, self.identity.id);
         let wait = match verdict {
-            FoundingVerdict::Wait(why) => Some(why),
-            FoundingVerdict::Follow(host) => Some(FoundingWait::Exists(host)),
-            FoundingVerdict::Found | FoundingVerdict::Join(_) => None,
+            BootstrapVerdict::Wait(why) => Some(why),
+            BootstrapVerdict::Follow(host) => Some(FoundingWait::Exists(host)),
+            BootstrapVerdict::Proceed | BootstrapVerdict::Join(_) => None,
         };
-        if let Some(why) = wait.filter(|_| now >= founder.warns_from && founder.warned != wait) {
-            founder.warned = wait;
+        if let Some(why) = wait.filter(|_| now >= state.warns_from && state.warned != wait) {
+            state.warned = wait;
             tracing::warn!(%node, "does not found the group yet: {why}");
         }
         self.publisher.set_founding(wait);
         match verdict {
-            FoundingVerdict::Join(why) => self.give_up_founding(why)?,
+            BootstrapVerdict::Join(why) => self.give_up_bootstrap(why)?,
             // The first leader names the directories in the address book, which may still have
             // those of replaced disks.
-            FoundingVerdict::Found if status.term == Term(0) => {
-                for (&id, answer) in founder.answers.iter().filter(|it| it.1.is_cofounder) {
+            BootstrapVerdict::Proceed if status.term == Term(0) => {
+                for (&id, answer) in state.answers.iter().filter(|it| it.1.is_participant) {
                     self.identity.book.record_directory(id, answer.witness.map(|it| it.directory));
                 }
             }
-            FoundingVerdict::Found | FoundingVerdict::Follow(_) | FoundingVerdict::Wait(_) => {}
+            BootstrapVerdict::Proceed | BootstrapVerdict::Follow(_) | BootstrapVerdict::Wait(_) => {
+            }
         }
         Ok(())
     }
 
     /// Ends the group, or lets it wait to be added once its verdict is stored.
-    fn give_up_founding(&mut self, why: Joining) -> Result<(), Fatal> {
+    fn give_up_bootstrap(&mut self, why: Joining) -> Result<(), Fatal> {
         let by = self.superseded.as_ref().and_then(|it| it.by);
         // A log with a vote keeps its members, so it must be deleted before the host can join.
         if let Some(by) = by
             && self.node.role().1 > Term(0)
         {
-            return Err(self.older_history(by));
+            return Err(self.older_lineage(by));
         }
         if self.node.membership().cluster().is_some() {
             return Err(Fatal::GroupExists);
         }
         if by.is_some()
-            && let (Some(founder), Some(verdict)) = (&mut self.founder, &self.superseded)
+            && let (Some(state), Some(verdict)) = (&mut self.group_bootstrap, &self.superseded)
         {
-            let storing = founder.storing.get_or_insert_with(|| {
+            let storing = state.storing.get_or_insert_with(|| {
                 let (tell, outcome) = oneshot::channel();
                 let store =
                     verdict.clone().store(self.workers.clone(), self.requests.draining.clone());
@@ -209,7 +211,7 @@ impl Driver {
                 outcome
             });
             let Ok(outcome) = storing.try_recv() else { return Ok(()) };
-            founder.storing = None;
+            state.storing = None;
             outcome?;
         }
         self.join_instead(why);
@@ -217,21 +219,21 @@ impl Driver {
     }
 
     /// Whether a node with an empty log may receive this message.
-    pub(super) fn founding_admits(&mut self, origin: Origin, envelope: &Envelope) -> bool {
-        let Some(founder) = self.founder.as_ref().filter(|it| it.inquiry.is_some()) else {
+    pub(super) fn group_bootstrap_admits(&mut self, origin: Origin, envelope: &Envelope) -> bool {
+        let Some(state) = self.group_bootstrap.as_ref().filter(|it| it.inquiry.is_some()) else {
             return true;
         };
-        if founder.storing.is_some() {
+        if state.storing.is_some() {
             return false;
         }
-        let answer = founder.answers.get(&envelope.from);
+        let answer = state.answers.get(&envelope.from);
         let directory = answer.and_then(|it| it.witness).map(|it| it.directory);
-        let is_cofounder =
-            answer.is_some_and(|it| it.is_cofounder) && directory == origin.directory;
+        let is_participant =
+            answer.is_some_and(|it| it.is_participant) && directory == origin.directory;
         match envelope.message {
             Message::RequestVote { last: LogPosition::ZERO, .. }
             | Message::RequestVoteReply { .. } => {
-                is_cofounder && founder.verdict == FoundingVerdict::Found
+                is_participant && state.verdict == BootstrapVerdict::Proceed
             }
             // Such a leader cannot tell whether an earlier directory had this node's place.
             Message::AppendEntries { .. } | Message::InstallSnapshot { .. }
@@ -242,22 +244,22 @@ impl Driver {
                 true
             }
             // An empty log may have taken the place of one whose files were lost.
-            Message::RequestVote { .. } if !founder.may_have_voted(envelope.to) => is_cofounder,
-            _ => is_cofounder || matches!(founder.verdict, FoundingVerdict::Follow(_)),
+            Message::RequestVote { .. } if !state.may_have_voted(envelope.to) => is_participant,
+            _ => is_participant || matches!(state.verdict, BootstrapVerdict::Follow(_)),
         }
     }
 
     /// From now on the node votes only if a log names its directory.
     fn join_instead(&mut self, why: Joining) {
-        let Some(founder) = &mut self.founder else { return };
-        founder.verdict = FoundingVerdict::Join(why);
-        founder.inquiries.mark_joined();
+        let Some(state) = &mut self.group_bootstrap else { return };
+        state.verdict = BootstrapVerdict::Join(why);
+        state.inquiries.mark_joined();
         self.publisher.set_joining(Some(why));
-        if founder.inquiry.take().is_some() {
+        if state.inquiry.take().is_some() {
             let (node, group) = (self.identity.id, self.group);
             tracing::warn!(%node, "the group exists already: waits to be added to it");
             self.bootstrap.joined = true;
-            self.superseded = None; // All that the log takes from now on is of the older history.
+            self.superseded = None; // All that the log takes from now on is of the older lineage.
             self.wal.mark_joined();
             self.node.mark_joined();
             self.identity.update_admission(|admission| admission.mark_joined(group));

@@ -4,7 +4,7 @@
 //! | who | is idle while | wakes when |
 //! |---|---|---|
 //! | a follower | its log is committed, and its leader's host is up in the epoch of the last AppendEntries | that host is down or has reconnected, the leader resigns, a request does not reach it, or a member asks for votes |
-//! | a leader | no [handover](super::leadership) is near, and each peer is down, or has the whole log and has answered since the last disturbance and since its addition | a member's host comes or goes, or a member stops the group, suspects it, asks for votes or changes its fitness |
+//! | a leader | no [handover](super::leadership) is near, and each peer is down, or has the whole log and has answered since the last disturbance and since its addition | a member's host comes or goes, or a member stops the group, suspects it, asks for votes or changes its eligibility |
 //!
 //! All of this concerns liveness only: reads and leases need heartbeats as ever.
 

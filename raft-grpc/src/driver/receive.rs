@@ -34,7 +34,7 @@ impl Driver {
 
     fn receive_message(&mut self, now: Moment, origin: Origin, mut envelope: Envelope) {
         if self.bootstrap.admits_message(&envelope)
-            && self.founding_admits(origin, &envelope)
+            && self.group_bootstrap_admits(origin, &envelope)
             && self.catch_up.admit(&self.node, self.apply.queued_bytes(), &mut envelope.message)
             && self.has_room_for(&envelope)
         {

@@ -43,8 +43,8 @@ impl Deferred {
     /// Drops a message that does not fit: the leader sends it again.
     pub(crate) fn push(&mut self, origin: Origin, envelope: Envelope) {
         let bytes = u32::try_from(envelope.size_bytes().max(MESSAGE_BYTES_MIN)).unwrap_or(u32::MAX);
-        if let Ok(place) = Arc::clone(&self.room).try_acquire_many_owned(bytes) {
-            self.queue.push_back((origin, envelope, place));
+        if let Ok(permit) = Arc::clone(&self.room).try_acquire_many_owned(bytes) {
+            self.queue.push_back((origin, envelope, permit));
         }
     }
 

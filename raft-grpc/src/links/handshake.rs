@@ -27,7 +27,7 @@ mod sessions;
 mod updates;
 mod version;
 
-use peer_reports::Sightings;
+use peer_reports::PeerReports;
 pub(crate) use refusal::{HandshakeRefusal, RefusalReason};
 pub(crate) use sessions::{PeerProcess, PeerSession, Sessions};
 pub(crate) use updates::{ReceivedUpdates, SentUpdates};
@@ -72,7 +72,7 @@ pub(crate) struct LocalNode {
     changes: watch::Sender<()>,
     /// The groups that were to bootstrap, each with the node that adds it to a cluster instead.
     added_by: Mutex<BTreeMap<GroupId, NodeId>>,
-    pub(crate) evidence: Sightings,
+    pub(crate) peer_reports: PeerReports,
 }
 
 /// The node at the other end of an accepted stream.
@@ -144,7 +144,7 @@ impl LocalNode {
             ))),
             changes: watch::Sender::new(()),
             added_by: Mutex::default(),
-            evidence: Sightings::default(),
+            peer_reports: PeerReports::default(),
         }
     }
 
@@ -253,7 +253,7 @@ impl LocalNode {
         if (id, hello.life) == (self.id, self.boot_id) {
             return Err(RefusalReason::Itself.with("it has called itself"));
         }
-        self.evidence.note_caller(id, &hello.members);
+        self.peer_reports.note_caller(id, &hello.members);
         self.check_admission(&peer, Direction::Inbound)?;
         let (session, is_first) = self.sessions.open(peer)?;
         self.record_peer(&session.peer, hello.members.clone(), Direction::Inbound);
@@ -306,7 +306,7 @@ impl LocalNode {
         let groups = groups.filter(|members| members.membership.is_some()).map(TryInto::try_into);
         let mut groups: Vec<GroupMembers> = groups.collect::<Result<_, _>>()?;
         groups.sort_by_key(|it| it.group);
-        self.note_evidence(id, &groups);
+        self.record_reports(id, &groups);
         let named = groups.iter().filter(|it| it.membership.directory(id) == directory);
         let member_since = named.map(|it| it.index).max().unwrap_or_default();
         let process = PeerProcess { id, directory, boot_id, member_since };

@@ -1,8 +1,8 @@
-//! Inquiries: before a group is founded, each founder asks every host that it knows, or that has
-//! called it, about that group.
+//! Inquiries: before a group is bootstrapped, each initial member asks every host that it knows, or
+//! that has called it, about that group.
 //!
-//! A founder's own log exists before it asks. So of two hosts that would found the same group apart,
-//! at least one learns of the other.
+//! An initial member's own log exists before it asks. So of two hosts that would bootstrap the same
+//! group apart, at least one learns of the other.
 
 mod answers;
 
@@ -64,15 +64,15 @@ struct InquiryState {
 struct OpenInquiry {
     /// Tells the runs of a group apart: an answer counts only if it was asked for in this one.
     number: u64,
-    founders: Membership,
+    initial_members: Membership,
     answers: BTreeMap<NodeId, HostAnswer>,
-    /// When a cofounder has last answered that was absent before.
+    /// When a participant has last answered that was absent before.
     last_arrival: Instant,
 }
 
 impl OpenInquiry {
-    /// Stores an answer, and returns whether a cofounder has arrived with it. All cofounders must then
-    /// answer again, which shows that they were there at the same time.
+    /// Stores an answer, and returns whether a participant has arrived with it. All participants
+    /// must then answer again, which shows that they were there at the same time.
     fn insert(&mut self, host: NodeId, mut answer: HostAnswer, asked_at: Instant) -> bool {
         let is_present = |it: &HostAnswer| it.presence != Presence::Absent;
         let arrives = is_present(&answer) && !self.answers.get(&host).is_some_and(is_present);
@@ -135,11 +135,11 @@ impl Inquiries {
     }
 
     /// Begins to ask about a group. Its log must exist.
-    pub(crate) fn begin(self: &Arc<Self>, group: GroupId, founders: Membership) -> Inquiry {
+    pub(crate) fn begin(self: &Arc<Self>, group: GroupId, initial_members: Membership) -> Inquiry {
         let mut state = lock(&self.state);
         state.last_number += 1;
         let (number, last_arrival) = (state.last_number, Instant::now());
-        let open = OpenInquiry { number, founders, answers: BTreeMap::new(), last_arrival };
+        let open = OpenInquiry { number, initial_members, answers: BTreeMap::new(), last_arrival };
         state.open.insert(group, open);
         state.pollers.values().for_each(|poller| poller.notify_one());
         Inquiry { inquiries: Arc::clone(self), group }
@@ -247,12 +247,12 @@ impl Inquiries {
         answers.filter_map(|(host, it)| Some((host, it.members?.cluster()))).collect()
     }
 
-    /// A host that asks about a group is founding it, which may be news.
+    /// A host that asks about a group is bootstrapping it, which may be news.
     fn ask_back(&self, caller: NodeId, groups: &[u64]) {
         let state = lock(&self.state);
         let is_known = |it: &HostAnswer| {
-            let has_returned = it.is_cofounder && it.presence == Presence::Absent;
-            matches!(it.state, GroupState::Founding(_)) && !has_returned || it.is_replaced
+            let has_returned = it.is_participant && it.presence == Presence::Absent;
+            matches!(it.state, GroupState::Bootstrapping(_)) && !has_returned || it.is_replaced
         };
         let mut open = groups.iter().filter_map(|&group| state.open.get(&GroupId(group)));
         if open.any(|it| !it.answers.get(&caller).is_some_and(is_known)) {
@@ -296,7 +296,7 @@ impl Inquiries {
             None => {
                 let identity = &self.identity;
                 let address = identity.address_of(host, failures);
-                let address = address.or_else(|| identity.evidence.callers().remove(&host));
+                let address = address.or_else(|| identity.peer_reports.callers().remove(&host));
                 connect_to(identity, host, &address.ok_or(LinkError::NoAddress)?, KEEPALIVE_TIMEOUT)
                     .await?
             }
@@ -340,7 +340,8 @@ impl Inquiries {
                 .filter(|_| told == GroupState::Unreachable)
                 .and_then(|it| it.members.clone());
             let members = members.or(kept);
-            let answer = before.cloned().unwrap_or_default().updated(told, witness, &open.founders);
+            let answer =
+                before.cloned().unwrap_or_default().updated(told, witness, &open.initial_members);
             let answer = HostAnswer { bound, members, ..answer };
             if before != Some(&answer) {
                 if open.insert(host, answer, asked_at) {
@@ -367,10 +368,10 @@ impl Inquiries {
             let kind = told.state();
             let members = told.membership.and_then(|it| Membership::try_from(it).ok());
             let state = match kind {
-                WireState::Founding => GroupState::Founding(members.clone()?),
+                WireState::Founding => GroupState::Bootstrapping(members.clone()?),
                 WireState::Exists => GroupState::Exists(members.clone()?),
                 WireState::Deleted => GroupState::Deleted,
-                // A state of a later release forbids a founding too.
+                // A state of a later release forbids a bootstrap too.
                 WireState::Stopped | WireState::Unspecified => GroupState::Stopped,
             };
             let last = LogPosition::new(Term(told.last_term), LogIndex(told.last_index));
@@ -392,7 +393,8 @@ impl Inquiry {
     /// The answer of each other known host. Hosts that have become known are asked from now on.
     pub(crate) fn answers(&self) -> BTreeMap<NodeId, HostAnswer> {
         let Inquiries { identity, state, tasks, stop, .. } = &*self.inquiries;
-        let hosts = identity.book.ids().into_iter().chain(identity.evidence.callers().into_keys());
+        let hosts =
+            identity.book.ids().into_iter().chain(identity.peer_reports.callers().into_keys());
         let hosts = hosts.filter(|&id| id != identity.id);
         let InquiryState { open, pollers, .. } = &mut *lock(state);
         let mut answers = open.get(&self.group).map_or_default(|it| it.answers.clone());

@@ -178,11 +178,11 @@ impl ProposalQueue {
             return false;
         }
         // Only a standing queue shows the capacity. Without one, a sample shows the demand.
-        let has_evidence =
+        let shows_capacity =
             is_standing(self.congestion.longest().max(self.apply_lag.longest()), budget);
         // Equal timeouts leave slightly different budgets at admission.
         let would_time_out = latency >= budget / 20 * 19;
-        if (has_evidence || would_time_out) && is_standing(latency, budget) {
+        if (shows_capacity || would_time_out) && is_standing(latency, budget) {
             self.congestion.record(latency, taken);
         }
         is_standing(self.congestion.longest(), budget)

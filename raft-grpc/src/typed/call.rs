@@ -78,7 +78,7 @@ pub enum CallError {
     #[error("the command has counted, but its response is lost: {0}")]
     ResponseLost(String),
     /// The state machine has panicked at this command, which has stopped the node. The command is
-    /// committed, and a [mended release](crate::guide::typed#a-panic-in-apply) will apply it.
+    /// committed, and a [fixed release](crate::guide::typed#a-panic-in-apply) will apply it.
     #[error(
         "the state machine panicked at this command, in entry {position}, and the node has stopped. Don't \
          repeat the call: a mended release will apply the command, and its id {id} then gets the response"

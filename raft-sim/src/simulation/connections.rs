@@ -23,7 +23,7 @@ pub(super) struct Endpoint {
     /// The connected nodes, each with its boot and its directory.
     callers: BTreeMap<NodeId, (u64, Option<DirectoryId>)>,
     /// The nodes whose last hello had an empty log.
-    founders: BTreeSet<NodeId>,
+    empty_peers: BTreeSet<NodeId>,
     /// How often in a row each node was not found.
     failures: BTreeMap<NodeId, usize>,
 }
@@ -38,7 +38,7 @@ pub(super) struct NodeSetup {
 
 impl Endpoint {
     /// Whether the node is an initial member with an empty log.
-    pub(super) fn is_founder(&self) -> bool {
+    pub(super) fn may_bootstrap(&self) -> bool {
         self.admission.is_founder()
     }
 
@@ -54,7 +54,7 @@ impl<W: Workload> Simulation<W> {
         let ids = self.cluster.ids();
         for &id in &ids {
             let address = format!("{id}:1");
-            self.places.insert(id, NodeSetup { address, ..NodeSetup::default() });
+            self.setups.insert(id, NodeSetup { address, ..NodeSetup::default() });
         }
         ids.into_iter().for_each(|id| self.open_endpoint(id));
     }
@@ -66,28 +66,28 @@ impl<W: Workload> Simulation<W> {
             (member.disk.durable().restored(), member.boots)
         };
         let new = || NodeSetup { address: format!("{id}:{boot}"), ..NodeSetup::default() };
-        self.places.entry(id).or_insert_with(new);
+        self.setups.entry(id).or_insert_with(new);
         let member = &self.cluster.members[&id];
         let mut admission = Admission::with_directory(id, member.directory);
         admission.register(GroupId(0), restored.configurations(), restored.is_new());
         if member.joined {
             admission.mark_joined(GroupId(0));
         }
-        let configured = self.places.iter().map(|(&id, place)| (id, place.address.clone()));
+        let configured = self.setups.iter().map(|(&id, setup)| (id, setup.address.clone()));
         let configured = configured.collect();
-        let place = &self.places[&id];
-        let contact = Contact { address: place.address.clone(), ..Contact::default() };
+        let setup = &self.setups[&id];
+        let contact = Contact { address: setup.address.clone(), ..Contact::default() };
         let now = self.cluster.now.as_nanos() / 1_000_000;
-        let remembered = place.remembered.clone();
+        let remembered = setup.remembered.clone();
         let contacts = Contacts::new(id, contact, configured, remembered, Some(now));
-        let (callers, founders, failures) = Default::default();
-        let door = Endpoint { admission, contacts, callers, founders, failures };
+        let (callers, empty_peers, failures) = Default::default();
+        let door = Endpoint { admission, contacts, callers, empty_peers, failures };
         self.doors.insert(id, door);
         self.dial_peers(id, boot);
     }
 
-    /// Lets a node call the other members again and again. A founder waits for them, and a leader
-    /// adds their directories to the log.
+    /// Lets a node call the other members again and again. An initial member waits for them, and a
+    /// leader adds their directories to the log.
     pub(super) fn dial_peers(&mut self, id: NodeId, boot: u64) {
         if !self.cluster.is_up(id) || self.boot_count(id) != boot {
             return;
@@ -97,7 +97,7 @@ impl<W: Workload> Simulation<W> {
         if !self.paused.contains(&id) {
             for &other in others.iter().filter(|_| members.contains(id)) {
                 if let Some(why) = self.connect(id, other).filter(AdmissionError::ends_founder)
-                    && self.doors[&id].is_founder()
+                    && self.doors[&id].may_bootstrap()
                     && !self.is_outdated_refusal(id, &why)
                 {
                     return self.abort_bootstrap(id);
@@ -158,7 +158,7 @@ impl<W: Workload> Simulation<W> {
         });
         let met = |door: &Endpoint, id| door.contacts.all().get(&id).and_then(|it| it.directory);
         let failures = theirs.failures.get(&to).copied().unwrap_or(0);
-        let is_found = theirs.contacts.address(to, failures) == Some(&self.places[&to].address);
+        let is_found = theirs.contacts.address(to, failures) == Some(&self.setups[&to].address);
         let refused =
             is_found.then(|| ours.admission.admit_inbound(&hello, met(ours, from)).err()).flatten();
         let refuses = || theirs.admission.admit_outbound(&welcome, met(theirs, to)).err();
@@ -194,9 +194,9 @@ impl<W: Workload> Simulation<W> {
         let door = self.endpoint(to);
         door.callers.insert(from, (boot, hello.directory));
         if hello.groups.iter().any(|group| group.is_empty) {
-            door.founders.insert(from);
+            door.empty_peers.insert(from);
         } else {
-            door.founders.remove(&from);
+            door.empty_peers.remove(&from);
         }
         None
     }
@@ -229,7 +229,7 @@ impl<W: Workload> Simulation<W> {
             let told: Vec<_> = told.map(|(&id, contact)| (id, contact.clone())).collect();
             self.endpoint(to).contacts.merge(told);
             let contacts = self.doors[&to].contacts.all();
-            let remembered = &mut self.places.entry(to).or_default().remembered;
+            let remembered = &mut self.setups.entry(to).or_default().remembered;
             if remembered != contacts {
                 remembered.clone_from(contacts);
             }
@@ -242,7 +242,7 @@ impl<W: Workload> Simulation<W> {
     }
 
     pub(super) fn set_address(&mut self, at: NodeId, of: NodeId) {
-        if let Some(address) = self.places.get(&of).map(|place| place.address.clone()) {
+        if let Some(address) = self.setups.get(&of).map(|setup| setup.address.clone()) {
             self.endpoint(at).contacts.set(of, &address, "");
         }
     }
@@ -306,14 +306,14 @@ impl<W: Workload> Simulation<W> {
     fn await_bootstrap_peers(&mut self, id: NodeId, members: &Membership) {
         let door = &self.doors[&id];
         let is_present = |other| {
-            door.founders.contains(&other)
+            door.empty_peers.contains(&other)
                 && self.is_connected(other, id)
                 && self.is_running(other)
                 && !self.is_partitioned(other, id)
         };
         // Admission takes a log for empty until something is committed.
         let is_empty =
-            door.is_founder() && self.cluster.node(id).status().last == LogPosition::ZERO;
+            door.may_bootstrap() && self.cluster.node(id).status().last == LogPosition::ZERO;
         let waits = is_empty && !members.nodes().all(|it| it == id || is_present(it));
         let from = if waits { Instant::FAR_FUTURE } else { Instant::default() };
         self.cluster.campaign_from(id, from);
@@ -357,8 +357,9 @@ impl<W: Workload> Simulation<W> {
         early.into_iter().fold(target, |target, id| target.with_learner(id).unwrap_or(target))
     }
 
-    /// Whether this founder had lost its vote by a committed change, and is a voter again. A peer that
-    /// has missed its return rightly refuses it. It then waits for a leader, as in `raft-grpc`.
+    /// Whether this initial member had lost its vote by a committed change, and is a voter again. A
+    /// peer that has missed its return rightly refuses it. It then waits for a leader, as in
+    /// `raft-grpc`.
     fn is_outdated_refusal(&self, id: NodeId, why: &AdmissionError) -> bool {
         let took_vote =
             |entry: &Entry| matches!(&entry.payload, Payload::Membership(it) if !it.is_voter(id));
@@ -370,8 +371,8 @@ impl<W: Workload> Simulation<W> {
     /// Stops a node that was to bootstrap a cluster, and has learnt of an existing one.
     fn abort_bootstrap(&mut self, id: NodeId) {
         let needed = self.possible_configurations().iter().all(|open| open.is_voter(id));
-        assert!(!needed, "{id} is a voter, and told to stop because it founds no cluster");
-        self.count_fault(Kind::FounderEnded);
+        assert!(!needed, "{id} is a voter, and told to stop because it bootstraps no cluster");
+        self.count_fault(Kind::BootstrapAborted);
         self.trace(|| format!("{id} stops: there is a cluster already"));
         self.cluster.stop(id);
         self.destroy_node(id);
@@ -383,7 +384,7 @@ impl<W: Workload> Simulation<W> {
         self.trace(|| "all nodes move to other addresses".to_owned());
         let ids = self.cluster.ids();
         let mut addresses: Vec<String> =
-            ids.iter().map(|id| self.places[id].address.clone()).collect();
+            ids.iter().map(|id| self.setups[id].address.clone()).collect();
         if self.random.bool() {
             addresses.rotate_left(1); // Each node takes the old address of another.
         } else {
@@ -391,10 +392,10 @@ impl<W: Workload> Simulation<W> {
         }
         for (&id, address) in ids.iter().zip(addresses) {
             self.crash(id);
-            let place = self.places.entry(id).or_default();
-            place.address = address;
+            let setup = self.setups.entry(id).or_default();
+            setup.address = address;
             if self.random.u8(..4) == 0 {
-                place.remembered.clear(); // A crash may lose the file, which is not synced.
+                setup.remembered.clear(); // A crash may lose the file, which is not synced.
             }
         }
     }
@@ -408,14 +409,14 @@ impl<W: Workload> Simulation<W> {
         if now.is_joint() || count + others > super::operators::NODES_MAX {
             return;
         }
-        self.count_fault(Kind::FoundedBeside);
+        self.count_fault(Kind::BootstrappedBeside);
         self.cluster.checker.disable_spec(); // The specification describes only one cluster.
         let new: Vec<NodeId> = (0..others).map(|_| self.next_node_id()).collect();
         let list = new.iter().fold(now.target(), |list, &id| list.with_voter(id));
         for id in new {
             self.trace(|| format!("{id} is to found a cluster with {list}"));
             let address = format!("{id}:1");
-            self.places.insert(id, NodeSetup { address, ..NodeSetup::default() });
+            self.setups.insert(id, NodeSetup { address, ..NodeSetup::default() });
             let drift = self.random_drift();
             self.cluster.add_with_members(id, &list, drift);
             self.open_endpoint(id);

@@ -150,7 +150,7 @@ impl<W: Workload> Simulation<W> {
         self.unpolled.remove(&id);
         self.without_snapshot.remove(&id);
         self.doors.remove(&id);
-        self.places.remove(&id);
+        self.setups.remove(&id);
         self.retired.insert(id);
     }
 

@@ -29,7 +29,7 @@ impl<S: StateMachine> SimHosts<S> {
                     async || Some(self.sample(id, group, Consistency::Linearizable, view).await);
                 samples.push(self.retry(&format!("read {group} at {id}"), read).await);
             }
-            self.assert_one_history(group);
+            self.assert_one_lineage(group);
             let make = |boot: &_| self.program.make.borrow_mut()(group, boot);
             reference::compare(&self.journal(group), make, samples, view);
         }
@@ -37,13 +37,13 @@ impl<S: StateMachine> SimHosts<S> {
 
     /// Compares the ids that the group has on all hosts, and has had, with each other and with
     /// those of the other groups.
-    pub(super) fn assert_one_history(&self, group: GroupId) {
+    pub(super) fn assert_one_lineage(&self, group: GroupId) {
         let has_led = |it: &NodeStatus| it.raft.last.index.0 > 0;
         let ids = self.statuses(group).into_values().filter(has_led).filter_map(|it| it.cluster_id);
         for id in ids {
             let first = *self.program.ids.borrow_mut().entry(group).or_insert(id);
             if first != id {
-                self.fail(&format!("{group} has two histories, with the ids {first} and {id}"));
+                self.fail(&format!("{group} has two lineages, with the ids {first} and {id}"));
             }
             let twin = self
                 .program
@@ -110,7 +110,7 @@ impl<S: StateMachine> SimHosts<S> {
     pub(super) fn fail(&self, symptom: &str) -> ! {
         self.assert_no_failure();
         let mut views = String::new();
-        for &group in self.program.founders.borrow().keys() {
+        for &group in self.program.initial_members.borrow().keys() {
             for (id, NodeStatus { raft, joining, founding, .. }) in self.statuses(group) {
                 let raft_grpc::Status { role, leader, last, commit, membership, .. } = raft;
                 // Writing into a string never fails.

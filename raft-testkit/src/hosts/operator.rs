@@ -9,16 +9,16 @@ use super::SimHosts;
 use super::admin_calls::AdminCall;
 
 impl<S: StateMachine> SimHosts<S> {
-    /// Founds a group on these hosts, one after the other, and waits until it serves reads.
+    /// Bootstraps a group on these hosts, one after the other, and waits until it serves reads.
     ///
     /// # Panics
     /// If that takes more than a minute.
-    pub async fn found(&self, group: GroupId, founders: &[NodeId]) {
-        tracing::info!("{group} is founded by {founders:?}");
-        self.program.founders.borrow_mut().insert(group, founders.to_vec());
-        self.voters.borrow_mut().insert(group, founders.to_vec());
-        for &id in founders {
-            self.host(id).assign(group, GroupConfig::found(founders.iter().copied()));
+    pub async fn found(&self, group: GroupId, members: &[NodeId]) {
+        tracing::info!("{group} is bootstrapped by {members:?}");
+        self.program.initial_members.borrow_mut().insert(group, members.to_vec());
+        self.voters.borrow_mut().insert(group, members.to_vec());
+        for &id in members {
+            self.host(id).assign(group, GroupConfig::found(members.iter().copied()));
             // Sometimes the others have to wait for the next one.
             self.sleep_ms(if self.random_in(0..6) == 0 { 0..1500 } else { 0..20 }).await;
         }
@@ -38,7 +38,7 @@ impl<S: StateMachine> SimHosts<S> {
             )
         };
         self.retry(&format!("read {group}"), read).await;
-        self.assert_one_history(group);
+        self.assert_one_lineage(group);
     }
 
     /// Moves a group to these hosts, and deletes it on the others.
@@ -108,22 +108,22 @@ impl<S: StateMachine> SimHosts<S> {
         config
     }
 
-    /// Starts a new group with two lists of founders at once, and deletes it again.
-    pub(super) async fn found_twice(&self, group: GroupId, lists: [Vec<NodeId>; 2]) {
-        tracing::info!("{group} is founded by {:?} and by {:?}", lists[0], lists[1]);
-        self.program.founders.borrow_mut().insert(group, lists.concat());
+    /// Starts a new group with two lists of initial members at once, and deletes it again.
+    pub(super) async fn bootstrap_twice(&self, group: GroupId, lists: [Vec<NodeId>; 2]) {
+        tracing::info!("{group} is bootstrapped by {:?} and by {:?}", lists[0], lists[1]);
+        self.program.initial_members.borrow_mut().insert(group, lists.concat());
         let mut started = Vec::new();
-        for (id, founders) in lists.iter().flat_map(|list| list.iter().map(move |&id| (id, list))) {
+        for (id, members) in lists.iter().flat_map(|list| list.iter().map(move |&id| (id, list))) {
             if !started.contains(&id) {
-                self.host(id).assign(group, GroupConfig::found(founders.iter().copied()));
+                self.host(id).assign(group, GroupConfig::found(members.iter().copied()));
                 started.push(id);
             }
         }
         self.sleep_ms(1000..2000).await;
-        self.assert_one_history(group);
+        self.assert_one_lineage(group);
         for id in started {
             self.delete_on(id, group).await;
         }
-        self.program.founders.borrow_mut().insert(group, Vec::new());
+        self.program.initial_members.borrow_mut().insert(group, Vec::new());
     }
 }

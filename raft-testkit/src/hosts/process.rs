@@ -23,8 +23,8 @@ pub(super) struct Program<S: StateMachine> {
     pub(super) make: RefCell<Box<Make<S>>>,
     pub(super) tasks: BootTasks<S>,
     pub(super) journals: RefCell<BTreeMap<GroupId, Journal>>,
-    /// The founders of all groups that there have been.
-    pub(super) founders: RefCell<BTreeMap<GroupId, Vec<NodeId>>>,
+    /// The initial members of all groups that there have been.
+    pub(super) initial_members: RefCell<BTreeMap<GroupId, Vec<NodeId>>>,
     /// The id with which each group was first seen.
     pub(super) ids: RefCell<BTreeMap<GroupId, DirectoryId>>,
     /// The first error of a host or a group.
@@ -33,12 +33,12 @@ pub(super) struct Program<S: StateMachine> {
 
 impl<S: StateMachine> Program<S> {
     pub(super) fn new(make: impl FnMut(GroupId, &Boot) -> S + 'static) -> Self {
-        let (journals, founders, ids, failure) = Default::default();
+        let (journals, initial_members, ids, failure) = Default::default();
         Self {
             make: RefCell::new(Box::new(make)),
             tasks: BootTasks::new(),
             journals,
-            founders,
+            initial_members,
             ids,
             failure,
         }
@@ -74,9 +74,9 @@ pub(super) struct Troubles {
     pub(super) has_failed: Cell<bool>,
     /// Whether it boots with only itself in `peers`.
     pub(super) knows_nobody: Cell<bool>,
-    /// The groups of which it may run another history. They have no clients, and no checks.
+    /// The groups of which it may run another lineage. They have no clients, and no checks.
     pub(super) strays: RefCell<BTreeSet<GroupId>>,
-    /// The groups that have ended on this disk, because they have an older history.
+    /// The groups that have ended on this disk, because they have an older lineage.
     pub(super) refused: RefCell<BTreeSet<GroupId>>,
 }
 
@@ -228,9 +228,10 @@ impl<S: StateMachine> HostShared<S> {
         let is_stray = self.troubles.strays.borrow().contains(&group);
         let journal = if is_stray { Journal::default() } else { self.program.journal(group) };
         let state = Observed::new(boot.id, state, journal);
-        let founders = self.program.founders.borrow().get(&group).cloned().unwrap_or_default();
-        if founders.contains(&boot.id) {
-            self.introduce(host, &founders);
+        let members =
+            self.program.initial_members.borrow().get(&group).cloned().unwrap_or_default();
+        if members.contains(&boot.id) {
+            self.introduce(host, &members);
         }
         let started = host.start_group_with(group, instead.clone().unwrap_or(config), state).await;
         if !is_stray && let Ok((node, _)) = &started {

@@ -18,7 +18,7 @@ use super::faults::{HostFault, LASTING};
 
 const CLIENTS: u64 = 3;
 
-/// The operator founds groups up to this number, and deletes none below the other.
+/// The operator bootstraps groups up to this number, and deletes none below the other.
 const GROUPS: Range<usize> = 2..6;
 
 /// Short, so that the clients do not all wait at the one host that has a fault.
@@ -92,11 +92,12 @@ impl<S: StateMachine> GroupClient<'_, S> {
 impl<S: StateMachine> SimHosts<S> {
     /// Random fault injection: lets three clients run `session` again and again for this time,
     /// while hosts lose their power, are killed, paused and cut off, state machines hang, and disks
-    /// are slow, full, fail or are [replaced](Self::replace_disk). Meanwhile groups are founded, moved,
-    /// stopped, restored and deleted. In between, files are damaged, a group is founded twice, the host
-    /// of idle groups dies, or a fault lasts until each group has taken a write. Last, a leader that was
-    /// replaced gets admin calls. It checks the [invariants](crate::World::check_invariants) and the
-    /// answers to its admin calls all the time, and [all groups](Self::assert_agreement) at the end.
+    /// are slow, full, fail or are [replaced](Self::replace_disk). Meanwhile groups are
+    /// bootstrapped, moved, stopped, restored and deleted. In between, files are damaged, a group
+    /// is bootstrapped twice, the host of idle groups dies, or a fault lasts until each group has
+    /// taken a write. Last, a leader that was replaced gets admin calls. It checks the
+    /// [invariants](crate::World::check_invariants) and the answers to its admin calls all the
+    /// time, and [all groups](Self::assert_agreement) at the end.
     ///
     /// If a state machine has a file whose name begins with `state`, no disk fills or fails, and no
     /// number is used twice.
@@ -140,10 +141,17 @@ impl<S: StateMachine> SimHosts<S> {
     }
 
     fn unused_group(&self) -> GroupId {
-        GroupId(self.program.founders.borrow().last_key_value().map_or(0, |(last, _)| last.0 + 1))
+        GroupId(
+            self.program
+                .initial_members
+                .borrow()
+                .last_key_value()
+                .map_or(0, |(last, _)| last.0 + 1),
+        )
     }
 
-    /// Whether all groups of this host have a majority without it. A founder counts once it has entries.
+    /// Whether all groups of this host have a majority without it. An initial member counts once it
+    /// has entries.
     fn is_redundant(&self, id: NodeId) -> bool {
         self.groups_of(id).into_iter().all(|group| {
             let has_entries =
@@ -168,10 +176,10 @@ impl<S: StateMachine> SimHosts<S> {
         let (groups, voters, action) = (self.groups(), self.random_voters(), self.random_in(0..13));
         let has_room = groups.len() < GROUPS.end;
         let Some(group) = self.pick(&groups).filter(|_| groups.len() >= GROUPS.start) else {
-            return self.found_beside_bystander(&voters).await;
+            return self.bootstrap_beside_bystander(&voters).await;
         };
         match action {
-            0 | 1 if has_room => self.found_beside_bystander(&voters).await,
+            0 | 1 if has_room => self.bootstrap_beside_bystander(&voters).await,
             2 if has_room => self.restore(group, self.unused_group(), &voters).await,
             3 => self.delete_group(group).await,
             4 => {
@@ -191,19 +199,19 @@ impl<S: StateMachine> SimHosts<S> {
         }
     }
 
-    /// A host that waits to be added must not keep the others from founding the group.
-    async fn found_beside_bystander(&self, founders: &[NodeId]) {
+    /// A host that waits to be added must not keep the others from bootstrapping the group.
+    async fn bootstrap_beside_bystander(&self, members: &[NodeId]) {
         let (group, bystander) = (self.unused_group(), self.random_host());
-        if founders.contains(&bystander) {
-            return self.found(group, founders).await;
+        if members.contains(&bystander) {
+            return self.found(group, members).await;
         }
         self.host(bystander).assign(group, GroupConfig::join());
-        self.found(group, founders).await;
+        self.found(group, members).await;
         self.stop_on(bystander, group).await;
     }
 
     /// A group grows from one host, which then gets a new disk, and cannot ask the others.
-    async fn grow_and_lose_founder(&self, id: NodeId) {
+    async fn grow_and_lose_initial_member(&self, id: NodeId) {
         let (group, mut voters) = (self.unused_group(), self.hosts());
         voters.sort_by_key(|it| *it != id);
         self.found(group, &[id]).await;
@@ -231,7 +239,7 @@ impl<S: StateMachine> SimHosts<S> {
                     self.fail_sync(id, group).await;
                 }
             }
-            17 | 18 if self.is_redundant(id) => self.grow_and_lose_founder(id).await,
+            17 | 18 if self.is_redundant(id) => self.grow_and_lose_initial_member(id).await,
             0 | 1 if self.is_redundant(id) => {
                 self.replace_disk(id).await;
                 self.kill_leader(group).await;
@@ -246,7 +254,8 @@ impl<S: StateMachine> SimHosts<S> {
             }
             8..=11 => self.hold_fault(id, self.pick(LASTING).unwrap_or(HostFault::PowerCut)).await,
             2 if self.hosts.values().all(|it| it.peer_count() == self.hosts.len()) => {
-                self.found_twice(self.unused_group(), [(); 2].map(|()| self.random_voters())).await;
+                self.bootstrap_twice(self.unused_group(), [(); 2].map(|()| self.random_voters()))
+                    .await;
             }
             3 if !self.has_state_files() => {
                 tracing::info!("the disk of {id} is full");

@@ -33,7 +33,7 @@ impl<S: StateMachine> SimHosts<S> {
     pub async fn restore(&self, from: GroupId, to: GroupId, voters: &[NodeId]) {
         tracing::info!("{from} is restored as {to} on {voters:?}");
         let backup = self.back_up(from).await;
-        self.begin_history(from, to, &backup);
+        self.begin_lineage(from, to, &backup);
         for &id in voters {
             self.restore_on(id, to, voters, &backup).await;
         }
@@ -61,7 +61,7 @@ impl<S: StateMachine> SimHosts<S> {
         for id in self.hosts() {
             self.delete_on(id, group).await;
         }
-        self.begin_history(group, group, &meant);
+        self.begin_lineage(group, group, &meant);
         stray.iter().for_each(|&id| self.set_stray(id, group));
         for &id in voters {
             self.restore_on(id, group, voters, if Some(id) == stray { other } else { &meant })
@@ -99,7 +99,7 @@ impl<S: StateMachine> SimHosts<S> {
     }
 
     /// From now on the checks of `to` know the commands in this backup of `from`, and no others.
-    fn begin_history(&self, from: GroupId, to: GroupId, backup: &GroupBackup) {
+    fn begin_lineage(&self, from: GroupId, to: GroupId, backup: &GroupBackup) {
         self.assert_no_failure();
         let (mut commands, journal) =
             (self.journal(from).lock_records().commands.clone(), Journal::default());
@@ -108,7 +108,7 @@ impl<S: StateMachine> SimHosts<S> {
         // Each reference has files of its own.
         journal.lock_records().references = self.journal(to).lock_records().references;
         self.program.journals.borrow_mut().insert(to, journal);
-        self.program.founders.borrow_mut().insert(to, Vec::new());
+        self.program.initial_members.borrow_mut().insert(to, Vec::new());
         self.program.ids.borrow_mut().remove(&to);
     }
 
@@ -157,9 +157,9 @@ impl<S: StateMachine> SimHosts<S> {
         }
     }
 
-    /// Gives a host an empty disk. Like a program with an old configuration, it then tries to found
-    /// all groups that it has ever founded, also those that have moved or are deleted. Afterwards it
-    /// is removed from its groups, and added again.
+    /// Gives a host an empty disk. Like a program with an old configuration, it then tries to bootstrap
+    /// all groups that it has ever bootstrapped, also those that have moved or are deleted.
+    /// Afterwards it is removed from its groups, and added again.
     ///
     /// # Panics
     /// If a step takes more than a minute, as when the other voters of a group are no majority.
@@ -167,11 +167,11 @@ impl<S: StateMachine> SimHosts<S> {
         self.replace_disk_with(id, self.host(id).peer_count() == self.hosts.len()).await;
     }
 
-    /// Unless the host `can_ask` all others, it may found a group again that it had founded alone. That
-    /// history must end once the voters of the older one reach it.
+    /// Unless the host `can_ask` all others, it may bootstrap a group again that it had
+    /// bootstrapped alone. That lineage must end once the voters of the older one reach it.
     pub(super) async fn replace_disk_with(&self, id: NodeId, can_ask: bool) {
         tracing::info!("{id} gets an empty disk");
-        let (host, mut founded) = (self.host(id), self.program.founders.borrow().clone());
+        let (host, mut groups) = (self.host(id), self.program.initial_members.borrow().clone());
         let others = self.hosts.iter().filter(|it| *it.0 != id);
         let read = |host: &SimHost<S>| {
             let log = Inspector::on(Arc::new(host.machine.disk().fork(0)), "data").shared_log();
@@ -180,16 +180,16 @@ impl<S: StateMachine> SimHosts<S> {
                 .into_iter()
                 .flat_map(|it| it.groups.into_iter().chain(it.deleted_groups))
         };
-        // Nothing can keep a group from being founded again if only this disk had a trace of it.
+        // Nothing can keep a group from being bootstrapped again if only this disk had a trace of it.
         let traces: Vec<GroupId> = others.flat_map(|(_, host)| read(host)).collect();
-        founded.retain(|&group, founders| founders.contains(&id) && traces.contains(&group));
+        groups.retain(|&group, members| members.contains(&id) && traces.contains(&group));
         host.machine.wipe();
         host.troubles().refused.take();
         let strays =
-            Vec::from_iter(founded.iter().filter(|it| !can_ask && it.1.len() == 1).map(|it| *it.0));
+            Vec::from_iter(groups.iter().filter(|it| !can_ask && it.1.len() == 1).map(|it| *it.0));
         strays.iter().for_each(|&group| self.set_stray(id, group));
-        for (&group, founders) in &founded {
-            host.assign(group, GroupConfig::found(founders.iter().copied()));
+        for (&group, members) in &groups {
+            host.assign(group, GroupConfig::found(members.iter().copied()));
         }
         host.troubles().knows_nobody.set(!can_ask && self.random_in(0..3) > 0);
         if !can_ask && self.random_in(0..2) == 0 {
@@ -198,18 +198,18 @@ impl<S: StateMachine> SimHosts<S> {
         self.restart(id);
         self.sleep_ms(1000..3000).await;
         self.world.heal();
-        for &group in founded.keys() {
-            self.assert_one_history(group);
+        for &group in groups.keys() {
+            self.assert_one_lineage(group);
             if strays.contains(&group) && self.voters(group).contains(&id) {
                 let has_ended = async || match self.status(id, group) {
                     Some(it) if it.raft.last > LogPosition::ZERO => Some(Err(it.cluster_id)),
                     _ => Some(Ok(())),
                 };
-                self.retry(&format!("end the younger history of {group} on {id}"), has_ended).await;
+                self.retry(&format!("end the younger lineage of {group} on {id}"), has_ended).await;
             }
         }
-        self.supervise(id, &Vec::from_iter(founded.keys().copied()), can_ask).await;
-        for &group in founded.keys() {
+        self.supervise(id, &Vec::from_iter(groups.keys().copied()), can_ask).await;
+        for &group in groups.keys() {
             if strays.contains(&group) || !self.voters(group).contains(&id) {
                 self.delete_and_join(id, group).await;
             }

@@ -1,5 +1,5 @@
 //! A supervisor that restarts a host with a new disk whenever one of its groups has ended. **A host
-//! that was once told of an older history never runs the younger one again.**
+//! that was once told of an older lineage never runs the younger one again.**
 
 use std::time::Duration;
 
@@ -8,16 +8,16 @@ use raft_grpc::{GroupId, NodeId, RoleKind, StateMachine};
 use super::SimHosts;
 use super::faults::HostFault;
 
-/// Long enough for a lone founder to wait for callers, and to elect itself.
+/// Long enough for a lone initial member to wait for callers, and to elect itself.
 const BOOT: Duration = Duration::from_millis(3500);
 
 impl<S: StateMachine> SimHosts<S> {
-    /// Restarts the host until the operator comes. `founded` are the groups that it tries to found.
+    /// Restarts the host until the operator comes. `groups` are those that it tries to bootstrap.
     /// Unless it `can_ask` the others, it is cut off in some boots, so that no host tells it again.
-    pub(super) async fn supervise(&self, id: NodeId, founded: &[GroupId], can_ask: bool) {
+    pub(super) async fn supervise(&self, id: NodeId, groups: &[GroupId], can_ask: bool) {
         let troubles = self.host(id).troubles();
         for _ in 0..self.random_in(1..3) {
-            // A lone founder of group 0 does not end, but waits to be added.
+            // A lone initial member of group 0 does not end, but waits to be added.
             let is_refused = |&group: &GroupId| {
                 let status = self.status(id, group);
                 troubles.refused.borrow().contains(&group)
@@ -25,7 +25,7 @@ impl<S: StateMachine> SimHosts<S> {
                         it.joining.is_some() && it.raft.membership.voters() == [id]
                     })
             };
-            let refused: Vec<GroupId> = founded.iter().copied().filter(is_refused).collect();
+            let refused: Vec<GroupId> = groups.iter().copied().filter(is_refused).collect();
             if refused.is_empty() && !troubles.has_failed.get() {
                 return;
             }

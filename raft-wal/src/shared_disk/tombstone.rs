@@ -25,13 +25,13 @@ const MAGIC: &[u8; 8] = b"RAFTTOMB";
 const AT_CRC: usize = 8;
 const AT_FIELDS: usize = 16;
 
-/// How many histories of a group a tombstone tells apart. They fill its sector.
-const HISTORIES_MAX: usize = 12;
-const FIELDS_BEFORE_HISTORIES: usize = 10;
+/// How many lineages of a group a tombstone tells apart. They fill its sector.
+const LINEAGES_MAX: usize = 12;
+const FIELDS_BEFORE_LINEAGES: usize = 10;
 
 /// What a node must remember of a deleted log, to take part in its group again: a new log has to
 /// begin with this vote and a later disk epoch, and with [`last_in`](Self::last_in) its
-/// history as [lost](Restored::lost).
+/// lineage as [lost](Restored::lost).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tombstone {
@@ -47,10 +47,10 @@ pub struct Tombstone {
     /// Whether the log or the tombstone was too damaged to tell. The other fields mean nothing
     /// then, and this directory must not take part in the group until the group has removed it.
     pub is_unknown: bool,
-    /// The last entry in each history, by its cluster id, the newest history first. A restore under
+    /// The last entry in each lineage, by its cluster id, the newest lineage first. A restore under
     /// the same number begins another one, whose terms and indexes mean nothing in the first.
-    histories: [Option<(DirectoryId, LogPosition)>; HISTORIES_MAX],
-    /// The last entry whose history is not known.
+    lineages: [Option<(DirectoryId, LogPosition)>; LINEAGES_MAX],
+    /// The last entry whose lineage is not known.
     last_in_any: LogPosition,
 }
 
@@ -61,32 +61,32 @@ impl Tombstone {
         index_max: LogIndex(0),
         disk_epoch: DiskEpoch(0),
         is_unknown: true,
-        histories: [None; HISTORIES_MAX],
+        lineages: [None; LINEAGES_MAX],
         last_in_any: LogPosition::ZERO,
     };
 
-    /// The last entry that the node may have acknowledged in the history with this cluster id, or in
-    /// any history.
+    /// The last entry that the node may have acknowledged in the lineage with this cluster id, or in
+    /// any lineage.
     #[must_use]
     pub fn last_in(&self, cluster: Option<DirectoryId>) -> LogPosition {
-        let histories = self.histories.iter().flatten();
-        let meant = histories.filter(|it| cluster.is_none_or(|cluster| it.0 == cluster));
+        let lineages = self.lineages.iter().flatten();
+        let meant = lineages.filter(|it| cluster.is_none_or(|cluster| it.0 == cluster));
         meant.map(|it| it.1).fold(self.last_in_any, LogPosition::max)
     }
 
-    /// The last entry whose history is not known, and that of each history, for
+    /// The last entry whose lineage is not known, and that of each lineage, for
     /// [`Node::with_losses`](raft_core::Node::with_losses).
     #[must_use]
     pub fn losses(&self) -> (LogPosition, Vec<(DirectoryId, LogPosition)>) {
-        (self.last_in_any, self.histories.iter().flatten().copied().collect())
+        (self.last_in_any, self.lineages.iter().flatten().copied().collect())
     }
 
-    fn add_to_history(&mut self, cluster: DirectoryId, last: LogPosition) {
+    fn add_to_lineage(&mut self, cluster: DirectoryId, last: LogPosition) {
         let is_own = |it: &Option<(DirectoryId, _)>| it.is_some_and(|it| it.0 == cluster);
-        let place = self.histories.iter().position(is_own).unwrap_or(HISTORIES_MAX - 1);
-        self.histories[..=place].rotate_right(1);
-        match self.histories[0].replace((cluster, last)) {
-            Some((id, before)) if id == cluster => self.histories[0] = Some((id, before.max(last))),
+        let place = self.lineages.iter().position(is_own).unwrap_or(LINEAGES_MAX - 1);
+        self.lineages[..=place].rotate_right(1);
+        match self.lineages[0].replace((cluster, last)) {
+            Some((id, before)) if id == cluster => self.lineages[0] = Some((id, before.max(last))),
             Some((_, oldest)) => self.last_in_any = self.last_in_any.max(oldest),
             None => {}
         }
@@ -119,8 +119,8 @@ impl Tombstone {
         let named = configurations.iter().find_map(|(at, it)| Some((*at, it.cluster()?)));
         let unnamed = match named {
             Some((named_at, cluster)) => {
-                self.add_to_history(cluster, last.max(log.lost));
-                // If the id was never committed, the entries before it are in a history with another.
+                self.add_to_lineage(cluster, last.max(log.lost));
+                // If the id was never committed, the entries before it are in a lineage with another.
                 // A later configuration shows that it was.
                 let is_committed = configurations.iter().any(|it| it.0 > named_at);
                 let mut before =
@@ -145,18 +145,18 @@ impl Tombstone {
     }
 
     pub(crate) fn encode(&self) -> [u8; SECTOR_BYTES] {
-        let Self { hard_state, last, index_max, disk_epoch, is_unknown, histories, last_in_any } =
+        let Self { hard_state, last, index_max, disk_epoch, is_unknown, lineages, last_in_any } =
             *self;
         let (term, vote) = (hard_state.term.0, hard_state.voted_for.map_or(0, NodeId::get));
         let fields =
             [term, vote, last.term.0, last.index.0, disk_epoch.0, is_unknown.into(), index_max.0];
-        let histories = histories.into_iter().flatten().flat_map(|(cluster, last)| {
+        let lineages = lineages.into_iter().flatten().flat_map(|(cluster, last)| {
             [cluster.get() as u64, (cluster.get() >> 64) as u64, last.term.0, last.index.0]
         });
         let fields = fields.into_iter().chain([1, last_in_any.term.0, last_in_any.index.0]);
         let mut copy = [0; SECTOR_BYTES];
         copy[..AT_CRC].copy_from_slice(MAGIC);
-        for (at, field) in (AT_FIELDS..).step_by(8).zip(fields.chain(histories)) {
+        for (at, field) in (AT_FIELDS..).step_by(8).zip(fields.chain(lineages)) {
             put_u64(&mut copy, at, field);
         }
         let crc = crc32c::crc32c(&copy[AT_FIELDS..]);
@@ -167,8 +167,8 @@ impl Tombstone {
     pub(crate) fn decode(copy: &[u8]) -> Option<Self> {
         let field = |number: usize| u64_at(copy, AT_FIELDS + 8 * number);
         let position = |number| LogPosition::new(Term(field(number)), LogIndex(field(number + 1)));
-        let history = |place| {
-            let at = FIELDS_BEFORE_HISTORIES + 4 * place;
+        let lineage = |place| {
+            let at = FIELDS_BEFORE_LINEAGES + 4 * place;
             let cluster = u128::from(field(at)) | u128::from(field(at + 1)) << 64;
             Some((DirectoryId::new(cluster)?, position(at + 2)))
         };
@@ -180,14 +180,14 @@ impl Tombstone {
             disk_epoch: DiskEpoch(field(4)),
             is_unknown: field(5) != 0,
             index_max: LogIndex(field(6)),
-            // Release 0.1.2 told no histories apart.
+            // Release 0.1.2 told no lineages apart.
             last_in_any: position(if field(7) == 0 { 2 } else { 8 }),
-            histories: std::array::from_fn(history),
+            lineages: std::array::from_fn(lineage),
         })
     }
 }
 
-/// A state that keeps the promises of both. Two histories may have other votes in one term.
+/// A state that keeps the promises of both. Two lineages may have other votes in one term.
 fn later_of(one: HardState, other: HardState) -> HardState {
     if one.term == other.term && one.voted_for.zip(other.voted_for).is_some_and(|it| it.0 != it.1) {
         return HardState { term: Term(one.term.0.saturating_add(1)), voted_for: None };
@@ -346,18 +346,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tombstone_with_many_histories_keeps_each_promise() {
+    fn tombstone_with_many_lineages_keeps_each_promise() {
         let cluster = |number: u64| DirectoryId::new(u128::from(number) << 70 | 1);
         let last = |number: u64| LogPosition::new(Term(number), LogIndex(100 - number));
         let mut tombstone = Tombstone::default();
         for number in 1..=14 {
-            tombstone.add_to_history(cluster(number).unwrap(), last(number));
+            tombstone.add_to_lineage(cluster(number).unwrap(), last(number));
         }
-        tombstone.add_to_history(cluster(9).unwrap(), last(1));
+        tombstone.add_to_lineage(cluster(9).unwrap(), last(1));
         let read = Tombstone::decode(&tombstone.encode()).unwrap();
         assert_eq!(read, tombstone);
         for number in 1..=14 {
-            // The two oldest count in every history.
+            // The two oldest count in every lineage.
             assert_eq!(read.last_in(cluster(number)), last(number.max(2)));
         }
         assert_eq!((read.last_in(None), read.last_in(cluster(99))), (last(14), last(2)));

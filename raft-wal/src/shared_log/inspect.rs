@@ -58,7 +58,7 @@ impl Inspector {
     }
 
     /// The damage to the segments behind this error, and the groups that have files to rescue. `None` if it
-    /// has another cause, such as a wrong name or permission: once that is mended, nothing is lost.
+    /// has another cause, such as a wrong name or permission: once that is fixed, nothing is lost.
     fn survivors_of(&self, error: &OpenError) -> Option<(Damage, BTreeSet<GroupId>)> {
         let damage = match error {
             OpenError::Corrupt { file, offset, what, .. } => {

@@ -21,7 +21,7 @@ fn empty_node(members: Membership) -> TestNode {
 }
 
 #[test]
-fn report_blocks_election_only_if_of_same_history() {
+fn report_blocks_election_only_if_of_same_lineage() {
     let other = DirectoryId::new(77);
     for (mut origin, is_blocked) in [
         (Origin::new(THIRD, CLUSTER), true),

@@ -19,7 +19,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 BUSY = range(50)
-DELETED, REJOINED, STOPPED, FOUNDED_MEANWHILE = 60, 61, 62, 70
+DELETED, REJOINED, STOPPED, BOOTSTRAPPED_MEANWHILE = 60, 61, 62, 70
 TIMEOUT_SECONDS = 120
 
 
@@ -134,7 +134,7 @@ class Writes:
             require(all((group, it) in self.possible for it in found), f"{where} has a refused or foreign write")
 
 
-def found(hosts: list[Host], group: int, writes: Writes) -> None:
+def bootstrap(hosts: list[Host], group: int, writes: Writes) -> None:
     for host in hosts:
         host.insist("found", group)
     writes.to_each(hosts[0], [group])
@@ -144,7 +144,7 @@ def prepare(hosts: list[Host], writes: Writes) -> None:
     for _ in range(15):
         writes.to_each(hosts[0])
     for group in (DELETED, REJOINED, STOPPED):
-        found(hosts, group, writes)
+        bootstrap(hosts, group, writes)
     for host in hosts:
         host.insist("delete", DELETED)
     del writes.acknowledged[DELETED]
@@ -181,7 +181,7 @@ def run(hosts: list[Host], new: Path, writes: Writes) -> None:
     prepare(hosts, writes)
     for host in hosts:
         upgrade(host, new)
-        found(hosts, FOUNDED_MEANWHILE + host.number, writes)
+        bootstrap(hosts, BOOTSTRAPPED_MEANWHILE + host.number, writes)
         # Now every majority needs the upgraded host.
         other = hosts[host.number % 3]
         other.kill()
@@ -198,7 +198,7 @@ def run(hosts: list[Host], new: Path, writes: Writes) -> None:
         host.launch()
         for group in writes.acknowledged:
             host.insist("join", group)
-        require("deleted" in host.ask("found", DELETED), "the deleted group is founded again")
+        require("deleted" in host.ask("found", DELETED), "the deleted group is bootstrapped again")
     for host in hosts:
         writes.check(host)
     hosts[0].kill()

@@ -255,7 +255,7 @@ impl Write for FailingOutput {
 /// The lines of a whole conversion. The last one follows the last change.
 const LINES: usize = 16;
 
-fn assert_interruption_is_refused_and_mended(lines_left: usize) {
+fn assert_interruption_is_refused_and_repaired(lines_left: usize) {
     let directory = LOG.unpack();
     let (data, old) = (directory.path(), files(directory.path()));
     let why =
@@ -271,13 +271,13 @@ fn assert_interruption_is_refused_and_mended(lines_left: usize) {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn conversion_interrupted_around_commit_point_is_refused_and_can_be_repeated() {
-    [10, 12].into_iter().for_each(assert_interruption_is_refused_and_mended);
+    [10, 12].into_iter().for_each(assert_interruption_is_refused_and_repaired);
 }
 
 #[test]
 #[ignore = "slow: left to the gate"]
 fn conversion_interrupted_after_any_step_is_refused_and_can_be_repeated() {
-    (0..LINES).for_each(assert_interruption_is_refused_and_mended);
+    (0..LINES).for_each(assert_interruption_is_refused_and_repaired);
 }
 
 #[test]

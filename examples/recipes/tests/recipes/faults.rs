@@ -208,7 +208,7 @@ fn add_one(nonce: u64) -> Bytes {
 /// The steps of `CHANGELOG.md`, by a user who has first upgraded without them.
 #[tokio::test]
 #[ignore = "slow: left to the gate"]
-async fn junk_in_log_stops_mended_release_until_old_one_has_purged_it() {
+async fn junk_in_log_stops_fixed_release_until_old_one_has_purged_it() {
     let dir = tempfile::tempdir().unwrap();
     let old = start(dir.path(), 3, Lenient::default()).await;
     old.node(n(1)).propose(add_one(1)).await.unwrap();

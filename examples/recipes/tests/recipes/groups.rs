@@ -1,4 +1,4 @@
-//! A group is founded and moved under random faults, by repeating each step.
+//! A group is bootstrapped and moved under random faults, by repeating each step.
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -61,7 +61,7 @@ impl Operator<'_> {
         }
     }
 
-    async fn found_and_move(&self) {
+    async fn bootstrap_and_move(&self) {
         while self.acknowledged.get() < 3 {
             assert!(self.sent.get() < 500, "the group takes no writes");
             self.write().await;
@@ -95,7 +95,7 @@ impl Operator<'_> {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn founding_and_move_under_faults_keep_writes_if_repeated() {
+fn bootstrap_and_move_under_faults_keep_writes_if_repeated() {
     let checked = AtomicU64::new(0);
     for_each_seed(async |world| {
         let hosts = SimHosts::start(world, 4, |_, _| Counter::default());
@@ -117,7 +117,7 @@ fn founding_and_move_under_faults_keep_writes_if_repeated() {
                 have_faults_ended.set(true);
             };
             let operate = async {
-                operator.found_and_move().await;
+                operator.bootstrap_and_move().await;
                 // The run expects all groups to become idle. None does while a live host leaves it stopped.
                 while !have_faults_ended.get() {
                     operator.start_everywhere().await;

@@ -75,7 +75,7 @@ impl RetryCounters {
     fn record(&self, result: &AttemptResult) {
         let counter = match result {
             AttemptResult::Answered(_)
-            | AttemptResult::NoPlace
+            | AttemptResult::NoPermit
             | AttemptResult::Diverted { .. } => return,
             AttemptResult::Unreachable(_) | AttemptResult::Withdrawn(_) => &self.unreachable,
             AttemptResult::Refused(_) | AttemptResult::Misdirected(_) => &self.refused,
@@ -224,8 +224,8 @@ impl Forwarder {
     async fn admit_and_forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         let lane = request.lane(self.nodes.index());
         let weight = request.cost.expected_weight(&self.sizes);
-        let places = self.lane_limits.enter(lane, weight, request.arrived, request.deadline);
-        let Some(_places) = places.await else {
+        let permit = self.lane_limits.enter(lane, weight, request.arrived, request.deadline);
+        let Some(_permit) = permit.await else {
             return self.lane_limits.drop_request(lane).response().map(ReplyBody::from);
         };
         // Before the first attempt, because the answer to a write that has run is never refused.
@@ -302,7 +302,7 @@ impl Forwarder {
                 break AttemptLimit::Policy;
             }
         };
-        if failures.lacked_only_a_place() && !state.is_in_doubt() {
+        if failures.lacked_only_a_permit() && !state.is_in_doubt() {
             return self.lane_limits.drop_request(lane).response().map(ReplyBody::from);
         }
         failures.is_cluster_replaced = self.nodes.is_cluster_replaced();
@@ -357,7 +357,7 @@ impl Forwarder {
             }
             AttemptResult::Misdirected(_)
             | AttemptResult::Unreachable(_)
-            | AttemptResult::NoPlace => AttemptEnd::NotDelivered,
+            | AttemptResult::NoPermit => AttemptEnd::NotDelivered,
             AttemptResult::Withdrawn(_) => AttemptEnd::Withdrawn,
             AttemptResult::Diverted { was_sent } => AttemptEnd::Diverted { was_sent: *was_sent },
             AttemptResult::Broken(_)

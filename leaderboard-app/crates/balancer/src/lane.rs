@@ -3,7 +3,7 @@
 
 use raft_env::sim;
 
-const WRITE_PLACES: usize = 2048;
+const WRITE_CAPACITY: usize = 2048;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
@@ -41,11 +41,12 @@ impl Lane {
         Self::Operation,
     ];
 
-    /// Name, places and connections. All reads together fit a node's budget for trunks, and the
-    /// connections of two balancers fit its 1,024. Slow disks need large batches of writes.
+    /// Name, capacity and connections. All reads together fit a node's budget for multiplexed
+    /// requests, and the connections of two balancers fit its 1,024. Slow disks need large batches
+    /// of writes.
     const fn row(self) -> (&'static str, usize, usize) {
         match self {
-            Self::Write => ("write", WRITE_PLACES, 256),
+            Self::Write => ("write", WRITE_CAPACITY, 256),
             Self::Read => ("read", 512, 80),
             Self::Stale => ("stale", 128, 32),
             Self::Session => ("session", 128, 16),
@@ -63,7 +64,7 @@ impl Lane {
     }
 
     /// Maximum number of requests in progress.
-    pub(crate) fn places(self) -> usize {
+    pub(crate) fn capacity(self) -> usize {
         scaled(self.row().1)
     }
 
@@ -75,5 +76,5 @@ impl Lane {
 
 /// The limits depend on each other, so a simulation lowers them together.
 fn scaled(limit: usize) -> usize {
-    (limit * sim::knob("places for writes", WRITE_PLACES, 16) / WRITE_PLACES).max(2)
+    (limit * sim::knob("places for writes", WRITE_CAPACITY, 16) / WRITE_CAPACITY).max(2)
 }

@@ -324,8 +324,8 @@ impl Nodes {
         let (mut round, mut shares) = (VecDeque::with_capacity(all.len()), Vec::new());
         let [mut resting, mut leaderless, mut down] = <[VecDeque<Arc<Node>>; 3]>::default();
         for node in all.iter() {
-            let (place, share) = node.availability_and_weight(now, self.slow_start);
-            let group = match place {
+            let (availability, share) = node.availability_and_weight(now, self.slow_start);
+            let group = match availability {
                 Availability::Down => &mut down,
                 Availability::Resting => &mut resting,
                 Availability::In if node.is_half_open_and_busy() => &mut resting,
@@ -466,7 +466,7 @@ mod tests {
         let is_relieved = |lane| nodes.relief_for(node, lane).is_some();
         for lane in [Lane::Read, Lane::Write] {
             let _pending: Vec<_> =
-                (0..lane.places() / 2).map(|_| node.track_pending(lane)).collect();
+                (0..lane.capacity() / 2).map(|_| node.track_pending(lane)).collect();
             assert!(!is_relieved(lane));
             let _more = node.track_pending(lane);
             assert_eq!(is_relieved(lane), lane == Lane::Read);

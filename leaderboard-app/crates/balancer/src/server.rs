@@ -226,7 +226,7 @@ async fn handle_request(
         let answer = shared.status.handle(own, request, &shared.forwarder);
         return Box::pin(answer).await.map(ReplyBody::from);
     }
-    // If it were forwarded, two balancers could wait for each other's trunks.
+    // If it were forwarded, two balancers could wait for each other's multiplexed connections.
     if is_mux_upgrade(request) {
         let refusal =
             Problem::new(Code::UnknownPath, "a balancer accepts no multiplexed connection");

@@ -1,11 +1,11 @@
 //! The queue in which requests wait, wherever that is: a semaphore that serves them **in order while
-//! it drains, and the newest first while it stands** (adaptive LIFO).
+//! it drains, and the newest first in a standing queue** (adaptive LIFO).
 //!
-//! In a standing queue, each request would get its places in order just when its caller gives up.
-//! No caller has to say when that is. `discipline.rs` decides whether a queue stands.
+//! In a standing queue, each request would get its permits in order just when its caller gives up.
+//! No caller has to say when that is. `discipline.rs` decides what is a standing queue, as in CoDel.
 //!
 //! Two waits are outside this type: that of HTTP/2 for a stream's permit, which ends after 250 ms,
-//! and that of a trunk, which is TCP's. The queues of Raft stay in order.
+//! and that of a multiplexed connection, which is TCP's. The queues of Raft stay in order.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -29,7 +29,7 @@ mod tests;
 const WORK_TIME: Duration = Duration::from_secs(1);
 
 /// When the request of a caller who has left stops waiting. It is overdue well before, or a queue of
-/// very impatient callers would never be seen to stand.
+/// very impatient callers would never count as standing.
 const ABANDONED_WAIT: Duration = OVERDUE.saturating_mul(2);
 
 /// When a request stops waiting: with less time left, its work would be for nobody.
@@ -45,16 +45,16 @@ pub enum Priority {
     Begun,
 }
 
-/// A fixed number of places, and the requests that wait for them. Clones share both.
+/// A fixed number of permits, and the requests that wait for them. Clones share both.
 #[derive(Clone, Debug)]
 pub struct Queue(Arc<Mutex<State>>);
 
 #[derive(Debug)]
 struct State {
-    places: usize,
+    capacity: usize,
     free: usize,
     arrivals: u64,
-    /// It is served next, and keeps freed places from lighter requests until it has enough.
+    /// It is served next, and keeps freed permits from lighter requests until it has enough.
     chosen: Option<(u64, Waiter)>,
     begun: BTreeMap<u64, Waiter>,
     new: BTreeMap<u64, Waiter>,
@@ -68,7 +68,7 @@ struct Waiter {
     grant: oneshot::Sender<Permit>,
 }
 
-/// Places, until this is dropped.
+/// One or more permits, until this is dropped.
 #[derive(Debug)]
 pub struct Permit {
     queue: Queue,
@@ -85,15 +85,15 @@ pub struct Ticket {
 }
 
 impl Queue {
-    pub fn new(places: usize) -> Self {
-        Self::with_oldest_share(places, 2)
+    pub fn new(capacity: usize) -> Self {
+        Self::with_oldest_share(capacity, 2)
     }
 
     /// While this is a standing queue that does not grow, one in so many served requests is the oldest.
-    pub(crate) fn with_oldest_share(places: usize, oldest_share: u64) -> Self {
+    pub(crate) fn with_oldest_share(capacity: usize, oldest_share: u64) -> Self {
         Self(Arc::new(Mutex::new(State {
-            places,
-            free: places,
+            capacity,
+            free: capacity,
             arrivals: 0,
             chosen: None,
             begun: BTreeMap::new(),
@@ -102,16 +102,16 @@ impl Queue {
         })))
     }
 
-    /// Takes so many places, or all that there are, if they are free and no request waits.
+    /// Takes so many permits, or all that there are, if they are free and no request waits.
     pub fn try_acquire(&self, count: usize) -> Option<Permit> {
         let mut state = lock(&self.0);
-        let count = count.min(state.places);
-        // While a request waits, a place is free only if it is kept for the chosen one.
+        let count = count.min(state.capacity);
+        // While a request waits, a permit is free only if it is kept for the chosen one.
         state.free = state.free.checked_sub(count).filter(|_| state.chosen.is_none())?;
         Some(Permit { queue: self.clone(), count })
     }
 
-    /// Waits for places. `None` if there are none in time, or the request has waited long and its
+    /// Waits for permits. `None` if there are none in time, or the request has waited long and its
     /// caller has left.
     pub async fn acquire(
         &self,
@@ -139,12 +139,12 @@ impl Queue {
         .await
     }
 
-    /// Waits for places without a limit.
+    /// Waits for permits without a limit.
     pub fn join(&self, count: usize, priority: Priority) -> Ticket {
         let (sender, grant) = oneshot::channel();
         let mut state = lock(&self.0);
         state.arrivals += 1;
-        let (number, count) = (state.arrivals, count.min(state.places));
+        let (number, count) = (state.arrivals, count.min(state.capacity));
         let since = Instant::now();
         let waiter = Waiter { since, count, grant: sender };
         if priority == Priority::Begun {
@@ -157,13 +157,13 @@ impl Queue {
         Ticket { queue: self.clone(), number, since, grant }
     }
 
-    /// If the queue stands, ends the wait of its oldest requests, until these have wanted so many
-    /// places. They are the least likely to be served, and hold connections and bodies meanwhile.
+    /// In a standing queue, ends the wait of the oldest requests, until these have wanted so many
+    /// permits. They are the least likely to be served, and hold connections and bodies meanwhile.
     /// Returns whether any has gone.
     pub fn evict(&self, count: usize) -> bool {
         let (mut state, mut evicted) = (lock(&self.0), 0);
         while evicted < count
-            && state.discipline.stands()
+            && state.discipline.is_standing()
             && let Some(oldest) = state.new.first_entry()
             && oldest.get().since.elapsed() > OVERDUE
         {
@@ -173,17 +173,17 @@ impl Queue {
         evicted > 0
     }
 
-    /// Gives back places whose permits were [forgotten](Permit::forget).
+    /// Gives back permits that were [forgotten](Permit::forget).
     pub fn release(&self, count: usize) {
         let mut state = lock(&self.0);
         state.free += count;
         state.serve(self);
     }
 
-    /// The number of places in use.
+    /// The number of permits in use.
     pub fn taken(&self) -> usize {
         let state = lock(&self.0);
-        state.places - state.free
+        state.capacity - state.free
     }
 
     /// The number of requests that wait.
@@ -231,14 +231,14 @@ impl State {
 }
 
 impl Permit {
-    /// Gives back all places beyond so many.
+    /// Gives back all permits beyond so many.
     pub fn shrink_to(&mut self, count: usize) {
         if count < self.count {
             self.queue.release(std::mem::replace(&mut self.count, count) - count);
         }
     }
 
-    /// Keeps the places taken, until they are [released](Queue::release).
+    /// Keeps the permits in use, until they are [released](Queue::release).
     pub fn forget(mut self) {
         self.count = 0;
     }

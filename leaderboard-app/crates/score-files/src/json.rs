@@ -17,7 +17,7 @@ use super::{BadRow, Cells, Format, RowError, fatal_error, quoted};
 
 mod candidates;
 mod cursor;
-use candidates::{JsonPlaces, note};
+use candidates::{Candidates, note};
 use cursor::{
     JsonCursor, OUTSIDE, Step, has_several_documents, peek_value, skip_comments, take_value,
 };
@@ -192,13 +192,13 @@ impl Json {
         has_several: bool,
     ) -> Result<String, RowError> {
         let (mut cursor, mut documents) = (JsonCursor::default(), 0_u64);
-        let mut places = JsonPlaces::default();
+        let mut candidates = Candidates::default();
         loop {
             let key = match cursor.step(text)? {
                 Step::End => break,
                 Step::Closed(it) if options.list.as_ref() == Some(&it.path) => return Ok(it.path),
                 Step::Closed(it) => {
-                    places.close(&it);
+                    candidates.close(&it);
                     continue;
                 }
                 Step::Value(key) => key,
@@ -224,13 +224,13 @@ impl Json {
                     likeness => likeness,
                 }
             }) {
-                Likeness::Sure => note(&mut places.sure, cursor.path()),
-                Likeness::Possible => note(&mut places.possible, cursor.path()),
+                Likeness::Sure => note(&mut candidates.sure, cursor.path()),
+                Likeness::Possible => note(&mut candidates.possible, cursor.path()),
                 likeness => {
                     if likeness == Likeness::RowOrWrapper {
-                        note(&mut places.sure, cursor.path());
+                        note(&mut candidates.sure, cursor.path());
                     } else if is_listed && is_nested {
-                        note(&mut places.possible, cursor.path());
+                        note(&mut candidates.possible, cursor.path());
                     }
                     if let Some(parent) = cursor.parent() {
                         parent.is_odd |= is_nested;
@@ -249,7 +249,7 @@ impl Json {
             Some(list) => {
                 fatal_error(1, format!("--list {} is no list or object in it", quoted(list)))
             }
-            None => places.choose(documents, options),
+            None => candidates.choose(documents, options),
         }
     }
 

@@ -139,18 +139,18 @@ impl Staging {
         names: &mut Names,
         cluster: Version,
     ) -> Result<(), DecodeError> {
-        const UNFIT: DecodeError = DecodeError::Damaged("the part does not fit the board");
+        const MISMATCH: DecodeError = DecodeError::Damaged("the part does not fit the board");
         self.parts += 1;
         let Some(board) = &mut self.board else {
             let board = self.board.insert(BoardState::decode_outline(part, cluster)?);
             // It stays if it can be of this log: the keys of an import derive from it, and the board has its rows.
             board.created = board.created.min(self.id);
-            return if board.id.as_str() == name { Ok(()) } else { Err(UNFIT) };
+            return if board.id.as_str() == name { Ok(()) } else { Err(MISMATCH) };
         };
         let reader = &mut Reader(part);
         let number = reader.varint()?;
         let ranking = usize::try_from(number).ok().and_then(|it| board.rankings_mut().nth(it));
-        let (standings, is_sealed) = ranking.ok_or(UNFIT)?;
+        let (standings, is_sealed) = ranking.ok_or(MISMATCH)?;
         while !reader.0.is_empty() {
             let record = Row::read(reader, is_sealed)?;
             let (player, row) = (names.intern(record.player), (number, record.place.seq));
@@ -158,7 +158,7 @@ impl Staging {
                 || !(1..=standings.change_count()).contains(&record.place.seq)
                 || standings.player_place(player).is_some()
             {
-                return Err(UNFIT);
+                return Err(MISMATCH);
             }
             standings.insert(player, record);
         }

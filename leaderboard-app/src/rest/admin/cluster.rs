@@ -346,7 +346,7 @@ fn obstacle(status: &NodeStatus, is_for_stale_reads: bool) -> Option<String> {
     match (status.stall, status.unfit) {
         // In any other trouble, it still has a state to read.
         (stall, _) if is_for_stale_reads && stall != Some(Stall::Apply) => None,
-        // A fit leader stalls too, if no majority stores its entries.
+        // An eligible leader stalls too, if no majority stores its entries.
         (Some(stall), _) => Some(stall.to_string()),
         // If all disks are full, the cluster must still get reads. A slow disk delays no request:
         // the others commit without it.

@@ -55,7 +55,7 @@ pub(crate) fn recent_events(api: &Api) -> Vec<Value> {
 /// ends.
 pub(crate) async fn stream_events(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     Params::from_query(request.uri().query(), &[])?;
-    let Some(place) = api.listeners.try_acquire() else {
+    let Some(permit) = api.listeners.try_acquire() else {
         api.listeners.announce_want();
         let detail = format!(
             "{LISTENERS_MAX} clients already listen to this node; use another \
@@ -65,7 +65,7 @@ pub(crate) async fn stream_events(api: Arc<Api>, request: Request) -> Result<Res
     };
     let (events, messages) = mpsc::channel(EVENTS_MAX);
     let seen = last_event_id(request.headers());
-    tokio::spawn(serve_subscriber(api, seen, events, SubscriberGuard::new(place)));
+    tokio::spawn(serve_subscriber(api, seen, events, SubscriberGuard::new(permit)));
     Ok(event_stream(channel_body(messages)))
 }
 
@@ -110,7 +110,7 @@ async fn send_events(api: &Api, seen: Option<String>, to: &mpsc::Sender<Bytes>) 
     let mut events = api.raft.events();
     let last = api.raft.recent_events();
     let seen = last.iter().position(|event| Some(event_id(event)) == seen);
-    for event in &last[seen.map_or(0, |place| place + 1)..] {
+    for event in &last[seen.map_or(0, |at| at + 1)..] {
         if to.send(encode_sse(event)).await.is_err() {
             return;
         }
@@ -174,7 +174,7 @@ pub(crate) fn end_stream_when(
 
 /// A client that listens, counted until dropped.
 pub(crate) struct SubscriberGuard {
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
     gauge: Gauge,
 }
 
@@ -184,10 +184,10 @@ pub(crate) fn subscriber_gauge() -> Gauge {
 }
 
 impl SubscriberGuard {
-    pub(crate) fn new(place: OwnedSemaphorePermit) -> Self {
+    pub(crate) fn new(permit: OwnedSemaphorePermit) -> Self {
         let gauge = subscriber_gauge();
         gauge.increment(1.0);
-        Self { _place: place, gauge }
+        Self { _permit: permit, gauge }
     }
 }
 

@@ -365,7 +365,7 @@ fn batch_response(
             let outcome = outcomes.next().unwrap_or(Err(Refusal::Unreadable));
             sent.to_batch_result(outcome, decided.position(), board, after)
         }
-        Err(unfit) => unfit.to_batch_result(),
+        Err(invalid) => invalid.to_batch_result(),
     });
     Ok(decided.respond(&Told::Several(Results { results: results.collect() })))
 }

@@ -74,11 +74,11 @@ pub(crate) async fn stream_ranking(api: Arc<Api>, request: Request) -> Result<Re
     }
     let (streams, sharing) = (&api.streams, request.headers().get(SHARED_STREAM).cloned());
     let full = || {
-        let max = streams.places_max;
+        let max = streams.capacity;
         let detail = format!("{max} clients already follow boards at this node; use another one.");
         Problem::retryable(Code::Overloaded, detail)
     };
-    let place = (sharing != Some(JOIN))
+    let permit = (sharing != Some(JOIN))
         .then(|| streams.try_subscriber_permit().ok_or_else(full))
         .transpose()?;
     let (position, level, had) = wait_for_applied(&api.raft, seen, least, deadline).await?;
@@ -90,7 +90,7 @@ pub(crate) async fn stream_ranking(api: Arc<Api>, request: Request) -> Result<Re
             api.slicer.enter_with_state(work, Priority::New, &api.raft, deadline.remaining()).await;
         taken.map_err(Problem::from_read_error)
     };
-    let body = if let Some(place) = place {
+    let body = if let Some(permit) = permit {
         let subscribed =
             in_slice.await.map(|(state, _slice)| streams.subscribe(wanted.clone(), &state));
         let (feed, steps) = subscribed?.map_err(|refusal| match refusal {
@@ -102,7 +102,7 @@ pub(crate) async fn stream_ranking(api: Arc<Api>, request: Request) -> Result<Re
             let limit = deadline.remaining().min(CATCH_UP_TIMEOUT);
             let _ = timeout(limit, feed.wait_for_index(position.index)).await;
         }
-        Subscriber::new(feed, steps, had, SubscriberGuard::new(place)).into_body()
+        Subscriber::new(feed, steps, had, SubscriberGuard::new(permit)).into_body()
     } else {
         let (feed, _slice) = {
             let (state, slice) = in_slice.await?;

@@ -2,12 +2,12 @@
 
 use super::*;
 
-fn founder() -> Admission {
+fn initial_member() -> Admission {
     Peer::new(1, &[(0, members(&[1, 2, 3], &[]))]).admission
 }
 
 #[test]
-fn founder_that_joins_or_gets_any_history_is_none() {
+fn initial_member_that_joins_or_gets_any_entry_may_not_bootstrap() {
     let events: [fn(&mut Admission); 5] = [
         |it| it.mark_joined(GROUP),
         |it| it.on_first_entry(GROUP),
@@ -16,7 +16,7 @@ fn founder_that_joins_or_gets_any_history_is_none() {
         |it| drop(it.on_committed(GROUP, LogIndex(1))),
     ];
     for (number, event) in events.into_iter().enumerate() {
-        let mut one = founder();
+        let mut one = initial_member();
         assert!(one.is_founder());
         event(&mut one);
         assert!(!one.is_founder() && !one.hello(None).groups[0].is_empty, "event {number}");
@@ -24,7 +24,7 @@ fn founder_that_joins_or_gets_any_history_is_none() {
 }
 
 #[test]
-fn node_that_no_configuration_lists_is_no_founder() {
+fn node_that_no_configuration_lists_may_not_bootstrap() {
     assert!(!Peer::new(1, &[]).admission.is_founder());
     assert!(!Peer::new(1, &[(0, members(&[2, 3], &[]))]).admission.is_founder());
 }
@@ -37,7 +37,7 @@ fn removal_from_before_start_is_not_reported() {
 
 #[test]
 fn overwritten_removal_is_not_reported() {
-    let mut one = founder();
+    let mut one = initial_member();
     one.on_members(GROUP, LogIndex(5), &members(&[1, 2], &[]));
     one.on_members(GROUP, LogIndex(5), &members(&[1, 2, 3], &[4]));
     assert!(one.on_committed(GROUP, LogIndex(5)).is_empty());

@@ -41,7 +41,7 @@ fn learner_with_entries_need_not_join() {
 
 /// Row 5.
 #[test]
-fn only_voter_is_displaced_only_with_own_history_and_if_listed() {
+fn only_voter_is_displaced_only_with_own_lineage_and_if_listed() {
     let alone = |index| Peer::new(1, &[(index, members(&[1], &[]))]);
     let cluster = with_directories(&[2, 3], &[], &[]);
     let adding = Peer::new(2, &[(9, cluster.with_learner(id(1)).unwrap())]);

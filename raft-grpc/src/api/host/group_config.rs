@@ -17,14 +17,14 @@ type ConfigOverride = dyn Fn(&mut NodeConfig) + Send + Sync;
 /// ```
 /// # use std::time::Duration;
 /// # use raft_grpc::{GroupConfig, NodeId};
-/// let founders = [1, 2, 3].into_iter().filter_map(NodeId::new);
-/// let config = GroupConfig::found(founders).settings(|it| it.request_timeout = Duration::from_secs(1));
+/// let members = [1, 2, 3].into_iter().filter_map(NodeId::new);
+/// let config = GroupConfig::found(members).settings(|it| it.request_timeout = Duration::from_secs(1));
 /// ```
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct GroupConfig {
     /// `None` to join.
-    pub(super) founders: Option<Vec<NodeId>>,
+    pub(super) initial_members: Option<Vec<NodeId>>,
     settings: Vec<Arc<ConfigOverride>>,
 }
 
@@ -32,24 +32,25 @@ impl GroupConfig {
     /// Bootstraps a new group with these voters, of which this host is one. Start it with the same
     /// list on each of them.
     ///
-    /// A founder first asks all hosts that it knows. If one has the group, or has had it, the group
-    /// is not founded again: the node waits, and tells why in
+    /// An initial member first asks all hosts that it knows. If one has the group, or has had it,
+    /// the group is not bootstrapped again: the node waits, and tells why in
     /// [`NodeStatus::founding`](crate::NodeStatus::founding) or
     /// [`joining`](crate::NodeStatus::joining).
     ///
-    /// All founders must start it, because a missing one may have the group's only data. A lone
-    /// founder waits until its host has run for 2.5 s, so that hosts which have the group can call.
+    /// All initial members must start it, because a missing one may have the group's only data. A lone
+    /// initial member waits until its host has run for 2.5 s, so that hosts which have the group
+    /// can call.
     #[doc(alias = "initial_members")]
     #[must_use]
-    pub fn found(founders: impl IntoIterator<Item = NodeId>) -> Self {
-        Self { founders: Some(founders.into_iter().collect()), settings: Vec::new() }
+    pub fn found(initial_members: impl IntoIterator<Item = NodeId>) -> Self {
+        Self { initial_members: Some(initial_members.into_iter().collect()), settings: Vec::new() }
     }
 
     /// Waits until a member of the group [adds](crate::RaftHandle::add_member) this host, or
     /// [moves](crate::RaftHandle::move_to) the group to it.
     #[must_use]
     pub const fn join() -> Self {
-        Self { founders: None, settings: Vec::new() }
+        Self { initial_members: None, settings: Vec::new() }
     }
 
     /// Changes the host's settings for this group: timeouts, priority, leases, sizes, limits and
@@ -89,17 +90,18 @@ impl GroupConfig {
     }
 }
 
-/// Checks the founders of a group on the host `own`, which has addresses for the `known` hosts.
-pub(super) fn founding_members(
-    founders: &[NodeId],
+/// Checks the initial members of a group on the host `own`, which has addresses for the `known` hosts.
+pub(super) fn initial_membership(
+    initial_members: &[NodeId],
     own: NodeId,
     known: &[NodeId],
 ) -> Result<Membership, ConfigError> {
     let refuse = |rule| {
-        let ids: Vec<String> = founders.iter().take(16).map(ToString::to_string).collect();
+        let ids: Vec<String> = initial_members.iter().take(16).map(ToString::to_string).collect();
         ConfigError { field: "founders", value: format!("[{}]", ids.join(", ")), rule }
     };
-    let members = Membership::new(founders.iter().copied()).ok().filter(|it| it.contains(own));
+    let members =
+        Membership::new(initial_members.iter().copied()).ok().filter(|it| it.contains(own));
     let members =
         members.ok_or_else(|| refuse("must include this host; any other joins the group"))?;
     if members.voters().len() > 255 {
@@ -115,6 +117,8 @@ pub(super) fn founding_members(
 
 impl fmt::Debug for GroupConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GroupConfig").field("founders", &self.founders).finish_non_exhaustive()
+        f.debug_struct("GroupConfig")
+            .field("founders", &self.initial_members)
+            .finish_non_exhaustive()
     }
 }

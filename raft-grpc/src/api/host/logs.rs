@@ -4,8 +4,8 @@
 //! same group must keep the promises of the deleted one, which its tombstone has.
 //!
 //! A host that has deleted a group must not help to elect a leader that lacks entries which the
-//! host had acknowledged. So the tombstone has the last entry of each history that the host was in.
-//! A candidate needs only the entry of its own history (`raft-core/src/node/losses.rs`).
+//! host had acknowledged. So the tombstone has the last entry of each lineage that the host was in.
+//! A candidate needs only the entry of its own lineage (`raft-core/src/node/losses.rs`).
 //!
 //! A host whose log was unreadable knows neither its vote nor its last entry. It returns once a
 //! majority confirms that the group has removed it, and takes their term and last entry in place of
@@ -75,7 +75,7 @@ impl LogClaim {
         let mut opened = self.claim.open(&config, on_completion)?;
         if report.joined {
             let own = *inheritance.own_loss.get_or_init(|| restored.lost.max(opened.restored.lost));
-            // The checks of a start do not know the history yet.
+            // The checks of a start do not know the lineage yet.
             opened.restored.lost = own.max(tombstone.last_in(None));
         }
         Ok(opened)
@@ -88,7 +88,7 @@ impl LogClaim {
         snapshot: &mut dyn io::Read,
         check_id: impl FnOnce(DirectoryId) -> Result<(), StartError>,
     ) -> Result<(), StartError> {
-        // Without a tombstone, the empty log of an interrupted restore would found an empty group.
+        // Without a tombstone, the empty log of an interrupted restore would bootstrap an empty group.
         let tombstone = self.tombstone()?.ok_or_else(|| has_log_error(self.group))?;
         // The same backup gives the same cluster id, under which this host may have voted already.
         if tombstone.index_max > base.position.index {
@@ -112,7 +112,7 @@ impl LogClaim {
     }
 }
 
-/// For a log beside a tombstone. Such a log is never founded: it has joined, or it has a backup.
+/// For a log beside a tombstone. Such a log is never bootstrapped: it has joined, or it has a backup.
 fn is_unfinished_restore(report: &RecoveryReport, restored: &Restored) -> bool {
     !report.joined && restored.is_new()
 }

@@ -1,21 +1,22 @@
-//! Whether a founder may take part in the first election of its group. The first row that applies
-//! decides. A *cofounder* has had an empty log with the same founders while this node asked.
+//! Whether an initial member may take part in the first election of its group. The first row that
+//! applies decides. A *participant* has had an empty log with the same initial members while this
+//! node asked.
 //!
 //! | row | a host answers | verdict |
 //! |--:|---|---|
 //! | 1 | it runs the group, with other voters, or with another directory under this node's number | join |
-//! | 2 | it runs the group without this node's directory, is no cofounder, and this node may be a replacement | join |
-//! | 3 | it runs the group, and is no cofounder | follow if it names this node's directory; else wait until it does |
+//! | 2 | it runs the group without this node's directory, is no participant, and this node may be a replacement | join |
+//! | 3 | it runs the group, and is no participant | follow if it names this node's directory; else wait until it does |
 //! | 4 | it has deleted or stopped the group, cannot tell, or its first answer is pending | wait |
-//! | 5 | it founds the group with others, who have a majority without the cofounders | wait |
-//! | 6 | all founders are cofounders, and have answered again since the last of them arrived | found |
+//! | 5 | it bootstraps the group with others, who have a majority without the participants | wait |
+//! | 6 | all initial members are participants, and have answered again since the last of them arrived | proceed |
 //! | 7 | anything else | wait |
 //!
 //! A log that has voted already is exempt from row 2, and follows.
 //!
-//! A host that is no founder and cannot be reached blocks nothing, because retired hosts stay known.
-//! So a second history needs founders that all have never had the group, or have lost it with their
-//! disks, while no host that has it or had it can be reached.
+//! A host that is no initial member and cannot be reached blocks nothing, because retired hosts
+//! stay known. So a second lineage needs initial members that all have never had the group, or have
+//! lost it with their disks, while no host that has it or had it can be reached.
 
 use std::collections::BTreeMap;
 
@@ -25,75 +26,75 @@ use crate::links::inquiry::{GroupState, HostAnswer, Presence};
 use crate::status::{FoundingWait, Joining};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FoundingVerdict {
-    Found,
+pub(super) enum BootstrapVerdict {
+    Proceed,
     /// Takes entries from a leader, but votes only when it has some.
     Follow(NodeId),
     Wait(FoundingWait),
     Join(Joining),
 }
 
-/// All that a founder knows.
-pub(super) struct Founding<'a> {
+/// All that an initial member knows.
+pub(super) struct BootstrapView<'a> {
     pub(super) id: NodeId,
     pub(super) directory: Option<DirectoryId>,
     /// Whether another log of this directory has joined its group.
     pub(super) has_joined: bool,
     /// Whether this very log has voted in the group. Its candidate may need it again.
     pub(super) has_voted: bool,
-    pub(super) founders: &'a Membership,
+    pub(super) initial_members: &'a Membership,
     pub(super) answers: &'a BTreeMap<NodeId, HostAnswer>,
 }
 
-impl Founding<'_> {
-    pub(super) fn verdict(&self) -> FoundingVerdict {
+impl BootstrapView<'_> {
+    pub(super) fn verdict(&self) -> BootstrapVerdict {
         let answers = || self.answers.iter().map(|(&host, answer)| (host, answer));
         if let Some(why) = answers().find_map(|(_, answer)| self.reason_to_join(answer)) {
-            return FoundingVerdict::Join(why);
+            return BootstrapVerdict::Join(why);
         }
-        let founded = || {
+        let existing = || {
             answers().filter_map(|(host, answer)| match &answer.state {
-                GroupState::Exists(members) if !answer.is_cofounder => Some((host, members)),
+                GroupState::Exists(members) if !answer.is_participant => Some((host, members)),
                 _ => None,
             })
         };
         if let Some((host, _)) =
-            founded().find(|it| self.has_voted || it.1.directory(self.id).is_some())
+            existing().find(|it| self.has_voted || it.1.directory(self.id).is_some())
         {
-            return FoundingVerdict::Follow(host);
+            return BootstrapVerdict::Follow(host);
         }
-        let exists = founded().next().map(|it| FoundingWait::Exists(it.0));
+        let exists = existing().next().map(|it| FoundingWait::Exists(it.0));
         let objection = || answers().find_map(|(host, answer)| self.objection(host, answer));
         if let Some(why) = exists.or_else(objection) {
-            return FoundingVerdict::Wait(why);
+            return BootstrapVerdict::Wait(why);
         }
-        let missing = self.missing_founders().next().map(FoundingWait::MissingFounder);
+        let missing = self.missing_members().next().map(FoundingWait::MissingFounder);
         let unconfirmed =
-            || self.founders_that_are(Presence::Unconfirmed).next().map(FoundingWait::Unanswered);
-        missing.or_else(unconfirmed).map_or(FoundingVerdict::Found, FoundingVerdict::Wait)
+            || self.members_that_are(Presence::Unconfirmed).next().map(FoundingWait::Unanswered);
+        missing.or_else(unconfirmed).map_or(BootstrapVerdict::Proceed, BootstrapVerdict::Wait)
     }
 
-    pub(super) fn missing_founders(&self) -> impl Iterator<Item = NodeId> {
-        self.founders_that_are(Presence::Absent)
+    pub(super) fn missing_members(&self) -> impl Iterator<Item = NodeId> {
+        self.members_that_are(Presence::Absent)
     }
 
-    fn founders_that_are(&self, presence: Presence) -> impl Iterator<Item = NodeId> {
+    fn members_that_are(&self, presence: Presence) -> impl Iterator<Item = NodeId> {
         let presence_of = |id| self.answers.get(&id).map_or(Presence::Absent, |it| it.presence);
-        self.founders.nodes().filter(move |&id| id != self.id && presence_of(id) == presence)
+        self.initial_members.nodes().filter(move |&id| id != self.id && presence_of(id) == presence)
     }
 
-    /// Whether only a new inquiry can end the wait. A founder's earlier directory may have voted since
-    /// the others have answered, so its new one is no cofounder in this inquiry. No trace of the group
-    /// may be forgotten with it.
-    pub(super) fn waits_for_replaced_founder(&self) -> bool {
+    /// Whether only a new inquiry can end the wait. An initial member's earlier directory may have
+    /// voted since the others have answered, so its new one is no participant in this inquiry. No
+    /// trace of the group may be forgotten with it.
+    pub(super) fn waits_for_replaced_member(&self) -> bool {
         let is_replaced = |id| self.answers.get(&id).is_some_and(|it| it.is_replaced);
         let has_trace = |it: &HostAnswer| {
             matches!(it.state, GroupState::Exists(_) | GroupState::Stopped | GroupState::Deleted)
         };
-        self.missing_founders().any(is_replaced) && !self.answers.values().any(has_trace)
+        self.missing_members().any(is_replaced) && !self.answers.values().any(has_trace)
     }
 
-    /// The host whose answer has led to [`FoundingVerdict::Join`].
+    /// The host whose answer has led to [`BootstrapVerdict::Join`].
     pub(super) fn host_to_join(&self) -> Option<NodeId> {
         let mut answers = self.answers.iter();
         answers.find(|(_, answer)| self.reason_to_join(answer).is_some()).map(|(host, _)| *host)
@@ -106,8 +107,8 @@ impl Founding<'_> {
         if named.is_some() && named != self.directory {
             return Some(Joining::Replacement);
         }
-        let has_changed = members.voters() != self.founders.voters() || members.is_joint();
-        let has_taken_part = answer.is_cofounder || self.has_voted;
+        let has_changed = members.voters() != self.initial_members.voters() || members.is_joint();
+        let has_taken_part = answer.is_participant || self.has_voted;
         let is_unproven = named.is_none() && !has_taken_part && self.may_be_replacement();
         (has_changed || is_unproven).then_some(Joining::NewMember)
     }
@@ -116,12 +117,12 @@ impl Founding<'_> {
     fn objection(&self, host: NodeId, answer: &HostAnswer) -> Option<FoundingWait> {
         match &answer.state {
             GroupState::Deleted => Some(FoundingWait::Deleted(host)),
-            GroupState::Stopped if !answer.is_cofounder => Some(FoundingWait::Stopped(host)),
+            GroupState::Stopped if !answer.is_participant => Some(FoundingWait::Stopped(host)),
             GroupState::Outdated => Some(FoundingWait::Outdated(host)),
             GroupState::Pending => Some(FoundingWait::Unanswered(host)),
-            GroupState::Founding(rivals)
-                if rivals.voters() != self.founders.voters()
-                    && rivals.is_quorum(|id| !self.is_cofounder(id)) =>
+            GroupState::Bootstrapping(rivals)
+                if rivals.voters() != self.initial_members.voters()
+                    && rivals.is_quorum(|id| !self.is_participant(id)) =>
             {
                 Some(FoundingWait::OtherFounders(host))
             }
@@ -129,8 +130,8 @@ impl Founding<'_> {
         }
     }
 
-    fn is_cofounder(&self, id: NodeId) -> bool {
-        id == self.id || self.answers.get(&id).is_some_and(|it| it.is_cofounder)
+    fn is_participant(&self, id: NodeId) -> bool {
+        id == self.id || self.answers.get(&id).is_some_and(|it| it.is_participant)
     }
 
     fn may_be_replacement(&self) -> bool {

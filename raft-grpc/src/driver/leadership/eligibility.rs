@@ -1,4 +1,4 @@
-//! The one judgement of fitness: whether a node may be handed the leader's role, and if not, why.
+//! The one judgement of eligibility: whether a node may be handed the leader's role, and if not, why.
 //!
 //! A node judges itself, and reports the verdict beside its messages. A leader adds what only it can
 //! see: whether the peer answers and keeps up. All of this concerns liveness only.
@@ -17,7 +17,7 @@ use crate::unfit::{Unfit, VoterFitness};
 pub(super) type Voters = BTreeMap<NodeId, Voter>;
 
 #[derive(Debug, Default)]
-pub(super) struct Fitness {
+pub(super) struct Eligibility {
     stall_timeout: Duration,
     own: Option<Unfit>,
     /// A copy for the links, which report it.
@@ -65,14 +65,14 @@ struct CommitTarget {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Voter {
     applied: LogIndex,
-    report: Option<FitnessReport>,
+    report: Option<VoterReport>,
     lags_until: Moment,
-    /// Since when it is fit, or why it is not.
+    /// Since when it is eligible, or why it is not.
     pub(super) verdict: Result<Moment, Unfit>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct FitnessReport {
+struct VoterReport {
     priority: Option<u8>,
     unfit: Option<Unfit>,
     /// Decided when the report arrives, because an idle peer sends no newer one.
@@ -131,7 +131,7 @@ impl Voter {
     }
 }
 
-impl Fitness {
+impl Eligibility {
     pub(super) fn new(stall_timeout: Duration) -> Self {
         Self { stall_timeout, ..Self::default() }
     }
@@ -175,7 +175,7 @@ impl Fitness {
         self.voters.clear();
     }
 
-    /// Counts a voter's fitness only from now.
+    /// Counts a voter's eligibility only from now.
     pub(super) fn restart_settling(&mut self, peer: NodeId, now: Moment) {
         if let Some(Voter { verdict: Ok(since), .. }) = self.voters.get_mut(&peer) {
             *since = now;
@@ -186,8 +186,7 @@ impl Fitness {
     pub(super) fn on_report(&mut self, peer: NodeId, progress: PeerProgress) -> bool {
         let PeerProgress { applied: LogPosition { index: applied, .. }, priority, unfit, .. } =
             progress;
-        let report =
-            FitnessReport { priority, unfit, is_apply_behind: applied < self.goal.applied };
+        let report = VoterReport { priority, unfit, is_apply_behind: applied < self.goal.applied };
         let voter = self.voters.entry(peer).or_insert_with(Voter::new);
         voter.applied = applied;
         voter.report.replace(report) != Some(report) || voter.verdict == Err(Unfit::Unreachable)

@@ -1,11 +1,12 @@
-//! When a leader gives its role away, and to whom. Each handover asks [fitness](super::eligibility).
+//! When a leader gives its role away, and to whom. Each handover asks
+//! [eligibility](super::eligibility).
 //!
 //! | a leader hands over | to |
 //! |---|---|
-//! | while it is unfit | the best fit voter |
-//! | on request | the voter that was named, or the best one, as soon as that is fit |
-//! | when it stops | the best fit voter, or else any |
-//! | otherwise | the voter with the highest priority above its own that has been fit for a while |
+//! | while it is ineligible | the best eligible voter |
+//! | on request | the voter that was named, or the best one, as soon as that is eligible |
+//! | when it stops | the best eligible voter, or else any |
+//! | otherwise | the voter with the highest priority above its own that has been eligible for a while |
 //!
 //! Priority is a reason for a handover, and never for refusing a vote: the only node with the whole
 //! log may have the lowest one.
@@ -22,7 +23,7 @@ use super::spread;
 use crate::config::{LEADER_PRIORITY_DEFAULT, NodeConfig};
 use crate::unfit::Unfit;
 
-/// For how many stall timeouts a voter must have been fit before its priority counts.
+/// For how many stall timeouts a voter must have been eligible before its priority counts.
 const SETTLING_STALL_TIMEOUTS: u32 = 3;
 
 /// Flap damping: each handover to a voter doubles that time, up to so many times.
@@ -49,7 +50,7 @@ pub(super) struct Handover {
     handovers: BTreeMap<NodeId, u32>,
     /// The leader that this node knows, and since when.
     tenure: Option<(NodeId, Moment)>,
-    /// Whether a fit voter with a higher priority waits for its time.
+    /// Whether an eligible voter with a higher priority waits for its time.
     pub(super) is_pending: bool,
 }
 
@@ -121,7 +122,8 @@ impl Handover {
         (due <= seen.now).then_some(to)
     }
 
-    /// The fit voters that rank above this leader, the highest first, each with the end of its wait.
+    /// The eligible voters that rank above this leader, the highest first, each with the end of its
+    /// wait.
     fn preferred_voters(&self, status: &Status, voters: &Voters) -> Vec<(NodeId, Moment)> {
         let Self { priority, spreads, handovers, .. } = self;
         let order = match *spreads && !voters.is_empty() {
@@ -132,19 +134,19 @@ impl Handover {
         let rank = |id, priority| (priority, Reverse(order.iter().position(|it| *it == id)));
         let mut preferred = Vec::new();
         for (&id, voter) in voters {
-            if let Ok(fit_since) = voter.verdict
+            if let Ok(eligible_since) = voter.verdict
                 && rank(id, voter.priority()) > rank(status.id, Some(*priority))
             {
                 let timeouts = SETTLING_STALL_TIMEOUTS << handovers.get(&id).unwrap_or(&0);
                 let wait = self.stall_timeout.saturating_mul(timeouts);
-                preferred.push((id, fit_since.after(wait)));
+                preferred.push((id, eligible_since.after(wait)));
             }
         }
         preferred.sort_by_key(|(id, _)| Reverse(rank(*id, voters[id].priority())));
         preferred
     }
 
-    /// The best of the voters that answer, and why even that one is unfit.
+    /// The best of the voters that answer, and why even that one is ineligible.
     pub(super) fn best_successor(
         &self,
         status: &Status,
@@ -159,8 +161,8 @@ impl Handover {
             // This takes the first of equals.
             .min_by_key(|&(id, it)| {
                 let has_failed = self.last_target == Some(id);
-                let fitness = (it.obstacle().is_none(), it.verdict.is_ok());
-                Reverse((fitness, !has_failed, priority_of(it), stored(id)))
+                let eligibility = (it.obstacle().is_none(), it.verdict.is_ok());
+                Reverse((eligibility, !has_failed, priority_of(it), stored(id)))
             })?;
         Some((id, voter.obstacle()))
     }
@@ -171,11 +173,11 @@ fn priority_of(voter: &Voter) -> u8 {
 }
 
 /// How much the core should want this voter as its successor.
-pub(super) fn preference_for(voter: &Voter, is_any_fit: bool) -> u16 {
+pub(super) fn preference_for(voter: &Voter, is_any_eligible: bool) -> u16 {
     match voter.verdict {
         Ok(_) => 1 + u16::from(priority_of(voter)),
-        // Not beside a fit voter, because the core puts a longer log before a higher preference.
-        Err(_) if !is_any_fit && voter.obstacle().is_none() => 1,
+        // Not beside an eligible voter, because the core puts a longer log before a higher preference.
+        Err(_) if !is_any_eligible && voter.obstacle().is_none() => 1,
         Err(_) => 0,
     }
 }
@@ -185,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn voter_with_failing_connections_is_wanted_only_if_none_is_fit() {
+    fn voter_with_failing_connections_is_wanted_only_if_none_is_eligible() {
         let mut voter = Voter::new();
         for (reason, as_last_resort) in
             [(Unfit::Forwarding, 1), (Unfit::NewConnections, 1), (Unfit::StateMachine, 0)]

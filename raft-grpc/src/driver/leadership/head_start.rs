@@ -8,10 +8,10 @@ use raft_core::{Instant as Moment, LogIndex, RoleKind, Term};
 use super::observation::LeadershipObservation;
 use crate::status::Stall;
 
-/// How many election timeouts a node waits, so that other candidates come first. An unfit node comes
-/// last, also after one with priority zero.
+/// How many election timeouts a node waits, so that other candidates come first. An ineligible node
+/// comes last, also after one with priority zero.
 const LOWEST_PRIORITY_DELAY: u32 = 2;
-const UNFIT_DELAY: u32 = 4;
+const INELIGIBLE_DELAY: u32 = 4;
 
 /// A node that has stepped down has the longest log, and wins again if the others' links are too slow for
 /// their head start. So each sign of that doubles the delay, up to so many times.
@@ -39,7 +39,7 @@ pub(super) struct Timing {
 pub(super) struct HeadStart {
     /// As configured.
     election_timeout: Duration,
-    /// In 256ths of an election timeout. It keeps several unfit nodes from campaigning at once.
+    /// In 256ths of an election timeout. It keeps several ineligible nodes from campaigning at once.
     pub(super) jitter: u8,
     deposed_at: Option<Moment>,
     /// Since the probation began.
@@ -101,13 +101,13 @@ impl HeadStart {
     }
 
     /// Moves the end, if this node has a reason to wait. Call this only while it does not lead.
-    pub(super) fn extend(&mut self, timing: Timing, priority: u8, is_unfit: bool) {
+    pub(super) fn extend(&mut self, timing: Timing, priority: u8, is_ineligible: bool) {
         let Timing { now, led_until, election_timeout, commit_latency } = timing;
         let deposed_at = self.deposed_at.filter(|_| self.is_on_probation(now));
         let failed_at = self.replication_failure.map(|it| self.end_of_stickiness(it.led_until));
         let timeouts = match priority {
-            _ if deposed_at.is_some() => UNFIT_DELAY << self.delay_doublings,
-            _ if failed_at.is_some() || is_unfit => UNFIT_DELAY,
+            _ if deposed_at.is_some() => INELIGIBLE_DELAY << self.delay_doublings,
+            _ if failed_at.is_some() || is_ineligible => INELIGIBLE_DELAY,
             0 => LOWEST_PRIORITY_DELAY,
             _ => return,
         };

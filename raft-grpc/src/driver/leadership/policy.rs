@@ -1,8 +1,8 @@
 //! The leadership policy: whether a leader keeps its role, and when another node campaigns.
 //!
 //! It has no I/O, clock or randomness. An [`LeadershipObservation`] goes in, and a [`LeadershipDecision`] comes out:
-//! the [watchdog](super::watchdog) finds stalls, [fitness](super::eligibility) judges this node and the
-//! other voters, the [handover](super::handover) chooses a successor, and the
+//! the [watchdog](super::watchdog) finds stalls, [eligibility](super::eligibility) judges this node
+//! and the other voters, the [handover](super::handover) chooses a successor, and the
 //! [head start](super::head_start) delays this node's campaign.
 
 use std::sync::{Arc, Mutex};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use raft_core::{GroupId, Instant as Moment, NodeId};
 
-use super::eligibility::{Fitness, Voter};
+use super::eligibility::{Eligibility, Voter};
 use super::handover::{Handover, preference_for};
 use super::head_start::{HeadStart, Timing};
 use super::observation::LeadershipObservation;
@@ -34,7 +34,7 @@ pub(super) enum LeadershipDecision {
     Stay,
     /// Without naming a successor.
     StepDown(Stall),
-    HandOverAsUnfit(NodeId, Unfit),
+    HandOverAsIneligible(NodeId, Unfit),
     HandOverByPriority(NodeId),
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct Policy {
     /// Whether role or leader have changed since the last check.
     has_new_role: bool,
     watchdog: Watchdog,
-    fitness: Fitness,
+    eligibility: Eligibility,
     handover: Handover,
     head_start: HeadStart,
 }
@@ -62,7 +62,7 @@ impl Policy {
             check_due: Moment::default(),
             has_new_role: false,
             watchdog: Watchdog::new(stall_timeout),
-            fitness: Fitness::new(stall_timeout),
+            eligibility: Eligibility::new(stall_timeout),
             handover: Handover::new(config, group, stall_timeout),
             head_start: HeadStart::new(election_timeout, jitter),
         }
@@ -78,8 +78,8 @@ impl Policy {
         self.check_due = seen.now.after(CHECK_INTERVAL);
         self.has_new_role = false;
         self.watchdog.observe(seen);
-        self.fitness.judge_self(seen, self.watchdog.unfit());
-        self.fitness.judge_voters(seen, self.watchdog.apply_goal());
+        self.eligibility.judge_self(seen, self.watchdog.unfit());
+        self.eligibility.judge_voters(seen, self.watchdog.apply_goal());
         let is_on_probation = self.head_start.is_on_probation(seen.now);
         let reason_to_step_down = self.watchdog.reason_to_step_down(seen, is_on_probation);
         self.head_start.observe(seen, self.watchdog.stall(), reason_to_step_down.is_some());
@@ -87,7 +87,7 @@ impl Policy {
     }
 
     fn decide_handover(&mut self, seen: &LeadershipObservation) -> LeadershipDecision {
-        let (status, voters) = (&seen.status, self.fitness.voters());
+        let (status, voters) = (&seen.status, self.eligibility.voters());
         let preferred = self.handover.poll_preferred(seen, voters);
         if !seen.leads() || self.handover.is_paused(seen.now) {
             return LeadershipDecision::Stay;
@@ -98,7 +98,7 @@ impl Policy {
             // It steps down instead, because the voters that it reaches may share its trouble.
             Some(Unfit::LargePackets) => LeadershipDecision::Stay,
             Some(reason) => match self.handover.best_successor(status, voters) {
-                Some((to, None)) => LeadershipDecision::HandOverAsUnfit(to, reason),
+                Some((to, None)) => LeadershipDecision::HandOverAsIneligible(to, reason),
                 _ => LeadershipDecision::Stay,
             },
             // A change of members would lose its answer.
@@ -123,7 +123,7 @@ impl Policy {
         if self.reason_to_give_way().is_none() {
             self.handover.damp_flapping(to, &seen.status.membership);
             // If it does not take over, its time begins again.
-            self.fitness.restart_settling(to, seen.now);
+            self.eligibility.restart_settling(to, seen.now);
         }
     }
 
@@ -133,8 +133,8 @@ impl Policy {
         seen: &LeadershipObservation,
         named: Option<NodeId>,
     ) -> Option<(NodeId, Option<Unfit>)> {
-        self.fitness.judge_voters(seen, self.watchdog.apply_goal());
-        let voters = self.fitness.voters();
+        self.eligibility.judge_voters(seen, self.watchdog.apply_goal());
+        let voters = self.eligibility.voters();
         match named {
             Some(id) => Some((id, voters.get(&id).and_then(Voter::obstacle))),
             None => self.handover.best_successor(&seen.status, voters),
@@ -143,15 +143,15 @@ impl Policy {
 
     /// How much the core should want each voter, when it chooses a successor itself.
     pub(super) fn preferences(&self) -> impl Iterator<Item = (NodeId, u16)> {
-        let voters = self.fitness.voters();
-        let is_any_fit = voters.values().any(|it| it.verdict.is_ok());
-        voters.iter().map(move |(&id, voter)| (id, preference_for(voter, is_any_fit)))
+        let voters = self.eligibility.voters();
+        let is_any_eligible = voters.values().any(|it| it.verdict.is_ok());
+        voters.iter().map(move |(&id, voter)| (id, preference_for(voter, is_any_eligible)))
     }
 
     /// Call this only while the node does not lead.
     pub(super) fn extend_head_start(&mut self, timing: Timing) {
-        let is_unfit = self.fitness.own_obstacle().is_some();
-        self.head_start.extend(timing, self.handover.priority, is_unfit);
+        let is_ineligible = self.eligibility.own_obstacle().is_some();
+        self.head_start.extend(timing, self.handover.priority, is_ineligible);
     }
 
     /// Until when this node lets the others campaign first.
@@ -164,17 +164,17 @@ impl Policy {
         self.has_new_role = true;
         self.head_start.jitter = jitter;
         self.handover.on_role(now, leader);
-        self.fitness.report_verdict();
-        self.fitness.forget_voters();
+        self.eligibility.report_verdict();
+        self.eligibility.forget_voters();
     }
 
     pub(crate) fn on_transfer_failed(&self) {
-        self.fitness.report_verdict();
+        self.eligibility.report_verdict();
     }
 
     /// This node gives up its role on purpose.
     pub(crate) fn on_stopping(&self) {
-        self.fitness.report_stopping();
+        self.eligibility.report_stopping();
     }
 
     /// Takes the report that a peer sends beside its messages.
@@ -195,7 +195,7 @@ impl Policy {
         voter: NodeId,
         progress: PeerProgress,
     ) {
-        if self.fitness.on_report(voter, progress) {
+        if self.eligibility.on_report(voter, progress) {
             self.check_now(now);
         }
     }
@@ -217,13 +217,13 @@ impl Policy {
 
     /// Whether an idle group needs turns, because time alone can change a verdict.
     pub(crate) fn needs_timer(&self) -> bool {
-        self.fitness.needs_timer() || self.has_new_role || self.watchdog.needs_timer()
+        self.eligibility.needs_timer() || self.has_new_role || self.watchdog.needs_timer()
     }
 
     /// Whether an otherwise idle leader must go on learning about its voters.
     pub(crate) fn needs_heartbeats(&self, is_down: impl Fn(NodeId) -> bool) -> bool {
         let could_relieve = |voter: &Voter| self.unfit().is_some() && voter.obstacle().is_none();
-        let mut voters = self.fitness.voters().iter();
+        let mut voters = self.eligibility.voters().iter();
         self.handover.is_pending
             || voters.any(|(&id, it)| could_relieve(it) || it.needs_watching(is_down(id)))
     }
@@ -241,16 +241,16 @@ impl Policy {
     }
 
     pub(crate) const fn unfit(&self) -> Option<Unfit> {
-        self.fitness.own()
+        self.eligibility.own()
     }
 
     pub(crate) fn voters(&self) -> impl Iterator<Item = VoterFitness> + Clone {
-        self.fitness.voter_statuses()
+        self.eligibility.voter_statuses()
     }
 
     /// The verdict on this node, as the links report it to the peers.
     pub(crate) fn shared_verdict(&self) -> Arc<Mutex<Option<Unfit>>> {
-        self.fitness.shared_verdict()
+        self.eligibility.shared_verdict()
     }
 }
 

@@ -44,7 +44,7 @@ pub(super) fn unfit_to_wire(reason: Unfit) -> i32 {
 }
 
 pub(super) fn unfit_from_wire(reason: i32) -> Option<Unfit> {
-    // A reason of a later release still means that the node is unfit.
+    // A reason of a later release still means that the node is ineligible.
     match wire::Unfit::try_from(reason).unwrap_or(wire::Unfit::Lagging) {
         wire::Unfit::Unspecified => None,
         wire::Unfit::DiskFull => Some(Unfit::DiskFull),

@@ -1,4 +1,4 @@
-//! Evidence from peers of histories that may be older than this node's. It counts whether or not the
+//! Peers' reports of lineages that may be older than this node's. They count whether or not the
 //! peer was admitted, and whether or not the group runs here yet.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,20 +15,20 @@ use crate::inbox::Notice;
 use crate::links::groups::dispatch::GroupEndpoints;
 use crate::links::wire;
 
-const SIGHTINGS_MAX: usize = 1 << 18;
+const PEER_LINEAGES_MAX: usize = 1 << 18;
 const CALLERS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
-pub(crate) struct Sightings {
-    sightings: Mutex<BTreeMap<(GroupId, NodeId), Sighting>>,
+pub(crate) struct PeerReports {
+    lineages: Mutex<BTreeMap<(GroupId, NodeId), PeerLineage>>,
     /// The addresses of the nodes that have called. The address book has only those that were admitted.
     callers: Mutex<BTreeMap<NodeId, String>>,
     groups: OnceLock<Weak<GroupEndpoints>>,
 }
 
-/// A history of a group in which this node's number occurs, but not its directory.
+/// A lineage of a group in which this node's number occurs, but not its directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Sighting {
+pub(crate) struct PeerLineage {
     /// The node that has it.
     pub(crate) by: NodeId,
     pub(crate) cluster: DirectoryId,
@@ -36,20 +36,20 @@ pub(crate) struct Sighting {
     pub(crate) has_predecessor: bool,
 }
 
-impl Sightings {
-    /// From now on, new evidence wakes its group.
+impl PeerReports {
+    /// From now on, a new report wakes its group.
     pub(crate) fn wake_by(&self, groups: &Arc<GroupEndpoints>) {
         self.groups.get_or_init(|| Arc::downgrade(groups));
     }
 
-    pub(crate) fn sightings(&self, group: GroupId) -> Vec<Sighting> {
+    pub(crate) fn lineages(&self, group: GroupId) -> Vec<PeerLineage> {
         let Some(first) = NodeId::new(1) else { return Vec::new() };
-        let sightings = lock(&self.sightings);
-        sightings.range((group, first)..).take_while(|it| it.0.0 == group).map(|it| *it.1).collect()
+        let lineages = lock(&self.lineages);
+        lineages.range((group, first)..).take_while(|it| it.0.0 == group).map(|it| *it.1).collect()
     }
 
     pub(crate) fn has_predecessor(&self, group: GroupId) -> bool {
-        self.sightings(group).iter().any(|it| it.has_predecessor)
+        self.lineages(group).iter().any(|it| it.has_predecessor)
     }
 
     pub(crate) fn callers(&self) -> BTreeMap<NodeId, String> {
@@ -69,32 +69,32 @@ impl Sightings {
 
 impl LocalNode {
     /// Notes what a peer says of its logs. That replaces what it has said of them before.
-    pub(super) fn note_evidence(&self, by: NodeId, logs: &[GroupMembers]) {
+    pub(super) fn record_reports(&self, by: NodeId, logs: &[GroupMembers]) {
         let own = self.directory_id();
         let predecessor =
             |log: &GroupMembers| log.membership.directory(self.id).filter(|it| Some(*it) != own);
         // A few are enough, and each costs a hash for every log.
         let predecessors = BTreeSet::from_iter(logs.iter().filter_map(predecessor));
-        let sighting = |log: &GroupMembers| {
+        let lineage = |log: &GroupMembers| {
             let cluster = log.cluster.or(log.membership.cluster())?;
             // A group that has moved away still has the id that its first leader gave it.
-            let has_founded =
+            let has_bootstrapped =
                 |it: &DirectoryId| cluster_id_of(it.get(), log.group) == Some(cluster);
             let has_predecessor =
-                predecessor(log).is_some() || predecessors.iter().take(4).any(has_founded);
+                predecessor(log).is_some() || predecessors.iter().take(4).any(has_bootstrapped);
             let is_listed = log.cluster.is_some()
                 && log.membership.contains(self.id)
                 && log.membership.directory(self.id).is_none();
-            (has_predecessor || is_listed).then_some(Sighting { by, cluster, has_predecessor })
+            (has_predecessor || is_listed).then_some(PeerLineage { by, cluster, has_predecessor })
         };
-        let mut sightings = lock(&self.evidence.sightings);
-        let groups = self.evidence.groups.get().and_then(Weak::upgrade);
+        let mut lineages = lock(&self.peer_reports.lineages);
+        let groups = self.peer_reports.groups.get().and_then(Weak::upgrade);
         for log in logs.iter().filter(|_| by != self.id) {
-            let before = sightings.remove(&(log.group, by));
-            let Some(new) = sighting(log).filter(|_| sightings.len() < SIGHTINGS_MAX) else {
+            let before = lineages.remove(&(log.group, by));
+            let Some(new) = lineage(log).filter(|_| lineages.len() < PEER_LINEAGES_MAX) else {
                 continue;
             };
-            sightings.insert((log.group, by), new);
+            lineages.insert((log.group, by), new);
             if before != Some(new) {
                 groups.iter().for_each(|it| it.notify(log.group, Notice::Wake));
             }

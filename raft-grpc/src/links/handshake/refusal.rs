@@ -12,7 +12,7 @@ const REFUSED: &str = "refused: ";
 
 /// The metadata keys of a refusal. The last two also serve a node that does not know the reason.
 const REASON: &str = "raft-refusal";
-const ENDS_FOUNDER: &str = "raft-ends-founder";
+const ABORTS_BOOTSTRAP: &str = "raft-ends-founder";
 const OTHER_DIRECTORY: &str = "raft-other-directory";
 
 /// The reasons that a caller acts on, and the name of each on the wire.
@@ -24,7 +24,7 @@ const ON_WIRE: [(RefusalReason, &str); 9] = [
     (RefusalReason::Replaced, "replaced"),
     (RefusalReason::OtherDirectory, "other-directory"),
     (RefusalReason::OtherCluster, "other-cluster"),
-    (RefusalReason::OtherFounders, "other-founders"),
+    (RefusalReason::OtherInitialMembers, "other-founders"),
     (RefusalReason::MustJoin, "must-join"),
 ];
 
@@ -47,7 +47,7 @@ pub(crate) enum RefusalReason {
     OtherDirectory,
     Displaced,
     OtherCluster,
-    OtherFounders,
+    OtherInitialMembers,
     MustJoin,
     /// Only an operator acts on it.
     Other,
@@ -69,10 +69,10 @@ impl RefusalReason {
     }
 
     /// Whether an empty node that is refused so must not bootstrap a cluster.
-    pub(crate) const fn ends_founder(self) -> bool {
-        use RefusalReason::{MustJoin, NonMember, OtherCluster, OtherFounders};
+    pub(crate) const fn aborts_bootstrap(self) -> bool {
+        use RefusalReason::{MustJoin, NonMember, OtherCluster, OtherInitialMembers};
         self.is_other_directory()
-            || matches!(self, NonMember | OtherCluster | OtherFounders | MustJoin)
+            || matches!(self, NonMember | OtherCluster | OtherInitialMembers | MustJoin)
     }
 }
 
@@ -109,7 +109,7 @@ impl HandshakeRefusal {
                 "it belongs to another cluster of the same name: to {theirs}, this node to {ours}; \
                  they were founded apart, or restored from different backups"
             )),
-            AdmissionError::OtherFounders { theirs, ours } => RefusalReason::OtherFounders.with(format!(
+            AdmissionError::OtherFounders { theirs, ours } => RefusalReason::OtherInitialMembers.with(format!(
                 "the lists of peers differ: {id} names the members {theirs}, its peer {ours}; give \
                  all initial members the same list"
             )),
@@ -136,7 +136,7 @@ impl HandshakeRefusal {
             it if !it.is_other_directory() && metadata.contains_key(OTHER_DIRECTORY) => {
                 RefusalReason::OtherDirectory
             }
-            it if !it.ends_founder() && metadata.contains_key(ENDS_FOUNDER) => {
+            it if !it.aborts_bootstrap() && metadata.contains_key(ABORTS_BOOTSTRAP) => {
                 RefusalReason::MustJoin
             }
             it => it,
@@ -166,8 +166,8 @@ impl From<&HandshakeRefusal> for Status {
         let mut set =
             |key, value| status.metadata_mut().insert(key, MetadataValue::from_static(value));
         set(REASON, ON_WIRE.iter().find(|it| it.0 == reason).map_or("other", |it| it.1));
-        if reason.ends_founder() {
-            set(ENDS_FOUNDER, "yes");
+        if reason.aborts_bootstrap() {
+            set(ABORTS_BOOTSTRAP, "yes");
         }
         if reason.is_other_directory() {
             set(OTHER_DIRECTORY, "yes");

@@ -204,7 +204,7 @@ async fn stream_of_removed_node_ends_after_grace_period() {
     assert_eq!(again.directory(id(3)), None, "a new member with its number is another node");
     commit_membership(&three, 2, &membership_with_ids(&[&one, &two, &three]));
     assert_eq!(
-        (try_handshake(&two, &three), two.evidence.has_predecessor(GROUP)),
+        (try_handshake(&two, &three), two.peer_reports.has_predecessor(GROUP)),
         (Err(RefusalReason::NonMember), false)
     );
     let begin = tokio::time::Instant::now();
@@ -301,13 +301,13 @@ fn first_naming_records_directory_of_absent_voter() {
 fn reason_on_wire_does_not_depend_on_text() {
     use RefusalReason::*;
     let acted_on = [Itself, NotReady, NeverMet, NonMember, Replaced, OtherDirectory];
-    for reason in acted_on.into_iter().chain([OtherCluster, OtherFounders, MustJoin, Other]) {
+    for reason in acted_on.into_iter().chain([OtherCluster, OtherInitialMembers, MustJoin, Other]) {
         let refusal = reason.with("n2 is not one of the other members");
         assert_eq!(HandshakeRefusal::from_status(&Status::from(&refusal)), Some(refusal));
     }
     let mut future = Status::from(&NonMember.with("why"));
     future.metadata_mut().insert("raft-refusal", "unheard-of".parse().unwrap());
-    assert!(HandshakeRefusal::from_status(&future).unwrap().reason.ends_founder());
+    assert!(HandshakeRefusal::from_status(&future).unwrap().reason.aborts_bootstrap());
 }
 
 #[test]

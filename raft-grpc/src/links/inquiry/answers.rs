@@ -1,4 +1,4 @@
-//! What a founder has learnt from one host. Evidence that a group exists is never forgotten.
+//! What an initial member has learnt from one host. A report that a group exists is never forgotten.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub(crate) enum GroupState {
     /// Its release answers no inquiries.
     Outdated,
     Never,
-    Founding(Membership),
+    Bootstrapping(Membership),
     Exists(Membership),
     Stopped,
     Deleted,
@@ -32,13 +32,13 @@ pub(crate) struct Witness {
     pub(crate) knows_predecessor: bool,
 }
 
-/// Whether a cofounder is still there.
+/// Whether a participant is still there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Presence {
-    /// The last request has failed, or has found no cofounder that runs the group.
+    /// The last request has failed, or has found no participant that runs the group.
     #[default]
     Absent,
-    /// It was last asked before the latest cofounder arrived, and may have gone since.
+    /// It was last asked before the latest participant arrived, and may have gone since.
     Unconfirmed,
     Confirmed,
 }
@@ -48,9 +48,9 @@ pub(crate) enum Presence {
 pub(crate) struct HostAnswer {
     pub(crate) state: GroupState,
     pub(crate) witness: Option<Witness>,
-    /// This very directory had an empty log with the same founders, and has not withdrawn. Whatever
-    /// it has written since belongs to this founding.
-    pub(crate) is_cofounder: bool,
+    /// This very directory had an empty log with the same initial members, and has not withdrawn.
+    /// Whatever it has written since belongs to this bootstrap.
+    pub(crate) is_participant: bool,
     pub(crate) presence: Presence,
     /// It has answered from two directories.
     pub(crate) is_replaced: bool,
@@ -66,28 +66,28 @@ impl HostAnswer {
         self,
         told: GroupState,
         witness: Option<Witness>,
-        founders: &Membership,
+        initial_members: &Membership,
     ) -> Self {
         use GroupState::{
-            Deleted, Exists, Founding, Never, Outdated, Pending, Stopped, Unreachable,
+            Bootstrapping, Deleted, Exists, Never, Outdated, Pending, Stopped, Unreachable,
         };
         let both = self.witness.zip(witness);
         let is_replaced = self.is_replaced || both.is_some_and(|(a, b)| a.directory != b.directory);
-        let is_cofounder = !is_replaced
+        let is_participant = !is_replaced
             && match &told {
-                Founding(theirs) => theirs.voters() == founders.voters(),
+                Bootstrapping(theirs) => theirs.voters() == initial_members.voters(),
                 Never | Deleted => false,
-                _ => self.is_cofounder,
+                _ => self.is_participant,
             };
         let presence = match told {
-            Founding(_) | Exists(_) if is_cofounder => Presence::Confirmed,
+            Bootstrapping(_) | Exists(_) if is_participant => Presence::Confirmed,
             _ => Presence::Absent,
         };
         let is_kept = match (&self.state, &told) {
             (Pending, _) | (_, Exists(_)) => false,
             (Exists(_) | Deleted, _) | (_, Unreachable) | (Stopped, Outdated) => true,
             // The same directory has started a log that turns out to be empty.
-            (Stopped, Founding(_) | Never) => is_replaced,
+            (Stopped, Bootstrapping(_) | Never) => is_replaced,
             _ => false,
         };
         let witness = both.map_or(witness.or(self.witness), |(before, now)| {
@@ -97,12 +97,12 @@ impl HostAnswer {
             })
         });
         let state = if is_kept { self.state } else { told };
-        Self { state, witness, is_cofounder, presence, is_replaced, bound: None, members: None }
+        Self { state, witness, is_participant, presence, is_replaced, bound: None, members: None }
     }
 }
 
 /// The highest bounds of the hosts whose latest members lack `own`, if they are a majority of these
-/// members. A later change would have reached one of them. With two histories, nobody knows which is meant.
+/// members. A later change would have reached one of them. With two lineages, nobody knows which is meant.
 pub(super) fn bound_after_removal(
     own: NodeId,
     answers: &BTreeMap<NodeId, HostAnswer>,

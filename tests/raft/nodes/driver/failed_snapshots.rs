@@ -41,7 +41,7 @@ impl Counter {
         *lock(&self.captures)
     }
 
-    fn mend(&self) {
+    fn fix(&self) {
         *lock(&self.fault) = None;
     }
 }
@@ -67,7 +67,7 @@ impl StateMachine for Counter {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn size_trigger_backs_off_and_mended_release_has_all_commands() {
+fn size_trigger_backs_off_and_fixed_release_has_all_commands() {
     World::run(1, async |world| {
         let counter = Counter::with_fault(PLANTED);
         let shared = counter.clone();
@@ -88,7 +88,7 @@ fn size_trigger_backs_off_and_mended_release_has_all_commands() {
         assert_matches!(status.snapshot_failure, Some(SnapshotFailure::StateMachine { .. }));
         assert_eq!((status.raft.base.index, status.unfit), (LogIndex(0), None));
 
-        counter.mend();
+        counter.fix();
         // The first start replays the log, and the second restores a snapshot.
         for _ in 0..2 {
             cluster.restart(id);
@@ -158,7 +158,7 @@ impl OneHost {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn trim_backs_off_and_holds_back_only_its_group_until_mended() {
+fn trim_backs_off_and_holds_back_only_its_group_until_fixed() {
     World::run(1, async |world| {
         let counter = Counter::with_fault(PLANTED);
         let host = OneHost::start(&world, &counter).await;
@@ -168,7 +168,7 @@ fn trim_backs_off_and_holds_back_only_its_group_until_mended() {
         assert_eq!(host.write(1).await, Err(NotApplied::Busy.into()));
         assert_eq!(host.call(1, async |node| node.status().unfit).await, Some(Unfit::LogBudget));
 
-        counter.mend();
+        counter.fix();
         world.sleep(5 * MINUTE).await;
         assert_eq!((host.failure().await, host.write(1).await), (None, Ok(())));
         let count = async |node: RaftHandle<Counter>| node.read_stale().commands;
@@ -192,7 +192,7 @@ fn idle_group_reports_failure_and_retries_due_snapshot_without_input() {
             host.write(1).await.unwrap();
             world.sleep(SECOND / 10).await;
         }
-        counter.mend();
+        counter.fix();
         world.sleep(45 * SECOND).await;
         assert_eq!((counter.captures(), host.failure().await.is_some()), (10, true));
         world.sleep(5 * SECOND).await;
@@ -209,7 +209,7 @@ fn trim_after_long_lack_of_room_succeeds_within_half_a_minute() {
         let host = OneHost::start(&world, &counter).await;
         host.write_for(&world, 4 * MINUTE).await;
         assert_matches!(host.failure().await, Some(SnapshotFailure::Disk { .. }));
-        counter.mend();
+        counter.fix();
         world.sleep(31 * SECOND).await;
         assert_eq!((host.failure().await, host.write(1).await), (None, Ok(())));
     });
@@ -241,7 +241,7 @@ fn failed_snapshot_names_its_cause_in_error_and_status() {
             assert!(error.contains(said), "{error}");
             let failure = host.failure().await.unwrap().to_string();
             assert!(failure.starts_with(reported) && failure.len() < 1100, "{failure}");
-            counter.mend();
+            counter.fix();
             host.call(1, snapshot).await.unwrap();
             assert_eq!(host.failure().await, None);
         });

@@ -1,4 +1,4 @@
-//! The lifecycle of a group on hosts: it is founded once, moved and deleted.
+//! The lifecycle of a group on hosts: it is bootstrapped once, moved and deleted.
 
 use std::assert_matches;
 use std::io::Cursor;
@@ -15,7 +15,7 @@ use raft_testkit::{Link, Machine};
 
 const GROUP: u64 = 7;
 
-/// Much longer than the timeout of founders.
+/// Much longer than the timeout of initial members.
 const LONG: Duration = Duration::from_secs(10);
 
 fn start_hosts<const N: usize>(cluster: &Cluster) -> [RunningHost; N] {
@@ -31,8 +31,8 @@ fn wipe(cluster: &Cluster, number: usize) -> RunningHost {
     RunningHost::start(cluster, number)
 }
 
-fn found_without_campaigning(host: &RunningHost, founders: &[usize]) -> Node {
-    let config = GroupConfig::found(founders.iter().copied().map(id));
+fn bootstrap_without_campaigning(host: &RunningHost, initial_members: &[usize]) -> Node {
+    let config = GroupConfig::found(initial_members.iter().copied().map(id));
     host.try_start_group_with(GROUP, config.settings(|it| it.election_timeout = 6 * LONG)).unwrap()
 }
 
@@ -51,7 +51,7 @@ fn moved_group() -> (Cluster, [RunningHost; 6], [Node; 3]) {
 
 /// Hosts 1 to 3 are a majority, and host 4 has answered them.
 #[test]
-fn founding_does_not_count_founder_that_has_left() {
+fn group_bootstrap_does_not_count_member_that_has_left() {
     const ALL: &[usize] = &[1, 2, 3, 4, 5];
     for leave in [Machine::kill, Machine::power_off, Machine::pause] {
         simulate(move || {
@@ -74,7 +74,7 @@ fn founding_does_not_count_founder_that_has_left() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn moved_group_is_not_founded_again_by_new_disks() {
+fn moved_group_is_not_bootstrapped_again_by_new_disks() {
     simulate(|| {
         let (cluster, _hosts, new) = moved_group();
         let again = [1, 2, 3]
@@ -88,7 +88,7 @@ fn moved_group_is_not_founded_again_by_new_disks() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn stopped_or_deleted_group_on_any_host_blocks_founding() {
+fn stopped_or_deleted_group_on_any_host_blocks_bootstrap() {
     simulate(|| {
         let (cluster, hosts, new) = moved_group();
         new[0].shutdown();
@@ -102,7 +102,8 @@ fn stopped_or_deleted_group_on_any_host_blocks_founding() {
         assert_no_leader(&again[0].0);
         assert_eq!(again[0].0.status().founding, Some(FoundingWait::Deleted(id(4))));
 
-        // The tombstone also counts for a founder that asks while the host has a new, empty log.
+        // The tombstone also counts for an initial member that asks while the host has a new, empty
+        // log.
         let _rejoining = hosts[3].join(GROUP);
         again[0].0.shutdown();
         assert_no_leader(&again[0].1.found(GROUP, &[1, 2, 3]));
@@ -129,14 +130,14 @@ fn majority_of_replaced_disks_does_not_found_group_alone() {
 /// Host 2 has acknowledged entries, but has not heard that they are committed.
 #[test]
 #[ignore = "slow: left to the gate"]
-fn uncommitted_entries_on_any_host_block_founding() {
+fn uncommitted_entries_on_any_host_block_bootstrap() {
     simulate(|| {
         let cluster = Cluster::new(3);
         let hosts = start_hosts::<3>(&cluster);
         let first = hosts[0].found(GROUP, &[1, 2, 3]);
-        let second = found_without_campaigning(&hosts[1], &[1, 2, 3]);
-        // The third founder meets the others, and stops before it hears of the election.
-        let third = found_without_campaigning(&hosts[2], &[1, 2, 3]);
+        let second = bootstrap_without_campaigning(&hosts[1], &[1, 2, 3]);
+        // The third initial member meets the others, and stops before it hears of the election.
+        let third = bootstrap_without_campaigning(&hosts[2], &[1, 2, 3]);
         advance_time(Duration::from_millis(200));
         world().set_link(cluster.machine(1), cluster.machine(2), Link::delayed(LONG / 100));
         world().set_link(cluster.machine(1), cluster.machine(3), Link::delayed(LONG / 10));
@@ -155,7 +156,7 @@ fn uncommitted_entries_on_any_host_block_founding() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn single_founder_of_existing_group_stops_and_can_join() {
+fn lone_initial_member_of_existing_group_stops_and_can_join() {
     simulate(|| {
         let (cluster, _hosts, new) = moved_group();
         let host = wipe(&cluster, 1);
@@ -169,7 +170,7 @@ fn single_founder_of_existing_group_stops_and_can_join() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn two_lists_of_founders_wait_until_they_agree() {
+fn two_lists_of_initial_members_wait_until_they_agree() {
     simulate(|| {
         let cluster = Cluster::new(5);
         let hosts = start_hosts::<5>(&cluster);
@@ -185,7 +186,7 @@ fn two_lists_of_founders_wait_until_they_agree() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn founding_waits_for_late_founder_which_then_votes() {
+fn group_bootstrap_waits_for_late_member_which_then_votes() {
     simulate(|| {
         let cluster = Cluster::new(3);
         let hosts = start_hosts::<3>(&cluster);
@@ -203,7 +204,7 @@ fn founding_waits_for_late_founder_which_then_votes() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn founder_whose_disk_is_replaced_during_the_wait_blocks_no_founding() {
+fn initial_member_whose_disk_is_replaced_during_the_wait_blocks_no_bootstrap() {
     simulate(|| {
         let cluster = Cluster::new(3);
         let hosts = start_hosts::<3>(&cluster);
@@ -218,7 +219,7 @@ fn founder_whose_disk_is_replaced_during_the_wait_blocks_no_founding() {
 /// The election is over before a connection for messages has reached the new disk.
 #[test]
 #[ignore = "slow: left to the gate"]
-fn new_group_names_current_disk_of_slow_founder() {
+fn new_group_names_current_disk_of_slow_initial_member() {
     simulate(|| {
         let cluster = Cluster::new(3);
         let hosts = start_hosts::<3>(&cluster);

@@ -74,7 +74,7 @@ fn two_backups(hosts: &[RunningHost; 6]) -> [Backup; 2] {
     [earlier, back_up(&source[0])]
 }
 
-/// Host 1 knows only itself. It has founded the group alone, and moved it to these voters.
+/// Host 1 knows only itself. It has bootstrapped the group alone, and moved it to these voters.
 fn grown_group(voters: &[usize]) -> (Cluster, [RunningHost; 4], Vec<Node>) {
     let alone = |it: &mut NodeConfig| {
         if it.id == id(1) {
@@ -103,7 +103,7 @@ fn wipe(cluster: &Cluster, number: usize) -> RunningHost {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn host_with_new_disk_founds_nothing_that_its_callers_have() {
+fn host_with_new_disk_bootstraps_nothing_that_its_callers_have() {
     simulate(|| {
         let (cluster, _hosts, others) = grown_group(&ALL);
         let host = wipe(&cluster, 1);
@@ -117,7 +117,7 @@ fn host_with_new_disk_founds_nothing_that_its_callers_have() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn younger_history_stops_when_older_one_reaches_it() {
+fn younger_lineage_stops_when_older_one_reaches_it() {
     for has_grown in [false, true] {
         simulate(move || {
             let (cluster, hosts, others) = grown_group(&ALL);
@@ -145,7 +145,7 @@ fn younger_history_stops_when_older_one_reaches_it() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn younger_history_stops_although_older_one_has_moved_away() {
+fn younger_lineage_stops_although_older_one_has_moved_away() {
     simulate(|| {
         let (cluster, hosts, _others) = grown_group(&[2, 3, 4]);
         let shared = [0, 1, 2].map(|place| hosts[place].found(8, &ALL));
@@ -312,7 +312,7 @@ fn voter_that_was_not_restored_deletes_restores_and_votes() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn founder_with_wrong_list_starts_again_and_votes() {
+fn initial_member_with_wrong_list_starts_again_and_votes() {
     simulate(|| {
         let cluster = Cluster::new(5);
         let hosts = start_hosts::<5>(&cluster);

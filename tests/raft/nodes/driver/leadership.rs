@@ -1,4 +1,4 @@
-//! A node that is not fit says so and does not lead; of the fit ones, the preferred leads.
+//! A node that is ineligible says so and does not lead; of the eligible ones, the preferred leads.
 //! `--nocapture` shows the figures.
 //!
 //! The random runs of priorities have one excuse: the preferred node may lead only after as long as
@@ -127,7 +127,7 @@ fn trouble_of_preferred_node_costs_no_writes() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn unfit_node_says_why_and_gets_role_only_after_recovery() {
+fn ineligible_node_says_why_and_gets_role_only_after_recovery() {
     let cases =
         [(Trouble::FullDisk, Unfit::DiskFull), (Trouble::HungStateMachine, Unfit::StateMachine)];
     for (trouble, reason) in test_size::sample(cases) {
@@ -150,7 +150,7 @@ fn unfit_node_says_why_and_gets_role_only_after_recovery() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn leader_that_stops_or_is_removed_passes_over_unfit_voter() {
+fn leader_that_stops_or_is_removed_passes_over_ineligible_voter() {
     for is_removed in [false, true] {
         World::run(1, async |world| {
             let cluster = start(&world, &[2, 2, 1]).await;
@@ -448,7 +448,7 @@ fn leaders_after_rolling_restart_are_spread_and_idle() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn unfit_leader_campaigns_after_lowest_priorities() {
+fn ineligible_leader_campaigns_after_lowest_priorities() {
     test_size::run_seeds(test_size::share(6), |seed| {
         World::run(seed, async |world| {
             let cluster = start(&world, &[1, 0, 0]).await;

@@ -1,4 +1,4 @@
-//! A host with a new disk founds a group again, and a supervisor restarts it.
+//! A host with a new disk bootstraps a group again, and a supervisor restarts it.
 
 use std::assert_matches;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// The group has grown from host 1, which knows only itself, to three hosts. Then host 1 has lost its
 /// disk. Returns the node of host 2.
-fn without_founder(group: u64) -> (Cluster, [RunningHost; 3], Node) {
+fn without_initial_member(group: u64) -> (Cluster, [RunningHost; 3], Node) {
     let cluster = Cluster::new(3).with_config(|it| {
         if it.id == id(1) {
             it.peers.retain(|peer, _| *peer == id(1));
@@ -70,9 +70,9 @@ fn markers(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn lone_founder_within_reach_takes_no_write_in_any_boot() {
+fn lone_initial_member_within_reach_takes_no_write_in_any_boot() {
     simulate(|| {
-        let (cluster, _hosts, _) = without_founder(7);
+        let (cluster, _hosts, _) = without_initial_member(7);
         for boot in 0..test_size::quick_or_full(4, 16) {
             // The callers reach their longest pause.
             advance_time(3 * SECOND + Duration::from_millis(world().random() % 1000));
@@ -89,9 +89,9 @@ fn lone_founder_within_reach_takes_no_write_in_any_boot() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn lone_founder_whose_address_was_silent_takes_no_write() {
+fn lone_initial_member_whose_address_was_silent_takes_no_write() {
     simulate(|| {
-        let (cluster, _hosts, _) = without_founder(7);
+        let (cluster, _hosts, _) = without_initial_member(7);
         // One caller, so that no other fills its pauses.
         cluster.machine(3).power_off();
         for boot in 0..32 {
@@ -108,7 +108,7 @@ fn lone_founder_whose_address_was_silent_takes_no_write() {
 }
 
 #[test]
-fn lone_founder_waits_for_callers_only_once() {
+fn lone_initial_member_waits_for_callers_only_once() {
     simulate(|| {
         let cluster = Cluster::new(1);
         let host = RunningHost::start(&cluster, 1);
@@ -122,10 +122,10 @@ fn lone_founder_waits_for_callers_only_once() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn refused_founder_stays_refused_after_it_began_to_join() {
+fn refused_initial_member_stays_refused_after_it_began_to_join() {
     for group in [0, 7] {
         simulate(move || {
-            let (cluster, _hosts, member) = without_founder(group);
+            let (cluster, _hosts, member) = without_initial_member(group);
             let mut host = RunningHost::start(&cluster, 1);
             for boot in 0..3 {
                 let again = host.found(group, &[1]);
@@ -152,10 +152,10 @@ fn refused_founder_stays_refused_after_it_began_to_join() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn younger_history_on_full_disk_stays_stopped_until_rescued_and_deleted() {
+fn younger_lineage_on_full_disk_stays_stopped_until_rescued_and_deleted() {
     for group in [0, 7] {
         simulate(move || {
-            let (cluster, _hosts, member) = without_founder(group);
+            let (cluster, _hosts, member) = without_initial_member(group);
             let (_host, younger) = fork(&cluster, group);
             let last = younger.status().raft.last;
             let disk = cluster.machine(1).disk();
@@ -181,7 +181,7 @@ fn younger_history_on_full_disk_stays_stopped_until_rescued_and_deleted() {
 #[ignore = "slow: left to the gate"]
 fn verdict_without_any_room_is_reported_only_when_stored() {
     simulate(|| {
-        let (cluster, _hosts, _) = without_founder(7);
+        let (cluster, _hosts, _) = without_initial_member(7);
         let (_host, younger) = fork(&cluster, 7);
         cluster.machine(1).disk().set_capacity(Some(0));
         world().heal();
@@ -197,7 +197,7 @@ fn verdict_without_any_room_is_reported_only_when_stored() {
 #[ignore = "slow: left to the gate"]
 fn group_stopped_by_leftover_host_runs_again_without_its_marker() {
     simulate(|| {
-        let (cluster, [_, second, third], _) = without_founder(7);
+        let (cluster, [_, second, third], _) = without_initial_member(7);
         let (host, younger) = fork(&cluster, 7);
         world().heal();
         assert_superseded(&younger, 7);

@@ -40,7 +40,7 @@ fn leader_with_slow_state_machine_hands_over_and_says_why() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn overtaken_follower_is_unfit_and_lets_other_lead() {
+fn overtaken_follower_is_ineligible_and_lets_other_lead() {
     for (work, reason) in [(Work::Apply, Unfit::StateMachine), (Work::Sync, Unfit::SlowDisk)] {
         simulate(move || {
             let (mut cluster, leader, slow) = settled_cluster();
@@ -50,7 +50,7 @@ fn overtaken_follower_is_unfit_and_lets_other_lead() {
             cluster.kill(leader);
             assert_ne!(cluster.wait_for_new_leader(leader), slow);
             cluster.machine(slow).end_slowness();
-            wait_until("its fitness", || cluster.node(slow).status().unfit.is_none());
+            wait_until("its eligibility", || cluster.node(slow).status().unfit.is_none());
         });
     }
 }

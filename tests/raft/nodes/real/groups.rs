@@ -319,11 +319,11 @@ async fn hosts_of_release_0_1_3_open_whole() {
     }
 }
 
-/// The tombstone of group 4 on `n1` has two histories. If the first one bound `n1` in the restored
+/// The tombstone of group 4 on `n1` has two lineages. If the first one bound `n1` in the restored
 /// group, it would wait there for an entry of term 101.
 #[tokio::test]
 #[ignore = "slow: left to the gate"]
-async fn hosts_of_release_0_1_3_keep_promises_of_each_history() {
+async fn hosts_of_release_0_1_3_keep_promises_of_each_lineage() {
     let dir = unpack_hosts("0.1.3");
     let configs = configs::<3>(dir.path());
     let first_last = LogPosition::new(Term(101), LogIndex(167));
@@ -342,7 +342,7 @@ async fn hosts_of_release_0_1_3_keep_promises_of_each_history() {
         let join = hosts[0].start_group_with(GroupId(4), GroupConfig::join(), Counter::default());
         let (rejoined, _) = join.await.unwrap();
         if boot == 1 {
-            // It does not know yet which history it joins.
+            // It does not know yet which lineage it joins.
             assert_eq!(rejoined.status().log.degraded_until, Some(first_last));
         }
         for host in &hosts[1..] {
@@ -359,8 +359,9 @@ async fn hosts_of_release_0_1_3_keep_promises_of_each_history() {
     }
 }
 
-/// `hosts-0.1.4.tar.gz` has a host of commit `ff4af7f0` that had lost its disk, and then founded the groups
-/// 0, 7 and 8 alone. Each added its number plus 100. Then `n2` told of older histories of 0 and 7.
+/// `hosts-0.1.4.tar.gz` has a host of commit `ff4af7f0` that had lost its disk, and then
+/// bootstrapped the groups 0, 7 and 8 alone. Each added its number plus 100. Then `n2` told of
+/// older lineages of 0 and 7.
 #[tokio::test]
 async fn host_of_release_0_1_4_keeps_its_verdicts() {
     let dir = unpack_hosts("0.1.4");

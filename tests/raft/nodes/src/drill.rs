@@ -135,7 +135,7 @@ impl<'a, S: StateMachine> Drill<'a, S> {
         } else {
             self.hold_beside_bystander(time).await;
         }
-        if let Fault::Unfit(_) = fault {
+        if let Fault::Ineligible(_) = fault {
             self.await_write_or_reason(victim).await;
         }
     }

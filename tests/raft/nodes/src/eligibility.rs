@@ -1,4 +1,5 @@
-//! One group, alone or on hosts: the troubles that make its nodes unfit, and who must lead without any.
+//! One group, alone or on hosts: the troubles that make its nodes ineligible, and who must lead
+//! without any.
 
 use std::time::Duration;
 

@@ -273,7 +273,7 @@ fn calls_count_once_on_hosts_under_random_faults() {
             let oracle = Rc::new(Oracle::default());
             let counting = Rc::clone(&oracle);
             hosts.spawn_at_boot(move |_, node| Rc::clone(&counting).count_comparisons(node));
-            // The run may found only groups of one voter, which compare nothing.
+            // The run may bootstrap only groups of one voter, which compare nothing.
             hosts.found(GroupId(0), &hosts.hosts()[..3]).await;
             let run = hosts.run_with_faults(run_time(), view, async |client| {
                 let send = async |request: Request| {
@@ -304,7 +304,7 @@ fn calls_count_once_on_hosts_under_random_faults() {
     reach.assert_enough_for(seeds);
 }
 
-/// Founds one if the run has left none.
+/// Bootstraps one if the run has left none.
 async fn group_of_several_voters(hosts: &SimHosts<Typed<Calls>>) -> GroupId {
     if let Some(group) = hosts.groups().into_iter().find(|&it| hosts.voters(it).len() > 1) {
         return group;

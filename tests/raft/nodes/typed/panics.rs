@@ -1,4 +1,4 @@
-//! A panic in `apply` names its entry, and a mended release goes on there.
+//! A panic in `apply` names its entry, and a fixed release goes on there.
 
 use std::assert_matches;
 
@@ -10,15 +10,15 @@ use serde::{Deserialize, Serialize};
 use super::cluster::Cluster;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-struct Stock<const IS_MENDED: bool>(i64);
+struct Stock<const IS_FIXED: bool>(i64);
 
-impl<const IS_MENDED: bool> Replicated for Stock<IS_MENDED> {
+impl<const IS_FIXED: bool> Replicated for Stock<IS_FIXED> {
     type Command = i64;
     type Response = Option<i64>;
 
     fn apply(&mut self, change: i64, _: Context) -> Option<i64> {
         if self.0 + change < 0 {
-            assert!(IS_MENDED, "out of stock");
+            assert!(IS_FIXED, "out of stock");
             return None;
         }
         self.0 += change;
@@ -26,7 +26,7 @@ impl<const IS_MENDED: bool> Replicated for Stock<IS_MENDED> {
     }
 }
 
-fn assert_mended_release_goes_on(caller: usize) {
+fn assert_fixed_release_goes_on(caller: usize) {
     simulate(move || {
         let cluster = Cluster::new();
         let nodes = cluster.start_all::<Stock<false>>();
@@ -39,19 +39,19 @@ fn assert_mended_release_goes_on(caller: usize) {
         assert!(failure.to_string().contains(&format!("entry {position}: out of stock")));
         assert!(world().take_panics().iter().all(|it| it.contains("out of stock")));
 
-        let mended = cluster.start_all::<Stock<true>>();
-        assert_eq!(mended[1].call_with_id(id, -6), Ok(None));
-        assert_eq!(mended[2].call(1), Ok(Some(6)));
-        assert!(mended.iter().all(|node| node.state().0 == 6 && !node.comparison().is_alarm()));
+        let fixed = cluster.start_all::<Stock<true>>();
+        assert_eq!(fixed[1].call_with_id(id, -6), Ok(None));
+        assert_eq!(fixed[2].call(1), Ok(Some(6)));
+        assert!(fixed.iter().all(|node| node.state().0 == 6 && !node.comparison().is_alarm()));
     });
 }
 
 #[test]
-fn panic_in_apply_is_told_to_caller_at_leader_and_can_be_mended() {
-    assert_mended_release_goes_on(0);
+fn panic_in_apply_is_told_to_caller_at_leader_and_can_be_fixed() {
+    assert_fixed_release_goes_on(0);
 }
 
 #[test]
-fn panic_in_apply_is_told_to_caller_at_follower_and_can_be_mended() {
-    assert_mended_release_goes_on(1);
+fn panic_in_apply_is_told_to_caller_at_follower_and_can_be_fixed() {
+    assert_fixed_release_goes_on(1);
 }

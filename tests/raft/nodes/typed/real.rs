@@ -52,8 +52,8 @@ async fn host_serves_calls_and_restores_backup_as_another_group() {
     let mut config = NodeConfig::new("test", id(1), dir.path().join("host"), address, peers);
     configure_for_test(&mut config);
     let host = Host::start(config).await.unwrap();
-    let found = host.start_group_with(GroupId(1), GroupConfig::found([id(1)]), Typed::default());
-    let (first, _task) = found.await.unwrap();
+    let started = host.start_group_with(GroupId(1), GroupConfig::found([id(1)]), Typed::default());
+    let (first, _task) = started.await.unwrap();
     assert_eq!(add(&first, 5).await, 5);
 
     let mut file = Vec::new();

@@ -52,8 +52,8 @@ fn assert_no_snapshot_or_backup(node: &Node<Board>) {
     assert!(node.backup().unwrap_err().to_string().contains("board::Board`"));
 }
 
-/// Lets `command` spoil the state, and returns the state that the mended release has in the end.
-fn spoil_and_mend(cluster: &Cluster, command: Command) -> Next {
+/// Lets `command` spoil the state, and returns the state that the fixed release has in the end.
+fn spoil_and_fix(cluster: &Cluster, command: Command) -> Next {
     let nodes = cluster.start_all::<Board>();
     nodes[0].call(Command::Nest(2)).unwrap();
     nodes.iter().for_each(|node| node.snapshot().unwrap());
@@ -86,19 +86,19 @@ fn spoil_and_mend(cluster: &Cluster, command: Command) -> Next {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn state_that_would_change_keeps_log_until_release_is_mended() {
+fn state_that_would_change_keeps_log_until_release_is_fixed() {
     simulate(|| {
-        let state = spoil_and_mend(&Cluster::with_config(snapshot_often), Command::SetLimit(None));
+        let state = spoil_and_fix(&Cluster::with_config(snapshot_often), Command::SetLimit(None));
         assert_eq!((state.total, state.limit), (13, Some(None)));
     });
 }
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn too_deep_state_on_host_keeps_log_until_release_is_mended() {
+fn too_deep_state_on_host_keeps_log_until_release_is_fixed() {
     simulate(|| {
         let cluster = Cluster::with_config(snapshot_often).on_hosts();
-        let state = spoil_and_mend(&cluster, Command::Nest(TOO_DEEP - 2));
+        let state = spoil_and_fix(&cluster, Command::Nest(TOO_DEEP - 2));
         assert_eq!((state.total, state.tree), (13, nest(Value::Null, TOO_DEEP)));
     });
 }
@@ -134,7 +134,7 @@ fn failed_snapshots_back_off_and_alarm_clears_when_value_goes() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn unencodable_group_beyond_budget_of_host_takes_no_writes_until_release_is_mended() {
+fn unencodable_group_beyond_budget_of_host_takes_no_writes_until_release_is_fixed() {
     const BUDGET: u64 = 8 << 10;
     simulate(|| {
         let cluster = Cluster::with_config(|config| config.log_bytes_max = BUDGET).on_hosts();

@@ -65,7 +65,7 @@ fn with_unreadable_sector(disk: &SimDisk, name: &str, sector: u64, act: impl FnO
 }
 
 #[test]
-fn passing_read_error_in_any_sector_costs_no_entry() {
+fn transient_read_error_in_any_sector_costs_no_entry() {
     let only_checkpoint = host_with(10, 700);
     interrupt_start(&only_checkpoint, (Fault::PowerCut, true), 1000);
     for (written, entries) in [(host_with(20, 3000), 20), (only_checkpoint, 10)] {
@@ -84,7 +84,7 @@ fn passing_read_error_in_any_sector_costs_no_entry() {
 }
 
 #[test]
-fn passing_read_error_in_interrupted_start_costs_no_entry() {
+fn transient_read_error_in_interrupted_start_costs_no_entry() {
     let written = host_with(1, 20_000);
     for interruption in INTERRUPTIONS {
         for step in (0..STEPS).step_by(test_size::quick_or_full(4, 1)) {

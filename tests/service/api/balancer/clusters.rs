@@ -222,7 +222,7 @@ async fn write_during_first_election_is_retried_with_new_cluster_id() {
     assert_eq!(front.post("/add_vote", "{}").await.text(), "counted");
 }
 
-/// The node has lost its disk, and is about to found a second cluster.
+/// The node has lost its disk, and is about to bootstrap a second cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn lone_wiped_node_gets_no_writes_at_startup() {
     let (local, one) = (unique_loopback(), NodeId::new(1).unwrap());
@@ -345,9 +345,9 @@ async fn leaderless_node_is_left_when_its_name_moves() {
     let front =
         TestBalancer::with_config(BalancerConfig { nodes, probe_interval, ..test_config(&[]) })
             .await;
-    let has_trunk = || replaced.requests().iter().any(|it| it.trunk.is_some());
+    let has_mux = || replaced.requests().iter().any(|it| it.mux.is_some());
     let connecting = async {
-        while !has_trunk() {
+        while !has_mux() {
             assert_eq!(front.get("/top_n_scores?n=1").await.text(), "replaced");
         }
     };

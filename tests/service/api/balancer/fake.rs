@@ -27,7 +27,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::mux;
 use super::mux::Transport;
 
-/// A fake node opens no trunk for an API key that begins like this.
+/// A fake node opens no multiplexed connection for an API key that begins like this.
 pub(crate) const WRONG_KEY: &str = "Bearer wrong";
 
 /// A request as a fake node saw it.
@@ -37,8 +37,8 @@ pub(crate) struct SeenRequest {
     pub(crate) target: String,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
-    /// The trunk that carried the request, counted from 1 for each node.
-    pub(crate) trunk: Option<u64>,
+    /// The multiplexed connection that carried the request, counted from 1 for each node.
+    pub(crate) mux: Option<u64>,
 }
 
 impl SeenRequest {
@@ -47,7 +47,7 @@ impl SeenRequest {
     }
 
     pub(crate) fn transport(&self) -> Transport {
-        if self.trunk.is_some() { Transport::Mux } else { Transport::Pooled }
+        if self.mux.is_some() { Transport::Mux } else { Transport::Pooled }
     }
 
     pub(crate) fn idempotency_key(&self) -> &str {
@@ -58,12 +58,13 @@ impl SeenRequest {
 /// What a fake node does with a request.
 pub(crate) enum Action {
     Reply(Response<Full<Bytes>>),
-    /// Replies with the pieces from the channel, until it is closed. On a trunk this is refused. If
-    /// the path ends with `stream`, the reply is an event stream.
+    /// Replies with the pieces from the channel, until it is closed. On a multiplexed connection
+    /// this is refused. If the path ends with `stream`, the reply is an event stream.
     Stream(ChunkReceiver),
     /// Closes the connection without an answer, so all other requests on it fail too.
     Disconnect,
-    /// Reports that there is no answer. Other requests on the same trunk are not affected.
+    /// Reports that there is no answer. Other requests on the same multiplexed connection are not
+    /// affected.
     NoResponse,
     /// A proxy before the node answers with this status.
     Foreign(StatusCode),
@@ -123,11 +124,11 @@ struct SharedState {
     behaviour: Mutex<Arc<Behaviour>>,
     probes: Mutex<ProbeReply>,
     was_probed: AtomicBool,
-    knows_trunks: AtomicBool,
+    knows_mux: AtomicBool,
     ignores_upgrades: AtomicBool,
-    trunks: AtomicU64,
-    /// Trunks up to this number answer nothing.
-    dead_trunks: AtomicU64,
+    muxes: AtomicU64,
+    /// Multiplexed connections up to this number answer nothing.
+    dead_muxes: AtomicU64,
     connections: AtomicU64,
     /// The status with which another web server answers in the node's place.
     stranger: Mutex<Option<StatusCode>>,
@@ -164,10 +165,10 @@ impl Node {
             behaviour: Mutex::new(Arc::new(behaviour)),
             probes: Mutex::new(ProbeReply::Ready),
             was_probed: AtomicBool::new(false),
-            knows_trunks: AtomicBool::new(false),
+            knows_mux: AtomicBool::new(false),
             ignores_upgrades: AtomicBool::new(false),
-            trunks: AtomicU64::new(0),
-            dead_trunks: AtomicU64::new(0),
+            muxes: AtomicU64::new(0),
+            dead_muxes: AtomicU64::new(0),
             connections: AtomicU64::new(0),
             stranger: Mutex::default(),
             delay: Mutex::default(),
@@ -242,14 +243,14 @@ impl Node {
         self.desk.ignores_upgrades.store(true, Ordering::Relaxed);
     }
 
-    /// The open trunks lose all requests from now on, pings too.
-    pub(crate) fn silence_trunks(&self) {
-        self.desk.dead_trunks.store(self.desk.trunks.load(Ordering::Relaxed), Ordering::Relaxed);
+    /// The open multiplexed connections lose all requests from now on, pings too.
+    pub(crate) fn silence_muxes(&self) {
+        self.desk.dead_muxes.store(self.desk.muxes.load(Ordering::Relaxed), Ordering::Relaxed);
     }
 
-    /// A node that does not know trunks behaves like an older version.
+    /// A node that does not know multiplexed connections behaves like an older version.
     pub(crate) fn set_mux_support(&self, known: bool) {
-        self.desk.knows_trunks.store(known, Ordering::Relaxed);
+        self.desk.knows_mux.store(known, Ordering::Relaxed);
     }
 
     fn serve(&mut self, listener: Listener) {
@@ -272,11 +273,11 @@ async fn serve_connection(desk: Arc<SharedState>, stream: Stream) {
     let _ = serving.with_upgrades().await;
     let Some(upgrade) = upgrade.into_inner().unwrap() else { return };
     let Ok(connection) = upgrade.await else { return };
-    let trunk = desk.trunks.fetch_add(1, Ordering::Relaxed) + 1;
+    let mux = desk.muxes.fetch_add(1, Ordering::Relaxed) + 1;
     let answer = |request| {
         let desk = Arc::clone(&desk);
         async move {
-            Ok(match desk.respond(request, Some(trunk)).await? {
+            Ok(match desk.respond(request, Some(mux)).await? {
                 FakeResponse::Full(response) => Some(response),
                 FakeResponse::Streamed(_) => Some(empty_response(StatusCode::MISDIRECTED_REQUEST)),
                 FakeResponse::None => None,
@@ -308,15 +309,15 @@ async fn handle(
         if desk.ignores_upgrades.load(Ordering::Relaxed) {
             return std::future::pending().await;
         }
-        if !desk.knows_trunks.load(Ordering::Relaxed) {
+        if !desk.knows_mux.load(Ordering::Relaxed) {
             return Ok(empty_response(StatusCode::NOT_FOUND));
         }
         let key = request.headers().get("authorization");
         if key.is_some_and(|key| key.as_bytes().starts_with(WRONG_KEY.as_bytes())) {
             return Ok(empty_response(StatusCode::UNAUTHORIZED));
         }
-        let (response, trunk) = mux::accept_upgrade(&mut request);
-        *upgrade.lock().unwrap() = Some(trunk);
+        let (response, upgraded) = mux::accept_upgrade(&mut request);
+        *upgrade.lock().unwrap() = Some(upgraded);
         return Ok(response);
     }
     let (head, body) = request.into_parts();
@@ -396,25 +397,21 @@ enum FakeResponse {
 
 impl SharedState {
     /// Handles a request as the test says. An error breaks the connection.
-    async fn respond(
-        &self,
-        request: Request<Bytes>,
-        trunk: Option<u64>,
-    ) -> io::Result<FakeResponse> {
+    async fn respond(&self, request: Request<Bytes>, mux: Option<u64>) -> io::Result<FakeResponse> {
         let (head, body) = request.into_parts();
         let target = head.uri.to_string();
-        if trunk.is_some_and(|it| it <= self.dead_trunks.load(Ordering::Relaxed)) {
+        if mux.is_some_and(|it| it <= self.dead_muxes.load(Ordering::Relaxed)) {
             return std::future::pending().await;
         }
         if target == mux::WHICH_WAY {
-            let way = if trunk.is_some() { mux::MULTIPLEXED } else { "alone" };
+            let way = if mux.is_some() { mux::MULTIPLEXED } else { "alone" };
             return Ok(FakeResponse::Full(named(Response::new(way.into()))));
         }
         let is_ping = target == "/livez" && !head.headers.contains_key("via");
         if is_ping {
             return Ok(FakeResponse::Full(named(Response::default())));
         }
-        let seen = SeenRequest { method: head.method, target, headers: head.headers, body, trunk };
+        let seen = SeenRequest { method: head.method, target, headers: head.headers, body, mux };
         self.seen.lock().unwrap().push(seen.clone());
         if let Some(status) = *self.stranger.lock().unwrap() {
             return Ok(FakeResponse::Full(empty_response(status)));

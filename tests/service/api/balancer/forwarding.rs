@@ -155,7 +155,7 @@ async fn response_streams_while_node_still_writes(way: Transport) {
     match way {
         Transport::Pooled => assert_eq!(ways, [Transport::Pooled]),
         Transport::Mux => {
-            assert_eq!(ways, [Transport::Mux, Transport::Pooled], "refused on the trunk");
+            assert_eq!(ways, [Transport::Mux, Transport::Pooled], "refused on the mux");
         }
     }
 }

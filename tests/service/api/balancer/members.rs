@@ -22,7 +22,7 @@ use crate::server::long_timeout_settings;
 
 const KEY: (&str, &str) = ("authorization", "Bearer play");
 
-/// A node that listens at `at` for the others. Node 1 founds the cluster, the others join it.
+/// A node that listens at `at` for the others. Node 1 bootstraps the cluster, the others join it.
 async fn start_node(id: u64, at: SocketAddr, first: SocketAddr, directory: &Path) -> Node {
     let (local, id) = (SocketAddr::new(at.ip(), 0), NodeId::new(id).unwrap());
     let peers = BTreeMap::from([(NodeId::new(1).unwrap(), first.to_string())]);

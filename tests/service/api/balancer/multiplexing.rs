@@ -1,4 +1,4 @@
-//! Requests that share a trunk, and requests that must not share one.
+//! Requests that share a multiplexed connection, and requests that must not share one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use super::fake::{Action, Node};
 use super::harness::test_config;
 use super::mux::{Transport, wait_for_mux};
 
-/// If another request broke a shared trunk, the outcome of the operation would be unknown.
+/// If another request broke a shared multiplexed connection, the outcome of the operation would be
+/// unknown.
 #[tokio::test]
 async fn admin_requests_bypass_mux_and_are_sent_once() {
     let node = Node::replying_with_name("done").await;
@@ -44,10 +45,10 @@ fn unresponsive_mux_costs_one_attempt_and_is_replaced() {
         config.try_timeout = Some(Duration::from_millis(300));
         let front = Transport::Mux.start_with_config(config, &[&node]).await;
         front.get("/").await;
-        let silent = node.requests()[0].trunk;
+        let silent = node.requests()[0].mux;
         assert!(silent.is_some());
         node.set_behaviour(
-            move |seen| if seen.trunk == silent { Action::Hang } else { Action::ok("b") },
+            move |seen| if seen.mux == silent { Action::Hang } else { Action::ok("b") },
         );
 
         for _ in 0..5 {
@@ -56,7 +57,7 @@ fn unresponsive_mux_costs_one_attempt_and_is_replaced() {
         wait_for_mux(&front, 1).await;
         assert_eq!(front.post("/add_vote", "{}").await.text(), "b");
         let seen = node.requests().split_off(1);
-        assert_eq!(seen.iter().filter(|seen| seen.trunk == silent).count(), 1);
+        assert_eq!(seen.iter().filter(|seen| seen.mux == silent).count(), 1);
         assert_eq!(seen[0].idempotency_key(), seen[1].idempotency_key());
         assert_eq!(seen.last().unwrap().transport(), Transport::Mux);
     });
@@ -83,7 +84,7 @@ async fn lost_mux_request_is_retried_without_affecting_others() {
     assert_eq!(reply.text(), "answered");
     let (lost, counted) = (losing.requests(), good.requests());
     assert_eq!((lost.len(), counted.len()), (2, 2));
-    assert!(lost[0].trunk.is_some() && lost[0].trunk == lost[1].trunk, "they shared one");
+    assert!(lost[0].mux.is_some() && lost[0].mux == lost[1].mux, "they shared one");
     assert_eq!(lost[1].idempotency_key(), counted[1].idempotency_key());
 }
 
@@ -104,7 +105,7 @@ async fn writes_on_broken_mux_retry_with_same_idempotency_keys() {
     let (first, second) = tokio::join!(front.post("/v1/boards/waits/scores", "{}"), breaking_it);
     assert_eq!((first.text(), second.text()), ("counted", "counted"));
     let (broken, counted) = (breaking.requests(), good.requests());
-    assert!(broken[0].trunk.is_some() && broken[0].trunk == broken[1].trunk, "they shared one");
+    assert!(broken[0].mux.is_some() && broken[0].mux == broken[1].mux, "they shared one");
     assert_ne!(broken[0].idempotency_key(), broken[1].idempotency_key());
     for seen in broken {
         let again: Vec<_> = counted.iter().filter(|again| again.target == seen.target).collect();

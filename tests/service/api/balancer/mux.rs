@@ -1,5 +1,6 @@
-//! The node's end of a trunk, written from the description of the protocol, independent of the code
-//! under test; and `both_ways`, which runs a test with and without trunks.
+//! The node's end of a multiplexed connection, written from the description of the protocol,
+//! independent of the code under test; and `both_ways`, which runs a test with and without
+//! multiplexing.
 
 use std::future::Future;
 use std::io;
@@ -25,9 +26,9 @@ const PROTOCOL: HeaderValue = HeaderValue::from_static("leaderboard-trunk/1");
 /// The connections that carry requests to the nodes of a test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Transport {
-    /// Each request has its own connection, because the nodes do not know trunks.
+    /// Each request has its own connection, because the nodes do not know multiplexing.
     Pooled,
-    /// All requests to a node share one trunk.
+    /// All requests to a node share one multiplexed connection.
     Mux,
 }
 
@@ -77,26 +78,27 @@ impl Transport {
 
 /// A request that returns how it came: [`MULTIPLEXED`] or alone. The node does not record it.
 pub(crate) const WHICH_WAY: &str = "/which-way";
-pub(crate) const MULTIPLEXED: &str = "on a trunk";
+pub(crate) const MULTIPLEXED: &str = "multiplexed";
 
-/// Waits until all nodes are reached on trunks, which the balancer opens in the background. Sends
-/// whole rounds of requests, so that the next request goes to the same node as before.
+/// Waits until all nodes are reached on multiplexed connections, which the balancer opens in the
+/// background. Sends whole rounds of requests, so that the next request goes to the same node as
+/// before.
 pub(crate) async fn wait_for_mux(front: &TestBalancer, nodes: usize) {
     let asking = async {
         loop {
-            let mut on_trunks = 0;
+            let mut multiplexed = 0;
             for _ in 0..nodes {
-                on_trunks += usize::from(front.get(WHICH_WAY).await.text() == MULTIPLEXED);
+                multiplexed += usize::from(front.get(WHICH_WAY).await.text() == MULTIPLEXED);
             }
-            if on_trunks == nodes {
+            if multiplexed == nodes {
                 return;
             }
         }
     };
-    with_timeout("all nodes to be asked on trunks", asking).await;
+    with_timeout("all nodes to be asked on multiplexed connections", asking).await;
 }
 
-/// Accepts a trunk. The connection becomes one after the response is written.
+/// Accepts an upgrade. The connection is multiplexed after the response is written.
 pub(crate) fn accept_upgrade<B: Default>(
     request: &mut Request<Incoming>,
 ) -> (Response<B>, OnUpgrade) {
@@ -106,8 +108,8 @@ pub(crate) fn accept_upgrade<B: Default>(
     (response.body(B::default()).unwrap(), hyper::upgrade::on(request))
 }
 
-/// Answers the requests on a trunk until the balancer closes it. An answer that is an error breaks
-/// the trunk; an answer without a response is an empty frame.
+/// Answers the requests on a multiplexed connection until the balancer closes it. An answer that is
+/// an error breaks the connection; an answer without a response is an empty frame.
 pub(crate) async fn serve<F>(
     connection: Upgraded,
     answer: impl Fn(Request<Bytes>) -> F,
@@ -131,7 +133,7 @@ where
                     Ok(None) => Ok(encode_frame(number, b"")),
                     Err(error) => Err(error),
                 };
-                // This fails if the trunk has broken.
+                // This fails if the connection has broken.
                 let _ = frames.send(frame).await;
             });
         }

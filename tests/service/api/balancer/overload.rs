@@ -1,4 +1,4 @@
-//! More requests than places and connections, and the way back.
+//! More requests than permits and connections, and the way back.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ both_ways!(simulate: blocked_lane_is_bounded_blocks_no_other_and_drains);
 
 const MOMENT: Duration = Duration::from_millis(200);
 
-/// More than the 24 places of the lane `health`.
+/// More than the 24 permits of the lane `health`.
 const BURST: usize = 32;
 
 async fn send_burst(front: &TestBalancer, target: &str) -> Vec<TestResponse> {
@@ -59,7 +59,7 @@ async fn blocked_lane_is_bounded_blocks_no_other_and_drains(way: Transport) {
 }
 
 #[test]
-fn burst_waits_for_the_trunk_and_opens_no_other_connection() {
+fn burst_waits_for_the_mux_and_opens_no_other_connection() {
     simulate(async {
         let node = Node::replying_with_name("a").await;
         node.set_mux_support(true);
@@ -67,14 +67,14 @@ fn burst_waits_for_the_trunk_and_opens_no_other_connection() {
         node.set_delay(MOMENT / 2);
         let before = node.connection_count();
         assert!(send_burst(&front, "/v1/boards").await.iter().all(|it| it.status == 200));
-        assert!(node.requests().iter().all(|seen| seen.trunk == Some(1)));
-        assert!(node.connection_count() <= before + 3, "the trunk, and probes");
+        assert!(node.requests().iter().all(|seen| seen.mux == Some(1)));
+        assert!(node.connection_count() <= before + 3, "the multiplexed connection, and probes");
     });
 }
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn burst_during_or_after_upgrade_with_wrong_key_waits_for_the_trunk() {
+fn burst_during_or_after_upgrade_with_wrong_key_waits_for_the_mux() {
     for pause in [MOMENT / 20, 2 * MOMENT, 5 * MOMENT] {
         simulate(async move {
             let node = Node::replying_with_name("a").await;
@@ -92,7 +92,7 @@ fn burst_during_or_after_upgrade_with_wrong_key_waits_for_the_trunk() {
             let mut right = node.requests();
             right.retain(|seen| seen.header("authorization") != Some(WRONG_KEY));
             assert_eq!(right.len(), BURST);
-            assert!(right.iter().all(|seen| seen.trunk == Some(1)), "after {pause:?}");
+            assert!(right.iter().all(|seen| seen.mux == Some(1)), "after {pause:?}");
         });
     }
 }
@@ -131,7 +131,7 @@ fn node_whose_upgrade_hangs_is_used_after_two_probes() {
 
 /// A node sends this 421 also after it has run the request.
 #[test]
-fn write_diverted_from_the_trunk_is_never_denied() {
+fn write_diverted_from_the_mux_is_never_denied() {
     simulate(async {
         let node = Node::start(|seen| match (seen.transport(), seen.target.as_str()) {
             (Transport::Mux, _) => Action::Foreign(StatusCode::MISDIRECTED_REQUEST),
@@ -154,7 +154,7 @@ fn count_seen(node: &Node, target: &str) -> usize {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn long_lists_weigh_by_size_and_leave_places_to_single_scores() {
+fn long_lists_weigh_by_size_and_leave_permits_to_single_scores() {
     const LISTS: &str = "/v1/boards/b/scores";
     simulate(async {
         let node =

@@ -290,9 +290,9 @@ async fn overload_rejection_limits_retries(way: Transport) {
 }
 
 async fn rejected_retry_leaves_outcome_unknown(way: Transport) {
-    let passing = [(503, "safe"), (503, "never"), (429, "safe"), (500, "safe"), (408, "safe")];
+    let transient = [(503, "safe"), (503, "never"), (429, "safe"), (500, "safe"), (408, "safe")];
     let refusals =
-        passing.into_iter().chain([400, 404, 409, 412, 422, 501].map(|it| (it, "never")));
+        transient.into_iter().chain([400, 404, 409, 412, 422, 501].map(|it| (it, "never")));
     // The first try may have been applied. A refusal of the second one does not change that.
     for (status, retry) in refusals {
         let broken = Node::start(|_| Action::Disconnect).await;

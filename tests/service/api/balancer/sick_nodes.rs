@@ -100,7 +100,7 @@ fn flapping_link_to_leader_is_left_out() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn stuck_trunk_is_left_although_probes_pass() {
+fn stuck_mux_is_left_although_probes_pass() {
     Cluster::simulate(async |cluster| {
         let front = start_balancer(&cluster).await;
         let leader = &cluster.machines[cluster.leader];

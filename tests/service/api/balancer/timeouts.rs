@@ -57,9 +57,9 @@ async fn slow_leader_keeps_its_write_unless_a_try_timeout_is_set(way: Transport)
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn write_leaves_a_dead_trunk_or_a_former_leader_after_a_try_timeout() {
+fn write_leaves_a_dead_mux_or_a_former_leader_after_a_try_timeout() {
     let step_down = |node: &Node| node.set_probe_reply(ProbeReply::IdAndLeader(1, 0));
-    for fault in [Node::silence_trunks, step_down] {
+    for fault in [Node::silence_muxes, step_down] {
         simulate(async move {
             let (nodes, front) = start(Transport::Mux, "").await;
             assert_eq!(front.post("/add_vote", "{}").await.text(), "1");

@@ -480,7 +480,7 @@ async fn token_travels_on_multiplexed_connection() {
     let alice = token("alice");
     assert_eq!(Endpoint(front.address).submit(&alice, "alice").await.status, 200);
     let seen = &node.requests()[0];
-    assert!(seen.trunk.is_some());
+    assert!(seen.mux.is_some());
     assert_eq!(seen.header("authorization"), Some(&*format!("Bearer {alice}")));
     assert_eq!(seen.header("player-token-required"), Some("true"));
 }

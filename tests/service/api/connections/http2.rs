@@ -119,7 +119,7 @@ impl Client {
 
 #[tokio::test]
 #[ignore = "slow: left to the gate"]
-async fn reset_stream_gives_up_its_wait_for_a_place() {
+async fn reset_stream_gives_up_its_wait_for_a_permit() {
     let front = TlsFront::start(Role::Balancer, GENEROUS).await;
     let (client, mut observer) = (front.connect().await, front.connect().await);
     let mut wait_for_queue = async |length: u64| loop {
@@ -128,7 +128,7 @@ async fn reset_stream_gives_up_its_wait_for_a_place() {
             return;
         }
     };
-    // The lane has places for 24 long pages, and this index does not come.
+    // The lane has permits for 24 long pages, and this index does not come.
     let headers = [("raft-min-index", "999999"), ("request-timeout", "60s")];
     let read = |rows| {
         let line = format!("GET /top_n_scores?consistency=stale&n={rows}");

@@ -1,4 +1,4 @@
-//! Access control: keys, their scopes, rate limits, pages of other sites, and trunks.
+//! Access control: keys, their scopes, rate limits, pages of other sites, and multiplexed connections.
 
 use std::path::Path;
 use std::time::Instant;
@@ -136,14 +136,14 @@ async fn revoked_key_ends_only_its_own_streams() {
     server.stop().await;
 }
 
-/// Sends a request in a frame of a trunk. Returns the status of its answer.
-async fn request_on_mux(trunk: &mut TcpStream, number: u64, request: &str) -> String {
+/// Sends a request in a frame of a multiplexed connection. Returns the status of its answer.
+async fn request_on_mux(connection: &mut TcpStream, number: u64, request: &str) -> String {
     let length = u32::try_from(request.len()).unwrap();
     let frame = [&number.to_be_bytes()[..], &length.to_be_bytes(), request.as_bytes()].concat();
-    trunk.write_all(&frame).await.unwrap();
-    assert_eq!(trunk.read_u64().await.unwrap(), number);
-    let mut answer = vec![0; trunk.read_u32().await.unwrap() as usize];
-    trunk.read_exact(&mut answer).await.unwrap();
+    connection.write_all(&frame).await.unwrap();
+    assert_eq!(connection.read_u64().await.unwrap(), number);
+    let mut answer = vec![0; connection.read_u32().await.unwrap() as usize];
+    connection.read_exact(&mut answer).await.unwrap();
     String::from_utf8(answer).unwrap().split(' ').nth(1).unwrap().to_owned()
 }
 
@@ -155,17 +155,18 @@ async fn mux_requests_each_require_api_key() {
         let (_, status) = open_mux(&server, key).await;
         assert_eq!(status, welcome, "{key}");
     }
-    // A key with the scope `read` may open a trunk. Each request on it needs its own key.
-    let (mut trunk, status) = open_mux(&server, "authorization: Bearer look\r\n").await;
+    // A key with the scope `read` may open a multiplexed connection. Each request on it needs its
+    // own key.
+    let (mut connection, status) = open_mux(&server, "authorization: Bearer look\r\n").await;
     assert_eq!(status, "101");
     let vote =
         |key: &str| format!("POST /add_vote?player=a HTTP/1.1\r\nhost: localhost\r\n{key}\r\n");
     let asking = async {
-        assert_eq!(request_on_mux(&mut trunk, 1, &vote("")).await, "401");
+        assert_eq!(request_on_mux(&mut connection, 1, &vote("")).await, "401");
         let read = "authorization: Bearer look\r\n";
-        assert_eq!(request_on_mux(&mut trunk, 2, &vote(read)).await, "403");
+        assert_eq!(request_on_mux(&mut connection, 2, &vote(read)).await, "403");
         let submit = "authorization: Bearer play\r\n";
-        assert_eq!(request_on_mux(&mut trunk, 3, &vote(submit)).await, "200");
+        assert_eq!(request_on_mux(&mut connection, 3, &vote(submit)).await, "200");
     };
     tokio::time::timeout(TEST_TIMEOUT, asking).await.unwrap();
     server.stop().await;
@@ -197,12 +198,12 @@ async fn rate_limit_covers_mux_and_exempts_probes() {
         settings.protection.rate_limit = Some("200/m".parse().unwrap());
     })
     .await;
-    let (mut trunk, status) = open_mux(&server, "").await;
+    let (mut connection, status) = open_mux(&server, "").await;
     assert_eq!(status, "101");
     let request = "GET /v1/boards HTTP/1.1\r\nhost: localhost\r\nx-forwarded-for: 10.1.1.1\r\n\r\n";
     let asking = async {
         let mut number = 1;
-        while request_on_mux(&mut trunk, number, request).await != "429" {
+        while request_on_mux(&mut connection, number, request).await != "429" {
             number += 1;
             assert!(number <= 2000, "there is no limit");
         }

@@ -33,7 +33,7 @@ async fn assert_no_smuggling(asked: SocketAddr, server: &Server) {
 async fn node_executes_no_smuggled_request() {
     let server = Server::start().await;
     assert_no_smuggling(server.client.0, &server).await;
-    // A client behind another proxy gets no trunk either.
+    // A client behind another proxy gets no multiplexed connection either.
     let upgrade =
         [("connection", "upgrade"), ("upgrade", "leaderboard-trunk/1"), ("via", "1.1 proxy")];
     assert_eq!(server.client.send("GET", "/v1/trunk", &upgrade, "").await.status, 404);
@@ -50,7 +50,7 @@ async fn balancer_forwards_no_smuggled_request() {
     let (address, serving) = Balancer::bind(config).await.unwrap().serve(std::future::pending());
     let serving = tokio::spawn(serving);
     assert_no_smuggling(address, &server).await;
-    // The balancer passes on no request for a trunk, which only it may open.
+    // The balancer passes on no request for a multiplexed connection, which only it may open.
     let upgrade = [("connection", "upgrade"), ("upgrade", "leaderboard-trunk/1")];
     let answer = Endpoint(address).send("GET", "/v1/trunk", &upgrade, "").await;
     assert_eq!(answer.status, 404);

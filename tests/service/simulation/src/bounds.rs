@@ -14,7 +14,8 @@ use crate::kinds::Kind;
 use crate::server::Server;
 use crate::site::{RunContext, Violation};
 
-/// The connections to a node that no lane bounds: trunks, probes, and the few streams of a run.
+/// The connections to a node that no lane bounds: multiplexed connections, probes, and the few
+/// streams of a run.
 pub(crate) const OTHER_CONNECTIONS_MAX: usize = 20;
 
 /// A node's 1,024 connections must be enough for two balancers.
@@ -49,7 +50,7 @@ pub(crate) async fn send_burst(
     }
 }
 
-/// Without faults, the balancer must give back every place, and close the connections of a burst.
+/// Without faults, the balancer must give back every permit, and close the connections of a burst.
 pub(crate) async fn check_drained(
     site: &RunContext,
     cluster: &Cluster,
@@ -97,7 +98,7 @@ async fn check_bounds(
     check("waiting requests", sum(&status, "waiting"), number(&status["requests_max"]))?;
     let nodes = status["nodes"].as_array().into_iter().flatten();
     let attempts = nodes.map(|node| number(&node["in_flight"])).sum();
-    // An answer that still streams has given back its place.
+    // An answer that still streams has given back its permit.
     check("attempts", attempts, sum(&status, "in_progress") + OTHER_CONNECTIONS_MAX)?;
     let per_node =
         CONNECTIONS_MAX.min(sum(&status, "connections_per_node") + OTHER_CONNECTIONS_MAX);

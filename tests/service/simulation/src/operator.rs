@@ -237,7 +237,7 @@ impl Operator {
         }
         // An exit before the repair is judged by the state before the repair.
         old.reap(&self.site.world).unwrap_or_else(|violation| panic!("{violation}"));
-        // The same machine. It may be waiting already, unless it has founded a cluster or has
+        // The same machine. It may be waiting already, unless it has bootstrapped a cluster or has
         // stopped.
         let all = [cluster.members.borrow().clone(), vec![Rc::clone(old)]].concat();
         if !old.command_line.borrow().contains(',') || !old.is_enabled.get() || old.is_deleted.get()

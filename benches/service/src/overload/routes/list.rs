@@ -118,7 +118,7 @@ pub const ROWS: &[Row] = {
         row("export", "GET /v1/boards/{board}/export", Query("format=json"), Longest, Game, Long),
         row("top", "GET /v1/boards/{board}/top", Rows("n"), Longest, Player, Long),
         row("ranks", "GET /v1/boards/{board}/ranks", Ranks, Longest, Player, Long),
-        // Below 1 MiB, an answer crosses the trunk in one piece.
+        // Below 1 MiB, an answer crosses the multiplexed connection in one piece.
         row("ranks-600", "GET /v1/boards/{board}/ranks", Ranks, Texts(600), Player, Long),
         // Few rows, whose length the request does not tell.
         row("around-249", "GET /v1/boards/{board}/players/{player}/around", Query("above=124&below=124"), Longest, Player, Long),

@@ -71,7 +71,7 @@ pub(super) struct Site {
 
 impl Site {
     /// The cluster `prod` begins with so many nodes. The others join.
-    pub(super) fn new(founders: usize) -> Self {
+    pub(super) fn new(initial: usize) -> Self {
         // An address of the loopback network for this process alone. macOS has only 127.0.0.1.
         let [_, a, b, c] = std::process::id().to_be_bytes();
         let reserve = |_| {
@@ -80,15 +80,15 @@ impl Site {
         };
         let (raft, http) = (std::array::from_fn(reserve), std::array::from_fn(reserve));
         let site = Self { directory: tempfile::tempdir().unwrap(), raft, http };
-        site.configure("prod", founders, |_| String::new());
+        site.configure("prod", initial, |_| String::new());
         site
     }
 
-    pub(super) fn configure(&self, cluster: &str, founders: usize, more: impl Fn(usize) -> String) {
-        let peers = (1..=founders).map(|id| format!("peers.{id} = '{}'\n", self.raft[id]));
+    pub(super) fn configure(&self, cluster: &str, initial: usize, more: impl Fn(usize) -> String) {
+        let peers = (1..=initial).map(|id| format!("peers.{id} = '{}'\n", self.raft[id]));
         let peers = String::from_iter(peers);
         for id in 1..=5 {
-            let (raft, http, join, more) = (self.raft[id], self.http[id], id > founders, more(id));
+            let (raft, http, join, more) = (self.raft[id], self.http[id], id > initial, more(id));
             let data = self.path(&format!("{cluster}/n{id}"));
             let text = format!(
                 "cluster = '{cluster}'\nid = {id}\ndata_dir = {data:?}\nlisten = '{raft}'\n\

@@ -28,7 +28,7 @@ pub(crate) enum AttemptResult {
     /// Without a connection: the node has not seen the request.
     Unreachable(String),
     /// Unsent, because all separate connections to the node stayed busy.
-    NoPlace,
+    NoPermit,
     /// Unsent, because waiting for a connection made no more sense.
     Withdrawn(&'static str),
     /// With the need for a separate connection. If the request `was_sent`, the node may have run it.

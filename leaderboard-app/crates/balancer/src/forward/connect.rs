@@ -15,7 +15,7 @@ use super::failover::SLOW;
 use super::failures::{Failures, LEADER_CHANGED, SILENT};
 use crate::lane::Lane;
 use crate::nodes::health::LATE;
-use crate::nodes::mux::Trunk;
+use crate::nodes::mux::MuxConnection;
 use crate::nodes::node::Node;
 use crate::nodes::pool::Connection;
 use crate::request::ClientRequest;
@@ -27,7 +27,7 @@ const NO_CONNECTION: &str = "no connection in time";
 
 /// The connection of an attempt.
 pub(super) enum Channel {
-    Trunk(Arc<Trunk>),
+    Mux(Arc<MuxConnection>),
     Separate(Connection),
 }
 
@@ -43,16 +43,16 @@ impl Forwarder {
         // A node would find that out by rendering the answer, and then have to render it again.
         let is_too_long = request.cost.expected_bytes(&self.sizes) > ANSWER_BYTES_MAX;
         let may_share =
-            !std::mem::take(&mut failures.needs_separate) && !is_too_long && fits_trunk(request);
-        if may_share && let Some(trunk) = node.trunk().get() {
-            return Ok(Channel::Trunk(trunk));
+            !std::mem::take(&mut failures.needs_separate) && !is_too_long && fits_mux(request);
+        if may_share && let Some(mux) = node.mux().get() {
+            return Ok(Channel::Mux(mux));
         }
-        let had_no_place = failures.had_no_place;
+        let had_no_permit = failures.had_no_permit;
         // Boxed, so that the future of a multiplexed request stays small.
         Box::pin(async {
             tokio::select! {
                 biased;
-                channel = self.wait_for_channel(node, request, lane, may_share, had_no_place) => channel,
+                channel = self.wait_for_channel(node, request, lane, may_share, had_no_permit) => channel,
                 result = self.wait_for_better_node(node) => Err(result),
             }
         })
@@ -65,20 +65,21 @@ impl Forwarder {
         request: &ClientRequest,
         lane: Lane,
         may_share: bool,
-        had_no_place: bool,
+        had_no_permit: bool,
     ) -> Result<Channel, AttemptResult> {
         // Half, to leave time for another node, and not again at each.
-        let wait = if had_no_place { Duration::ZERO } else { request.time_left() / 2 };
+        let wait = if had_no_permit { Duration::ZERO } else { request.time_left() / 2 };
         let wait_end = Instant::now() + wait;
         if may_share {
-            // A far node needs most of a request's time for a trunk, but may have an idle connection.
+            // A far node needs most of a request's time for a multiplexed connection, but may have
+            // an idle connection.
             let has_shortcut = async {
                 sleep_until(wait_end).await;
                 node.is_healthy()
             };
             tokio::select! {
                 biased;
-                () = node.trunk().try_open(request.mux_key()) => {}
+                () = node.mux().try_open(request.mux_key()) => {}
                 true = has_shortcut => {}
                 _ = timeout_at(request.deadline, self.wait_connect_overdue(node)) => {
                     return Err(AttemptResult::Withdrawn(NO_CONNECTION));
@@ -91,7 +92,7 @@ impl Forwarder {
                 sim::probe("a request waits for a separate connection");
             }
             let permit = connections.acquire(1, Priority::New, wait_end).await;
-            let permit = permit.ok_or(AttemptResult::NoPlace)?;
+            let permit = permit.ok_or(AttemptResult::NoPermit)?;
             let overdue = self.wait_connect_overdue(node);
             tokio::select! {
                 biased;
@@ -105,7 +106,7 @@ impl Forwarder {
         };
         tokio::select! {
             biased;
-            trunk = node.trunk().wait_open(), if may_share => Ok(Channel::Trunk(trunk)),
+            mux = node.mux().wait_open(), if may_share => Ok(Channel::Mux(mux)),
             separate = separate => separate,
         }
     }
@@ -141,9 +142,9 @@ impl Forwarder {
     }
 }
 
-fn fits_trunk(request: &ClientRequest) -> bool {
+fn fits_mux(request: &ClientRequest) -> bool {
     let bytes_max = sim::knob("bytes of a multiplexed body", SHARED_BODY_BYTES_MAX, 16);
-    // A request that cannot be repeated must not fail because of other requests. And a trunk carries
-    // only complete answers.
+    // A request that cannot be repeated must not fail because of other requests. And a multiplexed
+    // connection carries only complete answers.
     request.is_idempotent() && request.body.len() <= bytes_max && !request.wants_stream()
 }

@@ -36,8 +36,8 @@ pub(crate) struct Failures {
     pub(crate) is_cluster_replaced: bool,
     pub(crate) stalled: StalledNodes,
     /// The request has waited in vain for a separate connection.
-    pub(crate) had_no_place: bool,
-    /// The next attempt cannot use the trunk.
+    pub(crate) had_no_permit: bool,
+    /// The next attempt cannot use the multiplexed connection.
     pub(crate) needs_separate: bool,
     /// Only chooses the wording: the outcome comes from [`RetryState`].
     was_sent: bool,
@@ -51,7 +51,7 @@ impl Failures {
         self.count += 1;
         match result {
             AttemptResult::Unreachable(_) => self.was_unreachable = true,
-            AttemptResult::NoPlace
+            AttemptResult::NoPermit
             | AttemptResult::Withdrawn(_)
             | AttemptResult::Diverted { .. } => {}
             _ => self.was_sent = true,
@@ -75,8 +75,8 @@ impl Failures {
             | AttemptResult::Broken(error)
             | AttemptResult::Abandoned(error) => error,
             AttemptResult::Withdrawn(why) => why.to_owned(),
-            AttemptResult::NoPlace => {
-                self.had_no_place = true;
+            AttemptResult::NoPermit => {
+                self.had_no_permit = true;
                 "all connections to the node are busy".to_owned()
             }
             AttemptResult::Diverted { .. } => {
@@ -91,8 +91,8 @@ impl Failures {
         self.last_error = Some(error);
     }
 
-    pub(crate) const fn lacked_only_a_place(&self) -> bool {
-        self.had_no_place && !self.was_sent
+    pub(crate) const fn lacked_only_a_permit(&self) -> bool {
+        self.had_no_permit && !self.was_sent
     }
 
     pub(crate) fn into_response(

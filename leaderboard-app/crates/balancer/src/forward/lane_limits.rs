@@ -1,9 +1,9 @@
-//! Admission control: a request is forwarded only while it has a **place** in its lane.
+//! Admission control: a request is forwarded only while it has a **permit** of its lane.
 //!
 //! The others wait in a [`Queue`]. A refusal would cost almost as much as a read, and come back as a
 //! retry.
 //!
-//! A heavy request takes as many places as it weighs. Heavy requests share only a part of the lane,
+//! A heavy request takes as many permits as it weighs. Heavy requests share only a part of the lane,
 //! and wait for that part first, so light ones never queue behind a crowd of them. That part shrinks
 //! while light ones wait too: each heavy request in progress slows down all the others.
 //!
@@ -41,7 +41,7 @@ const CONTENDED_FACTOR: usize = 3;
 /// A lane whose oldest request has waited longer counts as overloaded.
 const OVERLOAD_DELAY: Duration = Duration::from_millis(500);
 
-/// No request takes more than this share of a lane: an import keeps its places for seconds.
+/// No request takes more than this share of a lane: an import keeps its permits for seconds.
 const HEAVIEST_SHARE: usize = 8;
 
 #[derive(Debug)]
@@ -58,14 +58,14 @@ pub(crate) struct LaneLimits {
 
 #[derive(Debug)]
 struct LaneQueues {
-    places: usize,
+    capacity: usize,
     all: Queue,
     heavy: Queue,
     dropped: AtomicU64,
 }
 
-/// The places of a request, until this is dropped.
-pub(crate) struct Places {
+/// The permits of a request, until this is dropped.
+pub(crate) struct LanePermit {
     _in_lane: Permit,
     _among_heavy: Option<Permit>,
 }
@@ -83,9 +83,9 @@ pub(crate) struct LaneSnapshot {
 impl LaneLimits {
     pub(crate) fn new(connections_max: usize, bodies: Arc<BodyBudget>) -> Self {
         let lanes = Lane::ALL.map(|lane| LaneQueues {
-            places: lane.places(),
-            all: Queue::new(lane.places()),
-            heavy: Queue::new(lane.places() - lane.places() / LIGHT_SHARE),
+            capacity: lane.capacity(),
+            all: Queue::new(lane.capacity()),
+            heavy: Queue::new(lane.capacity() - lane.capacity() / LIGHT_SHARE),
             dropped: AtomicU64::new(0),
         });
         let viewers_max = connections_max - VIEWERS_RESERVE_MAX.min(connections_max / 4);
@@ -109,16 +109,16 @@ impl LaneLimits {
         Arc::clone(&self.viewers).try_acquire_owned().ok()
     }
 
-    /// Takes the places for a request of this weight. `None` if there are none in time.
+    /// Takes the permits for a request of this weight. `None` if there are none in time.
     pub(crate) async fn enter(
         &self,
         lane: Lane,
         weight: usize,
         arrived: Instant,
         deadline: Instant,
-    ) -> Option<Places> {
-        let LaneQueues { places, all, heavy, .. } = &self.lanes[lane as usize];
-        let count = weight.min(places / HEAVIEST_SHARE).max(1);
+    ) -> Option<LanePermit> {
+        let LaneQueues { capacity, all, heavy, .. } = &self.lanes[lane as usize];
+        let count = weight.min(capacity / HEAVIEST_SHARE).max(1);
         let (first, first_count) = match weight > 1 {
             true if self.is_contended(lane) => (heavy, count * CONTENDED_FACTOR),
             true => (heavy, count),
@@ -132,17 +132,17 @@ impl LaneLimits {
             None => first.acquire(first_count, Priority::New, until()).await?,
         };
         if weight <= 1 {
-            return Some(Places { _in_lane: permit, _among_heavy: None });
+            return Some(LanePermit { _in_lane: permit, _among_heavy: None });
         }
         // Behind a crowd of light requests, it would keep its permit from all other heavy ones.
         let in_lane = all.acquire(count, Priority::Begun, until()).await?;
         if !self.is_contended(lane) {
             permit.shrink_to(count);
         }
-        Some(Places { _in_lane: in_lane, _among_heavy: Some(permit) })
+        Some(LanePermit { _in_lane: in_lane, _among_heavy: Some(permit) })
     }
 
-    /// Whether scores or ordinary reads have long been waiting for places.
+    /// Whether scores or ordinary reads have long been waiting for permits.
     pub(crate) fn is_overloaded(&self) -> bool {
         let queues = [Lane::Write, Lane::Read].map(|lane| &self.lanes[lane as usize]);
         queues.iter().any(|it| it.all.delay().max(it.heavy.delay()) > OVERLOAD_DELAY)
@@ -174,7 +174,7 @@ impl LaneLimits {
         self.requests.load(Ordering::Relaxed) + viewers.saturating_sub(joining)
     }
 
-    /// Counts and refuses a request that has got no place or no connection, and has had no effect.
+    /// Counts and refuses a request that has got no permit or no connection, and has had no effect.
     pub(crate) fn drop_request(&self, lane: Lane) -> Problem {
         sim::probe("a request gets no place");
         self.lanes[lane as usize].dropped.fetch_add(1, Ordering::Relaxed);
@@ -187,7 +187,7 @@ impl LaneLimits {
     pub(crate) fn status_report(&self) -> BTreeMap<&'static str, LaneSnapshot> {
         let report = |(lane, queue): (Lane, &LaneQueues)| {
             let snapshot = LaneSnapshot {
-                places: queue.places,
+                places: queue.capacity,
                 connections_per_node: lane.connections_per_node(),
                 in_progress: queue.all.taken(),
                 waiting: queue.waiting(),
@@ -219,24 +219,24 @@ mod tests {
         LaneLimits::new(count, BodyBudget::new(1 << 20))
     }
 
-    async fn enter(lane_limits: &LaneLimits, lane: Lane) -> Option<Places> {
+    async fn enter(lane_limits: &LaneLimits, lane: Lane) -> Option<LanePermit> {
         enter_with(lane_limits, lane, 1).await
     }
 
-    async fn enter_with(lane_limits: &LaneLimits, lane: Lane, weight: usize) -> Option<Places> {
+    async fn enter_with(lane_limits: &LaneLimits, lane: Lane, weight: usize) -> Option<LanePermit> {
         let _request = lane_limits.track_request();
         lane_limits.enter(lane, weight, Instant::now(), Instant::now() + TIMEOUT).await
     }
 
-    async fn fill(lane_limits: &LaneLimits, lane: Lane) -> Vec<Option<Places>> {
-        join_all((0..lane.places()).map(|_| enter(lane_limits, lane))).await
+    async fn fill(lane_limits: &LaneLimits, lane: Lane) -> Vec<Option<LanePermit>> {
+        join_all((0..lane.capacity()).map(|_| enter(lane_limits, lane))).await
     }
 
     #[tokio::test(start_paused = true)]
     async fn full_lane_drops_before_the_deadline_and_blocks_no_other() {
         let lane_limits = with_connections_max(60_000);
         for full in Lane::ALL {
-            let (_places, begun) = (fill(&lane_limits, full).await, Instant::now());
+            let (_permits, begun) = (fill(&lane_limits, full).await, Instant::now());
             for lane in Lane::ALL {
                 assert_eq!(enter(&lane_limits, lane).await.is_some(), lane != full);
             }
@@ -265,7 +265,7 @@ mod tests {
         let running = fill(&lane_limits, lane).await;
         let waiting = |weight| {
             let enter = |_| Box::pin(enter_with(&lane_limits, lane, weight));
-            let mut requests = Vec::from_iter((0..lane.places()).map(enter));
+            let mut requests = Vec::from_iter((0..lane.capacity()).map(enter));
             requests.retain_mut(|it| unconstrained(it).now_or_never().is_none());
             requests
         };
@@ -274,7 +274,7 @@ mod tests {
         let mut heavy = waiting(4);
         drop(running);
         let entered = heavy.iter_mut().filter_map(|it| unconstrained(it).now_or_never());
-        assert_eq!(4 * Vec::from_iter(entered).len(), lane.places() / 4);
+        assert_eq!(4 * Vec::from_iter(entered).len(), lane.capacity() / 4);
     }
 
     #[tokio::test(start_paused = true)]
@@ -285,25 +285,25 @@ mod tests {
         assert!((&mut light).now_or_never().is_none());
         tokio::time::advance(Duration::from_millis(1)).await;
         let enter = |_| Box::pin(enter_with(&lane_limits, lane, 4));
-        let mut heavy = Vec::from_iter((0..lane.places()).map(enter));
+        let mut heavy = Vec::from_iter((0..lane.capacity()).map(enter));
         heavy.retain_mut(|it| unconstrained(it).now_or_never().is_none());
         drop((light, running));
         let entered = heavy.iter_mut().filter_map(|it| unconstrained(it).now_or_never());
-        assert!(4 * Vec::from_iter(entered).len() >= lane.places() * 2 / 3);
+        assert!(4 * Vec::from_iter(entered).len() >= lane.capacity() * 2 / 3);
     }
 
     #[tokio::test(start_paused = true)]
     async fn queue_leaves_connections_to_other_lanes_and_drains() {
         let lane_limits = with_connections_max(32);
-        let places = fill(&lane_limits, Lane::Operation).await;
-        let in_progress: Vec<_> = places.iter().map(|_| lane_limits.track_request()).collect();
+        let permits = fill(&lane_limits, Lane::Operation).await;
+        let in_progress: Vec<_> = permits.iter().map(|_| lane_limits.track_request()).collect();
         let viewers = [(); 5].map(|()| lane_limits.try_admit_viewer().unwrap());
         let mut queue: Vec<_> =
             (0..20).map(|_| Box::pin(enter(&lane_limits, Lane::Operation))).collect();
         queue.retain_mut(|request| request.now_or_never().is_none());
         assert_eq!(in_progress.len() + viewers.len() + queue.len(), 28);
         assert!(enter(&lane_limits, Lane::Stale).await.is_some());
-        drop((places, queue));
+        drop((permits, queue));
         assert!(lane_limits.status_report().values().all(|it| it.in_progress + it.waiting == 0));
     }
 }

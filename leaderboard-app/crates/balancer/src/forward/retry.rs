@@ -5,8 +5,8 @@
 //! |----------------------------------------|--------------------|---------------------------------|---------|
 //! | no connection to a node, or 421        | has not acted      | next node                       | no      |
 //! | leaving a node before the request was sent | has not acted  | next node, also in a new round  | no      |
-//! | a trunk that is full or has closed     | has not acted      | same node, separately           | no      |
-//! | the 421 of a trunk                     | may have acted     | same node, separately           | no      |
+//! | a mux that is full or has closed       | has not acted      | same node, separately           | no      |
+//! | the 421 of a mux                       | may have acted     | same node, separately           | no      |
 //! | 421 from the cluster that is served by now | has not acted  | next node, also in a new round  | no      |
 //! | 421 for the cluster that the client named | has not acted   | refuse                          |         |
 //! | a broken connection, or no answer      | may have acted     | next node                       | yes     |

@@ -26,7 +26,7 @@ use super::poison::StalledNodes;
 use crate::lane::Lane;
 use crate::nodes::cluster::{ClusterClaim, FOREIGN};
 use crate::nodes::health::{LATE, Observation};
-use crate::nodes::mux::Trunk;
+use crate::nodes::mux::MuxConnection;
 use crate::nodes::node::Node;
 use crate::nodes::pool::{Connection, SendError};
 use crate::request::ClientRequest;
@@ -68,7 +68,7 @@ impl Forwarder {
             AttemptResult::Stalled => failed(SILENT),
             AttemptResult::Overtaken => attempt.record_failure(LATE),
             // These are no evidence against the node. Probes judge it.
-            AttemptResult::NoPlace
+            AttemptResult::NoPermit
             | AttemptResult::Withdrawn(_)
             | AttemptResult::Diverted { .. }
             | AttemptResult::Abandoned(_)
@@ -129,8 +129,8 @@ impl Forwarder {
         // A process that hangs still accepts connections. Only its silence reveals it, and a
         // probe notices that sooner than this request would.
         let (stall, overtaken) = (node.wait_unresponsive(), node.wait_overtaken());
-        let trunk = match &channel {
-            Channel::Trunk(trunk) => Some(Arc::clone(trunk)),
+        let mux = match &channel {
+            Channel::Mux(mux) => Some(Arc::clone(mux)),
             Channel::Separate(_) => None,
         };
         let mut sending = pin!(send(node, channel, request, limit));
@@ -153,7 +153,7 @@ impl Forwarder {
                 () = stall, if !stays => AttemptResult::Stalled,
                 true = can_leave, if may_leave => AttemptResult::Overtaken,
                 () = unpinned, if may_move && stays => AttemptResult::Unpinned,
-                lost = self.wait_leader_lost(node, request, trunk), if may_leave && awaits_leader => lost,
+                lost = self.wait_leader_lost(node, request, mux), if may_leave && awaits_leader => lost,
                 late = self.wait_timed_out(node, request, limit, time_left) => late,
             }
         };
@@ -181,7 +181,7 @@ impl Forwarder {
     }
 
     /// The time that the default try timeout leaves for the way. TCP's slow start needs several round
-    /// trips for the requests that have waited for a new trunk.
+    /// trips for the requests that have waited for a new multiplexed connection.
     fn transit_time(&self, node: &Node) -> Duration {
         match self.is_try_timeout_exact {
             true => Duration::ZERO,
@@ -194,12 +194,12 @@ impl Forwarder {
     }
 
     /// Resolves, after a try timeout at the earliest, when the node is down or no longer leads, or
-    /// the trunk with the write answers no ping.
+    /// the multiplexed connection with the write answers no ping.
     async fn wait_leader_lost(
         &self,
         node: &Node,
         request: &ClientRequest,
-        trunk: Option<Arc<Trunk>>,
+        mux: Option<Arc<MuxConnection>>,
     ) -> AttemptResult {
         let deposed = async {
             sleep(self.try_timeout.saturating_sub(SLOW)).await;
@@ -209,7 +209,7 @@ impl Forwarder {
             }
         };
         let dead = async {
-            let Some(trunk) = trunk else { return pending().await };
+            let Some(mux) = mux else { return pending().await };
             loop {
                 // No sooner, because a write may be slow for a link that has no room for pings.
                 sleep(self.try_timeout / 2).await;
@@ -220,7 +220,7 @@ impl Forwarder {
                 };
                 tokio::select! {
                     biased;
-                    () = trunk.ping() => {}
+                    () = mux.ping() => {}
                     () = overdue => return,
                 }
             }
@@ -240,7 +240,7 @@ async fn send(
     limit: Duration,
 ) -> AttemptResult {
     let tried = match channel {
-        Channel::Trunk(trunk) => send_multiplexed(node, &trunk, request, limit).await,
+        Channel::Mux(mux) => send_multiplexed(node, &mux, request, limit).await,
         // Boxed, so that the future of a multiplexed request stays small.
         Channel::Separate(connection) => {
             Box::pin(send_separately(node, connection, request, limit)).await
@@ -258,26 +258,26 @@ async fn send(
 
 async fn send_multiplexed(
     node: &Node,
-    trunk: &Trunk,
+    mux: &MuxConnection,
     request: &ClientRequest,
     limit: Duration,
 ) -> AttemptResult {
     let ClientRequest { method, target, headers, body, .. } = request;
     let instead = timeout_header(request, limit).map(|value| (REQUEST_TIMEOUT, value));
     let head = RequestHead { method, target, headers, instead };
-    let mut answer = match trunk.client.exchange(&head, body).await {
+    let mut answer = match mux.client.exchange(&head, body).await {
         Ok(answer) => answer.map(Body::Full),
         Err(MuxError::Broken(error)) => return AttemptResult::Broken(error),
         Err(MuxError::UseSeparate) => return AttemptResult::Diverted { was_sent: false },
     };
     match node_answer::check(&mut answer, method).await {
         Ok(()) => classify_response(answer, request).await,
-        // The trunk's own 421 names no node, unlike the one for a wrong cluster.
+        // The multiplexed connection's own 421 names no node, unlike the one for a wrong cluster.
         Err(Stranger { status: StatusCode::MISDIRECTED_REQUEST }) => {
             AttemptResult::Diverted { was_sent: true }
         }
         Err(stranger) => {
-            node.trunk().invalidate();
+            node.mux().invalidate();
             on_foreign_answer(node, stranger)
         }
     }

@@ -7,7 +7,7 @@
 //! | `Silent`       | is down                                   | all                 | leave            |
 //! | `KeptUp`       | may return                                |                     | stay             |
 //! | `RefusedRead`  | rests                                     |                     | stay             |
-//! | `Late`         | rests                                     | the trunk           | may leave        |
+//! | `Late`         | rests                                     | the mux             | may leave        |
 //! | `Answered`     | gets more than one request at a time      |                     | stay             |
 //! | `ServerError`  | has `Failed`, after several in a row      |                     | stay             |
 //! | `Failed`       | is down, unless it has returned meanwhile | all, once           | stay             |
@@ -77,7 +77,7 @@ pub(crate) enum HealthChange {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Connections {
-    Trunk,
+    Mux,
     All,
 }
 
@@ -136,7 +136,7 @@ impl Health {
             Observation::RefusedRead => verdict.change = self.on_outlier(now, REFUSING),
             Observation::Late => {
                 verdict.change = self.on_outlier(now, LATE);
-                verdict.drops = Some(Connections::Trunk);
+                verdict.drops = Some(Connections::Mux);
                 verdict.alarm = Some(HealthAlarm::Overtaken);
             }
             Observation::Answered => self.breaker.on_request_success(),
@@ -179,7 +179,7 @@ impl Health {
         }
         let is_news = self.breaker.on_request_failure(now, &error);
         if !is_news && begun < self.dropped_at {
-            return HealthVerdict::default(); // Or each request on a dead trunk would cost a new trunk.
+            return HealthVerdict::default(); // Or each request on a dead mux would cost a new connection.
         }
         down(is_news, error)
     }

@@ -145,27 +145,27 @@ impl MemberDiscovery {
         left: &mut Vec<Arc<Node>>,
         refused: &mut BTreeMap<u64, String>,
     ) {
-        let places = told.agreed_addresses();
-        refused.retain(|id, _| places.iter().any(|place| place.id == *id));
-        for place in places {
-            let is_it = |node: &Arc<Node>| node.id() == Some(place.id);
+        let advertised = told.agreed_addresses();
+        refused.retain(|id, _| advertised.iter().any(|member| member.id == *id));
+        for member in advertised {
+            let is_it = |node: &Arc<Node>| node.id() == Some(member.id);
             let is_used = |node: &Arc<Node>| {
-                told.verified_id(node) == Some(place.id)
-                    || node.address().authority().as_str() == url_authority(&place.http)
+                told.verified_id(node) == Some(member.id)
+                    || node.address().authority().as_str() == url_authority(&member.http)
             };
             if used.iter().any(is_used) || used.len() >= NODES_MAX {
                 continue;
             }
-            match self.validate_member(&place, all).await {
+            match self.validate_member(&member, all).await {
                 Ok(node) => {
-                    refused.remove(&place.id);
+                    refused.remove(&member.id);
                     left.extend(used.extract_if(.., |node| is_it(node)));
-                    info!(node = %node.address(), id = place.id, "using a member of the cluster");
+                    info!(node = %node.address(), id = member.id, "using a member of the cluster");
                     used.push(Arc::new(node));
                 }
                 Err(why) => {
-                    if refused.get(&place.id) != Some(&why) {
-                        let MemberAddresses { id, http, .. } = place;
+                    if refused.get(&member.id) != Some(&why) {
+                        let MemberAddresses { id, http, .. } = member;
                         warn!(node = http, id, why, "not using a member of the cluster");
                         refused.insert(id, why);
                     }
@@ -258,13 +258,13 @@ impl MemberDiscovery {
     /// The node at this place, if it may be used.
     async fn validate_member(
         &self,
-        place: &MemberAddresses,
+        member: &MemberAddresses,
         all: &[Arc<Node>],
     ) -> Result<Node, String> {
         let all_speak_tls = self.config.nodes.iter().all(NodeAddress::uses_tls);
-        let with_scheme = match all_speak_tls && !place.http.contains("://") {
-            true => format!("https://{}", place.http),
-            false => place.http.clone(),
+        let with_scheme = match all_speak_tls && !member.http.contains("://") {
+            true => format!("https://{}", member.http),
+            false => member.http.clone(),
         };
         let address: NodeAddress =
             with_scheme.parse().map_err(|_| "its HTTP address is malformed".to_owned())?;
@@ -274,14 +274,14 @@ impl MemberDiscovery {
         let resolver = self.connector.resolver();
         let (http, raft) = tokio::join!(
             resolve(resolver, address.authority().as_str()),
-            resolve(resolver, &place.raft)
+            resolve(resolver, &member.raft)
         );
         let (http, raft) = (http?, raft?);
         if !http.iter().any(|ip| raft.contains(ip)) {
             return Err(format!(
                 "its HTTP address is not on the machine of its Raft address {}: correct its \
                  --advertise-http, or add the address to --nodes",
-                place.raft
+                member.raft
             ));
         }
         let is_here = all.iter().any(|node| is_loopback(node.address()));
@@ -293,7 +293,7 @@ impl MemberDiscovery {
         let node = Node::new(address, &self.connector, None);
         monitor::check_ready(&node, &self.nodes, &self.prober).await?;
         match node.id() {
-            Some(id) if id == place.id => Ok(node),
+            Some(id) if id == member.id => Ok(node),
             _ => Err("another server answers at its HTTP address".to_owned()),
         }
     }
@@ -352,18 +352,18 @@ impl MemberReports {
     fn agreed_addresses(&self) -> Vec<MemberAddresses> {
         let mut votes = BTreeMap::<MemberAddresses, usize>::new();
         for ClusterView { members, links, .. } in &self.descriptions {
-            let places = members.iter().filter_map(|MemberView { id, http, .. }| {
+            let advertised = members.iter().filter_map(|MemberView { id, http, .. }| {
                 let link = links.iter().find(|link| link.id == *id && link.connected)?;
                 Some(MemberAddresses { id: *id, http: http.clone()?, raft: link.address.clone() })
             });
             // A node has one vote, even if it repeats itself.
-            let mut places: Vec<_> = places.collect();
-            places.sort_unstable();
-            places.dedup();
-            places.into_iter().for_each(|place| *votes.entry(place).or_default() += 1);
+            let mut advertised: Vec<_> = advertised.collect();
+            advertised.sort_unstable();
+            advertised.dedup();
+            advertised.into_iter().for_each(|member| *votes.entry(member).or_default() += 1);
         }
         let agreed = votes.into_iter().filter(|(_, votes)| self.is_majority(*votes));
-        agreed.map(|(place, _)| place).take(NODES_MAX).collect()
+        agreed.map(|(member, _)| member).take(NODES_MAX).collect()
     }
 
     /// Whether more than half of the nodes say that this one is a member.
@@ -432,8 +432,8 @@ mod tests {
     #[test]
     fn member_address_needs_majority_agreement() {
         let found = |asked, descriptions| {
-            let places = member_reports(asked, descriptions).agreed_addresses();
-            places.into_iter().map(|place| place.http).collect::<Vec<_>>()
+            let advertised = member_reports(asked, descriptions).agreed_addresses();
+            advertised.into_iter().map(|member| member.http).collect::<Vec<_>>()
         };
         let (right, wrong) = (description_json(4, "a:8", true), description_json(4, "b:80", true));
         assert_eq!(found(3, vec![right.clone(), wrong.clone(), right.clone()]), ["a:8"]);

@@ -108,7 +108,7 @@ async fn probe_once(node: &Node, nodes: &Nodes, prober: &Prober) -> Observation 
             nodes.record_index(headers);
         }
         node.lock_round_trips().record(begun.elapsed());
-        node.trunk().on_probe_passed(begun.elapsed());
+        node.mux().on_probe_passed(begun.elapsed());
         if let Some(leader) = header_u64(headers, &RAFT_LEADER) {
             nodes.record_leader(leader);
         }

@@ -1,4 +1,4 @@
-//! The trunk: the multiplexed connection to a node, opened when it is first needed and again when it broke.
+//! The *mux*: the multiplexed connection to a node, opened when it is first needed and again when it broke.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ const OPEN_DELAY_MAX: Duration = Duration::from_millis(500);
 const PING_AGE_MAX: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
-pub(crate) struct Trunk {
+pub(crate) struct MuxConnection {
     pub(crate) client: MuxClient,
     ping: watch::Sender<Ping>,
 }
@@ -41,9 +41,9 @@ enum Ping {
     Answered(Instant),
 }
 
-/// Holds the trunk to one node.
+/// Holds the multiplexed connection to one node.
 #[derive(Debug)]
-pub(crate) struct TrunkSlot {
+pub(crate) struct MuxSlot {
     dialer: Arc<Dialer>,
     state: watch::Sender<State>,
 }
@@ -66,11 +66,11 @@ enum State {
     },
     /// Opening after a refusal, or for too long. It will probably fail, so no request waits for it.
     Doubtful,
-    Open(Arc<Trunk>),
+    Open(Arc<MuxConnection>),
 }
 
-impl Trunk {
-    /// Waits for any answer of the node, or until the trunk takes no more requests.
+impl MuxConnection {
+    /// Waits for any answer of the node, or until the connection takes no more requests.
     pub(crate) async fn ping(self: &Arc<Self>) {
         let mut ping = self.ping.subscribe();
         let is_due = self.ping.send_if_modified(|ping| match ping {
@@ -91,7 +91,7 @@ impl Trunk {
     async fn send_ping(self: Arc<Self>) {
         let (target, headers) = (&PathAndQuery::from_static(LIVEZ.pattern), &HeaderMap::new());
         let ping = RequestHead { method: &Method::GET, target, headers, instead: None };
-        // Without waiters it ends too, or it would keep a dead trunk open.
+        // Without waiters it ends too, or it would keep a dead connection open.
         let unwanted = async {
             let give_up = |ping: &mut Ping| {
                 let is_unwanted = self.ping.is_closed();
@@ -114,18 +114,18 @@ impl Trunk {
     }
 }
 
-impl TrunkSlot {
+impl MuxSlot {
     pub(crate) fn new(dialer: Arc<Dialer>) -> Self {
         Self { dialer, state: watch::Sender::new(State::Closed) }
     }
 
-    /// The trunk, if it is open.
-    pub(crate) fn get(&self) -> Option<Arc<Trunk>> {
-        self.state.borrow().trunk()
+    /// The connection, if it is open.
+    pub(crate) fn get(&self) -> Option<Arc<MuxConnection>> {
+        self.state.borrow().mux()
     }
 
-    /// Opens the trunk with this API key if that is due, and waits for an opening that is not
-    /// doubtful. Any client's key will do, because each request on the trunk carries its own.
+    /// Opens the connection with this API key if that is due, and waits for an opening that is not
+    /// doubtful. Any client's key will do, because each request on the connection carries its own.
     pub(crate) async fn try_open(&self, key: Option<&HeaderValue>) {
         self.start_opening(key);
         self.wait_while_opening().await;
@@ -142,7 +142,7 @@ impl TrunkSlot {
             let now = Instant::now();
             *state = match state {
                 State::Closed => State::Opening { answers_since: None },
-                State::Open(trunk) if trunk.client.is_closed() => {
+                State::Open(mux) if mux.client.is_closed() => {
                     State::Opening { answers_since: None }
                 }
                 State::Denied { key: denied, until } if key.is_some() && key != denied.as_ref() => {
@@ -188,19 +188,20 @@ impl TrunkSlot {
         });
     }
 
-    /// Waits until the trunk is open.
-    pub(crate) async fn wait_open(&self) -> Arc<Trunk> {
+    /// Waits until the connection is open.
+    pub(crate) async fn wait_open(&self) -> Arc<MuxConnection> {
         let mut state = self.state.subscribe();
         loop {
-            if let Some(trunk) = state.borrow_and_update().trunk() {
-                return trunk;
+            if let Some(mux) = state.borrow_and_update().mux() {
+                return mux;
             }
             // This cannot fail, because `self` holds the sender.
             let _ = state.changed().await;
         }
     }
 
-    /// Gives later requests a new trunk. Requests in progress keep the old one until they time out.
+    /// Gives later requests a new connection. Requests in progress keep the old one until they time
+    /// out.
     pub(crate) fn invalidate(&self) {
         self.state.send_if_modified(|state| {
             let is_open = matches!(state, State::Open(_));
@@ -213,9 +214,9 @@ impl TrunkSlot {
 }
 
 impl State {
-    fn trunk(&self) -> Option<Arc<Trunk>> {
+    fn mux(&self) -> Option<Arc<MuxConnection>> {
         match self {
-            Self::Open(trunk) if !trunk.client.is_closed() => Some(Arc::clone(trunk)),
+            Self::Open(mux) if !mux.client.is_closed() => Some(Arc::clone(mux)),
             _ => None,
         }
     }
@@ -228,7 +229,7 @@ async fn open(dialer: &Dialer, mut key: Option<HeaderValue>) -> State {
     match timeout_at(end, MuxClient::open_on(connection, &dialer.address, key.clone())).await {
         Ok(Ok(Some(client))) => {
             debug!(node = %dialer.address, "a trunk is open");
-            State::Open(Arc::new(Trunk { client, ping: watch::Sender::new(Ping::Unsent) }))
+            State::Open(Arc::new(MuxConnection { client, ping: watch::Sender::new(Ping::Unsent) }))
         }
         Ok(Ok(None)) => State::Refused { until: Instant::now() + PAUSE_WITHOUT_MUX },
         Ok(Err(error)) if error.kind() == ErrorKind::PermissionDenied => {

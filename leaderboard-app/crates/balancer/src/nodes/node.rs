@@ -21,7 +21,7 @@ use crate::nodes::health::circuit_breaker::{Availability, CircuitBreaker};
 use crate::nodes::health::{
     Connections, Health, HealthAlarm, HealthChange, HealthVerdict, Observation,
 };
-use crate::nodes::mux::TrunkSlot;
+use crate::nodes::mux::MuxSlot;
 use crate::nodes::pool::ConnectionPool;
 use crate::nodes::proximity::RoundTrips;
 use crate::nodes::rotation;
@@ -48,7 +48,7 @@ pub(crate) struct Node {
     /// The node has refused `--nodes-key`.
     refuses_key: AtomicBool,
     dialer: Arc<Dialer>,
-    trunk: TrunkSlot,
+    mux: MuxSlot,
     pool: ConnectionPool,
     /// For the connections of `pool`.
     permits: [Queue; Lane::ALL.len()],
@@ -83,7 +83,7 @@ impl Node {
             round_trips: Mutex::default(),
             has_left: watch::Sender::new(false),
             refuses_key: AtomicBool::new(false),
-            trunk: TrunkSlot::new(Arc::clone(&dialer)),
+            mux: MuxSlot::new(Arc::clone(&dialer)),
             pool: ConnectionPool::new(Arc::clone(&dialer)),
             dialer,
             permits: Lane::ALL.map(|lane| Queue::new(lane.connections_per_node())),
@@ -153,15 +153,15 @@ impl Node {
     }
 
     /// Whether the lane has no free connection here, or half of its reads are here. A node that has just
-    /// frozen would otherwise get all places before a probe notices it.
+    /// frozen would otherwise get all permits before a probe notices it.
     pub(crate) fn is_crowded(&self, lane: Lane) -> bool {
         let pending = self.waiting[lane as usize].load(Ordering::Relaxed);
-        self.connections(lane).taken() == lane.connections_per_node() && self.trunk.get().is_none()
-            || lane != Lane::Write && pending > lane.places() / 2
+        self.connections(lane).taken() == lane.connections_per_node() && self.mux.get().is_none()
+            || lane != Lane::Write && pending > lane.capacity() / 2
     }
 
-    pub(crate) const fn trunk(&self) -> &TrunkSlot {
-        &self.trunk
+    pub(crate) const fn mux(&self) -> &MuxSlot {
+        &self.mux
     }
 
     pub(crate) const fn pool(&self) -> &ConnectionPool {
@@ -185,7 +185,7 @@ impl Node {
     }
 
     fn invalidate_connections(&self) {
-        self.trunk.invalidate();
+        self.mux.invalidate();
         self.pool.invalidate();
     }
 
@@ -238,7 +238,7 @@ impl Node {
             self.lock_health().observe(Instant::now(), observation);
         match drops {
             Some(Connections::All) => self.invalidate_connections(),
-            Some(Connections::Trunk) => self.trunk.invalidate(),
+            Some(Connections::Mux) => self.mux.invalidate(),
             None => {}
         }
         match alarm {

@@ -76,7 +76,7 @@ async fn compare(nodes: &Nodes, prober: &Prober, config: &BalancerConfig) {
         if node.is_down() || node.has_no_leader() || node.is_balancer() {
             return (at, Grade::Exempt);
         }
-        let (grade, ()) = tokio::join!(probe(node, leader, prober, config), ping_trunk(node));
+        let (grade, ()) = tokio::join!(probe(node, leader, prober, config), ping_mux(node));
         (at, grade)
     };
     let mut pending: FuturesUnordered<_> = (0..all.len()).map(probe).collect();
@@ -89,7 +89,8 @@ async fn compare(nodes: &Nodes, prober: &Prober, config: &BalancerConfig) {
             quickest = quickest.min(begun.elapsed());
             if passed == majority {
                 // A read that just misses a round of the leader's takes two. A probe that has
-                // to connect with TLS, or a ping on a new trunk, takes further round trips.
+                // to connect with TLS, or a ping on a new multiplexed connection, takes further
+                // round trips.
                 deadline = begun + 2 * begun.elapsed() + 2 * quickest + config.probe_timeout;
             }
         }
@@ -116,12 +117,12 @@ async fn probe(node: &Node, leader: u64, prober: &Prober, config: &BalancerConfi
     }
 }
 
-/// Waits for any answer over the trunk, if requests may be waiting on it. After lost packets, TCP can
-/// hold up that one connection for seconds, while the probes pass on theirs.
-async fn ping_trunk(node: &Node) {
-    if let Some(trunk) = node.trunk().get()
+/// Waits for any answer over the multiplexed connection, if requests may be waiting on it. After
+/// lost packets, TCP can hold up that one connection for seconds, while the probes pass on theirs.
+async fn ping_mux(node: &Node) {
+    if let Some(mux) = node.mux().get()
         && (1..=PING_QUEUE_MAX).contains(&node.pending_count())
     {
-        trunk.ping().await;
+        mux.ping().await;
     }
 }

@@ -202,7 +202,7 @@ fn report_unfit(view: &ClusterView) -> Option<Finding> {
     Some(Cause::Unfit.to_finding(report))
 }
 
-/// The voters that would lead if they were fit. That alone is no problem: each node lags at times.
+/// The voters that would lead if they were eligible. That alone is no problem: each node lags at times.
 fn report_passed_over(leader: &ClusterView) -> impl Iterator<Item = String> {
     let preferred = leader.voters.iter().filter(|it| it.leader_priority > leader.leader_priority);
     preferred.filter_map(|member| {

@@ -25,7 +25,7 @@ use crate::socket::Socket;
 const WELCOME_BYTES_MAX: usize = 16 << 10;
 
 /// These answers to an upgrade, of a node or a proxy, say nothing about support for it.
-const PASSING_REFUSALS: [StatusCode; 4] = [
+const TRANSIENT_REFUSALS: [StatusCode; 4] = [
     StatusCode::TOO_MANY_REQUESTS,
     StatusCode::BAD_GATEWAY,
     StatusCode::SERVICE_UNAVAILABLE,
@@ -275,7 +275,7 @@ async fn upgrade(
             if [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&welcome.status()) {
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, "it needs a key"));
             }
-            if PASSING_REFUSALS.contains(&welcome.status()) {
+            if TRANSIENT_REFUSALS.contains(&welcome.status()) {
                 return Err(io::Error::other("it is starting or busy"));
             }
             let accepted = welcome.status() == StatusCode::SWITCHING_PROTOCOLS

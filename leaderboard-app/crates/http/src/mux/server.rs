@@ -72,7 +72,7 @@ pub struct MuxServer {
     stopping: watch::Receiver<bool>,
     /// The node closes a multiplexed connection after this time without requests.
     idle_max: Duration,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     read_budget: Arc<Semaphore>,
     write_budget: Arc<Semaphore>,
     answers: AnswerBudget,
@@ -94,7 +94,7 @@ impl MuxServer {
             }),
             stopping,
             idle_max,
-            places: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             read_budget: Arc::new(Semaphore::new(BUDGET_KIB)),
             write_budget: Arc::new(Semaphore::new(WRITE_BUDGET_KIB)),
             answers: AnswerBudget::default(),
@@ -116,7 +116,7 @@ impl MuxServer {
         held: impl Send + 'static,
     ) -> http::Response<Body> {
         let mut response = http::Response::new(Body::empty());
-        let Ok(place) = Arc::clone(&self.places).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
             return response;
         };
@@ -129,7 +129,7 @@ impl MuxServer {
             if let Err(error) = served {
                 tracing::debug!(%error, "a trunk failed");
             }
-            drop((place, held));
+            drop((permit, held));
         });
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
         let headers = response.headers_mut();

@@ -10,9 +10,9 @@ use tokio::time::Instant;
 
 use crate::keyed_hash::KeyedHash;
 
-/// Number of places for clients. A client that shares both of its places with others gets only what
+/// Number of cells for clients. A client that shares both of its cells with others gets only what
 /// they leave; with ten thousand busy clients, this happens to fewer than one in ten.
-const PLACES: usize = 1 << 16;
+const CELLS: usize = 1 << 16;
 
 /// The fastest limit, in requests per second.
 const PER_SECOND_MAX: u32 = 1_000_000;
@@ -84,18 +84,18 @@ impl ClientId<'_> {
 
 /// Limits the request rate of each client, with the generic cell rate algorithm (GCRA).
 ///
-/// Each client has two places out of many, chosen by two hashes that nobody outside can predict,
-/// and other clients may share them. A place holds the time at which all requests that it has let
-/// pass would be paid off at the limit's rate. A request is refused if both places of its client
+/// Each client has two cells out of many, chosen by two hashes that nobody outside can predict,
+/// and other clients may share them. A cell holds the time at which all requests that it has let
+/// pass would be paid off at the limit's rate. A request is refused if both cells of its client
 /// are too far ahead. So a client gets no more than its own limit, except in races between threads,
-/// and less only if others use both places.
+/// and less only if others use both cells.
 pub(super) struct RateLimiter {
     /// In nanoseconds, like all times here: they count from `start`.
     interval: u64,
     ahead_max: u64,
     start: Instant,
     hashers: [KeyedHash; 2],
-    places: Box<[AtomicU64]>,
+    cells: Box<[AtomicU64]>,
 }
 
 impl fmt::Debug for RateLimiter {
@@ -112,7 +112,7 @@ impl RateLimiter {
             ahead_max: interval.saturating_mul(u64::from(limit.burst.max(1)) - 1),
             start: Instant::now(),
             hashers: <[KeyedHash; 2]>::default(),
-            places: (0..PLACES).map(|_| AtomicU64::new(0)).collect(),
+            cells: (0..CELLS).map(|_| AtomicU64::new(0)).collect(),
         }
     }
 
@@ -126,22 +126,22 @@ impl RateLimiter {
 
     fn try_acquire_at(&self, who: ClientId<'_>, now: u64) -> Result<(), Duration> {
         let own = self.hashers.each_ref().map(|hasher| {
-            let hash = hasher.hash_one(who) % PLACES as u64;
-            &self.places[usize::try_from(hash).expect("smaller than a length")]
+            let hash = hasher.hash_one(who) % CELLS as u64;
+            &self.cells[usize::try_from(hash).expect("smaller than a length")]
         });
-        let wait = |place: &AtomicU64| {
-            place.load(Ordering::Relaxed).saturating_sub(now).saturating_sub(self.ahead_max)
+        let wait = |cell: &AtomicU64| {
+            cell.load(Ordering::Relaxed).saturating_sub(now).saturating_sub(self.ahead_max)
         };
         match own.map(wait).into_iter().min() {
             None | Some(0) => {}
             Some(wait) => return Err(Duration::from_nanos(wait)),
         }
         let full = now + self.ahead_max + self.interval;
-        for place in own {
+        for cell in own {
             // Other threads may have let requests pass since the check: the limit can be exceeded
             // by these.
             let count = |until: u64| Some((until.max(now) + self.interval).min(full));
-            let _ = place.try_update(Ordering::Relaxed, Ordering::Relaxed, count);
+            let _ = cell.try_update(Ordering::Relaxed, Ordering::Relaxed, count);
         }
         Ok(())
     }

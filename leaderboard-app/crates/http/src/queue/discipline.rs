@@ -1,9 +1,9 @@
 //! Which end of a queue is served.
 //!
-//! A queue **stands** from when its oldest request is overdue and no more are served than arrive,
-//! until none is overdue. So a burst, or a slow queue that drains, stays in order. What is left of a
-//! standing queue does not hold up newer requests: its callers may have gone without a sign.
-//! While no newer ones come, it drains in order.
+//! It is a **standing queue** from when its oldest request is overdue and no more are served than
+//! arrive, until none is overdue. So a burst, or a slow queue that drains, stays in order. What is
+//! left of a standing queue does not hold up newer requests: its callers may have gone without a
+//! sign. While no newer ones come, it drains in order.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub(super) struct Discipline {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Order {
     OldestFirst,
-    /// The queue stands, but could serve all who arrive: as for a fixed number of callers, each of
+    /// A standing queue that could serve all who arrive: as for a fixed number of callers, each of
     /// which calls again at once. None of them need fail, so the oldest get a share.
     Alternating,
     NewestFirst,
@@ -56,7 +56,7 @@ impl Discipline {
         Self { oldest_share, order: Order::OldestFirst, sample: None, quiet_since: None }
     }
 
-    pub(super) fn stands(&self) -> bool {
+    pub(super) fn is_standing(&self) -> bool {
         self.order != Order::OldestFirst
     }
 
@@ -93,7 +93,7 @@ impl Discipline {
     }
 
     fn order_after(&self, &Sample { arrived, served, .. }: &Sample) -> Order {
-        if arrived < served && !self.stands() {
+        if arrived < served && !self.is_standing() {
             return Order::OldestFirst;
         }
         if arrived > served + served / FLOOD_SHARE {

@@ -11,7 +11,7 @@ use crate::departure::Departure;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The time for which a request keeps one of four places, so the capacity is 100 a second.
+/// The time for which a request keeps one of four permits, so the capacity is 100 a second.
 const WORK: Duration = Duration::from_millis(40);
 
 /// When a request has arrived, and when it was answered, if it was.
@@ -20,7 +20,9 @@ type Call = (Instant, Option<Instant>);
 async fn call(queue: Queue) -> Call {
     let arrived = Instant::now();
     let until = wait_end(arrived, arrived + TIMEOUT);
-    let Some(_place) = queue.acquire(1, Priority::New, until).await else { return (arrived, None) };
+    let Some(_permit) = queue.acquire(1, Priority::New, until).await else {
+        return (arrived, None);
+    };
     sleep(WORK).await;
     (arrived, Some(Instant::now()))
 }
@@ -43,12 +45,12 @@ fn answered_within(calls: &[Call], patience: Duration) -> usize {
     calls.iter().filter(|(arrived, end)| end.is_some_and(|it| it - *arrived <= patience)).count()
 }
 
-/// A queue of one place that stands, the permit for that place, and its tickets, oldest first.
+/// A standing queue with a capacity of one, its permit, and its tickets, oldest first.
 async fn standing_queue() -> (Queue, Permit, Vec<Ticket>) {
     let queue = Queue::new(1);
     let mut permit = queue.try_acquire(1).unwrap();
     let mut tickets = Vec::new();
-    while !lock(&queue.0).discipline.stands() {
+    while !lock(&queue.0).discipline.is_standing() {
         tickets.extend([(); 2].map(|()| queue.join(1, Priority::New)));
         advance(OVERDUE * 2).await;
         drop(permit);
@@ -104,7 +106,7 @@ async fn standing_queue_without_arrivals_drains_in_order() {
     let calls = offer(&[(1400, 5)]).await;
     let quiet = calls.last().unwrap().0 + OVERDUE + 3 * WORK;
     let ends = Vec::from_iter(calls.iter().map(|(_, end)| end.unwrap()));
-    assert!(!ends.is_sorted(), "the queue has stood");
+    assert!(!ends.is_sorted(), "it was a standing queue");
     assert!(ends.iter().filter(|end| **end > quiet).is_sorted());
 }
 
@@ -151,7 +153,7 @@ async fn begun_work_goes_first_and_is_not_evicted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn queue_that_does_not_stand_evicts_nothing() {
+async fn draining_queue_evicts_nothing() {
     let queue = Queue::new(1);
     let _waiting = [(); 3].map(|()| queue.join(1, Priority::New));
     advance(TIMEOUT).await;
@@ -177,14 +179,14 @@ async fn request_whose_caller_has_left_waits_only_briefly() {
     let (queue, departure, begun) = (Queue::new(1), Departure::default(), Instant::now());
     departure.announce(&Context::from_waker(std::task::Waker::noop()));
     let acquire = || departure.scope(queue.acquire(1, Priority::New, begun + TIMEOUT));
-    let _place = acquire().await.unwrap();
+    let _permit = acquire().await.unwrap();
     assert!(acquire().await.is_none());
     assert_eq!((begun.elapsed(), queue.waiting()), (ABANDONED_WAIT, 0));
 }
 
 proptest! {
     #[test]
-    fn places_are_never_exceeded_or_idle_and_all_come_back(
+    fn permits_are_never_exceeded_or_idle_and_all_come_back(
         steps in prop::collection::vec((0..4_u8, 1..7_usize, any::<prop::sample::Index>()), 1..80),
     ) {
         let (queue, mut tickets, mut permits) = (Queue::new(5), Vec::new(), Vec::new());

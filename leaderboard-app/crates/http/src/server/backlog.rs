@@ -17,7 +17,7 @@ use super::busy_time::BusyTime;
 /// The length is set anew after so long.
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// A backlog stands if it was empty for less than this in a window.
+/// A backlog is a standing queue if it was empty for less than this in a window.
 const IDLE_MIN: Duration = Duration::from_millis(100);
 
 /// It is shortened after so many such windows in a row, so that a burst of reconnects finds it long.
@@ -39,7 +39,7 @@ struct Window {
     begun: Instant,
     idle: Duration,
     accepted: u32,
-    /// The windows just before this one in which the backlog has stood.
+    /// The windows just before this one in which the backlog was a standing queue.
     standing_before: u32,
 }
 
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn backlog_is_short_only_while_it_stands_and_the_server_is_slow() {
+    async fn backlog_is_short_only_with_standing_queue_and_slow_server() {
         let mut window = Window::new(0);
         for (idle_ms, accepted, length) in [
             (0, 2000, BACKLOG),

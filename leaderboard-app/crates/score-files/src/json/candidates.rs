@@ -5,10 +5,10 @@ use crate::options::Options;
 use crate::{RowError, fatal_error};
 
 /// How many places a question names.
-const PLACES_MAX: usize = 8;
+const CANDIDATES_MAX: usize = 8;
 
 #[derive(Default)]
-pub(super) struct JsonPlaces {
+pub(super) struct Candidates {
     pub(super) sure: Vec<String>,
     /// They count if none is sure.
     pub(super) possible: Vec<String>,
@@ -20,13 +20,13 @@ pub(super) struct JsonPlaces {
     last_shape: Option<(u64, u64)>,
 }
 
-pub(super) fn note(places: &mut Vec<String>, path: &str) {
-    if places.len() < PLACES_MAX && !places.iter().any(|it| it == path) {
-        places.push(path.to_owned());
+pub(super) fn note(candidates: &mut Vec<String>, path: &str) {
+    if candidates.len() < CANDIDATES_MAX && !candidates.iter().any(|it| it == path) {
+        candidates.push(path.to_owned());
     }
 }
 
-impl JsonPlaces {
+impl Candidates {
     /// Judges a list or an object whose members are all known.
     pub(super) fn close(&mut self, it: &Container) {
         // A map with an odd value competes with the others, and a wrapper does not.
@@ -45,16 +45,16 @@ impl JsonPlaces {
     /// The path of the rows.
     pub(super) fn choose(self, documents: u64, given: &Options) -> Result<String, RowError> {
         let is_guess = self.sure.is_empty() && documents == 1 && !self.possible.is_empty();
-        let mut places = if is_guess { self.possible } else { self.sure };
+        let mut candidates = if is_guess { self.possible } else { self.sure };
         let options: Vec<_> =
-            places.iter().map(|path| given.quoting.option("--list", path)).collect();
+            candidates.iter().map(|path| given.quoting.option("--list", path)).collect();
         let options = options.join(" or ");
         let why = if is_guess && self.has_columns {
             format!(
                 "it seems to have an object for each column: save one for each row, in pandas with \
                  orient=\"records\". If the numbers in the keys are the players, use {options}"
             )
-        } else if places.len() > 1 {
+        } else if candidates.len() > 1 {
             let field = ", or name their field with --score-column NAME";
             let field = if given.score_column.is_none() { field } else { "" };
             format!("the rows could be in several places: choose one with {options}{field}")
@@ -64,7 +64,7 @@ impl JsonPlaces {
                  players, use {options}"
             )
         } else {
-            return Ok(places.pop().unwrap_or_else(|| OUTSIDE.to_owned()));
+            return Ok(candidates.pop().unwrap_or_else(|| OUTSIDE.to_owned()));
         };
         fatal_error(1, why)
     }

@@ -12,7 +12,7 @@ impl<R: Read + Seek> Reader<R> {
     /// Reads each cell alone, without the evidence of its column. Such rows may be wrong: they serve
     /// to recognise the idempotency keys that release 0.1.1 derives from them. That release knew only
     /// some of the options. `totals` is for rows with a name such as `Total`.
-    pub fn without_evidence(
+    pub fn without_inference(
         from: R,
         options: Options,
         totals: Inclusion,

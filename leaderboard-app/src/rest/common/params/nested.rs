@@ -47,7 +47,7 @@ impl Params {
     }
 
     /// The result of `read` for the members of each object in a list of 1 to `max`, if it was
-    /// given. For an item that cannot be read, it is that of `unfit` for the problem and the item.
+    /// given. For an item that cannot be read, it is that of `on_invalid` for the problem and the item.
     /// `shortcut` gets the JSON of each item first, and may return what `read` would.
     pub(crate) fn map_objects<T, E>(
         &mut self,
@@ -56,7 +56,7 @@ impl Params {
         allowed: &'static [&'static str],
         shortcut: impl Fn(&str) -> Option<T>,
         read: impl Fn(&mut Self) -> Result<T, Problem>,
-        unfit: impl Fn(Problem, &str) -> E,
+        on_invalid: impl Fn(Problem, &str) -> E,
     ) -> Result<Option<Vec<Result<T, E>>>, Problem> {
         self.parse_array(
             name,
@@ -66,7 +66,7 @@ impl Params {
             |value, name| {
                 let item = parse_object(&value, name, allowed).and_then(|mut item| read(&mut item));
                 let json = if let Value::Other(json) = &value { json } else { "" };
-                Ok(item.map_err(|problem| unfit(problem, json)))
+                Ok(item.map_err(|problem| on_invalid(problem, json)))
             },
         )
     }

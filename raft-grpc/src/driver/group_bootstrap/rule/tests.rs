@@ -1,4 +1,4 @@
-//! Node 1 founds a group with 2 and 3, and also knows host 4.
+//! Node 1 bootstraps a group with 2 and 3, and also knows host 4.
 
 use GroupState::{Deleted, Exists, Never, Outdated, Stopped, Unreachable};
 
@@ -18,7 +18,7 @@ fn directory(number: u128) -> DirectoryId {
 }
 
 fn ours() -> GroupState {
-    GroupState::Founding(members(&[1, 2, 3]))
+    GroupState::Bootstrapping(members(&[1, 2, 3]))
 }
 
 #[derive(Clone, Default)]
@@ -47,35 +47,35 @@ impl Case {
         self
     }
 
-    fn founding<'a>(&'a self, founders: &'a Membership) -> Founding<'a> {
+    fn view<'a>(&'a self, initial_members: &'a Membership) -> BootstrapView<'a> {
         let Self { has_joined, has_voted, ref answers } = *self;
         let directory = Some(directory(1));
-        Founding { id: id(1), directory, has_joined, has_voted, founders, answers }
+        BootstrapView { id: id(1), directory, has_joined, has_voted, initial_members, answers }
     }
 
-    fn verdict(&self) -> FoundingVerdict {
-        self.founding(&members(&[1, 2, 3])).verdict()
+    fn verdict(&self) -> BootstrapVerdict {
+        self.view(&members(&[1, 2, 3])).verdict()
     }
 
     fn asks_again(&self) -> bool {
-        self.founding(&members(&[1, 2, 3])).waits_for_replaced_founder()
+        self.view(&members(&[1, 2, 3])).waits_for_replaced_member()
     }
 }
 
-fn waits(why: fn(NodeId) -> FoundingWait, host: u64) -> FoundingVerdict {
-    FoundingVerdict::Wait(why(id(host)))
+fn waits(why: fn(NodeId) -> FoundingWait, host: u64) -> BootstrapVerdict {
+    BootstrapVerdict::Wait(why(id(host)))
 }
 
 #[test]
-fn founding_needs_all_founders_and_no_other_host() {
-    assert_eq!(Case::new([ours(), ours(), Unreachable]).verdict(), FoundingVerdict::Found);
+fn bootstrap_needs_all_initial_members_and_no_other_host() {
+    assert_eq!(Case::new([ours(), ours(), Unreachable]).verdict(), BootstrapVerdict::Proceed);
     let majority = Case::new([ours(), Unreachable, Never]);
     assert_eq!(majority.verdict(), waits(FoundingWait::MissingFounder, 3));
     assert_eq!(Case::new([Never, Never, Never]).verdict(), waits(FoundingWait::MissingFounder, 2));
 }
 
 #[test]
-fn replaced_founder_needs_new_inquiry_unless_group_has_left_a_trace() {
+fn replaced_member_needs_new_inquiry_unless_group_has_left_a_trace() {
     let replaced = Case::new([ours(), ours(), Never]);
     let replaced = replaced.then_with(2, ours(), |it| it.directory = directory(9));
     assert_eq!(replaced.verdict(), waits(FoundingWait::MissingFounder, 2));
@@ -85,57 +85,57 @@ fn replaced_founder_needs_new_inquiry_unless_group_has_left_a_trace() {
 }
 
 #[test]
-fn any_host_that_had_the_group_blocks_founding_for_good() {
+fn any_host_that_had_the_group_blocks_bootstrap_for_good() {
     let case = |state| Case::new([ours(), ours(), state]).then(4, Unreachable);
     let wiped = case(Stopped).then_with(4, Never, |it| it.directory = directory(9));
     assert_eq!(wiped.verdict(), waits(FoundingWait::Stopped, 4));
     assert_eq!(
         case(Stopped).then(4, Never).verdict(),
-        FoundingVerdict::Found,
+        BootstrapVerdict::Proceed,
         "it waits to be added"
     );
     assert_eq!(case(Deleted).then(4, Never).verdict(), waits(FoundingWait::Deleted, 4));
     assert_eq!(case(Outdated).verdict(), waits(FoundingWait::Outdated, 4));
-    assert_eq!(case(Outdated).then(4, Never).verdict(), FoundingVerdict::Found);
+    assert_eq!(case(Outdated).then(4, Never).verdict(), BootstrapVerdict::Proceed);
     let moved = case(Exists(members(&[4, 5, 6]))).then(4, Stopped);
-    assert_eq!(moved.verdict(), FoundingVerdict::Join(Joining::NewMember));
+    assert_eq!(moved.verdict(), BootstrapVerdict::Join(Joining::NewMember));
 }
 
 #[test]
-fn rival_founders_block_unless_they_lack_a_majority() {
-    let case = |rivals| Case::new([ours(), ours(), GroupState::Founding(members(rivals))]);
+fn rival_initial_members_block_unless_they_lack_a_majority() {
+    let case = |rivals| Case::new([ours(), ours(), GroupState::Bootstrapping(members(rivals))]);
     assert_eq!(case(&[1, 4, 5]).verdict(), waits(FoundingWait::OtherFounders, 4));
-    assert_eq!(case(&[1, 2, 4]).verdict(), FoundingVerdict::Found);
+    assert_eq!(case(&[1, 2, 4]).verdict(), BootstrapVerdict::Proceed);
 }
 
 #[test]
-fn late_founder_keeps_its_vote_only_if_no_other_directory_had_it() {
+fn late_member_keeps_its_vote_only_if_no_other_directory_had_it() {
     let exists = |named: Option<u128>| {
         Exists(members(&[1, 2, 3]).named(None, named.map(|it| (id(1), directory(it)))))
     };
     let late = |has_joined, named| Case { has_joined, ..Case::new([exists(named), Never, Never]) };
     assert_eq!(late(false, None).verdict(), waits(FoundingWait::Exists, 2));
-    assert_eq!(late(true, Some(1)).verdict(), FoundingVerdict::Follow(id(2)));
-    assert_eq!(late(true, None).verdict(), FoundingVerdict::Join(Joining::NewMember));
+    assert_eq!(late(true, Some(1)).verdict(), BootstrapVerdict::Follow(id(2)));
+    assert_eq!(late(true, None).verdict(), BootstrapVerdict::Join(Joining::NewMember));
     assert_eq!(
         Case { has_voted: true, ..late(true, None) }.verdict(),
-        FoundingVerdict::Follow(id(2))
+        BootstrapVerdict::Follow(id(2))
     );
-    assert_eq!(late(false, Some(9)).verdict(), FoundingVerdict::Join(Joining::Replacement));
+    assert_eq!(late(false, Some(9)).verdict(), BootstrapVerdict::Join(Joining::Replacement));
 }
 
 /// The first leader may lose its role before its first entry has left it.
 #[test]
-fn cofounder_with_entries_does_not_block_another_election() {
+fn participant_with_entries_does_not_block_another_election() {
     let case = Case::new([ours(), ours(), Never]).then(2, Exists(members(&[1, 2, 3])));
-    assert_eq!(case.verdict(), FoundingVerdict::Found);
+    assert_eq!(case.verdict(), BootstrapVerdict::Proceed);
 }
 
 #[test]
-fn cofounder_that_is_gone_blocks_founding_until_it_returns() {
+fn participant_that_is_gone_blocks_bootstrap_until_it_returns() {
     for gone in [Unreachable, Stopped, Never] {
         let case = Case::new([ours(), ours(), Never]).then(2, gone);
         assert_eq!(case.verdict(), waits(FoundingWait::MissingFounder, 2));
-        assert_eq!(case.then(2, ours()).verdict(), FoundingVerdict::Found);
+        assert_eq!(case.then(2, ours()).verdict(), BootstrapVerdict::Proceed);
     }
 }

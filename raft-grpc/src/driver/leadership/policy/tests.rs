@@ -5,7 +5,7 @@ use raft_core::{
     Term, Timestamp,
 };
 
-use super::LeadershipDecision::{HandOverAsUnfit, HandOverByPriority, StepDown};
+use super::LeadershipDecision::{HandOverAsIneligible, HandOverByPriority, StepDown};
 use super::*;
 
 mod successors;
@@ -119,7 +119,7 @@ fn check(policy: &mut Policy, ms: u64, trouble: impl Fn(&mut Check)) -> Leadersh
         policy.on_report_to_leader(at(ms), n(peer), report);
     }
     let decision = policy.decide(&check.seen);
-    if let HandOverAsUnfit(to, _) | HandOverByPriority(to) = decision {
+    if let HandOverAsIneligible(to, _) | HandOverByPriority(to) = decision {
         policy.on_handover_begun(&check.seen, to);
     }
     decision
@@ -219,8 +219,8 @@ fn unreached_leader_steps_down_only_if_its_own_links_are_bad() {
 }
 
 #[test]
-fn leader_without_room_hands_over_to_best_fit_voter() {
-    let to = |id| Some((0, HandOverAsUnfit(n(id), Unfit::DiskFull)));
+fn leader_without_room_hands_over_to_best_eligible_voter() {
+    let to = |id| Some((0, HandOverAsIneligible(n(id), Unfit::DiskFull)));
     assert_rows(&[
         ("full disk", |it| it.seen.is_disk_full = true, to(2)),
         (
@@ -249,7 +249,7 @@ fn leader_without_room_hands_over_to_best_fit_voter() {
             to(2),
         ),
         (
-            "no voter is fit",
+            "no voter is eligible",
             |it| {
                 it.seen.is_disk_full = true;
                 it.reports[0].unfit = Some(Unfit::DiskFull);
@@ -260,7 +260,7 @@ fn leader_without_room_hands_over_to_best_fit_voter() {
         (
             "held back",
             |it| it.seen.is_throttled = true,
-            Some((2000, HandOverAsUnfit(n(2), Unfit::LogBudget))),
+            Some((2000, HandOverAsIneligible(n(2), Unfit::LogBudget))),
         ),
         ("short backpressure", |it| it.seen.is_throttled = it.ms % 2000 > 0, None),
     ]);
@@ -273,7 +273,7 @@ fn leader_without_next_segment_hands_over_only_after_long_standstill() {
         check.seen.awaits_segment = true;
     }
     assert_rows(&[
-        ("it waits", wait, Some((6000, HandOverAsUnfit(n(2), Unfit::SlowDisk)))),
+        ("it waits", wait, Some((6000, HandOverAsIneligible(n(2), Unfit::SlowDisk)))),
         ("its log grows meanwhile", |it| it.seen.awaits_segment = true, None),
         (
             "commits are slow",
@@ -281,7 +281,7 @@ fn leader_without_next_segment_hands_over_only_after_long_standstill() {
                 wait(it);
                 it.seen.commit_latency = Duration::from_millis(2500);
             },
-            Some((7500, HandOverAsUnfit(n(2), Unfit::SlowDisk))),
+            Some((7500, HandOverAsIneligible(n(2), Unfit::SlowDisk))),
         ),
         (
             "the others wait too",
@@ -298,13 +298,13 @@ fn leader_without_next_segment_hands_over_only_after_long_standstill() {
 #[test]
 fn failed_handover_is_followed_by_pause_and_other_target() {
     let all = decisions(&mut policy(), |it| it.seen.is_disk_full = true);
-    let to = |id| HandOverAsUnfit(n(id), Unfit::DiskFull);
+    let to = |id| HandOverAsIneligible(n(id), Unfit::DiskFull);
     assert_eq!(all[..3], [(0, to(2)), (2000, to(3)), (4000, to(2))]);
 }
 
 #[test]
 fn leader_that_applies_late_hands_over_only_to_better_voter() {
-    let to = |id, ms| Some((ms, HandOverAsUnfit(n(id), Unfit::StateMachine)));
+    let to = |id, ms| Some((ms, HandOverAsIneligible(n(id), Unfit::StateMachine)));
     assert_rows(&[
         ("it hangs", |it| it.set_applied(&[1], 1), to(2, 2100)),
         ("a voter hangs too", |it| it.set_applied(&[1, 2], 1), to(3, 2100)),
@@ -353,7 +353,7 @@ fn leader_that_applies_late_hands_over_only_to_better_voter() {
 fn preferred_voter_gets_role_only_when_settled() {
     assert_rows(&[
         (
-            "it is fit",
+            "it is eligible",
             |it| it.reports[1].priority = Some(2),
             Some((6000, HandOverByPriority(n(3)))),
         ),
@@ -435,7 +435,7 @@ fn follower_with_obstacle_lets_others_campaign_first() {
 }
 
 #[test]
-fn overtaken_node_is_unfit_until_it_keeps_up() {
+fn overtaken_node_is_ineligible_until_it_keeps_up() {
     let rows: [(Trouble, Unfit, [u64; 2]); 2] = [
         (|it| it.set_applied(&[1], it.ms / 400), Unfit::StateMachine, [2900, 30_000]),
         (|it| it.seen.is_disk_overtaken = it.ms % 1000 >= 300, Unfit::SlowDisk, [2300, 31_900]),
@@ -460,7 +460,7 @@ fn overtaken_node_is_unfit_until_it_keeps_up() {
 }
 
 #[test]
-fn voter_that_is_one_slow_commit_behind_is_fit() {
+fn voter_that_is_one_slow_commit_behind_is_eligible() {
     let all = decisions(&mut policy(), |it| {
         it.reports[1].priority = Some(2);
         it.seen.commit_latency = Duration::from_secs(1);
@@ -470,7 +470,7 @@ fn voter_that_is_one_slow_commit_behind_is_fit() {
 }
 
 #[test]
-fn head_start_of_unfit_node_begins_anew_after_each_election_of_others() {
+fn head_start_of_ineligible_node_begins_anew_after_each_election_of_others() {
     let (mut policy, mut check) = (policy(), Check::healthy(9000));
     check.seen.is_disk_full = true;
     check.seen.commit_latency = Duration::from_secs(4);

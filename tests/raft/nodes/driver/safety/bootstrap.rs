@@ -1,4 +1,4 @@
-//! Founding clusters with different lists of peers, with outdated addresses, or beside another
+//! Bootstrapping clusters with different lists of peers, with outdated addresses, or beside another
 //! cluster.
 
 use std::time::Duration;

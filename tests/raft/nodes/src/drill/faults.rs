@@ -111,7 +111,7 @@ pub(super) enum Fault {
     NoNewConnections,
     /// The node is cut off, and its next restore does not end.
     Loading,
-    Unfit(Trouble),
+    Ineligible(Trouble),
     Slow(Slowness),
 }
 
@@ -122,7 +122,7 @@ impl Fault {
                 world,
                 &[Self::Killed, Self::PowerCut, Self::Paused, Self::CutOff, Self::NoNewConnections],
             ),
-            1 => Self::Unfit(pick(world, &Trouble::ALL)),
+            1 => Self::Ineligible(pick(world, &Trouble::ALL)),
             2 => Self::Slow(Slowness::draw(world)),
             _ => {
                 let work = pick(world, &[Work::Sync, Work::Apply, Work::Apply, Work::Snapshot]);
@@ -139,8 +139,8 @@ impl Fault {
             &[
                 hung_disk,
                 hung_disk,
-                Self::Unfit(Trouble::FullDisk),
-                Self::Unfit(Trouble::LargePackets),
+                Self::Ineligible(Trouble::FullDisk),
+                Self::Ineligible(Trouble::LargePackets),
             ],
         )
     }
@@ -163,7 +163,7 @@ impl Fault {
                 machine.slow_down(Work::Restore, FOR_EVER..=FOR_EVER);
                 set_links(world, group, id, Link::CUT);
             }
-            Self::Unfit(trouble) => group.inject(world, id, trouble),
+            Self::Ineligible(trouble) => group.inject(world, id, trouble),
             Self::Slow(slowness) => slowness.beside(shared).inject(world, group, id),
         }
     }

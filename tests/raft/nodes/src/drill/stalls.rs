@@ -45,7 +45,7 @@ impl<S: StateMachine> Drill<'_, S> {
         let term = self.term();
         join(self.hold(WATCH), stalls).await;
         if self.term() != term {
-            self.fail("a passing stall costs a term");
+            self.fail("a transient stall costs a term");
         }
     }
 }

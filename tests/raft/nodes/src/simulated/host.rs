@@ -52,8 +52,8 @@ impl RunningHost {
         self.call(start).map(|started| Node::new(&self.machine, started))
     }
 
-    pub fn found(&self, group: u64, founders: &[usize]) -> Node {
-        let config = GroupConfig::found(founders.iter().copied().map(id));
+    pub fn found(&self, group: u64, initial_members: &[usize]) -> Node {
+        let config = GroupConfig::found(initial_members.iter().copied().map(id));
         self.try_start_group_with(group, config).expect("the group starts")
     }
 

@@ -14,7 +14,7 @@ both_roles![simulate:
     stalled_writers_get_no_refusal_for_a_write_that_counts,
 ];
 
-/// An answer of 900 kB, which fits a trunk, and one of 1.2 MB, which does not.
+/// An answer of 900 kB, which fits a multiplexed connection, and one of 1.2 MB, which does not.
 const PAGES: [&str; 2] = ["GET /v1/boards/b/top?n=220", "GET /v1/boards/b/top?n=300"];
 
 /// With these, a server has the smallest budget for answers.

@@ -30,7 +30,7 @@ impl Drill<'_> {
             cluster.nodes().iter().for_each(|it| it.machine.resume());
         };
         join(send_burst(site, cluster, balancer, burst), resume).await.0?;
-        // Reads can wait for the trunk, so they need no connections of their own.
+        // Reads can wait for the multiplexed connection, so they need no connections of their own.
         if burst.writes == 0 && peak() > usual {
             return Err(format!("bounds: reads cost {balancer} {} connections to a node", peak()));
         }

@@ -1,6 +1,6 @@
 //! A test for each row of the table.
 
-use super::Connections::{All, Trunk};
+use super::Connections::{All, Mux};
 use super::Observation::*;
 use super::circuit_breaker::Availability::{self, Down, In, Resting};
 use super::circuit_breaker::CONSECUTIVE_ERRORS_MAX;
@@ -53,7 +53,7 @@ fn relapsed_node_rests_unless_most_are_out() {
 #[test]
 fn outlier_rests_until_it_keeps_up() {
     assert_eq!(after(&[RefusedRead]), (Resting, None, None));
-    assert_eq!(after(&[Late]), (Resting, Some(Trunk), Some(HealthAlarm::Overtaken)));
+    assert_eq!(after(&[Late]), (Resting, Some(Mux), Some(HealthAlarm::Overtaken)));
     assert_eq!(after(&[Late, READY]).0, Resting);
     assert_eq!(after(&[Late, KeptUp, READY]).0, In);
 }

@@ -252,7 +252,7 @@ fn newest_report_of_backup_decides() {
 }
 
 #[test]
-fn fitness_and_credentials_have_their_severity() {
+fn eligibility_and_credentials_have_their_severity() {
     let certificate = |state| json!({ "credential_troubles": [{ "credential": "node_certificate", "state": state, "seconds": 9 }] });
     let lagging = |priority| {
         let other = json!({ "id": 2, "leader_priority": priority, "unfit": "lagging", "unfit_detail": "it lags" });

@@ -30,7 +30,7 @@ use leaderboard_app_state::log::command::Action;
 use leaderboard_app_state::types::BoardId;
 use serde_json::{Map, Value};
 
-use self::interim::Evidence;
+use self::interim::InterimComparison;
 use super::conflicts::Conflicts;
 use super::mistake::Mistake;
 use super::search::last_state_with;
@@ -124,7 +124,7 @@ pub(super) struct Rebuild {
 
     // What `Observer::before` leaves for `Observer::applied`.
     rules_before: Option<Map<String, Value>>,
-    evidence: Option<Evidence>,
+    interim: Option<InterimComparison>,
 }
 
 pub(super) fn failure(message: String) -> Failure {
@@ -176,7 +176,7 @@ impl Rebuild {
             unhidden: BTreeSet::new(),
             removed: Vec::new(),
             rules_before: None,
-            evidence: None,
+            interim: None,
             shown: Shown::default(),
             deleted_at: None,
             last_begin: 0,

@@ -10,7 +10,7 @@ fn successor_among_equals_has_longest_log() {
 }
 
 #[test]
-fn fit_voter_of_any_priority_is_wanted_before_unfit_one() {
+fn eligible_voter_of_any_priority_is_wanted_before_ineligible_one() {
     for (priority, preference) in [(0, 1), (255, 256)] {
         let policy = policy_after(0, |it| {
             it.reports[0].priority = Some(priority);
@@ -58,7 +58,7 @@ fn preferred_voter_waits_longer_only_after_short_tenure_that_failed() {
 }
 
 #[test]
-fn unfit_follower_without_new_election_campaigns_after_head_start_and_jitter() {
+fn ineligible_follower_without_new_election_campaigns_after_head_start_and_jitter() {
     let mut policy = policy_after(1000, |it| {
         it.seen.is_disk_full = true;
         it.seen.status.role = RoleKind::Follower;

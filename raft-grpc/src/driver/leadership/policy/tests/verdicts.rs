@@ -5,7 +5,7 @@ use raft_env::sync::lock;
 use super::*;
 
 #[test]
-fn voter_with_several_troubles_is_unfit_for_the_gravest() {
+fn voter_with_several_troubles_is_ineligible_for_the_gravest() {
     use Unfit::{DiskFull, Forwarding, LargePackets, NewConnections};
     for (reported, loses_large_packets, expected) in [
         (Some(DiskFull), true, DiskFull),
@@ -24,7 +24,7 @@ fn voter_with_several_troubles_is_unfit_for_the_gravest() {
 }
 
 #[test]
-fn voter_that_is_not_known_to_be_behind_is_fit() {
+fn voter_that_is_not_known_to_be_behind_is_eligible() {
     let rows: [(&str, Trouble); 4] = [
         ("it has acknowledged nothing yet", |it| it.seen.status.peers[0].match_index = LogIndex(0)),
         ("nothing commits", Check::stop_commits),
@@ -100,14 +100,18 @@ fn short_release_by_budget_counts_only_if_log_moves() {
             true,
         ),
     ];
-    for (name, change, is_unfit) in rows {
+    for (name, change, is_ineligible) in rows {
         for end_ms in [2900, 3000] {
             let policy = policy_after(end_ms, |it| {
                 it.keep_log_still();
                 it.seen.is_throttled = it.ms % 1000 > 0;
                 change(it);
             });
-            assert_eq!(policy.unfit() == Some(Unfit::LogBudget), is_unfit, "{name}, at {end_ms}");
+            assert_eq!(
+                policy.unfit() == Some(Unfit::LogBudget),
+                is_ineligible,
+                "{name}, at {end_ms}"
+            );
         }
     }
 }

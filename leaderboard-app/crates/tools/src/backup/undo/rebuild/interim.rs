@@ -13,7 +13,7 @@ use super::outcome::row_of;
 use crate::backup::undo::conflicts::Conflicts;
 
 /// The conflicts and seals that a rebuild has if the current entry counts.
-pub(super) struct Evidence {
+pub(super) struct InterimComparison {
     pub(super) conflicts: Conflicts,
     pub(super) seals: Seals,
 }
@@ -21,7 +21,11 @@ pub(super) struct Evidence {
 impl Rebuild {
     /// Compares the two runs before an entry that deletes or replaces the board. It works on copies,
     /// because the entry may yet be refused.
-    pub(super) fn compare_before(&self, first: &Leaderboard, entry: EntryId) -> Option<Evidence> {
+    pub(super) fn compare_before(
+        &self,
+        first: &Leaderboard,
+        entry: EntryId,
+    ) -> Option<InterimComparison> {
         let mut conflicts = self.conflicts.clone();
         let mut seals = self.seals.clone();
         let live = first.board_at(&self.id, entry)?;
@@ -33,7 +37,7 @@ impl Rebuild {
             restored.advance(first, entry);
             self.compare(&restored, &live, &mut conflicts);
         }
-        Some(Evidence { conflicts, seals })
+        Some(InterimComparison { conflicts, seals })
     }
 
     /// Notes the hidden rows that the second run ranks, before an entry by which the first may lose them.

@@ -40,9 +40,9 @@ impl Observer for Rebuild {
                 Action::DeleteBoard { .. }
                     | Action::Restore { step: RestoreStep::Finish { undo: None, .. }, .. }
             );
-        self.evidence = None;
+        self.interim = None;
         if may_replace_board {
-            self.evidence = self.compare_before(first, entry);
+            self.interim = self.compare_before(first, entry);
             self.note_shown(first, entry, None);
         } else if self.named.entries.contains(&entry.index) && !is_submission(action) {
             // The mistake may take hidden rows from the live board.
@@ -133,9 +133,9 @@ impl Rebuild {
     /// Keeps track of an action that has counted, whether or not the second run gets it.
     fn note_counted(&mut self, entry: EntryId, action: &Action<'_>) {
         // The board that `before` has compared is now gone.
-        if let Some(evidence) = self.evidence.take() {
-            self.conflicts = evidence.conflicts;
-            self.seals = evidence.seals;
+        if let Some(interim) = self.interim.take() {
+            self.conflicts = interim.conflicts;
+            self.seals = interim.seals;
         }
         let is_for_board = self.is_for_board(action);
         match *action {

@@ -21,7 +21,7 @@ impl Source {
         (guessed.player_column, guessed.score_column) = (None, None);
         (whole.scale, whole.decimal_mark) = (None, Some(DecimalMark::Point));
         let open = move |(options, totals)| {
-            Reader::without_evidence(Cursor::new(text.clone()), options, totals).ok()
+            Reader::without_inference(Cursor::new(text.clone()), options, totals).ok()
         };
         let with_totals = |it: Options| [(it.clone(), Inclusion::Keep), (it, Inclusion::Skip)];
         [whole, guessed, same]
