@@ -43,10 +43,10 @@ fn main() -> ExitCode {
         docs::trials(),
         slow(docs::cluster_trials()),
     ];
-    // The groups take turns: browsers need the processors, while most other tests wait.
+    // The groups are interleaved: browsers need the processors, while most other tests wait.
     let mut trials: Vec<_> =
         groups.into_iter().flat_map(|group| group.into_iter().enumerate()).collect();
-    trials.sort_by_key(|(turn, _)| *turn);
+    trials.sort_by_key(|(position, _)| *position);
     let conclusion =
         libtest_mimic::run(&arguments, trials.into_iter().map(|(_, trial)| trial).collect());
     if marks_slow && !test_size::is_full() && !arguments.list {

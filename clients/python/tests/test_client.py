@@ -487,11 +487,11 @@ class ClientTest(unittest.TestCase):
 
     @ONE_SLOT
     def test_asyncio_write_cancelled_as_it_gets_its_slot_sends_nothing_and_frees_it(self) -> None:
-        async def main(turns: int) -> None:
+        async def main(yields: int) -> None:
             proxy, token = self.proxy(succeed(1)), HeldToken()
             client = AsyncLeaderboard(proxy.url, token=token)
             call = asyncio.create_task(client.submit("default", "a", 1))
-            for _ in range(turns):
+            for _ in range(yields):
                 await asyncio.sleep(0)
             call.cancel()
             await asyncio.wait([call], timeout=10)
@@ -500,8 +500,8 @@ class ClientTest(unittest.TestCase):
             await client.top("default")
             self.assertEqual(sinces(proxy), [])
 
-        for turns in range(6):
-            asyncio.run(main(turns))
+        for yields in range(6):
+            asyncio.run(main(yields))
 
     @ONE_SLOT
     def test_asyncio_queue_timeout_is_unknown_only_for_key_of_caller(self) -> None:

@@ -42,7 +42,7 @@ class RenameTest(LinkCase):
 
     def test_link_to_new_account_crashing_while_both_play_counts_each_score_once(self) -> None:
         def play() -> None:
-            player, points = next(turns, (None, 0))
+            player, points = next(scores, (None, 0))
             with suppress(LeaderboardError):
                 if player:
                     ADMIN.submit(self.board, player, points)
@@ -52,7 +52,7 @@ class RenameTest(LinkCase):
             for moment in itertools.count():
                 self.new_players(own=None)
                 players = [self.account, self.guest] if is_account_first else [self.guest, self.account]
-                turns = zip([players[0], *players * 2], (10, 100, 1000, 10_000, 100_000), strict=True)
+                scores = zip([players[0], *players * 2], (10, 100, 1000, 10_000, 100_000), strict=True)
                 counted = [5]
                 has_crashed = self.crashes_at(moment, play)
                 play()

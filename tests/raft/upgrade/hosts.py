@@ -52,7 +52,7 @@ class Host:
         self.number = number
         self.directory = work / str(number)
         self.program = program
-        self.turn = threading.Lock()
+        self.lock = threading.Lock()
         self.launch()
 
     def launch(self) -> None:
@@ -71,13 +71,13 @@ class Host:
         self.process.wait()
 
     def stop(self) -> None:
-        with self.turn:
+        with self.lock:
             self.process.communicate(timeout=TIMEOUT_SECONDS)
         require(self.process.returncode == 0, f"host {self.number} does not stop in good order")
 
     def ask(self, verb: str, group: int, number: int = 0) -> str:
         """Returns an empty text if the host is down, or dies first."""
-        with self.turn:
+        with self.lock:
             process = self.process
             assert process.stdin and process.stdout
             try:

@@ -270,7 +270,7 @@ async fn stalled_request_head_frees_connection_slot(role: Role) {
     for _ in 0..4 {
         stalled.push(front.send("GET /livez HTTP/1.1\r\nhost:").await);
     }
-    // Slow clients use all connections. This one waits for its turn.
+    // Slow clients use all connections. This one waits for a slot.
     front.assert_serves_no_scores().await;
     for client in &mut stalled {
         let answer = client.read_to_close().await;
@@ -285,7 +285,7 @@ async fn idle_connections_are_evicted_but_streams_stay(role: Role) {
         front.send("GET /v1/boards/default/stream HTTP/1.1\r\nhost: localhost\r\n\r\n").await;
     events.read_until("snapshot").await;
     let silent = open_idle_connections(front.address, 100).await;
-    // This request waits behind the silent connections, and gets its turn.
+    // This request waits behind the silent connections, and gets a slot.
     Endpoint(front.address).vote("alice", 1).await;
     events.read_until("alice").await;
     drop((silent, events));

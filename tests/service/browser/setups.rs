@@ -49,7 +49,7 @@ async fn nginx_of_manual_lets_staff_moderate_and_limits_visitors(
     if proxy_ip != "127.0.0.1" {
         assert_eq!(page.evaluate(flood).await?, true, "visitors have a rate limit");
     }
-    // The visitor has no request left, but the page loads, and waits for its turn.
+    // The visitor has no request left, but the page loads, and waits for the rate limit.
     page.open(&format!("http://{proxy}/?board=monza")).await?;
     page.wait_for("#rows > [data-player=u2][data-rank='1']").await?;
     page.wait_for("#status[data-state=live]").await

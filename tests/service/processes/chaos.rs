@@ -31,10 +31,10 @@ pub(crate) async fn acknowledged_scores_count_once_despite_kills(
     let balancer = cluster.balancer_address();
     let clients = try_join_all((0..CLIENTS).map(|_| run_client(balancer, &ledger, &enough)));
     let killer = async {
-        for turn in 1..=kills {
+        for round in 1..=kills {
             wait_for_more(&ledger, BETWEEN_KILLS).await?;
             let leader = leader_of(cluster).await?;
-            let victim = if turn == 3 { leader % 3 + 1 } else { leader };
+            let victim = if round == 3 { leader % 3 + 1 } else { leader };
             cluster.kill(victim).await?;
             // The other nodes continue without the victim before it returns.
             wait_for_more(&ledger, MISSED).await?;

@@ -50,7 +50,7 @@ struct Threads {
 }
 
 impl Threads {
-    /// Gives each other thread a turn. The clock moves only if all threads wait.
+    /// Lets each other thread run. The clock moves only if all threads wait.
     fn pause(&self, until: Option<Duration>) {
         if self.is_in_coroutine.get() {
             self.wake_at.set([self.wake_at.get(), until].into_iter().flatten().min());

@@ -76,7 +76,7 @@ async fn lost_mux_request_is_retried_without_affecting_others() {
     let front = Transport::Mux.start_balancer(&[&losing, &good]).await;
     let losing_one = async {
         wait_until("the first to be at the node", || !losing.requests().is_empty()).await;
-        assert_eq!(front.get("/").await.text(), "counted", "it is the turn of the other node");
+        assert_eq!(front.get("/").await.text(), "counted", "the other node is next");
         assert_eq!(front.post("/add_vote", "{}").await.text(), "counted");
         told.notify_one();
     };
@@ -99,7 +99,7 @@ async fn writes_on_broken_mux_retry_with_same_idempotency_keys() {
     let front = Transport::Mux.start_balancer(&[&breaking, &good]).await;
     let breaking_it = async {
         wait_until("the first to be at the node", || !breaking.requests().is_empty()).await;
-        assert_eq!(front.get("/").await.text(), "counted", "it is the turn of the other node");
+        assert_eq!(front.get("/").await.text(), "counted", "the other node is next");
         front.post("/v1/boards/breaks/scores", "{}").await
     };
     let (first, second) = tokio::join!(front.post("/v1/boards/waits/scores", "{}"), breaking_it);

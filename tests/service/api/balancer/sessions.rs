@@ -99,7 +99,7 @@ async fn leader_consistency_read_is_routed_to_leader(way: Transport) {
         let level = [("consistency", "leader")];
         assert_eq!(front.request("GET", "/top_n_scores", &level, "").await.text(), "2");
     }
-    // A node that a busy machine delays may miss its turn.
+    // A node that a busy machine delays may be skipped.
     let (polling, mut readers) = (Polling::start(), BTreeSet::new());
     while readers.len() < nodes.len() {
         readers.insert(front.get("/top_n_scores?consistency=stale").await.text().to_owned());

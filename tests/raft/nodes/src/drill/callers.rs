@@ -38,7 +38,7 @@ struct Caller<'a> {
     pending: Vec<(Duration, LocalBoxFuture<'a, Result<(), ProposeError>>)>,
     retry_at: Option<Duration>,
     /// It has repeated a write that may have been load, in place of its next one.
-    skips_turn: bool,
+    skips_write: bool,
     /// `None` while the caller wants nothing.
     pauses: Option<Pauses>,
     /// When the latest write began that was acknowledged.
@@ -66,9 +66,9 @@ impl Caller<'_> {
         if is_acknowledged {
             self.pauses = (!self.pending.is_empty()).then(|| Pauses::since(now));
         }
-        // The promise is for a caller that keeps retrying. Under a light load, its next turn comes too late.
+        // The promise is for a caller that keeps retrying. Under a light load, its next write comes too late.
         if self.pauses.is_some() && self.pending.is_empty() && self.retry_at.is_none() {
-            (self.retry_at, self.skips_turn) = (Some(now + RETRY_PAUSE), true);
+            (self.retry_at, self.skips_write) = (Some(now + RETRY_PAUSE), true);
         }
     }
 }
@@ -82,14 +82,14 @@ impl<'a, S: StateMachine> Callers<'a, S> {
 
     pub(super) async fn step(&mut self) {
         self.world.sleep(STEP).await;
-        let (now, mut turn) = (self.world.now(), None);
+        let (now, mut writer) = (self.world.now(), None);
         if now >= self.next_write {
             (self.next_write, self.writes) = (now + self.interval, self.writes + 1);
-            turn = Some(self.writes % self.callers.len());
+            writer = Some(self.writes % self.callers.len());
         }
         for (place, (&id, caller)) in self.callers.iter_mut().enumerate() {
-            let has_turn = turn == Some(place) && !std::mem::take(&mut caller.skips_turn);
-            if caller.retry_at.take_if(|at| *at <= now).is_some() || has_turn {
+            let is_due = writer == Some(place) && !std::mem::take(&mut caller.skips_write);
+            if caller.retry_at.take_if(|at| *at <= now).is_some() || is_due {
                 let write = if self.timeout_min > REQUEST_TIMEOUT {
                     self.group.propose_within(id, self.timeout_min).boxed_local()
                 } else {
@@ -110,7 +110,7 @@ impl<'a, S: StateMachine> Callers<'a, S> {
     }
 
     pub(super) fn visit(&mut self, id: NodeId) {
-        self.callers.entry(id).or_default().skips_turn = false;
+        self.callers.entry(id).or_default().skips_write = false;
     }
 
     pub(super) fn leave(&mut self, id: NodeId) {

@@ -34,8 +34,8 @@ pub(crate) async fn run_follower(history: History, seed: u64, endpoints: Endpoin
                 let (twin, twins) = (follower.clone(), rng.u32(..4));
                 let time = Duration::from_millis(rng.u64(100..8000));
                 // Others resume from the same event, later. At a balancer, they share the stream.
-                let late = (1..=twins).map(async |turn| {
-                    sleep(time * turn / 4).await;
+                let late = (1..=twins).map(async |nth| {
+                    sleep(time * nth / 4).await;
                     if (endpoints.all)().contains(&endpoint) {
                         twin.clone().follow(&endpoint, time / 8).await;
                     }

@@ -1,5 +1,5 @@
 //! The tally: a board with calendar seasons on which each player gets one point, once. So its oracle
-//! needs no search, and can judge what is not atomic: imports in parts, and the turn of a day.
+//! needs no search, and can judge what is not atomic: imports in parts, and the rollover of a day.
 //! Its client also uses the weaker credentials, and tries what they must not allow.
 
 mod check;
