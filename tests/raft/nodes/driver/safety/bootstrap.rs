@@ -427,7 +427,7 @@ fn restore_from_backup(cluster: &Cluster, number: usize, sum: u64) {
     block_on(restored).expect("no panic").expect("it is new");
 }
 
-/// Each node meets those of the first restore that have not had their turn yet.
+/// Each node meets those of the first restore that are not restored again yet.
 #[test]
 #[ignore = "slow: left to the gate"]
 fn nodes_restored_again_one_by_one_run_after_restart() {
