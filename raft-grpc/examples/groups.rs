@@ -73,7 +73,7 @@ fn measure(groups: u64, seconds: u64) -> Outcome<()> {
     let mut hosts = (1..=3).map(spawn).collect::<Outcome<Vec<_>>>()?;
     ask_all(&mut hosts, "write-to-each")?;
     println!(
-        "{groups} groups are founded, and have taken a write at each host, after {:.1?}",
+        "{groups} groups are bootstrapped, and have taken a write at each host, after {:.1?}",
         begin.elapsed()
     );
 

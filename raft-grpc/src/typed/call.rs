@@ -81,7 +81,7 @@ pub enum CallError {
     /// committed, and a [fixed release](crate::guide::typed#a-panic-in-apply) will apply it.
     #[error(
         "the state machine panicked at this command, in entry {position}, and the node has stopped. Don't \
-         repeat the call: a mended release will apply the command, and its id {id} then gets the response"
+         repeat the call: a fixed release will apply the command, and its id {id} then gets the response"
     )]
     #[non_exhaustive]
     Panicked {

@@ -74,7 +74,7 @@ impl fmt::Display for Nondeterminism {
             "\nA seed decides everything but what your state machine and your workload bring in: look for\n\
              the iteration of a HashMap, clocks, random numbers, addresses, threads and global state in\n\
              `apply`, `query`, `snapshot`, `restore`, `digest`, and in `next` of the workload. Nothing can\n\
-             be made small, or replayed, before that is mended.",
+             be made small, or replayed, before that is fixed.",
         )
     }
 }

@@ -280,7 +280,7 @@ impl<'a> BalancerPath<'a> {
 /// A path and its methods.
 #[derive(Debug)]
 pub struct Path {
-    /// The label for metrics and logs. A path is unfit for that: clients can invent any number of
+    /// The label for metrics and logs. A path is unsuitable for that: clients can invent any number of
     /// them.
     pub pattern: &'static str,
     /// Its index in [`paths`].

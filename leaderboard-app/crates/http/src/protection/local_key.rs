@@ -37,7 +37,7 @@ pub enum LocalKeyError {
     #[error("its file holds something else; delete the file to get a new key")]
     Malformed,
     #[error(
-        "its file cannot be read or created ({0}); mend that, or set XDG_DATA_HOME to another directory"
+        "its file cannot be read or created ({0}); fix that, or set XDG_DATA_HOME to another directory"
     )]
     Io(ErrorKind),
 }
