@@ -22,7 +22,6 @@ mod mux;
 mod names;
 mod overload;
 mod raw;
-mod real_nodes;
 mod retries;
 mod sessions;
 mod sick_nodes;

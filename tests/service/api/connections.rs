@@ -7,13 +7,12 @@ use std::time::Duration;
 use leaderboard_app::balancer::Balancer;
 use service_tests::access::balancer_config;
 use service_tests::client::Endpoint;
+use service_tests::embedded::Server;
 use service_tests::polling::{TEST_TIMEOUT, with_timeout};
 use service_tests::raw::{RawClient, connect, open_idle_connections, send_slowly};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-
-use crate::server::Server;
 
 mod early_response;
 mod http2;

@@ -8,5 +8,4 @@ mod erasure;
 mod hostile;
 mod overload_rows;
 mod rest;
-mod server;
 mod tls_client;

@@ -1,26 +1,24 @@
 //! A node that loads its log is alive, and says that it is starting.
 
-use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use leaderboard_app::cli::run_embedded;
 use leaderboard_app::node::Node;
-use raft_grpc::{NodeConfig, NodeId};
 use raft_testkit::World;
-use service_tests::access::node_settings;
 use service_tests::client::Endpoint;
+use service_tests::embedded::lone_settings;
 use service_tests::worlds::{run_on, seed};
 
 #[test]
 fn starting_node_serves_only_livez() {
     World::run(seed(), async |world| {
         let (machine, client) = (world.machine("n1"), Endpoint("127.0.0.1:8081".parse().unwrap()));
-        let id = NodeId::new(1).unwrap();
-        let peers = BTreeMap::from([(id, "127.0.0.1:1".to_owned())]);
-        let raft = NodeConfig::new("c", id, "/data", "127.0.0.1:7081".parse().unwrap(), peers);
+        let mut settings = lone_settings(Path::new("/data"), 1);
+        settings.http = client.0;
         machine.set_sync_time(Some(Duration::from_hours(1))); // The log cannot be opened.
         let _running = machine.spawn(async move {
-            let _node = Node::start(node_settings(raft, client.0)).await.unwrap();
+            let _node = Node::start(settings).await.unwrap();
             std::future::pending::<()>().await;
         });
         world.sleep(Duration::from_millis(100)).await;

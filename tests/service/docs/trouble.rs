@@ -9,17 +9,18 @@ use serde_json::{Value, json};
 use service_tests::Result;
 use service_tests::client::Client;
 use service_tests::cluster::{Cluster, free_addresses, run_command};
+use service_tests::embedded::EmbeddedCluster;
 use service_tests::polling::Polling;
 
 use super::compare::{lines_about_cluster, matches_output};
 use super::monitoring::ALERTS;
 use super::repo_root;
-use lab::{LinkState, ProxiedCluster, start_stub_server};
+use lab::{run_ok, shut_down, spawn_large_write, start_lab, start_stub_server};
 
 mod lab;
 
 /// Causes a fault, and checks that `status` prints the given text.
-type Case = for<'a> fn(&'a mut ProxiedCluster, &'a str) -> crate::TestFuture<'a>;
+type Case = for<'a> fn(&'a mut EmbeddedCluster, &'a str) -> crate::TestFuture<'a>;
 
 macro_rules! cases {
     ($($symptom:literal => $case:ident,)*) => {
@@ -68,9 +69,10 @@ pub(super) fn trials() -> Vec<Trial> {
                     .into_iter()
                     .find(|row| row[0] == symptom)
                     .ok_or("no such row")?;
-                let mut lab = ProxiedCluster::start(keep, 3).await?;
+                let mut lab = start_lab(keep, 3).await?;
                 let outcome = case(&mut lab, row[1].trim_matches('`')).await;
-                lab.shut_down().await.and(outcome)
+                shut_down(lab).await;
+                outcome
             })
         })
     }));
@@ -119,7 +121,7 @@ async fn expect_status(text: &str, at: SocketAddr) -> Result<()> {
 }
 
 async fn expect_mocked_status(
-    lab: &ProxiedCluster,
+    lab: &EmbeddedCluster,
     text: &str,
     change: impl Fn(&mut Value),
 ) -> Result<()> {
@@ -128,8 +130,8 @@ async fn expect_mocked_status(
 
 /// For faults that a test cannot cause in seconds: freezes the real answers of all nodes, changes the
 /// leader's, and gives them as a balancer would.
-async fn mock_cluster(lab: &ProxiedCluster, change: impl Fn(&mut Value)) -> Result<SocketAddr> {
-    let said = lab.run_ok(&["status", "--wait", "30s", "-o", "json"]).await?;
+async fn mock_cluster(lab: &EmbeddedCluster, change: impl Fn(&mut Value)) -> Result<SocketAddr> {
+    let said = run_ok(lab, &["status", "--wait", "30s", "-o", "json"]).await?;
     let mut nodes: Vec<Value> = serde_json::from_str(&said)?;
     let leader = nodes.iter_mut().map(|it| &mut it["cluster"]).find(|it| it["role"] == "leader");
     let leader = leader.ok_or("no leader")?;
@@ -145,10 +147,10 @@ async fn fetch_readiness(at: SocketAddr, level: &str) -> Result<Value> {
     Ok(said.get("code").unwrap_or(&said["status"]).clone())
 }
 
-async fn wait_until_unhealthy(lab: &ProxiedCluster, number: u64) -> Result<()> {
+async fn wait_until_unhealthy(lab: &EmbeddedCluster, number: usize) -> Result<()> {
     let polling = Polling::start();
     loop {
-        let list = lab.run_ok(&["members", "list"]).await?;
+        let list = run_ok(lab, &["members", "list"]).await?;
         if list.lines().any(|it| it.starts_with(&format!("{number} ")) && it.ends_with(" no")) {
             return Ok(());
         }
@@ -177,40 +179,40 @@ async fn status_via_balancer_reports_paused_node(keep: &Path) -> Result<()> {
 }
 
 async fn status_via_follower_reports_stopped_voter(
-    lab: &mut ProxiedCluster,
+    lab: &mut EmbeddedCluster,
     text: &str,
 ) -> Result<()> {
-    let [_, asked, gone] = lab.leader_and_followers()?;
-    lab.stop(gone).await?;
+    let [_, asked, gone] = lab.leader_and_followers();
+    lab.stop(gone).await;
     expect_status(text, lab.address_of(asked)).await?;
-    lab.restart(gone).await?;
+    lab.start_node(gone).await;
     let (succeeds, said) =
         run_command(&["status", "--wait", "30s"], &[lab.address_of(asked)]).await?;
     assert!(succeeds, "{said}");
     Ok(())
 }
 
-async fn status_reports_no_leader_in_minority(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
-    lab.stop(1).await?;
-    lab.stop(2).await?;
+async fn status_reports_no_leader_in_minority(lab: &mut EmbeddedCluster, text: &str) -> Result<()> {
+    lab.stop(1).await;
+    lab.stop(2).await;
     expect_status(text, lab.address_of(3)).await
 }
 
-async fn status_reports_unreachable_endpoint(_: &mut ProxiedCluster, text: &str) -> Result<()> {
+async fn status_reports_unreachable_endpoint(_: &mut EmbeddedCluster, text: &str) -> Result<()> {
     expect_status(text, free_addresses(1)?[0]).await
 }
 
 async fn status_reports_cut_link_between_followers(
-    lab: &mut ProxiedCluster,
+    lab: &mut EmbeddedCluster,
     text: &str,
 ) -> Result<()> {
-    let [leader, one, other] = lab.leader_and_followers()?;
-    lab.set_link(one, other, LinkState::Cut);
-    lab.set_link(other, one, LinkState::Cut);
+    let [leader, one, other] = lab.leader_and_followers();
+    lab.link(one, other).cut();
+    lab.link(other, one).cut();
     expect_status(text, lab.address_of(leader)).await
 }
 
-async fn status_reports_reason_of_refusal(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
+async fn status_reports_reason_of_refusal(lab: &mut EmbeddedCluster, text: &str) -> Result<()> {
     let refused = |view: &mut Value| {
         view["links"][0]["connected"] = json!(false);
         view["links"][0]["error"] = json!("refused: it belongs to another cluster");
@@ -219,23 +221,23 @@ async fn status_reports_reason_of_refusal(lab: &mut ProxiedCluster, text: &str) 
 }
 
 async fn status_reports_link_dropping_large_packets(
-    lab: &mut ProxiedCluster,
+    lab: &mut EmbeddedCluster,
     text: &str,
 ) -> Result<()> {
-    let [leader, one, other] = lab.leader_and_followers()?;
-    lab.set_link(leader, one, LinkState::Narrow);
-    lab.set_link(other, one, LinkState::Narrow);
-    lab.spawn_large_write(leader);
+    let [leader, one, other] = lab.leader_and_followers();
+    lab.link(leader, one).narrow();
+    lab.link(other, one).narrow();
+    spawn_large_write(lab.address_of(leader));
     expect_status(text, lab.address_of(other)).await?;
     wait_until_unhealthy(lab, one).await
 }
 
-async fn leader_unable_to_commit_is_not_ready(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
-    let [leader, one, other] = lab.leader_and_followers()?;
+async fn leader_unable_to_commit_is_not_ready(lab: &mut EmbeddedCluster, text: &str) -> Result<()> {
+    let [leader, one, other] = lab.leader_and_followers();
     // Without this node, no other one could take over.
-    lab.stop(other).await?;
-    lab.set_link(leader, one, LinkState::Narrow);
-    lab.spawn_large_write(leader);
+    lab.stop(other).await;
+    lab.link(leader, one).narrow();
+    spawn_large_write(lab.address_of(leader));
     expect_status(text, lab.address_of(one)).await?;
     let polling = Polling::start();
     while fetch_readiness(lab.address_of(leader), "linearizable").await? != "stalled" {
@@ -246,12 +248,12 @@ async fn leader_unable_to_commit_is_not_ready(lab: &mut ProxiedCluster, text: &s
 }
 
 async fn node_with_hung_state_machine_is_not_ready(
-    lab: &mut ProxiedCluster,
+    lab: &mut EmbeddedCluster,
     text: &str,
 ) -> Result<()> {
-    let [leader, one, _] = lab.leader_and_followers()?;
-    let _blocks_apply = lab.nodes[&one].raft().read_stale();
-    lab.spawn_large_write(leader);
+    let [leader, one, _] = lab.leader_and_followers();
+    let _blocks_apply = lab.node(one).raft().read_stale();
+    spawn_large_write(lab.address_of(leader));
     expect_status(text, lab.address_of(leader)).await?;
     for level in ["linearizable", "stale"] {
         assert_eq!(fetch_readiness(lab.address_of(one), level).await?, "stalled");
@@ -259,41 +261,44 @@ async fn node_with_hung_state_machine_is_not_ready(
     wait_until_unhealthy(lab, one).await
 }
 
-async fn status_reports_apply_lag(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
+async fn status_reports_apply_lag(lab: &mut EmbeddedCluster, text: &str) -> Result<()> {
     expect_mocked_status(lab, text, |view| view["applied_index"] = json!(0)).await
 }
 
-async fn status_reports_lost_volume(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
-    let [leader, one, _] = lab.leader_and_followers()?;
-    lab.stop(one).await?;
-    fs::remove_dir_all(lab.directory(one))?;
-    lab.restart(one).await?;
+async fn status_reports_lost_volume(lab: &mut EmbeddedCluster, text: &str) -> Result<()> {
+    let [leader, one, _] = lab.leader_and_followers();
+    lab.stop(one).await;
+    fs::remove_dir_all(lab.directory_of(one))?;
+    lab.start_node(one).await;
     expect_status(text, lab.address_of(leader)).await
 }
 
-async fn status_reports_deleted_data_directory(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
-    let [leader, one, _] = lab.leader_and_followers()?;
-    fs::rename(lab.directory(one), lab.directory(one).with_extension("moved"))?;
+async fn status_reports_deleted_data_directory(
+    lab: &mut EmbeddedCluster,
+    text: &str,
+) -> Result<()> {
+    let [leader, one, _] = lab.leader_and_followers();
+    fs::rename(lab.directory_of(one), lab.directory_of(one).with_extension("moved"))?;
     expect_status(text, lab.address_of(leader)).await
 }
 
 async fn wal_damage_at_startup_shows_in_status_and_metrics(
-    lab: &mut ProxiedCluster,
+    lab: &mut EmbeddedCluster,
     text: &str,
 ) -> Result<()> {
-    let [leader, one, _] = lab.leader_and_followers()?;
+    let [leader, one, _] = lab.leader_and_followers();
     for number in 0..20 {
-        lab.run_ok(&["submit", "default", &format!("{number:050}"), "1"]).await?;
+        run_ok(lab, &["submit", "default", &format!("{number:050}"), "1"]).await?;
     }
-    lab.run_ok(&["status", "--wait", "30s"]).await?;
-    lab.stop(one).await?;
-    let files = fs::read_dir(lab.directory(one))?.flatten();
+    run_ok(lab, &["status", "--wait", "30s"]).await?;
+    lab.stop(one).await;
+    let files = fs::read_dir(lab.directory_of(one))?.flatten();
     let segments = files.filter(|it| it.file_name().to_string_lossy().starts_with("segment-"));
     let first = segments.map(|it| it.path()).min().ok_or("no segment")?;
     let mut bytes = fs::read(&first)?;
     bytes[2 * 4096 + 700] ^= 0x40; // Behind both copies of the header.
     fs::write(first, bytes)?;
-    lab.restart(one).await?;
+    lab.start_node(one).await;
     expect_status(text, lab.address_of(leader)).await?;
     let metrics = Client::new().get_text(lab.address_of(one), "/metrics").await?;
     for line in ["\nwal_damages_total 1\n", "\nwal_repairs_total 1\n", "\nleaderboard_build_info{"]
@@ -303,23 +308,23 @@ async fn wal_damage_at_startup_shows_in_status_and_metrics(
     Ok(())
 }
 
-async fn status_notes_slow_disk(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
+async fn status_notes_slow_disk(lab: &mut EmbeddedCluster, text: &str) -> Result<()> {
     expect_mocked_status(lab, text, |view| view["log"]["recent_sync_ms"] = json!(700)).await
 }
 
-async fn status_notes_hanging_disk(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
+async fn status_notes_hanging_disk(lab: &mut EmbeddedCluster, text: &str) -> Result<()> {
     expect_mocked_status(lab, text, |view| view["log"]["pending_sync_seconds"] = json!(60)).await
 }
 
-async fn status_reports_full_disk(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
+async fn status_reports_full_disk(lab: &mut EmbeddedCluster, text: &str) -> Result<()> {
     expect_mocked_status(lab, text, |view| view["log"]["space"] = json!("low")).await
 }
 
 async fn status_reports_memory_limit_but_allows_restart(
-    lab: &mut ProxiedCluster,
+    lab: &mut EmbeddedCluster,
     text: &str,
 ) -> Result<()> {
-    let [leader, one, _] = lab.leader_and_followers()?;
+    let [leader, one, _] = lab.leader_and_followers();
     let score = |number| json!({ "player": format!("{number:050}"), "score": 1 });
     let body = json!({ "scores": (0..1000).map(score).collect::<Value>() });
     let path = "/v1/boards/default/scores";
@@ -331,15 +336,15 @@ async fn status_reports_memory_limit_but_allows_restart(
             failed => polling.sleep_or_fail(format!("the scores do not count: {failed:?}")).await?,
         }
     }
-    lab.stop(one).await?;
-    lab.settings.get_mut(&one).ok_or("no node")?.memory_max = Some(1 << 20);
-    lab.restart(one).await?;
+    lab.stop(one).await;
+    lab.settings_mut(one).memory_max = Some(1 << 20);
+    lab.start_node(one).await;
     wait_for_status_text(text, &[lab.address_of(leader)]).await?;
-    lab.run_ok(&["status", "--wait", "30s"]).await.map(drop)
+    run_ok(lab, &["status", "--wait", "30s"]).await.map(drop)
 }
 
 async fn status_reports_stopped_backup_but_allows_restart(
-    lab: &mut ProxiedCluster,
+    lab: &mut EmbeddedCluster,
     text: &str,
 ) -> Result<()> {
     let at = mock_cluster(lab, |view| view["backup_age_seconds"] = json!(60)).await?;
@@ -349,27 +354,28 @@ async fn status_reports_stopped_backup_but_allows_restart(
     Ok(())
 }
 
-async fn status_reports_unhealthy_backup(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
+async fn status_reports_unhealthy_backup(lab: &mut EmbeddedCluster, text: &str) -> Result<()> {
     let trouble = json!({ "kind": "damaged", "age_seconds": 0 });
     let at = mock_cluster(lab, |view| view["backup_trouble"] = trouble.clone()).await?;
     wait_for_status_text(text, &[at]).await
 }
 
-async fn status_notes_mixed_versions(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
+async fn status_notes_mixed_versions(lab: &mut EmbeddedCluster, text: &str) -> Result<()> {
     expect_mocked_status(lab, text, |view| view["build"]["commit"] = json!("other")).await
 }
 
-async fn status_reports_diverged_state(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
+async fn status_reports_diverged_state(lab: &mut EmbeddedCluster, text: &str) -> Result<()> {
     expect_mocked_status(lab, text, |view| view["diverged"] = json!({ "index": 1 })).await
 }
 
-async fn status_reports_two_clusters(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
-    let other = ProxiedCluster::start(&lab.directory(1).with_extension("other"), 1).await?;
+async fn status_reports_two_clusters(lab: &mut EmbeddedCluster, text: &str) -> Result<()> {
+    let other = start_lab(&lab.directory_of(1).with_extension("other"), 1).await?;
     let outcome = wait_for_status_text(text, &[lab.address_of(2), other.address_of(1)]).await;
-    other.shut_down().await.and(outcome)
+    shut_down(other).await;
+    outcome
 }
 
-async fn status_reports_clock_skew(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
+async fn status_reports_clock_skew(lab: &mut EmbeddedCluster, text: &str) -> Result<()> {
     let ahead = |view: &mut Value| {
         view["links"][0]["clock_ahead_seconds"] = json!(60);
         view["links"][1]["clock_ahead_seconds"] = json!(0);

@@ -10,9 +10,7 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use leaderboard_app::balancer::{BalancerConfig, NodeAddress};
-use leaderboard_app::node::NodeSettings;
 use leaderboard_app::protection::{Access, LocalKeyFile, Protection};
-use raft_grpc::NodeConfig;
 
 /// The `XDG_DATA_HOME` of all processes.
 pub static DATA_HOME: LazyLock<PathBuf> =
@@ -28,10 +26,6 @@ pub fn open_protection() -> Protection {
     let mut protection = Protection::default();
     protection.access = Access::Open;
     protection
-}
-
-pub fn node_settings(raft: NodeConfig, http: SocketAddr) -> NodeSettings {
-    NodeSettings { protection: open_protection(), ..NodeSettings::new(raft, http) }
 }
 
 pub fn balancer_config(listen: SocketAddr, nodes: Vec<NodeAddress>) -> BalancerConfig {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | waits for a timeout | [`worlds`]: a simulated machine, on virtual time |
 //! | needs a kernel: signals, files, real sockets | [`program`] for one process, [`cluster`] for several |
-//! | starts a server in its own process | the settings of [`access`] |
+//! | starts nodes in its own process | [`embedded`], in both worlds; [`proxy`] to harm a link |
 //! | sends HTTP | [`client`], in both worlds; [`raw`] for bytes that no client would send |
 #![allow(missing_docs, reason = "only tests use it")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
@@ -12,8 +12,10 @@
 pub mod access;
 pub mod client;
 pub mod cluster;
+pub mod embedded;
 pub mod polling;
 pub mod program;
+pub mod proxy;
 pub mod raw;
 pub mod response;
 pub mod votes;

@@ -66,3 +66,9 @@ pub fn without_times(json: &str) -> String {
         .map(|part| part.trim_start_matches(|it: char| it.is_ascii_digit()))
         .collect()
 }
+
+/// The target that an address means which the answer to `target` has named: a file beside it.
+pub fn resolve_relative(target: &str, named: &str) -> String {
+    let path = target.split('?').next().unwrap();
+    format!("{}/{named}", path.rsplit_once('/').unwrap().0)
+}

@@ -4,19 +4,19 @@ use std::assert_matches;
 
 use serde_json::{Value, json};
 use service_tests::access::balancer_config;
+use service_tests::embedded::EmbeddedCluster;
 use service_tests::response::TestResponse;
 
 use super::fake::{Action, Node};
 use super::harness::{TestBalancer, test_config};
-use super::real_nodes::Cluster;
 
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 
 #[test]
 #[ignore = "slow: left to the gate"]
 fn balancer_adds_idempotency_key_and_spreads_reads() {
-    Cluster::simulate(async |cluster| {
-        let nodes = cluster.nodes.clone();
+    EmbeddedCluster::simulate(async |cluster, _, _| {
+        let nodes = cluster.backends();
         let front =
             TestBalancer::with_config(balancer_config("127.0.0.1:0".parse().unwrap(), nodes)).await;
         let send = async |method, target, body: Value| {
@@ -52,10 +52,10 @@ fn balancer_adds_idempotency_key_and_spreads_reads() {
 /// The first node keeps its copy of the request, as a paused one does, and passes it on much later.
 #[test]
 fn delayed_duplicate_of_rejected_delete_has_no_effect() {
-    Cluster::simulate(async |cluster| {
+    EmbeddedCluster::simulate(async |cluster, _, _| {
         let paused = Node::start(|_| Action::Disconnect).await;
         let mut config = test_config(&[&paused]);
-        config.nodes.push(cluster.nodes[0].clone());
+        config.nodes.push(cluster.address_of(1).into());
         let front = TestBalancer::with_config(config).await;
         let refused = front.request("DELETE", "/v1/boards/cup", &[], "").await;
         assert_eq!(

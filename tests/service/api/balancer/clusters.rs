@@ -1,87 +1,41 @@
 //! Real nodes of two clusters, with one name and one number, behind one balancer.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use leaderboard_app::balancer::{BalancerConfig, NodeAddress};
 use leaderboard_app::cli::run_embedded;
-use leaderboard_app::node::Node;
 use leaderboard_app_http::health::view::ClusterView;
-use raft_grpc::{NodeConfig, NodeId};
 use serde_json::{Value, json};
-use service_tests::cluster::unique_loopback;
+use service_tests::embedded::EmbeddedCluster;
 use service_tests::polling::{wait_until, with_timeout};
-use tokio::io::copy_bidirectional;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use service_tests::proxy::Proxy;
 
 use super::fake::{self, Action, ProbeReply, SeenRequest};
 use super::harness::{TestBalancer, test_config};
-use crate::server::long_timeout_settings;
 
-/// A cluster of one node.
-struct SoloCluster {
-    node: Node,
-    _directory: tempfile::TempDir,
+/// A cluster of one node that has its id.
+async fn start_cluster() -> EmbeddedCluster {
+    let cluster = EmbeddedCluster::start(1).await;
+    wait_until("an id", || cluster.node(1).raft().status().cluster_id.is_some()).await;
+    cluster
 }
 
-impl SoloCluster {
-    async fn start() -> Self {
-        let (id, local) = (NodeId::new(1).unwrap(), unique_loopback());
-        let directory = tempfile::tempdir().unwrap();
-        let peers = BTreeMap::from([(id, SocketAddr::new(local.ip(), 1).to_string())]);
-        let raft = NodeConfig::new("twin", id, directory.path(), local, peers);
-        let node = Node::start(long_timeout_settings(raft, local)).await.unwrap();
-        wait_until("a leader", || node.raft().leader().is_some()).await;
-        wait_until("an id", || node.raft().status().cluster_id.is_some()).await;
-        Self { node, _directory: directory }
-    }
-
-    fn applied_votes(&self) -> u64 {
-        self.node.raft().read_stale().boards().map(|board| board.all_time().changes()).sum()
-    }
+fn applied_votes(cluster: &EmbeddedCluster) -> u64 {
+    cluster.node(1).raft().read_stale().boards().map(|board| board.all_time().changes()).sum()
 }
 
-/// An address that leads to a node, or to none. A change breaks its connections.
-struct TcpProxy(SocketAddr, watch::Sender<Option<SocketAddr>>);
-
-impl TcpProxy {
-    async fn start(cluster: &SoloCluster) -> Self {
-        Self::start_to(cluster.node.http_address()).await
-    }
-
-    async fn start_to(node: SocketAddr) -> Self {
-        let listener = TcpListener::bind(unique_loopback()).await.unwrap();
-        let (to, mut target) = watch::channel(Some(node));
-        let address = Self(listener.local_addr().unwrap(), to);
-        tokio::spawn(async move {
-            while let Ok((mut from, _)) = listener.accept().await {
-                let Some(node) = *target.borrow_and_update() else { continue };
-                let mut target = target.clone();
-                tokio::spawn(async move {
-                    let Ok(mut to) = TcpStream::connect(node).await else { return };
-                    tokio::select! {
-                        _ = copy_bidirectional(&mut from, &mut to) => {}
-                        _ = target.changed() => {}
-                    }
-                });
-            }
-        });
-        address
-    }
-
-    fn retarget(&self, cluster: Option<&SoloCluster>) {
-        self.1.send_replace(cluster.map(|cluster| cluster.node.http_address()));
-    }
+/// For each of these clusters, an address that leads to its node.
+async fn start_proxies(clusters: &[&EmbeddedCluster]) -> Vec<Proxy> {
+    join_all(clusters.iter().map(|cluster| Proxy::start(cluster.address_of(1)))).await
 }
 
 /// A balancer without probes, so that only the check of each request protects it.
-async fn start_balancer(addresses: &[TcpProxy]) -> TestBalancer {
+async fn start_balancer(addresses: &[Proxy]) -> TestBalancer {
     let mut config = test_config(&[]);
-    config.nodes = addresses.iter().map(|address| address.0.into()).collect();
+    config.nodes = addresses.iter().map(|proxy| proxy.address.into()).collect();
     TestBalancer::with_config(BalancerConfig { probe_interval: Duration::from_mins(10), ..config })
         .await
 }
@@ -98,18 +52,17 @@ async fn foreign_status_per_node(front: &TestBalancer) -> Vec<bool> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn wrong_cluster_node_is_flagged_and_gets_no_writes() {
-    let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
-    let addresses =
-        [TcpProxy::start(&other).await, TcpProxy::start(&own).await, TcpProxy::start(&own).await];
+    let (own, other) = (start_cluster().await, start_cluster().await);
+    let addresses = start_proxies(&[&other, &own, &own]).await;
     let front = start_balancer(&addresses).await;
     for _ in 0..9 {
         assert_eq!(post_vote(&front).await, 200);
         assert_eq!(
             front.get("/player_rankings?player=a").await.json()["score"],
-            own.applied_votes()
+            applied_votes(&own)
         );
     }
-    assert_eq!((own.applied_votes(), other.applied_votes()), (9, 0));
+    assert_eq!((applied_votes(&own), applied_votes(&other)), (9, 0));
     assert_eq!(foreign_status_per_node(&front).await, [true, false, false]);
     let overview = front.get("/lb/cluster").await.json();
     assert_eq!(overview["nodes"][0]["cluster"], Value::Null);
@@ -118,27 +71,26 @@ async fn wrong_cluster_node_is_flagged_and_gets_no_writes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn balancer_whose_nodes_change_cluster_refuses_until_its_restart() {
-    let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
-    let addresses =
-        [TcpProxy::start(&own).await, TcpProxy::start(&own).await, TcpProxy::start(&own).await];
+    let (own, other) = (start_cluster().await, start_cluster().await);
+    let addresses = start_proxies(&[&own, &own, &own]).await;
     let front = start_balancer(&addresses).await;
     assert_eq!(post_vote(&front).await, 200);
 
-    addresses[0].retarget(Some(&other));
-    addresses[1].retarget(None);
-    addresses[2].retarget(None);
+    addresses[0].retarget(other.address_of(1));
+    addresses[1].cut();
+    addresses[2].cut();
     let noticing = async {
         while foreign_status_per_node(&front).await != [true, false, false] {
             front.get("/top_n_scores").await;
         }
     };
     with_timeout("the stranger to be noticed", noticing).await;
-    assert_eq!((post_vote(&front).await, other.applied_votes()), (503, 0));
+    assert_eq!((post_vote(&front).await, applied_votes(&other)), (503, 0));
     assert_eq!(front.post("/v1/snapshots", "").await.status, 503);
     assert_eq!(front.get("/v1/boards/default/stream").await.status, 503);
 
-    addresses[1].retarget(Some(&other));
-    addresses[2].retarget(Some(&other));
+    addresses[1].retarget(other.address_of(1));
+    addresses[2].retarget(other.address_of(1));
     let noticing = async {
         while foreign_status_per_node(&front).await != [true; 3] {
             assert_eq!(post_vote(&front).await, 503);
@@ -152,32 +104,31 @@ async fn balancer_whose_nodes_change_cluster_refuses_until_its_restart() {
     let status = ["status", "--endpoints", &front.address.to_string()].map(str::to_owned);
     let ended = run_embedded(status.into(), std::future::pending()).await;
     assert!(ended.exit_code == 1 && ended.output.contains("restart the balancer"), "{ended:?}");
-    assert_eq!(other.applied_votes(), 0);
+    assert_eq!(applied_votes(&other), 0);
 
     let restarted = start_balancer(&addresses).await;
-    assert_eq!((post_vote(&restarted).await, other.applied_votes()), (200, 1));
+    assert_eq!((post_vote(&restarted).await, applied_votes(&other)), (200, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn lone_wrong_cluster_node_gets_no_writes_at_startup() {
-    let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
-    let addresses =
-        [TcpProxy::start(&own).await, TcpProxy::start(&other).await, TcpProxy::start(&own).await];
-    [0, 2].into_iter().for_each(|at| addresses[at].retarget(None));
+    let (own, other) = (start_cluster().await, start_cluster().await);
+    let addresses = start_proxies(&[&own, &other, &own]).await;
+    [0, 2].into_iter().for_each(|at| addresses[at].cut());
     let front = start_balancer(&addresses).await;
     let refused = front.post("/add_vote?player=a", "").await;
-    assert_eq!((refused.status.as_u16(), other.applied_votes()), (503, 0));
+    assert_eq!((refused.status.as_u16(), applied_votes(&other)), (503, 0));
     assert!(refused.text().contains("outdated addresses"), "{}", refused.text());
     assert_eq!(front.get("/readyz").await.status, 503);
     assert_eq!(front.get("/top_n_scores").await.status, 503);
     let stale = front.get("/top_n_scores?consistency=stale").await;
     assert_eq!((stale.status.as_u16(), stale.header("raft-cluster")), (200, Some("unconfirmed")));
 
-    [0, 2].into_iter().for_each(|at| addresses[at].retarget(Some(&own)));
+    [0, 2].into_iter().for_each(|at| addresses[at].retarget(own.address_of(1)));
     let noticing = async { while foreign_status_per_node(&front).await != [false, true, false] {} };
     with_timeout("the own cluster to be noticed", noticing).await;
-    assert_eq!((post_vote(&front).await, own.applied_votes(), other.applied_votes()), (200, 1, 0));
+    assert_eq!((post_vote(&front).await, applied_votes(&own), applied_votes(&other)), (200, 1, 0));
 }
 
 /// The answer to `GET /v1/cluster`.
@@ -225,14 +176,11 @@ async fn write_during_first_election_is_retried_with_new_cluster_id() {
 /// The node has lost its disk, and is about to bootstrap a second cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn lone_wiped_node_gets_no_writes_at_startup() {
-    let (local, one) = (unique_loopback(), NodeId::new(1).unwrap());
-    let directory = tempfile::tempdir().unwrap();
-    let peers = [(one, format!("{}:1", local.ip()))].into();
-    let raft = NodeConfig::new("twin", one, directory.path(), local, peers);
-    let empty = Node::start(long_timeout_settings(raft, local)).await.unwrap();
+    let mut empty = EmbeddedCluster::new(1);
+    empty.start_node(1).await;
     let silent = [fake::Node::dead().await, fake::Node::dead().await];
     let mut config = test_config(&[&silent[0], &silent[1]]);
-    config.nodes.push(empty.http_address().into());
+    config.nodes.push(empty.address_of(1).into());
     let front = TestBalancer::with_config(config).await;
     assert_ne!(post_vote(&front).await, 200);
 }
@@ -240,17 +188,13 @@ async fn lone_wiped_node_gets_no_writes_at_startup() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn node_without_cluster_id_serves_only_status() {
-    let (own, local) = (SoloCluster::start().await, unique_loopback());
-    let [one, two] = [1, 2].map(|id| NodeId::new(id).unwrap());
-    let peers = [one, two].map(|id| (id, format!("{}:{}", local.ip(), id.get()))).into();
-    let directory = tempfile::tempdir().unwrap();
-    let raft = NodeConfig::new("twin", one, directory.path(), local, peers);
-    let waiting = Node::start(long_timeout_settings(raft, local)).await.unwrap();
-    let addresses = [TcpProxy::start(&own).await];
+    let (own, mut waiting) = (start_cluster().await, EmbeddedCluster::new(2));
+    waiting.start_node(1).await;
+    let addresses = start_proxies(&[&own]).await;
     let front = start_balancer(&addresses).await;
     assert_eq!(post_vote(&front).await, 200);
 
-    addresses[0].1.send_replace(Some(waiting.http_address()));
+    addresses[0].retarget(waiting.address_of(1));
     let describing = async {
         while front.get("/v1/cluster").await.json().get("cluster_id") != Some(&Value::Null) {}
     };
@@ -314,20 +258,16 @@ async fn node_without_cluster_id_does_not_evict_member() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn wrong_cluster_node_is_probed_on_new_connections() {
-    let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
-    let addresses =
-        [TcpProxy::start(&other).await, TcpProxy::start(&own).await, TcpProxy::start(&own).await];
-    let nodes = addresses.iter().map(|address| address.0.into()).collect();
+    let (own, other) = (start_cluster().await, start_cluster().await);
+    let addresses = start_proxies(&[&other, &own, &own]).await;
+    let nodes = addresses.iter().map(|proxy| proxy.address.into()).collect();
     let probe_interval = Duration::from_millis(20);
     let front =
         TestBalancer::with_config(BalancerConfig { nodes, probe_interval, ..test_config(&[]) })
             .await;
     let noticing = async { while !foreign_status_per_node(&front).await[0] {} };
     with_timeout("the stranger to be noticed", noticing).await;
-    addresses[0].1.send_if_modified(|target| {
-        *target = Some(own.node.http_address());
-        false // Open connections stay.
-    });
+    addresses[0].retarget_new_connections(own.address_of(1));
     let noticing = async { while foreign_status_per_node(&front).await[0] {} };
     with_timeout("the member to be found", noticing).await;
 }
@@ -340,8 +280,8 @@ async fn leaderless_node_is_left_when_its_name_moves() {
     replaced.set_probe_reply(ProbeReply::IdAndLeader(3, 0));
     member.set_probe_reply(ProbeReply::IdAndLeader(3, 1));
     replaced.set_mux_support(true);
-    let name = TcpProxy::start_to(replaced.address).await;
-    let (nodes, probe_interval) = (vec![name.0.into()], Duration::from_millis(20));
+    let name = Proxy::start(replaced.address).await;
+    let (nodes, probe_interval) = (vec![name.address.into()], Duration::from_millis(20));
     let front =
         TestBalancer::with_config(BalancerConfig { nodes, probe_interval, ..test_config(&[]) })
             .await;
@@ -353,26 +293,22 @@ async fn leaderless_node_is_left_when_its_name_moves() {
     };
     with_timeout("a multiplexed connection", connecting).await;
     wait_until("a probe", || replaced.was_probed()).await;
-    name.1.send_if_modified(|target| {
-        *target = Some(member.address);
-        false // Open connections stay.
-    });
+    name.retarget_new_connections(member.address);
     let moving = async { while front.get("/top_n_scores?n=1").await.text() != "member" {} };
     with_timeout("the member to be found", moving).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn balancer_of_other_cluster_applies_no_misrouted_write() {
-    let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
-    let addresses =
-        [TcpProxy::start(&own).await, TcpProxy::start(&own).await, TcpProxy::start(&own).await];
-    let others = [TcpProxy::start(&other).await];
+    let (own, other) = (start_cluster().await, start_cluster().await);
+    let addresses = start_proxies(&[&own, &own, &own]).await;
+    let others = start_proxies(&[&other]).await;
     let (front, stranger) = (start_balancer(&addresses).await, start_balancer(&others).await);
     assert_eq!((post_vote(&front).await, post_vote(&stranger).await), (200, 200));
 
-    addresses[0].1.send_replace(Some(stranger.address));
+    addresses[0].retarget(stranger.address);
     for _ in 0..9 {
         assert_eq!(post_vote(&front).await, 200);
     }
-    assert_eq!((own.applied_votes(), other.applied_votes()), (10, 1));
+    assert_eq!((applied_votes(&own), applied_votes(&other)), (10, 1));
 }

@@ -2,18 +2,23 @@
 
 use std::assert_matches;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use leaderboard_app::balancer::BalancerConfig;
+use raft_testkit::World;
 use serde_json::json;
 use service_tests::access::balancer_config;
 use service_tests::client::{Client, request};
+use service_tests::embedded::EmbeddedCluster;
 use service_tests::polling::with_timeout;
 use service_tests::response::TestResponse;
 
 use super::harness::TestBalancer;
-use super::real_nodes::Cluster;
+
+/// Cuts a node off from the other nodes, but not from the balancer.
+fn isolate(cluster: &EmbeddedCluster, world: &World, id: usize) {
+    cluster.machines().iter().for_each(|other| world.cut(cluster.machine(id), other));
+}
 
 /// Keeps cookies as a browser does.
 #[derive(Default)]
@@ -50,10 +55,10 @@ async fn attempt_count(front: &TestBalancer, node: usize) -> u64 {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn readyz_of_follower_with_full_disk_names_the_disk() {
-    Cluster::simulate(async |cluster| {
-        let follower = &cluster.machines[cluster.follower];
-        follower.disk().set_capacity(Some(0));
-        let other = SocketAddr::new(cluster.machines[2].ip(), 80);
+    EmbeddedCluster::simulate(async |cluster, _, _| {
+        let [_, follower, _] = cluster.leader_and_followers();
+        cluster.machine(follower).disk().set_capacity(Some(0));
+        let other = cluster.address_of(3);
         let scores =
             (0..1000).map(|number| json!({ "player": format!("{number:050}"), "score": 1 }));
         let batch = json!({ "scores": Vec::from_iter(scores) });
@@ -76,17 +81,17 @@ fn readyz_of_follower_with_full_disk_names_the_disk() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn transfer_to_silent_node_names_that_node() {
-    Cluster::simulate(async |cluster| {
-        cluster.partition_follower();
+    EmbeddedCluster::simulate(async |cluster, world, _| {
+        let [_, follower, _] = cluster.leader_and_followers();
+        isolate(cluster, &world, follower);
         // In simulated time: until the leader counts the node as silent.
         tokio::time::sleep(Duration::from_secs(2)).await;
-        let silent = cluster.follower + 1;
         let headers = [("content-type", "application/json")];
-        let body = json!({ "to": silent }).to_string();
+        let body = json!({ "to": follower }).to_string();
         let transfer = request("POST", "/v1/cluster/leader:transfer", &headers, body);
-        let other = SocketAddr::new(cluster.machines[2].ip(), 80);
+        let other = cluster.address_of(3);
         let answer = Client::new().send(other, transfer).await.unwrap();
-        assert!(answer.text().contains(&format!("Node {silent} does not answer")), "{answer:?}");
+        assert!(answer.text().contains(&format!("Node {follower} does not answer")), "{answer:?}");
     });
 }
 
@@ -94,15 +99,16 @@ fn transfer_to_silent_node_names_that_node() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn leaderless_node_is_tried_last() {
-    Cluster::simulate(async |cluster| {
-        let nodes = cluster.nodes.clone();
+    EmbeddedCluster::simulate(async |cluster, world, _| {
+        let [_, follower, _] = cluster.leader_and_followers();
+        let nodes = cluster.backends();
         let front = TestBalancer::with_config(BalancerConfig {
             probe_interval: Duration::from_millis(50),
             try_timeout: Some(Duration::from_millis(400)),
             ..balancer_config("127.0.0.1:0".parse().unwrap(), nodes)
         })
         .await;
-        let lagging = cluster.follower;
+        let lagging = follower - 1;
         let reads_reach_it = async |wanted: bool| {
             loop {
                 let before = attempt_count(&front, lagging).await;
@@ -117,9 +123,9 @@ fn leaderless_node_is_tried_last() {
         };
         for is_open in [true, false, true] {
             if is_open {
-                cluster.world.heal();
+                world.heal();
             } else {
-                cluster.partition_follower();
+                isolate(cluster, &world, follower);
             }
             with_timeout("the balancer to notice", reads_reach_it(is_open)).await;
         }
@@ -129,8 +135,9 @@ fn leaderless_node_is_tried_last() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn browser_reads_stay_monotonic_while_node_lags() {
-    Cluster::simulate(async |cluster| {
-        let nodes = cluster.nodes.clone();
+    EmbeddedCluster::simulate(async |cluster, world, _| {
+        let [_, follower, _] = cluster.leader_and_followers();
+        let nodes = cluster.backends();
         let front = TestBalancer::with_config(BalancerConfig {
             // Without probes the balancer does not notice which node lags.
             probe_interval: Duration::from_hours(1),
@@ -140,7 +147,7 @@ fn browser_reads_stay_monotonic_while_node_lags() {
         .await;
         let mut browser = Browser::default();
         let mut voted = score(&browser.request(&front, "POST", VOTE).await);
-        cluster.partition_follower();
+        isolate(cluster, &world, follower);
 
         let (mut last, mut falls, mut last_without) = (0, 0, 0);
         for round in 0..9 {

@@ -6,10 +6,10 @@ use std::time::Duration;
 use leaderboard_app::balancer::BalancerConfig;
 use leaderboard_app::node::NodeSettings;
 use service_tests::access::balancer_config;
+use service_tests::embedded::EmbeddedCluster;
 use tokio::time::sleep;
 
 use super::harness::TestBalancer;
-use super::real_nodes::Cluster;
 
 const NAMES: [&str; 3] = ["a.test", "b.test", "c.test"];
 
@@ -45,10 +45,10 @@ fn names_are_all_used_again_after_second_one_moves() {
 
 /// For a while two names lead to one node. The balancer cannot know which of them will stay.
 fn assert_all_used_again(at_last: [usize; 3]) {
-    Cluster::simulate_with(hide_from_discovery, async move |cluster| {
+    EmbeddedCluster::simulate_with(hide_from_discovery, async move |cluster, world, _| {
         let point_names = |nodes: [usize; 3]| {
             for (name, node) in NAMES.into_iter().zip(nodes) {
-                cluster.world.set_name(name, cluster.machines[node].ip());
+                world.set_name(name, cluster.machines()[node].ip());
             }
         };
         point_names([0, 0, 2]);

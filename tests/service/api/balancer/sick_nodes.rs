@@ -6,18 +6,18 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use raft_testkit::{Link, Work};
 use service_tests::access::balancer_config;
+use service_tests::embedded::EmbeddedCluster;
 use service_tests::response::TestResponse;
 use service_tests::worlds;
 use tokio::time::{Instant, sleep};
 
 use super::fake::{Node, ProbeReply};
 use super::harness::TestBalancer;
-use super::real_nodes::Cluster;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-async fn start_balancer(cluster: &Cluster) -> TestBalancer {
-    let config = balancer_config("127.0.0.1:0".parse().unwrap(), cluster.nodes.clone());
+async fn start_balancer(cluster: &EmbeddedCluster) -> TestBalancer {
+    let config = balancer_config("127.0.0.1:0".parse().unwrap(), cluster.backends());
     let front = TestBalancer::with_config(config).await;
     send_load(&front, 2).await;
     front
@@ -53,28 +53,29 @@ async fn send_load(front: &TestBalancer, seconds: u32) -> Seen {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn follower_with_hung_disk_delays_no_request_for_a_second() {
-    Cluster::simulate(async |cluster| {
-        let front = start_balancer(&cluster).await;
-        cluster.machines[cluster.follower].slow_down(Work::Sync, 600 * SECOND..=600 * SECOND);
+    EmbeddedCluster::simulate(async |cluster, _, _| {
+        let [_, follower, _] = cluster.leader_and_followers();
+        let front = start_balancer(cluster).await;
+        cluster.machine(follower).slow_down(Work::Sync, 600 * SECOND..=600 * SECOND);
         // It serves reads until the leader's window of unacknowledged messages is full.
         for _ in 0..60 {
             assert_eq!(front.post("/add_vote?player=a", "").await.status, 200);
         }
         assert_eq!(send_load(&front, 8).await.slow, 0);
         let status = front.get("/lb/status").await.json();
-        assert_eq!(status["nodes"][cluster.follower]["place"], "resting", "{status}");
+        assert_eq!(status["nodes"][follower - 1]["place"], "resting", "{status}");
     });
 }
 
 #[test]
 #[ignore = "slow: left to the gate"]
 fn follower_with_hung_state_machine_is_left_out_until_it_recovers() {
-    Cluster::simulate(async |cluster| {
-        let front = start_balancer(&cluster).await;
-        let follower = &cluster.machines[cluster.follower];
-        follower.slow_down(Work::Apply, 4 * SECOND..=4 * SECOND);
+    EmbeddedCluster::simulate(async |cluster, _, _| {
+        let [_, follower, _] = cluster.leader_and_followers();
+        let front = start_balancer(cluster).await;
+        cluster.machine(follower).slow_down(Work::Apply, 4 * SECOND..=4 * SECOND);
         assert_eq!(send_load(&front, 3).await.slow, 0);
-        follower.end_slowness();
+        cluster.machine(follower).end_slowness();
         assert_eq!(send_load(&front, 12).await.readers, 3);
     });
 }
@@ -82,13 +83,14 @@ fn follower_with_hung_state_machine_is_left_out_until_it_recovers() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn flapping_link_to_leader_is_left_out() {
-    Cluster::simulate(async |cluster| {
-        let front = start_balancer(&cluster).await;
+    EmbeddedCluster::simulate(async |cluster, world, front_machine| {
+        let [leader, _, _] = cluster.leader_and_followers();
+        let front = start_balancer(cluster).await;
         let flap = async || {
             for _ in 0..3 {
-                cluster.world.cut(&cluster.front, &cluster.machines[cluster.leader]);
+                world.cut(&front_machine, cluster.machine(leader));
                 sleep(2 * SECOND).await;
-                cluster.world.heal();
+                world.heal();
                 sleep(2 * SECOND).await;
             }
         };
@@ -101,10 +103,10 @@ fn flapping_link_to_leader_is_left_out() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn stuck_mux_is_left_although_probes_pass() {
-    Cluster::simulate(async |cluster| {
-        let front = start_balancer(&cluster).await;
-        let leader = &cluster.machines[cluster.leader];
-        cluster.world.set_link(&cluster.front, leader, Link::with_mtu(1000));
+    EmbeddedCluster::simulate(async |cluster, world, front_machine| {
+        let [leader, _, _] = cluster.leader_and_followers();
+        let front = start_balancer(cluster).await;
+        world.set_link(&front_machine, cluster.machine(leader), Link::with_mtu(1000));
         let (large, begun) = ("x".repeat(2000), Instant::now());
         let reply = front.request("POST", "/add_vote?player=a", &[("x-large", &large)], "").await;
         assert_eq!(reply.status, 200, "{reply:?}");
@@ -115,12 +117,12 @@ fn stuck_mux_is_left_although_probes_pass() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn slowness_of_all_nodes_ejects_none() {
-    Cluster::simulate(async |cluster| {
-        let front = start_balancer(&cluster).await;
-        for from in &cluster.machines {
+    EmbeddedCluster::simulate(async |cluster, world, _| {
+        let front = start_balancer(cluster).await;
+        for from in cluster.machines() {
             from.slow_down(Work::Sync, SECOND / 4..=SECOND / 2);
-            for to in &cluster.machines {
-                cluster.world.set_link(from, to, Link::delayed(SECOND / 8));
+            for to in cluster.machines() {
+                world.set_link(from, to, Link::delayed(SECOND / 8));
             }
         }
         assert_eq!(send_load(&front, 8).await.readers, 3);
@@ -134,14 +136,15 @@ fn slowness_of_all_nodes_ejects_none() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn outlier_returns_when_the_others_become_as_slow() {
-    Cluster::simulate(async |cluster| {
-        let front = start_balancer(&cluster).await;
-        let (from, to) = (&cluster.machines[cluster.follower], &cluster.machines[cluster.leader]);
-        cluster.world.set_link(from, to, Link::delayed(3 * SECOND / 2));
-        front.wait_for_health(&[0, 1, 2].map(|node| node != cluster.follower)).await;
-        for from in &cluster.machines {
-            for to in &cluster.machines {
-                cluster.world.set_link(from, to, Link::delayed(SECOND / 2));
+    EmbeddedCluster::simulate(async |cluster, world, _| {
+        let [leader, follower, _] = cluster.leader_and_followers();
+        let front = start_balancer(cluster).await;
+        let (from, to) = (cluster.machine(follower), cluster.machine(leader));
+        world.set_link(from, to, Link::delayed(3 * SECOND / 2));
+        front.wait_for_health(&[1, 2, 3].map(|id| id != follower)).await;
+        for from in cluster.machines() {
+            for to in cluster.machines() {
+                world.set_link(from, to, Link::delayed(SECOND / 2));
             }
         }
         front.wait_for_health(&[true; 3]).await;
@@ -169,14 +172,14 @@ fn node_refusing_reads_is_left_out_only_while_most_others_pass() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn relapses_that_all_nodes_share_cause_no_rest() {
-    Cluster::simulate(async |cluster| {
-        let front = start_balancer(&cluster).await;
+    EmbeddedCluster::simulate(async |cluster, world, front_machine| {
+        let front = start_balancer(cluster).await;
         for _ in 0..4 {
-            for node in &cluster.machines {
-                cluster.world.cut(&cluster.front, node);
+            for node in cluster.machines() {
+                world.cut(&front_machine, node);
             }
             front.wait_for_health(&[false; 3]).await;
-            cluster.world.heal();
+            world.heal();
             let healed = Instant::now();
             front.wait_for_health(&[true; 3]).await;
             assert!(healed.elapsed() < 2 * SECOND);

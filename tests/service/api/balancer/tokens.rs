@@ -12,10 +12,10 @@ use hyper::body::Incoming;
 use leaderboard_app::balancer::BalancerConfig;
 use leaderboard_app::node::Node;
 use leaderboard_app::protection::{Access, Protection};
-use raft_grpc::{NodeConfig, NodeId};
 use ring::hmac::{self, HMAC_SHA256, HMAC_SHA512};
 use serde_json::{Value, json};
 use service_tests::access::open_protection;
+use service_tests::embedded::{lone_settings, set_long_timeouts};
 use service_tests::polling::{Polling, with_timeout};
 use service_tests::response::TestResponse;
 use service_tests::worlds::simulate;
@@ -23,7 +23,6 @@ use service_tests::worlds::simulate;
 use super::fake::{self};
 use super::harness::{TestBalancer, test_config};
 use super::mux::Transport;
-use crate::server::long_timeout_settings;
 
 mod matrix;
 mod quotas;
@@ -151,10 +150,8 @@ impl Service {
             ["keys", "tokens", "data"].map(|it| directory.path().join(it));
         std::fs::write(&keys, [ADMIN_LINE, matrix::KEY_LINES].join("\n")).unwrap();
         std::fs::write(&token_keys, format!("old HS256 {OLD}")).unwrap();
-        let (id, local) = (NodeId::new(1).unwrap(), SocketAddr::from(([127, 0, 0, 1], 0)));
-        let peers = std::collections::BTreeMap::from([(id, "127.0.0.1:1".to_owned())]);
-        let mut settings =
-            long_timeout_settings(NodeConfig::new("test", id, data, local, peers), local);
+        let mut settings = lone_settings(&data, 1);
+        set_long_timeouts(&mut settings);
         settings.protection.access = Access::Keys(keys);
         settings.protection.token_keys = Some(token_keys.clone());
         settings.protection.token_rate_limit = Some("1000/s".parse().unwrap());

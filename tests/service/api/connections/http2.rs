@@ -14,10 +14,10 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use leaderboard_app::balancer::BalancerConfig;
 use leaderboard_app::node::Node;
 use service_tests::access::{balancer_config, open_protection};
+use service_tests::embedded::lone_settings;
 use service_tests::response::TestResponse;
 
 use super::*;
-use crate::server::settings;
 use crate::tls_client::{self, issue_certificate};
 
 mod slow_readers;
@@ -45,7 +45,7 @@ impl TlsFront {
         let mut protection = open_protection();
         protection.tls = Some(issue_certificate(&directory.path().join("tls")));
         protection.connections_per_client = limits.per_client;
-        let mut settings = settings(&directory.path().join("data"), 1);
+        let mut settings = lone_settings(&directory.path().join("data"), 1);
         if let Role::Node = role {
             (settings.protection, settings.head_timeout) = (protection, limits.head_timeout);
             settings.connections_max = limits.connections;

@@ -4,12 +4,11 @@ use std::path::Path;
 use std::time::Instant;
 
 use leaderboard_app::protection::Access;
+use service_tests::embedded::Server;
 use service_tests::polling::TEST_TIMEOUT;
 use service_tests::response::TestResponse;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-
-use crate::server::Server;
 
 /// The hashes of the keys `look`, `play` and `run`, from `printf look | sha256sum`.
 const KEYS: [&str; 3] = [

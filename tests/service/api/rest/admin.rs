@@ -4,9 +4,8 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
+use service_tests::embedded::Server;
 use service_tests::program::leaderboard_command;
-
-use crate::server::Server;
 
 async fn member_kinds(client: Endpoint) -> Vec<(u64, String)> {
     let cluster = client.get("/v1/cluster").await.json();

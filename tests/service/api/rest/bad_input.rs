@@ -1,8 +1,7 @@
 //! Invalid requests: each gets its documented error, and changes nothing.
 
 use http::StatusCode;
-
-use crate::server::Server;
+use service_tests::embedded::Server;
 
 type Headers = &'static [(&'static str, &'static str)];
 

@@ -4,11 +4,11 @@ use std::time::{Instant, UNIX_EPOCH};
 
 use http::StatusCode;
 use serde_json::{Value, json};
+use service_tests::embedded::Server;
 use service_tests::polling::TEST_TIMEOUT;
-use service_tests::response::TestResponse;
+use service_tests::response::{TestResponse, resolve_relative};
 
 use super::subscriber::PAUSE;
-use crate::server::{Server, resolve_relative};
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 

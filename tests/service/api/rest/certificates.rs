@@ -10,10 +10,9 @@ use raft_grpc::{PeerSecurity, TlsFiles};
 use raft_testkit::World;
 use serde_json::{Value, json};
 use service_tests::access::open_protection;
+use service_tests::embedded::Server;
 use service_tests::worlds::{run_in_simulation, seed};
 use tokio::time::sleep;
-
-use crate::server::Server;
 
 /// A process refuses a file when it has seen it twice, a second apart.
 const REFUSAL_TIME: Duration = Duration::from_secs(3);
@@ -23,7 +22,7 @@ fn simulate_after_expiry(test: impl AsyncFnOnce(&Path) + 'static) {
     let directory = tempfile::tempdir().unwrap();
     let args = CertsArgs {
         out: directory.path().to_owned(),
-        cluster: "rest-test".to_owned(),
+        cluster: "test".to_owned(),
         nodes: vec![raft_grpc::NodeId::new(1).unwrap()],
         http: vec!["localhost".to_owned()],
         days: 1,

@@ -6,9 +6,8 @@ use http::StatusCode;
 use leaderboard_app::node::Node;
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
+use service_tests::embedded::{Server, lone_settings};
 use service_tests::polling::TEST_TIMEOUT;
-
-use crate::server::{Server, settings};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_reports_cluster_status_and_health() {
@@ -25,7 +24,7 @@ async fn node_reports_cluster_status_and_health() {
         assert!(Instant::now() < deadline, "{cluster}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     };
-    assert_eq!(cluster["cluster"], "rest-test");
+    assert_eq!(cluster["cluster"], "test");
     assert_eq!((&cluster["node"], &cluster["leader"]), (&json!(1), &json!(1)));
     assert_eq!(cluster["role"], "leader");
     assert!(cluster["term"].as_u64().unwrap() >= 1);
@@ -90,7 +89,7 @@ async fn metrics_use_prometheus_text_format() {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_without_quorum_is_live_but_rejects_requests() {
     let directory = tempfile::tempdir().unwrap();
-    let node = Node::start(settings(directory.path(), 3)).await.unwrap();
+    let node = Node::start(lone_settings(directory.path(), 3)).await.unwrap();
     let client = Endpoint(node.http_address());
     assert_eq!(client.get("/livez").await.status, StatusCode::OK);
     assert_eq!(client.get("/readyz?level=stale").await.status, StatusCode::OK);

@@ -2,9 +2,8 @@
 
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
+use service_tests::embedded::Server;
 use service_tests::response::TestResponse;
-
-use crate::server::Server;
 
 const CORRECTIONS: &str = "/v1/boards/b/players/ann/corrections";
 

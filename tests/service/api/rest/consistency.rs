@@ -3,9 +3,8 @@
 use http::StatusCode;
 use leaderboard_app::node::Node;
 use service_tests::client::Endpoint;
-use service_tests::response::TestResponse;
-
-use crate::server::{Server, resolve_relative, settings};
+use service_tests::embedded::{Server, lone_settings};
+use service_tests::response::{TestResponse, resolve_relative};
 
 /// Paths that read a board.
 const READS: [&str; 2] = ["/top_n_scores", "/player_rankings"];
@@ -117,7 +116,7 @@ async fn session_read_waits_for_min_index() {
 #[ignore = "slow: left to the gate"]
 async fn node_without_quorum_serves_only_stale_reads() {
     let directory = tempfile::tempdir().unwrap();
-    let node = Node::start(settings(directory.path(), 3)).await.unwrap();
+    let node = Node::start(lone_settings(directory.path(), 3)).await.unwrap();
     let client = Endpoint(node.http_address());
     let stale = client.get("/top_n_scores?consistency=stale").await;
     assert_eq!((stale.status, &*stale.body), (StatusCode::OK, &b"[]"[..]));

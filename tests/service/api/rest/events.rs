@@ -4,12 +4,11 @@ use std::time::Instant;
 
 use serde_json::Value;
 use service_tests::client::Endpoint;
+use service_tests::embedded::Server;
 use service_tests::polling::TEST_TIMEOUT;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-
-use crate::server::Server;
 
 /// A client that listens to the events of a node.
 struct EventSubscriber {

@@ -3,9 +3,8 @@
 use http::StatusCode;
 use serde_json::json;
 use service_tests::client::Endpoint;
+use service_tests::embedded::Server;
 use service_tests::response::TestResponse;
-
-use crate::server::Server;
 
 const CSV: (&str, &str) = ("content-type", "text/csv");
 

@@ -6,9 +6,8 @@ use leaderboard_app_state::version::Version;
 use raft_grpc::LogIndex;
 use serde_json::json;
 use service_tests::client::Endpoint;
+use service_tests::embedded::Server;
 use service_tests::response::TestResponse;
-
-use crate::server::Server;
 
 /// A write of each kind. All succeed in this order.
 const WRITES: [&str; 13] = [

@@ -7,12 +7,12 @@ use leaderboard_app_http::protection::{Scope, Scopes};
 use leaderboard_app_http::routes;
 use service_tests::access::balancer_config;
 use service_tests::client::{Client, JSON, request};
+use service_tests::embedded::Server;
+use service_tests::proxy::Proxy;
 use service_tests::response::TestResponse;
 use tempfile::TempDir;
-use tokio::net::{TcpListener, TcpStream};
 
 use crate::balancer::harness::TestBalancer;
-use crate::server::Server;
 
 const GAME: &str = "https://game.example";
 
@@ -53,21 +53,6 @@ async fn start(node: Access, balancer: Access) -> (Server, TestBalancer) {
     config.protection.access = balancer;
     config.protection.cors_origins = vec![GAME.parse().unwrap()];
     (server, TestBalancer::with_config(config).await)
-}
-
-/// A proxy that leaves no trace in a request.
-async fn start_hidden_proxy(to: SocketAddr) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(async move {
-        while let Ok((mut visitor, _)) = listener.accept().await {
-            let mut server = TcpStream::connect(to).await.unwrap();
-            tokio::spawn(
-                async move { tokio::io::copy_bidirectional(&mut visitor, &mut server).await },
-            );
-        }
-    });
-    address
 }
 
 /// Sends a request such as `GET /livez`, and returns the status without waiting for a stream's end.
@@ -111,13 +96,14 @@ async fn visitor_of_hidden_proxy_only_reads_and_submits_on_every_route() {
         &[("authorization", "Bearer wrong"), ("connection", "api-key-required")],
     ];
     for behind in [server.client.0, front.address] {
-        let proxy = start_hidden_proxy(behind).await;
+        // It leaves no trace in a request.
+        let proxy = Proxy::start(behind).await;
         for (line, is_public) in all_requests().chain([launcher.clone()]) {
             // First, so that a visitor also meets the connections that the key has opened.
-            let with_key = status(proxy, &line, &[("authorization", &key)]).await;
+            let with_key = status(proxy.address, &line, &[("authorization", &key)]).await;
             assert!(![401, 403].contains(&with_key), "{line}: {with_key}");
             for headers in disguises {
-                let got = status(proxy, &line, headers).await;
+                let got = status(proxy.address, &line, headers).await;
                 assert!((got != 401) == is_public && got != 403, "{line} {headers:?}: {got}");
             }
         }

@@ -1,81 +1,57 @@
 //! No minority decides for the cluster, by its version, its memory or its absence.
 
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
 use leaderboard_app::leaderboard::{Action, Command, Leaderboard, Score, Submission, Version};
-use leaderboard_app::node::{Node, NodeError, NodeSettings};
-use raft_grpc::{NodeId, PeerLink, RaftHandle};
+use leaderboard_app::node::{Node, NodeError};
+use raft_grpc::{PeerLink, RaftHandle};
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
-use service_tests::cluster::free_address_array;
+use service_tests::embedded::{EmbeddedCluster, Server, lone_settings};
 use service_tests::polling::{Polling, TEST_TIMEOUT};
 use service_tests::response::TestResponse;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use crate::server::{Server, settings};
-
 const LARGE: u64 = 1 << 30;
 const SMALL: u64 = 2 << 20;
 
-/// The directories and addresses of four nodes, of which the first `voters` bootstrap a cluster.
-pub(super) struct Plan {
-    voters: u64,
-    directory: tempfile::TempDir,
-    addresses: [SocketAddr; 4],
+/// Nodes that do not run yet, each with much memory.
+fn plan(voters: usize) -> EmbeddedCluster {
+    let mut cluster = EmbeddedCluster::new(voters);
+    cluster.configure(|it| it.memory_max = Some(LARGE));
+    cluster
 }
 
-impl Plan {
-    pub(super) fn new(voters: u64) -> Self {
-        Self { voters, directory: tempfile::tempdir().unwrap(), addresses: free_address_array() }
-    }
-
-    pub(super) fn settings(&self, id: u64) -> NodeSettings {
-        let mut settings = settings(&self.directory.path().join(id.to_string()), 1);
-        let peer = |id| (NodeId::new(id).unwrap(), self.address(id).to_string());
-        (settings.raft.id, settings.raft.listen) = (peer(id).0, self.address(id));
-        settings.raft.peers = (1..=self.voters).map(peer).collect();
-        settings.raft.join = id > self.voters;
-        settings.raft.election_timeout = Duration::from_secs(1);
-        settings
-    }
-
-    fn address(&self, id: u64) -> SocketAddr {
-        self.addresses[id as usize - 1]
-    }
-
-    async fn start(&self, id: u64, memory_max: u64) -> Node {
-        let mut settings = self.settings(id);
-        settings.memory_max = Some(memory_max);
-        Node::start(settings).await.unwrap()
-    }
-
-    /// A node that announces an old version of commands, and raises none. Beside others, it should not lead.
-    async fn start_old(&self, id: u64, version: u8) -> RaftHandle<Leaderboard> {
-        let mut config = self.settings(id).raft;
-        (config.metadata, config.election_timeout) =
-            (format!("commands={version}"), Duration::from_mins(1));
-        raft_grpc::start(config, Leaderboard::default()).await.unwrap().0
-    }
-
-    /// Node 1, and its leader, which raises no version: as one of 0.2.0 whose absent voter is older still.
-    async fn start_behind_old_leader(&self) -> (Node, RaftHandle<Leaderboard>) {
-        let (leading, mut following) = (self.settings(2).raft, self.settings(1));
-        following.raft.election_timeout = Duration::from_secs(60);
-        let (first, old) =
-            tokio::join!(Node::start(following), raft_grpc::start(leading, Leaderboard::default()));
-        (first.unwrap(), old.unwrap().0)
-    }
-
-    pub(super) async fn add(&self, client: Endpoint, id: u64, learner: bool) -> TestResponse {
-        let member = json!({ "id": id, "raft": self.address(id).to_string(), "learner": learner });
-        client.post_json("/v1/cluster/members", &member.to_string()).await
-    }
+/// A node that announces an old version of commands, and raises none. Beside others, it should not lead.
+async fn start_old(
+    cluster: &mut EmbeddedCluster,
+    id: usize,
+    version: u8,
+) -> RaftHandle<Leaderboard> {
+    let mut config = cluster.settings_mut(id).raft.clone();
+    (config.metadata, config.election_timeout) =
+        (format!("commands={version}"), Duration::from_mins(1));
+    raft_grpc::start(config, Leaderboard::default()).await.unwrap().0
 }
 
-pub(super) async fn ready_client(node: &Node) -> Endpoint {
-    let client = Endpoint(node.http_address());
+/// Starts node 1, and returns its leader, which raises no version: as one of 0.2.0 whose absent voter
+/// is older still.
+async fn start_behind_old_leader(cluster: &mut EmbeddedCluster) -> RaftHandle<Leaderboard> {
+    cluster.settings_mut(1).raft.election_timeout = Duration::from_mins(1);
+    cluster.start_node(1).await;
+    raft_grpc::start(cluster.settings_mut(2).raft.clone(), Leaderboard::default()).await.unwrap().0
+}
+
+/// Asks node 1 to add a member.
+pub(super) async fn add(cluster: &EmbeddedCluster, id: usize, learner: bool) -> TestResponse {
+    let raft = cluster.raft_address_of(id).to_string();
+    let member = json!({ "id": id, "raft": raft, "learner": learner });
+    cluster.endpoint(1).post_json("/v1/cluster/members", &member.to_string()).await
+}
+
+pub(super) async fn ready_client(cluster: &EmbeddedCluster, id: usize) -> Endpoint {
+    let client = cluster.endpoint(id);
     client.wait_until_ready().await;
     client
 }
@@ -99,91 +75,95 @@ async fn add_players(client: Endpoint, round: usize) -> TestResponse {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn silent_members_hold_back_no_version() {
-    let plan = Plan::new(1);
-    let first = plan.start(1, LARGE).await;
-    let client = ready_client(&first).await;
-    assert_eq!(plan.add(client, 2, true).await.status, StatusCode::OK);
-    first.stop().await.unwrap();
-    let first = plan.start(1, LARGE).await;
-    let client = ready_client(&first).await;
+    let mut cluster = plan(1);
+    cluster.start_node(1).await;
+    let client = ready_client(&cluster, 1).await;
+    assert_eq!(add(&cluster, 2, true).await.status, StatusCode::OK);
+    cluster.stop(1).await;
+    cluster.start_node(1).await;
+    let client = ready_client(&cluster, 1).await;
     assert_eq!(client.get("/v1/cluster").await.json()["command_version"], Version::NEWEST.get());
     assert_eq!(client.send("PUT", "/v1/bans/a", &[], "").await.status, StatusCode::OK);
-    first.stop().await.unwrap();
+    cluster.stop(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn version_rises_once_old_voter_is_upgraded() {
-    let plan = Plan::new(2);
-    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 9));
-    let client = ready_client(&first).await;
-    assert_eq!(plan.add(client, 3, true).await.status, StatusCode::OK);
+    let mut cluster = plan(2);
+    cluster.start_node(1).await;
+    let old = start_old(&mut cluster, 2, 9).await;
+    let client = ready_client(&cluster, 1).await;
+    assert_eq!(add(&cluster, 3, true).await.status, StatusCode::OK);
     assert_eq!(client.send("PUT", "/v1/bans/a", &[], "").await.status, StatusCode::OK);
     let view = client.get("/v1/cluster").await.json();
     assert_eq!((&view["command_version"], &view["outdated_members"]), (&json!(9), &json!([2])));
     old.shutdown().await;
-    let again = json!({ "id": 2, "raft": plan.address(2).to_string(), "http": "127.0.0.1:1" });
+    let again =
+        json!({ "id": 2, "raft": cluster.raft_address_of(2).to_string(), "http": "127.0.0.1:1" });
     let headers = [("content-type", "application/json"), ("request-timeout", "200ms")];
     client.send("POST", "/v1/cluster/members", &headers, again.to_string()).await;
     assert_eq!(client.get("/v1/cluster").await.json()["outdated_members"], json!([2]));
-    let second = plan.start(2, LARGE).await;
-    for client in [client, Endpoint(second.http_address())] {
+    cluster.start_node(2).await;
+    for client in [client, cluster.endpoint(2)] {
         wait_for(client, "/command_version", json!(Version::NEWEST.get())).await;
     }
-    first.stop().await.unwrap();
-    second.stop().await.unwrap();
+    cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn version_stays_at_hold_of_follower_until_it_is_lifted() {
-    let plan = Plan::new(2);
-    let mut held = plan.settings(2);
+    let mut cluster = plan(2);
+    let lifted = cluster.settings_mut(2).clone();
+    let mut held = lifted.clone();
     (held.raft.version_max, held.raft.election_timeout) = (Some(9), Duration::from_mins(1));
-    let (first, second) = tokio::join!(plan.start(1, LARGE), Node::start(held.clone()));
-    let client = ready_client(&first).await;
+    *cluster.settings_mut(2) = held.clone();
+    cluster.start_voters().await;
+    let client = ready_client(&cluster, 1).await;
     wait_for(client, "/command_version", json!(9)).await;
     client.vote("a", 5).await;
-    for node in [&first, second.as_ref().unwrap()] {
-        wait_for(Endpoint(node.http_address()), "/held_members", json!([2])).await;
+    for id in [1, 2] {
+        wait_for(cluster.endpoint(id), "/held_members", json!([2])).await;
     }
     let view = client.get("/v1/cluster").await.json();
     assert_eq!((&view["command_version"], &view["outdated_members"]), (&json!(9), &json!([])));
 
-    second.unwrap().stop().await.unwrap();
-    let second = plan.start(2, LARGE).await;
+    cluster.stop(2).await;
+    *cluster.settings_mut(2) = lifted;
+    cluster.start_node(2).await;
     wait_for(client, "/command_version", json!(Version::NEWEST.get())).await;
     // A hold that comes too late lowers nothing, and stops nobody.
-    second.stop().await.unwrap();
-    let second = Node::start(held).await.unwrap();
-    wait_for(Endpoint(second.http_address()), "/command_version", json!(Version::NEWEST.get()))
-        .await;
-    first.stop().await.unwrap();
-    second.stop().await.unwrap();
+    cluster.stop(2).await;
+    *cluster.settings_mut(2) = held;
+    cluster.start_node(2).await;
+    wait_for(cluster.endpoint(2), "/command_version", json!(Version::NEWEST.get())).await;
+    cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_cluster_with_hold_rises_to_it_unless_that_is_too_old() {
-    let plan = Plan::new(1);
-    let mut settings = plan.settings(1);
+    let mut cluster = plan(1);
+    let settings = cluster.settings_mut(1);
     settings.raft.version_max = Some(8);
     assert!(matches!(Node::start(settings.clone()).await, Err(NodeError::Usage(_))));
     settings.raft.version_max = Some(9);
-    let node = Node::start(settings).await.unwrap();
-    let client = ready_client(&node).await;
+    cluster.start_node(1).await;
+    let client = ready_client(&cluster, 1).await;
     wait_for(client, "/command_version", json!(9)).await;
     client.vote("a", 5).await;
     let view = client.get("/v1/cluster").await.json();
     assert_eq!((&view["command_version"], &view["held_members"]), (&json!(9), &json!([1])));
-    node.stop().await.unwrap();
+    cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn conditional_change_beside_old_voter_is_refused_until_upgrade() {
-    let plan = Plan::new(2);
-    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 9));
-    let client = ready_client(&first).await;
+    let mut cluster = plan(2);
+    cluster.start_node(1).await;
+    let old = start_old(&mut cluster, 2, 9).await;
+    let client = ready_client(&cluster, 1).await;
     client.vote("a", 5).await;
     let attempts = async || {
         let profile = client.get("/v1/players/a").await.json();
@@ -200,19 +180,18 @@ async fn conditional_change_beside_old_voter_is_refused_until_upgrade() {
     assert_eq!(client.get("/v1/boards/default/players/a").await.json()["score"], 5);
 
     old.shutdown().await;
-    let second = plan.start(2, LARGE).await;
+    cluster.start_node(2).await;
     wait_for(client, "/command_version", json!(10)).await;
     assert_eq!(attempts().await.map(|it| it.status), [StatusCode::OK; 2]);
-    first.stop().await.unwrap();
-    second.stop().await.unwrap();
+    cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn omission_in_cluster_of_version_8_keeps_data_and_retry_keeps_its_first_answer() {
-    let plan = Plan::new(2);
-    let (first, old) = plan.start_behind_old_leader().await;
-    let client = ready_client(&first).await;
+    let mut cluster = plan(2);
+    let old = start_behind_old_leader(&mut cluster).await;
+    let client = ready_client(&cluster, 1).await;
     let store = async |key: Option<&'static str>, action: Action<'static>| {
         let command = Command { key, ..Command::from(action) }.encode(Version::new(8));
         old.propose_within(command, TEST_TIMEOUT).await.unwrap().position.index.0
@@ -243,53 +222,52 @@ async fn omission_in_cluster_of_version_8_keeps_data_and_retry_keeps_its_first_a
     assert_eq!(client.send("PUT", "/v1/bans/b", &[], "").await.status, StatusCode::OK);
     assert_eq!(client.get("/v1/bans").await.json()["bans"]["b"]["reason"], "why");
     old.shutdown().await;
-    first.stop().await.unwrap();
+    cluster.stop(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn voter_before_oldest_written_version_is_refused() {
-    let plan = Plan::new(3);
-    let (first, second, third) =
-        tokio::join!(plan.start(1, LARGE), plan.start(2, LARGE), plan.start(3, LARGE));
-    let client = ready_client(&first).await;
-    ready_client(&third).await;
-    third.stop().await.unwrap();
-    let old = plan.start_old(3, 8).await;
+    let mut cluster = plan(3);
+    cluster.start_voters().await;
+    let client = ready_client(&cluster, 1).await;
+    ready_client(&cluster, 3).await;
+    cluster.stop(3).await;
+    let old = start_old(&mut cluster, 3, 8).await;
     let is_refused =
         |peer: &PeerLink| peer.error.as_ref().is_some_and(|it| it.contains("upgrade n3"));
     let deadline = Instant::now() + TEST_TIMEOUT;
-    while !first.raft().status().peers.iter().any(is_refused) {
-        assert!(Instant::now() < deadline, "{:?}", first.raft().status().peers);
+    while !cluster.node(1).raft().status().peers.iter().any(is_refused) {
+        assert!(Instant::now() < deadline, "{:?}", cluster.node(1).raft().status().peers);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     wait_for(client, "/command_version", json!(Version::NEWEST.get())).await;
     assert_eq!(client.send("PUT", "/v1/bans/a", &[], "").await.status, StatusCode::OK);
     old.shutdown().await;
-    first.stop().await.unwrap();
-    second.stop().await.unwrap();
+    cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn follower_raises_version_before_its_first_write() {
-    let plan = Plan::new(2);
-    let (first, old) = plan.start_behind_old_leader().await;
-    let client = ready_client(&first).await;
+    let mut cluster = plan(2);
+    let old = start_behind_old_leader(&mut cluster).await;
+    let client = ready_client(&cluster, 1).await;
     assert_eq!(client.get("/v1/cluster").await.json()["command_version"], 5);
     let headers = [("content-type", "application/json")];
     let ban = client.send("PUT", "/v1/bans/a", &headers, r#"{"reason":"why"}"#).await;
     assert_eq!(ban.status, StatusCode::OK);
     wait_for(client, "/command_version", json!(9)).await;
     old.shutdown().await;
-    first.stop().await.unwrap();
+    cluster.stop(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn import_repeated_after_upgrade_counts_once() {
-    let plan = Plan::new(1);
-    let old = raft_grpc::start(plan.settings(1).raft, Leaderboard::default()).await.unwrap().0;
+    let mut cluster = plan(1);
+    let config = cluster.settings_mut(1).raft.clone();
+    let old = raft_grpc::start(config, Leaderboard::default()).await.unwrap().0;
     let unpadded_key = |part| format!("import-{:032x}", xxh3_128_with_seed(b"k", part));
     for key in ["k".to_owned(), unpadded_key(1), unpadded_key(2)] {
         let score = Submission { player: "a", score: Score::new(1).unwrap(), metadata: None };
@@ -298,8 +276,8 @@ async fn import_repeated_after_upgrade_counts_once() {
         old.propose_within(part.encode(Version::new(7)), TEST_TIMEOUT).await.unwrap();
     }
     old.shutdown().await;
-    let first = plan.start(1, LARGE).await;
-    let client = ready_client(&first).await;
+    cluster.start_node(1).await;
+    let client = ready_client(&cluster, 1).await;
     let import = async |key: &str, rows| {
         let headers = [("content-type", "text/csv"), ("idempotency-key", key)];
         let file = format!("player,score\n{}", "a,1\n".repeat(rows));
@@ -311,17 +289,18 @@ async fn import_repeated_after_upgrade_counts_once() {
     wait_for(client, "/command_version", json!(Version::NEWEST.get())).await;
     assert_eq!(import("k", 3000).await["counted"], 3000);
     assert_eq!(client.get("/v1/boards/default/players/a").await.json()["score"], 3000);
-    first.stop().await.unwrap();
+    cluster.stop(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn node_older_than_cluster_is_not_added() {
-    let plan = Plan::new(1);
-    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2, 9));
-    let client = ready_client(&first).await;
+    let mut cluster = plan(1);
+    cluster.start_node(1).await;
+    let old = start_old(&mut cluster, 2, 9).await;
+    let client = ready_client(&cluster, 1).await;
     for learner in [false, true] {
-        let refused = plan.add(client, 2, learner).await.json();
+        let refused = add(&cluster, 2, learner).await.json();
         assert_eq!(
             json!([refused["code"], refused["outcome"]]),
             json!(["nodes_differ", "not_applied"])
@@ -329,19 +308,18 @@ async fn node_older_than_cluster_is_not_added() {
         wait_for(client, "/outdated_members", json!([])).await;
     }
     old.shutdown().await;
-    let second = plan.start(2, LARGE).await;
-    assert_eq!(plan.add(client, 2, false).await.json()["kind"], "voter");
-    first.stop().await.unwrap();
-    second.stop().await.unwrap();
+    cluster.start_node(2).await;
+    assert_eq!(add(&cluster, 2, false).await.json()["kind"], "voter");
+    cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn smallest_voter_limits_writes_only_while_present() {
-    let plan = Plan::new(3);
-    let (first, second, small) =
-        tokio::join!(plan.start(1, LARGE), plan.start(2, LARGE), plan.start(3, SMALL));
-    let client = ready_client(&first).await;
+    let mut cluster = plan(3);
+    cluster.settings_mut(3).memory_max = Some(SMALL);
+    cluster.start_voters().await;
+    let client = ready_client(&cluster, 1).await;
     wait_for(client, "/memory/limiting_node", json!(3)).await;
     let mut round = 0;
     let refused = loop {
@@ -353,44 +331,48 @@ async fn smallest_voter_limits_writes_only_while_present() {
         assert!(round < 100, "the memory has no bound");
     };
     assert!(refused["detail"].as_str().unwrap().contains("2 MiB that node 3 may use"), "{refused}");
-    small.stop().await.unwrap();
+    cluster.stop(3).await;
     wait_for(client, "/memory/max_bytes", json!(LARGE)).await;
     client.wait_until_ready().await;
     assert_eq!(add_players(client, round).await.status, StatusCode::OK);
-    first.stop().await.unwrap();
-    second.stop().await.unwrap();
+    cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn small_learner_stops_itself_and_no_write() {
-    let plan = Plan::new(1);
-    let (first, learner) = tokio::join!(plan.start(1, LARGE), plan.start(2, SMALL));
-    let client = ready_client(&first).await;
-    assert_eq!(plan.add(client, 2, true).await.status, StatusCode::OK);
+    let mut cluster = plan(1);
+    cluster.settings_mut(2).memory_max = Some(SMALL);
+    cluster.start_node(1).await;
+    cluster.start_node(2).await;
+    let client = ready_client(&cluster, 1).await;
+    assert_eq!(add(&cluster, 2, true).await.status, StatusCode::OK);
     for round in 0..40 {
         assert_eq!(add_players(client, round).await.status, StatusCode::OK);
     }
-    let ended = tokio::time::timeout(TEST_TIMEOUT, learner.run_until(std::future::pending())).await;
+    let ended =
+        tokio::time::timeout(TEST_TIMEOUT, cluster.take(2).run_until(std::future::pending())).await;
     let error = ended.unwrap().unwrap_err();
     assert!(error.to_string().contains("--memory-max"), "{error}");
-    first.stop().await.unwrap();
+    cluster.stop(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn node_too_small_for_state_is_not_promoted() {
-    let plan = Plan::new(1);
-    let (first, small) = tokio::join!(plan.start(1, LARGE), plan.start(2, SMALL));
-    let client = ready_client(&first).await;
+    let mut cluster = plan(1);
+    cluster.settings_mut(2).memory_max = Some(SMALL);
+    cluster.start_node(1).await;
+    cluster.start_node(2).await;
+    let client = ready_client(&cluster, 1).await;
     for round in 0..40 {
         add_players(client, round).await;
     }
-    let refused = plan.add(client, 2, false).await.json();
+    let refused = add(&cluster, 2, false).await.json();
     assert_eq!(refused["code"], "memory_full", "{refused}");
     wait_for(client, "/members/1/kind", json!("learner")).await;
-    first.stop().await.unwrap();
-    let _outgrown_or_not = small.stop().await;
+    cluster.stop(1).await;
+    let _outgrown_or_not = cluster.take(2).stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -402,7 +384,7 @@ async fn snapshot_beyond_memory_limit_prevents_start() {
     }
     assert_eq!(server.client.send("POST", "/v1/snapshots", &[], "").await.status, StatusCode::OK);
     let directory = server.stop().await;
-    let mut small = settings(directory.path(), 1);
+    let mut small = lone_settings(directory.path(), 1);
     small.memory_max = Some(SMALL / 2);
     let Err(error @ NodeError::Start(_)) = Node::start(small).await else { panic!("it starts") };
     assert!(error.to_string().contains("raise --memory-max"), "{error}");
@@ -412,9 +394,9 @@ async fn snapshot_beyond_memory_limit_prevents_start() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn stale_backup_of_restarted_survivor_has_committed_votes_or_is_refused() {
-    let plan = Plan::new(2);
-    let (first, second) = tokio::join!(plan.start(1, LARGE), plan.start(2, LARGE));
-    let client = ready_client(&first).await;
+    let mut cluster = plan(2);
+    cluster.start_voters().await;
+    let client = ready_client(&cluster, 1).await;
     // A leader that stops hands over, and may then have an entry of which it knows nothing.
     // A busy machine can miss the time that a transfer has.
     let polling = Polling::start();
@@ -425,20 +407,14 @@ async fn stale_backup_of_restarted_survivor_has_committed_votes_or_is_refused() 
         }
         polling.sleep_or_fail(format!("{transfer:?}")).await.unwrap();
     }
-    wait_for(
-        client,
-        "/command_version",
-        json!(leaderboard_app_state::version::Version::NEWEST.get()),
-    )
-    .await;
+    wait_for(client, "/command_version", json!(Version::NEWEST.get())).await;
     assert_eq!(client.send("POST", "/v1/snapshots", &[], "").await.status, StatusCode::OK);
     let index = client.post_json("/add_vote", r#"{"player":"ann"}"#).await.raft_index();
     assert_eq!(client.get("/player_rankings?player=ann").await.status, StatusCode::OK);
-    first.stop().await.unwrap();
-    second.stop().await.unwrap();
+    cluster.stop_all().await;
     for has_commit_index in [true, false] {
-        let first = plan.start(1, LARGE).await;
-        let client = Endpoint(first.http_address());
+        cluster.start_node(1).await;
+        let client = cluster.endpoint(1);
         let view = client.get("/v1/cluster").await.json();
         assert_eq!(view["commit_index"].as_u64() >= Some(index), has_commit_index, "{view}");
         let backup = client.get("/v1/backup?consistency=stale").await;
@@ -448,7 +424,7 @@ async fn stale_backup_of_restarted_survivor_has_committed_votes_or_is_refused() 
         } else {
             assert!(backup.text().contains("--data-dir"), "{backup:?}");
         }
-        first.stop().await.unwrap();
-        let _ = std::fs::remove_file(plan.settings(1).raft.data_dir.join("COMMITTED"));
+        cluster.stop(1).await;
+        let _ = std::fs::remove_file(cluster.directory_of(1).join("COMMITTED"));
     }
 }

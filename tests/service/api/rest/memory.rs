@@ -3,15 +3,15 @@
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
-use leaderboard_app::node::{Node, NodeSettings};
+use leaderboard_app::node::NodeSettings;
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
+use service_tests::embedded::{EmbeddedCluster, Server};
 use service_tests::polling::TEST_TIMEOUT;
 use service_tests::program::{leaderboard_command, run_cli_ok};
 use service_tests::response::TestResponse;
 
-use super::members::{Plan, ready_client};
-use crate::server::Server;
+use super::members::{add, ready_client};
 
 const LIMIT: u64 = 2 << 20;
 
@@ -339,32 +339,29 @@ async fn start_from_backup(client: Endpoint) -> Server {
 async fn full_state_of_any_shape_loads_after_restart_join_and_restore() {
     use Shape::*;
     let check = async |shape: Shape| {
-        let plan = Plan::new(1);
-        let start = async |id| {
-            let mut settings = plan.settings(id);
-            limit_memory_and_log(&mut settings);
-            Node::start(settings).await.unwrap()
-        };
-        let first = start(1).await;
-        let client = ready_client(&first).await;
+        let mut cluster = EmbeddedCluster::new(1);
+        cluster.configure(limit_memory_and_log);
+        cluster.start_node(1).await;
+        let client = ready_client(&cluster, 1).await;
         shape.fill_memory(client).await;
         let before = used_bytes(client).await;
         let boards = client.get("/v1/boards").await;
         send_ok(client, "POST /v1/snapshots", None).await;
-        first.stop().await.unwrap();
+        cluster.stop(1).await;
 
-        let (first, second) = (start(1).await, start(2).await);
-        let client = ready_client(&first).await;
+        cluster.start_node(1).await;
+        cluster.start_node(2).await;
+        let client = ready_client(&cluster, 1).await;
         assert_eq!(client.get("/v1/boards").await.header("etag"), boards.header("etag"));
         let restored = start_from_backup(client).await;
-        assert_eq!(plan.add(client, 2, true).await.status, StatusCode::OK);
-        let joined = ready_client(&second).await;
+        assert_eq!(add(&cluster, 2, true).await.status, StatusCode::OK);
+        let joined = ready_client(&cluster, 2).await;
         for (how, client) in [("restart", client), ("join", joined), ("restore", restored.client)] {
             assert_loaded(client, before, &format!("{shape:?}, {how}")).await;
         }
         restored.stop().await;
-        second.stop().await.unwrap();
-        first.stop().await.unwrap();
+        cluster.stop(2).await;
+        cluster.stop(1).await;
     };
     let shapes = [Leagues, RandomPlayers, OldSeasons, Metadata, HiddenRows, RemovedPlayers];
     futures_util::future::join_all(shapes.map(check)).await;

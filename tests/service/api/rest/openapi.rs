@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use http::StatusCode;
-
-use crate::server::Server;
+use service_tests::embedded::Server;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]

@@ -4,9 +4,8 @@ use http::StatusCode;
 use leaderboard_app::balancer::Balancer;
 use service_tests::access::balancer_config;
 use service_tests::client::Endpoint;
+use service_tests::embedded::Server;
 use service_tests::polling::{TEST_TIMEOUT, with_timeout};
-
-use crate::server::Server;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn static_files_have_strict_csp_and_etag() {

@@ -6,8 +6,8 @@ use leaderboard_app_state::types::Score;
 use leaderboard_app_state::version::Version;
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
-
-use crate::server::{Server, resolve_relative};
+use service_tests::embedded::Server;
+use service_tests::response::resolve_relative;
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 

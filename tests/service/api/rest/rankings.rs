@@ -3,8 +3,8 @@
 use http::StatusCode;
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
-
-use crate::server::{Server, resolve_relative};
+use service_tests::embedded::Server;
+use service_tests::response::resolve_relative;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn top_n_scores_are_ordered_and_limited() {

@@ -7,8 +7,8 @@ use leaderboard_app_state::rules::{Rules, RulesChange};
 use leaderboard_app_state::version::Version;
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
-
-use crate::server::{Server, resolve_relative};
+use service_tests::embedded::Server;
+use service_tests::response::resolve_relative;
 
 const BOARD: &str = "/v1/boards/race";
 

@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use leaderboard_app::balancer::Balancer;
 use service_tests::access::balancer_config;
 use service_tests::client::Endpoint;
+use service_tests::embedded::Server;
 use service_tests::polling::TEST_TIMEOUT;
 
 use crate::hostile::{ExpectedHandling, HIDDEN, SmugglingCase, smuggling_cases};
-use crate::server::Server;
 
 async fn assert_no_smuggling(asked: SocketAddr, server: &Server) {
     let digest = server.client.digest().await;

@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
+use service_tests::embedded::Server;
+use service_tests::response::resolve_relative;
 
 use super::subscriber::Subscriber;
-use crate::server::{Server, resolve_relative};
 
 const BOARD: &str = "/v1/boards/b";
 

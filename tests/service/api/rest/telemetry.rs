@@ -1,8 +1,7 @@
 //! Request ids and metrics.
 
 use http::StatusCode;
-
-use crate::server::Server;
+use service_tests::embedded::Server;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]

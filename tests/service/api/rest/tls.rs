@@ -9,11 +9,11 @@ use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1};
 use rustls::version::{TLS12, TLS13};
 use service_tests::access::balancer_config;
 use service_tests::client::Endpoint;
+use service_tests::embedded::lone_settings;
 use service_tests::polling::TEST_TIMEOUT;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::server::settings;
 use crate::tls_client::{USUAL_GROUPS, connect_with, https_request, issue_certificate};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -22,7 +22,7 @@ async fn tls_node_rejects_plaintext_and_reloads_certificate() {
     let directory = tempfile::tempdir().unwrap();
     let [ours, theirs] = ["ours", "theirs"].map(|name| directory.path().join(name));
     issue_certificate(&theirs);
-    let mut settings = settings(&directory.path().join("data"), 1);
+    let mut settings = lone_settings(&directory.path().join("data"), 1);
     settings.protection.tls = Some(issue_certificate(&ours));
     settings.head_timeout = Duration::from_secs(1);
     let node = Node::start(settings).await.unwrap();
@@ -71,7 +71,7 @@ async fn balancer_uses_tls_only_with_trusted_nodes() {
     let directory = tempfile::tempdir().unwrap();
     let [ours, theirs] = ["ours", "theirs"].map(|name| directory.path().join(name));
     issue_certificate(&theirs);
-    let mut settings = settings(&directory.path().join("data"), 1);
+    let mut settings = lone_settings(&directory.path().join("data"), 1);
     settings.protection.tls = Some(issue_certificate(&ours));
     let node = Node::start(settings).await.unwrap();
     let balance = async |node: String, ca: Option<&Path>| {
@@ -126,7 +126,7 @@ async fn mismatched_tls_key_fails_startup() {
     let [ours, theirs] = ["ours", "theirs"].map(|name| directory.path().join(name));
     let mut files = issue_certificate(&ours);
     files.key = issue_certificate(&theirs).key;
-    let mut settings = settings(&directory.path().join("data"), 1);
+    let mut settings = lone_settings(&directory.path().join("data"), 1);
     settings.protection.tls = Some(files);
     let error = Node::start(settings).await.err().unwrap().to_string();
     assert!(error.contains("http.key: not with the certificate"), "{error}");
@@ -136,7 +136,7 @@ async fn mismatched_tls_key_fails_startup() {
 async fn key_exchange_takes_clients_first_group_without_second_round_trip() {
     let directory = tempfile::tempdir().unwrap();
     let (authority, mut settings) =
-        (directory.path().join("tls"), settings(&directory.path().join("data"), 1));
+        (directory.path().join("tls"), lone_settings(&directory.path().join("data"), 1));
     settings.protection.tls = Some(issue_certificate(&authority));
     let node = Node::start(settings).await.unwrap();
     for version in [&TLS12, &TLS13] {
@@ -159,7 +159,7 @@ async fn tls12_is_accepted_unless_refused() {
     for refuses in [false, true] {
         let directory = tempfile::tempdir().unwrap();
         let (authority, mut settings) =
-            (directory.path().join("tls"), settings(&directory.path().join("data"), 1));
+            (directory.path().join("tls"), lone_settings(&directory.path().join("data"), 1));
         settings.protection.tls = Some(issue_certificate(&authority));
         settings.protection.refuses_tls12 = refuses;
         let node = Node::start(settings).await.unwrap();

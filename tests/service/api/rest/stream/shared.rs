@@ -1,5 +1,7 @@
 //! Streams that the balancer shares among their viewers.
 
+use std::net::SocketAddr;
+
 use leaderboard_app::balancer::{Balancer, BalancerConfig};
 use service_tests::access::balancer_config;
 use service_tests::client::{Client, request};
@@ -47,12 +49,12 @@ async fn viewers_beyond_room_of_node_share_stream_and_leave_room_for_writes() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn viewers_stay_connected_when_node_of_stream_stops() {
-    let mut cluster = TestCluster::start().await;
-    let front = start_balancer(&[0, 1, 2].map(|at| cluster.address(at)), 100).await;
+    let mut cluster = EmbeddedCluster::start(3).await;
+    let front = start_balancer(&[1, 2, 3].map(|id| cluster.address_of(id)), 100).await;
     vote(front, "a", 1).await;
     let mut viewers = [subscribe(front, DEFAULT).await, subscribe(front, DEFAULT).await];
     let node: usize = viewers[0].headers["raft-node"].to_str().unwrap().parse().unwrap();
-    cluster.nodes[node - 1].take().unwrap().stop().await.unwrap();
+    cluster.stop(node).await;
     vote(front, "b", 2).await;
     for viewer in &mut viewers {
         expect_event(viewer, "snapshot").await;
@@ -64,10 +66,10 @@ async fn viewers_stay_connected_when_node_of_stream_stops() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn viewer_resuming_under_load_has_list_of_each_index() {
-    let cluster = TestCluster::start().await;
-    let front = start_balancer(&[0, 1, 2].map(|at| cluster.address(at)), 100).await;
+    let cluster = EmbeddedCluster::start(3).await;
+    let front = start_balancer(&[1, 2, 3].map(|id| cluster.address_of(id)), 100).await;
     let (end, ended) = oneshot::channel();
-    let changing = tokio::spawn(write_until_stopped(vec![cluster.node(0).raft().clone()], ended));
+    let changing = tokio::spawn(write_until_stopped(vec![cluster.node(1).raft().clone()], ended));
     let (mut had, target) = (BTreeMap::new(), format!("{DEFAULT}?n=10"));
     let _idle = subscribe(front, &target).await;
     let mut last = subscribe(front, &target).await;
