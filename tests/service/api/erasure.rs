@@ -2,6 +2,7 @@
 //! name. The times are those of the table in `docs/protection.md`.
 
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::time::Duration;
 
 use fastrand::Rng;
@@ -10,6 +11,7 @@ use leaderboard_app::cli::run_embedded;
 use raft_testkit::{Machine, Work, World};
 use serde_json::json;
 use service_tests::client::{Client, Endpoint, request};
+use service_tests::program::NodeArguments;
 use test_size::run_seeds;
 use tokio::time::{sleep, timeout};
 
@@ -77,13 +79,11 @@ impl Studio {
 
     fn start_node(&self, at: usize) {
         let peers = [0, 1, 2].map(|it| format!("{}={}:70", it + 1, self.nodes[it].ip())).join(",");
-        let line = format!(
-            "node --id {} --peers {peers} --http 0.0.0.0:80 --raft 0.0.0.0:70 --data-dir /data \
-             --no-api-keys --insecure-peers --segment-bytes 64KiB --election-timeout 1s \
-             --heartbeat-interval 250ms",
-            at + 1
-        );
-        serve(&self.nodes[at], &line);
+        let (data_dir, http, raft) = (Path::new("/data"), "0.0.0.0:80", "0.0.0.0:70");
+        let node = NodeArguments { id: at + 1, data_dir, http, raft, peers: &peers }.words();
+        let options = "--no-api-keys --insecure-peers --segment-bytes 64KiB --election-timeout 1s \
+                       --heartbeat-interval 250ms";
+        serve(&self.nodes[at], &format!("{} {options}", node.join(" ")));
     }
 
     /// Returns the output of a command that fails.

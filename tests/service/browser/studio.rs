@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use service_tests::Result;
 use service_tests::client::{Client, request};
-use service_tests::program::leaderboard_command;
+use service_tests::program::add_api_key;
 use service_tests::response::TestResponse;
 
 use super::launcher::Launcher;
@@ -32,21 +32,13 @@ pub(super) struct Studio {
 
 impl Studio {
     pub(super) async fn start(keep: &Path) -> Result<Self> {
-        let mut lines = Vec::new();
+        let file = keep.join("keys");
         let [admin, moderator, game, reader] =
-            ["admin", "moderate", "submit", "read"].map(|scope| new_key(scope, &mut lines));
-        let (admin, file) = (admin?, keep.join("keys").display().to_string());
-        std::fs::write(&file, lines)?;
+            ["admin", "moderate", "submit", "read"].map(|scope| add_api_key(&file, scope, scope));
+        let file = file.display().to_string();
         let options = ["--nodes=1", "--public-rankings", "--api-keys", &file, "--api-key", &admin];
         let launcher = Launcher::start(keep, &options).await?;
-        let studio = Self {
-            launcher,
-            keys_file: file,
-            admin,
-            moderator: moderator?,
-            game: game?,
-            reader: reader?,
-        };
+        let studio = Self { launcher, keys_file: file, admin, moderator, game, reader };
         studio.add_track("monza", Some(3600)).await?;
         for (player, name, score) in DRIVERS {
             studio.lap("monza", player, score).await?;
@@ -111,14 +103,4 @@ impl Studio {
         let rows = top["rows"].as_array().ok_or("no rows")?;
         Ok(rows.iter().map(|row| row["player"].clone()).collect())
     }
-}
-
-/// Makes a key, and appends its line for the file of keys.
-fn new_key(scope: &str, lines: &mut Vec<u8>) -> Result<String> {
-    let output =
-        leaderboard_command(&["key", "new", "--name", scope, "--scope", scope]).output()?;
-    lines.extend(output.stdout);
-    let told = String::from_utf8(output.stderr)?;
-    let key = told.split_whitespace().find(|word| word.starts_with("lbk_"));
-    Ok(key.ok_or_else(|| format!("no key in {told:?}"))?.to_owned())
 }

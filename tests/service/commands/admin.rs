@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, TcpListener};
 
 use service_tests::cluster::free_address_array;
 use service_tests::program::{
-    ChildProcess, leaderboard_command, node_command, run_cli, run_cli_ok, start_single_node,
-    wait_until_ready,
+    ChildProcess, NodeArguments, add_api_key, leaderboard_command, node_command, run_cli,
+    run_cli_ok, start_single_node, wait_until_ready,
 };
 
 #[test]
@@ -34,8 +34,7 @@ fn impossible_commands_fail_with_advice() {
 #[ignore = "slow: left to the gate"]
 fn node_that_refuses_is_not_said_to_be_silent() {
     let data = tempfile::tempdir().unwrap();
-    let mut new_key = leaderboard_command(&["key", "new", "--name", "a", "--scope", "admin"]);
-    std::fs::write(data.path().join("keys"), new_key.output().unwrap().stdout).unwrap();
+    add_api_key(&data.path().join("keys"), "a", "admin");
     let [nobody] = free_address_array().map(|free| free.to_string());
     for (option, summary, reason) in [
         (["--api-keys", "keys"], "1 of 2 refuse the key", "API key"),
@@ -109,9 +108,11 @@ fn member_add_with_address_of_other_node_is_rejected() {
         stderr
     };
     run_cli_ok(&add(5), &at);
-    let mut waiting = leaderboard_command(&["node", "--id=4", "--join", "--peers=1=127.0.0.1:1"]);
-    waiting.args([format!("--raft={raft}"), format!("--http={http}")]);
-    waiting.arg("--data-dir").arg(data.path().join("waiting"));
+    let (data_dir, http, raft) =
+        (&data.path().join("waiting"), &http.to_string(), &raft.to_string());
+    let mut waiting =
+        NodeArguments { id: 4, http, raft, ..NodeArguments::single(data_dir) }.command();
+    waiting.arg("--join");
     let mut waiting = ChildProcess::start(waiting);
     waiting.http_address();
     let (wrong, leftover) = (refusal(5), refusal(4));

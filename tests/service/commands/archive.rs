@@ -1,43 +1,27 @@
 //! What protects an archive, and the past states that it gives.
 
 use std::fs;
-use std::path::PathBuf;
-use std::process::Command;
 use std::time::Instant;
 
 use serde_json::Value;
 use service_tests::polling::TEST_TIMEOUT;
-use service_tests::program::{ChildProcess, leaderboard_command, request, run, start_single_node};
-use tempfile::TempDir;
+use service_tests::program::{ChildProcess, request, run};
+use service_tests::single_node::SingleNode;
 
 struct Site {
-    node: ChildProcess,
-    at: String,
-    dir: TempDir,
+    node: SingleNode,
 }
 
 impl Site {
     fn start() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let (node, at) = start_single_node(&dir.path().join("data"));
-        Self { node, at, dir }
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
-    }
-
-    fn command(&self, line: &str) -> Command {
-        let mut command = leaderboard_command(&Vec::from_iter(line.split(' ')));
-        command.current_dir(&self.dir).env("LEADERBOARD_ENDPOINTS", &self.at);
-        command
+        Self { node: SingleNode::start() }
     }
 
     /// Returns standard output and standard error of the last command.
     #[track_caller]
     fn ok(&self, lines: &str) -> [String; 2] {
         let run = |line| {
-            let output = self.command(line).output().unwrap();
+            let output = self.node.command(line).output().unwrap();
             assert!(output.status.success(), "{line}: {output:?}");
             [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap())
         };
@@ -45,7 +29,8 @@ impl Site {
     }
 
     fn follow(&self, options: &str) -> ChildProcess {
-        let mut backup = ChildProcess::start(self.command(&format!("backup follow {options}")));
+        let mut backup =
+            ChildProcess::start(self.node.command(&format!("backup follow {options}")));
         backup.wait_for_log("up to date");
         backup
     }
@@ -60,7 +45,7 @@ impl Site {
     fn until_output(&self, line: &str, is_expected: impl Fn(&str) -> bool) {
         let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
-            let output = self.command(line).output().unwrap();
+            let output = self.node.command(line).output().unwrap();
             if [&output.stdout, &output.stderr]
                 .iter()
                 .any(|it| is_expected(&String::from_utf8_lossy(it)))
@@ -72,7 +57,7 @@ impl Site {
     }
 
     fn commit_index(&self) -> u64 {
-        request(&self.at, "GET /v1/cluster").json()["commit_index"].as_u64().unwrap()
+        request(&self.node.at, "GET /v1/cluster").json()["commit_index"].as_u64().unwrap()
     }
 
     /// The archive may get further than the present index, because the node appends entries of its own.
@@ -93,13 +78,9 @@ impl Site {
     }
 
     fn restart(&mut self, data: &str) {
-        self.node.signal("TERM");
-        self.node.exit_code();
-        let options =
-            "--cluster second --id 1 --peers 1=127.0.0.1:1 --raft 127.0.0.1:0 --http 127.0.0.1:0";
-        self.node = ChildProcess::start(self.command(&format!("node {options} --data-dir {data}")));
-        self.at = self.node.http_address();
-        service_tests::program::wait_until_ready(&self.at);
+        self.node.process.signal("TERM");
+        self.node.process.exit_code();
+        self.node.replace(data, &["--cluster", "second"]);
     }
 }
 
@@ -109,22 +90,22 @@ fn displaced_archive_is_waited_for_and_replaced_one_ends_backup() {
     let site = Site::start();
     drop(site.follow("other"));
     let mut backup = site.follow("archive");
-    fs::rename(site.path("archive"), site.path("away")).unwrap();
-    fs::create_dir(site.path("archive")).unwrap();
+    fs::rename(site.node.path("archive"), site.node.path("away")).unwrap();
+    fs::create_dir(site.node.path("archive")).unwrap();
     site.ok("submit default ann 1");
     site.until("status", "was unmounted, moved or deleted");
-    let view = request(&site.at, "GET /v1/cluster").json();
+    let view = request(&site.node.at, "GET /v1/cluster").json();
     let finding =
         view["findings"].as_array().unwrap().iter().find(|it| it["kind"] != "note").unwrap();
-    assert!(run(site.command("status")).1.contains(finding["text"].as_str().unwrap()));
-    fs::rename(site.path("away"), site.path("archive")).unwrap(); // Only onto an empty directory.
+    assert!(run(site.node.command("status")).1.contains(finding["text"].as_str().unwrap()));
+    fs::rename(site.node.path("away"), site.node.path("archive")).unwrap(); // Only onto an empty directory.
     site.wait_for_archive();
 
-    let manifest = fs::read(site.path("other/ARCHIVE")).unwrap();
-    fs::rename(site.path("archive"), site.path("away")).unwrap();
-    fs::rename(site.path("other"), site.path("archive")).unwrap();
+    let manifest = fs::read(site.node.path("other/ARCHIVE")).unwrap();
+    fs::rename(site.node.path("archive"), site.node.path("away")).unwrap();
+    fs::rename(site.node.path("other"), site.node.path("archive")).unwrap();
     assert_eq!(backup.exit_code(), Some(3));
-    assert_eq!(fs::read(site.path("archive/ARCHIVE")).unwrap(), manifest);
+    assert_eq!(fs::read(site.node.path("archive/ARCHIVE")).unwrap(), manifest);
 }
 
 #[test]
@@ -132,7 +113,7 @@ fn shorter_keep_warns_and_missing_keep_takes_recorded_one() {
     let site = Site::start();
     drop(site.follow("archive --keep 6mo"));
     for (options, told) in [("", "for 186 days"), (" --keep 6m", "Nothing is deleted early")] {
-        ChildProcess::start(site.command(&format!("backup follow archive{options}")))
+        ChildProcess::start(site.node.command(&format!("backup follow archive{options}")))
             .wait_for_log(told);
     }
 }
@@ -153,7 +134,7 @@ fn second_restore_of_same_file_cannot_continue_archive_across_gap() {
     drop(site.follow("archive"));
     site.restore("file", "two");
     (0..3).for_each(|_| leave_gap(&mut site, "two"));
-    let (code, told) = run(site.command("backup follow archive"));
+    let (code, told) = run(site.node.command("backup follow archive"));
     assert!(code == Some(3) && told.contains("another cluster"), "{told}");
 }
 
@@ -170,7 +151,7 @@ fn past_state_lacks_persons_erased_later_under_any_id() {
     // Neither erases cat or dan: the first id is free by then, and the second rename is refused.
     site.ok("players rename cat fay; submit default gus 5");
     for line in ["players remove cat", "players rename dan gus"] {
-        assert_eq!(run(site.command(line)).0, Some(1));
+        assert_eq!(run(site.node.command(line)).0, Some(1));
     }
     site.ok("players remove gus");
     site.wait_for_archive();
@@ -194,15 +175,19 @@ fn past_state_lacks_persons_erased_later_under_any_id() {
 fn history_prints_all_blocks_and_takes_no_time_for_an_index() {
     let site = Site::start();
     let _backup = site.follow("archive");
-    fs::write(site.path("many.csv"), String::from_iter((0..25_000).map(|it| format!("p{it},1\n"))))
-        .unwrap();
+    fs::write(
+        site.node.path("many.csv"),
+        String::from_iter((0..25_000).map(|it| format!("p{it},1\n"))),
+    )
+    .unwrap();
     site.ok("import default many.csv");
     site.wait_for_archive();
     let [json, _] = site.ok("backup history archive --scores -o json --since @1");
     assert_eq!(serde_json::from_str::<Vec<Value>>(&json).unwrap().len(), 25_000);
     assert_eq!(site.ok("backup history archive --scores")[0].lines().count(), 25_001);
     for time in ["1798600000", "1798600000000", "20261230"] {
-        let (code, told) = run(site.command(&format!("backup history archive --since {time}")));
+        let (code, told) =
+            run(site.node.command(&format!("backup history archive --since {time}")));
         assert!(code == Some(2) && told.contains("is an index"), "{time}: {told}");
     }
 }
@@ -213,15 +198,18 @@ fn history_goes_on_after_expiry_under_it() {
     use std::io::{BufRead as _, BufReader};
 
     let site = Site::start();
-    fs::write(site.path("many.csv"), String::from_iter((0..12_000).map(|it| format!("p{it},1\n"))))
-        .unwrap();
+    fs::write(
+        site.node.path("many.csv"),
+        String::from_iter((0..12_000).map(|it| format!("p{it},1\n"))),
+    )
+    .unwrap();
     // Each start begins a segment.
     for line in ["import default many.csv", "submit default ann 1"] {
         let _backup = site.follow("archive");
         site.ok(line);
         site.wait_for_archive();
     }
-    let mut history = site.command("backup history archive --scores");
+    let mut history = site.node.command("backup history archive --scores");
     let mut history = history.stdout(std::process::Stdio::piped()).spawn().unwrap();
     // The full pipe holds it at its first block.
     let mut lines = BufReader::new(history.stdout.take().unwrap()).lines();

@@ -8,7 +8,7 @@ use std::time::Instant;
 use service_tests::cluster::free_address_array;
 use service_tests::polling::TEST_TIMEOUT;
 use service_tests::program::{
-    ChildProcess, leaderboard_command, node_command, request, wait_until_ready,
+    ChildProcess, NodeArguments, leaderboard_command, request, start_single_node, wait_until_ready,
 };
 
 fn balancer_command(listen: SocketAddr, node: &str) -> Command {
@@ -33,8 +33,8 @@ fn assert_serves_with_log(log: impl Fn() -> Stdio) {
     let [http, front] = free_address_array();
     let address = http.to_string();
     let directory = tempfile::tempdir().unwrap();
-    let mut command = leaderboard_command(&["node", "--id", "1", "--http", &address, "--data-dir"]);
-    command.arg(directory.path()).args(["--raft", "127.0.0.1:0", "--peers", "1=127.0.0.1:1"]);
+    let command =
+        NodeArguments { http: &address, ..NodeArguments::single(directory.path()) }.command();
     let mut node = start(command, http, log());
     wait_until_ready(&address);
     let mut balancer = start(balancer_command(front, &address), front, log());
@@ -75,9 +75,7 @@ fn logging_to_full_disk_does_not_stop_service() {
 #[test]
 fn node_and_balancer_ignore_sighup() {
     let directory = tempfile::tempdir().unwrap();
-    let mut node = ChildProcess::start(node_command(directory.path()));
-    let address = node.http_address();
-    wait_until_ready(&address);
+    let (mut node, address) = start_single_node(directory.path());
     let [front] = free_address_array();
     let mut balancer = ChildProcess::start(balancer_command(front, &address));
     balancer.wait_for_log("balancer listens");
@@ -93,9 +91,7 @@ fn node_and_balancer_ignore_sighup() {
 #[test]
 fn command_with_closed_stdout_exits_quietly() {
     let directory = tempfile::tempdir().unwrap();
-    let mut node = ChildProcess::start(node_command(directory.path()));
-    let address = node.http_address();
-    wait_until_ready(&address);
+    let (_node, address) = start_single_node(directory.path());
     request(&address, "POST /add_vote?player=a");
     for words in [&["top", "default"][..], &["watch", "default"], &["status"], &["members", "list"]]
     {

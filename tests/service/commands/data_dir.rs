@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use service_tests::program::{
-    ChildProcess, leaderboard_command, node_command, request, run, wait_until_ready,
+    ChildProcess, leaderboard_command, node_command, request, run, start_single_node,
 };
 
 fn file_mode(path: &Path) -> u32 {
@@ -27,9 +27,7 @@ fn new_data_and_backup_files_are_owner_only() {
         let (code, stderr) = run(command);
         assert_eq!(code, Some(0), "{stderr}");
     };
-    let mut running = ChildProcess::start(node_command(&at("data")));
-    let address = running.http_address();
-    wait_until_ready(&address);
+    let (running, address) = start_single_node(&at("data"));
     fs::write(at("saved.incomplete"), "of an interrupted run").unwrap();
     succeeds(&format!("backup save saved --endpoints {address}"));
     stop(running);
@@ -50,9 +48,7 @@ fn new_data_and_backup_files_are_owner_only() {
 #[test]
 fn player_erasure_deletes_quarantined_files() {
     let directory = tempfile::tempdir().unwrap();
-    let mut running = ChildProcess::start(node_command(directory.path()));
-    let address = running.http_address();
-    wait_until_ready(&address);
+    let (_running, address) = start_single_node(directory.path());
     assert_eq!(request(&address, "POST /add_vote?player=eve").status, 200);
     let files = ["snapshot-1-2.broken", "segment-1-2.broken"].map(|it| directory.path().join(it));
     for file in &files {

@@ -4,9 +4,9 @@ use std::fs;
 
 use serde_json::json;
 use service_tests::client::Endpoint;
-use service_tests::program::{ChildProcess, run_cli, run_cli_ok, start_single_node};
+use service_tests::program::{run_cli, run_cli_ok};
+use service_tests::single_node::SingleNode;
 use service_tests::worlds;
-use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// The keys that release 0.2.0 gives the two batches of [`two_batches`] on the default board.
@@ -23,26 +23,23 @@ fn two_batches() -> String {
 }
 
 struct Site {
-    _node: ChildProcess,
-    at: String,
-    directory: TempDir,
+    node: SingleNode,
 }
 
 impl Site {
     /// The default board has the open season `spring`.
     fn start() -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let (_node, at) = start_single_node(&directory.path().join("data"));
-        run_cli_ok("boards set default --season spring", &at);
-        Self { _node, at, directory }
+        let node = SingleNode::start();
+        run_cli_ok("boards set default --season spring", &node.at);
+        Self { node }
     }
 
     fn path(&self, name: &str) -> String {
-        self.directory.path().join(name).to_str().unwrap().to_owned()
+        self.node.path(name).to_str().unwrap().to_owned()
     }
 
     fn ok(&self, line: &str) -> String {
-        run_cli_ok(line, &self.at)
+        run_cli_ok(line, &self.node.at)
     }
 
     /// Imports this text into the default board. Returns what the command has printed.
@@ -50,7 +47,7 @@ impl Site {
     fn import(&self, text: &str, options: &str, exit_code: i32) -> String {
         fs::write(self.path("a.csv"), text).unwrap();
         let line = format!("import default {} {options}", self.path("a.csv"));
-        let (code, stdout, stderr) = run_cli(line.trim(), std::slice::from_ref(&self.at));
+        let (code, stdout, stderr) = run_cli(line.trim(), std::slice::from_ref(&self.node.at));
         assert_eq!(code, Some(exit_code), "{options}: {stdout}{stderr}");
         stdout + &stderr
     }
@@ -62,7 +59,7 @@ impl Site {
             body["season"] = season.into();
         }
         let headers = [&[("content-type", "application/json"), ("idempotency-key", key)], more];
-        let (node, path) = (Endpoint(self.at.parse().unwrap()), "/v1/boards/default/scores");
+        let (node, path) = (Endpoint(self.node.at.parse().unwrap()), "/v1/boards/default/scores");
         let answer = worlds::run(node.send("POST", path, &headers.concat(), body.to_string()));
         assert_eq!(answer.status.is_success(), more.is_empty(), "{answer:?}");
     }
@@ -145,7 +142,7 @@ fn imports_at_once_into_empty_sum_count_once() {
         fs::write(&file, format!("{ONE_ROW}p{number},1\n")).unwrap();
         format!("import default {file}")
     });
-    let at = std::slice::from_ref(&site.at);
+    let at = std::slice::from_ref(&site.node.at);
     std::thread::scope(|scope| {
         let running = Vec::from_iter(lines.map(|line| scope.spawn(move || run_cli(&line, at))));
         for (code, _, stderr) in running.into_iter().map(|it| it.join().unwrap()) {

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use service_tests::polling::TEST_TIMEOUT;
 use service_tests::program::{
-    ChildProcess, leaderboard_command, run, run_cli, run_cli_ok, start_single_node,
-    wait_until_ready,
+    ChildProcess, NodeArguments, leaderboard_command, run, run_cli, run_cli_ok, start_node,
+    start_single_node,
 };
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -234,12 +234,9 @@ fn import_resumes_after_client_and_node_crash() {
     wait_for_note(before);
     running.signal("KILL");
     running.exit_code();
-    let mut again =
-        leaderboard_command(&["node", "--id", "1", "--http", &at, "--raft", "127.0.0.1:0"]);
-    again.args(["--peers", "1=127.0.0.1:1", "--data-dir"]).arg(&data);
-    let mut again = ChildProcess::start(again);
-    assert_eq!(again.http_address(), at);
-    wait_until_ready(&at);
+    let again = NodeArguments { http: &at, ..NodeArguments::single(&data) };
+    let (_again, address) = start_node(again.command());
+    assert_eq!(address, at);
     assert_eq!(second.exit_code(), Some(0), "{}", second.rest_of_log());
     assert_eq!(run_cli_ok("export default", &at), rows);
     assert!(!directory.path().join("a.csv.import").exists());

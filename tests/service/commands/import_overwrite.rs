@@ -3,10 +3,8 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 
-use service_tests::program::{
-    ChildProcess, PROGRAM, leaderboard_command, node_command, run_cli, wait_until_ready,
-};
-use tempfile::TempDir;
+use service_tests::program::PROGRAM;
+use service_tests::single_node::SingleNode;
 
 use crate::terminal;
 
@@ -15,64 +13,44 @@ const CORRECTED: &str = "player,score\ncy,25\nben,18\nann,25\n";
 
 /// A node with API keys, and the board `cup` with [`RESULTS`] in all time and in `spring`.
 struct Site {
-    _node: ChildProcess,
-    at: String,
-    directory: TempDir,
-    admin: String,
-    moderator: String,
-    game: String,
+    node: SingleNode,
 }
 
 impl Site {
     fn start(rules: &str) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let mut keys = fs::File::create(directory.path().join("keys")).unwrap();
-        let [admin, moderator, game] = ["admin", "moderate", "submit"].map(|scope| {
-            let words = ["key", "new", "--name", scope, "--scope", scope];
-            let made = leaderboard_command(&words).output().unwrap();
-            keys.write_all(&made.stdout).unwrap();
-            String::from_utf8(made.stderr).unwrap().lines().last().unwrap().to_owned()
-        });
-        let mut command = node_command(&directory.path().join("node"));
-        command.arg("--api-keys").arg(directory.path().join("keys"));
-        let mut node = ChildProcess::start(command);
-        let at = node.http_address();
-        wait_until_ready(&at);
-        let site = Self { _node: node, at, directory, admin, moderator, game };
+        let keys = ["admin", "moderate", "submit"].map(|scope| (scope, scope));
+        let site = Self { node: SingleNode::start_with_keys(&keys) };
         site.admin(format!("boards set cup --season spring {rules}").trim());
         site.admin(&format!("import cup {}", site.file(RESULTS)));
         site
     }
 
     fn file(&self, text: &str) -> String {
-        let path = self.directory.path().join("a.csv");
+        let path = self.node.path("a.csv");
         fs::write(&path, text).unwrap();
         path.to_str().unwrap().to_owned()
     }
 
-    /// The command's output, with single spaces. With two endpoints, a write first probes the cluster.
+    /// The command's output, with single spaces.
     #[track_caller]
-    fn run(&self, key: &str, words: &str, exit_code: i32) -> String {
-        let endpoints = [self.at.clone(), self.at.clone()];
-        let (code, stdout, stderr) = run_cli(&format!("{words} --api-key {key}"), &endpoints);
-        assert_eq!(code, Some(exit_code), "{words}: {stdout}{stderr}");
-        single_spaced(&(stdout + &stderr))
+    fn run(&self, scope: &str, words: &str, exit_code: i32) -> String {
+        single_spaced(&self.node.run_as(scope, words, exit_code))
     }
 
     #[track_caller]
     fn admin(&self, words: &str) -> String {
-        self.run(&self.admin, words, 0)
+        self.run("admin", words, 0)
     }
 
     #[track_caller]
     fn overwrite(&self, text: &str, options: &str, exit_code: i32) -> String {
         let words = format!("import cup {} --overwrite {options}", self.file(text));
-        self.run(&self.moderator, words.trim(), exit_code)
+        self.run("moderate", words.trim(), exit_code)
     }
 
     /// The rows of a ranking, the best first.
     fn rows(&self, season: &str) -> String {
-        let path = self.directory.path().join("out.csv");
+        let path = self.node.path("out.csv");
         self.admin(&format!("export cup {} --season {season}", path.display()));
         let text = fs::read_to_string(&path).unwrap();
         fs::remove_file(&path).unwrap();
@@ -85,8 +63,8 @@ impl Site {
         let variables = [
             ("PROGRAM", PROGRAM.to_str().unwrap()),
             ("FILE", &file),
-            ("LEADERBOARD_ENDPOINTS", &self.at),
-            ("LEADERBOARD_API_KEY", &self.moderator),
+            ("LEADERBOARD_ENDPOINTS", &self.node.at),
+            ("LEADERBOARD_API_KEY", self.node.key("moderate")),
         ];
         let mut child = terminal::start(r#""$PROGRAM" import cup "$FILE" --overwrite"#, &variables);
         let mut output = BufReader::new(child.stdout.take().unwrap());
@@ -141,7 +119,7 @@ fn overwrite_without_consent_or_scope_writes_nothing() {
     assert_has(&site.overwrite("player,score\nben,1\nann,x\n", "--yes", 1), &["cannot be read"]);
     site.overwrite(CORRECTED, "--add --yes", 2);
     let words = format!("import cup {} --overwrite --yes", site.file(CORRECTED));
-    assert_has(&site.run(&site.game, &words, 1), &["--scope moderate"]);
+    assert_has(&site.run("submit", &words, 1), &["--scope moderate"]);
     assert_eq!(site.rows("all"), "ben,81 ann,25 cy,25");
 }
 

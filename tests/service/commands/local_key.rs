@@ -5,9 +5,7 @@ use std::process::Command;
 
 use service_tests::access::{KEY_PATH, LOCAL_KEY};
 use service_tests::cluster::free_address_array;
-use service_tests::program::{
-    ChildProcess, PROGRAM, leaderboard_command, node_command, run, wait_until_ready,
-};
+use service_tests::program::{PROGRAM, leaderboard_command, node_command, run, start_node};
 
 use crate::terminal;
 
@@ -24,9 +22,7 @@ fn first_start_creates_key_that_only_its_user_finds_and_no_output_shows() {
     let mut start = node_command(home.path());
     let output = tempfile::NamedTempFile::new().unwrap();
     start.env("XDG_DATA_HOME", home.path()).stdout(output.reopen().unwrap());
-    let mut node = ChildProcess::start(start);
-    let at = node.http_address();
-    wait_until_ready(&at);
+    let (mut node, at) = start_node(start);
 
     let set = format!("boards set cup --endpoints {at}");
     for stranger in [

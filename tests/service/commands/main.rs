@@ -36,7 +36,8 @@ use std::process::{Command, Stdio};
 
 use service_tests::access::DATA_HOME;
 use service_tests::program::{
-    ChildProcess, leaderboard_command, node_command, request, run, wait_until_ready,
+    ChildProcess, NodeArguments, leaderboard_command, node_command, request, run, start_node,
+    start_single_node, wait_until_ready,
 };
 
 #[test]
@@ -111,9 +112,7 @@ fn certs_are_not_overwritten_and_node_needs_own_cert() {
     assert_eq!(code, Some(1), "{stderr}");
     assert!(stderr.contains("n2.pem already exists"), "{stderr}");
 
-    let mut running = ChildProcess::start(tls_node_command(directory.path(), 1));
-    let address = running.http_address();
-    wait_until_ready(&address);
+    let (mut running, address) = start_node(tls_node_command(directory.path(), 1));
     let metrics = request(&address, "GET /metrics").text().to_owned();
     assert!(metrics.contains("\nraft_certificate_expires_timestamp_seconds "), "{metrics}");
     running.signal("TERM");
@@ -248,9 +247,7 @@ fn shutdown_signal_exits_0_and_keeps_scores() {
 fn acknowledged_score_survives_sigkill() {
     let directory = tempfile::tempdir().unwrap();
     for round in 1..=3 {
-        let mut running = ChildProcess::start(node_command(directory.path()));
-        let address = running.http_address();
-        wait_until_ready(&address);
+        let (mut running, address) = start_single_node(directory.path());
         let answer = request(&address, "POST /add_vote?player=a").text().to_owned();
         assert!(answer.contains(&format!(r#""score":{round},"#)), "{answer}");
         running.signal("KILL");
@@ -275,18 +272,16 @@ fn foreign_or_locked_data_dir_exits_3() {
     assert_eq!(code, Some(3), "another cluster: {stderr}");
 
     // More configured peers do not change the membership, and the node logs that.
-    let mut other = leaderboard_command(&["node", "--id", "1", "--http", "127.0.0.1:0", "--raft"]);
-    other.args(["127.0.0.1:0", "--peers", "1=127.0.0.1:1,2=127.0.0.1:2", "--data-dir"]);
-    other.arg(directory.path());
-    let mut running = ChildProcess::start(other);
+    let peers = "1=127.0.0.1:1,2=127.0.0.1:2";
+    let with_peer = NodeArguments { peers, ..NodeArguments::single(directory.path()) };
+    let mut running = ChildProcess::start(with_peer.command());
     running.wait_for_log("the members are {n1}, as the log says; the configured peers are n1 n2");
     wait_until_ready(&running.http_address());
     running.signal("TERM");
     assert_eq!(running.exit_code(), Some(0));
 
-    let mut other = leaderboard_command(&["node", "--id", "2", "--http", "127.0.0.1:0", "--raft"]);
-    other.args(["127.0.0.1:0", "--peers", "1=127.0.0.1:1,2=127.0.0.1:2", "--data-dir"]);
-    other.arg(directory.path()).args(["--log-format", "json"]);
+    let mut other = NodeArguments { id: 2, ..with_peer }.command();
+    other.args(["--log-format", "json"]);
     let (code, stderr) = run(other);
     assert_eq!(code, Some(3), "another node: {stderr}");
     let last: serde_json::Value = serde_json::from_str(stderr.lines().last().unwrap()).unwrap();
@@ -407,10 +402,8 @@ fn disk_failure_at_runtime_exits_4() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let mut running =
-        ChildProcess::start(with_file_size_limit(&node_command(directory.path()), None));
-    let address = running.http_address();
-    wait_until_ready(&address);
+    let (mut running, address) =
+        start_node(with_file_size_limit(&node_command(directory.path()), None));
     assert!(request(&address, "POST /add_vote?player=a").text().contains(r#""score":1,"#));
     let mut stream = TcpStream::connect(&address).unwrap();
     let pid = running.child.id().to_string();
@@ -426,9 +419,7 @@ fn disk_failure_at_runtime_exits_4() {
     running.wait_for_log("leaderboard: ");
 
     // The acknowledged vote is there again after a restart with a working disk.
-    let mut running = ChildProcess::start(node_command(directory.path()));
-    let address = running.http_address();
-    wait_until_ready(&address);
+    let (_running, address) = start_single_node(directory.path());
     let answer = request(&address, "GET /player_rankings?player=a").text().to_owned();
     assert!(answer.contains(r#""player":"a","score":1,"#), "{answer}");
 }

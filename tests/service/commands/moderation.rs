@@ -3,39 +3,20 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 
 use serde_json::{Value, json};
-use service_tests::program::{
-    ChildProcess, PROGRAM, leaderboard_command, node_command, run_cli, wait_until_ready,
-};
+use service_tests::program::{ChildProcess, PROGRAM, leaderboard_command, run_cli};
+use service_tests::single_node::SingleNode;
 
 use crate::terminal;
 
 /// A node with keys. In the season `spring` of `laps`, u1 (Kenji) leads, and u2 and u3 are tied.
 struct Desk {
-    node: ChildProcess,
-    _data: tempfile::TempDir,
-    at: String,
-    admin_key: String,
-    moderator_key: String,
+    node: SingleNode,
 }
 
 impl Desk {
     fn start() -> Self {
-        let data = tempfile::tempdir().unwrap();
-        let mut file = std::fs::File::create(data.path().join("keys")).unwrap();
-        let [admin_key, moderator_key] = ["admin", "moderate"].map(|scope| {
-            let mut command =
-                leaderboard_command(&["key", "new", "--name", scope, "--scope", scope]);
-            let made = command.output().unwrap();
-            assert!(made.status.success(), "{made:?}");
-            file.write_all(&made.stdout).unwrap();
-            String::from_utf8(made.stderr).unwrap().lines().last().unwrap().to_owned()
-        });
-        let mut command = node_command(&data.path().join("node"));
-        command.arg("--api-keys").arg(data.path().join("keys"));
-        let mut node = ChildProcess::start(command);
-        let at = node.http_address();
-        wait_until_ready(&at);
-        let desk = Self { node, _data: data, at, admin_key, moderator_key };
+        let keys = ["admin", "moderate"].map(|scope| (scope, scope));
+        let desk = Self { node: SingleNode::start_with_keys(&keys) };
         desk.admin("boards create laps --order asc --format time --decimals 3 --season spring");
         for row in ["u1 0:09.000", "u2 1:12.350", "u3 1:12.350"] {
             desk.admin(&format!("submit laps {row}"));
@@ -44,24 +25,16 @@ impl Desk {
         desk
     }
 
-    /// Standard output, then standard error. With two endpoints, a write first probes the cluster.
-    fn run(&self, key: &str, words: &str, code: i32) -> String {
-        let endpoints = [self.at.clone(), self.at.clone()];
-        let (found, stdout, stderr) = run_cli(&format!("{words} --api-key {key}"), &endpoints);
-        assert_eq!(found, Some(code), "{words}: {stdout}{stderr}");
-        stdout + &stderr
-    }
-
     fn admin(&self, words: &str) -> String {
-        self.run(&self.admin_key, words, 0)
+        self.node.run_as("admin", words, 0)
     }
 
     fn moderator(&self, words: &str) -> String {
-        self.run(&self.moderator_key, words, 0)
+        self.node.run_as("moderate", words, 0)
     }
 
     fn refused(&self, words: &str) -> String {
-        self.run(&self.moderator_key, words, 1)
+        self.node.run_as("moderate", words, 1)
     }
 
     fn json(&self, words: &str) -> Value {
@@ -72,8 +45,8 @@ impl Desk {
     fn on_terminal(&self, words: &str, typed: &str, code: i32) -> String {
         let variables = [
             ("PROGRAM", PROGRAM.to_str().unwrap()),
-            ("LEADERBOARD_ENDPOINTS", &self.at),
-            ("LEADERBOARD_API_KEY", &self.admin_key),
+            ("LEADERBOARD_ENDPOINTS", &self.node.at),
+            ("LEADERBOARD_API_KEY", self.node.key("admin")),
         ];
         let done = terminal::run(&format!("\"$PROGRAM\" {words}"), &variables, typed);
         let screen = String::from_utf8(done.stdout).unwrap();
@@ -120,8 +93,9 @@ fn display_name_is_found_and_shown_beside_id() {
     );
     assert_eq!(desk.json("players show u1")["scores"][1]["score"], 9000);
 
-    let mut watch = leaderboard_command(&["watch", "laps", "-n", "1", "--endpoints", &desk.at]);
-    watch.env("LEADERBOARD_API_KEY", &desk.moderator_key);
+    let mut watch =
+        leaderboard_command(&["watch", "laps", "-n", "1", "--endpoints", &desk.node.at]);
+    watch.env("LEADERBOARD_API_KEY", desk.node.key("moderate"));
     let mut watch = ChildProcess::start(watch);
     let mut lines = BufReader::new(watch.child.stdout.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "1\t0:09.000\tu1\tKenji");
@@ -188,7 +162,7 @@ fn repeated_subtraction_is_refused() {
         ("laps u1 --subtract 1.0 --season all --from 0:09.000", "--to or --remove"),
     ] {
         let words = format!("players correct {words}");
-        assert_in_order(&desk.run(&desk.moderator_key, &words, 2), &[told]);
+        assert_in_order(&desk.node.run_as("moderate", &words, 2), &[told]);
     }
     let subtract = "players correct coins u2 --subtract 1000 --season all --from 2125";
     let both = format!("{subtract} --season spring --from 1125");
@@ -238,7 +212,7 @@ fn change_with_if_match_fails_once_facts_have_changed() {
     };
     let stale = seal();
     desk.moderator("players ban u1");
-    desk.run(&desk.admin_key, &stale, 1);
+    desk.node.run_as("admin", &stale, 1);
     desk.admin(&seal());
 }
 
@@ -410,7 +384,7 @@ fn time_zone_is_shown_copied_and_replaced() {
         desk.admin(&format!("boards set copy {options}"));
         assert_eq!(desk.json("boards show copy")["time_zone"], zone, "{options}");
     }
-    desk.run(&desk.admin_key, "boards set copy --time-zone Europe/Atlantis", 1);
+    desk.node.run_as("admin", "boards set copy --time-zone Europe/Atlantis", 1);
 }
 
 /// Answers each request line with a status and a body. Returns its address.
@@ -497,7 +471,7 @@ fn names_and_reasons_of_all_pages_are_escaped() {
 fn moderators_change_is_logged_with_key_and_index() {
     let mut desk = Desk::start();
     desk.moderator("players hide u1 --reason speedhack");
-    let line = desk.node.wait_for_log("speedhack");
+    let line = desk.node.process.wait_for_log("speedhack");
     assert!(["INFO", "u1", "moderate", "index"].iter().all(|it| line.contains(it)), "{line}");
 }
 

@@ -7,8 +7,8 @@ use std::sync::mpsc;
 
 use serde_json::Value;
 use service_tests::program::{
-    ChildProcess, leaderboard_command, node_command, run_cli, run_cli_ok, start_single_node,
-    wait_until_ready,
+    ChildProcess, NodeArguments, leaderboard_command, node_command, run_cli, run_cli_ok,
+    start_node, start_single_node,
 };
 
 #[test]
@@ -84,12 +84,9 @@ fn watch_survives_node_restart_until_sigint() {
 
     running.signal("TERM");
     assert_eq!(running.exit_code(), Some(0));
-    let mut again =
-        leaderboard_command(&["node", "--id", "1", "--http", &at, "--raft", "127.0.0.1:0"]);
-    again.args(["--peers", "1=127.0.0.1:1", "--data-dir"]).arg(data.path());
-    let mut again = ChildProcess::start(again);
-    assert_eq!(again.http_address(), at);
-    wait_until_ready(&at);
+    let again = NodeArguments { http: &at, ..NodeArguments::single(data.path()) };
+    let (_again, address) = start_node(again.command());
+    assert_eq!(address, at);
     run_cli_ok("submit default eve 15", &at);
     // The command may show the whole board again after the restart, or only the change.
     assert!(std::iter::repeat_with(next).take(5).any(|line| line == "2\t15\teve"));
@@ -138,9 +135,7 @@ fn backup_restores_into_new_cluster() {
 
     let mut new = node_command(Path::new(&path("new")));
     new.args(["--cluster", "second"]);
-    let mut new = ChildProcess::start(new);
-    let at = new.http_address();
-    wait_until_ready(&at);
+    let (_new, at) = start_node(new);
     assert!(run_cli_ok("rank default alice", &at).starts_with("alice has 10, "));
     let again = run_cli_ok("submit default alice 10 --idempotency-key once", &at);
     assert_eq!(again, "alice has 10, rank 1 of 1\n", "it was counted in the old one");

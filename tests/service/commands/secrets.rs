@@ -10,8 +10,9 @@ use std::process::Command;
 
 use clap::Arg;
 use service_tests::program::{
-    ChildProcess, leaderboard_command, node_command, run, start_single_node, wait_until_ready,
+    add_api_key, leaderboard_command, node_command, run, start_node, start_single_node,
 };
+use service_tests::single_node::SingleNode;
 
 /// Each secret here contains this.
 const SECRET: &str = "5ec2e75ec2e75ec2e75ec2e75ec2e7ab";
@@ -75,15 +76,11 @@ fn secret_in_faulty_file_is_never_shown() {
 #[test]
 fn key_with_line_end_is_accepted_and_not_logged() {
     let site = Site::new();
-    let made = site.command("key new --name a --scope admin").output().unwrap();
-    let told = String::from_utf8(made.stderr).unwrap();
-    let key = told.split_whitespace().last().unwrap();
-    fs::write(site.directory.path().join("keys"), made.stdout).unwrap();
-    let mut node = node_command(&site.directory.path().join("data"));
-    node.arg("--api-keys").arg(site.directory.path().join("keys"));
-    let mut node = ChildProcess::start(node);
-    let address = node.http_address();
-    wait_until_ready(&address);
+    let (file, data) = (site.node.path("api-keys"), site.node.path("guarded"));
+    let key = add_api_key(&file, "a", "admin");
+    let mut node = node_command(&data);
+    node.arg("--api-keys").arg(file);
+    let (_node, address) = start_node(node);
 
     let mut top = site.command(&format!("top default --log trace --endpoints {address}"));
     top.env("LEADERBOARD_API_KEY", format!(" {key}\r\n"));
@@ -136,16 +133,12 @@ fn assert_discreet(command: &mut Command) -> Option<i32> {
 
 /// A working directory with certificates, and a node for the commands.
 struct Site {
-    _node: ChildProcess,
-    address: String,
-    directory: tempfile::TempDir,
+    node: SingleNode,
 }
 
 impl Site {
     fn new() -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let (node, address) = start_single_node(&directory.path().join("open"));
-        let site = Self { _node: node, address, directory };
+        let site = Self { node: SingleNode::start() };
         let (code, stderr) = run(site.command("certs --nodes 1 --http localhost --out ."));
         assert_eq!(code, Some(0), "{stderr}");
         site
@@ -153,17 +146,16 @@ impl Site {
 
     /// A command that reaches no other cluster, and leaves no data elsewhere.
     fn command(&self, words: &str) -> Command {
-        let mut command = leaderboard_command(&Vec::from_iter(words.split(' ')));
-        command.current_dir(&self.directory).env("XDG_DATA_HOME", self.directory.path());
+        let mut command = self.node.command(words);
+        command.env("XDG_DATA_HOME", self.node.path("."));
         command.env("LEADERBOARD_ID", "1").env("LEADERBOARD_PEERS", "1=127.0.0.1:1");
-        command.env("LEADERBOARD_NODES", &self.address);
-        command.env("LEADERBOARD_ENDPOINTS", &self.address);
+        command.env("LEADERBOARD_NODES", &self.node.at);
         command.env("LEADERBOARD_HTTP", "127.0.0.1:0").env("LEADERBOARD_RAFT", "127.0.0.1:0");
         command
     }
 
     fn write(&self, name: &str, text: &str) {
-        fs::write(self.directory.path().join(name), text).unwrap();
+        fs::write(self.node.path(name), text).unwrap();
     }
 
     /// Gives a value that the option refuses: as a flag, as a variable, and in a configuration file.

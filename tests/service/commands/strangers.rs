@@ -5,7 +5,9 @@ use std::net::TcpListener;
 use std::path::Path;
 
 use service_tests::access::{DATA_HOME, LOCAL_KEY};
-use service_tests::program::{ChildProcess, leaderboard_command, node_command, wait_until_ready};
+use service_tests::program::{
+    add_api_key, leaderboard_command, node_command, start_node, start_single_node,
+};
 
 /// With `X-Request-Id`, as behind a balancer of an earlier release.
 const ANSWERS: [&str; 5] = [
@@ -48,9 +50,7 @@ fn run_with_data_home(words: &str, endpoints: &str, home: &Path) -> (bool, Strin
 #[ignore = "slow: left to the gate"]
 fn command_with_stranger_as_first_endpoint_uses_next() {
     let directory = tempfile::tempdir().unwrap();
-    let mut node = ChildProcess::start(node_command(directory.path()));
-    let at = node.http_address();
-    wait_until_ready(&at);
+    let (_node, at) = start_single_node(directory.path());
     for (answer, score) in ANSWERS.into_iter().zip(1..) {
         let endpoints = format!("{},{at}", start_server(&[answer]));
         for (words, told) in [
@@ -110,9 +110,7 @@ fn command_behind_proxy_waits_for_balancer_and_takes_its_refusal() {
 #[test]
 fn write_after_read_that_went_on_to_another_cluster_does_not_follow() {
     let directory = tempfile::tempdir().unwrap();
-    let mut node = ChildProcess::start(node_command(directory.path()));
-    let other = node.http_address();
-    wait_until_ready(&other);
+    let (_node, other) = start_single_node(directory.path());
     let electing = start_server(&["HTTP/1.1 503 -\r\nconnection: close\r\nraft-node: 1\r\n\
          raft-cluster: 00000000000000000000000000000007\r\ncontent-length: 59\r\n\r\n\
          {\"code\":\"no_leader\",\"outcome\":\"not_applied\",\"retry\":\"safe\"}"]);
@@ -124,14 +122,11 @@ fn write_after_read_that_went_on_to_another_cluster_does_not_follow() {
 #[test]
 fn api_key_reaches_node_but_no_stranger() {
     let directory = tempfile::tempdir().unwrap();
-    let made = leaderboard_command(&["key", "new", "--name=a", "--scope=admin"]).output().unwrap();
-    let (keys, told) = (directory.path().join("keys"), String::from_utf8(made.stderr).unwrap());
-    std::fs::write(&keys, made.stdout).unwrap();
+    let keys = directory.path().join("keys");
+    let key = add_api_key(&keys, "a", "admin");
     let mut node = node_command(&directory.path().join("data"));
     node.arg("--api-keys").arg(&keys);
-    let mut node = ChildProcess::start(node);
-    let at = node.http_address();
-    wait_until_ready(&at);
+    let (_node, at) = start_node(node);
 
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (stranger, (heard, lines)) = (listener.local_addr().unwrap(), std::sync::mpsc::channel());
@@ -142,12 +137,11 @@ fn api_key_reaches_node_but_no_stranger() {
             let _ = stream.write_all(ANSWERS[2].as_bytes());
         }
     });
-    let key = told.split_whitespace().last().unwrap();
     let (is_done, said) =
         run_at(&format!("boards set b --api-key {key}"), &format!("{stranger},{at}"));
     let heard = String::from_iter(lines.try_iter());
     assert!(is_done, "{said}");
-    assert!(!heard.is_empty() && !heard.contains(key), "{heard}");
+    assert!(!heard.is_empty() && !heard.contains(&key), "{heard}");
 
     let (is_done, said) = run_at("boards set b", &format!("{stranger},{at}"));
     let heard = String::from_iter(lines.try_iter());

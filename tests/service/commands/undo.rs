@@ -8,42 +8,28 @@ use service_tests::client::{Endpoint, JSON};
 use service_tests::cluster::free_address_array;
 use service_tests::polling::TEST_TIMEOUT;
 use service_tests::program::{
-    ChildProcess, leaderboard_command, node_command, run, wait_until_ready,
+    ChildProcess, NodeArguments, leaderboard_command, node_command, run, start_node,
 };
+use service_tests::single_node::SingleNode;
 use service_tests::worlds;
-use tempfile::TempDir;
 
 use crate::advice::{HOSTILE_NAMES, parsed_value};
 
+/// By name and scope.
+const KEYS: [(&str, &str); 3] =
+    [("admin-1", "admin"), ("backup-1", "backup"), ("submit-1", "submit")];
+
 /// A node with keys, its backup, and the board `b` with a sealed season and an open one.
 struct Studio {
-    node: ChildProcess,
     backup: Option<ChildProcess>,
-    at: String,
-    /// Of the scopes admin, backup and submit.
-    keys: [String; 3],
-    dir: TempDir,
+    node: SingleNode,
 }
 
 impl Studio {
     fn open() -> Self {
-        let (dir, mut lines) = (tempfile::tempdir().unwrap(), Vec::new());
-        let keys = ["admin", "backup", "submit"].map(|scope| {
-            let name = format!("{scope}-1");
-            let made = leaderboard_command(&["key", "new", "--name", &name, "--scope", scope])
-                .output()
-                .unwrap();
-            lines.extend(made.stdout);
-            String::from_utf8(made.stderr).unwrap().lines().last().unwrap().to_owned()
-        });
-        fs::write(dir.path().join("keys"), lines).unwrap();
-        fs::write(
-            dir.path().join("wrong.csv"),
-            (0..2500).map(|it| format!("p{it},900\n")).collect::<String>() + "ann,900\n",
-        )
-        .unwrap();
-        let (node, at) = Self::start_node(&dir, "data");
-        let mut studio = Self { node, backup: None, at, keys, dir };
+        let mut studio = Self { node: SingleNode::start_with_keys(&KEYS), backup: None };
+        let wrong = (0..2500).map(|it| format!("p{it},900\n")).collect::<String>() + "ann,900\n";
+        fs::write(studio.node.path("wrong.csv"), wrong).unwrap();
         let backup = ChildProcess::start(studio.command("backup follow archive", 1));
         studio.backup.insert(backup).wait_for_log("took a base backup");
         studio.ok("boards set b --operator sum --season spring; submit b cat 5; submit b ann 5; submit b bea 5");
@@ -51,22 +37,10 @@ impl Studio {
         studio
     }
 
-    /// Starts a cluster of one node, with the studio's keys.
-    fn start_node(dir: &TempDir, data: &str) -> (ChildProcess, String) {
-        let mut command = node_command(&dir.path().join(data));
-        command.arg("--api-keys").arg(dir.path().join("keys"));
-        let mut node = ChildProcess::start(command);
-        let at = node.http_address();
-        wait_until_ready(&at);
-        (node, at)
-    }
-
+    /// A command with one of the [`KEYS`].
     fn command(&self, line: &str, key: usize) -> std::process::Command {
-        let mut command = leaderboard_command(&Vec::from_iter(line.split(' ')));
-        command
-            .current_dir(&self.dir)
-            .env("LEADERBOARD_ENDPOINTS", &self.at)
-            .env("LEADERBOARD_API_KEY", &self.keys[key]);
+        let mut command = self.node.command(line);
+        command.env("LEADERBOARD_API_KEY", self.node.key(KEYS[key].1));
         command
     }
 
@@ -105,9 +79,9 @@ impl Studio {
     }
 
     fn post_scores(&self, headers: &[(&str, &str)], scores: &str) {
-        let bearer = format!("Bearer {}", self.keys[0]);
+        let bearer = format!("Bearer {}", self.node.key("admin"));
         let headers = [headers, &[JSON, ("Authorization", &bearer)]].concat();
-        let node = Endpoint(self.at.parse().unwrap());
+        let node = Endpoint(self.node.at.parse().unwrap());
         let response =
             worlds::run(node.send("POST", "/v1/boards/b/scores", &headers, scores.to_owned()));
         assert!(response.status.is_success(), "{response:?}");
@@ -131,10 +105,10 @@ fn deleted_board_comes_back_from_archive_file_and_stopped_node() {
     assert_eq!(studio.contents("b"), before);
     studio.fails("backup restore-board b.backup b", 0, 1, "--replace");
 
-    studio.node.signal("TERM");
-    studio.node.exit_code();
+    studio.node.process.signal("TERM");
+    studio.node.process.exit_code();
     studio.backup = None;
-    (studio.node, studio.at) = Studio::start_node(&studio.dir, "other");
+    studio.node.replace("other", &[]);
     let time = deletion["time"].as_str().unwrap();
     for source in [
         "b.backup",
@@ -217,12 +191,12 @@ fn batch_goes_without_force_only_if_each_of_its_scores_is_named() {
         serde_json::from_str(&studio.ok("backup history archive --player bob -o json")).unwrap();
     let (index, undo) =
         (&lines[0]["index"], "backup restore-board archive b --undo-file bad --replace");
-    fs::write(studio.dir.path().join("bad"), format!("{index}\n")).unwrap();
+    fs::write(studio.node.path("bad"), format!("{index}\n")).unwrap();
     studio.fails(undo, 0, 1, "has 2 scores, and all of them go");
     // Unlike an index in `--undo`, one in a file does not stand for a whole import.
-    fs::write(studio.dir.path().join("bad"), import).unwrap();
+    fs::write(studio.node.path("bad"), import).unwrap();
     studio.fails(undo, 0, 1, "has 2 scores, and all of them go");
-    fs::write(studio.dir.path().join("bad"), format!("{index}\n{index}\n")).unwrap();
+    fs::write(studio.node.path("bad"), format!("{index}\n{index}\n")).unwrap();
     assert!(studio.ok(undo).contains("without 2 scores"));
 }
 
@@ -277,11 +251,8 @@ fn hidden_row_that_the_board_has_lost_since_still_blocks_undo() {
 fn index_in_a_file_takes_no_whole_import() {
     let studio = Studio::open();
     studio.ok("import b wrong.csv --add");
-    fs::write(
-        studio.dir.path().join("bad"),
-        studio.change("imported 2501 scores")["index"].to_string(),
-    )
-    .unwrap();
+    fs::write(studio.node.path("bad"), studio.change("imported 2501 scores")["index"].to_string())
+        .unwrap();
     studio.fails(
         "backup restore-board archive b --undo-file bad --replace",
         0,
@@ -527,7 +498,7 @@ fn undo_of_import_that_began_before_archive_needs_force() {
     let mut studio = Studio::open();
     studio.import_part(0, 100);
     studio.backup = None;
-    fs::remove_dir_all(studio.dir.path().join("archive")).unwrap();
+    fs::remove_dir_all(studio.node.path("archive")).unwrap();
     let backup = ChildProcess::start(studio.command("backup follow archive", 1));
     studio.backup.insert(backup).wait_for_log("took a base backup");
     studio.import_part(1, 1000);
@@ -556,12 +527,12 @@ fn undone_import_keeps_later_import_with_same_id() {
 fn restore_through_empty_node_is_refused() {
     let studio = Studio::open();
     studio.ok("boards delete b");
-    let [http, raft, peer] = free_address_array();
-    let mut command = leaderboard_command(&["node", "--id=2", "--join"]);
-    command.args([format!("--http={http}"), format!("--raft={raft}"), format!("--peers=1={peer}")]);
-    command.arg("--data-dir").arg(studio.dir.path().join("empty"));
+    let [http, raft, peer] = &free_address_array().map(|free| free.to_string());
+    let (data_dir, peers) = (&studio.node.path("empty"), &format!("1={peer}"));
+    let mut command = NodeArguments { id: 2, data_dir, http, raft, peers }.command();
+    command.arg("--join");
     let mut empty = ChildProcess::start(command);
-    let endpoints = format!("{},{}", empty.http_address(), studio.at);
+    let endpoints = format!("{},{}", empty.http_address(), studio.node.at);
     let restore = format!("backup restore-board archive b --endpoints {endpoints}");
     studio.fails(&restore, 0, 1, "does not know its cluster");
 }
@@ -571,7 +542,7 @@ fn restore_through_empty_node_is_refused() {
 fn seal_by_rule_is_in_log_and_history() {
     let mut studio = Studio::open();
     studio.ok("boards set b --season autumn --seal-after 1s");
-    let logged = studio.node.wait_for_log("automatically");
+    let logged = studio.node.process.wait_for_log("automatically");
     let line = studio.change("sealed the season summer automatically");
     assert!(line["board"] == "b" && line["key"].is_null(), "{line}");
     let parts = ["summer", r#"board="b""#, &format!("index={}", line["index"])];
@@ -605,7 +576,7 @@ fn hidden_player_in_copy_to_other_cluster_needs_force() {
     let mut studio = Studio::open();
     studio.ok("players hide ann --reason why; backup save b.backup");
     studio.backup = None;
-    (studio.node, studio.at) = Studio::start_node(&studio.dir, "other");
+    studio.node.replace("other", &[]);
     studio.fails("backup restore-board b.backup b --as moved", 0, 1, "would be ranked: ann");
     studio.ok("players name ann Ann; players hide ann --reason why; backup restore-board b.backup b --as moved");
     assert!(!studio.ok("export moved").contains("ann"));
@@ -659,10 +630,7 @@ fn restore_beyond_memory_of_nodes_names_limit_that_suffices() {
     let start = |data: &str, mebibytes: &str| {
         let mut command = node_command(&dir.path().join(data));
         command.arg(format!("--memory-max={mebibytes}MiB"));
-        let mut node = ChildProcess::start(command);
-        let at = node.http_address();
-        wait_until_ready(&at);
-        (node, at)
+        start_node(command)
     };
     let run_at = |at: &str, line: &str| {
         let mut command = leaderboard_command(&Vec::from_iter(line.split(' ')));

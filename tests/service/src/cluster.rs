@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Result;
 use super::client::Client;
 use super::polling::{Polling, TEST_TIMEOUT};
-use super::program::command_under;
+use super::program::{NodeArguments, command_under};
 
 const NODES: usize = 3;
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -267,16 +267,8 @@ impl Cluster {
     /// Starts a node with the next id at these addresses. It waits to be added.
     pub fn start_joining_node(&mut self, http: SocketAddr, raft: SocketAddr) -> Result<()> {
         let id = self.nodes.len() + 1;
-        let known = self.raft.iter().zip(1..).map(|(address, id)| format!("{id}={address}"));
-        let mut arguments = vec![
-            "node".to_owned(),
-            format!("--id={id}"),
-            format!("--data-dir={}", self.directory_of(id).display()),
-            format!("--http={http}"),
-            format!("--raft={raft}"),
-            format!("--peers={}", known.collect::<Vec<_>>().join(",")),
-            "--join".to_owned(),
-        ];
+        let mut arguments = node_words(id, &self.directory_of(id), http, raft, &self.raft);
+        arguments.push("--join".to_owned());
         arguments.extend(threads_argument(id));
         let log = self.balancer.log.with_file_name(format!("node-{id}.log"));
         self.nodes.push(Process::start(http, &[], arguments, log)?);
@@ -334,10 +326,7 @@ impl Cluster {
     /// Runs a node with this id on a directory, with its own ports, until it ends by itself.
     /// Returns its exit code.
     pub async fn run_node(&self, id: usize, directory: PathBuf, log: &Path) -> Result<Option<i32>> {
-        let free = free_addresses(2)?;
-        let (mut http, mut raft) = (self.http_addresses(), self.raft.clone());
-        (http[id - 1], raft[id - 1]) = (free[0], free[1]);
-        let mut child = spawn(&[], &node_arguments(id - 1, &directory, &http, &raft), log)?;
+        let mut child = spawn(&[], &self.twin_arguments(id, &directory)?, log)?;
         // `wait` would close the standard input, which would end the node.
         let _open = child.stdin.take();
         let ended = timeout(START_TIMEOUT, child.wait()).await;
@@ -346,10 +335,7 @@ impl Cluster {
 
     /// Starts a node of another cluster that has these nodes as its peers.
     pub fn start_foreign_node(&self, id: usize, data: &Path, log: &Path) -> Result<Child> {
-        let free = free_addresses(2)?;
-        let (mut http, mut raft) = (self.http_addresses(), self.raft.clone());
-        (http[id - 1], raft[id - 1]) = (free[0], free[1]);
-        let mut arguments = node_arguments(id - 1, data, &http, &raft);
+        let mut arguments = self.twin_arguments(id, data)?;
         arguments.push("--cluster=strangers".to_owned());
         spawn(&[], &arguments, log)
     }
@@ -364,8 +350,13 @@ impl Cluster {
         Ok(())
     }
 
-    fn http_addresses(&self) -> Vec<SocketAddr> {
-        self.nodes.iter().map(|node| node.address).collect()
+    /// The arguments of a second node with this id, on ports of its own.
+    fn twin_arguments(&self, id: usize, directory: &Path) -> Result<Vec<String>> {
+        let free = free_addresses(2)?;
+        let mut http: Vec<_> = self.nodes.iter().map(|node| node.address).collect();
+        let mut raft = self.raft.clone();
+        (http[id - 1], raft[id - 1]) = (free[0], free[1]);
+        Ok(node_arguments(id - 1, directory, &http, &raft))
     }
 }
 
@@ -386,28 +377,36 @@ fn node_directory(data: &Path, id: usize) -> PathBuf {
     data.join(format!("node-{id}"))
 }
 
+/// `1=A,2=B`, as `--peers` takes it.
+fn member_list(addresses: &[SocketAddr]) -> String {
+    let members = addresses.iter().zip(1..).map(|(address, id)| format!("{id}={address}"));
+    members.collect::<Vec<_>>().join(",")
+}
+
+fn node_words(
+    id: usize,
+    data_dir: &Path,
+    http: SocketAddr,
+    raft: SocketAddr,
+    peers: &[SocketAddr],
+) -> Vec<String> {
+    let (http, raft, peers) = (&http.to_string(), &raft.to_string(), &member_list(peers));
+    NodeArguments { id, data_dir, http, raft, peers }.words()
+}
+
 fn node_arguments(
     at: usize,
     directory: &Path,
     http: &[SocketAddr],
     raft: &[SocketAddr],
 ) -> Vec<String> {
-    let list = |addresses: &[SocketAddr]| {
-        let members = addresses.iter().zip(1..).map(|(address, id)| format!("{id}={address}"));
-        members.collect::<Vec<_>>().join(",")
-    };
-    let mut arguments = vec![
-        "node".to_owned(),
-        format!("--id={}", at + 1),
-        format!("--data-dir={}", directory.display()),
-        format!("--http={}", http[at]),
-        format!("--raft={}", raft[at]),
-        format!("--peers={}", list(raft)),
-        format!("--http-peers={}", list(http)),
+    let mut arguments = node_words(at + 1, directory, http[at], raft[at], raft);
+    arguments.extend([
+        format!("--http-peers={}", member_list(http)),
         // Take a snapshot every few thousand scores, so that a node that was away gets one.
         "--snapshot-after-bytes=64KiB".to_owned(),
         "--trailing-bytes-max=16KiB".to_owned(),
-    ];
+    ]);
     arguments.extend(threads_argument(at));
     if !raft[at].ip().is_loopback() {
         arguments.push("--insecure-peers".to_owned());
@@ -418,10 +417,10 @@ fn node_arguments(
     arguments
 }
 
-/// Four threads or one, by turns, so that tests use both schedulers on any machine. Benchmarks keep
+/// Four threads or one, alternately, so that tests use both schedulers on any machine. Benchmarks keep
 /// the default.
-fn threads_argument(turn: usize) -> Option<String> {
-    cfg!(debug_assertions).then(|| format!("--threads={}", [4, 1][turn % 2]))
+fn threads_argument(number: usize) -> Option<String> {
+    cfg!(debug_assertions).then(|| format!("--threads={}", [4, 1][number % 2]))
 }
 
 /// The process of a node or of the balancer.

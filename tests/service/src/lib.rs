@@ -3,7 +3,7 @@
 //! | a test | uses |
 //! |---|---|
 //! | waits for a timeout | [`worlds`]: a simulated machine, on virtual time |
-//! | needs a kernel: signals, files, real sockets | [`program`] for one process, [`cluster`] for several |
+//! | needs a kernel: signals, files, real sockets | [`program`] for a command, [`single_node`] for one node, [`cluster`] for several |
 //! | starts nodes in its own process | [`embedded`], in both worlds; [`proxy`] to harm a link |
 //! | sends HTTP | [`client`], in both worlds; [`raw`] for bytes that no client would send |
 #![allow(missing_docs, reason = "only tests use it")]
@@ -18,6 +18,7 @@ pub mod program;
 pub mod proxy;
 pub mod raw;
 pub mod response;
+pub mod single_node;
 pub mod votes;
 pub mod worlds;
 

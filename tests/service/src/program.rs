@@ -1,6 +1,7 @@
 //! The program `leaderboard` as a child process.
 
-use std::io::{self, BufRead as _, BufReader, Read};
+use std::fs::OpenOptions;
+use std::io::{self, BufRead as _, BufReader, Read, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::LazyLock;
@@ -65,12 +66,53 @@ fn threads_of_this_test() -> &'static str {
     ["4", "1"][name % 2]
 }
 
+/// The command line of a node.
+pub struct NodeArguments<'a> {
+    pub id: usize,
+    pub data_dir: &'a Path,
+    pub http: &'a str,
+    pub raft: &'a str,
+    /// The value of `--peers`.
+    pub peers: &'a str,
+}
+
+impl<'a> NodeArguments<'a> {
+    /// A cluster of one node, on free ports.
+    pub fn single(data_dir: &'a Path) -> Self {
+        Self { id: 1, data_dir, http: "127.0.0.1:0", raft: "127.0.0.1:0", peers: "1=127.0.0.1:1" }
+    }
+
+    pub fn words(&self) -> Vec<String> {
+        vec![
+            "node".to_owned(),
+            format!("--id={}", self.id),
+            format!("--data-dir={}", self.data_dir.display()),
+            format!("--http={}", self.http),
+            format!("--raft={}", self.raft),
+            format!("--peers={}", self.peers),
+        ]
+    }
+
+    pub fn command(&self) -> Command {
+        let mut command = leaderboard_command(&[]);
+        command.args(self.words());
+        command
+    }
+}
+
 /// A cluster of one node, with its data in `directory`.
 pub fn node_command(directory: &Path) -> Command {
-    let mut command = leaderboard_command(&["node", "--id", "1", "--http", "127.0.0.1:0"]);
-    command.args(["--raft", "127.0.0.1:0", "--peers", "1=127.0.0.1:1", "--data-dir"]);
-    command.arg(directory);
-    command
+    NodeArguments::single(directory).command()
+}
+
+/// Appends a new API key to a file of keys, and returns it.
+pub fn add_api_key(file: &Path, name: &str, scope: &str) -> String {
+    let words = ["key", "new", "--name", name, "--scope", scope];
+    let made = leaderboard_command(&words).output().unwrap();
+    assert!(made.status.success(), "{made:?}");
+    let mut file = OpenOptions::new().create(true).append(true).open(file).unwrap();
+    file.write_all(&made.stdout).unwrap();
+    String::from_utf8(made.stderr).unwrap().lines().last().unwrap().to_owned()
 }
 
 /// A child process that is killed if its test fails.
@@ -180,10 +222,15 @@ pub fn run_cli_ok(words: &str, at: &str) -> String {
     stdout
 }
 
-/// A cluster of one node, and its HTTP address.
-pub fn start_single_node(directory: &Path) -> (ChildProcess, String) {
-    let mut running = ChildProcess::start(node_command(directory));
+/// Starts a node, and waits until it is ready. Also returns its HTTP address.
+pub fn start_node(command: Command) -> (ChildProcess, String) {
+    let mut running = ChildProcess::start(command);
     let address = running.http_address();
     wait_until_ready(&address);
     (running, address)
+}
+
+/// A cluster of one node, and its HTTP address.
+pub fn start_single_node(directory: &Path) -> (ChildProcess, String) {
+    start_node(node_command(directory))
 }
