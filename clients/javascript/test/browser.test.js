@@ -27,10 +27,9 @@ async function setUp(t, options) {
     outgoing.end(text.replace('"http://localhost:8080"', `"${cluster.balancer}"`).replace('=== "localhost"', `=== "${HOST}"`));
   });
   const origin = site.replace("127.0.0.1", HOST);
-  const cluster = new Cluster({ ...options, origin });
+  const cluster = await Cluster.start({ ...options, origin });
   const page = await (await browser.newContext()).newPage();
   t.after(() => page.context().close().finally(() => cluster.stop()));
-  await cluster.start();
   return { cluster, page, origin, site };
 }
 
@@ -104,7 +103,7 @@ test("game_leader_and_balancer_killed_saves_score_and_shows_top", async (t) => {
   await page.getByText("Reconnecting…").waitFor();
   await page.clock.fastForward(10_000);
   await page.getByText("The server has not confirmed it yet.").waitFor();
-  await cluster.start([cluster.balancer]);
+  await cluster.restart([cluster.balancer]);
   await page.getByText("You caught 2. Total: 2, rank 10 of 10.").waitFor();
   await page.locator("#top").getByRole("cell", { name: "alice" }).waitFor();
   const { rows } = await cluster.admin.top("default", { n: 10 });
@@ -125,18 +124,17 @@ test("game_in_trial_under_new_name_keeps_round_of_earlier_name", async (t) => {
   }
   await page.reload();
   await page.getByText("Tina caught 1 earlier.").waitFor();
-  await cluster.start([cluster.balancer]);
+  await cluster.restart([cluster.balancer]);
   await page.getByText("Tina caught 1 earlier. Total: 1,").waitFor({ timeout: 60_000 });
   await page.getByText("You caught 1. Total: 1,").waitFor();
 });
 
 test("game_with_login_shows_week_and_ranks_around_player", async (t) => {
-  const cluster = new Cluster({ size: 1 });
+  const cluster = await Cluster.start({ size: 1 });
   const page = await browser.newPage();
   const server = spawn("python3", ["game/server.py", cluster.secrets, "--port=0", `--service=${cluster.balancer}`]);
   t.after(() => (server.kill(), page.close().finally(() => cluster.stop())));
   const [firstLine] = await once(server.stdout, "data", { signal: AbortSignal.timeout(60_000) });
-  await cluster.start();
   await cluster.createBoard("dots");
   await cluster.admin.submit("dots", "veteran", 999);
   await cluster.admin.updateBoard("dots", { windows: ["week"] });

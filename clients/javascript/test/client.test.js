@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
-import { after, before, test } from "node:test";
+import { after, test } from "node:test";
 import { inspect, isDeepStrictEqual } from "node:util";
 import { Leaderboard, LeaderboardError } from "raft-leaderboard-client";
 import { answer, closedUrl, Cluster, expire, freezeAfterSnapshot, hang, loseAnswer, pass, proxy, refuse, sinces, succeed, until } from "./servers.js";
 
-const cluster = new Cluster();
+const cluster = await Cluster.start();
 const { admin, balancer } = cluster;
 const connect = (endpoints, options) => new Leaderboard(endpoints, { token: cluster.adminKey, ...options });
 const scoreOf = async (player) => (await admin.player("default", player)).score;
@@ -22,7 +22,6 @@ function watch(t, client, board, options) {
   return watched;
 }
 
-before(() => cluster.start());
 after(() => cluster.stop());
 
 test("submit_answer_lost_counts_once_with_one_key_at_all_endpoints", async (t) => {
@@ -353,7 +352,7 @@ test("leader_and_balancer_killed_sums_are_exact_and_stream_equals_ranking", asyn
     const victims = [await cluster.leader(), balancer];
     await cluster.kill(victims);
     await progress();
-    await cluster.start(victims);
+    await cluster.restart(victims);
   }
   isWriting = false;
   await writers;

@@ -7,16 +7,15 @@ import { request } from "node:http";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { after, before, test } from "node:test";
+import { after, test } from "node:test";
 import { answer, Cluster, loseAnswer, pass, serve, until } from "./servers.js";
 
 const { chromium } = createRequire(import.meta.url)("playwright-core");
 const LAUNCH = { executablePath: process.env.CHROMIUM, args: ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--no-proxy-server", "--disable-quic"] };
 const FILES = { "/new.js": "node_modules/raft-leaderboard-client/clients/javascript/leaderboard.js", "/old.js": "leaderboard-0.2.0.js" };
 
-const cluster = new Cluster({ size: 1, isOpen: true });
+const cluster = await Cluster.start({ size: 1, isOpen: true });
 const browser = await chromium.launch(LAUNCH);
-before(() => cluster.start());
 after(() => browser.close().finally(() => cluster.stop()));
 
 const scoreOf = async (player) => (await cluster.admin.friends("default", [player])).players[0]?.score;

@@ -1,12 +1,11 @@
 // The outbox against a real node. A tab is an outbox, and a device is the storage that its tabs share.
 import assert from "node:assert/strict";
 import { request } from "node:http";
-import { after, before, test } from "node:test";
+import { after, test } from "node:test";
 import { Leaderboard } from "raft-leaderboard-client";
 import { answer, Cluster, expire, hang, loseAnswer, pass, refuse, serve, until } from "./servers.js";
 
-const cluster = new Cluster({ size: 1 });
-before(() => cluster.start());
+const cluster = await Cluster.start({ size: 1 });
 after(() => cluster.stop());
 
 const scoreOf = async (player, board = "default") => (await cluster.admin.friends(board, [player])).players[0]?.score;

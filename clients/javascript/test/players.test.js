@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { renameSync, writeFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { createRequire } from "node:module";
-import { after, before, test } from "node:test";
+import { after, test } from "node:test";
 import { Cluster, serve, until } from "./servers.js";
 
 const { chromium } = createRequire(import.meta.url)("playwright-core");
@@ -26,7 +26,7 @@ const env = {
 const aheadS = ((10 - new Date().getUTCDay()) % 7) * 86_400;
 setClock(aheadS);
 
-const cluster = new Cluster({ size: 1, env });
+const cluster = await Cluster.start({ size: 1, env });
 const { admin } = cluster;
 const browser = await chromium.launch({
   executablePath: process.env.CHROMIUM,
@@ -35,7 +35,6 @@ const browser = await chromium.launch({
 });
 const login = spawn("python3", ["game/server.py", cluster.secrets, "--port=0", `--service=${cluster.balancer}`], { env, stdio: ["ignore", "pipe", "ignore"] });
 const game = `http://127.0.0.1:${/\d+/.exec(await once(login.stdout, "data"))}/`;
-before(() => cluster.start());
 after(() => (login.kill(), browser.close().finally(() => cluster.stop())));
 
 const problem = (status, code, retry = "safe") => (route) => route.fulfill({

@@ -1,16 +1,18 @@
 // Real processes for the tests, and a proxy that fails on demand.
+import assert from "node:assert/strict";
 import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, request } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Leaderboard } from "raft-leaderboard-client";
 
 const PROGRAM = process.env.LEADERBOARD_PROGRAM;
+const LAUNCH = ["cluster", "--output=json", "--direct", "--no-backup", "--node-option=--log=error", "--balancer-option=--log=error"];
 let nextPort = Number(process.env.CLIENTS_PORT);
-const address = () => `127.0.0.1:${nextPort++}`;
 
 /** Waits until `condition` returns something, and returns that. */
 export async function until(condition) {
@@ -21,38 +23,45 @@ export async function until(condition) {
   throw new Error(`Never came true: ${condition}`);
 }
 
-/** Nodes and a balancer, each known by its URL. */
+const untilReady = (urls) => Promise.all(urls.map((url) => until(() => fetch(`${url}/readyz`).then((it) => it.ok, () => false))));
+
+/** `leaderboard cluster`. Its nodes and its balancer are known by their URLs. */
 export class Cluster {
   #dir = mkdtempSync(join(tmpdir(), "leaderboard-"));
   secrets = `${this.#dir}/secrets`;
-  #commands = new Map();
-  #processes = new Map();
   #env;
+  #launcher;
+  #answers;
+  #exited;
 
-  constructor({ size = 3, isOpen = false, origin = "*", env = process.env } = {}) {
+  static async start(options) {
+    const cluster = new Cluster();
+    await cluster.#launch(options).catch((error) => cluster.stop().then(() => Promise.reject(error)));
+    return cluster;
+  }
+
+  async #launch({ size = 3, isOpen = false, origin = "*", env = process.env } = {}) {
     this.#env = env;
-    const options = ["--exit-with-stdin", "--log", "error", "--cors-origin", origin];
-    if (isOpen) {
-      options.push("--no-api-keys");
-    } else {
-      const made = spawnSync(PROGRAM, ["key", "new", "--name", "test", "--scope", "admin"], { encoding: "utf8" });
-      this.adminKey = /lbk_\w+/.exec(made.stderr)[0];
-      writeFileSync(`${this.#dir}/keys`, made.stdout);
-      writeFileSync(this.secrets, this.#run("key", "new-secret", "--name", "test"), { mode: 0o600 });
-      options.push("--api-keys", `${this.#dir}/keys`, "--token-keys", this.secrets);
-    }
-    const nodes = Array.from({ length: size }, (_, at) => ({ id: `${at + 1}`, http: address(), raft: address() }));
-    const peers = nodes.map(({ id, raft }) => `${id}=${raft}`).join();
-    for (const { id, http, raft } of nodes) {
-      const own = ["--id", id, "--http", http, "--raft", raft, "--data-dir", `${this.#dir}/${id}`];
-      this.#commands.set(`http://${http}`, ["node", ...own, "--peers", peers, ...options]);
-    }
-    this.nodes = [...this.#commands.keys()];
-    const listen = address();
-    this.balancer = `http://${listen}`;
-    this.#commands.set(this.balancer, ["balancer", "--listen", listen, "--nodes", nodes.map((it) => it.http).join(), ...options]);
-    this.urls = [this.balancer, ...this.nodes];
+    const options = [`--nodes=${size}`, `--base-port=${nextPort}`, `--data-dir=${this.#dir}`, `--cors-origin=${origin}`];
+    nextPort += 1 + size;
+    options.push(...(isOpen ? ["--no-api-keys"] : this.#createKeys()));
+    this.#launcher = spawn(PROGRAM, [...LAUNCH, ...options], { env, stdio: ["pipe", "pipe", "inherit"] });
+    this.#exited = once(this.#launcher, "exit");
+    this.#answers = createInterface(this.#launcher.stdout)[Symbol.asyncIterator]();
+    const { balancer, nodes } = await this.#nextAnswer();
+    this.urls = [balancer, ...nodes].map((it) => `http://${it.http}`);
+    this.balancer = this.urls[0];
     this.admin = new Leaderboard(this.urls, { token: this.adminKey });
+    await untilReady(this.urls);
+  }
+
+  /** Returns the options that name them. */
+  #createKeys() {
+    const made = spawnSync(PROGRAM, ["key", "new", "--name", "test", "--scope", "admin"], { encoding: "utf8" });
+    this.adminKey = /lbk_\w+/.exec(made.stderr)[0];
+    writeFileSync(`${this.#dir}/keys`, made.stdout);
+    writeFileSync(this.secrets, this.#run("key", "new-secret", "--name", "test"), { mode: 0o600 });
+    return [`--api-keys=${this.#dir}/keys`, `--api-key=${this.adminKey}`, `--token-keys=${this.secrets}`];
   }
 
   /** With the cluster's environment, which may set another clock. */
@@ -60,30 +69,36 @@ export class Cluster {
     return execFileSync(PROGRAM, args, { env: this.#env, encoding: "utf8", stdio: "pipe" }).trim();
   }
 
-  start(urls = this.urls) {
-    return Promise.all(urls.map((url) => {
-      const child = spawn(PROGRAM, this.#commands.get(url), { env: this.#env, stdio: ["pipe", "ignore", "inherit"] });
-      this.#processes.set(url, child);
-      return until(() => {
-        if (child.exitCode !== null) throw new Error(`The process for ${url} has ended; its output is above.`);
-        return fetch(`${url}/readyz`).then((it) => it.ok, () => false);
-      });
-    }));
+  async #nextAnswer() {
+    const { value } = await this.#answers.next();
+    return JSON.parse(value ?? assert.fail("The cluster has ended; its output is above."));
   }
 
-  async kill(urls) {
-    const running = urls.map((url) => this.#processes.get(url)).filter((it) => it?.kill("SIGKILL"));
-    await Promise.all(running.map((it) => once(it, "exit")));
+  async #command(verb, urls) {
+    for (const url of urls) this.#launcher.stdin.write(`${verb} ${this.urls.indexOf(url) || "b"}\n`);
+    for (const answer of await Promise.all(urls.map(() => this.#nextAnswer()))) assert.equal(answer.refused, null);
   }
 
+  kill(urls) {
+    return this.#command("kill", urls);
+  }
+
+  async restart(urls) {
+    await this.#command("restart", urls);
+    await untilReady(urls);
+  }
+
+  /** Also prints the errors that the processes have logged. */
   async stop() {
-    await this.kill(this.urls);
+    this.#launcher?.stdin.end();
+    await this.#exited;
+    for (const log of globSync(`${this.#dir}/*.log`)) process.stderr.write(readFileSync(log));
     rmSync(this.#dir, { recursive: true });
   }
 
   async leader() {
     const id = await until(async () => (await this.admin.request("GET", "/v1/cluster")).leader);
-    return this.nodes[id - 1];
+    return this.urls[id];
   }
 
   createBoard(board, rules = { operator: "sum" }) {
@@ -96,7 +111,7 @@ export class Cluster {
 }
 
 /** A URL at which nothing listens. */
-export const closedUrl = () => `http://${address()}`;
+export const closedUrl = () => `http://127.0.0.1:${nextPort++}`;
 
 /** Starts an HTTP server that ends with the test, and returns its URL. */
 export async function serve(test, handler) {

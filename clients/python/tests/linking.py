@@ -1,6 +1,5 @@
 """What the tests of the example game's `link.py` share."""
 
-import atexit
 import itertools
 import logging
 import secrets
@@ -8,26 +7,19 @@ import tempfile
 import unittest
 from collections.abc import Callable
 from contextlib import suppress
-from functools import cache, partial
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
+from cluster import CLUSTER
 from leaderboard_client import Leaderboard
 from link import link
 from server import guest_id
-from servers import Cluster
 
-CLUSTER = Cluster()
 ADMIN = CLUSTER.admin
 REQUEST = Leaderboard.request
 logging.getLogger("link").addHandler(logging.NullHandler())
-
-
-@cache
-def start_cluster() -> None:
-    atexit.register(CLUSTER.stop)
-    CLUSTER.start(CLUSTER.urls)
 
 
 class Crash(Exception):
@@ -36,7 +28,6 @@ class Crash(Exception):
 
 class LinkCase(unittest.TestCase):
     def setUp(self) -> None:
-        start_cluster()
         directory = tempfile.TemporaryDirectory()
         self.addCleanup(directory.cleanup)
         self.database = Path(directory.name, "links.db")

@@ -1,24 +1,17 @@
-"""Real processes for the tests, and a proxy that fails on demand."""
+"""Free ports for the tests, and a proxy that fails on demand."""
 
 import itertools
 import json
 import os
-import re
 import socket
-import subprocess
-import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException, HTTPResponse
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 from typing import TypeVar
 
-from leaderboard_client import Leaderboard
-
-PROGRAM = os.environ["LEADERBOARD_PROGRAM"]
 PORTS = itertools.count(int(os.environ["CLIENTS_PORT"]))
 T = TypeVar("T")
 
@@ -34,69 +27,6 @@ def until(condition: Callable[[], T]) -> T:
         assert time.monotonic() < deadline, "the condition never came true"
         time.sleep(0.02)
     return found
-
-
-def run(*args: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([PROGRAM, *args], capture_output=True, text=True, check=True)
-
-
-class Cluster:
-    """Three nodes and a balancer, each known by its URL."""
-
-    def __init__(self) -> None:
-        self._dir = tempfile.TemporaryDirectory()
-        keys, self._secrets = Path(self._dir.name, "keys"), Path(self._dir.name, "secrets")
-        made = run("key", "new", "--name", "test", "--scope", "admin")
-        self.admin_key = re.findall(r"lbk_\w+", made.stderr)[0]
-        staff = run("key", "new", "--name", "staff", "--scope", "moderate")
-        self.moderator_key = re.findall(r"lbk_\w+", staff.stderr)[0]
-        keys.write_text(made.stdout + staff.stdout)
-        self._secrets.write_text(run("key", "new-secret", "--name", "test").stdout)
-        self._options = [
-            "--exit-with-stdin",
-            "--log=error",
-            f"--api-keys={keys}",
-            f"--token-keys={self._secrets}",
-        ]
-        nodes = [(node, address(), address()) for node in (1, 2, 3)]
-        peers = ",".join(f"{node}={raft}" for node, _, raft in nodes)
-        self._commands = {}
-        for node, http, raft in nodes:
-            own = [f"--id={node}", f"--http={http}", f"--raft={raft}", f"--data-dir={self._dir.name}/{node}"]
-            self._commands[f"http://{http}"] = ["node", *own, f"--peers={peers}"]
-        self.nodes = list(self._commands)
-        listen, upstream = address(), ",".join(http for _, http, _ in nodes)
-        self.balancer = f"http://{listen}"
-        self._commands[self.balancer] = ["balancer", f"--listen={listen}", f"--nodes={upstream}"]
-        self.urls = [self.balancer, *self.nodes]
-        self._processes: dict[str, subprocess.Popen[bytes]] = {}
-        self.admin = Leaderboard(self.urls, token=self.admin_key)
-
-    def start(self, urls: list[str]) -> None:
-        for url in urls:
-            command = [PROGRAM, *self._commands[url], *self._options]
-            self._processes[url] = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
-        for url in urls:
-            Leaderboard(url, timeout=60).request("GET", "/readyz")
-
-    def kill(self, urls: Iterable[str]) -> None:
-        for url in urls:
-            with self._processes.pop(url) as process:
-                process.kill()
-
-    def stop(self) -> None:
-        self.kill(list(self._processes))
-        self._dir.cleanup()
-
-    def leader(self) -> str:
-        return self.nodes[until(lambda: self.admin.request("GET", "/v1/cluster")["leader"]) - 1]
-
-    def create_board(self, board: str, **rules: object) -> None:
-        self.admin.request("PUT", "/v1/boards/{board}", {"board": board}, {"operator": "sum", **rules})
-
-    def sign(self, player: str, board: str = "default") -> str:
-        options = f"--token-keys={self._secrets}", f"--player={player}", f"--board={board}"
-        return run("key", "sign", *options).stdout
 
 
 class Exchange(BaseHTTPRequestHandler):

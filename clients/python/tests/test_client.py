@@ -12,17 +12,12 @@ from contextlib import closing
 from typing import Any
 from unittest import mock
 
+from cluster import CLUSTER
 from leaderboard_client import AsyncLeaderboard, Leaderboard, LeaderboardError, LiveList, Row
-from servers import Cluster, Exchange, Proxy, Step, address, expire, refuse, succeed, until
+from servers import Exchange, Proxy, Step, address, expire, refuse, succeed, until
 
-CLUSTER = Cluster()
 ADMIN = CLUSTER.admin
 ONE_SLOT = mock.patch("leaderboard_client._asyncio.CONNECTIONS_MAX", 1)
-
-
-def setUpModule() -> None:
-    unittest.addModuleCleanup(CLUSTER.stop)
-    CLUSTER.start(CLUSTER.urls)
 
 
 def connect(endpoints: str | list[str], **options: Any) -> Leaderboard:
@@ -362,7 +357,7 @@ class ClientTest(unittest.TestCase):
                     victims = [CLUSTER.leader(), CLUSTER.balancer]
                     CLUSTER.kill(victims)
                     progress()
-                    CLUSTER.start(victims)
+                    CLUSTER.restart(victims)
             finally:
                 stop.set()
             list(writers)

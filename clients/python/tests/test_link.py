@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+from cluster import run
 from leaderboard_client import Leaderboard, LeaderboardError
 from link import GUESTS_PER_ACCOUNT_MAX, LinkRefused, link
 from linking import ADMIN, CLUSTER, REQUEST, LinkCase
 from server import guest_id
-from servers import run
 
 
 def is_correction(method: str, route: str) -> bool:
