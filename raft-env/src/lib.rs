@@ -9,6 +9,8 @@ mod disk;
 #[cfg(unix)]
 #[doc(hidden)]
 pub mod durable;
+#[doc(hidden)]
+pub mod duration;
 mod environment;
 #[cfg(feature = "tokio")]
 pub mod net;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use raft_env::duration::format_duration;
+
 const DAY: u64 = 86_400_000;
 
 /// In milliseconds. A month and a year are as long as the longest in the calendar, so that nothing
@@ -51,18 +53,6 @@ pub fn parse_request_timeout(text: &str) -> Option<Duration> {
     parse_nonzero_duration(text).ok().filter(|it| *it <= REQUEST_TIMEOUT_MAX)
 }
 
-/// The duration for people, rounded to a suitable unit.
-pub fn format_duration(duration: Duration) -> String {
-    let seconds = duration.as_secs();
-    let (unit, name) = match seconds {
-        0..120 => return format!("{seconds} s"),
-        120..7200 => (60, "minutes"),
-        7200..172_800 => (3600, "hours"),
-        _ => (86_400, "days"),
-    };
-    format!("{} {name}", (seconds + unit / 2) / unit)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -87,15 +77,6 @@ mod tests {
         let hours = ["360m", "1h", "1d", "2w", "6mo", "1y"]
             .map(|it| parse_duration(it).unwrap().as_secs() / 3600);
         assert_eq!(hours, [6, 1, 24, 14 * 24, 186 * 24, 366 * 24]);
-    }
-
-    #[test]
-    fn formatted_duration_rounds_to_suitable_unit() {
-        for (seconds, words) in
-            [(119, "119 s"), (7199, "120 minutes"), (10_000, "3 hours"), (3_455_990, "40 days")]
-        {
-            assert_eq!(format_duration(Duration::from_secs(seconds)), words);
-        }
     }
 
     #[test]
