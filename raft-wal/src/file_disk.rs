@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::fs::{DirBuilder, File, Metadata};
+use std::fs::{DirBuilder, File, Metadata, TryLockError};
 use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt, MetadataExt as _};
 use std::path::{Path, PathBuf};
@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use rustix::fd::AsFd;
 use rustix::fs::{
-    AtFlags, CWD, Dir, FileType, FlockOperation, Mode, OFlags, StatVfsMountFlags, flock, openat,
-    renameat, statat, unlinkat,
+    AtFlags, CWD, Dir, FileType, Mode, OFlags, StatVfsMountFlags, openat, renameat, statat,
+    unlinkat,
 };
 use rustix::io::Errno;
 
@@ -150,9 +150,9 @@ fn wait_for_lock(lock: &File, dir: &Path) -> Result<(), OpenError> {
     let deadline = Instant::now() + LOCK_TIMEOUT;
     let mut is_told = false;
     loop {
-        match try_flock(lock, FlockOperation::NonBlockingLockExclusive, dir) {
-            Err(OpenError::Locked { .. }) if Instant::now() < deadline => {}
-            outcome => return outcome,
+        match lock.try_lock() {
+            Err(TryLockError::WouldBlock) if Instant::now() < deadline => {}
+            outcome => return outcome.map_err(|error| lock_error(error, dir)),
         }
         if !std::mem::replace(&mut is_told, true) {
             tracing::info!(dir = %dir.display(), "the log directory is in use: waiting for it");
@@ -161,15 +161,10 @@ fn wait_for_lock(lock: &File, dir: &Path) -> Result<(), OpenError> {
     }
 }
 
-pub(crate) fn try_flock(
-    lock: &File,
-    operation: FlockOperation,
-    dir: &Path,
-) -> Result<(), OpenError> {
-    match flock(lock, operation) {
-        Ok(()) => Ok(()),
-        Err(Errno::WOULDBLOCK) => Err(OpenError::Locked { dir: dir.to_owned() }),
-        Err(error) => Err(DiskError::context("lock", LOCK_FILE)(error.into()).into()),
+pub(crate) fn lock_error(error: TryLockError, dir: &Path) -> OpenError {
+    match error {
+        TryLockError::WouldBlock => OpenError::Locked { dir: dir.to_owned() },
+        TryLockError::Error(error) => DiskError::context("lock", LOCK_FILE)(error).into(),
     }
 }
 
@@ -271,7 +266,7 @@ fn list_names(dir: Dir) -> io::Result<Vec<String>> {
 /// Releases the lock explicitly. Closing the file is not enough: a process that another thread is
 /// just starting has a copy, and would keep the lock until it runs its own program.
 pub(crate) fn unlock(lock: &File) {
-    let _ = flock(lock, FlockOperation::Unlock); // Closing the file unlocks it too, a moment later.
+    let _ = lock.unlock(); // Closing the file unlocks it too, a moment later.
 }
 
 impl Drop for FileDisk {

@@ -1,11 +1,9 @@
 //! Locks, and durable changes of directories. Each error names its path.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-
-use rustix::fs::{FlockOperation, flock};
 
 use mini_leaderboard::http::BoxError;
 
@@ -15,13 +13,13 @@ pub(super) struct Lock(File);
 impl Drop for Lock {
     fn drop(&mut self) {
         // Closing is not enough while another thread starts a process, which has a copy of the file.
-        let _ = flock(&self.0, FlockOperation::Unlock);
+        let _ = self.0.unlock();
     }
 }
 
 /// Keeps a second conversion out.
 pub(super) fn lock_data(data: &Path) -> Result<Lock, BoxError> {
-    lock(data, FlockOperation::NonBlockingLockExclusive, "another conversion is running")
+    lock(data, File::try_lock, "another conversion is running")
 }
 
 /// Keeps the nodes out: a vote between the rescue and the move would be lost. The locks are shared,
@@ -30,20 +28,24 @@ pub(super) fn lock_nodes(directories: &[PathBuf]) -> Result<Vec<Lock>, BoxError>
     let mut locks = Vec::new();
     for file in directories.iter().map(|it| it.join("LOCK")) {
         if exists(&file)? {
-            locks.push(lock(&file, FlockOperation::NonBlockingLockShared, "stop all nodes first")?);
+            locks.push(lock(&file, File::try_lock_shared, "stop all nodes first")?);
         }
     }
     Ok(locks)
 }
 
-fn lock(path: &Path, operation: FlockOperation, advice: &str) -> Result<Lock, BoxError> {
+fn lock(
+    path: &Path,
+    try_lock: fn(&File) -> Result<(), TryLockError>,
+    advice: &str,
+) -> Result<Lock, BoxError> {
     let file = File::open(path).map_err(cannot("open", path))?;
-    match flock(&file, operation).map_err(io::Error::from) {
+    match try_lock(&file) {
         Ok(()) => Ok(Lock(file)),
-        Err(why) if why.kind() == ErrorKind::WouldBlock => {
+        Err(TryLockError::WouldBlock) => {
             Err(format!("{} is in use: {advice}", path.display()).into())
         }
-        Err(why) => Err(cannot("lock", path)(why)),
+        Err(TryLockError::Error(why)) => Err(cannot("lock", path)(why)),
     }
 }
 

@@ -5,12 +5,10 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::FlockOperation;
-
 use crate::disk::DiskFile;
 use crate::error::{DiskError, OpenError};
 use crate::file_disk::{
-    LOCK_FILE, RealFile, descriptors_max, list_file_names, open_regular, try_flock, unlock,
+    LOCK_FILE, RealFile, descriptors_max, list_file_names, lock_error, open_regular, unlock,
 };
 
 /// All files of a directory at one moment, kept open since then.
@@ -36,7 +34,7 @@ impl OpenedFiles {
             Err(error) => return Err(DiskError::context("open", LOCK_FILE)(error).into()),
         };
         if let Some(lock) = &lock {
-            try_flock(lock, FlockOperation::NonBlockingLockShared, dir)?;
+            lock.try_lock_shared().map_err(|error| lock_error(error, dir))?;
         }
         let names = list_file_names(dir).map_err(failed("list"))?;
         // If a file cannot be opened, or there are too many, a later read tries again and reports the error.

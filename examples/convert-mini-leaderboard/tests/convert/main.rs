@@ -322,9 +322,9 @@ fn conversion_of_empty_or_missing_directories_changes_nothing() {
 async fn conversion_beside_running_node_or_other_conversion_is_refused() {
     let data = LOG.unpack();
     let other = fs::File::open(data.path()).unwrap();
-    rustix::fs::flock(&other, rustix::fs::FlockOperation::LockExclusive).unwrap();
+    other.lock().unwrap();
     assert_changes_nothing(data.path(), false, "another conversion");
-    rustix::fs::flock(&other, rustix::fs::FlockOperation::Unlock).unwrap();
+    other.unlock().unwrap();
 
     fs::remove_dir_all(data.path().join("2")).unwrap();
     let _running = start_alone("mini", data.path()).await;
