@@ -471,6 +471,7 @@ mod tests {
             ("/v1/boards/a%2Fb/players:batchGet", "/v1/boards/{board}/players:batchGet"),
             ("/v1/cluster/members/", "unknown"),
             ("/v1/cluster/members/4/5", "unknown"),
+            ("/v1/boards//top", "unknown"),
             ("/add_vote/", "unknown"),
             ("", "unknown"),
         ] {
