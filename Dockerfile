@@ -1,5 +1,5 @@
 # The image of nodes and balancers: see docs/containers.md.
-FROM rust:1.100-bookworm AS build
+FROM rust:1.100-trixie AS build
 WORKDIR /source
 COPY . .
 # What `leaderboard --version` shows, because .git is not copied.
@@ -8,7 +8,7 @@ ARG LEADERBOARD_BUILD_COMMIT=""
 RUN cargo build --locked --profile dist -p leaderboard-app \
     && strip --strip-debug target/dist/leaderboard
 
-FROM debian:bookworm-slim
+FROM debian:trixie-slim
 # curl is for the health check. Debian drops replaced versions, so a pinned one would break the build.
 # hadolint ignore=DL3008
 RUN apt-get update \

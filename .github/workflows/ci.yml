@@ -15,13 +15,13 @@ jobs:
       fail-fast: false
       matrix:
         part: [lint, library, service, simulation]
-    # Debian has Chromium as a normal package; on Ubuntu it is a snap.
+    # Debian has Chromium as a normal package; on Ubuntu it is a snap. This is the oldest release that the manual supports.
     container: debian:bookworm
     steps:
       - run: |
           apt-get update -q
           apt-get install -y -q --no-install-recommends ca-certificates curl gcc git libc6-dev
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # For the examples of the last release.
       - uses: dtolnay/rust-toolchain@stable
@@ -31,11 +31,11 @@ jobs:
         with:
           key: ${{ matrix.part }}
       - if: matrix.part == 'service'
-        uses: actions/setup-node@v6
+        uses: actions/setup-node@v7
         with:
           node-version: 26
       - if: matrix.part == 'lint'
-        uses: actions/cache@v4
+        uses: actions/cache@v6
         with:
           path: |
             ~/.cache/raft-leaderboard/cargo-deny-*
@@ -48,7 +48,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: dtolnay/rust-toolchain@stable
       - run: |
           cargo build --locked --example cluster
@@ -60,7 +60,7 @@ jobs:
     runs-on: macos-latest
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: dtolnay/rust-toolchain@stable
       - run: |
           ulimit -Sn 256
@@ -76,7 +76,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: tests/oldest-rust
 
   # The comparisons with other programs build those too, which takes too long for the gate.
@@ -84,6 +84,6 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: dtolnay/rust-toolchain@stable
       - run: cargo check --manifest-path benches/Cargo.toml --locked
