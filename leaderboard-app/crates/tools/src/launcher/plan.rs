@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::fmt;
-use std::fs::{File, OpenOptions};
+use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -13,8 +13,6 @@ use leaderboard_app_http::listen::ListenAddress;
 use leaderboard_app_http::protection::Origin;
 use raft_core::NodeId;
 use raft_env::durable::{self, Draft};
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
 
 use super::extra_option::ExtraOption;
 use super::relays::RelayRoute;
@@ -320,9 +318,9 @@ impl LaunchPlan {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false);
         let mut file = options.open(&path).map_err(failed)?;
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+        match file.try_lock() {
             Ok(()) => {}
-            Err(Errno::WOULDBLOCK) => {
+            Err(TryLockError::WouldBlock) => {
                 let mut page = String::new();
                 // The address is only for the message; another launcher may be writing it now.
                 let _ = file.read_to_string(&mut page);
@@ -333,7 +331,7 @@ impl LaunchPlan {
                      another --data-dir and another --base-port."
                 ));
             }
-            Err(error) => return Err(failed(error.into())),
+            Err(TryLockError::Error(error)) => return Err(failed(error)),
         }
         let page = web_ui_url(self.listen);
         file.set_len(0).and_then(|()| writeln!(file, "{page}")).map_err(failed)?;
