@@ -2,5 +2,4 @@
 
 pub mod load;
 pub mod ours;
-pub mod relay;
 pub mod servers;

@@ -75,11 +75,6 @@ impl Outcome {
     pub fn quantile(&self, part: f64) -> f64 {
         quantile(&self.latencies, part)
     }
-
-    /// The mean latency of answers in milliseconds.
-    pub fn mean(&self) -> f64 {
-        self.latencies.iter().sum::<Duration>().as_secs_f64() * 1e3 / self.answers() as f64
-    }
 }
 
 /// The time in milliseconds that this part of the sorted times does not exceed.

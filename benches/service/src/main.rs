@@ -8,17 +8,15 @@ use std::time::Duration;
 use clap::Parser;
 use load::{Failure, Work};
 use report::{Pass, Row, in_turn};
-use service_bench::{load, ours, relay, servers};
+use service_bench::{load, ours, servers};
 use side::Side;
 
 mod empty_proxy;
 mod etcd;
 mod open_loop;
 mod overload;
-mod regions;
 mod report;
 mod side;
-mod slow_links;
 mod tail;
 mod valkey;
 
@@ -43,7 +41,7 @@ struct Options {
     /// Also measure an empty proxy, made of this program of nginx
     #[arg(long, value_name = "PROGRAM")]
     nginx: Option<PathBuf>,
-    /// Only this, such as write,64, top,64,changing, memory, tail, slow-links or regions; may be given several times
+    /// Only this, such as write,64, top,64,changing or tail; may be given several times
     #[arg(long, conflicts_with = "overload")]
     only: Vec<String>,
     /// Start nothing, and ask what answers `POST /add_vote` there
@@ -58,18 +56,12 @@ struct Options {
     /// Only this: freezes, outages and more calls than the service can answer, beside HAProxy
     #[arg(long)]
     overload: bool,
-    /// How many writes a new cluster gets before its memory is measured; 0 skips that
-    #[arg(long, default_value_t = 1_000_000)]
-    writes: usize,
     /// Writes a second for `tail` [default: half of etcd's peak]
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
     /// Seconds for each side and pass of `tail`
     #[arg(long, default_value_t = 120)]
     tail_seconds: u64,
-    /// Seconds of overload that `slow-links` measures; its warm-up and its peak take half as long
-    #[arg(long, default_value_t = 20)]
-    flood_seconds: u64,
     #[command(flatten)]
     trials: overload::Options,
 }
@@ -92,13 +84,10 @@ const ROWS: [Row; 8] = [
     Row { work: Work::Batch, clients: 4, changing: false },
 ];
 
-/// The comparisons that start clusters of their own.
-const OTHERS: [&str; 4] = ["memory", "tail", "slow-links", "regions"];
-
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Failure> {
     let options = Options::parse();
-    let names = [&ROWS.map(Row::name)[..], &OTHERS.map(String::from)].concat();
+    let names = [&ROWS.map(Row::name)[..], &["tail".into()]].concat();
     if let Some(unknown) = options.only.iter().find(|only| !names.contains(only)) {
         return Err(format!("--only {unknown}: choose from {}", names.join(" ")).into());
     }
@@ -109,15 +98,6 @@ async fn main() -> Result<(), Failure> {
     compare_speed(&options).await?;
     if options.at.is_some() {
         return Ok(());
-    }
-    if options.asks("memory") && options.writes > 0 {
-        compare_memory(&options).await?;
-    }
-    if options.asks("regions") {
-        regions::compare(&options).await?;
-    }
-    if options.asks("slow-links") {
-        slow_links::compare(&options).await?;
     }
     if options.asks("tail") {
         tail::compare(&options).await?;
@@ -169,26 +149,6 @@ async fn compare_speed(options: &Options) -> Result<(), Failure> {
         for side in unable {
             println!("{}  {}: {}", row.name(), side.name, valkey::LONE_WRITER);
         }
-    }
-    Ok(())
-}
-
-/// Uses new clusters, so that a faster one has had no more writes than the others.
-async fn compare_memory(options: &Options) -> Result<(), Failure> {
-    println!("\nresident memory in MiB after {} writes (and its peak):", options.writes);
-    for side in start(options).await? {
-        let mut left = options.writes;
-        while left > 0 {
-            let outcome = side.load(Work::Write, 256, Duration::from_secs(10), left).await?;
-            if outcome.answers() == 0 {
-                return Err(format!("{} answers no writes", side.name).into());
-            }
-            left = left.saturating_sub(outcome.answers());
-        }
-        let memory = side.servers.memory().into_iter();
-        let memory: Vec<_> =
-            memory.map(|(name, now, peak)| format!("{name} {now} ({peak})")).collect();
-        println!("  {}: {}", side.name, memory.join(", "));
     }
     Ok(())
 }

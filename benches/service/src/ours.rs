@@ -8,22 +8,17 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::load::{BATCH_PLAYERS, BATCH_SCORES, Client, Failure, LIFT, TOP_ROWS, Work};
-use crate::relay::{Link, Relay};
 use crate::servers::{Servers, free_addresses, listens};
 
 /// The HTTP addresses of the balancer and the nodes.
 pub struct Endpoints {
     pub balancer: SocketAddr,
     pub nodes: Vec<SocketAddr>,
-    _relays: Vec<Relay>,
 }
 
 /// How a cluster differs from the default one on loopback.
 #[derive(Default)]
 pub struct Setup {
-    pub between_nodes: Option<Link>,
-    /// The link from the balancer to nodes 1 and 2.
-    pub to_far_nodes: Option<Link>,
     pub node_options: Vec<String>,
     pub balancer_options: Vec<String>,
     /// The caller starts proxies of its own.
@@ -38,18 +33,8 @@ pub async fn start(
     dir: &Path,
     setup: &Setup,
 ) -> Result<(Servers, Endpoints), Failure> {
-    let addresses = free_addresses(12)?;
+    let addresses = free_addresses(7)?;
     let (http, raft, listen) = (&addresses[..3], &addresses[3..6], addresses[6]);
-    // All lists name only the relays, so that no process learns a way around them.
-    let (mut http_peers, mut peers, mut relays) = (http.to_vec(), raft.to_vec(), Vec::new());
-    let far = http_peers[..2].iter_mut().map(|address| (address, setup.to_far_nodes));
-    let links = peers.iter_mut().map(|address| (address, setup.between_nodes)).chain(far);
-    for ((address, link), &relay) in links.zip(&addresses[7..]) {
-        if let Some(link) = link {
-            relays.push(Relay::start(relay, *address, link)?);
-            *address = relay;
-        }
-    }
     let list = |addresses: &[SocketAddr]| {
         let members = addresses.iter().zip(1..).map(|(address, id)| format!("{id}={address}"));
         members.collect::<Vec<_>>().join(",")
@@ -67,20 +52,20 @@ pub async fn start(
             format!("--data-dir={}", data.display()),
             format!("--http={}", http[at]),
             format!("--raft={}", raft[at]),
-            format!("--peers={}", list(&peers)),
-            format!("--http-peers={}", list(&http_peers)),
+            format!("--peers={}", list(raft)),
+            format!("--http-peers={}", list(http)),
         ];
         let arguments = [&arguments[..], &setup.node_options].concat();
         launch(&format!("node-{}", at + 1), &arguments)?;
     }
     if !setup.without_balancer {
-        let nodes = http_peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        let nodes = http.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let arguments =
             ["balancer".into(), format!("--listen={listen}"), format!("--nodes={nodes}")];
         launch("balancer", &[&arguments[..], &setup.balancer_options].concat())?;
         listens(listen).await?;
     }
-    Ok((servers, Endpoints { balancer: listen, nodes: http.to_vec(), _relays: relays }))
+    Ok((servers, Endpoints { balancer: listen, nodes: http.to_vec() }))
 }
 
 /// The first number with this name in a node's `GET /v1/cluster`.
@@ -137,17 +122,6 @@ impl Connection {
             200 => Ok(()),
             status => Err(format!("a vote is answered with {status}").into()),
         }
-    }
-
-    /// Asks for a transfer of leadership to this node, which may fail.
-    pub async fn transfer_leadership(&mut self, to: usize) -> Result<(), Failure> {
-        let request = post("/v1/cluster/leader:transfer", &format!("{{\"to\":{to}}}"));
-        self.exchange(request.as_bytes()).await.map(drop)
-    }
-
-    /// Whether the last answer says that its request changed nothing.
-    pub fn was_refused(&self) -> bool {
-        find(&self.answer, b"\"outcome\":\"not_applied\"").is_some()
     }
 
     /// Whether the last answer has the last row of the top list. It searches from the end, which
