@@ -10,7 +10,7 @@
 //!
 //! Without an argument all run, with a million keys, for less than four minutes.
 
-mod cluster;
+mod load;
 mod state;
 mod subscriptions;
 mod writes;

@@ -2,19 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::net::Ipv4Addr;
 use std::process::{self, Command as Process, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
 use bytes::Bytes;
-use raft_grpc::RaftHandle;
+use raft_grpc::net::reserve_port;
 use raft_grpc::typed::{Context, Replicated, Typed};
+use raft_grpc::{NodeConfig, NodeId, RaftHandle, RoleKind};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::cluster::{Cluster, processor_time};
+use crate::load::processor_time;
 use crate::{Outcome, USAGE, median};
 
 /// The argument of the process that makes one run.
@@ -146,9 +148,14 @@ pub(crate) async fn run(keys: u64, collection: &str) -> Outcome {
     }
 }
 
+/// Uses no `LocalCluster`, whose comparisons and snapshots check more than those of production.
 async fn run_with<M: Items>(keys: u64) -> Outcome {
-    let cluster = Cluster::<Typed<Store<M>>>::start(1).await?;
-    let node = &cluster.leader;
+    let (dir, address) = (tempfile::tempdir()?, reserve_port(Ipv4Addr::LOCALHOST)?);
+    let id = NodeId::new(1).expect("not zero");
+    let peers = BTreeMap::from([(id, address.to_string())]);
+    let config = NodeConfig::new("bench", id, dir.path().join("node"), address, peers);
+    let (node, _task) = &raft_grpc::start(config, Typed::<Store<M>>::default()).await?;
+    node.watch_status().wait_for(|it| it.raft.role == RoleKind::Leader).await?;
     remember_calls(node).await?;
     node.call(Command::Fill { keys }).await?;
     let resting_mib = memory_mib("VmRSS")?;
@@ -166,7 +173,7 @@ async fn run_with<M: Items>(keys: u64) -> Outcome {
     let snapshot_mib = taken.map_or(0.0, |it| it.length as f64 / f64::from(1 << 20));
     let run = Run { resting_mib, snapshot_mib, comparison, snapshot };
     println!("{}", serde_json::to_string(&run)?);
-    drop(cluster);
+    drop(dir);
     process::exit(0) // A shutdown would take another snapshot.
 }
 

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_grpc::typed::{Context, Emits, Replicated, Subscription, Typed};
-use raft_grpc::{Consistency, LogIndex, RaftHandle};
+use raft_grpc::{Consistency, LocalCluster, LogIndex, RaftHandle};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::Outcome;
-use crate::cluster::{Cluster, Load, Rate, compare_rates};
+use crate::load::{ELECTION_TIMEOUT, Load, Rate, compare_rates};
 
 const SERVICES: u64 = 1000;
 const SUBSCRIPTIONS: u64 = 2000;
@@ -25,6 +25,9 @@ struct Registry(BTreeMap<String, u64>);
 impl Replicated for Registry {
     type Command = Vec<String>;
     type Response = ();
+
+    /// So a `LocalCluster` checks no more than a node in production.
+    const READS_BACK_EXACTLY: bool = false;
 
     fn apply(&mut self, keys: Vec<String>, _: Context) {
         for key in keys {
@@ -62,8 +65,9 @@ async fn write(node: RaftHandle<Typed<Registry>>, service: u64) -> Outcome {
 
 /// Fails unless each subscriber has got exactly its events.
 async fn pass(load: Load, subscriptions: u64) -> Outcome<Rate> {
-    let (cluster, mut subscribers) = (Cluster::start(3).await?, JoinSet::new());
-    let node: &RaftHandle<Typed<Registry>> = &cluster.leader;
+    let (dir, mut subscribers) = (tempfile::tempdir()?, JoinSet::new());
+    let cluster = LocalCluster::start(dir.path(), 3, |_| Typed::<Registry>::default()).await?;
+    let node = &cluster.leader(ELECTION_TIMEOUT).await.ok_or("no node leads")?;
     for number in 0..subscriptions {
         let prefix = key(number % SERVICES, "");
         subscribers.spawn(count_events(node.subscribe(LogIndex(0)).under(prefix)));

@@ -5,11 +5,11 @@ use std::io::Read;
 
 use bytes::Bytes;
 use raft_grpc::typed::{Context, Replicated, Typed};
-use raft_grpc::{AppliedEntry, Capture, RaftHandle, RestoreError, StateMachine};
+use raft_grpc::{AppliedEntry, Capture, LocalCluster, RaftHandle, RestoreError, StateMachine};
 use serde::{Deserialize, Serialize};
 
 use crate::Outcome;
-use crate::cluster::{Cluster, Load, Rate, compare_rates};
+use crate::load::{ELECTION_TIMEOUT, Load, Rate, compare_rates};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Board {
@@ -24,6 +24,9 @@ enum Command {
 impl Replicated for Board {
     type Command = Command;
     type Response = u64;
+
+    /// So a `LocalCluster` checks no more than a node in production.
+    const READS_BACK_EXACTLY: bool = false;
 
     fn apply(&mut self, Command::Add { player, points }: Command, _: Context) -> u64 {
         let score = self.scores.entry(player).or_default();
@@ -83,8 +86,10 @@ async fn pass<S: StateMachine + Default, F>(
 where
     F: Future<Output = Outcome> + Send + 'static,
 {
-    let cluster = Cluster::start(3).await?;
-    let rate = load.run(&cluster.leader, write).await?;
+    let dir = tempfile::tempdir()?;
+    let cluster = LocalCluster::start(dir.path(), 3, |_| S::default()).await?;
+    let leader = cluster.leader(ELECTION_TIMEOUT).await.ok_or("no node leads")?;
+    let rate = load.run(&leader, write).await?;
     cluster.shutdown().await?;
     Ok(rate)
 }

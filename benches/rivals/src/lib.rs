@@ -81,7 +81,7 @@ impl Side {
                 (cost, cluster.applied())
             }
             Self::RaftRs(settings) => {
-                let mut cluster = raft_rs::Cluster::new(settings);
+                let mut cluster = raft_rs::Adapter::new(settings);
                 let cost = measure(|| {
                     for _ in 0..rounds {
                         cluster.commit(commands.to_vec());
@@ -90,7 +90,7 @@ impl Side {
                 (cost, cluster.applied())
             }
             Self::Openraft(clients) => {
-                let mut cluster = openraft::Cluster::new(clients);
+                let mut cluster = openraft::Adapter::new(clients);
                 let cost = measure(|| cluster.commit(commands, rounds));
                 (cost, cluster.applied())
             }

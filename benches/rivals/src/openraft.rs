@@ -53,7 +53,7 @@ pub enum Clients {
 }
 
 /// A cluster whose first node is the leader.
-pub struct Cluster {
+pub struct Adapter {
     runtime: Runtime,
     members: Vec<Member>,
     logs: Vec<Log>,
@@ -61,7 +61,7 @@ pub struct Cluster {
     clients: Clients,
 }
 
-impl Cluster {
+impl Adapter {
     /// Three nodes and an election.
     pub fn new(clients: Clients) -> Self {
         let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
@@ -126,7 +126,7 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
+impl Drop for Adapter {
     fn drop(&mut self) {
         self.runtime.block_on(async {
             for member in &self.members {

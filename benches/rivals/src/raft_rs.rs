@@ -18,7 +18,7 @@ pub struct Settings {
 }
 
 /// A cluster that has elected its first node.
-pub struct Cluster {
+pub struct Adapter {
     members: Vec<Member>,
     settings: Settings,
 }
@@ -30,7 +30,7 @@ struct Member {
     applied: Applied,
 }
 
-impl Cluster {
+impl Adapter {
     /// Three nodes and an election.
     pub fn new(settings: Settings) -> Self {
         let log = slog::Logger::root(slog::Discard, slog::o!());

@@ -1,57 +1,19 @@
-//! Nodes in this process, and the load on them.
+//! The load on a leader, and its rate.
 
-use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use raft_grpc::net::reserve_port;
-use raft_grpc::{NodeConfig, NodeId, NodeTask, RaftHandle, RoleKind, StateMachine};
+use raft_grpc::{RaftHandle, StateMachine};
 use rustix::time::{ClockId, clock_gettime};
-use tempfile::TempDir;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 
 use crate::{Outcome, median};
+
+pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_secs(20);
 
 const PASSES: usize = 5;
 const WARM_UP: Duration = Duration::from_millis(300);
 const PASS: Duration = Duration::from_millis(1500);
-
-/// No `LocalCluster`, because that adds checks which production does not have.
-pub(crate) struct Cluster<S: StateMachine> {
-    pub(crate) leader: RaftHandle<S>,
-    nodes: Vec<(RaftHandle<S>, NodeTask)>,
-    _dir: TempDir,
-}
-
-impl<S: StateMachine + Default> Cluster<S> {
-    pub(crate) async fn start(size: u64) -> Outcome<Self> {
-        let (dir, mut peers, mut nodes) = (tempfile::tempdir()?, BTreeMap::new(), Vec::new());
-        for id in (1..=size).filter_map(NodeId::new) {
-            peers.insert(id, reserve_port(Ipv4Addr::LOCALHOST)?.to_string());
-        }
-        for (&id, address) in &peers {
-            let data_dir = dir.path().join(id.to_string());
-            let config = NodeConfig::new("bench", id, data_dir, address.parse()?, peers.clone());
-            nodes.push(raft_grpc::start(config, S::default()).await?);
-        }
-        loop {
-            let leader = nodes.iter().find(|(it, _)| it.status().raft.role == RoleKind::Leader);
-            if let Some((leader, _)) = leader {
-                return Ok(Self { leader: leader.clone(), nodes, _dir: dir });
-            }
-            sleep(Duration::from_millis(5)).await;
-        }
-    }
-
-    pub(crate) async fn shutdown(self) -> Outcome {
-        for (node, task) in self.nodes {
-            node.shutdown().await;
-            task.wait().await?;
-        }
-        Ok(())
-    }
-}
 
 #[derive(Clone, Copy)]
 pub(crate) struct Load {
