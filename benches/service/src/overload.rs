@@ -15,11 +15,8 @@ use crate::servers::raise_file_limit;
 use cluster::Cluster;
 use trials::{Row, Trials};
 
-mod answer;
 mod call;
 mod cluster;
-mod connection;
-mod credentials;
 mod ledger;
 mod load;
 mod routes;

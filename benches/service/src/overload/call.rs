@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use super::answer::Answer;
-use super::connection::Request;
-use super::credentials::Sender;
 use super::ledger::{Ledger, PLAYERS, Write};
+use service_bench::client::answer::Answer;
+use service_bench::client::connection::Request;
+use service_bench::client::credentials::Sender;
 
 const WRITE_PERCENT: u8 = 30;
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);

@@ -10,13 +10,13 @@ use ring::hmac;
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::connection::{Connection, Proxy, Request};
-use super::credentials::{Credentials, Sender, tls_connector};
 use super::ledger::{FILLER, Ledger, PLAYERS};
 use super::{System, Variant};
 use crate::load::Failure;
 use crate::ours::{self, Setup};
 use crate::servers::{Servers, free_addresses, listens};
+use service_bench::client::connection::{Connection, Proxy, Request};
+use service_bench::client::credentials::{Credentials, Sender, tls_connector};
 
 pub struct Cluster {
     /// The nodes come first.

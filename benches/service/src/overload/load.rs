@@ -12,11 +12,11 @@ use std::{mem, thread};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use super::answer::Answer;
 use super::call::{Call, Work};
-use super::connection::{Connection, Proxy};
 use super::ledger::{Ledger, Outcome};
 use crate::load::Failure;
+use service_bench::client::answer::Answer;
+use service_bench::client::connection::{Connection, Proxy};
 
 const NICENESS: i32 = -10;
 

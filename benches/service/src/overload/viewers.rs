@@ -7,11 +7,11 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::answer::{LAST_CHUNK, Reading};
 use super::call::backoff;
-use super::connection::{Proxy, Request, Stream};
-use super::credentials::{Sender, tls_connector};
 use crate::load::Failure;
+use service_bench::client::answer::{LAST_CHUNK, Reading};
+use service_bench::client::connection::{Proxy, Request, Stream};
+use service_bench::client::credentials::{Sender, tls_connector};
 
 /// Viewers of the same list share a stream from a node. The lists differ in their length.
 const LISTS: usize = 50;

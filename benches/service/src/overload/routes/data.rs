@@ -4,9 +4,9 @@ use futures_util::future::try_join_all;
 
 use super::list::{Data, Script};
 use crate::load::Failure;
-use crate::overload::connection::{Connection, Proxy, Request};
-use crate::overload::credentials::Sender;
 use crate::overload::ledger::PLAYERS;
+use service_bench::client::connection::{Connection, Proxy, Request};
+use service_bench::client::credentials::Sender;
 
 /// The board of the rows, and that of the cheap requests beside them.
 pub const BOARD: &str = "game";

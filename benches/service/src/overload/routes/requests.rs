@@ -4,11 +4,11 @@ use bytes::Bytes;
 
 use super::data::{BOARD, LONG_PLAYERS, long_name};
 use super::list::{Ask, Caller, Data, Row, Script};
-use crate::overload::answer::Reading;
 use crate::overload::call::{Call, Work};
-use crate::overload::connection::Request;
-use crate::overload::credentials::Sender;
 use crate::overload::ledger::FILLER;
+use service_bench::client::answer::Reading;
+use service_bench::client::connection::Request;
+use service_bench::client::credentials::Sender;
 
 /// The longest body, less the room for its counted score.
 const SHARED_BYTES_MAX: usize = (1 << 20) - 100;

@@ -15,12 +15,12 @@ use super::watch::Watch;
 use crate::load::Failure;
 use crate::overload::call::{Play, Work};
 use crate::overload::cluster::Cluster;
-use crate::overload::connection::{Connection, Request};
-use crate::overload::credentials::Sender;
 use crate::overload::ledger::Ledger;
 use crate::overload::load::{Callers, Load, Pace};
 use crate::overload::name;
 use crate::overload::viewers::Viewers;
+use service_bench::client::connection::{Connection, Request};
+use service_bench::client::credentials::Sender;
 
 const SECOND: Duration = Duration::from_secs(1);
 const CALLER_TIMEOUT: Duration = Duration::from_secs(10);

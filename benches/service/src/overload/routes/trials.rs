@@ -10,14 +10,14 @@ use super::requests::Requests;
 use super::watch::{CALLER_TIMEOUT, Harm, Waits, Watch};
 use crate::load::Failure;
 use crate::overload::cluster::Cluster;
-use crate::overload::connection::Proxy;
-use crate::overload::credentials::tls_connector;
 use crate::overload::ledger::Ledger;
 use crate::overload::load::{Callers, Counts, Load, Pace};
 use crate::overload::trials::{
     BACK_SECONDS, BACK_SHARE, CAPACITY_CONNECTIONS, CONNECTIONS_MAX, RECOVERY_SECONDS_MAX,
 };
 use crate::servers::processor_time;
+use service_bench::client::connection::Proxy;
+use service_bench::client::credentials::tls_connector;
 
 const SECOND: Duration = Duration::from_secs(1);
 

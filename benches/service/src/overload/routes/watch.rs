@@ -9,13 +9,13 @@ use tokio::time::{sleep, timeout};
 
 use super::data::CHEAP_BOARD;
 use crate::load::Failure;
-use crate::overload::answer::Reading;
 use crate::overload::call::Play;
 use crate::overload::cluster::Cluster;
-use crate::overload::connection::{Connection, Proxy, Request};
-use crate::overload::credentials::Sender;
 use crate::overload::ledger::Ledger;
 use crate::overload::load::{Callers, Counts, Load, Pace};
+use service_bench::client::answer::Reading;
+use service_bench::client::connection::{Connection, Proxy, Request};
+use service_bench::client::credentials::Sender;
 
 pub const CALLER_TIMEOUT: Duration = Duration::from_secs(6);
 
