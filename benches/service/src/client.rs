@@ -4,3 +4,4 @@
 pub mod answer;
 pub mod connection;
 pub mod credentials;
+pub mod events;

@@ -4,8 +4,8 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use crate::load::Failure;
-use crate::servers::{Servers, free_addresses, listens};
+use service_bench::Failure;
+use service_bench::servers::{Servers, free_addresses, listens};
 
 /// By default, nginx closes a connection after 1,000 requests. No other side reconnects.
 const KEEP_ALIVE: &str = "keepalive_requests 1000000000;";
@@ -26,7 +26,7 @@ pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, SocketAddr), 
         }}"
     );
     let dir = dir.canonicalize()?;
-    let mut servers = Servers::none();
+    let mut servers = Servers::default();
     for (name, server) in [("origin", answering), ("proxy", forwarding)] {
         let file = format!("{name}.conf");
         std::fs::write(dir.join(&file), configuration(name, &server))?;

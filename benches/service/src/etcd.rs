@@ -3,14 +3,21 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use http::uri::PathAndQuery;
+use service_bench::Failure;
+use service_bench::load::{Client, Work};
+use service_bench::servers::{Servers, free_addresses, listens};
+use tonic::client::Grpc;
 use tonic::transport::Channel;
+use tonic_prost::ProstCodec;
 
-use crate::load::{Client, Failure, Work};
-use crate::servers::{Servers, free_addresses, listens};
-
-mod api {
-    #![allow(missing_docs)]
-    tonic::include_proto!("etcdserverpb");
+/// The fields of etcd's `PutRequest` that the benchmark uses. Without a value, it is a `RangeRequest`.
+#[derive(prost::Message)]
+struct Request {
+    #[prost(bytes = "vec", tag = "1")]
+    key: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    value: Vec<u8>,
 }
 
 /// The maximum number of connections, which clients share.
@@ -26,7 +33,7 @@ pub async fn start(
     let (clients, peers) = (&addresses[..3], &addresses[3..]);
     let members = peers.iter().enumerate().map(|(at, peer)| format!("m{at}=http://{peer}"));
     let members = members.collect::<Vec<_>>().join(",");
-    let mut servers = Servers::none();
+    let mut servers = Servers::default();
     for at in 0..3 {
         let data = dir.join(format!("etcd-{at}"));
         let (client, peer) = (clients[at], peers[at]);
@@ -50,9 +57,7 @@ pub async fn start(
 }
 
 /// A client on a shared connection.
-pub struct Connection {
-    kv: api::kv_client::KvClient<Channel>,
-}
+pub struct Connection(Grpc<Channel>);
 
 /// Creates this many clients.
 pub async fn clients(members: &[SocketAddr], count: usize) -> Result<Vec<Connection>, Failure> {
@@ -61,25 +66,21 @@ pub async fn clients(members: &[SocketAddr], count: usize) -> Result<Vec<Connect
         let member = members[number % members.len()];
         channels.push(Channel::from_shared(format!("http://{member}"))?.connect().await?);
     }
-    let client = |number: usize| {
-        let channel = channels[number % channels.len()].clone();
-        Connection { kv: api::kv_client::KvClient::new(channel) }
-    };
-    Ok((0..count).map(client).collect())
+    Ok(channels.into_iter().cycle().take(count).map(Grpc::new).map(Connection).collect())
 }
 
 impl Client for Connection {
     async fn run_load(&mut self, work: Work, name: &str) -> Result<(), Failure> {
-        let key = name.as_bytes().to_vec();
-        match work {
-            Work::Write => {
-                let value = b"1234567890123456".to_vec();
-                self.kv.put(api::PutRequest { key, value }).await?;
-            }
-            Work::Read => drop(self.kv.range(api::RangeRequest { key }).await?),
+        let (method, value) = match work {
+            Work::Write => ("/etcdserverpb.KV/Put", "1234567890123456"),
+            Work::Read => ("/etcdserverpb.KV/Range", ""),
             Work::Batch => return Err("a transaction of etcd has at most 128 operations".into()),
             Work::Top | Work::Lift => return Err("etcd has no ranking".into()),
-        }
+        };
+        let request = tonic::Request::new(Request { key: name.into(), value: value.into() });
+        self.0.ready().await?;
+        let codec = ProstCodec::<Request, ()>::default();
+        self.0.unary(request, PathAndQuery::from_static(method), codec).await?;
         Ok(())
     }
 }

@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
-/// Any error.
-pub type Failure = Box<dyn std::error::Error + Send + Sync>;
+use crate::Failure;
 
 /// The kind of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,14 +1,14 @@
 //! Compares the leaderboard with etcd and Valkey: three processes each, durable logs on the same
 //! disk, and clients on the same processors, in turn.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Parser;
-use load::{Failure, Work};
+use service_bench::Failure;
+use service_bench::load::Work;
+
 use report::{Pass, Row, in_turn};
-use service_bench::{load, ours, servers};
 use side::Side;
 
 mod empty_proxy;
@@ -44,14 +44,11 @@ struct Options {
     /// Only this, such as write,64, top,64,changing or tail; may be given several times
     #[arg(long, conflicts_with = "overload")]
     only: Vec<String>,
-    /// Start nothing, and ask what answers `POST /add_vote` there
-    #[arg(long, value_name = "HOST:PORT", conflicts_with = "overload")]
-    at: Option<SocketAddr>,
     /// Without etcd and Valkey
     #[arg(long)]
     alone: bool,
     /// Where the logs are; the target directory must lie on a real disk
-    #[arg(long, default_value = "../target")]
+    #[arg(long, default_value = "../../target/benches")]
     dir: PathBuf,
     /// Only this: freezes, outages and more calls than the service can answer, beside HAProxy
     #[arg(long)]
@@ -96,9 +93,6 @@ async fn main() -> Result<(), Failure> {
         return overload::compare(&options).await;
     }
     compare_speed(&options).await?;
-    if options.at.is_some() {
-        return Ok(());
-    }
     if options.asks("tail") {
         tail::compare(&options).await?;
     }
@@ -107,16 +101,17 @@ async fn main() -> Result<(), Failure> {
 
 /// Starts all clusters.
 async fn start(options: &Options) -> Result<Vec<Side>, Failure> {
-    if let Some(address) = options.at {
-        return Ok(vec![Side::running_at(address)]);
-    }
     let mut sides = Vec::new();
     for program in &options.leaderboard {
         sides.push(Side::leaderboard(program, &options.dir, &[]).await?);
     }
     if !options.alone {
+        sides.insert(0, Side::leader_only(&options.leaderboard[0], &options.dir).await?);
         sides.push(Side::etcd(&options.etcd, &options.dir, &[]).await?);
         sides.push(Side::valkey(&options.valkey, &options.dir).await?);
+    }
+    if let Some(nginx) = &options.nginx {
+        sides.push(Side::empty_proxy(nginx, &options.dir).await?);
     }
     Ok(sides)
 }
@@ -126,13 +121,7 @@ async fn compare_speed(options: &Options) -> Result<(), Failure> {
     if rows.is_empty() {
         return Ok(());
     }
-    let mut sides = start(options).await?;
-    if !options.alone && options.at.is_none() {
-        sides.insert(0, Side::leader_only(&options.leaderboard[0], &options.dir).await?);
-    }
-    if let Some(nginx) = &options.nginx {
-        sides.push(Side::empty_proxy(nginx, &options.dir).await?);
-    }
+    let sides = start(options).await?;
     for side in &sides {
         side.warm_up().await?;
     }

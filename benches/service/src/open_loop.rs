@@ -5,10 +5,9 @@ use std::rc::Rc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use service_bench::load::{Client, Work, name, quantile};
 use tokio::sync::{Mutex, mpsc};
 use tokio::task::{JoinSet, LocalSet};
-
-use crate::load::{Client, Work, name, quantile};
 
 /// A request that finds no free client for this long is an error.
 const WAIT_MAX: Duration = Duration::from_secs(10);

@@ -1,25 +1,24 @@
 //! Whether a busy service comes back by itself, and what it serves under lasting overload.
 //!
-//! Each pass starts a `cluster` of each system, measures its capacity, and runs the `trials` in
-//! turn. The `load` is an open loop of `call`s, each over a `connection` of its own. At the end, the
-//! `ledger` checks how often each write has counted. `routes` has a second table, with a row for
-//! each route, and the scenarios that mix them.
+//! Each pass starts a cluster of each system, measures its capacity, and runs the `trials` in turn.
+//! The `load` is an open loop of `call`s, each over a connection of its own. At the end, the `scores`
+//! show how often each write has counted. `routes` has a second table, with a row for each route,
+//! and the scenarios that mix them.
 
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use service_bench::Failure;
+use service_bench::cluster::{Access, Cluster, Protocol, Setup};
+use service_bench::process::raise_file_limit;
 
-use crate::load::Failure;
 use crate::report::{in_turn, median};
-use crate::servers::raise_file_limit;
-use cluster::Cluster;
 use trials::{Row, Trials};
 
 mod call;
-mod cluster;
-mod ledger;
 mod load;
 mod routes;
+mod scores;
 mod trials;
 mod viewers;
 
@@ -55,7 +54,7 @@ pub struct Options {
     /// Variants of the setup, which all apply at once
     #[arg(long, value_delimiter = ',')]
     with: Vec<Variant>,
-    /// An earlier release of the leaderboard
+    /// Another build of the leaderboard, 0.3.0 or later
     #[arg(long, value_name = "PROGRAM", required_if_eq("systems", "baseline"))]
     baseline: Option<PathBuf>,
     /// The program of HAProxy
@@ -105,6 +104,26 @@ impl Options {
         self.with.contains(&variant)
     }
 
+    fn protocol(&self) -> Protocol {
+        if self.has(Variant::Http2) {
+            Protocol::Http2WithTls
+        } else if self.has(Variant::Tls) {
+            Protocol::Http1WithTls
+        } else {
+            Protocol::Http1
+        }
+    }
+
+    fn access(&self) -> Access {
+        if self.has(Variant::NoMultiplexing) {
+            Access::TokensWithoutMultiplexing
+        } else if self.has(Variant::Tokens) {
+            Access::Tokens
+        } else {
+            Access::Open
+        }
+    }
+
     /// The capacity is always the first row.
     fn rows(&self) -> Vec<Row> {
         let is_chosen =
@@ -152,7 +171,7 @@ async fn run_pass(
     threads: usize,
 ) -> Result<Pass, Failure> {
     println!("{}, --threads {threads}", name(&system));
-    let cluster = Cluster::start(options, system, threads, &[]).await?;
+    let cluster = start_cluster(options, system, threads, &[]).await?;
     let mut trials = Trials::new(cluster, &options.trials).await?;
     let mut pass = Vec::new();
     for row in options.trials.rows() {
@@ -160,6 +179,32 @@ async fn run_pass(
     }
     trials.check_writes().await?;
     Ok(pass)
+}
+
+/// Starts a system, with the ledger's players.
+async fn start_cluster(
+    options: &crate::Options,
+    system: System,
+    threads: usize,
+    node_options: &[String],
+) -> Result<Cluster, Failure> {
+    let trials = &options.trials;
+    let setup = Setup {
+        threads: Some(threads),
+        node_options: node_options.to_vec(),
+        wrapper: Vec::new(),
+        protocol: trials.protocol(),
+        access: trials.access(),
+        gets_request_timeout: trials.has(Variant::RequestTimeout),
+        has_two_proxies: trials.has(Variant::TwoBalancers),
+        haproxy: (system == System::Haproxy).then(|| trials.haproxy.clone()),
+        keeps_logs: trials.keep_logs,
+    };
+    let baseline = trials.baseline.as_ref().filter(|_| system == System::Baseline);
+    let program = baseline.unwrap_or(&options.leaderboard[0]);
+    let cluster = Cluster::start(program, &options.dir, &setup).await?;
+    scores::import(&cluster).await?;
+    Ok(cluster)
 }
 
 fn print_table(rows: &[Row], systems: &[System], columns: &[Vec<Pass>]) {

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::load::{BATCH_SCORES, Failure, Work, run};
+use service_bench::Failure;
+use service_bench::load::{BATCH_SCORES, Work, run};
+
 use crate::open_loop;
 use crate::side::{ETCD, Side, VALKEY};
 
@@ -43,11 +45,11 @@ impl Pass {
         let Row { work, clients, changing } = row;
         let clients = side.clients(clients).await?;
         let writers = if changing { Some(side.clients(WRITERS).await?) } else { None };
-        let before = side.servers.processor_times();
+        let before = side.processor_times();
         let changes =
             async { Some(open_loop::run(writers?, Work::Lift, CHANGES_PER_SECOND, time).await) };
         let (outcome, changes) = tokio::join!(run(clients, work, time, usize::MAX), changes);
-        let after = side.servers.processor_times();
+        let after = side.processor_times();
         let each = if work == Work::Batch { BATCH_SCORES } else { 1 };
         let done = (outcome.answers() * each).max(1) as f64;
         let mut micros = [0.0; 4];

@@ -4,18 +4,21 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use service_bench::Failure;
+use service_bench::client::connection::Proxy;
+use service_bench::cluster::{Cluster, Setup};
+use service_bench::load::{Client, Outcome, Work, run};
+use service_bench::ours::Caller;
+use service_bench::process::Process;
+use service_bench::servers::Servers;
 use tempfile::TempDir;
 
-use crate::load::{Client, Failure, Outcome, Work, run};
-use crate::servers::{Servers, listens};
-use crate::{empty_proxy, etcd, ours, valkey};
+use crate::{empty_proxy, etcd, valkey};
 
-/// A cluster. Dropping it ends its processes, and then removes its data.
 pub struct Side {
     pub name: String,
-    pub servers: Servers,
     endpoint: Endpoint,
-    _data: Option<TempDir>,
+    owner: Owner,
 }
 
 enum Endpoint {
@@ -26,13 +29,19 @@ enum Endpoint {
     EmptyProxy(SocketAddr),
 }
 
+/// Dropping it ends the processes, and then removes their data.
+enum Owner {
+    Ours(Box<Cluster>),
+    Rival { servers: Servers, _data: TempDir },
+}
+
 /// The names of the rivals' sides.
 pub const ETCD: &str = "etcd";
 pub const VALKEY: &str = "Valkey";
 
 /// A client of any side.
 pub enum Connection {
-    Ours(ours::Connection),
+    Ours(Caller),
     Etcd(etcd::Connection),
     Valkey(valkey::Connection),
 }
@@ -53,55 +62,56 @@ impl Side {
         dir: &Path,
         options: &[String],
     ) -> Result<Self, Failure> {
-        let data = tempfile::tempdir_in(dir)?;
-        let setup = ours::Setup { node_options: options.to_vec(), ..Default::default() };
-        let (servers, doors) = ours::start(program, data.path(), &setup).await?;
-        let (name, endpoint) = (program.display().to_string(), Endpoint::Balancer(doors.balancer));
-        Ok(Self { name, servers, endpoint, _data: Some(data) })
+        let setup = Setup { node_options: options.to_vec(), ..Setup::default() };
+        let cluster = Box::new(Cluster::start(program, dir, &setup).await?);
+        let endpoint = Endpoint::Balancer(cluster.proxies[0].address);
+        Ok(Self { name: program.display().to_string(), endpoint, owner: Owner::Ours(cluster) })
     }
 
     /// A cluster whose clients bypass the balancer, as those of Valkey have no proxy.
     pub async fn leader_only(program: &Path, dir: &Path) -> Result<Self, Failure> {
-        let data = tempfile::tempdir_in(dir)?;
-        let (servers, doors) = ours::start(program, data.path(), &ours::Setup::default()).await?;
-        listens(doors.nodes[0]).await?;
-        let endpoint = Endpoint::Leader(doors.nodes[ours::leader(doors.nodes[0]).await? - 1]);
-        Ok(Self { name: "straight to the leader".into(), servers, endpoint, _data: Some(data) })
+        let cluster = Box::new(Cluster::start(program, dir, &Setup::default()).await?);
+        let endpoint = Endpoint::Leader(cluster.nodes[cluster.leader().await?].address);
+        Ok(Self { name: "straight to the leader".into(), endpoint, owner: Owner::Ours(cluster) })
     }
 
     pub async fn etcd(program: &Path, dir: &Path, options: &[String]) -> Result<Self, Failure> {
         let data = tempfile::tempdir_in(dir)?;
         let (servers, members) = etcd::start(program, data.path(), options).await?;
-        Ok(Self {
-            name: ETCD.into(),
-            servers,
-            endpoint: Endpoint::Etcd(members),
-            _data: Some(data),
-        })
+        Ok(Self::rival(ETCD, Endpoint::Etcd(members), servers, data))
     }
 
     pub async fn valkey(program: &Path, dir: &Path) -> Result<Self, Failure> {
         let data = tempfile::tempdir_in(dir)?;
         let (servers, primary) = valkey::start(program, data.path()).await?;
-        Ok(Self {
-            name: VALKEY.into(),
-            servers,
-            endpoint: Endpoint::Valkey(primary),
-            _data: Some(data),
-        })
+        Ok(Self::rival(VALKEY, Endpoint::Valkey(primary), servers, data))
     }
 
     pub async fn empty_proxy(nginx: &Path, dir: &Path) -> Result<Self, Failure> {
         let data = tempfile::tempdir_in(dir)?;
         let (servers, proxy) = empty_proxy::start(nginx, data.path()).await?;
-        let endpoint = Endpoint::EmptyProxy(proxy);
-        Ok(Self { name: "an empty proxy".into(), servers, endpoint, _data: Some(data) })
+        Ok(Self::rival("an empty proxy", Endpoint::EmptyProxy(proxy), servers, data))
     }
 
-    /// A leaderboard that runs already.
-    pub fn running_at(address: SocketAddr) -> Self {
-        let (name, endpoint) = (address.to_string(), Endpoint::Balancer(address));
-        Self { name, servers: Servers::none(), endpoint, _data: None }
+    fn rival(name: &str, endpoint: Endpoint, servers: Servers, data: TempDir) -> Self {
+        Self { name: name.into(), endpoint, owner: Owner::Rival { servers, _data: data } }
+    }
+
+    /// The processor time of each process. A balancer comes last.
+    pub fn processor_times(&self) -> Vec<Duration> {
+        self.processes().iter().map(Process::processor_time).collect()
+    }
+
+    /// How often all processes together have logged this text.
+    pub fn logged(&self, text: &str) -> Result<usize, Failure> {
+        self.processes().iter().map(|process| process.logged(text)).sum()
+    }
+
+    fn processes(&self) -> Vec<Process> {
+        match &self.owner {
+            Owner::Ours(cluster) => cluster.processes(),
+            Owner::Rival { servers, .. } => servers.processes(),
+        }
     }
 
     pub fn is_leaderboard(&self) -> bool {
@@ -130,7 +140,7 @@ impl Side {
         while clients.len() < count {
             match &self.endpoint {
                 Endpoint::Balancer(to) | Endpoint::Leader(to) | Endpoint::EmptyProxy(to) => {
-                    clients.push(Connection::Ours(ours::Connection::open(*to).await?))
+                    clients.push(Connection::Ours(Caller::open(&Proxy::plain(*to)).await?))
                 }
                 Endpoint::Valkey(to) => {
                     clients.push(Connection::Valkey(valkey::Connection::open(*to).await?))

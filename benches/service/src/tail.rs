@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use crate::load::{Failure, Work};
+use service_bench::Failure;
+use service_bench::load::Work;
+use service_bench::process::steal_time;
+
 use crate::report::{in_turn, median};
-use crate::servers::steal_time;
 use crate::side::{ETCD, Side};
 use crate::{Options, open_loop};
 
@@ -81,12 +83,12 @@ async fn measure(options: &Options, at: usize, rate: u32) -> Result<Pass, Failur
         (Side::etcd(&options.etcd, &options.dir, &[option]).await?, "\"saved snapshot\"")
     };
     side.warm_up().await?;
-    let (clients, before) = (side.clients(CLIENTS).await?, side.servers.logged(log_line)?);
+    let (clients, before) = (side.clients(CLIENTS).await?, side.logged(log_line)?);
     let time = Duration::from_secs(options.tail_seconds);
     let before_load = steal_time();
     let outcome = open_loop::run(clients, Work::Write, rate.into(), time).await;
     let stolen = steal_time().saturating_sub(before_load).div_duration_f64(time);
     let [p99, p999] = [0.99, 0.999].map(|part| outcome.quantile(part));
     println!("  p99 {p99:6.2}, p99.9 {p999:6.2}, steal {stolen:.3} processors  {}", side.name);
-    Ok(Pass { outcome, snapshots: (side.servers.logged(log_line)? - before) as f64 / 3.0 })
+    Ok(Pass { outcome, snapshots: (side.logged(log_line)? - before) as f64 / 3.0 })
 }

@@ -4,12 +4,11 @@ use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use service_bench::Failure;
+use service_bench::load::{Client, LIFT, TOP_ROWS, Work};
+use service_bench::servers::{Servers, free_addresses, listens};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-
-use crate::load::{Client, Failure, LIFT, TOP_ROWS, Work};
-use crate::ours::connect;
-use crate::servers::{Servers, free_addresses, listens};
 
 /// Why a single writer would measure a timer, and not Valkey.
 pub const LONE_WRITER: &str = "not measured: a replica often answers WAITAOF before its sync, and reports \
@@ -18,7 +17,7 @@ pub const LONE_WRITER: &str = "not measured: a replica often answers WAITAOF bef
 /// Starts Valkey, and waits for both replicas. Returns the address of the primary.
 pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, SocketAddr), Failure> {
     let addresses = free_addresses(3)?;
-    let (primary, mut servers) = (addresses[0], Servers::none());
+    let (primary, mut servers) = (addresses[0], Servers::default());
     for (at, &address) in addresses.iter().enumerate() {
         let name = format!("valkey-{at}");
         let data = dir.join(&name);
@@ -52,7 +51,9 @@ pub struct Connection {
 
 impl Connection {
     pub async fn open(to: SocketAddr) -> Result<Self, Failure> {
-        Ok(Self { stream: connect(to).await?, answer: Vec::new() })
+        let stream = TcpStream::connect(to).await?;
+        stream.set_nodelay(true)?;
+        Ok(Self { stream, answer: Vec::new() })
     }
 
     /// Sends `count` commands at once and reads all their replies. Returns the last one.

@@ -12,10 +12,13 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use futures_util::future::{join, join_all};
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
-use service_bench::load::{self, Client as _, Failure, Work};
-use service_bench::ours::{self, Connection, Setup};
+use futures_util::future::{join, join_all, try_join_all};
+use rustix::process::Signal;
+use service_bench::Failure;
+use service_bench::cluster::{Cluster, Setup};
+use service_bench::load::{self, Client as _, Work};
+use service_bench::ours::Caller;
+use service_bench::process::Process;
 
 const RECORD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/instructions.txt");
 
@@ -46,7 +49,7 @@ struct Options {
     #[arg(long)]
     record: bool,
     /// Where the profiles go, for `callgrind_annotate`
-    #[arg(long, default_value = "../target/callgrind")]
+    #[arg(long, default_value = "../../target/callgrind")]
     profiles: PathBuf,
 }
 
@@ -81,25 +84,30 @@ async fn measure(options: &Options) -> Result<String, Failure> {
     let dir = tempfile::tempdir_in(&options.profiles)?;
     let output = format!("--callgrind-out-file={}/%p", dir.path().display());
     let setup = Setup {
-        wrapper: ["env", "LEADERBOARD_THREADS=1", "valgrind", "--tool=callgrind", &output]
+        threads: Some(1),
+        wrapper: ["valgrind", "--tool=callgrind", "--trace-children=yes", &output]
             .map(String::from)
             .into(),
         // Heartbeats cost by the second, not by the request.
         node_options: ["--election-timeout=4s", "--heartbeat-interval=1s"].map(String::from).into(),
         ..Setup::default()
     };
-    let (servers, endpoints) = ours::start(&options.leaderboard, dir.path(), &setup).await?;
-    let leader = ours::leader(endpoints.nodes[0]).await?;
-    let ids = [3, leader - 1, leader % 3, (leader + 1) % 3].map(|at| servers.ids()[at]);
-    let clients = join_all((0..CLIENTS).map(|_| Connection::open(endpoints.balancer))).await;
-    let clients = clients.into_iter().collect::<Result<_, _>>()?;
-    let mut cluster =
-        Cluster { ids, clients, dice: fastrand::Rng::with_seed(0), dumps: 0, dir: dir.path() };
+    let cluster = Cluster::start(&options.leaderboard, dir.path(), &setup).await?;
+    let (leader, all) = (cluster.leader().await?, cluster.processes());
+    let processes = [3, leader, (leader + 1) % 3, (leader + 2) % 3].map(|at| all[at].clone());
+    let clients = try_join_all((0..CLIENTS).map(|_| Caller::open(&cluster.proxies[0]))).await?;
+    let mut profiler = Profiler {
+        processes,
+        clients,
+        dice: fastrand::Rng::with_seed(0),
+        dumps: 0,
+        dir: dir.path(),
+    };
     // Creates the players, and outlasts the slow start of the nodes.
-    cluster.send_waves(Work::Write, 5 * WAVES).await?;
+    profiler.send_waves(Work::Write, 5 * WAVES).await?;
     tokio::time::sleep(IDLE_TIME).await; // Until their metrics are summed up.
 
-    let idle = cluster
+    let idle = profiler
         .profile(async |_| {
             tokio::time::sleep(IDLE_TIME).await;
             Ok(())
@@ -107,10 +115,10 @@ async fn measure(options: &Options) -> Result<String, Failure> {
         .await?;
     let mut table = print_row("", PROCESSES.into_iter().chain(["all"]));
     for (name, work) in WORKS {
-        cluster.send_waves(work, 5).await?;
+        profiler.send_waves(work, 5).await?;
         let mut passes = Vec::new();
         for _ in 0..PASSES {
-            let busy = cluster.profile(async |it| it.send_waves(work, WAVES).await).await?;
+            let busy = profiler.profile(async |it| it.send_waves(work, WAVES).await).await?;
             passes.push(Vec::from_iter(
                 busy.into_iter().zip(&idle).map(|(it, idle)| (it.per_request(idle), it.file)),
             ));
@@ -135,27 +143,30 @@ fn print_row(name: &str, cells: impl Iterator<Item = impl std::fmt::Display>) ->
     row + "\n"
 }
 
-struct Cluster<'a> {
+/// Sends requests, and takes the profiles of the processes meanwhile.
+struct Profiler<'a> {
     /// In the order of [`PROCESSES`].
-    ids: [u32; 4],
-    clients: Vec<Connection>,
+    processes: [Process; 4],
+    clients: Vec<Caller>,
     dice: fastrand::Rng,
     dumps: usize,
     dir: &'a Path,
 }
 
-impl Cluster<'_> {
+impl Profiler<'_> {
     async fn send_waves(&mut self, work: Work, waves: usize) -> Result<(), Failure> {
-        let balancer = Pid::from_raw(self.ids[0].try_into()?).ok_or("no process id")?;
+        let balancer = &self.processes[0];
         for _ in 0..waves {
-            kill_process(balancer, Signal::STOP)?;
-            waitpid(Some(balancer), WaitOptions::UNTRACED)?;
+            balancer.signal(Signal::STOP)?;
+            while !balancer.is_stopped()? {
+                std::thread::yield_now();
+            }
             let requests = self.clients.iter_mut().map(|client| {
                 let name = load::name(work, &mut self.dice);
                 async move { client.run_load(work, &name).await }
             });
             let (answers, resumed) =
-                join(join_all(requests), async { kill_process(balancer, Signal::CONT) }).await;
+                join(join_all(requests), async { balancer.signal(Signal::CONT) }).await;
             resumed?;
             answers.into_iter().collect::<Result<(), _>>()?;
         }
@@ -167,12 +178,13 @@ impl Cluster<'_> {
         &mut self,
         activity: impl AsyncFnOnce(&mut Self) -> Result<(), Failure>,
     ) -> Result<Vec<Profile>, Failure> {
-        let starts = self.ids.map(|id| tell_callgrind(id, "zero"));
+        let ids = self.processes.each_ref().map(|process| process.id);
+        let starts = ids.map(|id| tell_callgrind(id, "zero"));
         activity(self).await?;
-        let ends = self.ids.map(|id| tell_callgrind(id, "dump"));
+        let ends = ids.map(|id| tell_callgrind(id, "dump"));
         self.dumps += 1;
         let mut profiles = Vec::new();
-        for ((id, start), end) in self.ids.into_iter().zip(starts).zip(ends) {
+        for ((id, start), end) in ids.into_iter().zip(starts).zip(ends) {
             let (time, file) = (end? - start?, self.dir.join(format!("{id}.{}", self.dumps)));
             let text = fs::read_to_string(&file)?;
             let total = text.lines().rev().find_map(|line| line.strip_prefix("totals: "));

@@ -7,11 +7,10 @@ use std::pin::Pin;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt as _, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, ReadBuf};
 use tokio::time::sleep;
 
-use super::connection::Stream;
-use crate::load::Failure;
+use crate::Failure;
 
 /// The end of a chunked body.
 pub const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
@@ -20,6 +19,9 @@ const EVENT_END: &[u8] = b"}\n\n";
 const EVENT_CHUNK_END: &[u8] = b"}\n\n\r\n";
 const TAIL_BYTES: usize = 8;
 
+/// The first read takes a head, or all of a top 100.
+const HEAD_BYTES: usize = 2048;
+const PAGE_BYTES: usize = 16 << 10;
 const QUICK_BYTES: usize = 256 << 10;
 /// 16 kB a second.
 const TRICKLE_BYTES: usize = 8000;
@@ -45,6 +47,7 @@ impl Reading {
 
 #[derive(Default)]
 pub struct Answer {
+    pub status: u16,
     /// The code of the error, or its status if it has no code.
     pub error: Option<String>,
     pub is_not_applied: bool,
@@ -53,6 +56,13 @@ pub struct Answer {
     /// Of an error, or with [`Reading::Whole`].
     pub body: String,
     pub bytes: usize,
+}
+
+impl Answer {
+    /// Fails unless it is a success.
+    pub fn into_body(self) -> Result<String, Failure> {
+        self.error.map_or(Ok(self.body), |code| Err(format!("answered with {code}").into()))
+    }
 }
 
 /// The body so far.
@@ -79,7 +89,7 @@ impl Body {
         self.kept.extend_from_slice(&data[data.len().saturating_sub(TAIL_BYTES)..]);
     }
 
-    async fn read_more(&mut self, stream: &mut impl Stream) -> io::Result<()> {
+    async fn read_more(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
         thread_local!(static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; QUICK_BYTES]));
         match self.reading {
             Reading::Stalled => pending().await,
@@ -105,10 +115,11 @@ impl Body {
         let Self { status, reading, kept, bytes } = self;
         let body = if reading == Reading::Whole { String::from_utf8(kept)? } else { String::new() };
         if status < 300 {
-            return Ok(Answer { body, bytes, ..Answer::default() });
+            return Ok(Answer { status, body, bytes, ..Answer::default() });
         }
         let code = body.split_once(r#""code":""#).and_then(|(_, rest)| rest.split('"').next());
         Ok(Answer {
+            status,
             error: Some(code.map_or_else(|| status.to_string(), String::from)),
             is_not_applied: body.contains(r#""outcome":"not_applied""#),
             may_retry: !body.contains(r#""retry":"never""#),
@@ -151,11 +162,12 @@ impl Head {
 }
 
 /// Returns the answer, and whether the connection stays open.
-pub async fn read_http1(
-    stream: &mut impl Stream,
+pub(super) async fn read_http1(
+    stream: &mut (impl AsyncRead + Unpin),
     reading: Reading,
 ) -> Result<(Answer, bool), Failure> {
-    let mut received = Vec::with_capacity(2048);
+    let first_read = if reading == Reading::Whole { PAGE_BYTES } else { HEAD_BYTES };
+    let mut received = Vec::with_capacity(first_read);
     let head = loop {
         if stream.read_buf(&mut received).await? == 0 {
             return Err("the connection was closed".into());
@@ -175,7 +187,7 @@ pub async fn read_http1(
     Ok((body.into_answer(head.retry_after.as_deref())?, head.stays_open && !is_left))
 }
 
-pub async fn read_http2(
+pub(super) async fn read_http2(
     response: http::Response<h2::RecvStream>,
     reading: Reading,
 ) -> Result<Answer, Failure> {

@@ -16,8 +16,8 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::answer::{Answer, Reading, read_http1, read_http2};
-use super::credentials::{Credentials, Sender};
-use crate::load::Failure;
+use super::credentials::{Credentials, Sender, tls_connector};
+use crate::Failure;
 
 /// More than the four requests that a connection can always run at once.
 const CALLERS_PER_HTTP2_CONNECTION: usize = 8;
@@ -33,7 +33,7 @@ const SEND_BUFFER_BYTES: u32 = 128 << 10;
 /// About that of a browser. The default would throttle long answers.
 const HTTP2_WINDOW_BYTES: u32 = 6 << 20;
 
-const INSIST_MAX: Duration = Duration::from_secs(60);
+const INSIST_MAX: Duration = Duration::from_mins(1);
 const INSIST_PAUSE: Duration = Duration::from_millis(20);
 
 pub struct Request {
@@ -56,6 +56,10 @@ impl Request {
         Self { method, ..self }
     }
 
+    pub fn with_reading(self, reading: Reading) -> Self {
+        Self { reading, ..self }
+    }
+
     pub fn with_json(self, json: String) -> Self {
         self.with_body("application/json", json, Bytes::new())
     }
@@ -67,7 +71,7 @@ impl Request {
     }
 
     /// Without the shared part of the body.
-    pub fn to_http1(&self) -> String {
+    pub(super) fn to_http1(&self) -> String {
         let mut text = String::with_capacity(512);
         text.extend([self.method, " ", &self.target, " HTTP/1.1\r\nhost: localhost\r\n"]);
         for (name, value) in &self.headers {
@@ -91,7 +95,23 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    pub async fn connect(&self, reading: Reading) -> Result<Box<dyn Stream>, Failure> {
+    pub fn plain(address: SocketAddr) -> Self {
+        Self { address, tls: None, is_http2: false, gets_request_timeout: false, credentials: None }
+    }
+
+    /// The same server for callers without HTTP/2.
+    pub fn over_http1(&self) -> Result<Self, Failure> {
+        let tls = self.tls.as_ref().map(|_| tls_connector("http/1.1")).transpose()?;
+        Ok(Self { tls, is_http2: false, ..self.clone() })
+    }
+
+    /// Reads a document as an operator, on a new connection.
+    pub async fn get(&self, target: &str) -> Result<String, Failure> {
+        let request = Request::get(Sender::Operator, target.into()).with_reading(Reading::Whole);
+        Connection::default().send(self, request).await?.into_body()
+    }
+
+    pub(super) async fn connect(&self, reading: Reading) -> Result<Box<dyn Stream>, Failure> {
         let socket = TcpSocket::new_v4()?;
         socket.set_reuseaddr(true)?;
         socket.set_send_buffer_size(SEND_BUFFER_BYTES)?;
@@ -107,7 +127,7 @@ impl Proxy {
         Ok(Box::new(Box::pin(tls.connect("localhost".try_into()?, stream)).await?))
     }
 
-    pub fn authorize(&self, request: &mut Request) {
+    pub(super) fn authorize(&self, request: &mut Request) {
         let header = self.credentials.as_ref().and_then(|it| it.of(request.sender));
         request.headers.extend(header.map(|it| ("authorization", it)));
     }
@@ -129,6 +149,11 @@ pub struct Connection {
 }
 
 impl Connection {
+    /// Opens it at once for HTTP/1.1, so that the first request is like the others.
+    pub async fn open(proxy: &Proxy) -> Result<Self, Failure> {
+        Ok(Self { http1: Some(proxy.connect(Reading::Quick).await?), ..Self::default() })
+    }
+
     pub fn pool(count: usize) -> VecDeque<Self> {
         let shared = std::iter::repeat_with(Arc::default)
             .flat_map(|http2| std::iter::repeat_n(http2, CALLERS_PER_HTTP2_CONNECTION));
@@ -143,7 +168,9 @@ impl Connection {
     pub async fn send(&mut self, proxy: &Proxy, mut request: Request) -> Result<Answer, Failure> {
         proxy.authorize(&mut request);
         if proxy.is_http2 {
-            Box::pin(self.send_http2(proxy, request)).await
+            let reading = request.reading;
+            Box::pin(async { read_http2(self.send_http2(proxy, request).await?, reading).await })
+                .await
         } else {
             self.send_http1(proxy, &request).await
         }
@@ -192,7 +219,11 @@ impl Connection {
         Ok(answer)
     }
 
-    async fn send_http2(&mut self, proxy: &Proxy, request: Request) -> Result<Answer, Failure> {
+    pub(super) async fn send_http2(
+        &mut self,
+        proxy: &Proxy,
+        request: Request,
+    ) -> Result<http::Response<h2::RecvStream>, Failure> {
         let uri = format!("https://localhost{}", request.target);
         let mut head = http::Request::builder().method(request.method).uri(uri);
         for (name, value) in request.headers {
@@ -208,7 +239,7 @@ impl Connection {
         if !shared.is_empty() {
             upload.send_data(shared, true)?;
         }
-        read_http2(response.await?, request.reading).await
+        Ok(response.await?)
     }
 
     async fn open_http2(&mut self, proxy: &Proxy) -> Result<SendRequest<Bytes>, Failure> {

@@ -13,7 +13,7 @@ use tokio_rustls::rustls::client::danger::{
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
-use crate::load::Failure;
+use crate::Failure;
 
 /// The credentials of callers, for a cluster that has API keys.
 #[derive(Clone)]

@@ -2,10 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use super::ledger::{Ledger, PLAYERS, Write};
+use leaderboard_app_ledger::{Ledger, Write};
 use service_bench::client::answer::Answer;
 use service_bench::client::connection::Request;
 use service_bench::client::credentials::Sender;
+
+use super::scores::PLAYERS;
 
 const WRITE_PERCENT: u8 = 30;
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);

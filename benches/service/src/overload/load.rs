@@ -9,14 +9,14 @@ use std::sync::{Arc, Mutex, MutexGuard, Once};
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
+use leaderboard_app_ledger::{Ledger, Outcome};
+use service_bench::Failure;
+use service_bench::client::answer::Answer;
+use service_bench::client::connection::{Connection, Proxy};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::call::{Call, Work};
-use super::ledger::{Ledger, Outcome};
-use crate::load::Failure;
-use service_bench::client::answer::Answer;
-use service_bench::client::connection::{Connection, Proxy};
 
 const NICENESS: i32 = -10;
 

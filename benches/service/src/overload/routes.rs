@@ -7,11 +7,10 @@ use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 use clap::builder::PossibleValuesParser;
+use service_bench::Failure;
 
-use super::cluster::Cluster;
 use super::trials::RECOVERY_SECONDS_MAX;
-use super::{System, name};
-use crate::load::Failure;
+use super::{System, name, start_cluster};
 use list::{ROWS, Row, SEARCHES, Size};
 use trials::{Ease, Overload, SlowReaders, Trials};
 use watch::{Harm, Waits};
@@ -96,7 +95,7 @@ impl Tables {
         }
         let (begin, limit) = (Instant::now(), row.data.memory_mib());
         let flags = [format!("--memory-max={limit}MiB")];
-        let cluster = Cluster::start(options, system, threads, &flags).await?;
+        let cluster = start_cluster(options, system, threads, &flags).await?;
         let mut trials = Trials::new(cluster, row, options.trials.route_seconds).await?;
         let ease = trials.at_ease().await?;
         self.costs.push((row.name, system, ease.cost));

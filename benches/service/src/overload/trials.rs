@@ -5,17 +5,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
-use rustix::process::Signal;
+use leaderboard_app_ledger::Ledger;
+use service_bench::Failure;
+use service_bench::cluster::{Cluster, NODES};
+use service_bench::process::own_processor_time;
 
 use super::call::Play;
-use super::cluster::Cluster;
-use super::ledger::Ledger;
 use super::load::{Callers, Counts, Load, Pace};
 use super::viewers::Viewers;
-use super::{Options, Variant, name};
-use crate::load::Failure;
+use super::{Options, Variant, name, scores};
 use crate::report::median;
-use crate::servers::processor_time;
 
 pub const CAPACITY_CONNECTIONS: usize = 256;
 /// Of callers and viewers together.
@@ -107,15 +106,14 @@ impl<'a> Trials<'a> {
     }
 
     pub async fn check_writes(&self) -> Result<(), Failure> {
-        self.cluster.check(&self.ledger, "default").await?;
+        scores::check(&self.cluster, &self.ledger, "default").await?;
         println!("  each write counts as it was answered: {}", self.ledger);
         Ok(())
     }
 
     async fn trial(&mut self, row: Row, reconnect: bool) -> Result<f64, Failure> {
         self.warm_up().await?;
-        let own_time = || processor_time(std::process::id()).unwrap_or_default();
-        let (begin, used) = (Instant::now(), own_time());
+        let (begin, used) = (Instant::now(), own_processor_time());
         let load = self.start_load(row, reconnect)?;
         load.measure(WARM_UP).await;
         self.seconds.clear();
@@ -128,7 +126,7 @@ impl<'a> Trials<'a> {
                 self.overload(&load, row).await
             }
         };
-        let processors = (own_time() - used).div_duration_f64(begin.elapsed());
+        let processors = (own_processor_time() - used).div_duration_f64(begin.elapsed());
         let Counts { errors, unsent, lag, .. } = self.stop_load(load);
         let (name, text, lag) = (name(&row), row.format(figure), lag.as_millis());
         print!("  {name:22} {text:>11}   load: lag {lag} ms, {processors:.2} processors");
@@ -184,19 +182,17 @@ impl<'a> Trials<'a> {
     }
 
     async fn freeze(&mut self, load: &Load) -> Result<f64, Failure> {
-        (0..3).try_for_each(|node| self.cluster.servers.signal(node, Signal::STOP))?;
+        self.cluster.order("pause", &NODES)?;
         self.watch(load, 2).await;
-        (0..3).try_for_each(|node| self.cluster.servers.signal(node, Signal::CONT))?;
+        self.cluster.order("resume", &NODES)?;
         Ok(self.recovery(load).await)
     }
 
     /// The recovery includes the start of the two nodes, and the election.
     async fn outage(&mut self, load: &Load) -> Result<f64, Failure> {
-        for node in 0..2 {
-            self.cluster.servers.kill(node).await?;
-        }
+        self.cluster.order("kill", &NODES[..2])?;
         self.watch(load, 8).await;
-        (0..2).try_for_each(|node| self.cluster.servers.restart(node))?;
+        self.cluster.order("restart", &NODES[..2])?;
         Ok(self.recovery(load).await)
     }
 

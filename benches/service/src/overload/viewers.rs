@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use service_bench::Failure;
+use service_bench::client::answer::LAST_CHUNK;
+use service_bench::client::connection::{Proxy, Request};
+use service_bench::client::credentials::Sender;
+use service_bench::client::events::subscribe;
+use tokio::io::AsyncReadExt as _;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::call::backoff;
-use crate::load::Failure;
-use service_bench::client::answer::{LAST_CHUNK, Reading};
-use service_bench::client::connection::{Proxy, Request, Stream};
-use service_bench::client::credentials::{Sender, tls_connector};
 
 /// Viewers of the same list share a stream from a node. The lists differ in their length.
 const LISTS: usize = 50;
@@ -29,9 +30,8 @@ impl Viewers {
     /// Returns when all have their streams.
     pub async fn start(proxies: &[Proxy], count: usize) -> Result<Self, Failure> {
         let mut viewers = Self { tasks: JoinSet::new(), streams: Arc::default() };
-        let http1 = tls_connector("http/1.1")?;
-        for (player, mut proxy) in proxies.iter().cloned().cycle().take(count).enumerate() {
-            proxy.tls = proxy.tls.map(|_| http1.clone());
+        let proxies = proxies.iter().map(Proxy::over_http1).collect::<Result<Vec<_>, _>>()?;
+        for (player, proxy) in proxies.into_iter().cycle().take(count).enumerate() {
             viewers.tasks.spawn(follow(proxy, player, Arc::clone(&viewers.streams)));
             viewers.wait_for(player.saturating_sub(CONNECTING_MAX)).await?;
         }
@@ -61,8 +61,10 @@ impl Viewers {
 
 async fn follow(proxy: Proxy, player: usize, streams: Arc<()>) {
     let (mut failures, mut events) = (0, [0; 4096]);
+    let target = format!("/v1/boards/default/stream?n={}", 1 + player % LISTS);
     loop {
-        if let Ok(Ok(mut stream)) = timeout(SILENCE_TIMEOUT, open_stream(&proxy, player)).await {
+        let opening = subscribe(&proxy, Request::get(Sender::Player(player), target.clone()));
+        if let Ok(Ok(Some(mut stream))) = timeout(SILENCE_TIMEOUT, opening).await {
             let _open = Arc::downgrade(&streams);
             while let Ok(Ok(size @ 1..)) = timeout(SILENCE_TIMEOUT, stream.read(&mut events)).await
                 && !events[..size].ends_with(LAST_CHUNK)
@@ -72,16 +74,4 @@ async fn follow(proxy: Proxy, player: usize, streams: Arc<()>) {
         failures += 1;
         sleep(backoff(failures)).await;
     }
-}
-
-async fn open_stream(proxy: &Proxy, player: usize) -> Result<impl Stream, Failure> {
-    let target = format!("/v1/boards/default/stream?n={}", 1 + player % LISTS);
-    let mut request = Request::get(Sender::Player(player), target);
-    proxy.authorize(&mut request);
-    let mut stream = proxy.connect(Reading::Quick).await?;
-    stream.write_all(request.to_http1().as_bytes()).await?;
-    stream.flush().await?;
-    let (mut stream, mut head) = (BufReader::with_capacity(1024, stream), String::new());
-    while !head.ends_with("\r\n\r\n") && stream.read_line(&mut head).await? > 0 {}
-    if head.starts_with("HTTP/1.1 200") { Ok(stream) } else { Err("the stream is refused".into()) }
 }

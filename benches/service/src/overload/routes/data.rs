@@ -1,12 +1,12 @@
 //! Fills a cluster with the data of a row.
 
 use futures_util::future::try_join_all;
-
-use super::list::{Data, Script};
-use crate::load::Failure;
-use crate::overload::ledger::PLAYERS;
+use service_bench::Failure;
 use service_bench::client::connection::{Connection, Proxy, Request};
 use service_bench::client::credentials::Sender;
+
+use super::list::{Data, Script};
+use crate::overload::scores::PLAYERS;
 
 /// The board of the rows, and that of the cheap requests beside them.
 pub const BOARD: &str = "game";

@@ -1,14 +1,14 @@
 //! The requests of a row.
 
 use bytes::Bytes;
+use service_bench::client::answer::Reading;
+use service_bench::client::connection::Request;
+use service_bench::client::credentials::Sender;
 
 use super::data::{BOARD, LONG_PLAYERS, long_name};
 use super::list::{Ask, Caller, Data, Row, Script};
 use crate::overload::call::{Call, Work};
-use crate::overload::ledger::FILLER;
-use service_bench::client::answer::Reading;
-use service_bench::client::connection::Request;
-use service_bench::client::credentials::Sender;
+use crate::overload::scores::FILLER;
 
 /// The longest body, less the room for its counted score.
 const SHARED_BYTES_MAX: usize = (1 << 20) - 100;

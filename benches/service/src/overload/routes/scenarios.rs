@@ -6,21 +6,21 @@ use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 use futures_util::future::{join, join_all};
+use leaderboard_app_ledger::Ledger;
+use service_bench::Failure;
+use service_bench::client::connection::{Connection, Request};
+use service_bench::client::credentials::Sender;
+use service_bench::cluster::Cluster;
 use tokio::time::{sleep, timeout};
 
 use super::data::{self, CHEAP_BOARD};
 use super::list::{Data, ROWS};
 use super::requests::Requests;
 use super::watch::Watch;
-use crate::load::Failure;
 use crate::overload::call::{Play, Work};
-use crate::overload::cluster::Cluster;
-use crate::overload::ledger::Ledger;
 use crate::overload::load::{Callers, Load, Pace};
-use crate::overload::name;
 use crate::overload::viewers::Viewers;
-use service_bench::client::connection::{Connection, Request};
-use service_bench::client::credentials::Sender;
+use crate::overload::{name, scores, start_cluster};
 
 const SECOND: Duration = Duration::from_secs(1);
 const CALLER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -66,7 +66,7 @@ pub async fn compare(options: &crate::Options, scenarios: &[Scenario]) -> Result
             for system in (0..options.passes).flat_map(|_| options.trials.systems()) {
                 let limit = if *scenario == Scenario::Mixture { "256MiB" } else { "2GiB" };
                 let flags = [format!("--memory-max={limit}")];
-                let cluster = Cluster::start(options, system, threads, &flags).await?;
+                let cluster = start_cluster(options, system, threads, &flags).await?;
                 println!("{}, {}, --threads {threads}", name(scenario), name(&system));
                 match scenario {
                     Scenario::Mixture => mixture(cluster).await?,
@@ -88,7 +88,7 @@ async fn mixture(mut cluster: Cluster) -> Result<(), Failure> {
     for part in &mut parts {
         loads.push(part.start(&cluster, part.connections, Pace::PerSecond(part.offered))?);
     }
-    let watch = Watch::start(&mut cluster).await?;
+    let watch = Watch::start(&cluster).await?;
     let measure =
         async |seconds| join_all(loads.iter().map(|it| it.measure(SECOND * seconds))).await;
     measure(3).await;
@@ -111,7 +111,7 @@ async fn mixture(mut cluster: Cluster) -> Result<(), Failure> {
     println!("  served {total:.2} of the capacity; elections {elections:?}");
     cluster.restart().await?; // Abandoned exports may still hold their slots.
     for part in parts.iter().filter(|part| !part.ledger.is_empty()) {
-        cluster.check(&part.ledger, part.board).await?;
+        scores::check(&cluster, &part.ledger, part.board).await?;
     }
     Ok(())
 }
@@ -124,7 +124,7 @@ impl Part {
     ) -> Result<Self, Failure> {
         let (board, work): (_, Arc<dyn Work>) = match ROWS.iter().find(|row| row.name == name) {
             Some(row) => {
-                row.data.fill_board(&cluster.directly(cluster.nodes[0]), name).await?;
+                row.data.fill_board(&cluster.nodes[0], name).await?;
                 (name, Arc::new(Requests::new(row).on_board(name)))
             }
             None => ("default", Arc::new(Play { board: "default" })),
@@ -156,10 +156,10 @@ impl Part {
 }
 
 async fn ban_wave(mut cluster: Cluster) -> Result<(), Failure> {
-    let (node, proxies) = (cluster.directly(cluster.nodes[0]), cluster.proxies.clone());
+    let (node, proxies) = (cluster.nodes[0].clone(), cluster.proxies.clone());
     Data::Nothing.fill(&node).await?;
     data::fill_leagues(&node, LEAGUES).await?;
-    let mut watch = Watch::start(&mut cluster).await?;
+    let mut watch = Watch::start(&cluster).await?;
     watch.start_cheap_calls(&proxies, Ledger::default())?;
     let ban = async |number: usize| {
         let target = format!("/v1/bans/{}", data::league_player(number, 0));
@@ -182,5 +182,5 @@ async fn ban_wave(mut cluster: Cluster) -> Result<(), Failure> {
         harm.elections
     );
     cluster.restart().await?;
-    cluster.check(&ledger, CHEAP_BOARD).await
+    scores::check(&cluster, &ledger, CHEAP_BOARD).await
 }

@@ -4,20 +4,21 @@ use std::mem;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use leaderboard_app_ledger::Ledger;
+use service_bench::Failure;
+use service_bench::client::connection::Proxy;
+use service_bench::cluster::{Cluster, wait_until_ready};
+use service_bench::process::{Process, own_processor_time};
+
 use super::data::CHEAP_BOARD;
 use super::list::{Ask, Row, Size};
 use super::requests::Requests;
 use super::watch::{CALLER_TIMEOUT, Harm, Waits, Watch};
-use crate::load::Failure;
-use crate::overload::cluster::Cluster;
-use crate::overload::ledger::Ledger;
 use crate::overload::load::{Callers, Counts, Load, Pace};
+use crate::overload::scores;
 use crate::overload::trials::{
     BACK_SECONDS, BACK_SHARE, CAPACITY_CONNECTIONS, CONNECTIONS_MAX, RECOVERY_SECONDS_MAX,
 };
-use crate::servers::processor_time;
-use service_bench::client::connection::Proxy;
-use service_bench::client::credentials::tls_connector;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -73,7 +74,7 @@ pub struct Trials {
 
 impl Trials {
     pub async fn new(cluster: Cluster, row: &'static Row, seconds: u8) -> Result<Self, Failure> {
-        row.data.fill(&cluster.directly(cluster.nodes[0])).await?;
+        row.data.fill(&cluster.nodes[0]).await?;
         let length = SECOND * seconds.into();
         Ok(Self {
             row,
@@ -91,8 +92,8 @@ impl Trials {
         // A node with this memory runs one import at a time.
         let connections = if self.row.ask == Ask::File { 1 } else { FEW_CONNECTIONS };
         let callers = self.callers(connections, CALLER_TIMEOUT);
-        let (nodes, servers) = (self.cluster.nodes.len(), &self.cluster.servers);
-        let used = || servers.processor_times().iter().take(nodes).sum::<Duration>();
+        let nodes = &self.cluster.processes()[..self.cluster.nodes.len()];
+        let used = || nodes.iter().map(Process::processor_time).sum::<Duration>();
         let ledger = mem::take(&mut self.ledger);
         let load = Load::start(&self.cluster.proxies, callers, Pace::ClosedLoop, ledger)?;
         // The balancer must first find its nodes.
@@ -117,7 +118,7 @@ impl Trials {
         let (length, proxies) = (self.length, self.cluster.proxies.clone());
         let steady = self.callers(CAPACITY_CONNECTIONS, CALLER_TIMEOUT);
         let flood = self.callers(CONNECTIONS_MAX, (length / 2).min(CALLER_TIMEOUT));
-        let mut watch = Watch::start(&mut self.cluster).await?;
+        let mut watch = Watch::start(&self.cluster).await?;
 
         let load = Load::start(&proxies, steady, Pace::ClosedLoop, mem::take(&mut self.ledger))?;
         watch.measure(&load, length / 16).await?;
@@ -127,11 +128,11 @@ impl Trials {
 
         watch.start_cheap_calls(&proxies, mem::take(&mut self.cheap_ledger))?;
         let load = Load::start(&proxies, flood, Pace::PerSecond(3.0 * capacity), ledger)?;
-        let own_time = || processor_time(std::process::id()).unwrap_or_default();
-        let used = own_time();
+        let used = own_processor_time();
         watch.measure(&load, length / 2).await?;
         let served = watch.measure(&load, length / 2).await? / capacity;
-        let (end, processors) = (Instant::now(), (own_time() - used).div_duration_f64(length));
+        let (end, processors) =
+            (Instant::now(), (own_processor_time() - used).div_duration_f64(length));
         load.set_rate(capacity / 3.0);
         let running = (length / 4).clamp(SECOND, SECOND * BACK_SECONDS as u32);
         let back = recovery(&mut watch, &load, capacity / 3.0, running).await?;
@@ -152,22 +153,17 @@ impl Trials {
             self.cluster.restart().await?;
         }
         let (proxies, connections) = match at_node {
-            true => (vec![self.cluster.directly(self.cluster.nodes[0])], SLOW_READERS_AT_NODE),
+            true => (vec![self.cluster.nodes[0].clone()], SLOW_READERS_AT_NODE),
             false => (self.cluster.proxies.clone(), SLOW_READERS),
         };
-        let http1 = tls_connector("http/1.1")?;
-        let with_http1 = |proxy: &Proxy| {
-            let tls = proxy.tls.as_ref().map(|_| http1.clone());
-            Proxy { tls, is_http2: false, ..proxy.clone() }
-        };
-        let slow_proxies: Vec<_> = proxies.iter().map(with_http1).collect();
+        let slow_proxies = proxies.iter().map(Proxy::over_http1).collect::<Result<Vec<_>, _>>()?;
         let work = Arc::new(Requests::of_slow_readers(self.row));
         let slow = Callers { work, connections, attempt_timeout: 60 * SECOND, reconnect: true };
         let quick = self.callers(QUICK_CONNECTIONS, CALLER_TIMEOUT);
         let pace =
             |share: f64| Pace::PerSecond(share * ease.per_second.min(2.0 * SLOW_PER_SECOND_MAX));
 
-        let mut watch = Watch::start(&mut self.cluster).await?;
+        let mut watch = Watch::start(&self.cluster).await?;
         let slow = Load::start(&slow_proxies, slow, pace(0.5), Ledger::default())?;
         watch.measure(&slow, self.length / 4).await?;
         watch.start_cheap_calls(&proxies, mem::take(&mut self.cheap_ledger))?;
@@ -185,14 +181,14 @@ impl Trials {
 
     /// Fails if a write is lost, doubled, or applied in spite of a refusal.
     pub async fn check_writes(&mut self) -> Result<(), Failure> {
-        if !self.is_well || !self.cluster.servers.ended().is_empty() {
+        if !self.is_well || !self.cluster.ended().is_empty() {
             self.cluster.restart().await?;
         }
-        self.cluster.wait_for_nodes().await?;
+        wait_until_ready(&self.cluster.nodes).await?;
         if !self.ledger.is_empty() {
-            self.cluster.check(&self.ledger, self.requests.board()).await?;
+            scores::check(&self.cluster, &self.ledger, self.requests.board()).await?;
         }
-        self.cluster.check(&self.cheap_ledger, CHEAP_BOARD).await
+        scores::check(&self.cluster, &self.cheap_ledger, CHEAP_BOARD).await
     }
 
     fn callers(&self, connections: usize, attempt_timeout: Duration) -> Callers {

@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use leaderboard_app_ledger::Ledger;
+use rustix::process::Signal;
+use service_bench::Failure;
+use service_bench::client::connection::Proxy;
+use service_bench::cluster::{Cluster, view};
+use service_bench::process::Process;
 use tokio::time::{sleep, timeout};
 
 use super::data::CHEAP_BOARD;
-use crate::load::Failure;
 use crate::overload::call::Play;
-use crate::overload::cluster::Cluster;
-use crate::overload::ledger::Ledger;
 use crate::overload::load::{Callers, Counts, Load, Pace};
-use service_bench::client::answer::Reading;
-use service_bench::client::connection::{Connection, Proxy, Request};
-use service_bench::client::credentials::Sender;
 
 pub const CALLER_TIMEOUT: Duration = Duration::from_secs(6);
 
@@ -64,7 +64,7 @@ pub struct Harm {
 }
 
 pub struct Watch<'a> {
-    pub cluster: &'a mut Cluster,
+    cluster: &'a Cluster,
     term: Option<u64>,
     /// By the name of the process. One that ends takes its own record along.
     peaks: BTreeMap<String, u64>,
@@ -72,8 +72,8 @@ pub struct Watch<'a> {
 }
 
 impl<'a> Watch<'a> {
-    pub async fn start(cluster: &'a mut Cluster) -> Result<Self, Failure> {
-        cluster.servers.reset_peaks()?;
+    pub async fn start(cluster: &'a Cluster) -> Result<Self, Failure> {
+        cluster.processes().iter().try_for_each(Process::reset_peak)?;
         Ok(Self { term: term(cluster).await, cluster, peaks: BTreeMap::new(), cheap: None })
     }
 
@@ -93,12 +93,12 @@ impl<'a> Watch<'a> {
         let (before, begin) = (load.successes(), Instant::now());
         while let Some(left) = time.checked_sub(begin.elapsed()) {
             sleep(left.min(TICK)).await;
-            for (name, now, peak) in self.cluster.servers.memory() {
-                if now > RESIDENT_MIB_MAX {
-                    let at = self.cluster.servers.position(&name).expect("it has told its memory");
-                    self.cluster.servers.kill(at).await?;
+            for process in self.cluster.processes() {
+                let Some(memory) = process.memory() else { continue };
+                if memory.mib > RESIDENT_MIB_MAX {
+                    process.signal(Signal::KILL)?;
                 }
-                self.peaks.insert(name, peak);
+                self.peaks.insert(process.name, memory.peak_mib);
             }
         }
         Ok((load.successes() - before) as f64 / begin.elapsed().as_secs_f64())
@@ -109,16 +109,16 @@ impl<'a> Watch<'a> {
         let (counts, ledger) = self.cheap.map(Load::stop).unwrap_or_default();
         let cheap = Waits::new(counts, until);
         let terms = term(self.cluster).await.zip(self.term);
-        let peak = |kind| {
-            let peaks = self.peaks.iter().filter(|(name, _)| name.starts_with(kind));
+        let peak = |of_nodes| {
+            let peaks = self.peaks.iter().filter(|(name, _)| name.starts_with("node") == of_nodes);
             peaks.map(|(_, peak)| *peak).max().unwrap_or_default()
         };
         let harm = Harm {
             cheap,
             elections: terms.map(|(now, before)| now.saturating_sub(before)),
-            proxy_mib: peak("proxy"),
-            node_mib: peak("node"),
-            ended: self.cluster.servers.ended(),
+            proxy_mib: peak(false),
+            node_mib: peak(true),
+            ended: self.cluster.ended(),
         };
         (harm, ledger)
     }
@@ -126,13 +126,6 @@ impl<'a> Watch<'a> {
 
 /// The highest term of the nodes that answer.
 async fn term(cluster: &Cluster) -> Option<u64> {
-    let ask = async |&node| {
-        let mut request = Request::get(Sender::Operator, "/v1/cluster".into());
-        request.reading = Reading::Whole;
-        let (mut connection, node) = (Connection::default(), cluster.directly(node));
-        let answer = timeout(TERM_TIMEOUT, connection.send(&node, request)).await.ok()?.ok()?;
-        let (_, behind) = answer.body.split_once(r#""term":"#)?;
-        behind.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok()
-    };
+    let ask = async |node| Some(timeout(TERM_TIMEOUT, view(node)).await.ok()?.ok()?.term);
     join_all(cluster.nodes.iter().map(ask)).await.into_iter().flatten().max()
 }

@@ -1,8 +1,0 @@
-//! Compiles `proto/etcd.proto` in pure Rust.
-
-fn main() -> Result<(), Box<dyn std::error::Error>> {
-    println!("cargo:rerun-if-changed=proto/etcd.proto");
-    let descriptors = protox::compile(["etcd.proto"], ["proto"])?;
-    tonic_prost_build::configure().build_server(false).compile_fds(descriptors)?;
-    Ok(())
-}
