@@ -66,7 +66,8 @@ def parse() -> argparse.Namespace:
     add("--players", metavar="N", type=at_least(1000), default=1_000_000, help="default: a million")
     add("--boards", metavar="N", type=at_least(100), default=19_990, help="for `leagues` (default: %(default)s)")
     add("--passes", metavar="N", type=at_least(1), default=sys.maxsize, help="run each job at most N times")
-    add("--port", type=at_least(1), default=18080, help=f"the first of {PORTS} free ports (default: %(default)s)")
+    ports = f"the first of {PORTS} free ports; Raft's are 1,000 below (default: %(default)s)"
+    add("--port", type=at_least(1), default=18080, help=ports)
     return parser.parse_args()
 
 
@@ -94,7 +95,7 @@ def large_board(options: argparse.Namespace, stack: ExitStack) -> Iterator[Job |
     directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="jobs-")))
     cluster = stack.enter_context(closing(Cluster(find(options.program, GET_OURS), directory, options.port, {})))
     valkey = stack.enter_context(closing(Valkey(server, cli, directory, options.port)))
-    cluster.start()
+    cluster.wait_until_started()
     valkey.start()
     players = [f"p{number:015x}" for number in random.Random(0).sample(range(1 << 60), options.players)]
     commands = Commands(cluster, valkey, check_rdb, directory, players)
@@ -132,7 +133,7 @@ def old_leagues(options: argparse.Namespace, stack: ExitStack) -> Iterator[Job |
     calendar = Calendar(directory)
     program = find(options.program, GET_OURS)
     cluster = stack.enter_context(closing(Cluster(program, directory, options.port, calendar.environment())))
-    cluster.start()
+    cluster.wait_until_started()
     yield from Leagues(cluster, calendar, options.boards).rows()
 
 

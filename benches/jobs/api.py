@@ -8,7 +8,7 @@ from typing import NamedTuple
 from availability import CannotRun
 from availability.client import Pool
 
-from .servers import HOST, PATIENCE_SECONDS
+from .servers import PATIENCE_SECONDS, connect
 
 CONNECTIONS = 64
 TRANSIENT = {0, 429, 502, 503, 504}
@@ -18,10 +18,6 @@ class Request(NamedTuple):
     method: str
     path: str
     body: object = None
-
-
-def connect(port: int) -> Pool:
-    return Pool(HOST, port, HOST)
 
 
 async def succeed(pool: Pool, request: Request) -> None:

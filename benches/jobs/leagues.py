@@ -20,7 +20,7 @@ CACHE_SECONDS = 1  # For so long, a process goes on with the date that it has re
 
 
 class Calendar:
-    """The date of the nodes, by libfaketime."""
+    """The date of the cluster, by libfaketime."""
 
     def __init__(self, directory: Path) -> None:
         self._file = directory / "calendar"

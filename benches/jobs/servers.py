@@ -1,5 +1,7 @@
 """The processes of both systems, on the loopback interface."""
 
+import asyncio
+import json
 import os
 import signal
 import socket
@@ -7,27 +9,25 @@ import subprocess
 import time
 from collections.abc import Callable
 from contextlib import closing, suppress
-from http.client import HTTPConnection, HTTPException
 from pathlib import Path
-from subprocess import DEVNULL
+from subprocess import DEVNULL, PIPE
 
 from availability import CannotRun
+from availability.client import Pool
 
 HOST = "127.0.0.1"
 BOARD = "game"  # Also the key of Valkey's sorted set.
 PATIENCE_SECONDS = 120
 # The offsets from the first port, which is the balancer's.
 NODES = [1, 2, 3]
-RAFT = 3
-VALKEYS = [7, 8, 9]
-PORTS = 10
+VALKEYS = [4, 5, 6]
+PORTS = 7
 
 
 class Processes:
-    def __init__(self, directory: Path, commands: dict[str, list[str]], environment: dict[str, str]) -> None:
+    def __init__(self, directory: Path, commands: dict[str, list[str]]) -> None:
         self._directory = directory
         self._commands = commands
-        self._environment = environment
         self._running: dict[str, subprocess.Popen[bytes]] = {}
 
     def start(self) -> None:
@@ -36,13 +36,7 @@ class Processes:
             home.mkdir(exist_ok=True)
             with open(home / "log", "wb") as log:
                 self._running[name] = subprocess.Popen(
-                    command,
-                    cwd=home,
-                    env=self._environment,
-                    stdin=DEVNULL,
-                    stdout=log,
-                    stderr=log,
-                    start_new_session=True,
+                    command, cwd=home, env={}, stdin=DEVNULL, stdout=log, stderr=log, start_new_session=True
                 )
 
     def kill(self) -> None:
@@ -53,60 +47,71 @@ class Processes:
         while self._running:
             self._running.popitem()[1].wait()
 
-    def resident_bytes(self) -> int:
-        """Of the largest process, without the files that it maps."""
-        pages = [Path(f"/proc/{it.pid}/statm").read_text().split() for it in self._running.values()]
-        return max(int(resident) - int(shared) for _, resident, shared, *_ in pages) * os.sysconf("SC_PAGE_SIZE")
-
     def wait_until(self, is_ready: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + PATIENCE_SECONDS
-        while not is_ready():
-            for name, process in self._running.items():
-                if process.poll() is not None:
-                    raise CannotRun(f"{name} has ended: {(self._directory / name / 'log').read_text()[-500:]}")
-            if time.monotonic() > deadline:
-                raise CannotRun(f"Not ready after {PATIENCE_SECONDS} s: {', '.join(self._running)}")
-            time.sleep(0.02)
+        def logs_of_ended() -> list[Path]:
+            return [self._directory / name / "log" for name, it in self._running.items() if it.poll() is not None]
+
+        wait_until("Valkey", is_ready, logs_of_ended)
 
 
 class Cluster:
-    """Three nodes and a balancer."""
+    """The three nodes and the balancer of `leaderboard cluster`."""
 
-    def __init__(self, program: str, directory: Path, first_port: int, node_environment: dict[str, str]) -> None:
+    def __init__(self, program: str, directory: Path, first_port: int, environment: dict[str, str]) -> None:
         self.program = program
         self.port = first_port
         self.node_ports = [first_port + node for node in NODES]
         self.endpoint = f"{HOST}:{first_port}"
-        http = {node: f"{HOST}:{first_port + node}" for node in NODES}
-        raft = {node: f"{HOST}:{first_port + RAFT + node}" for node in NODES}
-        peers = ",".join(f"{node}={address}" for node, address in raft.items())
-        common = [program, "node", "--data-dir=data", "--no-api-keys", f"--peers={peers}"]
-        nodes = {f"node-{it}": [*common, f"--id={it}", f"--http={http[it]}", f"--raft={raft[it]}"] for it in NODES}
-        balancer = [program, "balancer", "--no-api-keys", f"--listen={self.endpoint}"]
-        balancer.append(f"--nodes={','.join(http.values())}")
-        self._node_endpoints = list(http.values())
-        self._nodes = Processes(directory, nodes, node_environment)
-        self._balancer = Processes(directory, {"balancer": balancer}, {})
+        self._data = directory / "cluster"
+        self._log = directory / "launcher.log"
+        self._pids: dict[str, int | None] = {}
+        command = [program, "cluster", "--output=json", "--direct", "--no-backup", "--no-api-keys"]
+        command += [f"--data-dir={self._data}", f"--base-port={first_port}"]
+        with open(self._log, "wb") as log:
+            self._launcher = subprocess.Popen(
+                command, env=environment, stdin=PIPE, stdout=PIPE, stderr=log, text=True, start_new_session=True
+            )
 
-    def start(self) -> None:
-        self._start_nodes()
-        self._balancer.start()
-        self._balancer.wait_until(lambda: is_ready(self.endpoint))
+    def wait_until_started(self) -> None:
+        self._read_status()
+        self._wait_for([*self.node_ports, self.port])
 
     def restart_nodes(self) -> None:
-        self._nodes.kill()
-        self._start_nodes()
+        for verb in ("kill", "restart"):
+            self._order([f"{verb} {node}" for node in NODES])
+        self._wait_for(self.node_ports)
 
     def node_bytes(self) -> int:
-        return self._nodes.resident_bytes()
+        """Of the largest node, without the files that it maps."""
+        pages = [Path(f"/proc/{self._pids[f'node-{node}']}/statm").read_text().split() for node in NODES]
+        return max(int(resident) - int(shared) for _, resident, shared, *_ in pages) * os.sysconf("SC_PAGE_SIZE")
 
     def close(self) -> None:
-        self._balancer.kill()
-        self._nodes.kill()
+        """The launcher ends with its input. An orderly stop of the nodes would wait for their snapshots."""
+        self._launcher.communicate("".join(f"kill {member}\n" for member in [*NODES, "b"]))
 
-    def _start_nodes(self) -> None:
-        self._nodes.start()
-        self._nodes.wait_until(lambda: all(map(is_ready, self._node_endpoints)))
+    def _wait_for(self, ports: list[int]) -> None:
+        def logs_of_ended() -> list[Path]:
+            self._order(["s"])
+            return [self._data / f"{name}.log" for name, pid in self._pids.items() if pid is None]
+
+        wait_until("The cluster", lambda: all(map(is_ready, ports)), logs_of_ended)
+
+    def _order(self, commands: list[str]) -> None:
+        with suppress(BrokenPipeError):
+            print(*commands, sep="\n", file=self._launcher.stdin, flush=True)
+        for _ in commands:
+            self._read_status()
+
+    def _read_status(self) -> None:
+        assert self._launcher.stdout
+        if not (line := self._launcher.stdout.readline()):
+            raise CannotRun(f"The cluster has ended: {self._log.read_text()[-500:]}")
+        status = json.loads(line)
+        if status["refused"]:
+            raise CannotRun(status["refused"])
+        self._pids = {f"node-{node['id']}": node["pid"] for node in status["nodes"]}
+        self._pids["balancer"] = status["balancer"]["pid"]
 
 
 class Valkey:
@@ -122,7 +127,7 @@ class Valkey:
         for port in self._ports:
             role = [] if port == self.port else ["--replicaof", HOST, str(self.port)]
             commands[f"valkey-{port}"] = [*common, "--port", str(port), *role]
-        self._processes = Processes(directory, commands, {})
+        self._processes = Processes(directory, commands)
 
     def start(self) -> None:
         self._processes.start()
@@ -164,11 +169,26 @@ class Valkey:
         return subprocess.run(command, env={}, capture_output=True, text=True, check=False).stdout.strip()
 
 
-def is_ready(endpoint: str) -> bool:
-    with suppress(OSError, HTTPException), closing(HTTPConnection(endpoint, timeout=2)) as connection:
-        connection.request("GET", "/readyz")
-        return connection.getresponse().status == 200
-    return False
+def wait_until(system: str, is_ready: Callable[[], bool], logs_of_ended: Callable[[], list[Path]]) -> None:
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    while not is_ready():
+        if logs := logs_of_ended():
+            raise CannotRun(f"{system} has lost a process. {logs[0]} ends with: {logs[0].read_text()[-500:]}")
+        if time.monotonic() > deadline:
+            raise CannotRun(f"{system} is not ready after {PATIENCE_SECONDS} s.")
+        time.sleep(0.02)
+
+
+def connect(port: int) -> Pool:
+    return Pool(HOST, port, HOST)
+
+
+def is_ready(port: int) -> bool:
+    async def ask() -> bool:
+        with closing(connect(port)) as pool:
+            return (await pool.ask("GET", "/readyz", seconds=2)).is_ok
+
+    return asyncio.run(ask())
 
 
 def check_ports(first_port: int) -> None:

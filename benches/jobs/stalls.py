@@ -7,9 +7,9 @@ from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass
 
-from .api import Request, call, connect, succeed
+from .api import Request, call, succeed
 from .job import timed
-from .servers import Cluster
+from .servers import Cluster, connect
 
 BOARD = "/v1/boards/bystander"
 RATE = 300  # Of writes, and of reads.
