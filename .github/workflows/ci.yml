@@ -79,7 +79,7 @@ jobs:
       - uses: actions/checkout@v7
       - run: tests/oldest-rust
 
-  # The comparisons with other programs build those too, which takes too long for the gate.
+  # The comparisons with other libraries build those too, which takes too long for the gate.
   benches:
     runs-on: ubuntu-latest
     timeout-minutes: 30

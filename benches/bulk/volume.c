@@ -1,7 +1,7 @@
 /* Gives a process, whose files are in memory, the bandwidth of a volume. A library for LD_PRELOAD, in front of
  * ../availability/slow_sync.c, which adds the latency.
  *
- * A sync waits for its turn, and then for its file's new bytes, at $VOLUME_RATE bytes a second. The file
+ * A sync waits for earlier ones, and then for its file's new bytes, at $VOLUME_RATE bytes a second. The file
  * $VOLUME_WRITTEN holds the sum of those bytes, in 64 bits. */
 #define _GNU_SOURCE
 #include <dlfcn.h>

@@ -28,7 +28,7 @@ class Job:
 
 
 def measure(job: Job, passes_max: int) -> list[dict[Side, Time]]:
-    """The sides take turns, so that a slow moment of the machine meets them all."""
+    """The sides alternate, so that a slow moment of the machine meets them all."""
     return [{side: run() for side, run in job.sides.items()} for _ in range(min(job.passes, passes_max))]
 
 

@@ -47,8 +47,8 @@ impl Load {
                 let (mut sent, mut count) = (0, 0);
                 while begin.elapsed() < PASS {
                     if let Some(offered) = self.offered {
-                        let turn = Duration::from_secs(sent * self.callers + caller) / offered;
-                        sleep_until(start + turn).await;
+                        let due = Duration::from_secs(sent * self.callers + caller) / offered;
+                        sleep_until(start + due).await;
                     }
                     write(node.clone(), (caller * 31 + sent) % 1000).await?;
                     sent += 1;

@@ -78,7 +78,7 @@ pub async fn in_turn<T>(
 ) -> Result<Vec<Vec<T>>, Failure> {
     let mut measured: Vec<Vec<T>> = (0..count).map(|_| Vec::new()).collect();
     for pass in 0..passes {
-        for side in (0..count).map(|turn| (pass + turn) % count) {
+        for side in (0..count).map(|offset| (pass + offset) % count) {
             measured[side].push(measure(side).await?);
         }
     }

@@ -17,13 +17,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 pub struct Load {
     groups: Vec<RaftHandle<Tally>>,
     command: Bytes,
-    turn: AtomicUsize,
+    sent: AtomicUsize,
 }
 
 impl Load {
     pub fn new(groups: &[RaftHandle<Tally>]) -> Arc<Self> {
         let command = vec![7; COMMAND_BYTES].into();
-        Arc::new(Self { groups: groups.to_vec(), command, turn: AtomicUsize::new(0) })
+        Arc::new(Self { groups: groups.to_vec(), command, sent: AtomicUsize::new(0) })
     }
 
     /// Returns when so many bytes are applied.
@@ -66,7 +66,7 @@ impl Load {
     }
 
     async fn propose(self: Arc<Self>) -> Result<(), ProposeError> {
-        let group = &self.groups[self.turn.fetch_add(1, Ordering::Relaxed) % self.groups.len()];
+        let group = &self.groups[self.sent.fetch_add(1, Ordering::Relaxed) % self.groups.len()];
         loop {
             match group.propose(self.command.clone()).await {
                 Err(ProposeError::NotApplied(_)) => tokio::time::sleep(RETRY_PAUSE).await,
