@@ -6,7 +6,8 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft_tests::{applied, cluster};
+use raft_tests::applied;
+use raft_tests::commit_loop::CommitLoop;
 use rustix::time::{ClockId, clock_gettime};
 
 mod openraft;
@@ -72,7 +73,7 @@ impl Side {
     pub fn run(self, commands: &[Bytes], rounds: usize) -> Cost {
         let (cost, applied) = match self {
             Self::RaftCore => {
-                let mut cluster = cluster::Cluster::new();
+                let mut cluster = CommitLoop::new();
                 let cost = measure(|| {
                     for _ in 0..rounds {
                         cluster.commit(commands.to_vec());

@@ -6,7 +6,7 @@
 use allocation_counter::measure;
 use bytes::Bytes;
 use raft_core::{Membership, NodeId, SMALL_CLUSTER};
-use raft_tests::cluster::Cluster;
+use raft_tests::commit_loop::CommitLoop;
 
 /// The allocations of one round on all three nodes together, from the proposal to the application,
 /// for any number of entries. The leader allocates the run of entries; its log, its messages, all
@@ -45,8 +45,8 @@ fn median_allocations(batch: usize) -> u64 {
 /// After this many rounds all buffers have the capacity that they need.
 const WARM_UP: u64 = 16;
 
-fn warmed_up_cluster(batch: usize) -> Cluster {
-    let mut cluster = Cluster::new();
+fn warmed_up_cluster(batch: usize) -> CommitLoop {
+    let mut cluster = CommitLoop::new();
     for _ in 0..WARM_UP {
         cluster.commit(commands(batch));
     }
@@ -54,7 +54,7 @@ fn warmed_up_cluster(batch: usize) -> Cluster {
 }
 
 /// The allocations of one round, without the client's list of commands.
-fn count_round_allocations(cluster: &mut Cluster, batch: usize) -> u64 {
+fn count_round_allocations(cluster: &mut CommitLoop, batch: usize) -> u64 {
     let commands = commands(batch);
     measure(|| cluster.commit(commands)).count_total
 }

@@ -40,16 +40,16 @@ fn model_check(configuration: impl Fn(Size) -> Configuration) {
         Ok("large") => Size::Large,
         Ok(other) => panic!("MODEL is large or not set, not {other}"),
     };
-    let Configuration { name, mut cluster, prologue, sights, states_min } = configuration(size);
+    let Configuration { name, mut scope, prologue, sights, states_min } = configuration(size);
     let other_bounds = std::env::var("MODEL_BOUNDS").ok();
     if let Some(others) = &other_bounds {
-        cluster.bounds.apply_overrides(others).unwrap_or_else(|why| panic!("MODEL_BOUNDS: {why}"));
+        scope.bounds.apply_overrides(others).unwrap_or_else(|why| panic!("MODEL_BOUNDS: {why}"));
     }
     let is_exhaustive = test_size::is_full()
         || size == Size::Large
         || other_bounds.is_some()
         || std::env::var_os("MODEL_LIMIT").is_some();
-    let report = explore(&cluster, prologue, if is_exhaustive { usize::MAX } else { QUICK_STATES });
+    let report = explore(&scope, prologue, if is_exhaustive { usize::MAX } else { QUICK_STATES });
     println!(
         "{name}: {} states, {} transitions, depth {}, {:.1} s, {} sites, {} messages, {} steps, \
          {} MiB, collision {:.1e}, {} twins, {} of which differ in what does not count",
@@ -142,11 +142,11 @@ fn e10_return_of_replaced_node_is_safe() {
 /// Counted by number, the vote of the old node elects a leader that lacks a committed entry.
 #[test]
 fn e10_skipping_directory_id_check_breaks_election_safety() {
-    let Configuration { mut cluster, prologue, .. } =
+    let Configuration { mut scope, prologue, .. } =
         configurations::replaced_node_returns_scenario(Size::Small);
-    cluster.tells_origin = false;
-    cluster.bounds.apply_overrides("proposal=0 read=0").expect("these are bounds");
-    let broken = explore(&cluster, prologue, usize::MAX).broken.expect("an invariant breaks");
+    scope.tells_origin = false;
+    scope.bounds.apply_overrides("proposal=0 read=0").expect("these are bounds");
+    let broken = explore(&scope, prologue, usize::MAX).broken.expect("an invariant breaks");
     let path = broken.path.join("\n");
     assert!(broken.what.starts_with("Election Safety"), "{}\n{path}", broken.what);
     assert!(path.contains("> n3@2 → n1 RequestVoteReply granted"), "{path}");

@@ -5,13 +5,13 @@ use raft_core::{Alarm, Config, DirectoryId, Membership, NodeId};
 use super::action::Action;
 use super::bounds::{Bounds, Cost};
 use super::effects::Coverage;
-use super::model::{Cluster, Model};
+use super::model::{Model, Scope};
 use super::search::Prologue;
 
 /// A cluster, bounds, and what the search must find within them.
 pub struct Configuration {
     pub name: &'static str,
-    pub cluster: Cluster,
+    pub scope: Scope,
     pub prologue: Prologue,
     /// The events that must happen in some state. Otherwise the configuration proves nothing.
     pub sights: &'static [Coverage],
@@ -47,11 +47,11 @@ fn members(numbers: &[u64]) -> Membership {
 
 /// Nodes 1 to `count`, of which at most the first three are members. Seeds identify the boots of a
 /// node, so they are far apart.
-fn cluster(count: u64, slow: &[u64], bounds: Bounds) -> Cluster {
+fn scope(count: u64, slow: &[u64], bounds: Bounds) -> Scope {
     let nodes = (1..=count).map(|number| Config::new(id(number), number << 32)).collect();
     let first: Vec<u64> = (1..=count.min(3)).collect();
     let slow = (1..=count).map(|number| slow.contains(&number)).collect();
-    Cluster { nodes, members: members(&first), slow, target: None, bounds, tells_origin: true }
+    Scope { nodes, members: members(&first), slow, target: None, bounds, tells_origin: true }
 }
 
 /// Node 1 leads term 1. All nodes have its first entry and know that it is committed.
@@ -107,10 +107,10 @@ fn setup_reused_node_id(model: &mut Model) -> Vec<u32> {
     }
     row = model.force_action(&row, 1, &Action::Ring(Alarm::Election));
     row = model.run_until_idle(&row, &[]);
-    let mut config = model.cluster.nodes[0].clone();
+    let mut config = model.scope.nodes[0].clone();
     (config.directory, config.joined) = (NEW, true);
     let row = model.replace_node(&row, 0, config, members(&[2, 3]));
-    let target = model.cluster.target.clone().expect("it is to join");
+    let target = model.scope.target.clone().expect("it is to join");
     model.force_action(&row, 1, &Action::Change(target))
 }
 
@@ -121,9 +121,7 @@ const NEW: Option<DirectoryId> = DirectoryId::new(9);
 /// with it. Node 1 lacks that entry, and has restarted. The old node 3 has heard nothing of all this.
 fn setup_replaced_node(model: &mut Model) -> Vec<u32> {
     let directories = |places: [usize; 3]| {
-        places
-            .map(|at| &model.cluster.nodes[at])
-            .map(|it| (it.id, it.directory.expect("it has one")))
+        places.map(|at| &model.scope.nodes[at]).map(|it| (it.id, it.directory.expect("it has one")))
     };
     let (before, after) = (directories([0, 1, 2]), directories([0, 1, 3]));
     let row = model.initial_state();
@@ -154,7 +152,7 @@ pub fn elections_scenario(size: Size) -> Configuration {
         Bounds::new(1, size.pick(3, 4)).with_limit(Cost::Election, 2).with_limit(Cost::Crash, 1);
     Configuration {
         name: "E1 elections, crashes that lose what is not synced",
-        cluster: cluster(3, &[1, 2], bounds),
+        scope: scope(3, &[1, 2], bounds),
         prologue: Model::initial_state,
         sights: &[Coverage::Elected, Coverage::WriteTorn, Coverage::EntryLostInCrash],
         states_min: 1_200_000,
@@ -169,7 +167,7 @@ pub fn replication_scenario(size: Size) -> Configuration {
         .with_limit(Cost::Crash, 1);
     Configuration {
         name: "E2 replication, messages dropped and duplicated, a torn write",
-        cluster: cluster(3, &[1, 2], bounds),
+        scope: scope(3, &[1, 2], bounds),
         prologue: setup_elected_leader,
         sights: &[
             Coverage::Elected,
@@ -191,11 +189,11 @@ pub fn joint_consensus_scenario(size: Size) -> Configuration {
         .with_limit(Cost::Election, 1)
         .with_limit(Cost::Proposal, size.pick(0, 1))
         .with_limit(Cost::Change, 1);
-    let mut cluster = cluster(4, &[], bounds);
-    cluster.target = Some(members(&[1, 2, 4]));
+    let mut scope = scope(4, &[], bounds);
+    scope.target = Some(members(&[1, 2, 4]));
     Configuration {
         name: "E3 one member replaced by another, in two steps",
-        cluster,
+        scope,
         prologue: setup_elected_leader,
         sights: &[
             Coverage::ElectedInJoint,
@@ -214,11 +212,11 @@ pub fn snapshot_scenario(size: Size) -> Configuration {
         .with_limit(Cost::Proposal, 1)
         .with_limit(Cost::Cut, size.pick(1, 0))
         .with_limit(Cost::Crash, 1);
-    let mut cluster = cluster(3, &[3], bounds);
-    cluster.nodes.iter_mut().for_each(|config| config.trailing_bytes_max = 0);
+    let mut scope = scope(3, &[3], bounds);
+    scope.nodes.iter_mut().for_each(|config| config.trailing_bytes_max = 0);
     Configuration {
         name: "E4 a snapshot against the log itself",
-        cluster,
+        scope,
         prologue: setup_compacted_log,
         sights: &[Coverage::SnapshotInstalled, Coverage::SnapshotPassedOver, Coverage::WriteTorn],
         states_min: 400_000,
@@ -233,7 +231,7 @@ pub fn leadership_transfer_scenario(size: Size) -> Configuration {
         .with_limit(Cost::QuorumLoss, 1);
     Configuration {
         name: "E5 pre-votes, check-quorum and transfer of leadership",
-        cluster: cluster(3, &[], bounds),
+        scope: scope(3, &[], bounds),
         prologue: setup_elected_leader,
         sights: &[
             Coverage::Elected,
@@ -252,7 +250,7 @@ pub fn reads_scenario(size: Size) -> Configuration {
         .with_limit(Cost::Read, 1);
     Configuration {
         name: "E6 reads, while the leader sleeps and is replaced",
-        cluster: cluster(3, &[], bounds),
+        scope: scope(3, &[], bounds),
         prologue: setup_elected_leader,
         sights: &[
             Coverage::Elected,
@@ -268,7 +266,7 @@ pub fn reads_scenario(size: Size) -> Configuration {
 /// The same without a round for the reads of followers.
 pub fn reads_without_heartbeat_scenario(size: Size) -> Configuration {
     let mut reads = reads_scenario(size);
-    reads.cluster.nodes.iter_mut().for_each(|node| node.read_requests_confirm = true);
+    reads.scope.nodes.iter_mut().for_each(|node| node.read_requests_confirm = true);
     Configuration {
         name: "E6 reads whose requests confirm the leader",
         states_min: 400_000,
@@ -283,7 +281,7 @@ pub fn reordered_writes_scenario(size: Size) -> Configuration {
         .with_limit(Cost::DiskHang, size.pick(1, 0));
     Configuration {
         name: "E7 receipts in any order, of a log that is overwritten meanwhile",
-        cluster: cluster(3, &[1], bounds),
+        scope: scope(3, &[1], bounds),
         prologue: setup_elected_leader,
         sights: &[
             Coverage::Elected,
@@ -301,7 +299,7 @@ pub fn reelected_leader_scenario(size: Size) -> Configuration {
         Bounds::new(3, size.pick(2, 4)).with_limit(Cost::Election, 1).with_limit(Cost::Read, 1);
     Configuration {
         name: "E8 a former leader leads again, while an answer to its former leadership is on its way",
-        cluster: cluster(3, &[], bounds),
+        scope: scope(3, &[], bounds),
         prologue: setup_deposed_leader,
         sights: &[
             Coverage::Elected,
@@ -318,15 +316,15 @@ pub fn node_id_reuse_scenario(size: Size) -> Configuration {
         .with_limit(Cost::Election, 1)
         .with_limit(Cost::Proposal, size.pick(0, 1))
         .with_limit(Cost::QuorumLoss, 1);
-    let mut cluster = cluster(3, &[], bounds);
-    cluster.members = members(&[1]);
+    let mut scope = scope(3, &[], bounds);
+    scope.members = members(&[1]);
     // The new node gets one entry at a time, so it passes through every earlier configuration.
-    cluster.nodes.iter_mut().for_each(|config| config.append_bytes_max = 1);
+    scope.nodes.iter_mut().for_each(|config| config.append_bytes_max = 1);
     let target = members(&[2, 3]).with_learner(id(1)).expect("voters");
-    cluster.target = Some(target.named(None, NEW.map(|directory| (id(1), directory))));
+    scope.target = Some(target.named(None, NEW.map(|directory| (id(1), directory))));
     Configuration {
         name: "E9 a new node under the number of one that was alone once",
-        cluster,
+        scope,
         prologue: setup_reused_node_id,
         sights: &[Coverage::Elected, Coverage::QuorumLost],
         states_min: 1_000,
@@ -338,14 +336,14 @@ pub fn replaced_node_returns_scenario(size: Size) -> Configuration {
         .with_limit(Cost::Election, size.pick(1, 2))
         .with_limit(Cost::Proposal, 1)
         .with_limit(Cost::Read, 1);
-    let mut cluster = cluster(4, &[], bounds);
-    for (number, config) in (1..).zip(&mut cluster.nodes) {
+    let mut scope = scope(4, &[], bounds);
+    for (number, config) in (1..).zip(&mut scope.nodes) {
         (config.directory, config.read_requests_confirm) = (DirectoryId::new(number), true);
     }
-    (cluster.nodes[3].id, cluster.nodes[3].joined) = (id(3), true);
+    (scope.nodes[3].id, scope.nodes[3].joined) = (id(3), true);
     Configuration {
         name: "E10 a replaced node returns, and gets the messages for its number",
-        cluster,
+        scope,
         prologue: setup_replaced_node,
         sights: &[Coverage::Elected, Coverage::ReadServed, Coverage::ReadServedToFollower],
         states_min: 10_000,

@@ -7,7 +7,7 @@ use raft_core::Alarm;
 
 use super::action::Action;
 use super::bounds::Cost;
-use super::model::{Cluster, LocalEvent, Model};
+use super::model::{LocalEvent, Model, Scope};
 use super::site::Site;
 
 impl Model {
@@ -38,7 +38,7 @@ impl Model {
     }
 
     pub(super) fn enabled_actions(&self, site: &Site) -> Vec<(Action, Option<Cost>)> {
-        let Cluster { nodes, target, bounds, .. } = &self.cluster;
+        let Scope { nodes, target, bounds, .. } = &self.scope;
         let mut acts = vec![(Action::Ring(Alarm::Heartbeat), Some(Cost::Heartbeat))];
         acts.extend(site.unacked_writes().map(|place| (Action::Written(place), None)));
         acts.extend((0..site.crash_points()).map(|at| (Action::Crash(at), Some(Cost::Crash))));

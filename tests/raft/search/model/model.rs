@@ -19,7 +19,7 @@ use super::site::Site;
 
 /// The nodes of a cluster and the bounds of its search.
 #[derive(Clone)]
-pub struct Cluster {
+pub struct Scope {
     pub nodes: Vec<Config>,
     pub members: Membership,
     /// Nodes whose writes take time. The other nodes finish writes at once.
@@ -81,7 +81,7 @@ pub enum Move {
 
 /// All results so far.
 pub struct Model {
-    pub cluster: Cluster,
+    pub scope: Scope,
     pub(super) sites: Interned<u128, Site>,
     glances: Vec<SiteSummary>,
     pub(super) menus: Vec<Option<Rc<[LocalEvent]>>>,
@@ -99,9 +99,9 @@ pub struct Model {
 }
 
 impl Model {
-    pub fn new(cluster: Cluster) -> Self {
+    pub fn new(scope: Scope) -> Self {
         Self {
-            cluster,
+            scope,
             sites: Interned::new(),
             glances: Vec::new(),
             menus: Vec::new(),
@@ -118,7 +118,7 @@ impl Model {
     }
 
     pub fn node_count(&self) -> usize {
-        self.cluster.nodes.len()
+        self.scope.nodes.len()
     }
 
     /// The numbers of sites, messages and steps of single nodes.
@@ -128,10 +128,10 @@ impl Model {
 
     /// All nodes before their first start.
     pub fn initial_state(&mut self) -> Vec<u32> {
-        let cluster = self.cluster.clone();
+        let scope = self.scope.clone();
         let mut row = Vec::new();
-        for (config, slow) in cluster.nodes.into_iter().zip(cluster.slow) {
-            let site = Site::new(config, cluster.members.clone(), !slow);
+        for (config, slow) in scope.nodes.into_iter().zip(scope.slow) {
+            let site = Site::new(config, scope.members.clone(), !slow);
             row.push(self.intern_node_state(site));
         }
         row.push(self.ghosts.intern(Ghost::default(), Ghost::default).0);
@@ -171,7 +171,7 @@ impl Model {
 
     /// A copy of the message for each node with the receiver's number.
     fn intern_message(&mut self, origin: Origin, envelope: &Envelope) -> Vec<u32> {
-        let nodes = self.cluster.nodes.iter().enumerate().filter(|(_, it)| it.id == envelope.to);
+        let nodes = self.scope.nodes.iter().enumerate().filter(|(_, it)| it.id == envelope.to);
         let copies = nodes.map(|(to, _)| RoutedMessage { origin, envelope: envelope.clone(), to });
         copies.map(|mail| self.mails.intern(mail.clone(), || mail).0).collect()
     }
@@ -189,7 +189,7 @@ impl Model {
                 let sends = std::mem::take(&mut effects.sends);
                 // The rest would multiply the states, and its guards could hide a broken rule of Raft.
                 let Origin { directory, cluster, .. } = after.node.origin();
-                let origin = self.cluster.tells_origin.then(|| Origin::new(directory, cluster));
+                let origin = self.scope.tells_origin.then(|| Origin::new(directory, cluster));
                 let sends = sends
                     .iter()
                     .flat_map(|it| self.intern_message(origin.unwrap_or_default(), it))
@@ -253,7 +253,7 @@ impl Model {
             }
             let by = Move::Mail { carried: Delivery::Delivered, mail };
             self.push_successors(row, node, outcome, Some(place), spent, by, rows, moves)?;
-            if let Some(spent) = spent.try_increment(Cost::Duplicate, &self.cluster.bounds) {
+            if let Some(spent) = spent.try_increment(Cost::Duplicate, &self.scope.bounds) {
                 let by = Move::Mail { carried: Delivery::Duplicated, mail };
                 let before = rows.count;
                 self.push_successors(row, node, outcome, None, spent, by, rows, moves)?;
@@ -278,7 +278,7 @@ impl Model {
         moves: &mut Vec<Move>,
     ) -> Result<(), (Move, String)> {
         for (place, item) in self.local_events(row[node]).iter().enumerate() {
-            let bounds = &self.cluster.bounds;
+            let bounds = &self.scope.bounds;
             let after = item.cost.map_or(Some(spent), |cost| spent.try_increment(cost, bounds));
             let Some(after) = after else { continue };
             // Commands are proposed in a fixed order, because their content does not matter.
@@ -319,7 +319,7 @@ impl Model {
             Ok(step) => step,
             Err(broken) => return Err((by, broken.clone())),
         };
-        if self.glances[step.site as usize].term.0 > self.cluster.bounds.term {
+        if self.glances[step.site as usize].term.0 > self.scope.bounds.term {
             return Ok(());
         }
         let next = &mut self.scratch;
@@ -348,12 +348,12 @@ impl Model {
             let sites: Vec<&Site> =
                 next[..size].iter().map(|&site| &self.sites.values[site as usize]).collect();
             let ghost = &self.ghosts.values[row[size] as usize];
-            let id = self.cluster.nodes[node].id;
+            let id = self.scope.nodes[node].id;
             let ghost = ghost.after_step(id, effects, &sites).map_err(|broken| (by, broken))?;
             next[size] = self.ghosts.intern(ghost.clone(), || ghost).0;
         }
         self.seen |= step.seen;
-        let room = self.cluster.bounds.messages.saturating_sub(kept - (size + 3));
+        let room = self.scope.bounds.messages.saturating_sub(kept - (size + 3));
         if next.len() - kept <= room {
             next[size + 3..].sort_unstable();
             rows.push(next);

@@ -6,7 +6,7 @@ use std::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::effects::Coverage;
-use super::model::{Cluster, Model, Move};
+use super::model::{Model, Move, Scope};
 use super::rows::{Row, Rows};
 use super::table::Table;
 
@@ -70,9 +70,9 @@ struct Search {
 
 /// Visits every state of the cluster, beginning after the prologue. Goes no deeper once it has
 /// visited `states_enough`.
-pub fn explore(cluster: &Cluster, prologue: Prologue, states_enough: usize) -> Report {
+pub fn explore(scope: &Scope, prologue: Prologue, states_enough: usize) -> Report {
     let begun = Instant::now();
-    let mut search = Search::new(cluster, prologue, false);
+    let mut search = Search::new(scope, prologue, false);
     let stop = search.run(states_enough);
     let twins = if stop.is_none() { search.model.check_merged_node_states() } else { (0, 0) };
     let broken = stop.map(|stop| {
@@ -81,7 +81,7 @@ pub fn explore(cluster: &Cluster, prologue: Prologue, states_enough: usize) -> R
         }
         // Search again and record how each state was reached. That takes memory, so only a failure
         // does it.
-        let mut again = Search::new(cluster, prologue, true);
+        let mut again = Search::new(scope, prologue, true);
         let stop = again.run(states_enough).unwrap_or(stop);
         Violation { path: again.counterexample(&stop), what: stop.what }
     });
@@ -99,8 +99,8 @@ pub fn explore(cluster: &Cluster, prologue: Prologue, states_enough: usize) -> R
 }
 
 impl Search {
-    fn new(cluster: &Cluster, prologue: Prologue, with_parents: bool) -> Self {
-        let mut model = Model::new(cluster.clone());
+    fn new(scope: &Scope, prologue: Prologue, with_parents: bool) -> Self {
+        let mut model = Model::new(scope.clone());
         let first = prologue(&mut model);
         model.seen = 0;
         model.twins_wanted = TWINS_MAX;

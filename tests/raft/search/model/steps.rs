@@ -46,7 +46,7 @@ impl Model {
             Move::Item { node, item } => {
                 let menu = self.local_events(row[usize::from(node)]);
                 let item = &menu[usize::from(item)];
-                let id: NodeId = self.cluster.nodes[usize::from(node)].id;
+                let id: NodeId = self.scope.nodes[usize::from(node)].id;
                 (vec![item.act.to_script_command(id)], Some(item.outcome))
             }
         }
@@ -113,12 +113,12 @@ impl Model {
         let (mut rows, mut moves) = (Rows::default(), Vec::new());
         let by = Move::Item { node: node as u8, item: 0 };
         let spent = self.event_counts(row);
-        let messages = std::mem::replace(&mut self.cluster.bounds.messages, usize::MAX);
-        let term = std::mem::replace(&mut self.cluster.bounds.term, u64::MAX);
+        let messages = std::mem::replace(&mut self.scope.bounds.messages, usize::MAX);
+        let term = std::mem::replace(&mut self.scope.bounds.term, u64::MAX);
         let done =
             self.push_successors(row, node, outcome, place, spent, by, &mut rows, &mut moves);
-        self.cluster.bounds.messages = messages;
-        self.cluster.bounds.term = term;
+        self.scope.bounds.messages = messages;
+        self.scope.bounds.term = term;
         if let Err((_, broken)) = done {
             panic!("on the way to the first state: {broken}");
         }

@@ -1,5 +1,6 @@
-//! Three nodes of raft-core in one thread. Messages are values in queues, the disk of each node is
-//! a `Vec`, and every committed command is applied.
+//! The leanest driver of raft-core, whose cost the test of allocations and `benches/rivals` measure.
+//! Three nodes run in one thread: messages are values in queues, the disk of each node is a `Vec`,
+//! and every committed command is applied.
 
 use bytes::Bytes;
 use raft_core::{
@@ -9,8 +10,8 @@ use raft_core::{
 
 use crate::applied::Applied;
 
-/// A cluster that has elected its first node.
-pub struct Cluster {
+/// Three nodes that have elected the first.
+pub struct CommitLoop {
     members: Vec<Member>,
     now: Instant,
 }
@@ -25,7 +26,7 @@ struct Member {
     applied: Applied,
 }
 
-impl Cluster {
+impl CommitLoop {
     /// Three nodes and an election.
     ///
     /// # Panics
