@@ -37,11 +37,10 @@
 //!
 //! Where the design departs from the text, the test says so and why that is safe.
 //!
-//! Most tests use a single node (`test_node`) and play all other nodes; some use a few nodes
-//! (`test_cluster`). The golden scripts (`golden/`) have whole traces, Figures 7 and 8 among them;
+//! Most tests use a single node (`TestNode`) and play all other nodes; some use a few nodes
+//! (`Cluster`). The golden scripts (`golden/`) have whole traces, Figures 7 and 8 among them;
 //! the simulation has chance and faults.
 
-mod builders;
 mod own_apply_lag;
 mod own_backoff;
 mod own_bootstrap;
@@ -68,8 +67,6 @@ mod s5_safety;
 mod s6_membership;
 mod s7_install;
 mod s7_snapshots;
-mod test_cluster;
-mod test_node;
 mod thesis_3_10_transfer;
 mod thesis_4_membership;
 mod thesis_6_4_reads;

@@ -1,9 +1,10 @@
 //! A node whose state machine lags behind the log does not lead while another can.
 
 use raft_core::{Config, ENTRY_OVERHEAD_BYTES, Input, LogIndex, Message, Promotion, RoleKind};
-
-use crate::builders::{applied_up_to, at, heartbeat, n, pre_vote_request, voters, with_learners};
-use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
+use raft_tests::builders::{
+    applied_up_to, at, heartbeat, n, pre_vote_request, voters, with_learners,
+};
+use raft_tests::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 /// A state machine may lack two empty entries, and still count as loaded.
 fn config() -> Config {

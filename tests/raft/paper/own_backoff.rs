@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use raft_core::{Message, RoleKind};
-
-use crate::builders::{
+use raft_tests::builders::{
     append, at, entries, heartbeat, pre_vote_request, transfer_vote_request, vote_request,
 };
+use raft_tests::test_node::{ELECTION_TIMEOUT, TestNode};
+
 use crate::s7_snapshots::follower;
-use crate::test_node::{ELECTION_TIMEOUT, TestNode};
 
 /// A latency of several election timeouts.
 const SLOW: u64 = 1000;

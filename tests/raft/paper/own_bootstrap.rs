@@ -1,11 +1,10 @@
 //! How a cluster begins: which log is new, when its id is certain, and what a joining node may do.
 
 use raft_core::{Config, DirectoryId, LogBase, LogIndex, Origin, Restored, RoleKind};
-
-use crate::builders::{
+use raft_tests::builders::{
     append, at, config_entry, entries, joint_membership, n, snapshot, vote_request, voters,
 };
-use crate::test_node::TestNode;
+use raft_tests::test_node::TestNode;
 
 const DIRECTORY: Option<DirectoryId> = DirectoryId::new(10);
 

@@ -1,10 +1,10 @@
 //! A membership change begins only if a majority of its voters can take part at once.
 
 use raft_core::{ChangeRefusal, Consistency, ENTRY_OVERHEAD_BYTES, LogIndex};
+use raft_tests::builders::{append_accepted, n, voters, with_learners};
+use raft_tests::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
-use crate::builders::{append_accepted, n, voters, with_learners};
 use crate::s7_snapshots::config;
-use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 /// Node 1 is the only voter, and its learner has the first entry. The window holds two empty entries.
 fn leader() -> TestNode {

@@ -1,13 +1,13 @@
 //! When a snapshot is due, which ones a node keeps, and how a leader sends one.
 
 use raft_core::{ENTRY_OVERHEAD_BYTES, Input, Message, Snapshot};
-
-use crate::builders::{
+use raft_tests::builders::{
     append_accepted, append_rejected, at, snapshot, voters, window_of, with_learners,
 };
+use raft_tests::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
+
 use crate::s7_install::install_message;
 use crate::s7_snapshots::config;
-use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 /// A snapshot is due after two empty entries. The log has the first.
 fn leader() -> TestNode {

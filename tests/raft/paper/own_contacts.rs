@@ -2,8 +2,7 @@
 
 use raft_core::DirectoryId;
 use raft_core::transport::{Contact, Contacts};
-
-use crate::builders::n;
+use raft_tests::builders::n;
 
 fn contact(address: &str, version: u64) -> Contact {
     Contact { address: address.into(), version, ..Contact::default() }

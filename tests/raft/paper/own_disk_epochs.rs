@@ -2,13 +2,13 @@
 //! means nothing for another directory, or for another member with the same id.
 
 use raft_core::{Config, DirectoryId, DiskEpoch, Ignored, Message, Origin, Restored};
-
-use crate::builders::{
+use raft_tests::builders::{
     append, append_accepted, at, config_entry, n, snapshot, ticket, voters, with_learners,
 };
+use raft_tests::test_node::{ELECTION_TIMEOUT, TestNode};
+
 use crate::s7_install::fetch_snapshot;
 use crate::s7_snapshots::follower;
-use crate::test_node::{ELECTION_TIMEOUT, TestNode};
 
 const UNNAMED: Origin = Origin::new(None, None);
 const FIRST: Origin = Origin::new(DirectoryId::new(30), None);

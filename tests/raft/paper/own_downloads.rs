@@ -1,13 +1,13 @@
 //! Downloads of a snapshot whose storage is slow or fails, or that the log overtakes.
 
 use raft_core::{Incoming, Input, Instant, LogIndex, Message, Output, Restored, Snapshot, Write};
-
-use crate::builders::{
+use raft_tests::builders::{
     append, at, config_entry, entries, heartbeat, joint_membership, snapshot, voters,
 };
+use raft_tests::test_node::{ELECTION_TIMEOUT, TestNode};
+
 use crate::s7_install::{chunk_message, fetch_snapshot, install_message, take_chunk_requests};
 use crate::s7_snapshots::{config, follower};
-use crate::test_node::{ELECTION_TIMEOUT, TestNode};
 
 fn offer(index: u64) -> Snapshot {
     snapshot(at(index, 3), 10, voters(&[1, 2, 3]))

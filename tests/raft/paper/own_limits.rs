@@ -3,10 +3,12 @@
 use std::assert_matches;
 
 use raft_core::{Config, ENTRY_OVERHEAD_BYTES, ProposeRefusal, Restored, Timestamp};
+use raft_tests::builders::{
+    append, at, entries, heartbeat, n, vote_request, voters, with_learners,
+};
+use raft_tests::test_node::{ELECTION_TIMEOUT, TestNode};
 
-use crate::builders::{append, at, entries, heartbeat, n, vote_request, voters, with_learners};
 use crate::s7_snapshots::config;
-use crate::test_node::{ELECTION_TIMEOUT, TestNode};
 
 #[test]
 fn command_is_refused_only_above_largest_size() {

@@ -2,12 +2,12 @@
 //! was started with. No snapshot may carry those: its receiver would count majorities among them.
 
 use raft_core::{ENTRY_OVERHEAD_BYTES, LogIndex, Restored};
+use raft_tests::builders::{append, at, config_entry, entries, heartbeat, snapshot};
+use raft_tests::builders::{voters, with_learners};
+use raft_tests::test_node::TestNode;
 
-use crate::builders::{append, at, config_entry, entries, heartbeat, snapshot};
-use crate::builders::{voters, with_learners};
 use crate::s7_install::fetch_snapshot;
 use crate::s7_snapshots::config;
-use crate::test_node::TestNode;
 
 /// Whether node 1 has joined, and its members at the start. The cluster began with 2, 3 and 4.
 const NEWCOMERS: [(bool, &[u64]); 3] = [(true, &[2]), (true, &[1, 2]), (false, &[2])];

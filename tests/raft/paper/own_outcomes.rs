@@ -1,12 +1,12 @@
 //! What a node tells its caller: the outcomes of proposals and of membership changes, and events.
 
 use raft_core::{ChangeOutcome, Event, Fate, LogIndex, Term};
-
-use crate::builders::{
+use raft_tests::builders::{
     append, at, entries, heartbeat, n, snapshot, vote_request, voters, with_learners,
 };
+use raft_tests::test_node::TestNode;
+
 use crate::s7_install::fetch_snapshot;
-use crate::test_node::TestNode;
 
 fn outcomes(stand: &TestNode) -> Vec<String> {
     stand.proposals.iter().map(|it| format!("{} to {} {:?}", it.first, it.last, it.fate)).collect()

@@ -7,8 +7,7 @@ use raft_core::{
     Config, DiskEpoch, Envelope, GroupId, HardState, Incoming, Input, Instant, Message, Node,
     Origin, Output, Restored, Snapshot, Term,
 };
-
-use crate::builders::{Job, at, n, snapshot, voters, window_of};
+use raft_tests::builders::{Job, at, n, snapshot, voters, window_of};
 
 const CHUNK: u64 = 64 << 10;
 const WINDOW: u64 = 8 * CHUNK;

@@ -1,13 +1,13 @@
 //! Quiescence: a node is idle only while nothing waits for its timer.
 
 use raft_core::{Config, Consistency, Instant, LogIndex, Promotion, Restored};
-
-use crate::builders::{
+use raft_tests::builders::{
     append, applied_up_to, at, config_entry, entries, n, snapshot, voters, with_learners,
 };
+use raft_tests::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
+
 use crate::s7_install::install_message;
 use crate::s7_snapshots::follower;
-use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 /// A reason not to be idle, and how it comes about.
 type Work = (&'static str, fn(&mut TestNode));

@@ -5,13 +5,13 @@ use raft_core::{
     Config, Consistency, DirectoryId, Entry, Envelope, GroupId, Input, LogIndex, LogPosition,
     Membership, Message, Origin, RequestId, Restored, RoleKind, Timestamp,
 };
-
-use crate::builders::{
+use raft_tests::builders::{
     append, at, committed, config_entry, entries, entry, heartbeat, n, pre_vote_request, snapshot,
     voters, with_learners,
 };
+use raft_tests::test_node::TestNode;
+
 use crate::s7_install::fetch_snapshot;
-use crate::test_node::TestNode;
 
 const CLUSTER: Option<DirectoryId> = DirectoryId::new(10);
 const THIRD: Option<DirectoryId> = DirectoryId::new(30);

@@ -6,13 +6,13 @@ use raft_core::{
     Instant, LogIndex, LogPosition, Message, ReadRefused, RequestId, Restored, RoleKind, Term,
     Write,
 };
-
-use crate::builders::{
+use raft_tests::builders::{
     append, append_accepted, append_rejected, at, entries, heartbeat, n, snapshot, vote_request,
     voters,
 };
+use raft_tests::test_node::{HEARTBEAT, TestNode};
+
 use crate::s7_install::fetch_snapshot;
-use crate::test_node::{HEARTBEAT, TestNode};
 
 /// A follower of node 2 in term 3, with a log of no-ops.
 fn follower(log: &[u64]) -> TestNode {

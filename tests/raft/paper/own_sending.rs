@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::*;
-
-use crate::builders::Job;
+use raft_tests::builders::Job;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 

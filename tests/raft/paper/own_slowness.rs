@@ -10,10 +10,9 @@ use raft_core::{
     Config, Input, Instant, LogIndex, Membership, Node, NodeId, Origin, Output, Restored, RoleKind,
     Term, Timestamp,
 };
+use raft_tests::builders::{Job, append, at, entries, heartbeat, transfer_vote_request};
+use raft_tests::test_node::{ELECTION_TIMEOUT, TestNode};
 use test_size::run_seeds;
-
-use crate::builders::{Job, append, at, entries, heartbeat, transfer_vote_request};
-use crate::test_node::{ELECTION_TIMEOUT, TestNode};
 
 /// All times are in milliseconds.
 const STEP: u64 = 10;

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use raft_core::{Event, RoleKind, Term};
-
-use crate::builders::{at, committed};
-use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
+use raft_tests::builders::{at, committed};
+use raft_tests::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 fn leader_that_lost_quorum() -> TestNode {
     let mut stand = TestNode::leader(&[1, 2, 3]);

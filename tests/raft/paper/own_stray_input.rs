@@ -1,14 +1,14 @@
 //! Messages and receipts that are late, out of order or nonsense.
 
 use raft_core::{Consistency, Entry, Ignored, Input, LogIndex, Message, Timestamp};
-
-use crate::builders::{
+use raft_tests::builders::{
     append, append_rejected, at, entries, entry, snapshot, ticket, transfer_vote_request,
     vote_request, voters,
 };
+use raft_tests::test_node::{HEARTBEAT, TestNode};
+
 use crate::s7_install::install_message;
 use crate::s7_snapshots::follower;
-use crate::test_node::{HEARTBEAT, TestNode};
 
 /// §5.1: the answer has the current term, so the sender stops asking.
 #[test]

@@ -1,12 +1,11 @@
 //! §5.1 and §5.2: terms, roles, elections; RequestVote of Figure 2, both sides.
 
 use raft_core::{BallotKind, Event, HardState, Ignored, Message, RoleKind, Round, Term};
-
-use crate::builders::{
+use raft_tests::builders::{
     append, append_accepted, append_rejected, at, entry, heartbeat, n, vote_request,
 };
-use crate::test_cluster::TestCluster;
-use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
+use raft_tests::cluster::Cluster;
+use raft_tests::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 /// §5.1: a candidate needs the votes of more than half of the servers, so five servers survive two
 /// failures.
@@ -49,7 +48,7 @@ fn term_is_monotonic_and_survives_restart() {
 /// §5.1: every message contains the term of its sender.
 #[test]
 fn every_message_carries_sender_term() {
-    let mut room = TestCluster::new(3);
+    let mut room = Cluster::new(3);
     room.elect(1);
     room.node(1).propose(&["a"]).unwrap();
     for _ in 0..4 {
@@ -440,7 +439,7 @@ fn candidate_resets_timer_at_election_start() {
 #[test]
 fn election_timeouts_are_randomized_per_wait() {
     let mut drawn = Vec::new();
-    let mut room = TestCluster::new(5);
+    let mut room = Cluster::new(5);
     for stand in room.stands.values_mut() {
         for term in 1..10 {
             stand.receive(if stand.id() == 1 { 2 } else { 1 }, term, heartbeat(at(0, 0), 0));

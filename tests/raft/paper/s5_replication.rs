@@ -1,10 +1,11 @@
 //! §5.3: log replication; AppendEntries of Figure 2, both sides.
 
 use raft_core::{Fate, Ignored, LogIndex, PeerStatus, ProposalOutcome, ReplicationState, Round};
-
-use crate::builders::{append, append_accepted, append_rejected, at, entries, entry, heartbeat, n};
-use crate::test_cluster::TestCluster;
-use crate::test_node::{HEARTBEAT, TestNode};
+use raft_tests::builders::{
+    append, append_accepted, append_rejected, at, entries, entry, heartbeat, n,
+};
+use raft_tests::cluster::Cluster;
+use raft_tests::test_node::{HEARTBEAT, TestNode};
 
 fn peer_status(stand: &TestNode, id: u64) -> PeerStatus {
     let peers = stand.node.status().peers;
@@ -264,7 +265,7 @@ fn figure_7_followers_converge_to_leader_log() {
         &[1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3],
     ];
     for log in logs {
-        let mut room = TestCluster::new(3);
+        let mut room = Cluster::new(3);
         room.set_log(1, 7, &[1, 1, 1, 4, 4, 5, 5, 6, 6, 6]);
         room.set_log(2, 7, &[1, 1, 1, 4, 4, 5, 5, 6, 6, 6]);
         room.set_log(3, 7, log);

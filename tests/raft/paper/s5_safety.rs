@@ -4,10 +4,9 @@ use std::assert_matches;
 use std::time::Duration;
 
 use raft_core::{Config, Event, Fate, Ignored, Node, StartError, VoteRefusal};
-
-use crate::builders::{append, at, entries, entry, heartbeat, n, vote_request};
-use crate::test_cluster::TestCluster;
-use crate::test_node::{HEARTBEAT, TestNode};
+use raft_tests::builders::{append, at, entries, entry, heartbeat, n, vote_request};
+use raft_tests::cluster::Cluster;
+use raft_tests::test_node::{HEARTBEAT, TestNode};
 
 /// §5.4.1: a server does not vote for a log that is behind its own. It compares the terms of the
 /// last entries, then the lengths.
@@ -77,7 +76,7 @@ fn later_leader_preserves_entry_terms() {
     stand.win_election();
     let round = stand.round;
     stand.clear_output();
-    stand.receive(2, 7, crate::builders::append_rejected(3, at(0, 0), round));
+    stand.receive(2, 7, raft_tests::builders::append_rejected(3, at(0, 0), round));
     assert_eq!(
         stand.take_sent_to(2),
         ["AppendEntries prev=0@0 commit=0 round=1 [1@1 2@3 3@3 4@7]"]
@@ -98,7 +97,7 @@ fn new_leader_appends_no_op_entry() {
 /// Figure 3, Election Safety: at most one candidate of a term can get a majority of the votes.
 #[test]
 fn figure_3_election_safety() {
-    let mut room = TestCluster::new(5);
+    let mut room = Cluster::new(5);
     // Both become candidates in term 1 before any voter gets a request for a real vote.
     for id in [1, 5] {
         room.node(id).become_candidate();
@@ -117,7 +116,7 @@ fn figure_3_election_safety() {
 /// its log at the end, through any number of leaders.
 #[test]
 fn figure_3_leader_append_only() {
-    let mut room = TestCluster::new(3);
+    let mut room = Cluster::new(3);
     let mut terms = Vec::new();
     for _ in 0..6 {
         room.advance(1500);
@@ -153,7 +152,7 @@ fn figure_3_log_matching() {
     assert!((2..=5).all(|id| room.node(id).log() == log), "in the end all are the same");
 }
 
-fn assert_log_matching(room: &mut TestCluster, id: u64) {
+fn assert_log_matching(room: &mut Cluster, id: u64) {
     let log = room.node(id).log();
     for other in 1..=5 {
         let theirs = room.node(other).log();
@@ -165,8 +164,8 @@ fn assert_log_matching(room: &mut TestCluster, id: u64) {
 }
 
 /// Five nodes: only n1 has certain entries of term 1, and n2 leads the others.
-fn cluster_with_divergent_logs() -> TestCluster {
-    let mut room = TestCluster::new(5);
+fn cluster_with_divergent_logs() -> Cluster {
+    let mut room = Cluster::new(5);
     room.elect(1);
     room.node(1).propose(&["a"]).expect("it leads");
     room.advance(2 * HEARTBEAT);
@@ -183,7 +182,7 @@ fn cluster_with_divergent_logs() -> TestCluster {
 /// them is not elected, however often it tries.
 #[test]
 fn figure_3_leader_completeness() {
-    let mut room = TestCluster::new(3);
+    let mut room = Cluster::new(3);
     room.elect(1);
     room.cut_off = vec![3];
     room.node(1).propose(&["a"]).unwrap();
@@ -250,7 +249,7 @@ fn requests_are_idempotent() {
 /// answers.
 #[test]
 fn crashed_follower_catches_up_after_restart() {
-    let mut room = TestCluster::new(3);
+    let mut room = Cluster::new(3);
     room.elect(1);
     room.cut_off = vec![3];
     room.node(1).propose(&["a", "b"]).unwrap();
@@ -308,7 +307,7 @@ fn election_timeout_near_heartbeat_interval_is_rejected() {
 /// leads within a few election timeouts.
 #[test]
 fn healthy_leader_stays_and_failed_leader_is_replaced() {
-    let mut room = TestCluster::new(5);
+    let mut room = Cluster::new(5);
     room.elect(2);
     room.advance(6000);
     assert_eq!(room.leaders(), [(1, 2)]);

@@ -3,13 +3,12 @@
 use raft_core::{
     Event, Fate, HardState, Ignored, Membership, ProposeRefusal, Restored, RoleKind, Term,
 };
-
-use crate::builders::{
+use raft_tests::builders::{
     append, at, config_entry, entries, entry, heartbeat, joint_membership, n,
     transfer_vote_request, vote_request, voters, with_learners,
 };
-use crate::test_cluster::TestCluster;
-use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
+use raft_tests::cluster::Cluster;
+use raft_tests::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 /// Node 1, leader of n1, n2 and n3 in term 1, has just begun the change to n1, n4 and n5.
 fn joint_leader() -> TestNode {
@@ -368,7 +367,7 @@ fn truncated_configuration_reverts_to_previous() {
 /// with all committed entries.
 #[test]
 fn single_change_replaces_all_members() {
-    let mut room = TestCluster::with_members(6, &with_learners(&[1, 2, 3], &[4, 5, 6]), |_| {});
+    let mut room = Cluster::with_members(6, &with_learners(&[1, 2, 3], &[4, 5, 6]), |_| {});
     room.elect(1);
     room.node(1).propose(&["a"]).unwrap();
     room.advance(200);
@@ -391,7 +390,7 @@ fn single_change_replaces_all_members() {
 /// the requests of one that does not know it are ignored.
 #[test]
 fn removed_servers_do_not_disrupt_cluster() {
-    let mut room = TestCluster::new(5);
+    let mut room = Cluster::new(5);
     room.elect(1);
     room.advance(HEARTBEAT);
     room.cut_off = vec![5];

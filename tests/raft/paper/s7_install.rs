@@ -9,10 +9,10 @@ use raft_core::{
     HardState, Ignored, Incoming, Input, LogIndex, LogPosition, Message, Restored, RoleKind,
     Snapshot, SnapshotId, Term,
 };
+use raft_tests::builders::{append, at, entries, entry, joint_membership, snapshot, voters};
+use raft_tests::test_node::{ELECTION_TIMEOUT, TestNode};
 
-use crate::builders::{append, at, entries, entry, joint_membership, snapshot, voters};
 use crate::s7_snapshots::{config, follower};
-use crate::test_node::{ELECTION_TIMEOUT, TestNode};
 
 pub(crate) fn install_message(snapshot: &Snapshot) -> Message {
     Message::InstallSnapshot { snapshot: snapshot.clone() }

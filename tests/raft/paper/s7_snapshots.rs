@@ -6,13 +6,12 @@ use raft_core::{
     ChunkOrder, Config, Entry, Event, Ignored, LogIndex, Message, ReplicationState, Restored,
     Snapshot, SnapshotId,
 };
-
-use crate::builders::{
+use raft_tests::builders::{
     append, append_accepted, append_rejected, at, config_entry, entries, entry, heartbeat,
     joint_membership, n, vote_request, voters,
 };
-use crate::test_cluster::TestCluster;
-use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
+use raft_tests::cluster::Cluster;
+use raft_tests::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 /// Snapshots leave none of their entries in the log, and are sent in chunks of four bytes.
 pub(crate) fn config() -> Config {
@@ -355,7 +354,7 @@ fn replication_resumes_after_snapshot_install() {
 /// entries after it.
 #[test]
 fn lagging_follower_catches_up_by_snapshot() {
-    let mut room = TestCluster::with_members(3, &voters(&[1, 2, 3]), |config| {
+    let mut room = Cluster::with_members(3, &voters(&[1, 2, 3]), |config| {
         config.trailing_bytes_max = 0;
         config.snapshot_chunk_bytes_max = 4;
     });

@@ -4,12 +4,11 @@ use raft_core::{
     BallotKind, Config, Consistency, Event, Ignored, Message, ProposeRefusal, Restored, RoleKind,
     TransferRefusal,
 };
-
-use crate::builders::{
+use raft_tests::builders::{
     at, heartbeat, joint_membership, n, transfer_vote_request, voters, with_learners,
 };
-use crate::test_cluster::TestCluster;
-use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
+use raft_tests::cluster::Cluster;
+use raft_tests::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 /// Node 1 leads three voters. All of them have the whole log.
 fn leader() -> TestNode {
@@ -215,7 +214,7 @@ fn transfer_revokes_leader_lease() {
 /// §3.10, the whole process: no entry is lost, and no election timeout passes.
 #[test]
 fn transfer_completes_without_election_timeout() {
-    let mut room = TestCluster::new(3);
+    let mut room = Cluster::new(3);
     room.elect(1);
     room.node(1).propose(&["a"]).unwrap();
     room.node(1).transfer(Some(3)).unwrap();

@@ -4,12 +4,11 @@ use raft_core::{
     ChangeRefusal, Config, Event, Fate, Ignored, LogIndex, Membership, MembershipError, Promotion,
     RoleKind,
 };
-
-use crate::builders::{
+use raft_tests::builders::{
     append, at, config_entry, joint_membership, n, vote_request, voters, with_learners,
 };
-use crate::test_cluster::TestCluster;
-use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
+use raft_tests::cluster::Cluster;
+use raft_tests::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 /// Node 1 leads three voters and the learners n4 and n5. All have the whole log.
 fn leader() -> TestNode {
@@ -95,7 +94,7 @@ fn uncommitted_change_can_be_reverted_by_next_leader() {
     let change = stand.change_members(&voters(&[1, 2, 3, 4])).unwrap();
     stand.advance(2 * ELECTION_TIMEOUT);
     assert_eq!(stand.role_and_term().0, RoleKind::Follower, "nobody answered");
-    stand.receive(2, 3, append(at(1, 1), crate::builders::entries(2, &[3]), 2));
+    stand.receive(2, 3, append(at(1, 1), raft_tests::builders::entries(2, &[3]), 2));
     assert_eq!(stand.members(), with_learners(&[1, 2, 3], &[4, 5]).to_string());
     assert_eq!((stand.changes[0].change, stand.changes[0].fate), (change, Fate::Superseded));
 }
@@ -239,7 +238,7 @@ fn self_removing_leader_leads_until_commit() {
 /// §4.2.2: a leader that demotes itself does the same, and then continues as a learner.
 #[test]
 fn self_demoting_leader_transfers_leadership() {
-    let mut room = TestCluster::new(3);
+    let mut room = Cluster::new(3);
     room.elect(1);
     room.deliver_all();
     room.node(1).change_members(&with_learners(&[2, 3], &[1])).unwrap();
@@ -275,7 +274,7 @@ fn server_may_campaign_until_its_removal_commits() {
     );
     let mut removed = TestNode::new(&[1, 2, 3]);
     removed.receive(2, 1, removal());
-    removed.receive(2, 1, crate::builders::heartbeat(at(1, 1), 1));
+    removed.receive(2, 1, raft_tests::builders::heartbeat(at(1, 1), 1));
     removed.advance(10 * ELECTION_TIMEOUT);
     assert_eq!(removed.role_and_term(), (RoleKind::Follower, 1));
     assert_eq!(removed.take_vote_requests(), []);
@@ -287,7 +286,7 @@ fn server_may_campaign_until_its_removal_commits() {
 fn removed_server_vote_requests_are_ignored() {
     let mut stand = TestNode::leader(&[1, 2, 3]);
     let mut follower = TestNode::new(&[1, 2, 3]);
-    follower.receive(2, 1, crate::builders::heartbeat(at(0, 0), 0));
+    follower.receive(2, 1, raft_tests::builders::heartbeat(at(0, 0), 0));
     for term in 2..20 {
         stand.receive(4, term, vote_request(at(1, 1)));
         follower.receive(4, term, vote_request(at(1, 1)));
@@ -367,7 +366,7 @@ fn non_leader_rejects_membership_change() {
 /// change.
 #[test]
 fn membership_change_survives_leader_failure() {
-    let mut room = TestCluster::with_members(5, &with_learners(&[1, 2, 3], &[4, 5]), |_| {});
+    let mut room = Cluster::with_members(5, &with_learners(&[1, 2, 3], &[4, 5]), |_| {});
     room.elect(1);
     room.deliver_all();
     room.node(1).change_members(&voters(&[2, 3, 4, 5])).unwrap();

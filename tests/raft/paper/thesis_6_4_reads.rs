@@ -5,13 +5,12 @@ use raft_core::{
     Config, Consistency, DiskEpoch, Envelope, Event, GroupId, Ignored, Input, LogIndex, Message,
     ReadId, ReadOutcome, ReadRefused, RequestId, Restored, RoleKind, Round,
 };
-
-use crate::builders::{
+use raft_tests::builders::{
     append, append_accepted, at, entries, heartbeat, joint_membership, n, ticket, vote_request,
     voters, with_learners,
 };
-use crate::test_cluster::TestCluster;
-use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
+use raft_tests::cluster::Cluster;
+use raft_tests::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 /// The outcome of read `id`, served at `index`.
 fn served_read(id: u64, index: u64) -> ReadOutcome {
@@ -438,7 +437,7 @@ fn read_can_wait_for_applied_index() {
 #[test]
 fn partitioned_leader_serves_no_stale_read() {
     for how in [Linearizable, Lease] {
-        let mut room = TestCluster::with_members(3, &voters(&[1, 2, 3]), |config| {
+        let mut room = Cluster::with_members(3, &voters(&[1, 2, 3]), |config| {
             config.lease_clock_drift_ppm = Some(0);
         });
         room.advance(ELECTION_TIMEOUT); // Until then an earlier leader may have a lease.

@@ -1,10 +1,9 @@
 //! Thesis §9.6: pre-votes, which are always enabled here.
 
 use raft_core::{BallotKind, Event, Ignored, Message, RoleKind, VoteRefusal};
-
-use crate::builders::{append, at, entries, heartbeat, n, pre_vote_request, vote_request};
-use crate::test_cluster::TestCluster;
-use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
+use raft_tests::builders::{append, at, entries, heartbeat, n, pre_vote_request, vote_request};
+use raft_tests::cluster::Cluster;
+use raft_tests::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 /// §9.6: a server requests pre-votes, repeatedly if necessary, before it raises its term.
 #[test]
@@ -174,7 +173,7 @@ fn pre_candidate_reverts_to_follower_on_leader_message() {
 /// §9.6, the purpose of pre-votes: a server that was cut off returns without disturbing the others.
 #[test]
 fn rejoining_server_does_not_disrupt_leader() {
-    let mut room = TestCluster::new(5);
+    let mut room = Cluster::new(5);
     room.elect(1);
     room.deliver_all();
     room.cut_off = vec![5];
@@ -189,7 +188,7 @@ fn rejoining_server_does_not_disrupt_leader() {
 /// §9.6 preserves liveness: without a leader, the next term has one within a few election timeouts.
 #[test]
 fn leaderless_cluster_elects_leader_with_pre_vote() {
-    let mut room = TestCluster::new(3);
+    let mut room = Cluster::new(3);
     room.advance(4 * ELECTION_TIMEOUT);
     let leaders = room.leaders();
     assert_eq!(leaders.len(), 1, "{leaders:?}");

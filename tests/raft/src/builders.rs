@@ -6,16 +6,16 @@ use raft_core::{
     Term, Timestamp,
 };
 
-pub(crate) fn n(id: u64) -> NodeId {
+pub fn n(id: u64) -> NodeId {
     NodeId::new(id).expect("nodes are numbered from 1")
 }
 
-pub(crate) fn at(index: u64, term: u64) -> LogPosition {
+pub fn at(index: u64, term: u64) -> LogPosition {
     LogPosition::new(Term(term), LogIndex(index))
 }
 
 /// An entry with this command, or a no-op if the command is empty.
-pub(crate) fn entry(index: u64, term: u64, command: &'static str) -> Entry {
+pub fn entry(index: u64, term: u64, command: &'static str) -> Entry {
     let payload = match command {
         "" => Payload::Noop,
         text => Payload::Command(text.into()),
@@ -24,12 +24,12 @@ pub(crate) fn entry(index: u64, term: u64, command: &'static str) -> Entry {
 }
 
 /// An entry with a configuration.
-pub(crate) fn config_entry(index: u64, term: u64, members: Membership) -> Entry {
+pub fn config_entry(index: u64, term: u64, members: Membership) -> Entry {
     Entry { payload: Payload::Membership(members), ..entry(index, term, "") }
 }
 
 /// No-ops with these terms, from index `first` on.
-pub(crate) fn entries(first: u64, terms: &[u64]) -> Vec<Entry> {
+pub fn entries(first: u64, terms: &[u64]) -> Vec<Entry> {
     (first..).zip(terms).map(|(index, &term)| entry(index, term, "")).collect()
 }
 
@@ -37,16 +37,16 @@ fn nodes(ids: &[u64]) -> Vec<NodeId> {
     ids.iter().map(|&id| n(id)).collect()
 }
 
-pub(crate) fn voters(ids: &[u64]) -> Membership {
+pub fn voters(ids: &[u64]) -> Membership {
     Membership::new(nodes(ids)).expect("there are voters")
 }
 
 /// The joint configuration between `old` and `new`.
-pub(crate) fn joint_membership(new: &[u64], old: &[u64]) -> Membership {
+pub fn joint_membership(new: &[u64], old: &[u64]) -> Membership {
     Membership::from_parts(nodes(new), nodes(old), []).expect("there are voters")
 }
 
-pub(crate) fn with_learners(ids: &[u64], learners: &[u64]) -> Membership {
+pub fn with_learners(ids: &[u64], learners: &[u64]) -> Membership {
     Membership::from_parts(nodes(ids), [], nodes(learners)).expect("nobody is both")
 }
 
@@ -55,78 +55,78 @@ fn ballot(kind: BallotKind) -> Ballot {
     Ballot { kind, campaign: RequestId { boot_id: 77, number: 1 } }
 }
 
-pub(crate) fn vote_request(last: LogPosition) -> Message {
+pub fn vote_request(last: LogPosition) -> Message {
     Message::RequestVote { ballot: ballot(BallotKind::Vote), last }
 }
 
-pub(crate) fn pre_vote_request(last: LogPosition) -> Message {
+pub fn pre_vote_request(last: LogPosition) -> Message {
     Message::RequestVote { ballot: ballot(BallotKind::PreVote), last }
 }
 
-pub(crate) fn transfer_vote_request(last: LogPosition) -> Message {
+pub fn transfer_vote_request(last: LogPosition) -> Message {
     Message::RequestVote { ballot: ballot(BallotKind::Transfer), last }
 }
 
-pub(crate) fn append(prev: LogPosition, entries: Vec<Entry>, commit: u64) -> Message {
+pub fn append(prev: LogPosition, entries: Vec<Entry>, commit: u64) -> Message {
     let entries = entries.into();
     Message::AppendEntries { prev, entries, commit: LogIndex(commit), round: Round(1) }
 }
 
-pub(crate) fn heartbeat(prev: LogPosition, commit: u64) -> Message {
+pub fn heartbeat(prev: LogPosition, commit: u64) -> Message {
     append(prev, Vec::new(), commit)
 }
 
-pub(crate) fn append_accepted(durable: u64, received: u64, round: Round) -> Message {
+pub fn append_accepted(durable: u64, received: u64, round: Round) -> Message {
     let outcome =
         AppendOutcome::Accepted { durable: LogIndex(durable), received: LogIndex(received) };
     Message::AppendEntriesReply { round, outcome }
 }
 
-pub(crate) fn append_rejected(prev: u64, hint: LogPosition, round: Round) -> Message {
+pub fn append_rejected(prev: u64, hint: LogPosition, round: Round) -> Message {
     let outcome = AppendOutcome::Refused { prev: LogIndex(prev), hint };
     Message::AppendEntriesReply { round, outcome }
 }
 
 /// The id of a node's request with this number, if its seed is 1.
-pub(crate) fn ticket(number: u64) -> RequestId {
+pub fn ticket(number: u64) -> RequestId {
     RequestId { boot_id: 1, number }
 }
 
 /// A snapshot of another node, with `length` bytes, that ends at `position`.
-pub(crate) fn snapshot(position: LogPosition, length: u64, members: Membership) -> Snapshot {
+pub fn snapshot(position: LogPosition, length: u64, members: Membership) -> Snapshot {
     let base = LogBase { position, ..LogBase::initial(members) };
     Snapshot { base, length, digest: 1 }
 }
 
 /// The origin of a sender that has applied the log up to this index.
-pub(crate) fn applied_up_to(index: u64) -> Origin {
+pub fn applied_up_to(index: u64) -> Origin {
     let mut origin = Origin::default();
     origin.applied = Some(LogIndex(index));
     origin
 }
 
 /// The origin of a sender that knows this entry to be committed.
-pub(crate) fn committed(position: LogPosition, timestamp: u64) -> Origin {
+pub fn committed(position: LogPosition, timestamp: u64) -> Origin {
     let mut origin = Origin::default();
     origin.committed = Some((position, Timestamp(timestamp)));
     origin
 }
 
 /// The origin of a sender with this window for snapshots.
-pub(crate) fn window_of(bytes: u64) -> Origin {
+pub fn window_of(bytes: u64) -> Origin {
     let mut origin = Origin::default();
     origin.snapshot_window_bytes = Some(bytes);
     origin
 }
 
 /// What a driver has queued for its node.
-pub(crate) enum Job {
+pub enum Job {
     Message(Origin, Envelope),
     Input(Input),
 }
 
 impl Job {
-    pub(crate) fn feed(self, node: &mut Node, now: Instant) {
+    pub fn feed(self, node: &mut Node, now: Instant) {
         match self {
             Self::Message(origin, envelope) => node.receive(now, origin, envelope),
             Self::Input(input) => node.step(now, input),

@@ -15,49 +15,49 @@ use raft_core::{
 use crate::builders::{append_accepted, n, voters};
 
 /// The timeouts of every node in these tests, in milliseconds.
-pub(crate) const ELECTION_TIMEOUT: u64 = 300;
-pub(crate) const HEARTBEAT: u64 = 50;
+pub const ELECTION_TIMEOUT: u64 = 300;
+pub const HEARTBEAT: u64 = 50;
 
-pub(crate) struct TestNode {
-    pub(crate) node: Node,
-    pub(crate) config: Config,
-    pub(crate) now: Instant,
+pub struct TestNode {
+    pub node: Node,
+    pub config: Config,
+    pub now: Instant,
     output: Output,
     /// The state that a crash would leave now.
-    pub(crate) disk: Restored,
+    pub disk: Restored,
     /// The writes that a stalled disk has not finished.
-    pub(crate) writes: VecDeque<Write>,
+    pub writes: VecDeque<Write>,
     stalled: bool,
     /// The state machine does not report what it applies.
-    pub(crate) lazy: bool,
+    pub lazy: bool,
     /// The storage leaves it to the test to answer about incoming snapshots.
-    pub(crate) slow_storage: bool,
+    pub slow_storage: bool,
     /// The snapshots in the storage, complete or not.
-    pub(crate) stored: Vec<(SnapshotId, Vec<u8>)>,
+    pub stored: Vec<(SnapshotId, Vec<u8>)>,
     /// The last campaign of this node, and its last round as a leader.
     ballot: Option<Ballot>,
-    pub(crate) round: Round,
+    pub round: Round,
     /// The collected output, which tests take.
-    pub(crate) messages: Vec<Envelope>,
-    pub(crate) applied: Vec<Entry>,
-    pub(crate) reads: Vec<ReadOutcome>,
-    pub(crate) proposals: Vec<ProposalOutcome>,
-    pub(crate) changes: Vec<ChangeOutcome>,
-    pub(crate) events: Vec<Event>,
-    pub(crate) incoming: Vec<Incoming>,
-    pub(crate) chunks: Vec<ChunkOrder>,
-    pub(crate) restored: Vec<Snapshot>,
-    pub(crate) snapshot_due: bool,
+    pub messages: Vec<Envelope>,
+    pub applied: Vec<Entry>,
+    pub reads: Vec<ReadOutcome>,
+    pub proposals: Vec<ProposalOutcome>,
+    pub changes: Vec<ChangeOutcome>,
+    pub events: Vec<Event>,
+    pub incoming: Vec<Incoming>,
+    pub chunks: Vec<ChunkOrder>,
+    pub restored: Vec<Snapshot>,
+    pub snapshot_due: bool,
 }
 
 impl TestNode {
     /// Node 1 in a cluster of these voters, before its first start.
-    pub(crate) fn new(ids: &[u64]) -> Self {
+    pub fn new(ids: &[u64]) -> Self {
         Self::start(Config::new(n(1), 1), Restored::empty(voters(ids)))
     }
 
     /// Node 1 of these voters in `term`, with a log of no-ops on its disk.
-    pub(crate) fn with_log(ids: &[u64], term: u64, log: &[u64]) -> Self {
+    pub fn with_log(ids: &[u64], term: u64, log: &[u64]) -> Self {
         let hard_state = HardState { term: raft_core::Term(term), voted_for: None };
         let entries = crate::builders::entries(1, log);
         let disk = Restored { hard_state, entries, ..Restored::empty(voters(ids)) };
@@ -65,19 +65,19 @@ impl TestNode {
     }
 
     /// Node 1, just elected in term 1. Its first entry is only on its own disk.
-    pub(crate) fn newly_elected(ids: &[u64]) -> Self {
+    pub fn newly_elected(ids: &[u64]) -> Self {
         let mut stand = Self::new(ids);
         stand.win_election();
         stand
     }
 
     /// Node 1, the leader of term 1. All members have its first entry, which is committed.
-    pub(crate) fn leader(ids: &[u64]) -> Self {
+    pub fn leader(ids: &[u64]) -> Self {
         Self::leader_with_config(Config::new(n(1), 1), voters(ids))
     }
 
     /// The same with this configuration and these members.
-    pub(crate) fn leader_with_config(config: Config, members: Membership) -> Self {
+    pub fn leader_with_config(config: Config, members: Membership) -> Self {
         let mut stand = Self::start(config, Restored::empty(members));
         stand.win_election();
         stand.receive_all_acks();
@@ -85,7 +85,7 @@ impl TestNode {
         stand
     }
 
-    pub(crate) fn start(config: Config, disk: Restored) -> Self {
+    pub fn start(config: Config, disk: Restored) -> Self {
         let now = Instant::from_nanos(1_000_000_000);
         let node = Node::new(config.clone(), disk.clone(), now).expect("a sound start");
         let mut stand = Self {
@@ -117,11 +117,11 @@ impl TestNode {
     }
 
     /// The process crashes and restarts from its disk a moment later.
-    pub(crate) fn restart(&mut self) {
+    pub fn restart(&mut self) {
         self.restart_with(self.disk.clone());
     }
 
-    pub(crate) fn restart_with(&mut self, disk: Restored) {
+    pub fn restart_with(&mut self, disk: Restored) {
         let mut config = self.config.clone();
         config.seed += 100;
         let stored = std::mem::take(&mut self.stored);
@@ -133,27 +133,27 @@ impl TestNode {
 
     // Inputs.
 
-    pub(crate) fn step(&mut self, input: Input) {
+    pub fn step(&mut self, input: Input) {
         self.node.step(self.now, input);
         self.poll_until_idle();
     }
 
     /// Delivers a message from node `from` with this term.
-    pub(crate) fn receive(&mut self, from: u64, term: u64, message: Message) {
+    pub fn receive(&mut self, from: u64, term: u64, message: Message) {
         self.deliver(self.envelope(from, term, message));
     }
 
     /// The same for a driver that has more inputs queued.
-    pub(crate) fn receive_without_poll(&mut self, from: u64, term: u64, message: Message) {
+    pub fn receive_without_poll(&mut self, from: u64, term: u64, message: Message) {
         self.node.receive(self.now, Origin::default(), self.envelope(from, term, message));
     }
 
     /// Delivers an origin, beside a message that is too old to have any effect. Does not poll.
-    pub(crate) fn receive_origin(&mut self, from: u64, origin: Origin) {
+    pub fn receive_origin(&mut self, from: u64, origin: Origin) {
         self.node.receive(self.now, origin, self.envelope(from, 0, Message::TimeoutNow));
     }
 
-    pub(crate) fn envelope(&self, from: u64, term: u64, message: Message) -> Envelope {
+    pub fn envelope(&self, from: u64, term: u64, message: Message) -> Envelope {
         Envelope {
             group: GroupId(0),
             from: n(from),
@@ -164,13 +164,13 @@ impl TestNode {
         }
     }
 
-    pub(crate) fn deliver(&mut self, envelope: Envelope) {
+    pub fn deliver(&mut self, envelope: Envelope) {
         self.node.receive(self.now, Origin::default(), envelope);
         self.poll_until_idle();
     }
 
     /// Lets time pass, and fires the timer whenever it is due.
-    pub(crate) fn advance(&mut self, millis: u64) {
+    pub fn advance(&mut self, millis: u64) {
         let end = self.now.after(Duration::from_millis(millis));
         for times in 0.. {
             if self.node.deadline() > end {
@@ -184,12 +184,12 @@ impl TestNode {
     }
 
     /// Lets time pass without any input, not even the timer.
-    pub(crate) fn pause(&mut self, millis: u64) {
+    pub fn pause(&mut self, millis: u64) {
         self.now = self.now.after(Duration::from_millis(millis));
     }
 
     /// Lets time pass while these followers answer each heartbeat, and have the whole log.
-    pub(crate) fn lead_for(&mut self, millis: u64, followers: &[u64]) {
+    pub fn lead_for(&mut self, millis: u64, followers: &[u64]) {
         for _ in 0..millis / HEARTBEAT {
             self.advance(HEARTBEAT);
             for &id in followers {
@@ -199,32 +199,32 @@ impl TestNode {
     }
 
     /// Lets time pass until the timer has fired once.
-    pub(crate) fn fire_timer(&mut self) {
+    pub fn fire_timer(&mut self) {
         self.now = self.now.max(self.node.deadline());
         assert_ne!(self.now, Instant::FAR_FUTURE, "no timer runs");
         self.step(Input::Timer);
     }
 
     /// The milliseconds until the timer fires.
-    pub(crate) fn millis_until_timer(&self) -> u64 {
+    pub fn millis_until_timer(&self) -> u64 {
         u64::try_from(self.node.deadline().since(self.now).as_millis()).expect("not for ever")
     }
 
     /// Answers this node's campaign as node `from`.
-    pub(crate) fn receive_vote(&mut self, from: u64, granted: bool) {
+    pub fn receive_vote(&mut self, from: u64, granted: bool) {
         let ballot = self.ballot.expect("a campaign");
         let term = self.term();
         self.receive(from, term, Message::RequestVoteReply { ballot, granted });
     }
 
     /// The current campaign of this node, for pre-votes or votes.
-    pub(crate) fn ballot(&self) -> Ballot {
+    pub fn ballot(&self) -> Ballot {
         self.ballot.expect("a campaign")
     }
 
     /// Fires the timer, and grants as many pre-votes as an election needs, from the lowest numbers
     /// up.
-    pub(crate) fn become_candidate(&mut self) {
+    pub fn become_candidate(&mut self) {
         self.fire_timer();
         for id in self.other_voters() {
             if self.role_and_term().0 == RoleKind::PreCandidate {
@@ -234,7 +234,7 @@ impl TestNode {
     }
 
     /// Lets the node win an election.
-    pub(crate) fn win_election(&mut self) {
+    pub fn win_election(&mut self) {
         self.become_candidate();
         for id in self.other_voters() {
             if self.role_and_term().0 == RoleKind::Candidate {
@@ -246,13 +246,13 @@ impl TestNode {
 
     /// Reports as follower `from` that it has this leader's log on disk up to `durable`, and has
     /// seen the last round.
-    pub(crate) fn receive_ack(&mut self, from: u64, durable: u64) {
+    pub fn receive_ack(&mut self, from: u64, durable: u64) {
         let (term, round) = (self.term(), self.round);
         self.receive(from, term, append_accepted(durable, durable, round));
     }
 
     /// Reports as every other member that it has the whole log.
-    pub(crate) fn receive_all_acks(&mut self) {
+    pub fn receive_all_acks(&mut self) {
         let (members, own) = (self.node.status().membership, self.id());
         for id in members.nodes().map(NodeId::get).filter(|&id| id != own) {
             if self.role_and_term().0 == RoleKind::Leader {
@@ -261,42 +261,33 @@ impl TestNode {
         }
     }
 
-    pub(crate) fn propose(
-        &mut self,
-        commands: &[&'static str],
-    ) -> Result<Proposed, ProposeRefusal> {
+    pub fn propose(&mut self, commands: &[&'static str]) -> Result<Proposed, ProposeRefusal> {
         let commands = commands.iter().map(|&command| command.into()).collect();
         let result = self.node.propose(self.now, Timestamp(0), commands);
         self.poll_until_idle();
         result.map_err(|refused| refused.reason)
     }
 
-    pub(crate) fn read(
-        &mut self,
-        how: raft_core::Consistency,
-    ) -> Result<u64, raft_core::ReadRefused> {
+    pub fn read(&mut self, how: raft_core::Consistency) -> Result<u64, raft_core::ReadRefused> {
         let id = self.node.read(self.now, how);
         self.poll_until_idle();
         id.map(|id| id.0)
     }
 
-    pub(crate) fn change_members(
-        &mut self,
-        target: &Membership,
-    ) -> Result<LogPosition, ChangeRefusal> {
+    pub fn change_members(&mut self, target: &Membership) -> Result<LogPosition, ChangeRefusal> {
         let result = self.node.change_membership(self.now, Timestamp(0), target, None);
         self.poll_until_idle();
         result
     }
 
-    pub(crate) fn transfer(&mut self, to: Option<u64>) -> Result<u64, raft_core::TransferRefusal> {
+    pub fn transfer(&mut self, to: Option<u64>) -> Result<u64, raft_core::TransferRefusal> {
         let result = self.node.transfer_leadership(self.now, to.map(n));
         self.poll_until_idle();
         result.map(NodeId::get)
     }
 
     /// Stores a snapshot of the state machine as of `index`, with these bytes.
-    pub(crate) fn take_snapshot(&mut self, index: u64, bytes: &[u8]) -> Snapshot {
+    pub fn take_snapshot(&mut self, index: u64, bytes: &[u8]) -> Snapshot {
         let base = self.node.snapshot_base(LogIndex(index)).expect("applied");
         let snapshot = Snapshot { base, length: bytes.len() as u64, digest: 1 };
         self.stored.push((snapshot.id(), bytes.to_vec()));
@@ -306,12 +297,12 @@ impl TestNode {
     }
 
     /// Makes the disk accept writes and finish none.
-    pub(crate) fn stall_disk(&mut self) {
+    pub fn stall_disk(&mut self) {
         self.stalled = true;
     }
 
     /// Finishes the oldest write.
-    pub(crate) fn sync_oldest_write(&mut self) {
+    pub fn sync_oldest_write(&mut self) {
         let write = self.writes.pop_front().expect("a write is under way");
         self.complete_write(write);
         self.poll_until_idle();
@@ -319,7 +310,7 @@ impl TestNode {
 
     // Outputs.
 
-    pub(crate) fn poll_until_idle(&mut self) {
+    pub fn poll_until_idle(&mut self) {
         for _ in 0..10_000 {
             self.node.poll(&mut self.output);
             let again = self.process_output();
@@ -441,72 +432,72 @@ impl TestNode {
 
     // Observations.
 
-    pub(crate) fn id(&self) -> u64 {
+    pub fn id(&self) -> u64 {
         self.config.id.get()
     }
 
-    pub(crate) fn other_voters(&self) -> Vec<u64> {
+    pub fn other_voters(&self) -> Vec<u64> {
         let membership = self.node.status().membership;
         let others = membership.nodes().map(NodeId::get).filter(|&id| id != self.id());
         others.filter(|&id| membership.is_voter(n(id))).collect()
     }
 
-    pub(crate) fn role_and_term(&self) -> (RoleKind, u64) {
+    pub fn role_and_term(&self) -> (RoleKind, u64) {
         let (role, term) = self.node.role();
         (role, term.0)
     }
 
-    pub(crate) fn term(&self) -> u64 {
+    pub fn term(&self) -> u64 {
         self.role_and_term().1
     }
 
-    pub(crate) fn is_leader(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.role_and_term().0 == RoleKind::Leader
     }
 
-    pub(crate) fn voted_for(&self) -> Option<u64> {
+    pub fn voted_for(&self) -> Option<u64> {
         self.node.status().voted_for.map(NodeId::get)
     }
 
-    pub(crate) fn leader_id(&self) -> Option<u64> {
+    pub fn leader_id(&self) -> Option<u64> {
         self.node.status().leader.map(NodeId::get)
     }
 
-    pub(crate) fn commit_index(&self) -> u64 {
+    pub fn commit_index(&self) -> u64 {
         self.node.status().commit.0
     }
 
-    pub(crate) fn members(&self) -> String {
+    pub fn members(&self) -> String {
         self.node.status().membership.to_string()
     }
 
     /// The log, in the notation of the types: `1@1 2@1=a`.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         let status = self.node.status();
         let indexes = status.base.index.0 + 1..=status.last.index.0;
         format_entries(indexes.filter_map(|index| self.node.entry(LogIndex(index))))
     }
 
     /// The messages since the last call, in the notation of the types.
-    pub(crate) fn take_sent(&mut self) -> Vec<String> {
+    pub fn take_sent(&mut self) -> Vec<String> {
         self.messages.drain(..).map(|envelope| envelope.to_string()).collect()
     }
 
     /// The last of these messages.
-    pub(crate) fn last_sent(&mut self) -> String {
+    pub fn last_sent(&mut self) -> String {
         self.take_sent().pop().unwrap_or_default()
     }
 
     /// The messages to node `to` since the last call, without addresses. Messages to other nodes
     /// are discarded.
-    pub(crate) fn take_sent_to(&mut self, to: u64) -> Vec<String> {
+    pub fn take_sent_to(&mut self, to: u64) -> Vec<String> {
         let to = n(to);
         let to_it = self.messages.drain(..).filter(|envelope| envelope.to == to);
         to_it.map(|envelope| envelope.message.to_string()).collect()
     }
 
     /// The requests for votes: their kinds and receivers.
-    pub(crate) fn take_vote_requests(&mut self) -> Vec<(BallotKind, u64)> {
+    pub fn take_vote_requests(&mut self) -> Vec<(BallotKind, u64)> {
         let asked = self.messages.drain(..).filter_map(|envelope| match envelope.message {
             Message::RequestVote { ballot, .. } => Some((ballot.kind, envelope.to.get())),
             _ => None,
@@ -515,18 +506,18 @@ impl TestNode {
     }
 
     /// The entries that the state machine got since the last call.
-    pub(crate) fn take_applied(&mut self) -> String {
+    pub fn take_applied(&mut self) -> String {
         format_entries(std::mem::take(&mut self.applied).iter())
     }
 
     /// Whether the node has ignored an input for this reason since the last call.
-    pub(crate) fn has_ignored_input(&mut self, expected: Ignored) -> bool {
+    pub fn has_ignored_input(&mut self, expected: Ignored) -> bool {
         let events = std::mem::take(&mut self.events);
         events.iter().any(|event| matches!(event, Event::Ignored { why, .. } if *why == expected))
     }
 
     /// Discards the collected output.
-    pub(crate) fn clear_output(&mut self) {
+    pub fn clear_output(&mut self) {
         self.messages.clear();
         self.applied.clear();
         self.reads.clear();

@@ -7,25 +7,21 @@ use raft_core::{Config, Envelope, Membership, Restored, RoleKind};
 use crate::builders::{n, voters};
 use crate::test_node::TestNode;
 
-pub(crate) struct TestCluster {
-    pub(crate) stands: BTreeMap<u64, TestNode>,
+pub struct Cluster {
+    pub stands: BTreeMap<u64, TestNode>,
     /// Nodes without a connection to any other.
-    pub(crate) cut_off: Vec<u64>,
+    pub cut_off: Vec<u64>,
 }
 
-impl TestCluster {
+impl Cluster {
     /// Nodes 1 to `count` that have never run.
-    pub(crate) fn new(count: u64) -> Self {
+    pub fn new(count: u64) -> Self {
         let ids: Vec<u64> = (1..=count).collect();
         Self::with_members(count, &voters(&ids), |_| {})
     }
 
     /// Nodes 1 to `count` with these members, and with a changed configuration.
-    pub(crate) fn with_members(
-        count: u64,
-        members: &Membership,
-        change: impl Fn(&mut Config),
-    ) -> Self {
+    pub fn with_members(count: u64, members: &Membership, change: impl Fn(&mut Config)) -> Self {
         let stand = |id| {
             let mut config = Config::new(n(id), id);
             change(&mut config);
@@ -35,18 +31,18 @@ impl TestCluster {
     }
 
     /// Gives node `id` a log of no-ops with these terms, in `term`.
-    pub(crate) fn set_log(&mut self, id: u64, term: u64, log: &[u64]) {
+    pub fn set_log(&mut self, id: u64, term: u64, log: &[u64]) {
         let ids: Vec<u64> = self.stands.keys().copied().collect();
         let disk = TestNode::with_log(&ids, term, log).disk;
         self.node(id).restart_with(disk);
     }
 
-    pub(crate) fn node(&mut self, id: u64) -> &mut TestNode {
+    pub fn node(&mut self, id: u64) -> &mut TestNode {
         self.stands.get_mut(&id).expect("in the room")
     }
 
     /// Delivers all messages, and those that they cause, until none are left.
-    pub(crate) fn deliver_all(&mut self) {
+    pub fn deliver_all(&mut self) {
         for _ in 0..10_000 {
             let said: Vec<Envelope> =
                 self.stands.values_mut().flat_map(|stand| stand.messages.drain(..)).collect();
@@ -67,7 +63,7 @@ impl TestCluster {
     }
 
     /// Lets time pass for all nodes, in steps of ten milliseconds.
-    pub(crate) fn advance(&mut self, millis: u64) {
+    pub fn advance(&mut self, millis: u64) {
         self.deliver_all();
         for _ in 0..millis / 10 {
             self.stands.values_mut().for_each(|stand| stand.advance(10));
@@ -76,7 +72,7 @@ impl TestCluster {
     }
 
     /// Lets the timer of node `id` fire before all others, so that it is elected.
-    pub(crate) fn elect(&mut self, id: u64) {
+    pub fn elect(&mut self, id: u64) {
         // This is long enough for all nodes to give up an earlier leader.
         self.node(id).fire_timer();
         self.deliver_all();
@@ -84,7 +80,7 @@ impl TestCluster {
     }
 
     /// The terms and ids of all nodes that lead.
-    pub(crate) fn leaders(&self) -> Vec<(u64, u64)> {
+    pub fn leaders(&self) -> Vec<(u64, u64)> {
         let leads = |(&id, stand): (&u64, &TestNode)| {
             let (role, term) = stand.role_and_term();
             (role == RoleKind::Leader).then_some((term, id))
