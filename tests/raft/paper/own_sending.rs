@@ -1,183 +1,101 @@
 //! Tests of how much a leader sends to followers that are slow or have no room.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::*;
-use raft_tests::builders::Job;
+use raft_tests::builders::{Job, n};
+use raft_tests::cluster::{Cluster, Delays};
 
-const MILLISECOND: Duration = Duration::from_millis(1);
-
-fn n(id: u64) -> NodeId {
-    NodeId::new(id).expect("not zero")
-}
-
-/// Nodes with fast disks. Messages arrive at once, except at the nodes named here.
-struct Cluster {
-    nodes: BTreeMap<NodeId, Node>,
-    now: Instant,
-    /// The nodes whose disks have no room for commands, so that they drop them.
-    full: Vec<NodeId>,
+/// Messages arrive at once, except at the nodes named here.
+#[derive(Default)]
+struct Links {
+    /// A node whose disk has no room for commands, so that it drops them.
+    full: Option<u64>,
     /// A node with a slow link, and how many bytes of entries that link carries per millisecond, in
     /// order; heartbeats overtake them.
-    slow: Option<(NodeId, u64)>,
-    wire: VecDeque<(Instant, Envelope)>,
-    round: (Term, Round),
+    slow: Option<(u64, u64)>,
+    free_at: u64,
+    round: Option<(Term, Round)>,
     /// How many bytes of commands each node was sent.
-    sent: BTreeMap<NodeId, u64>,
+    sent: BTreeMap<u64, u64>,
 }
 
-impl Cluster {
-    /// Starts three nodes; returns them, the leader and its followers.
-    fn start_with_leader() -> (Self, NodeId, [NodeId; 2]) {
-        let members = Membership::new([1, 2, 3].map(n)).expect("voters");
-        let now = Instant::default();
-        let node = |id: u64| {
-            let restored = Restored::empty(members.clone());
-            (n(id), Node::new(Config::new(n(id), id), restored, now).expect("sound"))
-        };
-        let mut cluster = Self {
-            nodes: (1..=3).map(node).collect(),
-            now,
-            full: Vec::new(),
-            slow: None,
-            wire: VecDeque::new(),
-            round: (Term(0), Round(0)),
-            sent: BTreeMap::new(),
-        };
-        cluster.run_for(Duration::from_secs(2));
-        let leader = cluster.leader();
-        let mut others = cluster.nodes.keys().copied().filter(|&id| id != leader);
-        let followers = std::array::from_fn(|_| others.next().expect("two follow"));
-        (cluster, leader, followers)
-    }
-
-    fn leader(&self) -> NodeId {
-        let leads = |(_, node): &(&NodeId, &Node)| node.role().0 == RoleKind::Leader;
-        *self.nodes.iter().find(leads).expect("somebody leads").0
-    }
-
-    fn last_index(&self, id: NodeId) -> LogIndex {
-        self.nodes[&id].status().last.index
-    }
-
-    fn propose(&mut self, commands: u64, bytes: usize) {
-        let leader = self.leader();
-        let commands = (0..commands).map(|_| Bytes::from(vec![0; bytes])).collect();
-        let node = self.nodes.get_mut(&leader).expect("it is there");
-        node.propose(self.now, Timestamp(0), commands).expect("it leads, and has room");
-        self.run_until_idle();
-    }
-
-    fn run_for(&mut self, time: Duration) {
-        let end = self.now.after(time);
-        while self.now < end {
-            self.now = self.now.after(MILLISECOND);
-            let arrived = self.wire.partition_point(|(at, _)| *at <= self.now);
-            for (_, envelope) in self.wire.drain(..arrived).collect::<Vec<_>>() {
-                self.deliver(envelope);
-            }
-            let is_due = |(_, node): &(&NodeId, &Node)| node.deadline() <= self.now;
-            let due: Vec<NodeId> = self.nodes.iter().filter(is_due).map(|(id, _)| *id).collect();
-            due.into_iter().for_each(|id| self.step_node(id, Input::Timer));
-            self.run_until_idle();
-        }
-    }
-
-    fn step_node(&mut self, id: NodeId, input: Input) {
-        self.nodes.get_mut(&id).expect("it is there").step(self.now, input);
-    }
-
-    fn deliver(&mut self, envelope: Envelope) {
-        let node = self.nodes.get_mut(&envelope.to).expect("it is there");
-        node.receive(self.now, Origin::default(), envelope);
-    }
-
-    /// Delivers messages until no node has any to send.
-    fn run_until_idle(&mut self) {
-        for _ in 0..1_000 {
-            let mut mail = Vec::new();
-            for node in self.nodes.values_mut() {
-                let mut output = Output::default();
-                node.poll(&mut output);
-                while let Some(write) = output.write.take() {
-                    node.step(self.now, Input::Written(write.into_receipt()));
-                    node.poll(&mut output);
-                }
-                if let Some(last) = output.committed.last() {
-                    node.step(self.now, Input::Applied(last.index));
-                }
-                mail.append(&mut output.messages);
-            }
-            if mail.is_empty() {
-                return;
-            }
-            mail.into_iter().for_each(|envelope| self.transmit(envelope));
-        }
-        panic!("they never come to rest");
-    }
-
-    fn transmit(&mut self, envelope: Envelope) {
-        let to = envelope.to;
+impl Delays for Links {
+    fn arrival(&mut self, now: u64, envelope: &Envelope) -> Option<u64> {
+        let to = envelope.to.get();
         let Message::AppendEntries { entries, round, .. } = &envelope.message else {
-            return self.deliver(envelope);
+            return Some(now);
         };
         let is_command = |entry: &&Entry| matches!(entry.payload, Payload::Command(_));
         let bytes: u64 = entries.iter().filter(is_command).map(Entry::size_bytes).sum();
         *self.sent.entry(to).or_default() += bytes;
-        if bytes > 0 && self.full.contains(&to) {
-            return;
+        if bytes > 0 && self.full == Some(to) {
+            return None;
         }
-        let Some((_, pace)) = self.slow.filter(|(slow, _)| *slow == to) else {
-            return self.deliver(envelope);
-        };
-        let round = (envelope.term, *round);
+        let Some((_, pace)) = self.slow.filter(|(slow, _)| *slow == to) else { return Some(now) };
+        let round = Some((envelope.term, *round));
         let begins_round = round > self.round;
         self.round = self.round.max(round);
         if begins_round && entries.is_empty() {
-            return self.deliver(envelope);
+            return Some(now);
         }
-        let free_at = self.wire.back().map_or(self.now, |(at, _)| self.now.max(*at));
-        let takes = MILLISECOND * u32::try_from(bytes / pace).expect("not for ever");
-        self.wire.push_back((free_at.after(takes), envelope));
+        self.free_at = self.free_at.max(now) + bytes / pace;
+        Some(self.free_at)
     }
+}
+
+/// Starts three nodes; returns them, the leader and its followers.
+fn start_with_leader() -> (Cluster<Links>, u64, [u64; 2]) {
+    let mut cluster = Cluster::new(3).with_delays(Links::default());
+    run_for(&mut cluster, 2_000);
+    let leader = cluster.leader().expect("a node leads");
+    let mut others = (1..=3).filter(|&id| id != leader);
+    (cluster, leader, std::array::from_fn(|_| others.next().expect("two follow")))
+}
+
+fn run_for(cluster: &mut Cluster<Links>, millis: u64) {
+    (0..millis).for_each(|_| cluster.tick(1));
+}
+
+fn propose(cluster: &mut Cluster<Links>, leader: u64, commands: u64, bytes: usize) {
+    let commands = (0..commands).map(|_| Bytes::from(vec![0; bytes])).collect();
+    let leader = cluster.node(leader);
+    leader.node.propose(leader.now, Timestamp(0), commands).expect("it leads, and has room");
+    leader.poll_until_idle();
+    cluster.deliver_all();
 }
 
 #[test]
 fn slow_link_carries_each_entry_once() {
-    let (mut cluster, leader, [slow, _]) = Cluster::start_with_leader();
-    cluster.slow = Some((slow, 125)); // 1 Mbit/s
+    let (mut cluster, leader, [slow, _]) = start_with_leader();
+    cluster.delays.slow = Some((slow, 125)); // 1 Mbit/s
     for (commands, bytes) in [(20, 50_000), (1, 1_000_000), (5_000, 100)] {
-        cluster.sent.clear();
-        cluster.propose(commands, bytes);
-        cluster.run_for(Duration::from_secs(12));
-        assert_eq!(cluster.last_index(slow), cluster.last_index(leader));
+        cluster.delays.sent.clear();
+        propose(&mut cluster, leader, commands, bytes);
+        run_for(&mut cluster, 12_000);
+        assert_eq!(cluster.node(slow).node.last(), cluster.node(leader).node.last());
         let all = commands * (bytes as u64 + ENTRY_OVERHEAD_BYTES);
-        assert_eq!(cluster.sent[&slow], all, "{commands} commands of {bytes} bytes");
+        assert_eq!(cluster.delays.sent[&slow], all, "{commands} commands of {bytes} bytes");
     }
-    assert_eq!(cluster.leader(), leader);
+    assert_eq!(cluster.leader(), Some(leader));
 }
 
 #[test]
 fn new_leader_does_not_resend_inflight_probe_entries() {
-    let (mut cluster, leader, [next, slow]) = Cluster::start_with_leader();
-    cluster.slow = Some((slow, 125));
-    cluster.full = vec![slow];
-    cluster.propose(20, 50_000);
-    cluster.full.clear();
-    cluster.sent.clear();
-    let node = cluster.nodes.get_mut(&leader).expect("it is there");
-    node.transfer_leadership(cluster.now, Some(next)).expect("it has everything");
-    cluster.run_until_idle();
-    cluster.run_for(Duration::from_secs(12));
-    assert_eq!(cluster.leader(), next);
-    assert_eq!(cluster.last_index(slow), cluster.last_index(next));
-    assert!(
-        cluster.sent[&slow] < 1_100_000,
-        "{} bytes, in place of a million",
-        cluster.sent[&slow]
-    );
+    let (mut cluster, leader, [next, slow]) = start_with_leader();
+    (cluster.delays.slow, cluster.delays.full) = (Some((slow, 125)), Some(slow));
+    propose(&mut cluster, leader, 20, 50_000);
+    cluster.delays.full = None;
+    cluster.delays.sent.clear();
+    cluster.node(leader).transfer(Some(next)).expect("it has everything");
+    cluster.deliver_all();
+    run_for(&mut cluster, 12_000);
+    assert_eq!(cluster.leader(), Some(next));
+    assert_eq!(cluster.node(slow).node.last(), cluster.node(next).node.last());
+    let sent = cluster.delays.sent[&slow];
+    assert!(sent < 1_100_000, "{sent} bytes, in place of a million");
 }
 
 #[test]
@@ -197,7 +115,7 @@ fn follower_with_full_disk_backs_off_snapshot_requests() {
     };
     let mut pieces = 0;
     for _ in 0..60 * 20 {
-        now = now.after(MILLISECOND * 50);
+        now = now.after(Duration::from_millis(50));
         let mut inputs = vec![say(Message::InstallSnapshot { snapshot: snapshot.clone() })];
         while let Some(job) = inputs.pop() {
             job.feed(&mut node, now);

@@ -5,12 +5,9 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use bytes::Bytes;
-use raft_core::{
-    Config, Input, Instant, LogIndex, Membership, Node, NodeId, Origin, Output, Restored, RoleKind,
-    Term, Timestamp,
-};
-use raft_tests::builders::{Job, append, at, entries, heartbeat, transfer_vote_request};
+use raft_core::{Config, Envelope, Input, Instant, NodeId, Restored, RoleKind};
+use raft_tests::builders::{append, at, entries, heartbeat, n, transfer_vote_request, voters};
+use raft_tests::cluster::{Cluster, Delays};
 use raft_tests::test_node::{ELECTION_TIMEOUT, TestNode};
 use test_size::run_seeds;
 
@@ -32,162 +29,132 @@ const SLOW: [Slowness; 7] = [
     (900..=1000, 250..=500),
 ];
 
-struct TimedCluster {
-    now: u64,
+/// Links and disks that draw their times from the seed.
+struct RandomDelays {
     random: fastrand::Rng,
     slowness: Slowness,
-    nodes: BTreeMap<NodeId, Node>,
-    /// Inputs by the time of their arrival.
-    agenda: BTreeMap<u64, Vec<(NodeId, Job)>>,
     /// The last arrival on each link, which keeps its order.
     links: BTreeMap<(NodeId, NodeId), u64>,
     /// The beginning and the end of each node's last sync.
-    syncs: BTreeMap<NodeId, (u64, u64)>,
-    committed: LogIndex,
+    syncs: BTreeMap<u64, (u64, u64)>,
     /// No message reaches this node.
-    deaf: Option<NodeId>,
+    deaf: Option<u64>,
 }
 
-impl TimedCluster {
-    fn new(seed: u64) -> Self {
-        let mut random = fastrand::Rng::with_seed(seed);
-        let members = Membership::new((1..=5 - 2 * (seed % 2)).filter_map(NodeId::new))
-            .expect("there are voters");
-        let start = |id| {
-            let (config, empty) =
-                (Config::new(id, random.u64(..)), Restored::empty(members.clone()));
-            (id, Node::new(config, empty, Instant::default()).expect("the defaults are valid"))
-        };
-        let nodes = members.nodes().map(start).collect();
-        let (agenda, links, syncs, committed, deaf) = Default::default();
-        let mut cluster =
-            Self { now: 0, random, slowness: QUICK, nodes, agenda, links, syncs, committed, deaf };
-        cluster.run(2000);
-        cluster
-    }
-
-    fn clock(&self) -> Instant {
-        Instant::from_nanos(self.now * 1_000_000)
-    }
-
-    /// Returns the longest time without a commit.
-    fn run(&mut self, time: u64) -> u64 {
-        let (mut last_commit, mut longest) = (self.now, 0);
-        for _ in 0..time / STEP {
-            let before = self.committed;
-            self.step();
-            longest = longest.max(self.now - last_commit);
-            if self.committed > before {
-                last_commit = self.now;
-            }
+impl Delays for RandomDelays {
+    fn arrival(&mut self, now: u64, envelope: &Envelope) -> Option<u64> {
+        if self.deaf == Some(envelope.to.get()) {
+            return None;
         }
-        longest
+        let arrival = self.links.entry((envelope.from, envelope.to)).or_default();
+        *arrival = (now + self.random.u64(self.slowness.1.clone())).max(*arrival);
+        Some(*arrival)
     }
 
-    fn step(&mut self) {
-        self.now += STEP;
-        let now = self.clock();
-        for id in Vec::from_iter(self.nodes.keys().copied()) {
-            if self.now.is_multiple_of(WRITE_INTERVAL) {
-                self.feed(id, |node| drop(node.propose(now, Timestamp(0), vec![Bytes::new()])));
-            }
-            if self.nodes[&id].deadline() <= now {
-                self.feed(id, |node| node.step(now, Input::Timer));
-            }
-            // Before the next node, or the coarse steps would split votes on quick links.
-            self.deliver_due();
+    /// Group commit: a write joins a sync that has not begun.
+    fn sync_end(&mut self, now: u64, id: u64) -> Option<u64> {
+        let (begin, end) = self.syncs.entry(id).or_default();
+        if *begin <= now {
+            *begin = now.max(*end);
+            *end = *begin + self.random.u64(self.slowness.0.clone());
         }
-    }
-
-    fn deliver_due(&mut self) {
-        let now = self.clock();
-        while let Some(due) = self.agenda.first_entry().filter(|it| *it.key() <= self.now) {
-            for (id, job) in due.remove() {
-                self.feed(id, |node| job.feed(node, now));
-            }
-        }
-    }
-
-    fn feed(&mut self, id: NodeId, input: impl FnOnce(&mut Node)) {
-        let Some(node) = self.nodes.get_mut(&id) else { return };
-        let mut output = Output::default();
-        input(node);
-        node.poll(&mut output);
-        if let Some(write) = output.write {
-            // Group commit: a write joins a sync that has not begun.
-            let (begin, end) = self.syncs.entry(id).or_default();
-            if *begin <= self.now {
-                *begin = self.now.max(*end);
-                *end = *begin + self.random.u64(self.slowness.0.clone());
-            }
-            self.agenda
-                .entry(*end)
-                .or_default()
-                .push((id, Job::Input(Input::Written(write.into_receipt()))));
-        }
-        for envelope in output.messages.into_iter().filter(|it| Some(it.to) != self.deaf) {
-            let arrival = self.links.entry((id, envelope.to)).or_default();
-            *arrival = (self.now + self.random.u64(self.slowness.1.clone())).max(*arrival);
-            self.agenda
-                .entry(*arrival)
-                .or_default()
-                .push((envelope.to, Job::Message(Origin::default(), envelope)));
-        }
-        for entry in output.committed.drain_entries() {
-            self.committed = self.committed.max(entry.index);
-        }
-    }
-
-    fn leader(&self) -> Option<NodeId> {
-        self.nodes.iter().find(|(_, node)| node.role().0 == RoleKind::Leader).map(|(&id, _)| id)
-    }
-
-    fn term(&self) -> Option<Term> {
-        self.nodes.values().map(|node| node.role().1).max()
-    }
-
-    fn kill_leader(&mut self) {
-        self.nodes.remove(&self.leader().expect("there is a leader"));
-    }
-
-    /// Whether a sync takes more than twice the quickest time, and longer than some node expects of a commit.
-    fn has_surprising_sync(&self) -> bool {
-        let expected = self.nodes.values().map(Node::commit_latency).min().unwrap_or_default();
-        let usual = expected.max(Duration::from_millis(2 * self.slowness.0.start()));
-        let mut pending = self.syncs.values().filter(|(_, end)| *end > self.now);
-        pending.any(|(begin, end)| Duration::from_millis(end - begin) > usual)
-    }
-
-    /// 10 s + 10 d.
-    fn bound(&self) -> u64 {
-        10_000 + 10 * (self.slowness.0.end() + 2 * self.slowness.1.end())
+        Some(*end)
     }
 }
 
-fn with_each_slowness(test: impl Fn(&mut TimedCluster) + Sync) {
+/// Three or five nodes that have been quick for two seconds, and are slow from now on.
+fn start(seed: u64, slowness: Slowness) -> Cluster<RandomDelays> {
+    let mut random = fastrand::Rng::with_seed(seed);
+    let ids = Vec::from_iter(1..=5 - 2 * (seed % 2));
+    let nodes = Cluster::with_nodes(ids.iter().map(|&id| {
+        let (config, disk) = (Config::new(n(id), random.u64(..)), Restored::empty(voters(&ids)));
+        let mut node = TestNode::start_at(config, disk, Instant::default());
+        node.stall_disk();
+        node.lazy = true;
+        node
+    }));
+    let (links, syncs, deaf) = Default::default();
+    let mut cluster =
+        nodes.with_delays(RandomDelays { random, slowness: QUICK, links, syncs, deaf });
+    run(&mut cluster, 2000);
+    cluster.delays.slowness = slowness;
+    cluster
+}
+
+/// Returns the longest time without a commit.
+fn run(cluster: &mut Cluster<RandomDelays>, time: u64) -> u64 {
+    let (mut last_commit, mut longest) = (cluster.now, 0);
+    for _ in 0..time / STEP {
+        let before = cluster.committed;
+        step(cluster);
+        longest = longest.max(cluster.now - last_commit);
+        if cluster.committed > before {
+            last_commit = cluster.now;
+        }
+    }
+    longest
+}
+
+fn step(cluster: &mut Cluster<RandomDelays>) {
+    cluster.pause(STEP);
+    for id in cluster.ids() {
+        if cluster.now.is_multiple_of(WRITE_INTERVAL) {
+            let _ = cluster.node(id).propose(&[""]);
+            cluster.dispatch(id);
+        }
+        let node = cluster.node(id);
+        if node.node.deadline() <= node.now {
+            node.step(Input::Timer);
+            cluster.dispatch(id);
+        }
+        // Before the next node, or the coarse steps would split votes on quick links.
+        cluster.deliver_due();
+    }
+}
+
+fn highest_term(cluster: &Cluster<RandomDelays>) -> Option<u64> {
+    cluster.nodes.values().map(TestNode::term).max()
+}
+
+fn kill_leader(cluster: &mut Cluster<RandomDelays>) {
+    let leader = cluster.leader().expect("there is a leader");
+    cluster.nodes.remove(&leader);
+}
+
+/// Whether a sync takes more than twice the quickest time, and longer than some node expects of a commit.
+fn has_surprising_sync(cluster: &Cluster<RandomDelays>) -> bool {
+    let expected = cluster.nodes.values().map(|it| it.node.commit_latency()).min();
+    let twice_quickest = Duration::from_millis(2 * cluster.delays.slowness.0.start());
+    let usual = expected.unwrap_or_default().max(twice_quickest);
+    let mut pending = cluster.delays.syncs.values().filter(|(_, end)| *end > cluster.now);
+    pending.any(|(begin, end)| Duration::from_millis(end - begin) > usual)
+}
+
+/// The test also gets the bound for an election and a write: 10 s + 10 d.
+fn with_each_slowness(test: impl Fn(&mut Cluster<RandomDelays>, u64) + Sync) {
     run_seeds(test_size::share(2), |seed| {
         for slowness in SLOW {
             if test_size::replayed_seed().is_some() {
                 println!("{slowness:?}");
             }
-            test(&mut TimedCluster { slowness, ..TimedCluster::new(seed) });
+            let bound = 10_000 + 10 * (slowness.0.end() + 2 * slowness.1.end());
+            test(&mut start(seed, slowness), bound);
         }
     });
 }
 
 #[test]
 fn shared_slowness_elects_leader_that_stays() {
-    with_each_slowness(|cluster| {
-        let bound = cluster.bound();
+    with_each_slowness(|cluster, bound| {
         for is_killed in [false, true] {
             if is_killed {
-                cluster.kill_leader();
+                kill_leader(cluster);
             }
             // A whole write must follow the first commit within the bound.
-            assert!(cluster.run(bound) < bound * 3 / 4);
-            let term = cluster.term();
-            assert!(cluster.run(bound) < bound / 4);
-            assert_eq!(cluster.term(), term);
+            assert!(run(cluster, bound) < bound * 3 / 4);
+            let term = highest_term(cluster);
+            assert!(run(cluster, bound) < bound / 4);
+            assert_eq!(highest_term(cluster), term);
         }
     });
 }
@@ -195,15 +162,15 @@ fn shared_slowness_elects_leader_that_stays() {
 #[test]
 fn spikes_of_latency_within_quorum_timeout_cost_no_term() {
     run_seeds(4, |seed| {
-        let mut cluster = TimedCluster::new(seed);
-        let term = cluster.term();
+        let mut cluster = start(seed, QUICK);
+        let term = highest_term(&cluster);
         for _ in 0..3 {
-            cluster.slowness = (0..=0, 250..=250);
-            cluster.run(2000);
-            cluster.slowness = QUICK;
-            cluster.run(1010);
+            cluster.delays.slowness = (0..=0, 250..=250);
+            run(&mut cluster, 2000);
+            cluster.delays.slowness = QUICK;
+            run(&mut cluster, 1010);
         }
-        assert_eq!(cluster.term(), term);
+        assert_eq!(highest_term(&cluster), term);
     });
 }
 
@@ -211,9 +178,9 @@ fn spikes_of_latency_within_quorum_timeout_cost_no_term() {
 #[test]
 fn deaf_leader_is_replaced_within_four_election_timeouts() {
     run_seeds(10, |seed| {
-        let mut cluster = TimedCluster::new(seed);
-        cluster.deaf = cluster.leader();
-        let pause = cluster.run(2000);
+        let mut cluster = start(seed, QUICK);
+        cluster.delays.deaf = cluster.leader();
+        let pause = run(&mut cluster, 2000);
         assert!(pause <= 4 * ELECTION_TIMEOUT, "{pause} ms");
     });
 }
@@ -221,12 +188,12 @@ fn deaf_leader_is_replaced_within_four_election_timeouts() {
 #[test]
 fn sudden_slow_links_cost_one_short_election() {
     run_seeds(20, |seed| {
-        let mut cluster = TimedCluster { slowness: (0..=0, 350..=350), ..TimedCluster::new(seed) };
-        let (leader, term) = (cluster.leader(), cluster.term());
-        let pause = cluster.run(4000);
+        let mut cluster = start(seed, (0..=0, 350..=350));
+        let (leader, term) = (cluster.leader(), highest_term(&cluster));
+        let pause = run(&mut cluster, 4000);
         // The late answers, the wait for the others, the votes, and a commit.
         assert!(pause <= 3 * 700 + 2 * ELECTION_TIMEOUT, "{pause} ms");
-        assert_eq!((cluster.leader(), cluster.term()), (leader, term.map(Term::next)));
+        assert_eq!((cluster.leader(), highest_term(&cluster)), (leader, term.map(|term| term + 1)));
     });
 }
 
@@ -248,12 +215,12 @@ fn late_answers_to_former_leader_replace_pre_vote_only_from_majority() {
 
 #[test]
 fn failover_after_end_of_slowness_takes_configured_time() {
-    with_each_slowness(|cluster| {
-        cluster.run(cluster.bound());
-        cluster.slowness = QUICK;
-        cluster.run(5000);
-        cluster.kill_leader();
-        assert!(cluster.run(2000) <= 600);
+    with_each_slowness(|cluster, bound| {
+        run(cluster, bound);
+        cluster.delays.slowness = QUICK;
+        run(cluster, 5000);
+        kill_leader(cluster);
+        assert!(run(cluster, 2000) <= 600);
     });
 }
 
@@ -261,21 +228,23 @@ fn failover_after_end_of_slowness_takes_configured_time() {
 /// later sync be longer than those. The transfer may then time out, or end at another voter.
 #[test]
 fn transfer_under_shared_slowness_reaches_its_target_unless_sync_surprises() {
-    with_each_slowness(|cluster| {
-        cluster.run(cluster.bound());
-        let (now, leader, mut target) = (cluster.clock(), cluster.leader().unwrap(), None);
-        cluster.feed(leader, |node| target = node.transfer_leadership(now, None).ok());
-        let (end, mut has_surprise) = (cluster.now + cluster.bound() / 2, false);
+    with_each_slowness(|cluster, bound| {
+        run(cluster, bound);
+        let leader = cluster.leader().unwrap();
+        let target = cluster.node(leader).transfer(None).ok();
+        cluster.dispatch(leader);
+        let (end, mut has_surprise) = (cluster.now + bound / 2, false);
         while cluster.now < end && cluster.leader() != target {
-            has_surprise |= cluster.has_surprising_sync();
-            cluster.step();
+            has_surprise |= has_surprising_sync(cluster);
+            step(cluster);
         }
         let is_reached = cluster.leader() == target;
         assert!(target.is_some() && (is_reached || has_surprise));
-        cluster.run(end - cluster.now);
+        let rest = end - cluster.now;
+        run(cluster, rest);
         assert!(!is_reached || cluster.leader() == target, "the target does not stay");
         if !is_reached {
-            assert!(cluster.run(cluster.bound()) < cluster.bound() / 2, "writes do not go on");
+            assert!(run(cluster, bound) < bound / 2, "writes do not go on");
         }
     });
 }
@@ -362,10 +331,10 @@ fn former_commit_latency_without_further_commits_is_forgotten() {
     assert!(node.node.is_disk_overtaken(node.now.after(Duration::from_millis(ELECTION_TIMEOUT))));
 }
 
-fn cluster_after_slow_commits() -> TimedCluster {
-    let mut cluster = TimedCluster { slowness: (1000..=1000, 0..=0), ..TimedCluster::new(1) };
-    cluster.run(5000);
-    assert!(cluster.nodes.values().all(|node| node.commit_latency().as_secs() >= 1));
+fn cluster_after_slow_commits() -> Cluster<RandomDelays> {
+    let mut cluster = start(1, (1000..=1000, 0..=0));
+    run(&mut cluster, 5000);
+    assert!(cluster.nodes.values().all(|it| it.node.commit_latency().as_secs() >= 1));
     cluster
 }
 
@@ -373,10 +342,10 @@ fn cluster_after_slow_commits() -> TimedCluster {
 fn commit_latency_is_reset_only_by_far_quicker_commit() {
     for (sync, expected) in [(20, 20..=20), (200, 500..=2000)] {
         let mut cluster = cluster_after_slow_commits();
-        cluster.slowness = (sync..=sync, 0..=0);
-        cluster.run(3000);
+        cluster.delays.slowness = (sync..=sync, 0..=0);
+        run(&mut cluster, 3000);
         for node in cluster.nodes.values() {
-            let latency = node.commit_latency().as_millis();
+            let latency = node.node.commit_latency().as_millis();
             assert!(expected.contains(&latency), "{latency} ms with syncs of {sync} ms");
         }
     }
@@ -384,9 +353,7 @@ fn commit_latency_is_reset_only_by_far_quicker_commit() {
 
 #[test]
 fn commit_latency_without_further_commits_is_forgotten() {
-    let cluster = cluster_after_slow_commits();
-    let now = cluster.clock();
-    for mut node in cluster.nodes.into_values() {
+    for TestNode { mut node, now, .. } in cluster_after_slow_commits().nodes.into_values() {
         for (seconds, is_forgotten) in [(25, false), (30, true)] {
             node.step(now.after(Duration::from_secs(seconds)), Input::Timer);
             assert_eq!(node.commit_latency().is_zero(), is_forgotten);

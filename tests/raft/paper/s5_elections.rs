@@ -440,7 +440,7 @@ fn candidate_resets_timer_at_election_start() {
 fn election_timeouts_are_randomized_per_wait() {
     let mut drawn = Vec::new();
     let mut room = Cluster::new(5);
-    for stand in room.stands.values_mut() {
+    for stand in room.nodes.values_mut() {
         for term in 1..10 {
             stand.receive(if stand.id() == 1 { 2 } else { 1 }, term, heartbeat(at(0, 0), 0));
             drawn.push(stand.millis_until_timer());

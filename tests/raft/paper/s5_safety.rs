@@ -206,7 +206,7 @@ fn figure_3_state_machine_safety() {
     let mut room = cluster_with_divergent_logs();
     room.cut_off.clear();
     room.advance(1500);
-    let applied: Vec<String> = room.stands.values_mut().map(TestNode::take_applied).collect();
+    let applied: Vec<String> = room.nodes.values_mut().map(TestNode::take_applied).collect();
     assert!(applied.iter().all(|words| *words == applied[0]), "{applied:?}");
     assert!(applied[0].contains("2@1=a") && applied[0].contains("=b"));
     assert!(!applied[0].contains("lost"));

@@ -7,7 +7,7 @@
 
 use std::fmt::Write as _;
 
-use crate::random_cluster::{Cluster, Digest};
+use crate::random_run::{Digest, RandomRun};
 use raft_core::Instant;
 
 /// The digest of the runs with the seeds 1 to 8. Replace it after an intended change of the
@@ -21,9 +21,9 @@ fn same_inputs_give_same_outputs() {
     let (mut digest, mut installs, mut committed, mut changes) = (Digest(0), 0, 0, 0);
     for seed in 1..=8 {
         let run = || {
-            let mut cluster = Cluster::new(seed, Instant::default(), Some(1_000));
-            (0..STEPS).for_each(|_| cluster.step());
-            cluster
+            let mut run = RandomRun::new(seed, Instant::default(), Some(1_000));
+            (0..STEPS).for_each(|_| run.step());
+            run
         };
         let first = run();
         if seed <= test_size::share(8) {

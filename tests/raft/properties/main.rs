@@ -14,7 +14,7 @@ mod linearizability;
 mod log;
 mod promises;
 mod quorum;
-mod random_cluster;
+mod random_run;
 mod regressions;
 mod replay;
 mod safety;

@@ -4,7 +4,7 @@
 use std::hash::{DefaultHasher, Hasher as _};
 use std::time::Duration;
 
-use crate::random_cluster::Cluster;
+use crate::random_run::RandomRun;
 use bytes::Bytes;
 use raft_core::{Alarm, Input, Instant, Node, Output, RoleKind, Timestamp};
 
@@ -17,6 +17,10 @@ const ALARMS: [Alarm; 7] = [
     Alarm::Quorum,
     Alarm::Other,
 ];
+
+fn nodes(run: &RandomRun) -> impl Iterator<Item = &Node> {
+    run.cluster.nodes.values().map(|it| &it.node)
+}
 
 fn fingerprint(node: &Node) -> u64 {
     let mut hasher = DefaultHasher::new();
@@ -38,16 +42,16 @@ fn time_shifted_nodes_are_equal_after_normalization() {
     let rings = |at| ALARMS.iter().any(|alarm| alarm.fires_at() == at);
     test_size::run_seeds(test_size::share(4), |seed| {
         for (start, is_past) in [(Instant::default(), true), (Alarm::ORIGIN.after(DAY), false)] {
-            let new = |start| Cluster::new(seed, start, None);
-            let (mut cluster, mut twin) = (new(start), new(start.after(DAY)));
+            let new = |start| RandomRun::new(seed, start, None);
+            let (mut run, mut twin) = (new(start), new(start.after(DAY)));
             for step in 0..4_000 {
-                cluster.step();
+                run.step();
                 twin.step();
-                assert!(cluster.digest == twin.digest, "seed {seed}, step {step}: no twins");
+                assert!(run.digest == twin.digest, "seed {seed}, step {step}: no twins");
                 if step % 20 != 0 {
                     continue;
                 }
-                for (node, other) in cluster.nodes.values().zip(twin.nodes.values()) {
+                for (node, other) in nodes(&run).zip(nodes(&twin)) {
                     let context = format!("seed {seed}, step {step}, {node:?}");
                     assert_ne!(fingerprint(node), fingerprint(other), "{context}");
                     let [node, other] = [node, other].map(|node| with_normalized_time(node, None));
@@ -78,12 +82,12 @@ fn timer_deadlines_are_strictly_ascending() {
 /// An alarm that has rung is over: the next one is later.
 #[test]
 fn fired_timer_expires_all_earlier_deadlines() {
-    let nodes = (1..=40).flat_map(|seed| {
-        let mut cluster = Cluster::new(seed, Alarm::ORIGIN, None);
-        (0..500).for_each(|_| cluster.step());
-        cluster.nodes.into_values()
+    let ends = (1..=40).flat_map(|seed| {
+        let mut run = RandomRun::new(seed, Alarm::ORIGIN, None);
+        (0..500).for_each(|_| run.step());
+        run.cluster.nodes.into_values().map(|it| it.node)
     });
-    for node in nodes {
+    for node in ends {
         let node = with_normalized_time(&node, None);
         for alarm in ALARMS {
             let later = with_normalized_time(&node, Some(alarm));
@@ -102,16 +106,16 @@ fn fired_timer_expires_all_earlier_deadlines() {
 /// The nodes differ only in their logs, or only in the messages that wait to be sent.
 #[test]
 fn fingerprint_covers_entries_and_queued_messages() {
-    let mut cluster = Cluster::new(1, Instant::default(), None);
-    while cluster.leader().is_none() {
-        cluster.step();
+    let mut run = RandomRun::new(1, Instant::default(), None);
+    while run.cluster.leader().is_none() {
+        run.step();
     }
-    let leader = &cluster.nodes[&cluster.leader().expect("it was seen just now")];
+    let leader = &run.cluster.nodes[&run.cluster.leader().expect("it was seen just now")].node;
     assert_eq!(leader.role().0, RoleKind::Leader);
     let proposed = |command: u8| {
         let mut node = leader.clone();
         let commands = vec![Bytes::copy_from_slice(&[command])];
-        node.propose(cluster.now, Timestamp(1), commands).expect("a leader takes it");
+        node.propose(run.now, Timestamp(1), commands).expect("a leader takes it");
         node.poll(&mut Output::default());
         fingerprint(&node)
     };

@@ -86,9 +86,15 @@ impl TestNode {
     }
 
     pub fn start(config: Config, disk: Restored) -> Self {
-        let now = Instant::from_nanos(1_000_000_000);
+        let mut node = Self::start_at(config, disk, Instant::from_nanos(1_000_000_000));
+        node.poll_until_idle();
+        node
+    }
+
+    /// Starts a node at this time. Does not poll.
+    pub fn start_at(config: Config, disk: Restored, now: Instant) -> Self {
         let node = Node::new(config.clone(), disk.clone(), now).expect("a sound start");
-        let mut stand = Self {
+        Self {
             node,
             config,
             now,
@@ -111,9 +117,7 @@ impl TestNode {
             chunks: Vec::new(),
             restored: Vec::new(),
             snapshot_due: false,
-        };
-        stand.poll_until_idle();
-        stand
+        }
     }
 
     /// The process crashes and restarts from its disk a moment later.
@@ -304,6 +308,10 @@ impl TestNode {
     /// Finishes the oldest write.
     pub fn sync_oldest_write(&mut self) {
         let write = self.writes.pop_front().expect("a write is under way");
+        self.sync(write);
+    }
+
+    pub(crate) fn sync(&mut self, write: Write) {
         self.complete_write(write);
         self.poll_until_idle();
     }

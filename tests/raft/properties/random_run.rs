@@ -1,11 +1,13 @@
-//! A cluster that goes through everything that the protocol can do, driven by numbers from a seed.
-//! A digest covers all outputs.
+//! Takes a cluster through everything that the protocol can do, by numbers from a seed. The run polls
+//! the nodes itself, because a digest covers each whole output.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use bytes::Bytes;
 use raft_core::*;
+use raft_tests::builders::{n, voters};
+use raft_tests::cluster::Cluster;
+use raft_tests::test_node::TestNode;
 
 /// `splitmix64`.
 pub(crate) struct Rng(u64);
@@ -33,12 +35,8 @@ impl std::fmt::Write for Digest {
     }
 }
 
-pub(crate) fn n(id: u64) -> NodeId {
-    NodeId::new(id).expect("not zero")
-}
-
-pub(crate) struct Cluster {
-    pub(crate) nodes: BTreeMap<NodeId, Node>,
+pub(crate) struct RandomRun {
+    pub(crate) cluster: Cluster,
     numbers: Rng,
     start: Instant,
     pub(crate) now: Instant,
@@ -53,10 +51,9 @@ pub(crate) struct Cluster {
     pub(crate) changes: u64,
 }
 
-impl Cluster {
-    /// A cluster that begins at `start`; leases are on if `lease_clock_drift_ppm` is given.
+impl RandomRun {
+    /// A run that begins at `start`; leases are on if `lease_clock_drift_ppm` is given.
     pub(crate) fn new(seed: u64, start: Instant, lease_clock_drift_ppm: Option<u32>) -> Self {
-        let first = Membership::new([n(1), n(2), n(3)]).expect("voters");
         let node = |id: u64| {
             let mut config = Config::new(n(id), seed * 100 + id);
             config.snapshot_after_bytes = 2_000;
@@ -65,11 +62,10 @@ impl Cluster {
             config.snapshot_chunk_bytes_max = 10;
             config.promotion = Promotion::WhenCaughtUp;
             config.lease_clock_drift_ppm = lease_clock_drift_ppm;
-            let node = Node::new(config, Restored::empty(first.clone()), start);
-            (n(id), node.expect("a sound configuration"))
+            TestNode::start_at(config, Restored::empty(voters(&[1, 2, 3])), start)
         };
         Self {
-            nodes: (1..=5).map(node).collect(),
+            cluster: Cluster::with_nodes((1..=5).map(node)),
             numbers: Rng(seed),
             start,
             now: start,
@@ -129,7 +125,8 @@ impl Cluster {
                 }
             }
             18 | 19 => {
-                let deadline = self.nodes.iter().map(|(id, node)| (node.deadline(), *id)).min();
+                let deadline =
+                    self.cluster.nodes.iter().map(|(id, it)| (it.node.deadline(), n(*id))).min();
                 let (at, id) = deadline.expect("five nodes");
                 // No timer runs while all voters wait for their disks.
                 if at == Instant::FAR_FUTURE {
@@ -147,17 +144,12 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn leader(&self) -> Option<NodeId> {
-        let leads = |(_, node): &(&NodeId, &Node)| node.role().0 == RoleKind::Leader;
-        self.nodes.iter().find(leads).map(|(id, _)| *id)
-    }
-
     fn propose(&mut self) {
-        let Some(id) = self.leader() else { return };
+        let Some(id) = self.cluster.leader().map(n) else { return };
         let length = self.numbers.below(80) as usize;
         let commands = vec![Bytes::from(vec![b'a'; length]); self.numbers.below(4) as usize];
         let timestamp = Timestamp(self.now.since(self.start).as_nanos() as u64);
-        let node = self.nodes.get_mut(&id).expect("five nodes");
+        let node = &mut self.cluster.node(id.get()).node;
         let taken = node.propose(self.now, timestamp, commands);
         self.add_to_digest(format_args!("{taken:?}"));
         self.poll(id);
@@ -169,15 +161,15 @@ impl Cluster {
             1 => Consistency::Lease,
             _ => Consistency::AtLeast(LogIndex(self.numbers.below(200))),
         };
-        let taken = self.nodes.get_mut(&id).expect("five nodes").read(self.now, how);
+        let taken = self.cluster.node(id.get()).node.read(self.now, how);
         self.add_to_digest(format_args!("{taken:?}"));
         self.poll(id);
     }
 
     fn random_admin_request(&mut self, other: NodeId) {
-        let Some(id) = self.leader() else { return };
+        let Some(id) = self.cluster.leader().map(n) else { return };
         let (kind, now) = (self.numbers.below(16), self.now);
-        let node = self.nodes.get_mut(&id).expect("five nodes");
+        let node = &mut self.cluster.node(id.get()).node;
         let current = node.status().membership;
         let target = match kind {
             0 => current.with_learner(other),
@@ -209,13 +201,13 @@ impl Cluster {
 
     fn feed_and_poll(&mut self, id: NodeId, feed: impl FnOnce(&mut Node, Instant)) {
         self.now = self.now.after(std::time::Duration::from_micros(self.numbers.below(1_000)));
-        feed(self.nodes.get_mut(&id).expect("five nodes"), self.now);
+        feed(&mut self.cluster.node(id.get()).node, self.now);
         self.poll(id);
     }
 
     fn poll(&mut self, id: NodeId) {
         let mut output = Output::default();
-        self.nodes.get_mut(&id).expect("five nodes").poll(&mut output);
+        self.cluster.node(id.get()).node.poll(&mut output);
         self.add_to_digest(format_args!("{id} {output:?}"));
         self.installs += u64::from(output.restore.is_some());
         self.committed += output.committed.iter().count() as u64;
@@ -235,7 +227,7 @@ impl Cluster {
             }
         }
         if output.snapshot_due {
-            let node = self.nodes.get_mut(&id).expect("five nodes");
+            let node = &mut self.cluster.node(id.get()).node;
             if let Some(base) = node.snapshot_base(node.status().applied) {
                 let digest = u128::from(base.position.index.0);
                 node.step(self.now, Input::SnapshotCut(Snapshot { base, length: 25, digest }));
