@@ -2,9 +2,9 @@
 //!
 //! A round of comparisons costs half a second of processor time, so the quick suite has only a sample.
 
+mod alarms;
 mod board;
 mod calls;
-mod cluster;
 mod deadlines;
 mod divergence;
 mod edits;

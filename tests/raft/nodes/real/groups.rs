@@ -4,13 +4,10 @@ use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Cursor;
-use std::path::Path;
 use std::process::Command;
 
 use metrics_exporter_prometheus::PrometheusBuilder;
-use node_tests::real::{
-    Counter, TEST_TIMEOUT, configure_for_test, decode_number, free_address, id, number_command,
-};
+use node_tests::real::{Counter, TEST_TIMEOUT, configs, decode_number, id, number_command};
 use raft_grpc::{
     Backup, BackupReader, Consistency, DirectoryId, Fatal, GroupConfig, GroupId, Host, Inspector,
     LogIndex, LogPosition, Membership, NodeConfig, NodeIo, RaftHandle, RaftService, StartError,
@@ -19,19 +16,6 @@ use raft_grpc::{
 use raft_wal::{SharedLog, WalConfig};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-
-/// The settings of the hosts 1 to `N`.
-fn configs<const N: usize>(dir: &Path) -> [NodeConfig; N] {
-    let addresses = [(); N].map(|()| free_address());
-    let peers: BTreeMap<_, _> = (1..).map(id).zip(addresses.map(|it| it.to_string())).collect();
-    std::array::from_fn(|place| {
-        let (id, listen) = (id(place + 1), addresses[place]);
-        let mut config =
-            NodeConfig::new("test", id, dir.join(id.to_string()), listen, peers.clone());
-        configure_for_test(&mut config);
-        config
-    })
-}
 
 async fn start_group(host: &Host, group: u64) -> RaftHandle<Counter> {
     host.start_group(GroupId(group), Counter::default()).await.unwrap().0

@@ -2,19 +2,15 @@
 
 use std::sync::Arc;
 
-use node_tests::real::{
-    Counter, TEST_TIMEOUT, configure_for_test, free_address, id, number_command,
-};
-use raft_grpc::{GroupId, Host, Inspector, NodeConfig, StateMachine, rescue_backup};
+use node_tests::real::{Counter, TEST_TIMEOUT, configs, number_command};
+use raft_grpc::{GroupId, Host, Inspector, StateMachine, rescue_backup};
 use raft_wal::sim::{Corruption, SimDisk};
 
 /// The groups 0 and 7 have snapshots with the sums 1 and 2, and one later command. Group 8 has none.
 async fn stopped_host() -> SimDisk {
-    let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
-    let peers = std::collections::BTreeMap::from([(id(1), address.to_string())]);
-    let mut config = NodeConfig::new("test", id(1), dir.path(), address, peers);
-    configure_for_test(&mut config);
-    let host = Host::start(config).await.unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let [config] = configs(dir.path());
+    let host = Host::start(config.clone()).await.unwrap();
     for (group, snapshots) in [(0, 2), (7, 2), (8, 0)] {
         let (node, _) = host.start_group(GroupId(group), Counter::default()).await.unwrap();
         node.propose(number_command(1)).await.unwrap();
@@ -25,7 +21,7 @@ async fn stopped_host() -> SimDisk {
     }
     host.shutdown().await;
     let disk = SimDisk::new(1);
-    for file in std::fs::read_dir(dir.path()).unwrap().map(Result::unwrap) {
+    for file in std::fs::read_dir(config.data_dir).unwrap().map(Result::unwrap) {
         disk.put(file.file_name().to_str().unwrap(), std::fs::read(file.path()).unwrap());
     }
     disk

@@ -1,4 +1,4 @@
-//! The harnesses for whole nodes, both with a counter as the state machine.
+//! The two rigs for whole nodes. The state machine is a counter, unless a test brings its own.
 //!
 //! A test belongs on [`simulated`] machines, unless it needs the kernel's sockets, files or locks:
 //! those are in [`real`].
@@ -11,3 +11,4 @@ pub mod logs;
 pub mod real;
 pub mod seeds;
 pub mod simulated;
+mod statuses;

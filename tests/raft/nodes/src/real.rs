@@ -3,13 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use raft_env::net::reserve_port;
 use raft_grpc::{
-    Consistency, Fatal, NodeConfig, NodeId, NodeTask, ProposeError, RaftHandle, RoleKind,
+    Consistency, Fatal, NodeConfig, NodeId, NodeStatus, NodeTask, ProposeError, RaftHandle,
     StartError, StateMachine,
 };
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -19,6 +20,7 @@ use tokio::sync::watch;
 
 pub use crate::counter::{Counter, decode_number, id, number_command};
 use crate::logs;
+use crate::statuses::{agreed_leader, have_cluster_id};
 
 /// The time limit for anything in a test.
 pub const TEST_TIMEOUT: Duration = Duration::from_mins(1);
@@ -52,6 +54,24 @@ pub fn configure_for_test(config: &mut NodeConfig) {
     config.segment_bytes = 2 << 20;
     config.election_timeout = Duration::from_secs(1);
     config.request_timeout = TEST_TIMEOUT;
+}
+
+/// The settings of the nodes 1 to `N`, for a test that starts them or their hosts itself.
+pub fn configs<const N: usize>(dir: &Path) -> [NodeConfig; N] {
+    let all = configs_of(N, dir);
+    std::array::from_fn(|at| all[at].clone())
+}
+
+fn configs_of(size: usize, dir: &Path) -> Vec<NodeConfig> {
+    let addresses: Vec<_> = (1..=size).map(|number| (id(number), free_address())).collect();
+    let peers: BTreeMap<_, _> = addresses.iter().map(|(id, at)| (*id, at.to_string())).collect();
+    let config = |(id, listen): (NodeId, SocketAddr)| {
+        let mut config =
+            NodeConfig::new("test", id, dir.join(id.to_string()), listen, peers.clone());
+        configure_for_test(&mut config);
+        config
+    };
+    addresses.into_iter().map(config).collect()
 }
 
 /// A running node.
@@ -114,18 +134,7 @@ impl Cluster {
     pub fn new(size: usize) -> Self {
         logs::capture();
         let dir = tempfile::tempdir().expect("a directory");
-        let addresses: Vec<SocketAddr> = (0..size).map(|_| free_address()).collect();
-        let peers: BTreeMap<NodeId, String> = (1..)
-            .zip(&addresses)
-            .map(|(number, address)| (id(number), address.to_string()))
-            .collect();
-        let configs = (1..).zip(&addresses).map(|(number, &address)| {
-            let data_dir = dir.path().join(format!("n{number}"));
-            let mut config = NodeConfig::new("test", id(number), data_dir, address, peers.clone());
-            configure_for_test(&mut config);
-            config
-        });
-        let configs = configs.collect();
+        let configs = configs_of(size, dir.path());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         Self {
             dir,
@@ -187,38 +196,20 @@ impl Cluster {
         Ok(decode_number(&applied.response))
     }
 
-    /// Waits until all running members agree on a leader, and returns it.
-    pub fn leader(&self) -> usize {
-        wait_for("a leader that all agree on", || {
-            let statuses =
-                self.running_nodes().into_iter().map(|number| self.handle(number).status().raft);
-            let statuses: Vec<_> = statuses.collect();
-            let leader = statuses.iter().find(|status| status.role == RoleKind::Leader)?;
-            let members = statuses.iter().filter(|it| leader.membership.contains(it.id));
-            let mut members = members.peekable();
-            members.peek()?;
-            let agreed = members
-                .all(|status| status.leader == Some(leader.id) && status.term == leader.term);
-            agreed.then(|| usize::try_from(leader.id.get()).expect("a small number"))
-        })
+    fn statuses(&self) -> Vec<NodeStatus> {
+        self.nodes.iter().flatten().map(|node| node.handle.status()).collect()
     }
 
-    /// Waits until the log of every running node has the cluster's id and the directories of these
-    /// nodes, a moment after the first election. Before that, nodes cannot tell it from another one of the same name.
+    /// Waits until all running members agree on a leader, and returns it.
+    pub fn leader(&self) -> usize {
+        let at = wait_for("a leader that all agree on", || agreed_leader(&self.statuses()));
+        self.running_nodes()[at]
+    }
+
+    /// Waits until all running nodes can tell their cluster from another one of the same name.
     pub fn wait_for_cluster_id(&self) {
-        let is_named = |number| {
-            let status = self.handle(number).status().raft;
-            let lacks = |&number: &usize| {
-                status.membership.contains(id(number))
-                    && status.membership.directory(id(number)).is_none()
-            };
-            status.membership.cluster().is_some()
-                && !self.running_nodes().iter().any(lacks)
-                && status.commit.min(status.durable) >= status.membership_index
-        };
-        wait_for("the cluster's id", || {
-            self.running_nodes().into_iter().all(is_named).then_some(())
-        });
+        let running = self.running_nodes();
+        wait_for("the cluster's id", || have_cluster_id(&self.statuses(), &running).then_some(()));
     }
 
     /// A running node that does not lead.

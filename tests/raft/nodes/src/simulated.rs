@@ -1,10 +1,11 @@
-//! Clusters of counters in a simulated world.
+//! Clusters in a simulated world, of counters or of typed state machines.
 //!
 //! A test is a coroutine, so it reads like a script: each call that waits lets virtual time pass.
 
 mod cluster;
 mod host;
 mod node;
+mod typed;
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -19,6 +20,9 @@ pub use crate::counter::{Counter, decode_number, id, number_command};
 pub use cluster::{Cluster, machine_name};
 pub use host::RunningHost;
 pub use node::Node;
+pub use typed::TypedNode;
+
+pub const SECOND: Duration = Duration::from_secs(1);
 
 /// The limit of virtual time for anything in a test.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(30);

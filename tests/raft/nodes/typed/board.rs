@@ -2,11 +2,10 @@
 
 use std::time::UNIX_EPOCH;
 
+use node_tests::simulated::TypedNode;
 use raft_grpc::typed::{Context, Replicated};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use super::cluster::Node;
 
 pub(super) const DAY_MS: i64 = 24 * 3600 * 1000;
 
@@ -65,10 +64,14 @@ pub(super) fn nest(tree: Value, levels: usize) -> Value {
     (0..levels).fold(tree, |inner, _| Value::Array(vec![inner]))
 }
 
-impl<A: Replicated<Command = Command, Response = Receipt>> Node<A> {
+pub(super) trait Add {
     /// Returns the total.
+    fn add(&self, amount: u64) -> u64;
+}
+
+impl<A: Replicated<Command = Command, Response = Receipt>> Add for TypedNode<A> {
     #[track_caller]
-    pub(super) fn add(&self, amount: u64) -> u64 {
+    fn add(&self, amount: u64) -> u64 {
         self.call(Command::Add { amount }).unwrap().total
     }
 }

@@ -3,13 +3,14 @@
 use std::assert_matches;
 
 use futures_util::future::join_all;
-use node_tests::simulated::{TEST_TIMEOUT, advance_time, block_on, id, simulate, world};
+use node_tests::simulated::{
+    Cluster, SECOND, TEST_TIMEOUT, TypedNode, advance_time, block_on, id, simulate, world,
+};
 use raft_grpc::typed::{CallError, convert_backup};
 use raft_grpc::{CommandId, IdRefusal, LogIndex, NotApplied, ProposeError};
 use raft_testkit::Link;
 
-use super::board::{Board, Command};
-use super::cluster::{Cluster, Node, SECOND};
+use super::board::{Add as _, Board, Command};
 
 const ADD_ONE: Command = Command::Add { amount: 1 };
 
@@ -17,7 +18,7 @@ const ADD_ONE: Command = Command::Add { amount: 1 };
 #[ignore = "slow: left to the gate"]
 fn call_after_first_costs_one_entry_and_no_read() {
     simulate(|| {
-        let nodes = Cluster::new().start_all::<Board>();
+        let nodes = Cluster::typed().start_all_typed::<Board>();
         for node in &nodes[..2] {
             let costs = || {
                 let names = ["raft_read_index_seconds_count", "raft_proposal_seconds_count"];
@@ -38,13 +39,13 @@ fn call_after_first_costs_one_entry_and_no_read() {
 #[ignore = "slow: left to the gate"]
 fn repeated_id_gets_first_response_at_any_node_also_after_restart() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let nodes = cluster.start_all::<Board>();
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<Board>();
         let id = nodes[2].new_id();
         assert_eq!(nodes[1].call_with_id(id, ADD_ONE).unwrap().total, 1);
         nodes[1].add(10);
         nodes[0].snapshot().unwrap();
-        for node in &cluster.start_all::<Board>() {
+        for node in &cluster.start_all_typed::<Board>() {
             assert_eq!(node.call_with_id(id, Command::Add { amount: 100 }).unwrap().total, 1);
             assert_eq!(node.state().total, 11);
         }
@@ -55,8 +56,8 @@ fn repeated_id_gets_first_response_at_any_node_also_after_restart() {
 #[ignore = "slow: left to the gate"]
 fn call_whose_answer_is_lost_retries_with_its_id() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let nodes = cluster.start_all::<Board>();
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<Board>();
         nodes[1].add(10);
         let last = nodes[0].last_index();
         world().set_link(&nodes[0].machine, &nodes[1].machine, Link::CUT);
@@ -76,11 +77,11 @@ fn call_whose_answer_is_lost_retries_with_its_id() {
 #[ignore = "slow: left to the gate"]
 fn unknown_outcome_has_id_for_safe_retry() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let nodes = cluster.start_all::<Board>();
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<Board>();
         nodes[1].add(10);
         advance_time(SECOND / 5);
-        cluster.machines.set_links(Link::CUT, |_, to| to == 2);
+        cluster.set_links(Link::CUT, |_, to| to == 2);
         let begin = world().now();
         let error = nodes[1].call(ADD_ONE).unwrap_err();
         assert!(world().now() - begin < 16 * SECOND, "three request timeouts");
@@ -96,11 +97,11 @@ fn unknown_outcome_has_id_for_safe_retry() {
 #[ignore = "slow: left to the gate"]
 fn call_without_majority_is_not_applied_unless_it_brings_id() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let nodes = cluster.start_all::<Board>();
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<Board>();
         let id = nodes[2].new_id();
         nodes[2].add(10);
-        cluster.machines.isolate(3);
+        cluster.isolate(3);
         advance_time(10 * SECOND);
         let error = nodes[2].call(ADD_ONE).unwrap_err();
         assert_eq!(error, CallError::NotApplied(NotApplied::NoLeader));
@@ -117,11 +118,11 @@ fn call_without_majority_is_not_applied_unless_it_brings_id() {
 #[ignore = "slow: left to the gate"]
 fn call_that_no_retry_at_this_node_can_help_fails_at_once() {
     simulate(|| {
-        let cluster = Cluster::with_config(|config| config.command_bytes_max = 1 << 10);
-        let nodes = cluster.start_all::<Board>();
+        let cluster = Cluster::typed().with_config(|config| config.command_bytes_max = 1 << 10);
+        let nodes = cluster.start_all_typed::<Board>();
         nodes[0].run(async |node| node.remove_member(id(3), TEST_TIMEOUT).await).unwrap();
         nodes[1].run(async |node| node.shutdown().await);
-        let not_applied = |node: &Node<Board>, command| {
+        let not_applied = |node: &TypedNode<Board>, command| {
             let begin = world().now();
             let error = node.call(command).unwrap_err();
             assert!(world().now() - begin < SECOND, "{error}");
@@ -129,7 +130,7 @@ fn call_that_no_retry_at_this_node_can_help_fails_at_once() {
             why
         };
         assert_eq!(not_applied(&nodes[1], ADD_ONE), NotApplied::ShuttingDown);
-        let _second = cluster.start::<Board>(2);
+        let _second = cluster.start_typed::<Board>(2);
         nodes[0].add(1);
         let large = Command::SetTree("x".repeat(2 << 10).into());
         assert_matches!(not_applied(&nodes[0], large), NotApplied::TooLarge { .. });
@@ -140,10 +141,10 @@ fn call_that_no_retry_at_this_node_can_help_fails_at_once() {
 
 /// Restores a converted backup, after which the nodes refuse all ids up to `lead` entries beyond the
 /// start of their log. That takes the place of 100,000 calls.
-fn start_with_horizon(cluster: &mut Cluster, lead: u64) -> [Node<Board>; 3] {
+fn start_with_horizon(cluster: &mut Cluster, lead: u64) -> [TypedNode<Board>; 3] {
     /// A restored log begins so many indexes after its backup.
     const GAP: u64 = 1 << 32;
-    let [old, ..] = &cluster.start_all::<Board>();
+    let [old, ..] = &cluster.start_all_typed::<Board>();
     let mut backup = old.run(async |node| node.backup().await.unwrap());
     let (position, mut file) = (backup.position, Vec::new());
     backup.position.index.0 += GAP + lead;
@@ -151,14 +152,14 @@ fn start_with_horizon(cluster: &mut Cluster, lead: u64) -> [Node<Board>; 3] {
     backup.position = position;
     backup.write_to(&mut file).unwrap();
     cluster.restore(&file);
-    cluster.start_all()
+    cluster.start_all_typed()
 }
 
 #[test]
 #[ignore = "slow: left to the gate"]
 fn id_that_is_too_old_or_ahead_of_log_is_refused() {
     simulate(|| {
-        let nodes = start_with_horizon(&mut Cluster::new(), 0);
+        let nodes = start_with_horizon(&mut Cluster::typed(), 0);
         for (index, why) in [(1, IdRefusal::TooOld), (1 << 40, IdRefusal::AheadOfLog)] {
             let error = nodes[1].call_with_id(CommandId::new(LogIndex(index), 7), ADD_ONE);
             assert_eq!(error, Err(CallError::IdRefused(why)));
@@ -169,7 +170,7 @@ fn id_that_is_too_old_or_ahead_of_log_is_refused() {
 }
 
 /// Lets node 3 sleep through `write`, and asserts that its next call counts once, with a second id.
-fn assert_id_is_renewed_after(nodes: &[Node<Board>; 3], write: impl FnOnce()) {
+fn assert_id_is_renewed_after(nodes: &[TypedNode<Board>; 3], write: impl FnOnce()) {
     // Its first call catches up, whatever becomes of it.
     let _ = nodes[2].call_with_id(CommandId::new(LogIndex(1), 7), Command::ClearLimit);
     advance_time(SECOND);
@@ -188,7 +189,7 @@ fn assert_id_is_renewed_after(nodes: &[Node<Board>; 3], write: impl FnOnce()) {
 #[ignore = "slow: left to the gate"]
 fn node_that_lags_beyond_oldest_id_renews_its_id() {
     simulate(|| {
-        let nodes = start_with_horizon(&mut Cluster::new(), 20);
+        let nodes = start_with_horizon(&mut Cluster::typed(), 20);
         assert_id_is_renewed_after(&nodes, || {
             let refused = CommandId::new(LogIndex(1), 7);
             (0..20).for_each(|_| _ = nodes[0].call_with_id(refused, ADD_ONE).unwrap_err());
@@ -200,7 +201,9 @@ fn node_that_lags_beyond_oldest_id_renews_its_id() {
 #[ignore = "slow: left to the gate"]
 fn node_that_lags_by_hundred_thousand_calls_renews_its_id() {
     simulate(|| {
-        let nodes = Cluster::with_config(|it| it.segment_bytes = 4 << 20).start_all::<Board>();
+        let nodes = Cluster::typed()
+            .with_config(|it| it.segment_bytes = 4 << 20)
+            .start_all_typed::<Board>();
         assert_id_is_renewed_after(&nodes, || {
             for _ in 0..102 {
                 nodes[0].run(async |node| {

@@ -1,16 +1,18 @@
 //! Nodes whose states differ say so, until the states agree.
 
-use node_tests::simulated::{TEST_TIMEOUT, advance_time, count_lines_with, id, simulate, world};
-
-use super::board::{Board, Command, Counting, DAY_MS};
-use super::cluster::{
-    Cluster, DIVERGED, Node, SECOND, assert_all_equal, assert_no_alarm_logged, numbers,
-    wait_for_round, wait_for_round_of_follower,
+use node_tests::simulated::{
+    Cluster, SECOND, TEST_TIMEOUT, TypedNode, advance_time, count_lines_with, id, simulate, world,
 };
 
+use super::alarms::{
+    DIVERGED, assert_all_equal, assert_no_alarm_logged, numbers, wait_for_round,
+    wait_for_round_of_follower,
+};
+use super::board::{Add as _, Board, Command, Counting, DAY_MS};
+
 /// A cluster whose node 3 has just got another state, from a wrong clock. Node 1 leads.
-fn split(cluster: &Cluster) -> [Node<Board>; 3] {
-    let nodes = cluster.start_all::<Board>();
+fn split(cluster: &Cluster) -> [TypedNode<Board>; 3] {
+    let nodes = cluster.start_all_typed::<Board>();
     nodes[2].machine.set_clock_offset_ms(DAY_MS);
     nodes[0].call(Command::StampDay).unwrap();
     nodes[2].snapshot().unwrap();
@@ -19,8 +21,8 @@ fn split(cluster: &Cluster) -> [Node<Board>; 3] {
 }
 
 #[track_caller]
-fn assert_third_is_minority(nodes: &[Node<Board>; 3]) {
-    let sets = |node: &Node<Board>| {
+fn assert_third_is_minority(nodes: &[TypedNode<Board>; 3]) {
+    let sets = |node: &TypedNode<Board>| {
         (numbers(&node.comparison().equal), numbers(&node.comparison().different))
     };
     let expected = [(vec![2], vec![3]), (vec![1], vec![3]), (vec![], vec![1, 2])];
@@ -28,7 +30,7 @@ fn assert_third_is_minority(nodes: &[Node<Board>; 3]) {
     assert!(nodes.iter().all(|node| node.comparison().is_alarm()));
 }
 
-fn remove_third(at: &Node<Board>) {
+fn remove_third(at: &TypedNode<Board>) {
     at.run(async |node| node.remove_member(id(3), TEST_TIMEOUT).await).unwrap();
 }
 
@@ -50,20 +52,20 @@ fn assert_reported_once_and_stops_nothing(cluster: &Cluster) {
 
 #[test]
 fn difference_after_last_write_is_reported_by_every_node_and_stops_nothing() {
-    simulate(|| assert_reported_once_and_stops_nothing(&Cluster::new()));
+    simulate(|| assert_reported_once_and_stops_nothing(&Cluster::typed()));
 }
 
 #[test]
 #[ignore = "slow: left to the gate"]
 fn difference_on_hosts_is_reported_by_every_node_and_stops_nothing() {
-    simulate(|| assert_reported_once_and_stops_nothing(&Cluster::new().on_hosts()));
+    simulate(|| assert_reported_once_and_stops_nothing(&Cluster::typed().on_hosts()));
 }
 
 #[test]
 #[ignore = "slow: left to the gate"]
 fn difference_is_found_while_writes_go_on() {
     simulate(|| {
-        let nodes = split(&Cluster::new());
+        let nodes = split(&Cluster::typed());
         for _ in 0..17 {
             nodes[1].add(1);
             advance_time(SECOND);
@@ -76,7 +78,7 @@ fn difference_is_found_while_writes_go_on() {
 #[ignore = "slow: left to the gate"]
 fn difference_is_found_after_death_of_node_that_took_calls() {
     simulate(|| {
-        let [first, second, third] = split(&Cluster::new());
+        let [first, second, third] = split(&Cluster::typed());
         first.machine.power_off();
         wait_for_round_of_follower();
         assert_eq!([&second, &third].map(|it| numbers(&it.comparison().different)), [[3], [2]]);
@@ -87,11 +89,11 @@ fn difference_is_found_after_death_of_node_that_took_calls() {
 #[ignore = "slow: left to the gate"]
 fn difference_is_found_again_after_restart_of_odd_follower() {
     simulate(|| {
-        let cluster = Cluster::new();
+        let cluster = Cluster::typed();
         let mut nodes = split(&cluster);
         wait_for_round();
         nodes[2].snapshot().unwrap();
-        nodes[2] = cluster.start(3);
+        nodes[2] = cluster.start_typed(3);
         wait_for_round_of_follower();
         assert_third_is_minority(&nodes);
     });
@@ -101,11 +103,11 @@ fn difference_is_found_again_after_restart_of_odd_follower() {
 #[ignore = "slow: left to the gate"]
 fn alarm_clears_when_odd_node_is_removed_and_then_replaced() {
     simulate(|| {
-        let mut cluster = Cluster::new();
+        let mut cluster = Cluster::typed();
         let [first, second, _] = split(&cluster);
         wait_for_round();
         remove_third(&first);
-        cluster.kill(3);
+        cluster.machine(3).kill();
         let fourth = cluster.add_voter(&first);
         wait_for_round_of_follower();
         assert_all_equal(&[first, second, fourth]);
@@ -116,7 +118,7 @@ fn alarm_clears_when_odd_node_is_removed_and_then_replaced() {
 #[ignore = "slow: left to the gate"]
 fn alarm_clears_when_odd_node_is_removed_long_after_its_successor_was_added() {
     simulate(|| {
-        let mut cluster = Cluster::new();
+        let mut cluster = Cluster::typed();
         let [first, second, _third] = split(&cluster);
         first.snapshot().unwrap();
         let fourth = cluster.add_voter(&first);
@@ -135,20 +137,20 @@ fn alarm_clears_when_odd_node_is_removed_long_after_its_successor_was_added() {
 #[ignore = "slow: left to the gate"]
 fn alarm_of_rolling_upgrade_clears_when_upgrade_ends() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let [first, second, third] = cluster.start_all::<Board>();
+        let cluster = Cluster::typed();
+        let [first, second, third] = cluster.start_all_typed::<Board>();
         first.call(Command::Nest(1)).unwrap();
         wait_for_round();
         third.shutdown();
-        let third = cluster.start::<Counting>(3);
+        let third = cluster.start_typed::<Counting>(3);
         wait_for_round_of_follower();
         assert_eq!(numbers(&third.comparison().different), [1, 2], "it writes one more field");
 
         second.shutdown();
-        let second = cluster.start::<Counting>(2);
+        let second = cluster.start_typed::<Counting>(2);
         second.state();
         first.shutdown();
-        let nodes = [cluster.start::<Counting>(1), second, third];
+        let nodes = [cluster.start_typed::<Counting>(1), second, third];
         wait_for_round_of_follower();
         assert_all_equal(&nodes);
         let names = ["raft_state_diverged", "raft_state_alarms_total"];
@@ -157,13 +159,13 @@ fn alarm_of_rolling_upgrade_clears_when_upgrade_ends() {
 }
 
 /// A cluster whose log has a round of the first release, and that runs a release with one more field.
-fn upgrade_after_round(cluster: &Cluster) -> [Node<Counting>; 3] {
-    let nodes = cluster.start_all::<Board>();
+fn upgrade_after_round(cluster: &Cluster) -> [TypedNode<Counting>; 3] {
+    let nodes = cluster.start_all_typed::<Board>();
     nodes[0].call(Command::Nest(1)).unwrap();
     wait_for_round();
     assert_all_equal(&nodes);
-    nodes.iter().for_each(Node::shutdown);
-    let nodes = cluster.start_all::<Counting>();
+    nodes.iter().for_each(TypedNode::shutdown);
+    let nodes = cluster.start_all_typed::<Counting>();
     wait_for_round();
     nodes
 }
@@ -172,7 +174,7 @@ fn upgrade_after_round(cluster: &Cluster) -> [Node<Counting>; 3] {
 #[ignore = "slow: left to the gate"]
 fn upgrade_after_rounds_of_old_release_raises_no_alarm() {
     simulate(|| {
-        assert_all_equal(&upgrade_after_round(&Cluster::new()));
+        assert_all_equal(&upgrade_after_round(&Cluster::typed()));
         assert_no_alarm_logged();
     });
 }
@@ -181,7 +183,7 @@ fn upgrade_after_rounds_of_old_release_raises_no_alarm() {
 #[ignore = "slow: left to the gate"]
 fn new_member_that_replays_rounds_of_old_release_raises_no_alarm() {
     simulate(|| {
-        let mut cluster = Cluster::new();
+        let mut cluster = Cluster::typed();
         let [first, second, third] = upgrade_after_round(&cluster);
         let fourth = cluster.add_voter(&first);
         wait_for_round_of_follower();
@@ -194,11 +196,11 @@ fn new_member_that_replays_rounds_of_old_release_raises_no_alarm() {
 #[ignore = "slow: left to the gate"]
 fn new_member_that_differs_after_replaying_rounds_is_reported_by_every_node() {
     simulate(|| {
-        let mut cluster = Cluster::new();
-        let nodes = cluster.start_all::<Board>();
+        let mut cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<Board>();
         nodes[0].call(Command::StampDay).unwrap();
         wait_for_round();
-        let nodes = cluster.start_all::<Board>();
+        let nodes = cluster.start_all_typed::<Board>();
         wait_for_round();
         world().set_epoch(1_800_000_000 * SECOND); // The new node replays on another day.
         let fourth = cluster.add_voter(&nodes[0]);
@@ -212,14 +214,14 @@ fn new_member_that_differs_after_replaying_rounds_is_reported_by_every_node() {
 #[ignore = "slow: left to the gate"]
 fn follower_that_catches_up_with_two_rounds_is_reported_by_every_node() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let mut nodes = cluster.start_all::<Board>();
+        let cluster = Cluster::typed();
+        let mut nodes = cluster.start_all_typed::<Board>();
         nodes[0].call(Command::Nest(1)).unwrap();
         wait_for_round();
         nodes[2].machine.pause();
         nodes[0].call(Command::StampDay).unwrap();
         wait_for_round();
-        nodes[1] = cluster.start(2);
+        nodes[1] = cluster.start_typed(2);
         wait_for_round_of_follower();
         nodes[2].machine.set_clock_offset_ms(DAY_MS);
         nodes[2].machine.resume();
@@ -232,7 +234,7 @@ fn follower_that_catches_up_with_two_rounds_is_reported_by_every_node() {
 #[ignore = "slow: left to the gate"]
 fn restoring_backup_of_one_node_ends_alarm() {
     simulate(|| {
-        let mut cluster = Cluster::new();
+        let mut cluster = Cluster::typed();
         let nodes = split(&cluster);
         let counted = nodes[0].new_id();
         nodes[0].call_with_id(counted, Command::Add { amount: 5 }).unwrap();
@@ -241,7 +243,7 @@ fn restoring_backup_of_one_node_ends_alarm() {
         let chosen = nodes[2].state();
         cluster.restore(&nodes[2].backup().unwrap());
 
-        let nodes = cluster.start_all::<Board>();
+        let nodes = cluster.start_all_typed::<Board>();
         assert!(nodes.iter().all(|node| node.state() == chosen));
         wait_for_round();
         assert_all_equal(&nodes);

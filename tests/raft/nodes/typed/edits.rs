@@ -2,14 +2,12 @@
 
 use std::assert_matches;
 
-use node_tests::simulated::{advance_time, block_on, simulate};
+use node_tests::simulated::{Cluster, SECOND, TypedNode, advance_time, block_on, simulate};
 use raft_grpc::typed::{Context, Replicated};
 use raft_grpc::{Fatal, StartError};
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{
-    Cluster, Node, SECOND, assert_all_equal, assert_no_alarm_logged, wait_for_round,
-};
+use super::alarms::{assert_all_equal, assert_no_alarm_logged, wait_for_round};
 
 /// Each optional field is left out until a command sets it, so a test can meet one edit at a time.
 mod first {
@@ -196,18 +194,18 @@ mod careful {
 use first::Command;
 
 /// A single node, because the tests that use it have many cases.
-fn lone_node() -> (Cluster, Node<first::Poll>) {
-    let cluster = Cluster::with_config(|config| {
+fn lone_node() -> (Cluster, TypedNode<first::Poll>) {
+    let cluster = Cluster::typed().with_config(|config| {
         let own = config.id;
         config.peers.retain(|&id, _| id == own);
     });
-    let node = cluster.start(1);
+    let node = cluster.start_typed(1);
     (cluster, node)
 }
 
 #[track_caller]
 fn assert_careful_release_has(cluster: &Cluster, old: &first::Poll) {
-    let new = cluster.start::<careful::Poll>(1).state();
+    let new = cluster.start_typed::<careful::Poll>(1).state();
     let phase = old.phase.as_ref().map(|phase| match phase {
         first::Phase::Closed => careful::Phase::Ended,
         first::Phase::Paused => careful::Phase::Paused,
@@ -232,13 +230,13 @@ fn edited_command_stops_node_with_its_type_and_loses_nothing() {
             node.call(Command::Add(1)).unwrap();
             let before = node.state();
 
-            let edited = cluster.start::<careless::Poll>(1);
+            let edited = cluster.start_typed::<careless::Poll>(1);
             let failure = edited.wait_for_failure();
             assert_matches!(failure, Fatal::UnreadableCommand { .. });
             let text = failure.to_string();
             assert!(text.contains("careless::Command`") && text.contains(name), "{text}");
 
-            assert_eq!(cluster.start::<first::Poll>(1).state(), before);
+            assert_eq!(cluster.start_typed::<first::Poll>(1).state(), before);
             assert_careful_release_has(&cluster, &before);
         });
     }
@@ -261,12 +259,12 @@ fn edited_state_refuses_start_with_its_type_and_loses_nothing() {
             node.call(Command::Add(1)).unwrap();
             let before = node.state();
 
-            let error = cluster.try_start::<careless::Poll>(1).err().expect("it is refused");
+            let error = cluster.try_start_typed::<careless::Poll>(1).err().expect("it is refused");
             assert_matches!(error, StartError::Snapshot(Fatal::Restore { .. }));
             let text = error.to_string();
             assert!(text.contains("careless::Poll`") && text.contains(name), "{text}");
 
-            assert_eq!(cluster.start::<first::Poll>(1).state(), before);
+            assert_eq!(cluster.start_typed::<first::Poll>(1).state(), before);
             assert_careful_release_has(&cluster, &before);
         });
     }
@@ -280,12 +278,12 @@ fn variant_can_be_removed_once_snapshot_has_replaced_its_commands() {
         node.call(Command::Add(10)).unwrap();
         node.call(Command::Halve).unwrap();
         node.snapshot().unwrap();
-        assert_eq!(cluster.start::<careless::Poll>(1).call(careless::Command::Add(1)), Ok(6));
+        assert_eq!(cluster.start_typed::<careless::Poll>(1).call(careless::Command::Add(1)), Ok(6));
     });
 }
 
 /// Thirty votes, of which each node has another number in its snapshot.
-fn vote_with_staggered_snapshots(nodes: &[Node<first::Poll>; 3]) {
+fn vote_with_staggered_snapshots(nodes: &[TypedNode<first::Poll>; 3]) {
     for node in nodes {
         node.snapshot().unwrap();
         (0..10).for_each(|_| _ = node.call(Command::Vote { score: 1 }).unwrap());
@@ -296,13 +294,13 @@ fn vote_with_staggered_snapshots(nodes: &[Node<first::Poll>; 3]) {
 #[ignore = "slow: left to the gate"]
 fn release_that_cannot_read_log_adds_nothing_to_it() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let nodes = cluster.start_all::<first::Poll>();
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<first::Poll>();
         vote_with_staggered_snapshots(&nodes);
         let last = nodes[0].last_index();
 
         cluster.kill_all();
-        let edited = [1, 2, 3].map(|number| cluster.start::<careless::Poll>(number));
+        let edited = [1, 2, 3].map(|number| cluster.start_typed::<careless::Poll>(number));
         let calls = edited.each_ref().map(|node| {
             node.spawn(async |node| node.call(careless::Command::Vote { points: 100 }).await)
         });
@@ -311,9 +309,9 @@ fn release_that_cannot_read_log_adds_nothing_to_it() {
         }
         advance_time(SECOND);
         // A follower that has not heard of the commit may outlive its majority.
-        assert!(edited.iter().any(Node::has_stopped));
+        assert!(edited.iter().any(|node| node.exit_result().is_some()));
 
-        let nodes = cluster.start_all::<first::Poll>();
+        let nodes = cluster.start_all_typed::<first::Poll>();
         assert_eq!(nodes.each_ref().map(|node| node.state().total), [30; 3]);
         assert_eq!(nodes[0].calls_after(last), []);
     });
@@ -323,8 +321,8 @@ fn release_that_cannot_read_log_adds_nothing_to_it() {
 #[ignore = "slow: left to the gate"]
 fn declared_edits_read_log_with_both_names() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let nodes = cluster.start_all::<first::Poll>();
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<first::Poll>();
         let title = Command::SetTitle("score".into());
         for command in [title, Command::SetMotto("vote often".into()), Command::Close] {
             nodes[0].call(command).unwrap();
@@ -333,11 +331,11 @@ fn declared_edits_read_log_with_both_names() {
         nodes[0].call(Command::Tip { amount: 5, note: "thanks".into() }).unwrap();
         assert_eq!(nodes[0].call(Command::Double), Ok(70));
 
-        let nodes = cluster.start_all::<careful::Poll>();
+        let nodes = cluster.start_all_typed::<careful::Poll>();
         assert_eq!(nodes[1].call(careful::Command::Vote { points: 5 }), Ok(75));
         assert_eq!(nodes[1].call(careful::Command::Twice), Ok(150));
         nodes[2].snapshot().unwrap();
-        let nodes = cluster.start_all::<careful::Poll>();
+        let nodes = cluster.start_all_typed::<careful::Poll>();
         let (heading, phase) = (Some("score".into()), Some(careful::Phase::Ended));
         let expected = careful::Poll { sum: 150, heading, phase };
         nodes.iter().for_each(|node| assert_eq!(node.state(), expected));

@@ -1,24 +1,27 @@
 //! A subscriber gets each event, or the reason why not.
 
 use node_tests::simulated::{
-    TEST_TIMEOUT, advance_time, block_on, count_lines_with, id, simulate, world,
+    Cluster, SECOND, TEST_TIMEOUT, TypedNode, advance_time, block_on, count_lines_with, id,
+    simulate, world,
 };
 use raft_grpc::typed::{Context, Emits as _, Emitted, Replicated as _, SubscriptionEnd};
 use raft_grpc::{Consistency, LogIndex};
 use raft_testkit::{Link, Task};
 use tokio::time::{sleep, timeout};
 
-use super::cluster::{Cluster, Node, SECOND};
 use super::leases::{Change, New, NewCommand, take_for_long};
 
-fn next_after(node: &Node<New>, index: LogIndex) -> Task<Result<Emitted<Change>, SubscriptionEnd>> {
+fn next_after(
+    node: &TypedNode<New>,
+    index: LogIndex,
+) -> Task<Result<Emitted<Change>, SubscriptionEnd>> {
     node.spawn(async move |node| node.subscribe(index).recv().await)
 }
 
 #[test]
 fn subscriber_begins_with_read_and_goes_on_at_another_node() {
     simulate(|| {
-        let nodes = Cluster::new().start_all::<New>();
+        let nodes = Cluster::typed().start_all_typed::<New>();
         nodes[0].call(take_for_long()).unwrap();
         let (seen, first, position) = nodes[1].run(async |node| {
             let begin = node.query_and_subscribe(Consistency::Linearizable, |it| it.history.len());
@@ -38,14 +41,14 @@ fn subscriber_begins_with_read_and_goes_on_at_another_node() {
 #[test]
 fn subscriber_behind_journal_or_snapshot_has_missed_events() {
     simulate(|| {
-        let cluster = Cluster::with_config(|it| it.event_journal_bytes_max = 4000);
-        let nodes = cluster.start_all::<New>();
+        let cluster = Cluster::typed().with_config(|it| it.event_journal_bytes_max = 4000);
+        let nodes = cluster.start_all_typed::<New>();
         let [first, second, third, ..] =
             [1000; 6].map(|bytes| nodes[0].call(NewCommand::Shout(bytes)).unwrap());
         assert_eq!(block_on(next_after(&nodes[0], first)), Err(SubscriptionEnd::Missed));
         assert_eq!(block_on(next_after(&nodes[0], second)).unwrap().index, third);
         nodes[1].snapshot().unwrap();
-        let restarted = cluster.start::<New>(2);
+        let restarted = cluster.start_typed::<New>(2);
         assert_eq!(block_on(next_after(&restarted, second)), Err(SubscriptionEnd::Missed));
     });
 }
@@ -54,7 +57,7 @@ fn subscriber_behind_journal_or_snapshot_has_missed_events() {
 #[ignore = "slow: left to the gate"]
 fn subscription_ends_at_node_that_is_removed_or_stopped() {
     simulate(|| {
-        let nodes = Cluster::new().start_all::<New>();
+        let nodes = Cluster::typed().start_all_typed::<New>();
         let index = nodes[0].call(take_for_long()).unwrap();
         let [_, stopped, removed] = nodes.each_ref().map(|node| next_after(node, index));
         nodes[0].run(async |node| node.remove_member(id(3), TEST_TIMEOUT).await).unwrap();
@@ -65,12 +68,12 @@ fn subscription_ends_at_node_that_is_removed_or_stopped() {
 }
 
 fn assert_only_isolated_node_ends_subscription(cluster: &Cluster) {
-    let nodes = cluster.start_all::<New>();
+    let nodes = cluster.start_all_typed::<New>();
     let index = nodes[0].call(take_for_long()).unwrap();
     let [_, quiet, isolated] = nodes.each_ref().map(|node| next_after(node, index));
     let ahead = next_after(&nodes[1], LogIndex(1 << 50));
     advance_time(2 * SECOND);
-    cluster.machines.isolate(3);
+    cluster.isolate(3);
     let begin = world().now();
     assert_eq!(block_on(isolated), Err(SubscriptionEnd::NoLeader));
     assert!(world().now() - begin < 30 * SECOND);
@@ -82,21 +85,21 @@ fn assert_only_isolated_node_ends_subscription(cluster: &Cluster) {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn subscription_ends_at_isolated_node() {
-    simulate(|| assert_only_isolated_node_ends_subscription(&Cluster::new()));
+    simulate(|| assert_only_isolated_node_ends_subscription(&Cluster::typed()));
 }
 
 #[test]
 #[ignore = "slow: left to the gate"]
 fn subscription_ends_in_idle_group_of_isolated_host() {
-    simulate(|| assert_only_isolated_node_ends_subscription(&Cluster::new().on_hosts()));
+    simulate(|| assert_only_isolated_node_ends_subscription(&Cluster::typed().on_hosts()));
 }
 
 #[test]
 #[ignore = "slow: left to the gate"]
 fn subscriber_that_drops_each_recv_gets_end_only_at_isolated_node() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let nodes = cluster.start_all::<New>();
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<New>();
         let index = nodes[0].call(take_for_long()).unwrap();
         let [_, healthy, isolated] = nodes.each_ref().map(|node| {
             node.spawn(async move |node| {
@@ -110,7 +113,7 @@ fn subscriber_that_drops_each_recv_gets_end_only_at_isolated_node() {
                 None
             })
         });
-        cluster.machines.isolate(3);
+        cluster.isolate(3);
         assert_eq!([isolated, healthy].map(block_on), [Some(SubscriptionEnd::NoLeader), None]);
     });
 }
@@ -119,8 +122,8 @@ fn subscriber_that_drops_each_recv_gets_end_only_at_isolated_node() {
 #[ignore = "slow: left to the gate"]
 fn subscriber_that_returns_after_outage_goes_on() {
     simulate(|| {
-        let cluster = Cluster::with_config(|it| it.request_timeout = SECOND);
-        let nodes = cluster.start_all::<New>();
+        let cluster = Cluster::typed().with_config(|it| it.request_timeout = SECOND);
+        let nodes = cluster.start_all_typed::<New>();
         let index = nodes[0].call(take_for_long()).unwrap();
         let waits = nodes[2].spawn(async move |node| {
             let mut subscription = node.subscribe(index).under("shout");
@@ -128,7 +131,7 @@ fn subscriber_that_returns_after_outage_goes_on() {
             sleep(15 * SECOND).await;
             timeout(SECOND, subscription.recv()).await.is_err()
         });
-        cluster.machines.isolate(3);
+        cluster.isolate(3);
         advance_time(6 * SECOND);
         world().heal();
         nodes[0].call(take_for_long()).unwrap();
@@ -140,15 +143,15 @@ fn subscriber_that_returns_after_outage_goes_on() {
 #[ignore = "slow: left to the gate"]
 fn subscription_ends_at_idle_learner_whose_voters_have_no_quorum() {
     simulate(|| {
-        let mut cluster = Cluster::new().on_hosts();
-        let nodes = cluster.start_all::<New>();
+        let mut cluster = Cluster::typed().on_hosts();
+        let nodes = cluster.start_all_typed::<New>();
         let learner = cluster.add_learner(&nodes[0]);
         let index = learner.call(take_for_long()).unwrap();
         let end = learner
             .spawn(async move |node| timeout(30 * SECOND, node.subscribe(index).recv()).await);
         advance_time(2 * SECOND);
-        cluster.kill(2);
-        cluster.kill(3);
+        cluster.machine(2).kill();
+        cluster.machine(3).kill();
         assert_eq!(block_on(end), Ok(Err(SubscriptionEnd::NoLeader)));
     });
 }
@@ -157,11 +160,11 @@ fn subscription_ends_at_idle_learner_whose_voters_have_no_quorum() {
 #[ignore = "slow: left to the gate"]
 fn subscription_ahead_of_log_ends_under_steady_writes() {
     simulate(|| {
-        let cluster = Cluster::with_config(|it| it.request_timeout = SECOND);
-        let nodes = cluster.start_all::<New>();
+        let cluster = Cluster::typed().with_config(|it| it.request_timeout = SECOND);
+        let nodes = cluster.start_all_typed::<New>();
         nodes[0].call(take_for_long()).unwrap();
         // So the node applies several batches during each read.
-        cluster.machines.set_links(Link::delayed(SECOND / 5), |from, to| (from, to) == (2, 1));
+        cluster.set_links(Link::delayed(SECOND / 5), |from, to| (from, to) == (2, 1));
         nodes[0].spawn(async |node| {
             while node.call(take_for_long()).await.is_ok() {
                 sleep(SECOND / 50).await;
@@ -185,7 +188,7 @@ fn unit_test_collects_events_of_apply() {
 fn event_outside_of_apply_warns_once_with_its_place() {
     const STRAY: &str = "an event was emitted outside of";
     simulate(|| {
-        let nodes = Cluster::new().start_all::<New>();
+        let nodes = Cluster::typed().start_all_typed::<New>();
         nodes[0].call(take_for_long()).unwrap();
         assert_eq!(count_lines_with(&[STRAY]), 0);
         nodes[0].run(async |_| (0..2).for_each(|_| New::emit(Change::Taken { version: 1 })));

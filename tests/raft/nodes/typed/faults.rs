@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use node_tests::seeds::PrintTrace;
+use node_tests::simulated::SECOND;
 use raft_grpc::typed::{CallError, Context, Replicated, Typed};
 use raft_grpc::{CommandId, Consistency, DirectoryId, GroupId, NodeConfig, RaftHandle};
 use raft_testkit::{SimCluster, SimHosts, World};
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{DIVERGED, REORDERED, SECOND, UNENCODABLE};
+use super::alarms::{DIVERGED, REORDERED, UNENCODABLE};
 
 /// The command that begins a round. The nodes of a random run seldom live for the ten seconds after
 /// which they would propose it themselves.

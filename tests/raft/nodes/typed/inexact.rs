@@ -2,16 +2,15 @@
 
 use std::assert_matches;
 
-use node_tests::real::{TEST_TIMEOUT, configure_for_test, free_address, id};
-use node_tests::simulated::simulate;
+use node_tests::real::{TEST_TIMEOUT, configs, configure_for_test, id};
+use node_tests::simulated::{Cluster, TypedNode, simulate};
+use raft_grpc::LocalCluster;
 use raft_grpc::typed::{CallError, Context, Replicated, Typed};
-use raft_grpc::{LocalCluster, NodeConfig};
 use raft_testkit::Recording;
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{
-    Cluster, Node, assert_all_equal, assert_no_alarm_logged, numbers, wait_for_round,
-    wait_for_round_of_follower,
+use super::alarms::{
+    assert_all_equal, assert_no_alarm_logged, numbers, wait_for_round, wait_for_round_of_follower,
 };
 
 const ADVICE: &str = "`const READS_BACK_EXACTLY: bool = false;`";
@@ -89,10 +88,8 @@ const CASES: [(Command, Decimal); 2] =
 
 #[tokio::test]
 async fn decimal_in_production_needs_no_declaration() {
-    let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
-    let peers = [(id(1), address.to_string())].into();
-    let mut config = NodeConfig::new("test", id(1), dir.path().join("data"), address, peers);
-    configure_for_test(&mut config);
+    let dir = tempfile::tempdir().unwrap();
+    let [config] = configs(dir.path());
     let mut last = Decimal::default();
     for (compute, value) in CASES.into_iter().chain([CASES[0]]) {
         let start = raft_grpc::start(config.clone(), Typed::<Strict>::default());
@@ -143,9 +140,9 @@ fn decimal_in_upgrade_test_is_refused_unless_declared() {
 #[test]
 fn response_that_only_old_release_loses_changes_no_state() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let [old, second, _] = cluster.start_all::<Strict>();
-        let new = cluster.start::<Lenient>(3);
+        let cluster = Cluster::typed();
+        let [old, second, _] = cluster.start_all_typed::<Strict>();
+        let new = cluster.start_typed::<Lenient>(3);
         for (calls, (compute, value)) in (1..).zip(CASES) {
             old.lead();
             let call = old.new_id();
@@ -161,8 +158,8 @@ fn response_that_only_old_release_loses_changes_no_state() {
 
         // The old release reads what the new one has written, and the new one trusts its replay.
         new.snapshot().unwrap();
-        assert_eq!(cluster.start::<Strict>(3).state().calls, 2);
-        for node in cluster.start_all::<Lenient>() {
+        assert_eq!(cluster.start_typed::<Strict>(3).state().calls, 2);
+        for node in cluster.start_all_typed::<Lenient>() {
             node.snapshot().unwrap();
             assert!(node.state().calls == 2 && !node.comparison().is_alarm());
         }
@@ -173,19 +170,19 @@ fn response_that_only_old_release_loses_changes_no_state() {
 #[ignore = "slow: left to the gate"]
 fn decimal_in_two_forms_raises_no_alarm_after_restarts() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let nodes = cluster.start_all::<Lenient>();
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<Lenient>();
         nodes[0].call(Command::ComputeMinusZero).unwrap();
         nodes[2].snapshot().unwrap();
         nodes[0].call(Command::Look).unwrap();
         wait_for_round();
         assert_all_equal(&nodes);
 
-        let nodes = cluster.start_all::<Lenient>();
+        let nodes = cluster.start_all_typed::<Lenient>();
         assert_eq!(nodes.each_ref().map(|it| it.state().balance.is_negative), [true, true, false]);
         wait_for_round_of_follower();
         assert_all_equal(&nodes);
         assert_no_alarm_logged();
-        nodes.iter().try_for_each(Node::snapshot).unwrap();
+        nodes.iter().try_for_each(TypedNode::snapshot).unwrap();
     });
 }

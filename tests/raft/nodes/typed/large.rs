@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use node_tests::logs;
 use node_tests::real::{RunningNode, TEST_TIMEOUT, configure_for_test, free_address, id, wait_for};
-use node_tests::simulated::{simulate, wait_until};
+use node_tests::simulated::{Cluster, simulate, wait_until};
 use raft_grpc::NodeConfig;
 use raft_grpc::typed::{Context, Replicated, Typed};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{Cluster, assert_all_equal, wait_for_round};
+use super::alarms::{assert_all_equal, wait_for_round};
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Hoard<const EXACT: bool> {
@@ -43,7 +43,7 @@ const LARGE: usize = 16 << 20;
 #[test]
 fn large_state_that_does_not_read_back_raises_alarm_at_snapshot() {
     simulate(|| {
-        let nodes = Cluster::new().start_all::<Hoard<true>>();
+        let nodes = Cluster::typed().start_all_typed::<Hoard<true>>();
         nodes[0].call((LARGE, false)).unwrap();
         wait_for_round();
         assert_all_equal(&nodes);
@@ -66,7 +66,7 @@ fn large_state_that_does_not_read_back_raises_alarm_at_snapshot() {
 #[ignore = "slow: left to the gate"]
 fn comparison_of_large_inexact_state_reads_it_back() {
     simulate(|| {
-        let nodes = Cluster::new().start_all::<Hoard<false>>();
+        let nodes = Cluster::typed().start_all_typed::<Hoard<false>>();
         nodes[0].call((LARGE, false)).unwrap();
         wait_for_round();
         assert!(nodes.iter().all(|node| node.comparison().unencodable.is_some()));

@@ -2,12 +2,10 @@
 
 use std::assert_matches;
 
-use node_tests::simulated::{simulate, world};
+use node_tests::simulated::{Cluster, simulate, world};
 use raft_grpc::Fatal;
 use raft_grpc::typed::{CallError, Context, Replicated};
 use serde::{Deserialize, Serialize};
-
-use super::cluster::Cluster;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Stock<const IS_FIXED: bool>(i64);
@@ -28,8 +26,8 @@ impl<const IS_FIXED: bool> Replicated for Stock<IS_FIXED> {
 
 fn assert_fixed_release_goes_on(caller: usize) {
     simulate(move || {
-        let cluster = Cluster::new();
-        let nodes = cluster.start_all::<Stock<false>>();
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<Stock<false>>();
         nodes[0].call(5).unwrap();
         let error = nodes[caller].call(-6).unwrap_err();
         let CallError::Panicked { id, position, .. } = error else { panic!("{error}") };
@@ -39,7 +37,7 @@ fn assert_fixed_release_goes_on(caller: usize) {
         assert!(failure.to_string().contains(&format!("entry {position}: out of stock")));
         assert!(world().take_panics().iter().all(|it| it.contains("out of stock")));
 
-        let fixed = cluster.start_all::<Stock<true>>();
+        let fixed = cluster.start_all_typed::<Stock<true>>();
         assert_eq!(fixed[1].call_with_id(id, -6), Ok(None));
         assert_eq!(fixed[2].call(1), Ok(Some(6)));
         assert!(fixed.iter().all(|node| node.state().0 == 6 && !node.comparison().is_alarm()));

@@ -9,12 +9,14 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use node_tests::simulated::{advance_time, simulate_seed, wait_until, world};
+use node_tests::simulated::{
+    Cluster, SECOND, TypedNode, advance_time, simulate_seed, wait_until, world,
+};
 use raft_grpc::typed::{Emits as _, SubscriptionEnd, Typed};
 use raft_grpc::{Consistency, LogIndex, RaftHandle};
 use tokio::time::{sleep, timeout};
 
-use super::cluster::{Cluster, Node, SECOND, assert_no_alarm_logged};
+use super::alarms::assert_no_alarm_logged;
 use super::leases::{Change, Leases, New, NewCommand, Old, Release};
 
 /// Each member has a subscriber for each of these.
@@ -86,8 +88,8 @@ async fn follow<C: Release>(node: RaftHandle<Typed<Leases<C>>>, subscriber: Subs
 }
 
 enum Member {
-    Old(Node<Old>),
-    New(Node<New>),
+    Old(TypedNode<Old>),
+    New(TypedNode<New>),
 }
 
 /// Runs the same code for either release.
@@ -109,7 +111,7 @@ struct Run {
 
 impl Run {
     fn start(cluster: Cluster) -> Self {
-        let members = cluster.start_all::<Old>().map(Member::Old).into();
+        let members = cluster.start_all_typed::<Old>().map(Member::Old).into();
         let subscribers = [PREFIXES; 3].map(|prefixes| prefixes.map(Subscriber::new));
         let run = Self { cluster, members, subscribers };
         (0..3).for_each(|place| run.subscribe(place));
@@ -125,8 +127,8 @@ impl Run {
     /// Starts two members again, and lets their subscribers swap. Only the first may be upgraded.
     fn restart_two(&mut self, first: usize, second: usize, upgrades: bool) {
         self.assert_no_failure();
-        self.cluster.kill(first + 1);
-        self.cluster.kill(second + 1);
+        self.cluster.machine(first + 1).kill();
+        self.cluster.machine(second + 1).kill();
         self.subscribers.swap(first, second);
         self.restart(first, upgrades);
         self.restart(second, false);
@@ -135,8 +137,8 @@ impl Run {
     fn restart(&mut self, place: usize, upgrades: bool) {
         self.assert_no_failure();
         self.members[place] = match self.members[place] {
-            Member::Old(_) if !upgrades => Member::Old(self.cluster.start(place + 1)),
-            _ => Member::New(self.cluster.start(place + 1)),
+            Member::Old(_) if !upgrades => Member::Old(self.cluster.start_typed(place + 1)),
+            _ => Member::New(self.cluster.start_typed(place + 1)),
         };
         self.subscribe(place);
     }
@@ -151,7 +153,7 @@ impl Run {
                 self.restart(place, random(2) == 0);
             }
             (2, _) => self.restart_two(place, (place + 1) % 3, random(2) == 0),
-            (3, _) => self.cluster.machines.isolate(place + 1),
+            (3, _) => self.cluster.isolate(place + 1),
             (4 | 5, _) => world().heal(),
             (6, _) => {
                 with_node!(member, it => drop(it.spawn(async |node| node.snapshot(SECOND).await)));
@@ -228,7 +230,7 @@ fn upgrade_under_random_faults_keeps_nodes_deadlines_and_events() {
     test_size::run_seeds(test_size::share(16), |seed| {
         simulate_seed(seed, move || {
             // Half of the journals hold only a few events.
-            let cluster = Cluster::with_config(move |config| {
+            let cluster = Cluster::typed().with_config(move |config| {
                 if seed % 4 >= 2 {
                     config.event_journal_bytes_max = 400;
                 }
@@ -257,7 +259,7 @@ fn held_upgrade_under_faults(mut cluster: Cluster) {
         if random(2) == 0 {
             with_node!(&run.members[place], it => it.shutdown());
         }
-        run.members[place] = Member::Old(run.cluster.start(place + 1));
+        run.members[place] = Member::Old(run.cluster.start_typed(place + 1));
         run.subscribe(place);
     }
     assert_eq!(run.settle(), history);
@@ -274,7 +276,7 @@ fn held_upgrade_under_faults(mut cluster: Cluster) {
 fn held_version_under_random_faults_keeps_way_back() {
     test_size::run_seeds(test_size::share(4), |seed| {
         simulate_seed(seed, move || {
-            let cluster = Cluster::new();
+            let cluster = Cluster::typed();
             held_upgrade_under_faults(if seed.is_multiple_of(2) {
                 cluster
             } else {

@@ -4,11 +4,11 @@ use std::fs;
 use std::io::Cursor;
 
 use bytes::Bytes;
-use node_tests::real::{TEST_TIMEOUT, configure_for_test, free_address, id};
+use node_tests::real::{TEST_TIMEOUT, configs, configure_for_test, id};
 use raft_grpc::typed::Typed;
 use raft_grpc::{
     BackupReader, Consistency, GroupConfig, GroupId, Host, Inspector, LocalCluster, LogIndex,
-    NodeConfig, Payload, RaftHandle, StateMachine as _, rescue_backup,
+    Payload, RaftHandle, StateMachine as _, rescue_backup,
 };
 
 use super::board::{Board, Command, Counting};
@@ -47,10 +47,8 @@ async fn local_cluster_serves_calls_restarts_and_is_rescued() {
 
 #[tokio::test]
 async fn host_serves_calls_and_restores_backup_as_another_group() {
-    let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
-    let peers = [(id(1), address.to_string())].into();
-    let mut config = NodeConfig::new("test", id(1), dir.path().join("host"), address, peers);
-    configure_for_test(&mut config);
+    let dir = tempfile::tempdir().unwrap();
+    let [config] = configs(dir.path());
     let host = Host::start(config).await.unwrap();
     let started = host.start_group_with(GroupId(1), GroupConfig::found([id(1)]), Typed::default());
     let (first, _task) = started.await.unwrap();

@@ -4,40 +4,41 @@ use std::assert_matches;
 use std::time::Duration;
 
 use node_tests::simulated::{
-    TEST_TIMEOUT, advance_time, block_on, count_lines_with, simulate, wait_until,
+    Cluster, SECOND, TEST_TIMEOUT, TypedNode, advance_time, block_on, count_lines_with, simulate,
+    wait_until,
 };
 use raft_grpc::typed::{Context, Replicated};
 use raft_grpc::{AdminRequest, Consistency, LogIndex, OrderError, Timestamp};
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::board::{Board, Command, Counting, Receipt};
-use super::cluster::{Cluster, Node, SECOND, wait_for_round, wait_for_round_of_follower};
+use super::alarms::{wait_for_round, wait_for_round_of_follower};
+use super::board::{Add as _, Board, Command, Counting, Receipt};
 use super::leases::{Old, OldCommand};
 
 fn assert_planned_upgrade_replays_nothing(cluster: &Cluster) {
-    let nodes = cluster.start_all::<Board>();
+    let nodes = cluster.start_all_typed::<Board>();
     (0..3).for_each(|_| _ = nodes[0].add(1));
-    nodes.iter().rev().for_each(Node::shutdown);
-    let nodes = cluster.start_all::<Counting>();
+    nodes.iter().rev().for_each(TypedNode::shutdown);
+    let nodes = cluster.start_all_typed::<Counting>();
     for node in &nodes {
         let Counting { board, votes } = node.state();
         assert_eq!((board.total, votes), (3, 0));
         assert_eq!(node.calls_after(LogIndex(0)).len(), 3, "the log is kept");
     }
     // The new release has changed nothing, so it leaves no snapshot in its new form.
-    nodes.iter().for_each(Node::shutdown);
-    assert_eq!(cluster.start_all::<Board>()[2].state().total, 3);
+    nodes.iter().for_each(TypedNode::shutdown);
+    assert_eq!(cluster.start_all_typed::<Board>()[2].state().total, 3);
 }
 
 #[test]
 fn upgrade_after_graceful_stop_replays_nothing() {
-    simulate(|| assert_planned_upgrade_replays_nothing(&Cluster::new()));
+    simulate(|| assert_planned_upgrade_replays_nothing(&Cluster::typed()));
 }
 
 #[test]
 #[ignore = "slow: left to the gate"]
 fn upgrade_after_graceful_stop_of_groups_replays_nothing() {
-    simulate(|| assert_planned_upgrade_replays_nothing(&Cluster::new().on_hosts()));
+    simulate(|| assert_planned_upgrade_replays_nothing(&Cluster::typed().on_hosts()));
 }
 
 /// Once it has a total, cloning it and writing it each outlast `shutdown_grace`.
@@ -77,14 +78,14 @@ impl Replicated for Large {
 }
 
 fn assert_upgrade_of_large_state_replays_nothing(cluster: &Cluster) {
-    let nodes = cluster.start_all::<Large>();
+    let nodes = cluster.start_all_typed::<Large>();
     nodes[0].add(100);
     let term = nodes[0].status().raft.term;
     let stops = nodes.each_ref().map(|node| node.spawn(async |node| node.shutdown().await));
     stops.into_iter().for_each(block_on);
     assert!(nodes[0].status().raft.term.0 <= term.0 + 3, "they do not pass the role around");
     assert_eq!(count_lines_with(&["taking a snapshot before the stop"]), 3);
-    for node in &cluster.start_all::<Counting>() {
+    for node in &cluster.start_all_typed::<Counting>() {
         let Counting { board, votes } = node.state();
         assert_eq!((board.total, votes), (100, 0));
     }
@@ -92,24 +93,24 @@ fn assert_upgrade_of_large_state_replays_nothing(cluster: &Cluster) {
 
 #[test]
 fn upgrade_after_graceful_stop_of_large_state_replays_nothing() {
-    simulate(|| assert_upgrade_of_large_state_replays_nothing(&Cluster::new()));
+    simulate(|| assert_upgrade_of_large_state_replays_nothing(&Cluster::typed()));
 }
 
 #[test]
 #[ignore = "slow: left to the gate"]
 fn upgrade_after_graceful_stop_of_large_groups_replays_nothing() {
-    simulate(|| assert_upgrade_of_large_state_replays_nothing(&Cluster::new().on_hosts()));
+    simulate(|| assert_upgrade_of_large_state_replays_nothing(&Cluster::typed().on_hosts()));
 }
 
 #[test]
 fn leader_without_time_to_drain_hands_over_during_its_last_snapshot() {
     simulate(|| {
-        let cluster = Cluster::with_config(|it| it.shutdown_grace = Duration::ZERO);
-        let [leader, second, _third] = &cluster.start_all::<Large>();
+        let cluster = Cluster::typed().with_config(|it| it.shutdown_grace = Duration::ZERO);
+        let [leader, second, _third] = &cluster.start_all_typed::<Large>();
         leader.add(1);
         let stop = leader.spawn(async |node| node.shutdown().await);
         advance_time(SECOND);
-        assert_eq!((second.add(1), leader.has_stopped()), (2, false));
+        assert_eq!((second.add(1), leader.exit_result().is_some()), (2, false));
         block_on(stop);
     });
 }
@@ -117,8 +118,8 @@ fn leader_without_time_to_drain_hands_over_during_its_last_snapshot() {
 #[test]
 fn stop_gives_up_snapshot_whose_entries_are_not_applied() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let [leader, follower, _third] = &cluster.start_all::<Board>();
+        let cluster = Cluster::typed();
+        let [leader, follower, _third] = &cluster.start_all_typed::<Board>();
         leader.add(1);
         follower.state();
         follower.spawn(async |node| {
@@ -136,13 +137,13 @@ fn stop_gives_up_snapshot_whose_entries_are_not_applied() {
 #[ignore = "slow: left to the gate"]
 fn log_stays_bounded_if_only_graceful_stops_take_snapshots() {
     simulate(|| {
-        let cluster = Cluster::with_config(|it| it.snapshot_after_bytes = 32 << 10);
-        let [leader, _second, mut third] = cluster.start_all::<Board>();
+        let cluster = Cluster::typed().with_config(|it| it.snapshot_after_bytes = 32 << 10);
+        let [leader, _second, mut third] = cluster.start_all_typed::<Board>();
         let is_compacted = [(); 5].map(|()| {
             leader.call(Command::SetTree("x".repeat(10 << 10).into())).unwrap();
             third.state();
             third.shutdown();
-            third = cluster.start(3);
+            third = cluster.start_typed(3);
             advance_time(SECOND / 5); // The status is a little late.
             third.status().raft.base.index > LogIndex(0)
         });
@@ -150,15 +151,15 @@ fn log_stays_bounded_if_only_graceful_stops_take_snapshots() {
     });
 }
 
-fn upgrade_after_crash(cluster: &Cluster) -> [Node<Counting>; 3] {
-    let nodes = cluster.start_all::<Board>();
+fn upgrade_after_crash(cluster: &Cluster) -> [TypedNode<Counting>; 3] {
+    let nodes = cluster.start_all_typed::<Board>();
     nodes[0].add(1);
     wait_for_round();
-    cluster.start_all()
+    cluster.start_all_typed()
 }
 
 #[track_caller]
-fn assert_alarm(node: &Node<Counting>) {
+fn assert_alarm(node: &TypedNode<Counting>) {
     assert_matches!(node.snapshot(), Err(OrderError::NoSnapshot(_)));
     let comparison = node.comparison();
     assert!(comparison.replay_differs.is_some() && comparison.is_alarm(), "{comparison:?}");
@@ -171,14 +172,14 @@ fn assert_alarm(node: &Node<Counting>) {
 #[ignore = "slow: left to the gate"]
 fn replay_that_differs_keeps_alarm_and_log_until_old_release_returns() {
     simulate(|| {
-        let cluster = Cluster::new();
+        let cluster = Cluster::typed();
         let nodes = upgrade_after_crash(&cluster);
         assert_eq!(nodes[1].add(1), 2, "no node stops");
         wait_for_round();
         nodes.iter().for_each(assert_alarm);
-        nodes.iter().for_each(Node::shutdown);
-        cluster.start_all::<Counting>().iter().for_each(assert_alarm);
-        for node in &cluster.start_all::<Board>() {
+        nodes.iter().for_each(TypedNode::shutdown);
+        cluster.start_all_typed::<Counting>().iter().for_each(assert_alarm);
+        for node in &cluster.start_all_typed::<Board>() {
             node.snapshot().unwrap();
             assert_eq!((node.state().total, node.comparison().is_alarm()), (2, false));
         }
@@ -189,10 +190,10 @@ fn replay_that_differs_keeps_alarm_and_log_until_old_release_returns() {
 #[ignore = "slow: left to the gate"]
 fn backup_to_while_replay_differs_keeps_good_backup() {
     simulate(|| {
-        let (cluster, directory) = (Cluster::new(), tempfile::tempdir().unwrap());
+        let (cluster, directory) = (Cluster::typed(), tempfile::tempdir().unwrap());
         let path = directory.path().join("state.backup");
         let request = AdminRequest::Backup { path: path.clone() };
-        let [node, ..] = &cluster.start_all::<Board>();
+        let [node, ..] = &cluster.start_all_typed::<Board>();
         let first = request.clone();
         node.run(async |node| node.admin(first, TEST_TIMEOUT).await).unwrap();
         let good = std::fs::read(&path).unwrap();
@@ -214,13 +215,13 @@ fn backup_to_while_replay_differs_keeps_good_backup() {
 #[ignore = "slow: left to the gate"]
 fn accepted_replay_has_no_alarm_after_restart() {
     simulate(|| {
-        let cluster = Cluster::new().on_hosts();
+        let cluster = Cluster::typed().on_hosts();
         for node in &upgrade_after_crash(&cluster) {
             assert_alarm(node);
             node.run(async |node| node.accept_replay(TEST_TIMEOUT).await).unwrap();
             assert!(!node.comparison().is_alarm());
         }
-        for node in &cluster.start_all::<Counting>() {
+        for node in &cluster.start_all_typed::<Counting>() {
             node.snapshot().unwrap();
             assert_eq!((node.state().votes, node.comparison().is_alarm()), (1, false));
         }
@@ -231,7 +232,7 @@ fn accepted_replay_has_no_alarm_after_restart() {
 #[ignore = "slow: left to the gate"]
 fn accept_replay_that_times_out_ends_alarm_with_its_snapshot() {
     simulate(|| {
-        let [node, ..] = &upgrade_after_crash(&Cluster::new());
+        let [node, ..] = &upgrade_after_crash(&Cluster::typed());
         assert_alarm(node);
         node.machine.set_sync_time(Some(SECOND / 2));
         let accepted = node.run(async |node| node.accept_replay(Duration::from_millis(20)).await);
@@ -266,14 +267,14 @@ impl Replicated for Lenient {
 }
 
 /// Lets a lease expire, and upgrades after a crash.
-fn upgrade_after_expiry(cluster: &Cluster, has_snapshot: bool) -> [Node<Lenient>; 3] {
-    let nodes = cluster.start_all::<Old>();
+fn upgrade_after_expiry(cluster: &Cluster, has_snapshot: bool) -> [TypedNode<Lenient>; 3] {
+    let nodes = cluster.start_all_typed::<Old>();
     nodes[0].call(OldCommand::Take { millis: 3000 }).unwrap();
     if has_snapshot {
         nodes.iter().for_each(|node| node.snapshot().unwrap());
     }
     wait_for_round();
-    let nodes = cluster.start_all();
+    let nodes = cluster.start_all_typed();
     advance_time(3 * SECOND);
     nodes
 }
@@ -281,7 +282,7 @@ fn upgrade_after_expiry(cluster: &Cluster, has_snapshot: bool) -> [Node<Lenient>
 #[test]
 fn replay_of_only_tick_with_later_deadline_differs() {
     simulate(|| {
-        let nodes = upgrade_after_expiry(&Cluster::new(), true);
+        let nodes = upgrade_after_expiry(&Cluster::typed(), true);
         assert!(nodes.iter().all(|node| node.comparison().replay_differs.is_some()));
     });
 }
@@ -290,7 +291,7 @@ fn replay_of_only_tick_with_later_deadline_differs() {
 #[ignore = "slow: left to the gate"]
 fn version_rises_only_when_all_have_accepted_their_replay() {
     simulate(|| {
-        let nodes = upgrade_after_expiry(&Cluster::new(), false);
+        let nodes = upgrade_after_expiry(&Cluster::typed(), false);
         for node in &nodes {
             assert_eq!((node.version(), node.comparison().replay_differs.is_some()), (1, true));
             let accept = AdminRequest::AcceptReplay {};
@@ -306,12 +307,12 @@ fn version_rises_only_when_all_have_accepted_their_replay() {
 #[ignore = "slow: left to the gate"]
 fn new_form_without_replayed_command_raises_no_alarm() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let nodes = cluster.start_all::<Board>();
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<Board>();
         nodes[0].add(1);
         nodes.iter().for_each(|node| node.snapshot().unwrap());
         wait_for_round_of_follower();
-        let nodes = cluster.start_all::<Counting>();
+        let nodes = cluster.start_all_typed::<Counting>();
         advance_time(SECOND);
         assert!(nodes.iter().all(|node| node.snapshot().is_ok() && !node.comparison().is_alarm()));
     });

@@ -2,13 +2,12 @@
 
 use std::assert_matches;
 
-use node_tests::simulated::{TEST_TIMEOUT, simulate};
+use node_tests::simulated::{Cluster, TEST_TIMEOUT, simulate};
 use raft_grpc::NotApplied;
 use raft_grpc::typed::{CallError, Context, Replicated};
 use serde::{Deserialize, Serialize};
 
 use super::board::{Board, Command};
-use super::cluster::Cluster;
 
 /// A lock that answers with its previous holder, in a field of this name.
 macro_rules! lock {
@@ -39,13 +38,13 @@ lock!(RenamedLock, RenamedAnswer, held_by);
 #[test]
 fn response_with_renamed_field_is_right_or_lost() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let [old, _second, third] = cluster.start_all::<Lock>();
+        let cluster = Cluster::typed();
+        let [old, _second, third] = cluster.start_all_typed::<Lock>();
         old.call(Some("ann".into())).unwrap();
         let id = old.new_id();
         old.call_with_id(id, Some("bob".into())).unwrap();
         third.snapshot().unwrap();
-        let new = cluster.start::<RenamedLock>(3);
+        let new = cluster.start_typed::<RenamedLock>(3);
         assert_eq!(new.call(None).unwrap().held_by.as_deref(), Some("bob"));
         assert_matches!(new.call_with_id(id, None), Err(CallError::ResponseLost(_)));
     });
@@ -56,7 +55,7 @@ fn forget_leaves_no_response_with_secret() {
     const SECRET: &str = "correct-horse";
     let has_secret = |bytes: &[u8]| bytes.windows(SECRET.len()).any(|it| it == SECRET.as_bytes());
     simulate(move || {
-        let nodes = Cluster::new().start_all::<Lock>();
+        let nodes = Cluster::typed().start_all_typed::<Lock>();
         let node = &nodes[1];
         node.call(Some(SECRET.into())).unwrap();
         let id = node.new_id();
@@ -99,7 +98,7 @@ fn field_that_eq_ignores_is_found_by_tests() {
     }
 
     simulate(|| {
-        let [node, _second, _third] = Cluster::new().start_all::<User>();
+        let [node, _second, _third] = Cluster::typed().start_all_typed::<User>();
         let refused = node.call(User { id: 1, hash: "abc".into() }).unwrap_err();
         assert!(refused.to_string().contains("the field `hash`"), "{refused}");
         node.call(User::default()).unwrap();
@@ -112,7 +111,9 @@ fn field_that_eq_ignores_is_found_by_tests() {
 #[test]
 fn too_large_command_with_id_is_not_applied() {
     simulate(|| {
-        let nodes = Cluster::with_config(|it| it.command_bytes_max = 1 << 10).start_all::<Board>();
+        let nodes = Cluster::typed()
+            .with_config(|it| it.command_bytes_max = 1 << 10)
+            .start_all_typed::<Board>();
         let large = Command::SetTree("x".repeat(2 << 10).into());
         let error = nodes[1].call_with_id(nodes[1].new_id(), large).unwrap_err();
         assert_matches!(error, CallError::NotApplied(NotApplied::TooLarge { .. }));

@@ -3,13 +3,11 @@
 use std::future::poll_fn;
 use std::pin::pin;
 
-use node_tests::simulated::simulate;
+use node_tests::simulated::{Cluster, SECOND, simulate};
 use raft_grpc::typed::{Context, Emits, Replicated, Subscription, SubscriptionEnd, Typed};
 use raft_grpc::{LogIndex, RaftHandle};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
-
-use super::cluster::{Cluster, SECOND};
 
 /// Emits each text of a command, with itself as the topic.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -38,7 +36,8 @@ type Handle = RaftHandle<Typed<Echo>>;
 /// Runs at a leader whose journal holds six entries with one short event each.
 fn with_small_journal(test: impl AsyncFnOnce(Handle) + Send + 'static) {
     simulate(move || {
-        let nodes = Cluster::with_config(|it| it.event_journal_bytes_max = 1000).start_all();
+        let nodes =
+            Cluster::typed().with_config(|it| it.event_journal_bytes_max = 1000).start_all_typed();
         nodes[0].run(test);
     });
 }

@@ -2,13 +2,15 @@
 
 use std::assert_matches;
 
-use node_tests::simulated::{advance_time, count_lines_with, simulate, wait_until};
+use node_tests::simulated::{
+    Cluster, SECOND, TypedNode, advance_time, count_lines_with, simulate, wait_until,
+};
 use raft_grpc::typed::CallError;
 use raft_grpc::{NodeConfig, OrderError, SnapshotFailure};
 use serde_json::Value;
 
-use super::board::{Board, Command, Next, NextCommand, nest};
-use super::cluster::{Cluster, Node, SECOND, UNENCODABLE, assert_all_equal, wait_for_round};
+use super::alarms::{UNENCODABLE, assert_all_equal, wait_for_round};
+use super::board::{Add as _, Board, Command, Next, NextCommand, nest};
 
 /// Beyond the limit of a state.
 const TOO_DEEP: usize = 124;
@@ -21,7 +23,7 @@ fn snapshot_often(config: &mut NodeConfig) {
 #[test]
 fn too_deep_command_is_refused_before_log() {
     simulate(|| {
-        let [leader, follower, _] = Cluster::new().start_all::<Board>();
+        let [leader, follower, _] = Cluster::typed().start_all_typed::<Board>();
         leader.call(Command::SetTree(nest(Value::Null, 60))).unwrap();
         let last = leader.last_index();
         for node in [&leader, &follower] {
@@ -35,7 +37,7 @@ fn too_deep_command_is_refused_before_log() {
 }
 
 #[track_caller]
-fn assert_alarm(node: &Node<Board>) {
+fn assert_alarm(node: &TypedNode<Board>) {
     let comparison = node.comparison();
     assert!(comparison.is_alarm() && comparison.different.is_empty(), "{comparison:?}");
     assert!(comparison.unencodable.unwrap().to_string().contains("board::Board`"));
@@ -44,7 +46,7 @@ fn assert_alarm(node: &Node<Board>) {
 }
 
 #[track_caller]
-fn assert_no_snapshot_or_backup(node: &Node<Board>) {
+fn assert_no_snapshot_or_backup(node: &TypedNode<Board>) {
     assert_matches!(node.snapshot(), Err(OrderError::NoSnapshot(why)) if !why.contains("disk"));
     let failure = node.status().snapshot_failure;
     let Some(SnapshotFailure::StateMachine { error, .. }) = failure else { panic!("{failure:?}") };
@@ -54,7 +56,7 @@ fn assert_no_snapshot_or_backup(node: &Node<Board>) {
 
 /// Lets `command` spoil the state, and returns the state that the fixed release has in the end.
 fn spoil_and_fix(cluster: &Cluster, command: Command) -> Next {
-    let nodes = cluster.start_all::<Board>();
+    let nodes = cluster.start_all_typed::<Board>();
     nodes[0].call(Command::Nest(2)).unwrap();
     nodes.iter().for_each(|node| node.snapshot().unwrap());
     let spoiled_after = nodes[0].last_index();
@@ -65,19 +67,19 @@ fn spoil_and_fix(cluster: &Cluster, command: Command) -> Next {
 
     (1..=12).for_each(|total| assert_eq!(nodes[1].add(1), total, "writes go on"));
     nodes.iter().for_each(assert_no_snapshot_or_backup);
-    for node in cluster.start_all::<Board>() {
+    for node in cluster.start_all_typed::<Board>() {
         assert_eq!(node.state().total, 12);
         assert_eq!(node.calls_after(spoiled_after).len(), 13, "the log is kept");
     }
 
-    let nodes = cluster.start_all::<Next>();
+    let nodes = cluster.start_all_typed::<Next>();
     nodes[0].call(NextCommand::add(1)).unwrap();
     for node in &nodes {
         node.snapshot().unwrap();
         node.backup().unwrap();
         assert_eq!(node.status().snapshot_failure, None);
     }
-    let nodes = cluster.start_all::<Next>();
+    let nodes = cluster.start_all_typed::<Next>();
     wait_for_round();
     assert_all_equal(&nodes);
     assert!(nodes[0].status().raft.snapshot.unwrap().position.index > spoiled_after);
@@ -88,7 +90,8 @@ fn spoil_and_fix(cluster: &Cluster, command: Command) -> Next {
 #[ignore = "slow: left to the gate"]
 fn state_that_would_change_keeps_log_until_release_is_fixed() {
     simulate(|| {
-        let state = spoil_and_fix(&Cluster::with_config(snapshot_often), Command::SetLimit(None));
+        let state =
+            spoil_and_fix(&Cluster::typed().with_config(snapshot_often), Command::SetLimit(None));
         assert_eq!((state.total, state.limit), (13, Some(None)));
     });
 }
@@ -97,7 +100,7 @@ fn state_that_would_change_keeps_log_until_release_is_fixed() {
 #[ignore = "slow: left to the gate"]
 fn too_deep_state_on_host_keeps_log_until_release_is_fixed() {
     simulate(|| {
-        let cluster = Cluster::with_config(snapshot_often).on_hosts();
+        let cluster = Cluster::typed().with_config(snapshot_often).on_hosts();
         let state = spoil_and_fix(&cluster, Command::Nest(TOO_DEEP - 2));
         assert_eq!((state.total, state.tree), (13, nest(Value::Null, TOO_DEEP)));
     });
@@ -107,7 +110,8 @@ fn too_deep_state_on_host_keeps_log_until_release_is_fixed() {
 #[ignore = "slow: left to the gate"]
 fn failed_snapshots_back_off_and_alarm_clears_when_value_goes() {
     simulate(|| {
-        let [node, _second, _third] = Cluster::with_config(snapshot_often).start_all::<Board>();
+        let [node, _second, _third] =
+            Cluster::typed().with_config(snapshot_often).start_all_typed::<Board>();
         node.call(Command::SetLimit(None)).unwrap();
         let failures = [(); 2].map(|()| {
             let before = node.metric("raft_snapshots_failed_total");
@@ -137,8 +141,9 @@ fn failed_snapshots_back_off_and_alarm_clears_when_value_goes() {
 fn unencodable_group_beyond_budget_of_host_takes_no_writes_until_release_is_fixed() {
     const BUDGET: u64 = 8 << 10;
     simulate(|| {
-        let cluster = Cluster::with_config(|config| config.log_bytes_max = BUDGET).on_hosts();
-        let nodes = cluster.start_all::<Board>();
+        let cluster =
+            Cluster::typed().with_config(|config| config.log_bytes_max = BUDGET).on_hosts();
+        let nodes = cluster.start_all_typed::<Board>();
         nodes[0].call(Command::SetLimit(None)).unwrap();
         let (mut acknowledged, ballast) = (0, Value::from(vec![u64::MAX; 200]));
         let error = loop {
@@ -156,7 +161,7 @@ fn unencodable_group_beyond_budget_of_host_takes_no_writes_until_release_is_fixe
         let total = nodes[1].state().total;
         assert!(total - acknowledged <= u64::from(error.may_have_effect()), "reads go on");
 
-        let nodes = cluster.start_all::<Next>();
+        let nodes = cluster.start_all_typed::<Next>();
         let receipt = nodes[1].call(NextCommand::add(100)).unwrap();
         assert!(receipt.total - 100 - acknowledged <= u64::from(error.may_have_effect()));
         assert!(nodes.iter().all(|node| node.state().limit == Some(None)));

@@ -4,15 +4,14 @@ use std::assert_matches;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::CString;
 
-use node_tests::simulated::{count_lines_with, simulate};
+use node_tests::simulated::{Cluster, TypedNode, count_lines_with, simulate};
 use raft_grpc::typed::{Cache, CallError, Context, Replicated};
 use raft_grpc::{OrderError, RESPONSE_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::cluster::{
-    Cluster, DIVERGED, Node, REORDERED, assert_all_equal, assert_no_alarm_logged, numbers,
-    wait_for_round,
+use super::alarms::{
+    DIVERGED, REORDERED, assert_all_equal, assert_no_alarm_logged, numbers, wait_for_round,
 };
 
 /// So many that two hash tables do not have the same order by chance.
@@ -107,11 +106,11 @@ fn record(number: u64) -> Record {
     }
 }
 
-fn put(node: &Node<Shelf>, key: u64, record: Record) -> Result<Record, CallError> {
+fn put(node: &TypedNode<Shelf>, key: u64, record: Record) -> Result<Record, CallError> {
     node.call(Command::Put(vec![(key, record)]))
 }
 
-fn put_many(node: &Node<Shelf>) {
+fn put_many(node: &TypedNode<Shelf>) {
     node.call(Command::Put((0..KEYS).map(|key| (key, Record::default())).collect())).unwrap();
 }
 
@@ -123,8 +122,8 @@ fn with_nan() -> Record {
 #[ignore = "slow: left to the gate"]
 fn ordinary_values_survive_snapshots_and_restarts_without_alarm() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let nodes = cluster.start_all::<Shelf>();
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<Shelf>();
         for (key, node) in (0..9).zip(nodes.iter().cycle()) {
             assert_eq!(put(node, key, record(key)), Ok(record(key)));
             node.call(Command::PickSum).unwrap();
@@ -138,7 +137,7 @@ fn ordinary_values_survive_snapshots_and_restarts_without_alarm() {
         wait_for_round();
         assert_all_equal(&nodes);
 
-        let nodes = cluster.start_all::<Shelf>();
+        let nodes = cluster.start_all_typed::<Shelf>();
         assert!(nodes.iter().all(|node| node.state() == before));
         nodes[0].call(Command::PickSum).unwrap();
         assert!(nodes.iter().all(|it| it.state().picked.last() == before.picked.last()));
@@ -153,12 +152,12 @@ fn ordinary_values_survive_snapshots_and_restarts_without_alarm() {
 #[ignore = "slow: left to the gate"]
 fn hash_set_survives_restart_and_gives_only_notice() {
     simulate(|| {
-        let cluster = Cluster::new();
+        let cluster = Cluster::typed();
         let tagged = Record { tags: (0..KEYS).collect(), ..with_nan() };
-        let [first, second, _] = cluster.start_all::<Shelf>();
+        let [first, second, _] = cluster.start_all_typed::<Shelf>();
         assert_eq!(put(&second, 1, tagged.clone()).unwrap().tags, tagged.tags);
         first.snapshot().unwrap();
-        let nodes = cluster.start_all::<Shelf>();
+        let nodes = cluster.start_all_typed::<Shelf>();
         for round in 0..2 {
             put(&nodes[0], 2, record(round)).unwrap();
             wait_for_round();
@@ -179,12 +178,12 @@ fn hash_set_survives_restart_and_gives_only_notice() {
 #[ignore = "slow: left to the gate"]
 fn nan_survives_snapshots_and_restarts_without_alarm() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let nodes = cluster.start_all::<Shelf>();
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<Shelf>();
         put_many(&nodes[0]);
         assert!(put(&nodes[1], 1, with_nan()).unwrap().rating.is_nan());
         nodes[0].snapshot().unwrap();
-        let nodes = cluster.start_all::<Shelf>();
+        let nodes = cluster.start_all_typed::<Shelf>();
         assert!(nodes.iter().all(|node| node.state().records[&1].rating.is_nan()));
         nodes[1].backup().unwrap();
         wait_for_round();
@@ -197,7 +196,7 @@ fn nan_survives_snapshots_and_restarts_without_alarm() {
 #[ignore = "slow: left to the gate"]
 fn nan_switches_no_check_off() {
     simulate(|| {
-        let nodes = Cluster::new().start_all::<Shelf>();
+        let nodes = Cluster::typed().start_all_typed::<Shelf>();
         let refused = put(&nodes[0], 1, Record { choice: Some(None), ..with_nan() });
         assert_matches!(refused, Err(CallError::Unencodable(_)));
 
@@ -219,12 +218,12 @@ fn nan_switches_no_check_off() {
 #[ignore = "slow: left to the gate"]
 fn order_of_map_in_state_gives_notice_or_alarm() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let nodes = cluster.start_all::<Shelf>();
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<Shelf>();
         put_many(&nodes[0]);
         nodes[0].snapshot().unwrap();
         nodes[0].call(Command::PickKeys(KEYS)).unwrap();
-        let nodes = cluster.start_all::<Shelf>();
+        let nodes = cluster.start_all_typed::<Shelf>();
         wait_for_round();
         assert!(nodes.iter().all(|node| node.comparison().reordered.len() == 2));
         assert_eq!([REORDERED, DIVERGED].map(|line| count_lines_with(&[line])), [3, 0]);
@@ -243,8 +242,8 @@ fn order_of_map_in_state_gives_notice_or_alarm() {
 #[ignore = "slow: left to the gate"]
 fn skipped_field_that_affects_state_raises_alarm_and_enters_no_snapshot() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let nodes = cluster.start_all::<Shelf>();
+        let cluster = Cluster::typed();
+        let nodes = cluster.start_all_typed::<Shelf>();
         nodes[0].call(Command::PickStreak).unwrap();
         wait_for_round();
         for node in &nodes {
@@ -253,7 +252,7 @@ fn skipped_field_that_affects_state_raises_alarm_and_enters_no_snapshot() {
         }
         assert_matches!(nodes[0].snapshot(), Err(OrderError::NoSnapshot(_)));
 
-        let restarted = cluster.start::<Shelf>(1);
+        let restarted = cluster.start_typed::<Shelf>(1);
         restarted.call(Command::PickStreak).unwrap();
         assert_eq!([restarted.state().picked, nodes[1].state().picked], [[1, 2], [1, 2]]);
     });
@@ -263,11 +262,11 @@ fn skipped_field_that_affects_state_raises_alarm_and_enters_no_snapshot() {
 #[ignore = "slow: left to the gate"]
 fn cache_that_affects_state_raises_alarm_after_restart() {
     simulate(|| {
-        let cluster = Cluster::new();
-        let mut nodes = cluster.start_all::<Shelf>();
+        let cluster = Cluster::typed();
+        let mut nodes = cluster.start_all_typed::<Shelf>();
         nodes[0].call(Command::PickSum).unwrap();
         nodes[2].snapshot().unwrap();
-        nodes[2] = cluster.start(3);
+        nodes[2] = cluster.start_typed(3);
         nodes[0].call(Command::PickCacheState).unwrap();
         wait_for_round();
         let different = nodes.each_ref().map(|node| numbers(&node.comparison().different));
@@ -279,7 +278,7 @@ fn cache_that_affects_state_raises_alarm_after_restart() {
 #[ignore = "slow: left to the gate"]
 fn response_that_is_too_large_or_would_change_is_lost() {
     simulate(|| {
-        let nodes = Cluster::new().start_all::<Shelf>();
+        let nodes = Cluster::typed().start_all_typed::<Shelf>();
         for (command, cause) in [
             (Command::AnswerBlob(RESPONSE_BYTES_MAX), "the limit is"),
             (Command::AnswerSomeNone, "values::Record`"),

@@ -4,7 +4,7 @@ use std::io::Read;
 use std::time::Duration;
 
 use bytes::Bytes;
-use node_tests::simulated::{TEST_TIMEOUT, block_on, id, simulate};
+use node_tests::simulated::{Cluster, TEST_TIMEOUT, block_on, id, simulate};
 use raft_grpc::typed::{Replicated, Typed, encode_call};
 use raft_grpc::{
     AppliedEntry, Capture, CommandId, Consistency, LogIndex, NotApplied, RaftHandle, RestoreError,
@@ -12,7 +12,6 @@ use raft_grpc::{
 };
 use raft_testkit::{SimCluster, World};
 
-use super::cluster::Cluster;
 use super::leases::{New, NewCommand, Old, OldCommand, take_for_long};
 
 /// Passes on only what the trait requires.
@@ -53,14 +52,14 @@ fn wrapped_state_machine_has_deadlines_and_comparisons() {
 fn run_after_graceful_upgrade(
     work: impl AsyncFnOnce(RaftHandle<Wrapper<New>>, CommandId) + 'static,
 ) {
-    let cluster = Cluster::new();
-    let nodes = cluster.start_all::<Old>();
+    let cluster = Cluster::typed();
+    let nodes = cluster.start_all_typed::<Old>();
     let id = nodes[0].new_id();
     nodes[0].call_with_id(id, take_for_long()).unwrap();
     nodes[2].state();
     nodes[2].shutdown();
-    cluster.kill(3);
-    let config = cluster.machines.configs[2].clone();
+    cluster.machine(3).kill();
+    let config = cluster.configs[2].clone();
     block_on(nodes[2].machine.spawn(async move {
         let (node, _task) = raft_grpc::start(config, Wrapper::default()).await.unwrap();
         work(node, id).await;

@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use raft_grpc::{Consistency, Joining, LogIndex, NodeConfig, PeerSecurity, ProposeError, RoleKind};
+use raft_grpc::{
+    Consistency, Joining, LogIndex, NodeConfig, NodeStatus, PeerSecurity, ProposeError, RoleKind,
+};
 use raft_testkit::{Link, Machine};
 
 use super::{Counter, Node, block_on, id, unused_address, wait_for, wait_until, world};
+use crate::statuses::{agreed_leader, have_cluster_id};
 
 /// The name of a node's machine in the trace.
 pub fn machine_name(config: &NodeConfig) -> String {
@@ -22,7 +25,9 @@ pub struct Cluster {
     pub padding: usize,
     /// Blocks the restore of snapshots on all nodes while it is locked.
     pub gate: Arc<Mutex<()>>,
+    pub(super) is_on_hosts: bool,
     machines: Vec<Machine>,
+    /// The running counters. A test keeps its typed nodes itself.
     nodes: BTreeMap<usize, Node>,
 }
 
@@ -126,6 +131,10 @@ impl Cluster {
         self.nodes.keys().copied().collect()
     }
 
+    fn statuses(&self) -> Vec<NodeStatus> {
+        self.nodes.values().map(Node::status).collect()
+    }
+
     /// Sets the links that `which` chooses by their source and their destination.
     pub fn set_links(&self, link: Link, which: impl Fn(usize, usize) -> bool) {
         for (from, source) in (1..).zip(&self.machines) {
@@ -152,12 +161,7 @@ impl Cluster {
     /// Waits until all running members agree on a leader, and returns it.
     pub fn leader(&self) -> usize {
         wait_for("a leader that all agree on", || {
-            let all: Vec<_> = self.nodes.iter().map(|(at, it)| (*at, it.status().raft)).collect();
-            let (number, leader) = all.iter().find(|(_, it)| it.role == RoleKind::Leader)?;
-            let mut members = all.iter().filter(|(_, it)| leader.membership.contains(it.id));
-            let agreed =
-                members.all(|(_, it)| (it.leader, it.term) == (Some(leader.id), leader.term));
-            agreed.then_some(*number)
+            agreed_leader(&self.statuses()).map(|at| self.running_nodes()[at])
         })
     }
 
@@ -181,20 +185,9 @@ impl Cluster {
         wait_for("another leader", || self.running_nodes().into_iter().find(leads))
     }
 
-    /// Waits until the log of every running node has the cluster's id and the directories of these
-    /// nodes. Before that, nodes cannot tell it from another cluster of the same name.
+    /// Waits until all running nodes can tell their cluster from another one of the same name.
     pub fn wait_for_cluster_id(&self) {
-        let is_named = |node: &Node| {
-            let status = node.status().raft;
-            let lacks = |&number: &usize| {
-                status.membership.contains(id(number))
-                    && status.membership.directory(id(number)).is_none()
-            };
-            status.membership.cluster().is_some()
-                && !self.nodes.keys().any(lacks)
-                && status.commit.min(status.durable) >= status.membership_index
-        };
-        wait_until("the cluster's id", || self.nodes.values().all(is_named));
+        wait_until("the cluster's id", || have_cluster_id(&self.statuses(), &self.running_nodes()));
     }
 
     /// Waits until an empty node waits to be added, for this reason.

@@ -6,53 +6,63 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use metrics_exporter_prometheus::PrometheusHandle;
 use raft_grpc::{
     Consistency, Fatal, NodeId, NodeStatus, NodeTask, OrderError, ProposeError, RaftHandle,
-    ReadError, ReadGuard,
+    ReadError, ReadGuard, RoleKind, StateMachine,
 };
 use raft_testkit::{Machine, Task};
 use tokio::sync::oneshot;
 
-use super::{Counter, TEST_TIMEOUT, block_on, decode_number, id, number_command, wait_for};
+use super::{
+    Counter, SECOND, TEST_TIMEOUT, block_on, decode_number, id, number_command, wait_for,
+    wait_until,
+};
 
-/// A running node.
-#[derive(Clone)]
-pub struct Node {
-    machine: Machine,
-    pub handle: RaftHandle<Counter>,
+/// One start of a node.
+pub struct Node<S: StateMachine = Counter> {
+    pub machine: Machine,
+    pub handle: RaftHandle<S>,
     end: Rc<OnceCell<Result<(), Fatal>>>,
     timeout: Duration,
+    pub(super) metrics: Option<PrometheusHandle>,
 }
 
-impl Node {
-    pub(super) fn new(machine: &Machine, (handle, task): (RaftHandle<Counter>, NodeTask)) -> Self {
+impl<S: StateMachine> Clone for Node<S> {
+    fn clone(&self) -> Self {
+        Self {
+            machine: self.machine.clone(),
+            handle: self.handle.clone(),
+            end: Rc::clone(&self.end),
+            timeout: self.timeout,
+            metrics: self.metrics.clone(),
+        }
+    }
+}
+
+impl<S: StateMachine> Node<S> {
+    pub(super) fn new(machine: &Machine, (handle, task): (RaftHandle<S>, NodeTask)) -> Self {
         let end = Rc::new(OnceCell::new());
         let ended = Rc::clone(&end);
         machine.spawn(async move { ended.set(task.wait().await) });
-        Self { machine: machine.clone(), handle, end, timeout: TEST_TIMEOUT }
-    }
-
-    /// The same node with another timeout for each call.
-    pub fn with_timeout(&self, timeout: Duration) -> Self {
-        Self { timeout, ..self.clone() }
+        Self { machine: machine.clone(), handle, end, timeout: TEST_TIMEOUT, metrics: None }
     }
 
     /// Begins work in the node's process.
     pub fn spawn<T: 'static>(
         &self,
-        work: impl AsyncFnOnce(RaftHandle<Counter>) -> T + 'static,
+        work: impl AsyncFnOnce(RaftHandle<S>) -> T + 'static,
     ) -> Task<T> {
         let handle = self.handle.clone();
         self.machine.spawn(async move { work(handle).await })
     }
 
-    /// Does work that takes the timeout.
-    pub fn call<T: 'static>(
-        &self,
-        work: impl AsyncFnOnce(RaftHandle<Counter>, Duration) -> T + 'static,
-    ) -> T {
-        let timeout = self.timeout;
-        block_on(self.spawn(async move |node| work(node, timeout).await))
+    pub fn run<T: 'static>(&self, work: impl AsyncFnOnce(RaftHandle<S>) -> T + 'static) -> T {
+        block_on(self.spawn(work))
+    }
+
+    pub fn id(&self) -> NodeId {
+        self.status().raft.id
     }
 
     pub fn status(&self) -> NodeStatus {
@@ -70,7 +80,44 @@ impl Node {
     }
 
     pub fn shutdown(&self) {
-        block_on(self.spawn(async |node| node.shutdown().await));
+        self.run(async |node| node.shutdown().await);
+    }
+
+    /// Makes this node the leader.
+    pub fn lead(&self) {
+        let id = self.id();
+        wait_until("a transfer of leadership", || {
+            let transferred =
+                self.run(async move |node| node.transfer_leadership(Some(id), 10 * SECOND).await);
+            transferred == Ok(id) && self.status().raft.role == RoleKind::Leader
+        });
+    }
+
+    /// The error with which it has stopped.
+    pub fn failure(&self) -> Option<&Fatal> {
+        self.exit_result()?.as_ref().err()
+    }
+
+    /// Waits until the node stops with an error.
+    #[track_caller]
+    pub fn wait_for_failure(&self) -> &Fatal {
+        self.wait_for_exit().as_ref().expect_err("it was not shut down")
+    }
+}
+
+impl Node<Counter> {
+    /// The same node with another timeout for each call.
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { timeout, ..self.clone() }
+    }
+
+    /// Does work that takes the timeout.
+    pub fn call<T: 'static>(
+        &self,
+        work: impl AsyncFnOnce(RaftHandle<Counter>, Duration) -> T + 'static,
+    ) -> T {
+        let timeout = self.timeout;
+        self.run(async move |node| work(node, timeout).await)
     }
 
     /// Begins to propose a command.
