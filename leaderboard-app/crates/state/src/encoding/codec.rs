@@ -135,7 +135,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) const fn expect_end(&self) -> Result<(), DecodeError> {
-        self.0.is_empty().ok_or(DecodeError::Damaged("they go on too long"))
+        if self.0.is_empty() { Ok(()) } else { Err(DecodeError::Damaged("they go on too long")) }
     }
 }
 
