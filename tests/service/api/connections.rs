@@ -4,15 +4,13 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use leaderboard_app::balancer::Balancer;
-use service_tests::access::balancer_config;
 use service_tests::client::Endpoint;
 use service_tests::embedded::Server;
-use service_tests::polling::{TEST_TIMEOUT, with_timeout};
+use service_tests::polling::with_timeout;
 use service_tests::raw::{RawClient, connect, open_idle_connections, send_slowly};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+
+use crate::balancer::harness::TestBalancer;
 
 mod early_response;
 mod http2;
@@ -68,7 +66,7 @@ const SOON: Duration = Duration::from_millis(300);
 struct Front {
     address: SocketAddr,
     node: Server,
-    balancer: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+    balancer: Option<TestBalancer>,
 }
 
 impl Role {
@@ -85,17 +83,13 @@ impl Role {
         if let Self::Node = self {
             return Front { address: node.client.0, node, balancer: None };
         }
-        let mut config = balancer_config(([127, 0, 0, 1], 0).into(), vec![node.client.0.into()]);
-        config.connections_max = limits.connections.try_into().unwrap();
-        config.protection.connections_per_client = limits.per_client;
-        config.head_read_timeout = limits.head_timeout;
-        // A slow probe on a busy machine must not mark the node as down.
-        config.probe_timeout = TEST_TIMEOUT;
-        let (stop, stopped) = oneshot::channel();
-        let (address, serving) = Balancer::bind(config).await.unwrap().serve(async {
-            let _ = stopped.await;
-        });
-        Front { address, node, balancer: Some((stop, tokio::spawn(serving))) }
+        let balancer = TestBalancer::in_front_of(&[node.client.0], |config| {
+            config.connections_max = limits.connections.try_into().unwrap();
+            config.protection.connections_per_client = limits.per_client;
+            config.head_read_timeout = limits.head_timeout;
+        })
+        .await;
+        Front { address: balancer.address, node, balancer: Some(balancer) }
     }
 }
 
@@ -118,9 +112,9 @@ impl Front {
     }
 
     async fn stop(self) {
-        if let Some((stop, serving)) = self.balancer {
-            drop(stop);
-            serving.await.unwrap();
+        if let Some(mut balancer) = self.balancer {
+            balancer.stop();
+            balancer.wait_stopped().await;
         }
         self.node.stop().await;
     }

@@ -1,4 +1,4 @@
-//! A balancer in front of fake nodes, and a client of it.
+//! A balancer in front of fake or real nodes, and a client of it.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,9 +11,9 @@ use hyper::body::Incoming;
 use leaderboard_app::balancer::{Balancer, BalancerConfig};
 use leaderboard_app_balancer::Options;
 use service_tests::access::balancer_config;
-use service_tests::client::{Client, request};
+use service_tests::client::{Client, Endpoint, request};
 use service_tests::cluster::unique_loopback;
-use service_tests::polling::with_timeout;
+use service_tests::polling::{TEST_TIMEOUT, with_timeout};
 use service_tests::response::TestResponse;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -45,6 +45,19 @@ pub(crate) fn test_config(nodes: &[&Node]) -> BalancerConfig {
 impl TestBalancer {
     pub(crate) async fn start(nodes: &[&Node]) -> Self {
         Self::with_config(test_config(nodes)).await
+    }
+
+    /// A balancer in front of real nodes, with changed defaults.
+    pub(crate) async fn in_front_of(
+        nodes: &[SocketAddr],
+        change: impl FnOnce(&mut BalancerConfig),
+    ) -> Self {
+        let nodes = nodes.iter().map(|&node| node.into()).collect();
+        let mut config = balancer_config(([127, 0, 0, 1], 0).into(), nodes);
+        // A slow probe on a busy machine must not mark a node as down.
+        config.probe_timeout = TEST_TIMEOUT;
+        change(&mut config);
+        Self::with_config(config).await
     }
 
     pub(crate) async fn with_config(config: BalancerConfig) -> Self {
@@ -125,6 +138,13 @@ impl TestBalancer {
             }
         };
         with_timeout("the balancer to see which nodes answer", asking).await;
+    }
+
+    /// Waits until a node answers through the balancer.
+    pub(crate) async fn wait_until_serving(&self) {
+        let ready =
+            async { while Endpoint(self.address).get("/top_n_scores").await.status != 200 {} };
+        with_timeout("a first answer", ready).await;
     }
 
     /// Tells the balancer to stop, without waiting for it.

@@ -11,11 +11,13 @@ use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use leaderboard_app::balancer::BalancerConfig;
+use leaderboard_app::balancer::{Balancer, BalancerConfig};
 use leaderboard_app::node::Node;
 use service_tests::access::{balancer_config, open_protection};
 use service_tests::embedded::lone_settings;
+use service_tests::polling::TEST_TIMEOUT;
 use service_tests::response::TestResponse;
+use tokio::task::JoinHandle;
 
 use super::*;
 use crate::tls_client::{self, issue_certificate};

@@ -1,11 +1,10 @@
 //! Static files come with a strict policy and an entity tag, and the manual in two formats.
 
 use http::StatusCode;
-use leaderboard_app::balancer::Balancer;
-use service_tests::access::balancer_config;
 use service_tests::client::Endpoint;
 use service_tests::embedded::Server;
-use service_tests::polling::{TEST_TIMEOUT, with_timeout};
+
+use crate::balancer::harness::TestBalancer;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn static_files_have_strict_csp_and_etag() {
@@ -45,16 +44,12 @@ async fn static_files_have_strict_csp_and_etag() {
 #[tokio::test(flavor = "multi_thread")]
 async fn error_link_at_node_or_balancer_is_html_only_for_browsers() {
     let server = Server::start().await;
-    let mut config = balancer_config(([127, 0, 0, 1], 0).into(), vec![server.client.0.into()]);
-    config.probe_timeout = TEST_TIMEOUT;
-    let (address, serving) = Balancer::bind(config).await.unwrap().serve(std::future::pending());
-    let serving = tokio::spawn(serving);
-    let ready = async { while Endpoint(address).get("/top_n_scores").await.status != 200 {} };
-    with_timeout("a first answer", ready).await;
+    let front = TestBalancer::in_front_of(&[server.client.0], |_| {}).await;
+    front.wait_until_serving().await;
 
     let browser = ("accept", "text/html,application/xml;q=0.9,*/*;q=0.8");
     let curl = ("accept", "*/*");
-    for client in [server.client, Endpoint(address)] {
+    for client in [server.client, Endpoint(front.address)] {
         let problem = client.get("/v1/boards/none/top").await.json();
         let (path, anchor) = problem["type"].as_str().unwrap().split_once('#').unwrap();
         for (accept, other, media_type, heading) in [
@@ -77,7 +72,7 @@ async fn error_link_at_node_or_balancer_is_html_only_for_browsers() {
             }
         }
     }
-    serving.abort();
+    drop(front);
     server.stop().await;
 }
 

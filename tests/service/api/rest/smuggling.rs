@@ -3,12 +3,10 @@
 
 use std::net::SocketAddr;
 
-use leaderboard_app::balancer::Balancer;
-use service_tests::access::balancer_config;
 use service_tests::client::Endpoint;
 use service_tests::embedded::Server;
-use service_tests::polling::TEST_TIMEOUT;
 
+use crate::balancer::harness::TestBalancer;
 use crate::hostile::{ExpectedHandling, HIDDEN, SmugglingCase, smuggling_cases};
 
 async fn assert_no_smuggling(asked: SocketAddr, server: &Server) {
@@ -44,16 +42,12 @@ async fn node_executes_no_smuggled_request() {
 #[ignore = "slow: left to the gate"]
 async fn balancer_forwards_no_smuggled_request() {
     let server = Server::start().await;
-    let mut config = balancer_config("127.0.0.1:0".parse().unwrap(), vec![server.client.0.into()]);
-    // A slow probe on a busy machine must not mark the node as down.
-    config.probe_timeout = TEST_TIMEOUT;
-    let (address, serving) = Balancer::bind(config).await.unwrap().serve(std::future::pending());
-    let serving = tokio::spawn(serving);
-    assert_no_smuggling(address, &server).await;
+    let front = TestBalancer::in_front_of(&[server.client.0], |_| {}).await;
+    assert_no_smuggling(front.address, &server).await;
     // The balancer passes on no request for a multiplexed connection, which only it may open.
     let upgrade = [("connection", "upgrade"), ("upgrade", "leaderboard-trunk/1")];
-    let answer = Endpoint(address).send("GET", "/v1/trunk", &upgrade, "").await;
+    let answer = Endpoint(front.address).send("GET", "/v1/trunk", &upgrade, "").await;
     assert_eq!(answer.status, 404);
-    serving.abort();
+    drop(front);
     server.stop().await;
 }

@@ -2,22 +2,16 @@
 
 use std::net::SocketAddr;
 
-use leaderboard_app::balancer::{Balancer, BalancerConfig};
-use service_tests::access::balancer_config;
 use service_tests::client::{Client, request};
-use service_tests::polling::with_timeout;
 
 use super::*;
+use crate::balancer::harness::TestBalancer;
 
-async fn start_balancer(nodes: &[SocketAddr], connections_max: u32) -> Endpoint {
-    let config =
-        balancer_config(([127, 0, 0, 1], 0).into(), nodes.iter().map(|&it| it.into()).collect());
-    let config = BalancerConfig { connections_max, probe_timeout: TEST_TIMEOUT, ..config };
-    let (address, serving) = Balancer::bind(config).await.unwrap().serve(std::future::pending());
-    tokio::spawn(serving);
-    let ready = async { while Endpoint(address).get("/top_n_scores").await.status != 200 {} };
-    with_timeout("a first answer", ready).await;
-    Endpoint(address)
+async fn start_balancer(nodes: &[SocketAddr], connections_max: u32) -> (Endpoint, TestBalancer) {
+    let balancer =
+        TestBalancer::in_front_of(nodes, |it| it.connections_max = connections_max).await;
+    balancer.wait_until_serving().await;
+    (Endpoint(balancer.address), balancer)
 }
 
 async fn vote(at: Endpoint, player: &str, score: i64) -> u64 {
@@ -28,7 +22,7 @@ async fn vote(at: Endpoint, player: &str, score: i64) -> u64 {
 #[ignore = "slow: left to the gate"]
 async fn viewers_beyond_room_of_node_share_stream_and_leave_room_for_writes() {
     let node = Server::start_in(tempfile::tempdir().unwrap(), |it| it.connections_max = 12).await;
-    let front = start_balancer(&[node.client.0], 40).await;
+    let (front, _balancer) = start_balancer(&[node.client.0], 40).await;
     let mut viewers = Vec::new();
     for score in 1..=30 {
         vote(front, "a", 1).await;
@@ -50,7 +44,7 @@ async fn viewers_beyond_room_of_node_share_stream_and_leave_room_for_writes() {
 #[ignore = "slow: left to the gate"]
 async fn viewers_stay_connected_when_node_of_stream_stops() {
     let mut cluster = EmbeddedCluster::start(3).await;
-    let front = start_balancer(&[1, 2, 3].map(|id| cluster.address_of(id)), 100).await;
+    let (front, _balancer) = start_balancer(&[1, 2, 3].map(|id| cluster.address_of(id)), 100).await;
     vote(front, "a", 1).await;
     let mut viewers = [subscribe(front, DEFAULT).await, subscribe(front, DEFAULT).await];
     let node: usize = viewers[0].headers["raft-node"].to_str().unwrap().parse().unwrap();
@@ -67,7 +61,7 @@ async fn viewers_stay_connected_when_node_of_stream_stops() {
 #[ignore = "slow: left to the gate"]
 async fn viewer_resuming_under_load_has_list_of_each_index() {
     let cluster = EmbeddedCluster::start(3).await;
-    let front = start_balancer(&[1, 2, 3].map(|id| cluster.address_of(id)), 100).await;
+    let (front, _balancer) = start_balancer(&[1, 2, 3].map(|id| cluster.address_of(id)), 100).await;
     let (end, ended) = oneshot::channel();
     let changing = tokio::spawn(write_until_stopped(vec![cluster.node(1).raft().clone()], ended));
     let (mut had, target) = (BTreeMap::new(), format!("{DEFAULT}?n=10"));
@@ -92,7 +86,7 @@ async fn viewer_resuming_under_load_has_list_of_each_index() {
 #[tokio::test(flavor = "multi_thread")]
 async fn viewers_get_end_of_season_and_deletion_of_board() {
     let node = Server::start().await;
-    let front = start_balancer(&[node.client.0], 100).await;
+    let (front, _balancer) = start_balancer(&[node.client.0], 100).await;
     front.put("/v1/boards/b", &json!({ "season": "one" })).await;
     let target = "/v1/boards/b/stream?season=current";
     let mut viewers = [subscribe(front, target).await, subscribe(front, target).await];
@@ -113,7 +107,7 @@ async fn viewers_get_end_of_season_and_deletion_of_board() {
 #[tokio::test(flavor = "multi_thread")]
 async fn viewer_that_names_cluster_ends_no_stream_of_others() {
     let node = Server::start().await;
-    let front = start_balancer(&[node.client.0], 100).await;
+    let (front, _balancer) = start_balancer(&[node.client.0], 100).await;
     let mut viewer = subscribe(front, DEFAULT).await;
     let cluster =
         format!("{};unconfirmed", node.client.get("/readyz").await.header("raft-cluster").unwrap());
