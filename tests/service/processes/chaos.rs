@@ -153,7 +153,7 @@ pub(super) async fn wait_for_convergence(
             let score: i64 = score.parse()?;
             match player.strip_prefix("player-") {
                 Some(number) => {
-                    assert_eq!(scores.insert(number.parse::<usize>()?, score), None, "{row}")
+                    assert_eq!(scores.insert(number.parse::<usize>()?, score), None, "{row}");
                 }
                 None => found.push((player, score)),
             }

@@ -68,7 +68,7 @@ fn readyz_of_follower_with_full_disk_names_the_disk() {
             let key = format!("fill-{round}");
             client.write(other, "POST", "/v1/boards/default/scores", &key, &batch).await.unwrap();
             let probe = request("GET", "/readyz", &[], String::new());
-            let answer = client.send(SocketAddr::new(follower.ip(), 80), probe).await.unwrap();
+            let answer = client.send(cluster.address_of(follower), probe).await.unwrap();
             if !answer.status.is_success() {
                 assert!(answer.text().contains("its disk is full"), "{answer:?}");
                 return;

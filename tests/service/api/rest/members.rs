@@ -77,7 +77,7 @@ async fn add_players(client: Endpoint, round: usize) -> TestResponse {
 async fn silent_members_hold_back_no_version() {
     let mut cluster = plan(1);
     cluster.start_node(1).await;
-    let client = ready_client(&cluster, 1).await;
+    ready_client(&cluster, 1).await;
     assert_eq!(add(&cluster, 2, true).await.status, StatusCode::OK);
     cluster.stop(1).await;
     cluster.start_node(1).await;
