@@ -255,7 +255,7 @@ impl MemberDiscovery {
             && (ip == self.own.ip() || self.own.ip().is_unspecified() && is_here())
     }
 
-    /// The node at this place, if it may be used.
+    /// The node at these addresses, if it may be used.
     async fn validate_member(
         &self,
         member: &MemberAddresses,
@@ -348,7 +348,7 @@ impl MemberReports {
         2 * count > self.asked
     }
 
-    /// The places on which more than half of the nodes agree.
+    /// The addresses on which more than half of the nodes agree.
     fn agreed_addresses(&self) -> Vec<MemberAddresses> {
         let mut votes = BTreeMap::<MemberAddresses, usize>::new();
         for ClusterView { members, links, .. } in &self.descriptions {
