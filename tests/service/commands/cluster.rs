@@ -56,10 +56,11 @@ fn json_output_answers_each_command_until_input_ends() {
     assert!(ask("restart 1")["nodes"][0]["pid"].is_u64());
     wait_until_serving(&started["nodes"][0]);
 
-    writeln!(input, "kill b").unwrap();
+    // The pause must not keep the node from stopping.
+    input.write_all(b"restart 1\npause 1\nkill b\n").unwrap();
     drop(input);
     assert_eq!(launcher.exit_code(), Some(0));
-    assert_eq!(answers.count(), 1, "the last command has its answer");
+    assert_eq!(answers.count(), 3, "the last commands have their answers");
     let log = std::fs::read_to_string(data.path().join("node-1.log")).unwrap();
     assert!(log.starts_with('{'), "the node has its option: {log}");
 }

@@ -132,6 +132,10 @@ impl Launcher<'_> {
     }
 
     fn set_paused(&mut self, member: Member, switch: Switch) -> Result<(), String> {
+        // A paused process would never end, and all answers wait for that.
+        if self.plan.output() == Output::Json && self.dying.contains_key(&member) {
+            return Err(format!("{member} is stopping"));
+        }
         let not_running = self.not_running_error(member);
         let process = self.running.get_mut(&member).ok_or(not_running)?;
         let is_paused = switch.apply(process.is_paused);
