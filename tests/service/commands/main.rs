@@ -127,9 +127,9 @@ fn certs_are_not_overwritten_and_node_needs_own_cert() {
 fn public_raft_port_requires_tls_or_insecure_flag() {
     let directory = tempfile::tempdir().unwrap();
     let open = |more: &[&str]| {
-        let mut command = leaderboard_command(&["node", "--id", "1", "--http", "127.0.0.1:0"]);
-        command.args(["--raft", "0.0.0.0:0", "--peers", "1=127.0.0.1:1", "--data-dir"]);
-        command.arg(directory.path()).args(more);
+        let node = NodeArguments { raft: "0.0.0.0:0", ..NodeArguments::single(directory.path()) };
+        let mut command = node.command();
+        command.args(more);
         command
     };
     let (code, stderr) = run(open(&[]));
@@ -162,10 +162,10 @@ fn public_http_port_requires_api_keys_or_opt_out() {
     }
     std::fs::write(&file, &lines).unwrap();
     let open = |more: &[&str]| {
-        let mut command =
-            leaderboard_command(&["node", "--id", "1", "--http", "0.0.0.0:0", "--raft"]);
-        command.args(["127.0.0.1:0", "--peers", "1=127.0.0.1:1", "--data-dir"]);
-        command.arg(directory.path().join("data")).args(more);
+        let data = directory.path().join("data");
+        let node = NodeArguments { http: "0.0.0.0:0", ..NodeArguments::single(&data) };
+        let mut command = node.command();
+        command.args(more);
         command
     };
     let file = file.to_str().unwrap();
@@ -218,11 +218,10 @@ fn port_in_use_exits_1_and_names_address() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let directory = tempfile::tempdir().unwrap();
-    for flag in ["--http", "--raft"] {
-        let mut command = leaderboard_command(&["node", "--id", "1", "--peers", "1=127.0.0.1:1"]);
-        let other = if flag == "--http" { "--raft" } else { "--http" };
-        command.args([flag, &address, other, "127.0.0.1:0", "--data-dir"]).arg(directory.path());
-        let (code, stderr) = run(command);
+    let free = NodeArguments::single(directory.path());
+    for node in [NodeArguments { http: &address, ..free }, NodeArguments { raft: &address, ..free }]
+    {
+        let (code, stderr) = run(node.command());
         assert_eq!(code, Some(1), "{stderr}");
         assert!(stderr.contains(&address), "{stderr}");
     }
