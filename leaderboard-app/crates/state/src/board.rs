@@ -1,6 +1,7 @@
 //! One board: its rules, its ranking of all time, and the rankings of its seasons. A submission
 //! counts in all open rankings.
 
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use bytes::BufMut;
@@ -10,7 +11,6 @@ use crate::bans::Bans;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
 use crate::outcome::{Applied, Outcome, Refusal};
-use crate::ranking::arc_allocation_size;
 use crate::ranking::names::{NameLookup, Names};
 use crate::ranking::recent_changes::RecentChanges;
 use crate::ranking::standings::{Place, RankingScope, Row, Scores, Standings};
@@ -21,6 +21,7 @@ use crate::version::Version;
 use crate::zone::Zone;
 
 mod correct;
+mod ended;
 mod false_score;
 mod hide;
 mod lifecycle;
@@ -29,6 +30,7 @@ mod season;
 mod set_time;
 mod shared;
 
+pub(crate) use ended::EndedSeason;
 pub(crate) use hide::Rankings;
 pub use lifecycle::{Effects, SeasonAction};
 pub use season::{Seal, Season, SeasonKind};
@@ -85,7 +87,7 @@ pub(crate) struct BoardState {
     pub(crate) rules: Rules,
     pub(crate) all_time: Standings,
     pub(crate) open: Vec<SeasonState>,
-    pub(crate) ended: Vec<SeasonState>,
+    pub(crate) ended: Vec<EndedSeason>,
     /// The version of commands by whose rules the board lives: 1 until one that extends boards
     /// concerns it, and then 5.
     pub(crate) version: Version,
@@ -114,10 +116,11 @@ impl BoardState {
         rules: Rules,
         created: LogIndex,
         all_time: Standings,
-        [mut open, mut ended]: [Vec<SeasonState>; 2],
+        [mut open, ended]: [Vec<SeasonState>; 2],
         effects: Option<(LogIndex, Arc<Effects>)>,
     ) -> Self {
         open.shrink_to_fit();
+        let mut ended: Vec<_> = ended.into_iter().map(EndedSeason::new).collect();
         ended.shrink_to_fit();
         let mut board = Self {
             id,
@@ -158,21 +161,19 @@ impl BoardState {
 
     /// An estimate of the memory of the board, without the names of its players.
     pub(crate) fn memory_bytes(&self) -> usize {
-        let season_bytes =
-            |it: &SeasonState| size_of::<SeasonState>() + arc_allocation_size(it.name.len());
         size_of::<Self>()
             + BOARD_OVERHEAD_BYTES
             + self.rules.zone.as_ref().map_or(0, |zone| size_of_val(zone.transitions()))
-            + self.open.iter().chain(&self.ended).map(season_bytes).sum::<usize>()
-            + self.all_rankings().map(Standings::memory_bytes).sum::<usize>()
+            + self.all_time.memory_bytes()
+            + self.open.iter().map(SeasonState::memory_bytes).sum::<usize>()
+            + self.ended.iter().map(EndedSeason::memory_bytes).sum::<usize>()
     }
 
     pub(crate) fn digest(&self) -> Digest {
         let zone = self.rules.zone.as_ref().map(Zone::digest);
         let mut digest = self.all_time.digest().and(zone.unwrap_or_default());
-        for season in self.open.iter().chain(&self.ended) {
-            digest = digest.and(season.digest());
-        }
+        digest = self.open.iter().map(SeasonState::digest).fold(digest, Digest::and);
+        digest = self.ended.iter().map(EndedSeason::digest).fold(digest, Digest::and);
         if self.version.extends_boards() {
             let put = |bytes: &mut &mut [u8]| {
                 bytes.put_u8(b'e');
@@ -284,6 +285,11 @@ impl BoardState {
         }
     }
 
+    /// The open seasons, and then the ended ones.
+    pub(crate) fn seasons(&self) -> impl Iterator<Item = &SeasonState> + Clone {
+        self.open.iter().chain(self.ended.iter().map(Deref::deref))
+    }
+
     /// The rankings in which a submission counts.
     pub(crate) fn open_rankings(&self) -> impl Iterator<Item = &Standings> {
         std::iter::once(&self.all_time).chain(self.open.iter().map(|season| &season.standings))
@@ -294,9 +300,15 @@ impl BoardState {
         self.open_rankings().chain(self.ended.iter().map(|season| &season.standings))
     }
 
-    /// The same rankings, each with whether it is sealed.
+    /// The number of rows in each of these rankings.
+    pub(crate) fn row_counts(&self) -> impl Iterator<Item = u64> {
+        let ended = self.ended.iter().map(EndedSeason::row_count);
+        self.open_rankings().map(Standings::row_count).chain(ended)
+    }
+
+    /// All rankings, each with whether it is sealed.
     pub(crate) fn rankings_mut(&mut self) -> impl Iterator<Item = (&mut Standings, bool)> {
-        let seasons = self.open.iter_mut().chain(&mut self.ended);
+        let seasons = self.open.iter_mut().chain(self.ended.iter_mut().map(DerefMut::deref_mut));
         std::iter::once((&mut self.all_time, false))
             .chain(seasons.map(|it| (&mut it.standings, it.seal.is_some())))
     }
@@ -506,8 +518,14 @@ impl<'a> Board<'a> {
 
     /// The seasons: first the open ones, then the ended ones, the latest first.
     pub fn seasons(self) -> impl Iterator<Item = Season<'a>> {
-        let seasons = self.state.open.iter().chain(self.state.ended.iter().rev());
+        let seasons = self.state.open.iter().chain(self.state.ended.iter().rev().map(Deref::deref));
         seasons.map(move |season| Season::new(season, self.names))
+    }
+
+    /// The seasons that this entry has sealed, the latest first.
+    pub(crate) fn seasons_sealed_by(self, index: LogIndex) -> impl Iterator<Item = Season<'a>> {
+        let sealed = self.state.ended.iter().rev().filter(move |it| it.was_sealed_by(index));
+        sealed.map(move |season| Season::new(season, self.names))
     }
 
     /// All rankings, each with its season: first that of all time.

@@ -179,8 +179,7 @@ impl Action<'_> {
                 .max(),
             Self::SetScore { season: None, score, .. } => Some(growth(&board.all_time, score)),
             Self::SetScore { season: Some(name), score, .. } => {
-                let season =
-                    board.open.iter().chain(&board.ended).find(|it| it.matches_name_or_alias(name));
+                let season = board.seasons().find(|it| it.matches_name_or_alias(name));
                 season.map(|season| growth(&season.standings, score))
             }
             Self::SetBoard { .. } if self.calendar_growth(state) > 0 => Some(Growth::Update),

@@ -423,7 +423,7 @@ fn write_board(
     write_ranking(&board.all_time, players, version, out)?;
     put_element_count(out.buffer()?, board.open.len());
     put_element_count(out.buffer()?, board.ended.len());
-    for season in board.open.iter().chain(&board.ended) {
+    for season in board.seasons() {
         let head = out.buffer()?;
         codec::put_short_string(head, &season.name);
         head.put_u8(season.kind.number());

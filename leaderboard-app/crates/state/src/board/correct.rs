@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
+use std::ops::DerefMut;
 
 use raft_state_machine::Timestamp;
 
@@ -129,10 +130,12 @@ impl BoardState {
     ) {
         let to = (names.intern(to), to);
         self.all_time.rename(from, to, by.index);
-        for season in self.open.iter_mut().chain(&mut self.ended) {
-            let is_open = !season.has_ended();
+        for season in &mut self.open {
             season.standings.rename(from, to, by.index);
-            drop_history_if_ended(&mut season.standings, is_open);
+        }
+        for season in self.ended.iter_mut().filter(|it| it.has_player(from.0)) {
+            season.standings.rename(from, to, by.index);
+            season.standings.drop_history();
         }
     }
 
@@ -145,8 +148,9 @@ impl BoardState {
         by: ApplyContext,
     ) -> bool {
         let mut was_there = self.remove_from_open_rankings(number, name, by);
-        for SeasonState { standings, seal, .. } in &mut self.ended {
-            let Some(place) = standings.player_place(number) else { continue };
+        for season in &mut self.ended {
+            let Some(place) = season.standings.player_place(number) else { continue };
+            let SeasonState { standings, seal, .. } = &mut **season;
             was_there = true;
             if seal.is_some() && !standings.is_hidden(number) {
                 let placeholder = erased_player_name(place);
@@ -190,7 +194,7 @@ impl BoardState {
             return;
         }
         // One entry may reopen seasons of all boards, so the smaller side is searched.
-        let rows: u64 = self.all_rankings().map(Standings::row_count).sum();
+        let rows: u64 = self.row_counts().sum();
         if rows < bans.len() as u64 {
             self.carry_out_bans(names, self.banned_players(names, bans), by);
         } else {
@@ -235,8 +239,9 @@ impl BoardState {
     }
 
     pub(crate) fn unsealed_season_mut(&mut self, name: &str) -> Result<&mut SeasonState, Refusal> {
-        let mut seasons = self.open.iter_mut().chain(&mut self.ended);
-        let season = seasons.find(|season| season.matches_name_or_alias(name));
+        let open = self.open.iter_mut().find(|it| it.matches_name_or_alias(name));
+        let ended = self.ended.iter_mut().filter(|it| it.matches_name_or_alias(name));
+        let season = open.or_else(|| ended.map(DerefMut::deref_mut).next());
         let season = season.ok_or(Refusal::UnknownSeason)?;
         if season.seal.is_some() { Err(Refusal::SeasonSealed) } else { Ok(season) }
     }

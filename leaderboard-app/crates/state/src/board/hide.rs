@@ -30,7 +30,7 @@ impl BoardState {
     ) {
         let Some(number) = number else { return };
         let Self { rules, all_time, open, ended, .. } = self;
-        let is_chosen = |season: &&mut SeasonState| match rankings {
+        let is_chosen = |season: &SeasonState| match rankings {
             _ if season.seal.is_some() => false,
             Rankings::All => true,
             Rankings::AllTime => false,
@@ -40,13 +40,13 @@ impl BoardState {
         let all_time = matches!(rankings, Rankings::All | Rankings::AllTime).then_some(all_time);
         let capacity = rules.capacity.map_or(u64::MAX, NonZeroU64::get);
         for standings in
-            open.iter_mut().filter(is_chosen).map(|it| &mut it.standings).chain(all_time)
+            open.iter_mut().filter(|it| is_chosen(it)).map(|it| &mut it.standings).chain(all_time)
         {
             let before = standings.len();
             standings.change_hiding((number, player), by.index, &mut change);
             standings.truncate_to_capacity(capacity.max(before), names.name_store(), by.index);
         }
-        for season in ended.iter_mut().filter(is_chosen) {
+        for season in ended.iter_mut().filter(|it| is_chosen(it) && it.has_player(number)) {
             season.standings.change_hiding((number, player), by.index, &mut change);
             season.standings.drop_history();
         }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use raft_state_machine::{LogIndex, Timestamp};
 
 use super::set_time::merge_scores;
-use super::{ApplyContext, BoardState, Seal, SeasonEnd, SeasonKind, SeasonState};
+use super::{ApplyContext, BoardState, EndedSeason, Seal, SeasonEnd, SeasonKind, SeasonState};
 use crate::calendar::Window;
 use crate::discard::drop_in_background;
 use crate::outcome::Refusal;
@@ -60,18 +60,20 @@ impl BoardState {
         self.open_missing_seasons(by);
         let rules = &self.rules;
         let is_due =
-            |season: &&mut SeasonState| season.auto_seal_time(rules).is_some_and(|at| at <= now);
+            |season: &&mut EndedSeason| season.auto_seal_time(rules).is_some_and(|at| at <= now);
         for season in self.ended.iter_mut().filter(|it| !by.holds_seals && is_due(it)) {
             season.seal(by.index);
             self.last_seal = by.index;
         }
+        self.ended.iter_mut().for_each(EndedSeason::summarize);
         self.next_end = self.compute_season_deadline();
     }
 
     /// Replaces each seal by the one that is known for its season, if that has the same digest. An
     /// entry that did not reach this board may have been the first after its time.
     pub(crate) fn adopt_seals(&mut self, known: impl Fn(&str) -> Option<Seal>) {
-        for SeasonState { name, seal, .. } in &mut self.ended {
+        for season in &mut self.ended {
+            let SeasonState { name, seal, .. } = &mut **season;
             let is_same = |known: &Seal| seal.is_some_and(|own| own.digest == known.digest);
             *seal = known(name).filter(is_same).or(*seal);
         }
@@ -102,7 +104,7 @@ impl BoardState {
         for mut season in self.open.extract_if(.., |season| is_over(season)) {
             if season.standings.has_rows() || self.version.keeps_empty_seasons() {
                 season.end(now);
-                push_exact(&mut self.ended, season);
+                push_exact(&mut self.ended, EndedSeason::new(season));
             }
         }
         self.prune_ended_seasons();
@@ -113,21 +115,23 @@ impl BoardState {
     fn prune_ended_seasons(&mut self) {
         let (kept, lists_empty) =
             (usize::from(self.rules.seasons_kept), self.version.keeps_empty_seasons());
-        let is_empty = |season: &SeasonState| lists_empty && !season.standings.has_rows();
+        let is_empty = |season: &EndedSeason| lists_empty && season.row_count() == 0;
         let rules = &self.rules;
-        let counts = |season: &SeasonState| season.auto_seal_time(rules).is_none();
+        let counts = |season: &EndedSeason| season.auto_seal_time(rules).is_none();
         // For each kind: the seasons that are still to come, and those of them with players.
         let mut later_by_kind = [(0, 0); 4];
         for season in self.ended.iter().filter(|season| counts(season)) {
-            let (later, later_with_players) = &mut later_by_kind[usize::from(season.kind.number())];
+            let (later, later_with_players) =
+                &mut later_by_kind[usize::from(season.kind().number())];
             *later += 1;
             *later_with_players += usize::from(!is_empty(season));
         }
-        let goes = |season: &mut SeasonState| {
+        let goes = |season: &mut EndedSeason| {
             if !counts(season) {
                 return false;
             }
-            let (later, later_with_players) = &mut later_by_kind[usize::from(season.kind.number())];
+            let (later, later_with_players) =
+                &mut later_by_kind[usize::from(season.kind().number())];
             *later -= 1;
             *later_with_players -= usize::from(!is_empty(season));
             kept <= if is_empty(season) { *later } else { *later_with_players }
@@ -162,16 +166,17 @@ impl BoardState {
         // A season that was sealed before its time was over stays, and the rest gets a number.
         let mut name = Arc::clone(&span.label);
         for number in 2.. {
-            if !self.ended.iter().any(|season| season.seal.is_some() && season.has_name(&name)) {
+            let before = EndedSeason::position_in(&self.ended, &name);
+            if before.is_none_or(|at| self.ended[at].seal.is_none()) {
                 break;
             }
             name = format!("{}.{number}", span.label).into();
         }
-        let before = self.ended.iter().position(|season| season.has_name(&name));
+        let before = EndedSeason::position_in(&self.ended, &name);
         let season = match before.map(|at| self.ended.remove(at)) {
             // The season goes on: the rules had left it out for a part of its time.
             Some(season) if !season.ended_at_or_after(span.until) => {
-                SeasonState { until, ..season }
+                SeasonState { until, ..season.into_inner() }
             }
             // There is none, or its scores date from when the clock was ahead and do not belong to
             // this time.
@@ -218,7 +223,8 @@ impl BoardState {
                 self.end_seasons(|season| season.kind == kind, by.now);
             } else if let Some(present) = present {
                 let (ahead, until) = (self.open.remove(at), SeasonEnd::Planned(span.until));
-                let season = SeasonState { from: span.from, until, ..self.ended.remove(present) };
+                let present = self.ended.remove(present).into_inner();
+                let season = SeasonState { from: span.from, until, ..present };
                 self.begin_season(season, by.index);
                 let season = self.open.last_mut().expect("it has just begun");
                 merge_scores(&mut season.standings, &ahead.standings, &self.rules, names, by);
@@ -239,7 +245,7 @@ impl BoardState {
 
     /// A season by its name or an alias, as [`Board::season`](super::Board::season) describes.
     pub(super) fn find_season(&self, name: &str) -> Option<&SeasonState> {
-        let mut seasons = self.open.iter().chain(&self.ended);
+        let mut seasons = self.seasons();
         seasons.clone().find(|season| season.matches_name_or_alias(name)).or_else(|| {
             let kind = match name.strip_prefix("previous")? {
                 "-day" => SeasonKind::Calendar(Window::Day),
@@ -249,7 +255,7 @@ impl BoardState {
                 "" => SeasonKind::Calendar(self.rules.windows.iter().last()?),
                 _ => return None,
             };
-            self.ended.iter().rfind(|season| season.kind == kind)
+            self.ended.iter().rfind(|season| season.kind() == kind).map(|season| &**season)
         })
     }
 
@@ -261,7 +267,7 @@ impl BoardState {
         by: ApplyContext,
     ) -> Result<(), Refusal> {
         // No alias: it would mean another season when the request is repeated.
-        let season = self.open.iter().chain(&self.ended).find(|season| season.has_name(name));
+        let season = self.seasons().find(|season| season.has_name(name));
         let season = season.ok_or(Refusal::UnknownSeason)?;
         let at = self.ended.iter().position(|it| it.name == season.name);
         let is_named = |season: &SeasonState| season.kind == SeasonKind::Named;
@@ -278,7 +284,8 @@ impl BoardState {
             }
             (SeasonAction::Reopen, Some(at)) if is_named(season) && season.seal.is_none() => {
                 let name = SeasonName::new(&season.name).map_err(|_| Refusal::SeasonState)?;
-                let season = SeasonState { until: SeasonEnd::Open, ..self.ended.remove(at) };
+                let season =
+                    SeasonState { until: SeasonEnd::Open, ..self.ended.remove(at).into_inner() };
                 self.set_named_season(Some(name));
                 self.end_seasons(is_named, by.now);
                 self.begin_season(season, by.index);
@@ -298,14 +305,13 @@ impl BoardState {
         change: impl FnOnce(&mut Self) -> Result<Vec<Arc<str>>, Refusal>,
     ) -> Result<(), Refusal> {
         self.roll_over_seasons(by);
-        let names = |seasons: &[SeasonState]| -> BTreeSet<Arc<str>> {
-            seasons.iter().map(|season| Arc::clone(&season.name)).collect()
-        };
-        let all = |board: &Self| &names(&board.open) | &names(&board.ended);
-        let (were_open, were_there) = (names(&self.open), all(self));
+        let name = |season: &SeasonState| Arc::clone(&season.name);
+        let open = |board: &Self| board.open.iter().map(name).collect::<BTreeSet<_>>();
+        let all = |board: &Self| board.seasons().map(name).collect::<BTreeSet<_>>();
+        let (were_open, were_there) = (open(self), all(self));
         let merged = change(self)?;
         let effects = Effects {
-            ended: were_open.difference(&names(&self.open)).cloned().collect(),
+            ended: were_open.difference(&open(self)).cloned().collect(),
             discarded: were_there
                 .difference(&all(self))
                 .filter(|it| !merged.contains(it))
@@ -327,7 +333,7 @@ impl BoardState {
 }
 
 /// Appends without spare capacity, which would take as much memory as empty seasons do.
-fn push_exact(seasons: &mut Vec<SeasonState>, season: SeasonState) {
+fn push_exact<T>(seasons: &mut Vec<T>, season: T) {
     seasons.reserve_exact(1);
     seasons.push(season);
 }

@@ -36,7 +36,7 @@ impl BoardState {
 
     /// Hashes `o`, board, season, for each season that has its own ranking.
     pub(super) fn add_own_rankings(&self, digest: &mut Digest) {
-        for season in self.ended.iter().filter(|it| self.has_own_ranking(it)) {
+        for season in self.ended.iter().filter(|it| it.ranking() != self.rules.ranking) {
             let mut bytes = vec![b'o'];
             codec::put_short_string(&mut bytes, self.id.as_str());
             codec::put_short_string(&mut bytes, &season.name);

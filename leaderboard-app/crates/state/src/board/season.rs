@@ -6,6 +6,7 @@ use raft_state_machine::{LogIndex, Timestamp};
 
 use crate::calendar::Window;
 use crate::encoding::digest::Digest;
+use crate::ranking::arc_allocation_size;
 use crate::ranking::names::Names;
 use crate::ranking::standings::{RankingScope, Scores, Standings};
 use crate::rules::Rules;
@@ -83,6 +84,10 @@ impl SeasonState {
         *self.name == *name
     }
 
+    pub(super) fn has_player(&self, player: u32) -> bool {
+        self.standings.player_place(player).is_some()
+    }
+
     /// Whether a client means this season: by its name, or if it is open as `day`, `week`, `month`
     /// or `current`.
     pub(crate) fn matches_name_or_alias(&self, name: &str) -> bool {
@@ -99,6 +104,11 @@ impl SeasonState {
     /// Whether the calendar gave the season this label, perhaps with a number behind it.
     pub(crate) fn has_calendar_label(&self, label: &str) -> bool {
         self.name.strip_prefix(label).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+    }
+
+    /// An estimate of the memory of the season, without the names of its players.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + arc_allocation_size(self.name.len()) + self.standings.memory_bytes()
     }
 
     /// The digest of the ranking and of the seal.

@@ -3,7 +3,7 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use super::BoardState;
+use super::{BoardState, EndedSeason};
 
 /// A live board. It is shared only with captures, which never change it.
 #[derive(Debug)]
@@ -42,8 +42,10 @@ impl Deref for SharedBoard {
 impl DerefMut for SharedBoard {
     fn deref_mut(&mut self) -> &mut BoardState {
         if Arc::strong_count(&self.0) > 1 {
+            EndedSeason::prefetch(&self.ended);
             let mut copy = BoardState::clone(self);
-            for ((own, _), original) in copy.rankings_mut().zip(self.open_rankings()) {
+            // In this order, `zip` stops before it makes the copy own an ended season.
+            for (original, (own, _)) in self.open_rankings().zip(copy.rankings_mut()) {
                 own.continue_history_of(original);
             }
             self.0 = Arc::new(copy);

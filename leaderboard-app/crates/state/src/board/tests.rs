@@ -132,7 +132,7 @@ proptest! {
             if is_sealed {
                 season.seal(LogIndex(3));
             }
-            board.ended.push(season);
+            board.ended.push(EndedSeason::new(season));
         }
         let counts = |at: usize| seasons[at].2 || seal_after_seconds.is_none();
         let is_empty = |at: usize| !seasons[at].1 && version.keeps_empty_seasons();

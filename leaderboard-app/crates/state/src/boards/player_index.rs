@@ -50,7 +50,7 @@ impl PlayerIndex {
     /// An estimate of the memory for this board. It follows from the board alone, because all nodes must
     /// agree on whether a state fits.
     pub(super) fn memory_bytes_for(board: &BoardState) -> usize {
-        let players = board.all_rankings().map(Standings::row_count).max().unwrap_or_default();
+        let players = board.row_counts().max().unwrap_or_default();
         (players as usize).min(ROWS_MAX) * Pairs::PAIR_BYTES
     }
 
@@ -74,7 +74,7 @@ impl PlayerIndex {
 
     pub(super) fn remove_board(&mut self, number: u32, board: &BoardState) {
         self.unindexed.remove(&number);
-        let rows: u64 = board.all_rankings().map(Standings::row_count).sum();
+        let rows: u64 = board.row_counts().sum();
         self.owe_pruning(rows as usize);
     }
 
@@ -132,6 +132,5 @@ impl PlayerIndex {
 
 /// Whether the board can have pairs. A large board mostly tells that by its first ranking.
 fn fits(number: u32, board: &BoardState, rows_max: usize) -> bool {
-    let mut counts = board.all_rankings().map(Standings::row_count);
-    number < BOARDS_MAX && counts.try_fold(rows_max as u64, u64::checked_sub).is_some()
+    number < BOARDS_MAX && board.row_counts().try_fold(rows_max as u64, u64::checked_sub).is_some()
 }

@@ -73,8 +73,7 @@ impl Leaderboard {
         let boards = one.into_iter().chain(all.into_iter().flatten());
         boards.filter(move |it| it.last_seal == index).flat_map(move |board| {
             let board = board.view(&self.names);
-            let is_new = move |it: &Season<'_>| it.seal().is_some_and(|seal| seal.index == index);
-            board.seasons().filter(is_new).map(move |season| NewSeal {
+            board.seasons_sealed_by(index).map(move |season| NewSeal {
                 board,
                 season,
                 is_automatic: requested != Some(season.name()),

@@ -40,7 +40,7 @@ impl BoardState {
         decoder.source.verify_checksum()?;
         let is_valid =
             board.all_rankings().all(|it| !it.has_rows() && it.change_count() <= CHANGES_MAX)
-                && board.open.iter().chain(&board.ended).all(has_name_of_its_kind)
+                && board.seasons().all(has_name_of_its_kind)
                 && (board.id != BoardId::default() || board.rules.capacity.is_none());
         if is_valid { Ok(board) } else { Err(DecodeError::Damaged("no board has this outline")) }
     }

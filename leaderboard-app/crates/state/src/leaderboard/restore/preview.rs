@@ -12,7 +12,7 @@ use super::v7::rerun::Rerun;
 use super::v7::settled::Settled;
 use super::v7::{counted_part, reaches_the_past};
 use crate::bans::Bans;
-use crate::board::{ApplyContext, Board, BoardState, Season, SeasonState, Submission};
+use crate::board::{ApplyContext, Board, BoardState, EndedSeason, Season, SeasonState, Submission};
 use crate::correction::{RowChange, RowCorrection};
 use crate::leaderboard::Leaderboard;
 use crate::log::batch::EntryId;
@@ -238,10 +238,10 @@ fn keep_seals(board: &mut BoardState, names: &Names, live: Board<'_>, through: u
             && (own.seal, own.standings.ranking()) != (other.seal(), other.scores().ranking())
         {
             // The undo of a switch of the ranking does not reach what was sealed since.
-            let mut kept = SeasonState { seal: other.seal(), ..own.clone() };
+            let mut kept = SeasonState { seal: other.seal(), ..SeasonState::clone(own) };
             kept.standings.switch_ranking(other.scores().ranking());
             if ranks(other).eq(ranks(Season::new(&kept, names))) {
-                *own = kept;
+                *own = EndedSeason::new(kept);
             }
         }
     }
