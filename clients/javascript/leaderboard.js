@@ -537,6 +537,7 @@ export class Leaderboard extends Methods {
   outbox(owner, options = {}) {
     if (typeof owner !== "string") throw new TypeError("The owner of an outbox is a string, such as the player's id.");
     const { signal } = options;
+    // The service keeps the idempotency keys of tokens and API keys apart, hence the rule above.
     // Games can share an origin, and one game's cluster must not get the scores of another.
     const prefix = `leaderboard outbox ${JSON.stringify([this.#endpoints[0], owner])} `;
     return new Outbox(prefix, (target, init, read) => this.#attemptOnce(target, init, signal, read), options);
@@ -1405,6 +1406,7 @@ export class Outbox {
   add(board, player, score, { metadata, season, seasonRanks, note } = {}) {
     this.#signal?.throwIfAborted();
     this.#scan();
+    // Right after the outbox has opened, the stored scores are not held yet, and so do not count.
     if (this.#held.size >= OUTBOX_SCORES_MAX) throw new RangeError(`The outbox is full, with ${OUTBOX_SCORES_MAX} scores.`);
     // Later than the others, even if the clock is set back.
     const madeAt = Math.max(Date.now(), ...Array.from(this.#held.values(), (it) => it.madeAt + 1));
@@ -1572,6 +1574,8 @@ export class Outbox {
 
   /** The index comes from the service just before the first attempt, so a score that was made offline is never in doubt. */
   #fetchIndex() {
+    // A cluster without a leader gives an index too. So a score from such an outage can end as
+    // `unknown` at a much later visit, although it never counted.
     return this.#attempt("/readyz?level=stale", { headers: {} }, async (response) => {
       await response.text();
       const index = parseIndex(response.headers.get("Raft-Index"));
@@ -1753,6 +1757,9 @@ function unlessThrown(action) {
 //   PREFIX copied KEY   Is written after that item. If only the item is missing, such a tab has removed it, and no crash.
 //   PREFIX staged KEY   A write whose transaction has not ended. Leaving the page would abort that.
 //
+// A score of 0.2.0 is copied into the database, and waits while the database takes no writes.
+// It counts once. If a tab of 0.2.0 settles it, the other tabs report `gone`.
+//
 // Invariant: the database overrules these items, and keeps a score's outcome until their removal is on disk.
 
 const DATABASE = "leaderboard outbox";
@@ -1760,7 +1767,7 @@ const OBJECT_STORE = "items";
 const [COPIED, STAGED] = ["copied ", "staged "];
 /** Ten times the delay of `localStorage`. */
 const OUTCOME_AGE_MIN_MS = 600_000;
-/** So many stay for longer, for tabs that sleep. */
+/** So many stay for longer, for tabs that sleep. A tab that misses an outcome reports `gone`. */
 const OUTCOMES_KEPT = 100;
 
 /** @implements {ItemStore} */
@@ -1975,6 +1982,8 @@ async function readAndWrite(names, act) {
 }
 
 // An outbox's items in its option `storage`.
+//
+// Here `isStored` means that `setItem` has returned. A score that another tab settles is `gone`.
 
 /**
  * Each call has done its work when it returns. The storage keeps no outcomes: a settled score leaves it.

@@ -120,6 +120,7 @@ export class Leaderboard extends Methods {
   outbox(owner, options = {}) {
     if (typeof owner !== "string") throw new TypeError("The owner of an outbox is a string, such as the player's id.");
     const { signal } = options;
+    // The service keeps the idempotency keys of tokens and API keys apart, hence the rule above.
     // Games can share an origin, and one game's cluster must not get the scores of another.
     const prefix = `leaderboard outbox ${JSON.stringify([this.#endpoints[0], owner])} `;
     return new Outbox(prefix, (target, init, read) => this.#attemptOnce(target, init, signal, read), options);

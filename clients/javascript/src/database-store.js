@@ -6,6 +6,9 @@
 //   PREFIX copied KEY   Is written after that item. If only the item is missing, such a tab has removed it, and no crash.
 //   PREFIX staged KEY   A write whose transaction has not ended. Leaving the page would abort that.
 //
+// A score of 0.2.0 is copied into the database, and waits while the database takes no writes.
+// It counts once. If a tab of 0.2.0 settles it, the other tabs report `gone`.
+//
 // Invariant: the database overrules these items, and keeps a score's outcome until their removal is on disk.
 import { isOutcome, isUnsent, keyIn, parseItem, toOutcome, unlessThrown } from "./items.js";
 /** @import { Change, ItemStore, StoredItem } from "./items.js" */
@@ -15,7 +18,7 @@ const OBJECT_STORE = "items";
 const [COPIED, STAGED] = ["copied ", "staged "];
 /** Ten times the delay of `localStorage`. */
 const OUTCOME_AGE_MIN_MS = 600_000;
-/** So many stay for longer, for tabs that sleep. */
+/** So many stay for longer, for tabs that sleep. A tab that misses an outcome reports `gone`. */
 const OUTCOMES_KEPT = 100;
 
 /** @implements {ItemStore} */

@@ -98,6 +98,7 @@ export class Outbox {
   add(board, player, score, { metadata, season, seasonRanks, note } = {}) {
     this.#signal?.throwIfAborted();
     this.#scan();
+    // Right after the outbox has opened, the stored scores are not held yet, and so do not count.
     if (this.#held.size >= OUTBOX_SCORES_MAX) throw new RangeError(`The outbox is full, with ${OUTBOX_SCORES_MAX} scores.`);
     // Later than the others, even if the clock is set back.
     const madeAt = Math.max(Date.now(), ...Array.from(this.#held.values(), (it) => it.madeAt + 1));
@@ -265,6 +266,8 @@ export class Outbox {
 
   /** The index comes from the service just before the first attempt, so a score that was made offline is never in doubt. */
   #fetchIndex() {
+    // A cluster without a leader gives an index too. So a score from such an outage can end as
+    // `unknown` at a much later visit, although it never counted.
     return this.#attempt("/readyz?level=stale", { headers: {} }, async (response) => {
       await response.text();
       const index = parseIndex(response.headers.get("Raft-Index"));

@@ -1,4 +1,6 @@
 // An outbox's items in its option `storage`.
+//
+// Here `isStored` means that `setItem` has returned. A score that another tab settles is `gone`.
 import { isOutcome, keyIn, parseItem } from "./items.js";
 /** @import { Change, ItemStore, StoredItem } from "./items.js" */
 /** @import { OutboxOptions } from "./outbox.js" */

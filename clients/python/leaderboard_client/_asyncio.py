@@ -59,8 +59,9 @@ def _generator(
 class AsyncLeaderboard(AsyncMethods):
     """`Leaderboard` for one event loop. `token` may also be a coroutine function.
 
-    Up to 32 calls run at once, besides any number of lists. Others first wait up to `timeout`.
-    A cancelled write may still count.
+    Such a function runs in the event loop, and is cancelled after `attempt_timeout`.
+    Up to 32 calls run at once, besides any number of lists. Others first wait up to `timeout`,
+    and then fail with `no_answer`. A cancelled write may still count.
     """
 
     def __init__(

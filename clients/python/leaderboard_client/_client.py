@@ -159,7 +159,12 @@ class Leaderboard(Methods):
         key: str | None = None,
         since: int | None = None,
     ) -> list[BatchResult | Any]:  # With `Any`, it also passes as a list of plain dicts.
-        """Submits up to 1,000 scores. Each gets a receipt or an `error`, in the same order."""
+        """Submits up to 1,000 scores. Each gets a receipt or an `error`, in the same order.
+
+        Any mapping is accepted, but a type checker checks only `Score(player=…, score=…)`.
+        Read a result with `result["score"]`, or with `result.get(name)` if the name is a variable.
+        To have a result's error code checked, annotate it as `ErrorCode`.
+        """
         optional = without_none({"season": season, "season_ranks": season_ranks or None})
         body = {"scores": [dict(score) for score in scores], **optional}
         answer = self.request(
