@@ -1,5 +1,17 @@
 # Submits a score so that it counts at most once, and shows the player's neighbours. For Godot 3.
 # Make this script an autoload: a change of scene frees other nodes, and ends their calls.
+#
+# A port to Godot 4, which is untested, needs these changes:
+#   yield(f(), "completed")                     await f()
+#   yield(http, "request_completed")            await http.request_completed
+#   yield(get_tree(), "idle_frame")             await get_tree().process_frame
+#   pause_mode = PAUSE_MODE_PROCESS             process_mode = PROCESS_MODE_ALWAYS
+#   request(url, headers, true, method, body)   request(url, headers, method, body)
+#   the setting network/ssl/certificates        network/tls/certificate_bundle_override
+#   OS.get_ticks_msec, percent_encode           Time.get_ticks_msec, uri_encode
+#   File.new(), open                            FileAccess.open
+#   to_json                                     JSON.stringify
+#   validate_json, parse_json                   JSON.parse_string, which is null for invalid JSON
 extends Node
 
 const CALL_MS = 30000
