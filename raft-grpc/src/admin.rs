@@ -18,8 +18,35 @@ use crate::typed::Comparison;
 #[cfg(feature = "typed")]
 use crate::version_rule::holders::HoldReason;
 
-/// What an operator asks of a node, for [`RaftHandle::admin`]. In JSON: `{"status": {}}`, or
-/// `{"remove_member": {"id": 3}}`. Unknown names are refused.
+/// What an operator asks of a node, for [`RaftHandle::admin`]. Any member takes a change.
+///
+/// These are the requests in JSON. Unknown names are refused.
+///
+/// ```json
+/// {"status": {}}
+/// {"ready": {}}
+/// {"add_voter": {"id": 4, "address": "10.0.0.4:7081"}}
+/// {"add_learner": {"id": 4, "address": "10.0.0.4:7081"}}
+/// {"promote": {"id": 4}}
+/// {"set_voters": {"voters": [1, 4, 5]}}
+/// {"remove_member": {"id": 3}}
+/// {"replace_member": {"old": 3, "new": 4, "address": "10.0.0.4:7081"}}
+/// {"transfer_leadership": {"to": 2}}
+/// {"backup": {"path": "/backups/monday"}}
+/// {"snapshot": {}}
+/// {"forget": {}}
+/// {"accept_replay": {}}
+/// ```
+///
+/// A new node that has not caught up in time stays a learner until you repeat the request. So it
+/// does after a wrong address: repeat the request with the right one, or remove the node. A removal
+/// that would cost the majority waits for the missing voters until the timeout, and is then
+/// refused.
+///
+/// A backup fails with 503 while the node saves another one, and with 409 while its replay differs.
+///
+/// On a [`Host`](crate::Host), put the group's number into the path of your route, and call `admin`
+/// on that group's handle.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 #[non_exhaustive]
@@ -194,7 +221,8 @@ impl<S: StateMachine> RaftHandle<S> {
     /// member can fetch the state.
     ///
     /// **Check the caller first.** Whoever gets here can take over the cluster, read all its data, and
-    /// create files as this process. [The guide](crate::guide::operations#admin-routes) lists the requests.
+    /// create files as this process. [`AdminRequest`] lists the requests, and
+    /// [the guide](crate::guide::operations#admin-routes) explains the failures.
     ///
     /// # Errors
     /// See [`AdminFailure`].

@@ -401,12 +401,33 @@ pub enum Fatal {
     /// A host was to [bootstrap](crate::GroupConfig::found) a group alone, which exists already. Its
     /// empty log has the id of a new group, so it cannot wait to be added, as one of several
     /// initial members would. The host [remembers](crate::guide::groups#repair-a-second-founding) that.
+    /// Only group 0 does not end, and waits to be added.
     #[error("the group exists already on other hosts; start it here with `GroupConfig::join`")]
     GroupExists,
     /// This host has bootstrapped a group that had existed before, with an earlier disk of this
     /// host. The older lineage counts; the writes that the younger one has taken are not in it.
     /// Every later start of this log
     /// [ends the same way](crate::guide::groups#repair-a-second-founding).
+    ///
+    /// The host stores a marker file before it reports this, so a supervisor may restart it. If a
+    /// full disk has no room even for the marker, the group takes no more writes, and ends once
+    /// there is room. Stopping the group before that gives [`Disk`](Self::Disk), and stores
+    /// nothing.
+    ///
+    /// # Limits of the detection
+    ///
+    /// - A sole initial member waits 2.5 s for hosts that have the group, which covers one call. A
+    ///   host that knows several addresses for it, as after a move, tries them in turn, so its call
+    ///   may come too late.
+    /// - A restart forgets what the host has heard about a group that was not running, and a
+    ///   verdict that was not reported yet. The younger lineage then runs until the next report.
+    /// - Group 0 ends with [`LostDirectory`](Self::LostDirectory) instead, and only if it has never
+    ///   had several members.
+    /// - A host that is left over from an earlier cluster of the same name causes this error too,
+    ///   in each group other than 0 whose number is used again.
+    /// - If a node of another cluster answers at an initial member's address before the log names
+    ///   that member's directory, group 0 may stop on the other hosts. Remove its marker before you
+    ///   restart them.
     #[error(
         "{by} has an older history of this group, from before this host's disk. If {by} is left over from \
          an earlier cluster, stop it and this host, remove the file `group-<number>.superseded-*` from this \

@@ -6,6 +6,23 @@ use crate::error::{bounded_text, is_disk_full_error};
 
 /// Why a node could not write its last snapshot. It keeps its log, so
 /// [no data is lost](crate::guide::operations#when-snapshots-fail).
+///
+/// The node retries when the next snapshot is due, after a backoff that doubles from 0.1 s. The
+/// backoff reaches 30 s for a full disk, and five minutes for a state machine. After a repair, call
+/// [`snapshot`](crate::RaftHandle::snapshot): a node with few writes would otherwise report the
+/// failure for long.
+///
+/// While the state machine keeps failing:
+///
+/// - Writes go on with [`start`](crate::start), and nothing but a full disk limits the log. So the
+///   process can run out of memory.
+/// - On a [`Host`](crate::Host), the [log budget](crate::guide::groups#the-log-budget) holds the
+///   group back. It serves reads, and refuses every command with `Busy`, also one that would remove
+///   a bad value. Other large groups are held back until their own snapshots are done.
+/// - No backup can be written, not even after a [rescue](crate::rescue_backup) with the same
+///   release.
+/// - A new or lagging node gets the last good snapshot, and all entries after it. With
+///   [`sync`](crate::StateMachine::sync) there may be no such copy, and that node then waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[cfg_attr(feature = "serde", serde(tag = "cause", rename_all = "snake_case"))]

@@ -6,6 +6,16 @@ use raft_core::NodeId;
 
 /// Why a node is ineligible to lead. No leader hands over to it, unless that leader cannot stay and has
 /// no better choice. It votes as ever, and is still elected if no other node can be.
+///
+/// An ineligible node lets the others campaign first. If it is the leader, it acts as follows:
+///
+/// | reason | the leader |
+/// |---|---|
+/// | `DiskFull` | hands over, or refuses commands with `DiskFull` |
+/// | `LogBudget`, or `SlowDisk` without a next segment | hands over, or refuses them with `Busy` |
+/// | `StateMachine` | hands over, if an eligible voter has applied the entries |
+/// | `SlowDisk` otherwise | steps down, but not for one short stall |
+/// | `LargePackets` | steps down, if the others are a majority |
 #[doc(alias = "readiness")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
@@ -16,6 +26,7 @@ pub enum Unfit {
     /// The [log budget](crate::guide::groups#the-log-budget) of its host has held it back for seconds.
     LogBudget,
     /// Its state machine does not apply the committed entries, or stays seconds behind another voter's.
+    /// That also holds while it restores a snapshot.
     StateMachine,
     /// Its links lose large packets.
     LargePackets,

@@ -131,6 +131,8 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// **The capture should check that its bytes read back** as an equal state, and fail otherwise:
     /// the node deletes its log for a snapshot, and reads it only at a later start. After a failure
     /// it keeps the log, and reports the error in `NodeStatus::snapshot_failure`.
+    ///
+    /// If a database cannot open its read transaction here, let the capture return that error.
     fn snapshot(&self) -> Capture;
 
     /// Ends a batch of up to a few hundred commands. `applied` is the last entry, which may be one
@@ -195,6 +197,8 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// The node calls this between two batches if the files have no id, as soon as its own is
     /// committed and in its log. Keep the id out of [snapshots](StateMachine::snapshot), because a
     /// backup starts a cluster with another one. By default nothing is stored.
+    /// A restore may leave the stored id in place. `cluster.get()` is a `u128`, and
+    /// `DirectoryId::new` takes it back.
     ///
     /// # Errors
     /// If the id cannot be saved. The node then stops (`Fatal::State`), unless the error is

@@ -514,6 +514,9 @@ impl<S: StateMachine> RaftHandle<S> {
     /// is safe to repeat, as [`add_member`](Self::add_member) is. Returns when the change is
     /// committed. Changes nothing if the node is not a member.
     ///
+    /// A removed node keeps running, and after some seconds answers requests with `NotAMember`. End
+    /// its process, or add it again with its data directory.
+    ///
     /// # Errors
     /// See [`OrderError`].
     pub async fn remove_member(&self, id: NodeId, timeout: Duration) -> Result<(), OrderError> {

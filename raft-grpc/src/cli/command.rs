@@ -23,6 +23,10 @@ use crate::config::NodeConfig;
 ///
 /// In a clap program of your own, this is the type of a field with `#[command(subcommand)]`, or of
 /// a variant with `#[command(flatten)]` among your own subcommands. `examples/kv` shows the first.
+///
+/// A subcommand waits for a learner or a backup as long as that takes, and shows the progress. It
+/// gives up on a node that is silent for about a minute, unless the bytes of a backup have begun.
+/// It writes a backup itself, so the file has the subcommand's path and rights, not the node's.
 #[derive(Clone, Debug)]
 pub struct Command(Action);
 

@@ -1,4 +1,5 @@
 //! Whether a node serves requests just now. The groups of a host share this, as they share the disk.
+//! Stale reads never count, and an idle or stopping node writes its snapshot at full speed.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,5 +1,8 @@
 //! The bound of a restart. **A snapshot is due when the entries since the last one have taken much
 //! longer to apply than that snapshot took.** The core counts only bytes, and a short command may be slow.
+//!
+//! Each group counts its own time. The rule waits for the end of a start's replay, and at a leader
+//! for a follower that catches up.
 
 use std::time::Duration;
 

@@ -7,6 +7,13 @@
 //! A slow sync or round trip looks like such a queue, but serves all waiting proposals at once. So
 //! only a timeout or a lagging state machine starts shedding. Even then one batch may wait, unless
 //! the state machine lags. An outage says nothing about the capacity after it.
+//!
+//! | situation | the caller sees |
+//! |---|---|
+//! | commands are slow, but end well within their timeout | late responses, and no shedding |
+//! | a command has used nearly all of its timeout | `Busy`, but one batch may still wait |
+//! | committed entries have waited a quarter of the timeout to be applied | `Busy` |
+//! | commands have timed out for lack of a leader | no shedding for that alone |
 
 use std::collections::VecDeque;
 use std::sync::Mutex;

@@ -84,6 +84,7 @@ impl Backup {
     /// # Errors
     /// Those of the disk and of the [capture](Self::state), and [`ErrorKind::AlreadyExists`] if the
     /// path has something else than a backup, or the backup of a cluster with another name.
+    /// The groups of a host share that name, so give each group its own path.
     pub fn save(self, path: impl AsRef<Path>) -> io::Result<()> {
         let path = path.as_ref();
         self.replace_file(path).map_err(|error| with_path(path, &error))
