@@ -46,7 +46,7 @@
 //!
 //! One rule is left to you: **a released command changes its effect only with a new
 //! [version](Replicated::VERSION).** The [guide](crate::guide::typed) has the types that work,
-//! deadlines, events, upgrades, alarms and the format.
+//! deadlines, events, upgrades and alarms.
 
 mod alarms;
 mod budget;

@@ -1,4 +1,8 @@
 //! The share of processor time that comparisons may take.
+//!
+//! All groups of a process share it, so a large state also delays the comparisons of the other
+//! groups. The pause between two rounds, and so the part of a replay that nothing checks, grows by
+//! 80 times the CPU time of a comparison, and by 80 ms for each busy group.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};

@@ -157,6 +157,8 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
     /// no more messages than [`propose`](Self::propose). The command may take effect even if the
     /// future is dropped.
     ///
+    /// To send the command again after an error, derive `Clone` for it, or build it again.
+    ///
     /// # Errors
     /// See [`CallError`].
     pub async fn call(&self, command: A::Command) -> Result<A::Response, CallError> {
@@ -166,6 +168,9 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
     /// [`call`](Self::call) for a caller that retries by itself, such as a client in another process.
     /// It takes one id from [`new_command_id`](Self::new_command_id) for all attempts of one command.
     /// A repeated id has no effect, and gets the first response, whatever the command is.
+    ///
+    /// Only later calls make an id too old, not time. A node that replays its log computes the
+    /// responses again, so after an upgrade a retry may get the response of either release.
     ///
     /// # Errors
     /// [`CallError::NotApplied`] only for a command that is too large, or too early for the cluster's

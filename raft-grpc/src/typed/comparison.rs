@@ -12,6 +12,14 @@ use super::digest::CborDigest;
 ///
 /// Comparisons follow writes, so all of this is empty from a start until 10 to 25 s after
 /// the node has applied or loaded something. The [guide](crate::guide::typed#alarms) says what to do.
+///
+/// A member that is down keeps its last result. The comparison sees only what serde writes, so it
+/// notices a skipped field only once that has changed something else. It ignores the order of every
+/// map, also of an `IndexMap`. Each round adds one entry to the log, and one for each node.
+///
+/// From 16 MiB of encoded state on, a comparison takes only the digest. It still reads the state
+/// back while [`unencodable`](Self::unencodable) is set, or if
+/// [`READS_BACK_EXACTLY`](super::Replicated::READS_BACK_EXACTLY) is `false`.
 #[doc(alias = "divergence")]
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]

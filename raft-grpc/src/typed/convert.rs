@@ -16,6 +16,8 @@ use crate::api::rescue::Backup;
 /// cannot tell which [ids](crate::CommandId) the old one has applied. So it refuses all that are
 /// older than the backup with [`IdRefusal::TooOld`](crate::IdRefusal::TooOld): they may have counted.
 ///
+/// A typed node refuses the data directories of another state machine, and adds no command to them.
+///
 /// The [guide](crate::guide::typed#move-a-cluster-over) has all the steps.
 ///
 /// # Errors

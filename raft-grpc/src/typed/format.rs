@@ -1,4 +1,4 @@
-//! The bytes of commands, responses and snapshots. They are a promise: the guide describes
+//! The bytes of commands, responses and snapshots. They are a promise: `FORMAT.md` describes
 //! them, and `tests/raft/nodes/typed/format.rs` pins them.
 
 use std::time::Duration;

@@ -22,6 +22,24 @@ const ANNOUNCEMENTS_MAX: usize = 1024;
 
 /// The [`StateMachine`] of a [`Replicated`] state. Start each node with `Typed::<A>::default()`.
 /// It dereferences to the state, so reads need nothing new.
+///
+/// A node takes a snapshot at a graceful stop, if it has applied a command since its last one. It
+/// gives up, with a warning, only if the snapshot fails, or if applying and storing its entries
+/// outlasts `shutdown_grace`. It keeps its log: the next start drops only what exceeds
+/// `snapshot_after_bytes` and `trailing_bytes_max` together.
+///
+/// A snapshot holds a clone of the state, its bytes, and the state that is read back from them. A
+/// comparison may hold another clone meanwhile, and the allocator may keep that memory afterwards.
+/// A node warns once if a clone has taken 100 ms of CPU time.
+///
+/// A [wrapper](crate::guide::typed#wrappers) must forward three methods. Without `on_node_start`,
+/// the node finds the `Typed` only when it restores a snapshot or applies a command. Until then, as
+/// in a new cluster, it refuses no command that is too early for the cluster's version, and only
+/// `knows` checks the bytes.
+///
+/// Without `knows` and `why_unknown`, the node refuses every proposal that `Typed` cannot read,
+/// also a command of the wrapper's own. At such a command in its log, it stops with a panic in
+/// place of `Fatal::UnreadableCommand`.
 #[non_exhaustive]
 pub struct Typed<A: Replicated> {
     contents: Contents<A>,

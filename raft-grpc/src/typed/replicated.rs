@@ -12,6 +12,11 @@ use serde::de::DeserializeOwned;
 /// Derive all the required traits. A new cluster begins with [`Default`]. Writes wait while
 /// [`Clone`] copies the state for a snapshot or a comparison. [`PartialEq`] tells whether a
 /// value reads back as it was written.
+///
+/// A NaN equals nothing, so for a value with one the [`Debug`] text decides. A list, a map, a
+/// struct and a variant with content each count as one level of
+/// [nesting](crate::guide::typed#types). A chain of many thousand boxes can overflow the stack in
+/// `clone`, before its depth is refused.
 pub trait Replicated:
     Clone + Debug + Default + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static
 {
@@ -19,10 +24,19 @@ pub trait Replicated:
     type Command: Debug + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static;
 
     /// The answer to a command, also to one that [`apply`](Self::apply) refuses.
+    ///
+    /// It is read as strictly as a command. If the leader's response has a part that this release
+    /// would drop, the caller gets the response that its own node has computed.
     type Response: Debug + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static;
 
     /// The version of this release. Raise it by one in each release that has new commands or new
     /// effects. A cluster begins at 1, and its version rises when all members run a later one.
+    ///
+    /// The first calls of a new cluster wait up to 2 s for the version of its release.
+    ///
+    /// [`version_max`](crate::NodeConfig::version_max) holds the version back. A new cluster rises
+    /// to its lowest hold. A hold at or above the release's version has no effect. A hold below the
+    /// cluster's version stops further rises, and the node logs a warning.
     const VERSION: u32 = 1;
 
     /// Fields and variants that earlier releases have stored under another name, as `(old, new)`.
@@ -35,6 +49,9 @@ pub trait Replicated:
     /// Each is a path from the state or from a command, as the error shows it: `"total"` or
     /// `"Add.bonus"`. Lists, and keys that are no text, are not part of it. `*` stands for any key,
     /// as in `"scores.*.bonus"`. `"**.bonus"` means every field of that name, for a recursive type.
+    ///
+    /// Under `#[serde(tag)]` the variant is not part of a path. Don't use a removed path for a
+    /// field again, because nothing checks it any more.
     const REMOVED: &'static [&'static str] = &[];
 
     /// Fields whose value this release stores in another form than an earlier one, such as a struct
@@ -48,6 +65,9 @@ pub trait Replicated:
     /// In production `==` decides either way. While this is `true`, tests also compare the [`Debug`]
     /// texts, which shows a skipped field that a hand-written `==` ignores. With `false`, the
     /// comparisons of a [large state](crate::guide::typed#a-large-state) read it back, and so cost more.
+    ///
+    /// Set `false` before such a state is large. Otherwise a node that has restarted with `0.00`
+    /// seems to differ from those that still have `-0.00`, and after a crash its replay may differ.
     const READS_BACK_EXACTLY: bool = true;
 
     /// Carries out a command. Every node calls this with the same commands in the same order, and
@@ -76,6 +96,14 @@ pub trait Replicated:
     /// Does all that is due at `context.timestamp`, so that the next deadline is later. All nodes call
     /// this at the same entry: before the first command whose time has reached the deadline, or, if
     /// none comes, at an entry that the leader adds. The rules of [`apply`](Self::apply) hold here too.
+    ///
+    /// The leader adds that entry also in an idle group, and after a failover or a restore. Without
+    /// a deadline, nothing is written.
+    ///
+    /// This runs once for an entry. A deadline that it leaves in the past costs an entry each
+    /// second for each member, and each node warns of that once. That lasts throughout an upgrade
+    /// if this waits for a new [`Context::version`] and [`next_deadline`](Self::next_deadline) does
+    /// not.
     fn on_deadline(&mut self, context: Context) {
         let _ = context;
     }

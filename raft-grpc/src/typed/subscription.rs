@@ -43,6 +43,19 @@ impl<A: Emits> RaftHandle<Typed<A>> {
 }
 
 /// A subscriber's place in the events of one node. It has no buffer of its own.
+///
+/// It reads from the node's journal, whose size is
+/// [`event_journal_bytes_max`](crate::NodeConfig::event_journal_bytes_max). An event counts as its
+/// CBOR, its topic and about 150 bytes. One entry counts as at most a quarter of the journal, so no
+/// entry is too large for a subscriber that keeps up. The journal thus exceeds its size by at most
+/// four entries.
+///
+/// Unread events of subscriptions with a prefix are kept beyond the journal, up to its size again
+/// for all prefixes together. Above that, the slowest subscribers of the prefix with the most
+/// unread events get `Missed`.
+///
+/// While nothing is written, each subscription makes one linearizable read per request timeout,
+/// except at a voter of a healthy idle group.
 pub struct Subscription<A: Emits> {
     node: RaftHandle<Typed<A>>,
     cursor: Cursor,
