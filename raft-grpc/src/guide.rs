@@ -6,6 +6,7 @@
 //! [events]: crate::guide::typed#events
 //! [panic]: crate::guide::typed#a-panic-in-apply
 //! [versions]: crate::guide::typed#versions
+//! [hold the version]: crate::guide::typed#hold-the-version
 //! [edits]: crate::guide::typed#edits
 //! [alarms]: crate::guide::typed#alarms
 //! [upgrade test]: crate::guide::typed#test-an-upgrade
