@@ -1,4 +1,7 @@
 //! `leaderboard transfer`: moves leadership to another voter.
+//!
+//! The leader refuses a silent target within seconds. A target to which only its new connections
+//! fail does get the role, because the leader may be to blame. Check `status` afterwards.
 
 use std::time::Duration;
 
