@@ -2,6 +2,10 @@
 //!
 //! A command's changes go only to the first cluster that names itself, and not even there if as many
 //! endpoints answer for another. No majority is needed, because one endpoint that works must be enough.
+//!
+//! An address that has hung is still asked if its answer could decide which cluster that is. So it
+//! can delay the first change twice by `CROSS_CHECK_TIMEOUT`: once while the cluster is chosen, and
+//! once in the cross-check.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
