@@ -2,6 +2,9 @@
 //!
 //! `campaign` → `on_request_vote` at the others → `on_request_vote_reply` back at the candidate,
 //! twice: first as a pre-vote that binds no voter, then as a vote.
+//!
+//! A leader's last messages can arrive after it has died. They restart the followers' timers, and
+//! so can delay the election by one timeout.
 
 use alloc::vec::Vec;
 

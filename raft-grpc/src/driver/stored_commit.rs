@@ -1,5 +1,13 @@
 //! The stored commit index. **A restarted node knows what it knew to be committed**, except for the
 //! last moments before a crash. It applies those entries by itself, and lets no leader replace them.
+//!
+//! Raft does not need that index on disk. But without it, a restarted node could serve only its
+//! snapshot until it hears a leader. It would also erase committed entries for a leader that
+//! lacks them, which nodes can elect whose disks were rolled back to old copies.
+//!
+//! A thread of the WAL writes the index to a file of its own, so no client's write waits for it.
+//! A start uses the index only if the log still has that entry, with the same term. So a repair of
+//! the log never has to change that file.
 
 use raft_core::{LogIndex, Node};
 use raft_wal::CommitSlot;

@@ -1,6 +1,6 @@
 //! Tests the Raft paper and the dissertation, rule by rule: one test for each sentence that demands
 //! something of an implementation, named after the rule. `cargo test --test paper -- --list` shows
-//! them all. `ARCHITECTURE.md` lists where the code departs from the text.
+//! them all. `raft-core/README.md` lists where the code departs from the text.
 //!
 //! | text | subject | tests |
 //! |---|---|---|

@@ -10,6 +10,9 @@
 //! So the result is as if the board had appeared at `Begin`. If the nodes end a restore early, they
 //! refuse its next step with `RestoreEnded`, and the command begins again.
 //!
+//! Each later change that the board must keep reaches it once: the command applies the changes from
+//! before `Begin`, and the nodes apply those that arrive during the upload.
+//!
 //! `apply` runs these steps, so what they decide is frozen, like the rules for the backlog and the
 //! conflicts in [`v7`] and `legacy`. Only the command runs `preview`.
 
