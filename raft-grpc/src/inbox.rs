@@ -47,7 +47,7 @@ pub(crate) struct PeerProgress {
     pub(crate) timestamp: Timestamp,
     /// Its verdict on itself.
     pub(crate) unfit: Option<Unfit>,
-    /// `None` from an earlier release.
+    /// `None` if its report has no priority.
     pub(crate) priority: Option<u8>,
     pub(crate) snapshot_window_bytes: u64,
 }

@@ -101,7 +101,7 @@ pub struct VoterFitness {
     /// Its id.
     pub id: NodeId,
     /// Its [priority](crate::NodeConfig::leader_priority). `None` if it has not answered in this
-    /// term, or runs a release before 0.1.4.
+    /// term, or has reported no priority.
     pub leader_priority: Option<u8>,
     /// Why it could not take over.
     pub unfit: Option<Unfit>,

@@ -130,7 +130,7 @@ impl Handover {
             true => spread::order(self.group, status.membership.voters()),
             false => Vec::new(),
         };
-        // An earlier release reports no priority, and so ranks below all.
+        // A voter that has reported no priority ranks below all.
         let rank = |id, priority| (priority, Reverse(order.iter().position(|it| *it == id)));
         let mut preferred = Vec::new();
         for (&id, voter) in voters {
