@@ -142,6 +142,7 @@ pub(crate) static FILES: &[StaticFile] = files! {
     "/docs/import.md" MARKDOWN "docs/import.md"
     "/docs/inspect.md" MARKDOWN "docs/inspect.md"
     "/docs/interface.md" MARKDOWN "docs/interface.md"
+    "/docs/limits.md" MARKDOWN "docs/limits.md"
     "/docs/monitor.md" MARKDOWN "docs/monitor.md"
     "/docs/nodes.md" MARKDOWN "docs/nodes.md"
     "/docs/one-machine.md" MARKDOWN "docs/one-machine.md"

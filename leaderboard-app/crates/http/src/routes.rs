@@ -221,6 +221,7 @@ pub static FILES: &[&str] = &[
     "/docs/import.md",
     "/docs/inspect.md",
     "/docs/interface.md",
+    "/docs/limits.md",
     "/docs/monitor.md",
     "/docs/nodes.md",
     "/docs/one-machine.md",

@@ -3,6 +3,10 @@
 //! Every node holds the whole state, so each applies the [`limit`] of the cluster. It does so
 //! before a write enters the log, and so replicas stay equal. Like `disk_full`, the refusal is not
 //! recorded under the idempotency key: the same request works when there is room.
+//!
+//! Clients are not part of the estimate. They use up to half of the free memory, for responses that
+//! wait and for followed lists. A full node still allows them about 50 MiB, and 16 MiB for request
+//! bodies, so it can exceed its limit if they use all that during a backup and a snapshot.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;

@@ -2,7 +2,8 @@
 //!
 //! Long answers to reads, short ones, answers to writes and fixed files each have a [`BytePool`], so that
 //! no kind takes the room of another. A read is refused when its answer is known, and a write only
-//! before it runs.
+//! before it runs, if its body has 1 KiB or more. A read that only operators or moderators may make
+//! is never refused for lack of room.
 //! The balancer never waits for room, because it would have to keep the answer meanwhile.
 
 use std::sync::Arc;

@@ -1,4 +1,8 @@
 //! Quotas: what one client may hold at once. A rate limit alone lets a patient client take everything.
+//!
+//! A player's quotas cover all of that player's tokens. A connection beyond the quota is closed
+//! after its response. A stream counts until the server notices that it is closed, which can take
+//! six seconds.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -1,5 +1,8 @@
 //! One connection with HTTP/2. Handlers get its requests in the form of HTTP/1.1, and with the same
 //! limits.
+//!
+//! Each connection can always run [`OWN_PERMITS`] requests. Beyond those, all connections share
+//! `--connections-max` permits, and a request that gets none is reset with `REFUSED_STREAM`.
 
 use std::convert::Infallible;
 use std::future::poll_fn;

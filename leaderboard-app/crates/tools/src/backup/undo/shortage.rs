@@ -1,6 +1,6 @@
 //! How much memory the nodes lack for a restore. They cannot tell, because they get it part by part.
 //!
-//! The figures are those of "How much a node needs" in `docs/deploy.md`, and err on the high side.
+//! The figures are those of "How much a node needs" in `docs/limits.md`, and err on the high side.
 
 use leaderboard_app_http::health::view::MemoryView;
 
