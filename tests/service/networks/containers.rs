@@ -1,5 +1,11 @@
 //! Runs the command lines and probes of the Dockerfile and of `deploy/` through the life of a cluster,
 //! with the commands of `docs/containers.md`. The test plays the orchestrator.
+//!
+//! While nodes come and go, clients write, and every score must count once. For Compose, the tests
+//! cover the first start, a lost volume, a replaced API key, and a deleted board that comes back
+//! from the backup. For the manifests, they cover the first start, growing and shrinking, lost
+//! volumes, and a rolling restart with the same version. For both, they cover TLS for clients,
+//! imports and exports. `tests/service/containers/lint` checks the files against their schemas.
 
 use std::cell::Cell;
 use std::path::Path;
