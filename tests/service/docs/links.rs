@@ -1,7 +1,7 @@
 //! Checks the links and included files of the pages, in the repository and in the book.
 
 use std::collections::BTreeSet;
-use std::fs::read_to_string;
+use std::fs::{read_dir, read_to_string};
 use std::ops::Not as _;
 use std::path::{Component, Path, PathBuf};
 use std::sync::LazyLock;
@@ -19,14 +19,17 @@ static DEFINITION: LazyLock<Regex> = LazyLock::new(|| compile_regex(r"(?m)^\[[^\
 static FILE: LazyLock<Regex> =
     LazyLock::new(|| compile_regex(r"(?ms)^```\w+ (files/\S+)\n(.*?)^```$"));
 static CODE: LazyLock<Regex> = LazyLock::new(|| compile_regex(r"(?ms)^```.*?^```$|`[^`\n]+`"));
+/// A page that source code names, with an anchor or with the quoted title of a section.
+static MENTION: LazyLock<Regex> =
+    LazyLock::new(|| compile_regex(r#"(?:"([^"\\\n]+)\\?" in `?)?(docs/[\w-]+\.md(?:#[\w-]+)?)"#));
 
 fn compile_regex(text: &str) -> Regex {
     Regex::new(text).expect("it is one")
 }
 
-/// Returns all errors in the links of these pages.
+/// Returns all errors in the links of these pages, and of the service's source code.
 pub(crate) fn check_all_links(pages: &[PathBuf]) -> Result<()> {
-    let mut wrong = Vec::new();
+    let mut wrong = broken_mentions(&repo_root().join("leaderboard-app"))?;
     for page in pages {
         let text = read_to_string(repo_root().join(page))?;
         wrong.extend(mismatched_file_blocks(page, &text));
@@ -54,6 +57,30 @@ pub(crate) fn check_all_links(pages: &[PathBuf]) -> Result<()> {
             .map(|page| format!("{} is not in SUMMARY.md", page.display())),
     );
     wrong.is_empty().ok_or_else(|| wrong.join("\n").into())
+}
+
+/// Returns the pages and sections that do not exist, although a message, the API's description or a
+/// comment below `place` names them.
+fn broken_mentions(place: &Path) -> Result<Vec<String>> {
+    let mut wrong = Vec::new();
+    let is_source = place.extension().is_some_and(|it| it == "rs" || it == "js");
+    if place.is_dir() {
+        for entry in read_dir(place)? {
+            wrong.extend(broken_mentions(&entry?.path())?);
+        }
+    } else if is_source {
+        let text = read_to_string(place)?;
+        for mention in MENTION.captures_iter(&text) {
+            let link = match mention.get(1) {
+                Some(title) => format!("{}#{}", &mention[2], anchor_of(title.as_str())),
+                None => mention[2].to_owned(),
+            };
+            if let Err(why) = check_link(Path::new(""), &link) {
+                wrong.push(format!("{}: {link}: {why}", place.display()));
+            }
+        }
+    }
+    Ok(wrong)
 }
 
 /// Returns the blocks that name a file, as in ```` ```toml files/node.toml ````, but differ from
@@ -92,13 +119,13 @@ fn check_link(page: &Path, link: &str) -> Result<()> {
 
 /// The anchors of all headings.
 fn heading_anchors(text: &str) -> impl Iterator<Item = String> {
-    let titles = text.lines().filter(|line| line.starts_with('#'));
-    titles.map(|line| {
-        let title = line.trim_start_matches('#').trim().to_lowercase();
-        let kept =
-            title.chars().filter(|&it| it.is_alphanumeric() || matches!(it, ' ' | '-' | '_'));
-        kept.map(|it| if it == ' ' { '-' } else { it }).collect()
-    })
+    text.lines().filter(|line| line.starts_with('#')).map(anchor_of)
+}
+
+fn anchor_of(heading: &str) -> String {
+    let title = heading.trim_start_matches('#').trim().to_lowercase();
+    let kept = title.chars().filter(|&it| it.is_alphanumeric() || matches!(it, ' ' | '-' | '_'));
+    kept.map(|it| if it == ' ' { '-' } else { it }).collect()
 }
 
 /// Resolves a relative path from the directory of a page.
