@@ -1,4 +1,8 @@
 //! The real disk: a directory of this machine, locked against other processes.
+//!
+//! After a failed sync of a directory, a file system with a journal or copy-on-write refuses writes
+//! until it is mounted again. Others, such as ext4 without its journal, can go on showing files
+//! that are not on the disk. So those need a remount before the node restarts.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
