@@ -1,5 +1,13 @@
 //! The first half of an attempt: getting a connection to the node. Nothing is sent yet, so the
 //! request can leave at any time, and only a failed connect counts against the node.
+//!
+//! Most requests share the multiplexed connection, and wait while it opens. These take a separate
+//! connection: streams, admin requests, long bodies, and reads whose answer is expected to be long,
+//! because that of a similar read was. So do all requests while the multiplexed connection cannot
+//! be opened, or its opening is stuck although the node answers probes.
+//!
+//! A separate connection has no pings. If it dies silently, a write at the leader can wait until
+//! its deadline.
 
 use std::sync::Arc;
 use std::time::Duration;

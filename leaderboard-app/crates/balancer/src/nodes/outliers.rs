@@ -5,6 +5,10 @@
 //! A node is judged only by comparison, so neither an election nor slowness that most nodes share
 //! ejects any.
 //!
+//! Once most nodes have passed, another is an outlier if it fails, or if it needs twice their time
+//! plus two round trips and the probe timeout. Requests that wait there go on to the next node,
+//! within the retry budget.
+//!
 //! The leader gets the plain probe, which tests only the way to it. If it is slow itself, the others
 //! would only pass their writes on to it, and the cluster decides whether it stays.
 //!

@@ -2,6 +2,10 @@
 //!
 //! Far is not down. A node gets only the probe timeout while another node shows that a quick answer is
 //! possible. If all are late, the cause may be the way to them, or the balancer's own load.
+//!
+//! By default, a node is thus down if it needs over half a second, plus about three round trips of
+//! a quicker node, to accept a connection or to answer. Without a quicker node, each round trip may
+//! take [`ROUND_TRIP_MAX`].
 
 use std::time::Duration;
 
