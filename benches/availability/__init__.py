@@ -1,4 +1,4 @@
-"""Availability under lasting faults, beside etcd. docs/benchmarks.md describes the method.
+"""Availability under lasting faults, beside etcd. README.md describes the method.
 
 The command reads its `options`, lets `programs` check the machine, and has `schedule` start a `worker` for each run.
 A worker starts a `cluster` of the `leaderboard` or of `etcd` in a `network` of its own. There, `measure` holds one of

@@ -1,4 +1,4 @@
-"""The results in Markdown, for docs/benchmarks.md."""
+"""The results in Markdown, for README.md and docs/benchmarks.md."""
 
 from . import summary
 from .faults import CONTROL, FAULTS

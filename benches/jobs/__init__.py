@@ -1,4 +1,4 @@
-"""Whole jobs through the command line and the clients, beside Valkey. docs/benchmarks.md describes the method.
+"""Whole jobs through the command line and the clients, beside Valkey. README.md describes the method.
 
 The command starts the `servers` of both systems. The `commands` and the `calls` of the clients are each a `job`, whose
 sides run in turn, and whose times become a line of the `table`. Each client runs in one of the `callers`.
