@@ -1,5 +1,8 @@
 // The correction of one false score, in all the rankings that have it. The service keeps no history
 // of submissions, so the moderator ticks those rankings.
+//
+// The rows that show the false score are ticked at first. New points in a total do not fail a
+// subtraction, unless the board has a `capacity`.
 
 import { element, paragraph, phrase } from "./dom.js";
 import { Failure, read, readProfile, route } from "./support-api.js";

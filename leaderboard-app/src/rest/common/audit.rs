@@ -1,4 +1,7 @@
 //! The author of an administrator's change or an import. The log keeps that for the history.
+//!
+//! A change of the members or of the leader is no command, so it is recorded just after it is done.
+//! If the node that got the request dies in between, the name of the key is lost.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;

@@ -3,6 +3,12 @@
 //!
 //! Each digest covers what its decision depends on, and no more: no submission changes that of a ban.
 //! `apply` compares them, so what they cover is frozen with version 10 of commands.
+//!
+//! A submission changes the digest of a ban that deletes the scores only if the player enters or
+//! leaves a ranking. A moderator ends that by first banning with the scores kept.
+//!
+//! The digest for lifting a ban or a hiding covers whether a returning row would drop a score from
+//! a full ranking, but not who is last.
 
 use bytes::BufMut as _;
 use raft_state_machine::{LogIndex, Timestamp};
