@@ -1,4 +1,7 @@
 // What a file would change in a ranking if it were added, and if it overwrote the scores.
+//
+// Overwriting is offered if a player of the ranking has another score than in the file, and all
+// rows can be read.
 
 import { element, paragraph } from "./dom.js";
 import { refusedRows, table } from "./import-dialog.js";

@@ -1,4 +1,11 @@
 //! `leaderboard import --dry-run`: shows what an import would submit.
+//!
+//! If the cluster answers, the dry run uses the board's `order`, `format`, `decimals` and
+//! `submission_bounds`, and its `bounds` unless scores add up. It takes each name for that of a new
+//! player, and checks no bans.
+//!
+//! It fails if the import needs `--add`. Only `FILE.import` tells it of an import that continues,
+//! and so needs none.
 
 use std::time::Duration;
 

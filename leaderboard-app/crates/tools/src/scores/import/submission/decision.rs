@@ -3,6 +3,10 @@
 //! Without `--add`, the first row that counts must find a board that sums without scores. Until a row
 //! has counted, a batch therefore names the entity tag of the empty board, which `apply` compares. A
 //! batch that may not count is still sent if the cluster knows its key: that only fetches its results.
+//!
+//! So of two imports that begin at once on an empty board, only one gets in, and later scores stop
+//! no import. A row in any ranking is a score, whatever `--season` says. `--again` and
+//! `--from-line` begin a new import, which is checked again.
 
 use bytes::Bytes;
 use leaderboard_app_state::log::command::ALL_TIME_ONLY;
