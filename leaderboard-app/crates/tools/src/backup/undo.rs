@@ -12,6 +12,13 @@
 //! | [`erasures`] | the erasures that the source may lack |
 //! | [`upload`], [`cluster`] | the steps that commit it |
 //! | [`shortage`] | the memory that the nodes lack for it |
+//!
+//! Later removals hold for a board of the past too, even a `players remove` that found no score
+//! because the board was gone. The removal of one false score takes only a row with that very
+//! score.
+//!
+//! For a deleted board, the memory of the command grows with the number of players, and a dry run
+//! takes much less.
 
 mod cluster;
 mod compare;

@@ -1,4 +1,6 @@
 //! The lines of the history, and their output in blocks.
+//!
+//! An import that spans two blocks has a line in each.
 
 use std::ops::RangeInclusive;
 

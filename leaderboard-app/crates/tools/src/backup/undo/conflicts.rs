@@ -1,4 +1,9 @@
 //! What stands against a restore, in words: each kind with its players, seasons or rules, and the way on.
+//!
+//! - A seal is no conflict if all its ranks and scores stay the same.
+//! - For a copy in the same cluster, only a hidden, banned or erased player is a conflict.
+//! - An undo of an earlier mistake may report the conflicts of a forced undo again, because it
+//!   replays the log without both mistakes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,5 +1,8 @@
 //! Whether a source lacks an erasure. The state keeps no erased id, so only the log could tell whom
 //! a restore must leave out.
+//!
+//! So any erasure in the part that the source lacks is a conflict. So is the upgrade from release
+//! 0.1.7, which may hide one.
 
 use leaderboard_app_state::erasure_mark::ErasureMark;
 use leaderboard_app_state::leaderboard::Leaderboard;

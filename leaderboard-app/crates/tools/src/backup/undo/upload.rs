@@ -1,5 +1,8 @@
 //! The steps of a restore. **Each later change reaches the board once**: the command follows the log up
 //! to the entry that begins the restore, and from there on the nodes do.
+//!
+//! The command cannot check for conflicts that arise during the upload with `--before`, `--at` or
+//! `--as`, or without the cluster's log. It warns in those cases.
 
 use leaderboard_app_state::log::command::RestoreStep;
 use leaderboard_app_state::log::undo::UndoRecord;
