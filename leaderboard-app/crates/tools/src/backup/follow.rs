@@ -1,5 +1,7 @@
 //! `leaderboard backup follow`: the continuous backup. One loop copies the log, one takes base
 //! backups and one looks for damage, so that the log never waits for long work.
+//!
+//! An archive never mixes two clusters, not even two restores of one backup file.
 
 use std::convert::Infallible;
 use std::io;

@@ -207,6 +207,11 @@ impl Writer {
         self.base_due = self.progress().is_base_due.then(|| self.base_due.unwrap_or(uptime));
     }
 
+    /// Notes the times at which a clock was ahead, so that a restore refuses them.
+    ///
+    /// That can also happen with correct clocks: a node that resumes after a pause of over ten
+    /// seconds briefly takes the others' clocks for slow. If the backup asks that node then, the
+    /// archive distrusts the times of the pause, and of the seconds after it.
     fn allow_for_wrong_clocks(&mut self, batch: &LogBatch) {
         let Some(now) = batch.complete_at_ms else { return };
         let Manifest { bases, spans, stamped_ahead, .. } = &mut self.manifest;

@@ -1,5 +1,8 @@
 //! The one place where an archive loses a file: its name becomes a *leftover* with a time, and is
 //! deleted and logged when that has come.
+//!
+//! A base or a segment that the manifest does not list stays for one retention. Files with other
+//! names are never touched.
 
 use std::io::{self, ErrorKind};
 
