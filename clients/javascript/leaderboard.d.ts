@@ -402,6 +402,7 @@ export declare class Leaderboard extends Methods {
      * Opens an outbox, which keeps scores on the device, and repeats each until it is settled.
      * @param {string} owner The player who is logged in. The stored scores of other owners are left alone.
      *   An owner must never switch between a player token and an API key, or a score could count twice.
+     *   The service keeps their idempotency keys apart.
      * @param {OutboxOptions} [options]
      */
     outbox(owner: string, options?: OutboxOptions): Outbox;

@@ -532,12 +532,12 @@ export class Leaderboard extends Methods {
    * Opens an outbox, which keeps scores on the device, and repeats each until it is settled.
    * @param {string} owner The player who is logged in. The stored scores of other owners are left alone.
    *   An owner must never switch between a player token and an API key, or a score could count twice.
+   *   The service keeps their idempotency keys apart.
    * @param {OutboxOptions} [options]
    */
   outbox(owner, options = {}) {
     if (typeof owner !== "string") throw new TypeError("The owner of an outbox is a string, such as the player's id.");
     const { signal } = options;
-    // The service keeps the idempotency keys of tokens and API keys apart, hence the rule above.
     // Games can share an origin, and one game's cluster must not get the scores of another.
     const prefix = `leaderboard outbox ${JSON.stringify([this.#endpoints[0], owner])} `;
     return new Outbox(prefix, (target, init, read) => this.#attemptOnce(target, init, signal, read), options);
@@ -1757,8 +1757,8 @@ function unlessThrown(action) {
 //   PREFIX copied KEY   Is written after that item. If only the item is missing, such a tab has removed it, and no crash.
 //   PREFIX staged KEY   A write whose transaction has not ended. Leaving the page would abort that.
 //
-// A score of 0.2.0 is copied into the database, and waits while the database takes no writes.
-// It counts once. If a tab of 0.2.0 settles it, the other tabs report `gone`.
+// A score that the client of 0.2.0 has stored is copied into the database, and waits while the
+// database takes no writes. It counts once. If a tab of 0.2.0 settles it, the others report `gone`.
 //
 // Invariant: the database overrules these items, and keeps a score's outcome until their removal is on disk.
 

@@ -115,12 +115,12 @@ export class Leaderboard extends Methods {
    * Opens an outbox, which keeps scores on the device, and repeats each until it is settled.
    * @param {string} owner The player who is logged in. The stored scores of other owners are left alone.
    *   An owner must never switch between a player token and an API key, or a score could count twice.
+   *   The service keeps their idempotency keys apart.
    * @param {OutboxOptions} [options]
    */
   outbox(owner, options = {}) {
     if (typeof owner !== "string") throw new TypeError("The owner of an outbox is a string, such as the player's id.");
     const { signal } = options;
-    // The service keeps the idempotency keys of tokens and API keys apart, hence the rule above.
     // Games can share an origin, and one game's cluster must not get the scores of another.
     const prefix = `leaderboard outbox ${JSON.stringify([this.#endpoints[0], owner])} `;
     return new Outbox(prefix, (target, init, read) => this.#attemptOnce(target, init, signal, read), options);

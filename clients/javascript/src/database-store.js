@@ -6,8 +6,8 @@
 //   PREFIX copied KEY   Is written after that item. If only the item is missing, such a tab has removed it, and no crash.
 //   PREFIX staged KEY   A write whose transaction has not ended. Leaving the page would abort that.
 //
-// A score of 0.2.0 is copied into the database, and waits while the database takes no writes.
-// It counts once. If a tab of 0.2.0 settles it, the other tabs report `gone`.
+// A score that the client of 0.2.0 has stored is copied into the database, and waits while the
+// database takes no writes. It counts once. If a tab of 0.2.0 settles it, the others report `gone`.
 //
 // Invariant: the database overrules these items, and keeps a score's outcome until their removal is on disk.
 import { isOutcome, isUnsent, keyIn, parseItem, toOutcome, unlessThrown } from "./items.js";
