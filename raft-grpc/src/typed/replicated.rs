@@ -26,7 +26,8 @@ pub trait Replicated:
     /// The answer to a command, also to one that [`apply`](Self::apply) refuses.
     ///
     /// It is read as strictly as a command. If the leader's response has a part that this release
-    /// would drop, the caller gets the response that its own node has computed.
+    /// would drop, the caller gets the response that its own node has computed. A new field needs
+    /// `#[serde(default)]`, because the response of an old leader, or a stored one, lacks it.
     type Response: Debug + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static;
 
     /// The version of this release. Raise it by one in each release that has new commands or new
@@ -57,10 +58,13 @@ pub trait Replicated:
     /// Fields whose value this release stores in another form than an earlier one, such as a struct
     /// in place of a number. Their `Deserialize` must read both forms, and nothing checks that it
     /// keeps all of the old one. The paths are as in [`REMOVED`](Self::REMOVED).
+    ///
+    /// To read both forms, use `#[serde(from = "…")]` with an untagged enum of the two.
     const CONVERTED: &'static [&'static str] = &[];
 
     /// Whether each value reads back in the very form that it had. Set it to `false` for a type that
-    /// only reads back equal, such as a decimal whose `-0.00` becomes `0.00`.
+    /// only reads back equal, such as a decimal whose `-0.00` becomes `0.00`, or a type whose
+    /// [`Debug`] text shows a capacity that is not stored.
     ///
     /// In production `==` decides either way. While this is `true`, tests also compare the [`Debug`]
     /// texts, which shows a skipped field that a hand-written `==` ignores. With `false`, the
