@@ -17,8 +17,9 @@ use crate::error::{bounded_text, is_disk_full_error};
 /// - Writes go on with [`start`](crate::start), and nothing but a full disk limits the log. So the
 ///   process can run out of memory.
 /// - On a [`Host`](crate::Host), the [log budget](crate::guide::groups#the-log-budget) holds the
-///   group back. It serves reads, and refuses every command with `Busy`, also one that would remove
-///   a bad value. Other large groups are held back until their own snapshots are done.
+///   group back once all logs exceed twice the budget, and its own exceeds its share. It then
+///   serves reads, and refuses every command with `Busy`, also one that would remove a bad value.
+///   Other large groups are held back until their own snapshots are done.
 /// - No backup can be written, not even after a [rescue](crate::rescue_backup) with the same
 ///   release.
 /// - A new or lagging node gets the last good snapshot, and all entries after it. With
