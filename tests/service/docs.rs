@@ -27,18 +27,26 @@ mod trouble;
 const UPDATE: &str = "UPDATE_GOLDENFILES";
 
 /// The documentation pages, and transcripts that are only tests.
-const PLACES: [&str; 21] = [
+const PLACES: [&str; 29] = [
     "README.md",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
+    "benches/availability/README.md",
+    "benches/bulk/README.md",
+    "benches/jobs/README.md",
+    "benches/rivals/README.md",
+    "benches/service/README.md",
+    "benches/typed/README.md",
     "docs",
     "examples/README.md",
     "examples/mini-leaderboard/README.md",
     "tests/fuzz/README.md",
     "leaderboard-app/README.md",
+    "leaderboard-app/crates/score-files/FORMAT.md",
     "raft-core/README.md",
     "raft-grpc/README.md",
+    "raft-grpc/src/typed/FORMAT.md",
     "raft-sim/README.md",
     "raft-wal/FORMAT.md",
     "raft-wal/README.md",
