@@ -50,6 +50,8 @@ def relink(text: str, page: str, chapters: set[str]) -> str:
     '[a](repository/index.md#run-it) [b](index.md) `[c](d)` [e](#f)'
     >>> relink("[a](docs/nodes.md) [image](Dockerfile) [`run`](.ci/run)", "README.md", set())
     '[a](../nodes.md) image (`Dockerfile`) `.ci/run`'
+    >>> relink("[contents](docs/SUMMARY.md)", "README.md", set())
+    'contents (`docs/SUMMARY.md`)'
     >>> relink("[a](../gone.rs)", "docs/nodes.md", set())
     Traceback (most recent call last):
     SystemExit: docs/nodes.md: correct the link to ../gone.rs: there is no such file
@@ -61,7 +63,8 @@ def relink(text: str, page: str, chapters: set[str]) -> str:
         label, file = link["label"], normpath(join(dirname(page), link["file"]))
         if not (ROOT / file).exists():
             sys.exit(f"{page}: correct the link to {link['file']}: there is no such file")
-        if file in chapters or file.startswith("docs/"):
+        # mdBook makes the sidebar of the summary, and no page.
+        if file in chapters or (file.startswith("docs/") and file != "docs/SUMMARY.md"):
             target = relpath(path_in_book(file), dirname(path_in_book(page)) or ".")
             return f"{link['image']}[{label}]({target}{link['anchor'] or ''})"
         if link["image"]:
