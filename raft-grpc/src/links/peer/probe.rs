@@ -80,7 +80,7 @@ impl Links {
         });
     }
 
-    /// Asks a peer for padding, and so for a request for padding. The peer may ignore that.
+    /// Asks a peer for padding, and so for a request for padding.
     pub(crate) fn probe(&self, peer: NodeId, bytes: u32) {
         self.with_state(peer, |link| link.probes.update(bytes, |it| it.is_request_due = true));
     }
