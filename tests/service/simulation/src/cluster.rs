@@ -283,9 +283,10 @@ impl Cluster {
         let (servers, is_balancer) = (self.addresses(Self::queryable_servers), server.id == 0);
         self.clients.borrow_mut().push(self.site.observer.spawn(async move {
             tokio::time::sleep(delay).await;
+            let is_queryable = || servers().contains(&endpoint);
             for _ in 0..writes {
-                if !servers().contains(&endpoint)
-                    || !history.probe_with_long_timeout(&endpoint, is_balancer).await
+                if !is_queryable()
+                    || !history.probe_with_long_timeout(&endpoint, is_balancer, is_queryable).await
                 {
                     break;
                 }

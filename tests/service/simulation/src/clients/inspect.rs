@@ -113,17 +113,24 @@ impl History {
     /// Whether a write is acknowledged in time, without a retry. The first probes also create their
     /// board.
     pub async fn probe_write(&self, endpoint: &str, timeout: Duration) -> bool {
-        self.probe_padded_write(endpoint, timeout, 0, true).await
+        self.probe_padded_write(endpoint, timeout, 0, true, || true).await
     }
 
     /// The same with a log entry that does not fit into one packet.
     pub async fn probe_large_write(&self, endpoint: &str, timeout: Duration) -> bool {
-        self.probe_padded_write(endpoint, timeout, LARGE_PROBE_BYTES, true).await
+        self.probe_padded_write(endpoint, timeout, LARGE_PROBE_BYTES, true, || true).await
     }
 
     /// A large write that outlasts elections. A balancer has to add `Idempotency-Since` itself.
-    pub(crate) async fn probe_with_long_timeout(&self, endpoint: &str, is_balancer: bool) -> bool {
-        self.probe_padded_write(endpoint, Duration::from_secs(15), LARGE_PROBE_BYTES, !is_balancer)
+    /// Each attempt needs `is_queryable`, because a stranger can take the address between two.
+    pub(crate) async fn probe_with_long_timeout(
+        &self,
+        endpoint: &str,
+        is_balancer: bool,
+        is_queryable: impl Fn() -> bool,
+    ) -> bool {
+        let timeout = Duration::from_secs(15);
+        self.probe_padded_write(endpoint, timeout, LARGE_PROBE_BYTES, !is_balancer, is_queryable)
             .await
     }
 
@@ -133,12 +140,16 @@ impl History {
         timeout: Duration,
         padding: usize,
         has_since: bool,
+        is_queryable: impl Fn() -> bool,
     ) -> bool {
         let (mut connection, start) = (Connection::for_endpoint(endpoint), Instant::now());
         let mut write = async |action: Action| {
             let mut call = Call { padding, ..self.new_call(BoardId::Probe, action.into()) };
             call.since = call.since.filter(|_| has_since);
             loop {
+                if !is_queryable() {
+                    return false;
+                }
                 let number = self.record_call(call.board, &call.operation, true);
                 let left = timeout.saturating_sub(start.elapsed());
                 match self.send_attempt(&mut connection, (number, &call), Some(left), left).await {
