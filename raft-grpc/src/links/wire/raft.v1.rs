@@ -292,24 +292,24 @@ pub mod frame {
         /// The state machine reflects the log up to this index.
         #[prost(uint64, tag = "2")]
         pub index: u64,
-        /// The sender has no room for entries. For releases before 0.1.4, which don't read `unfit`.
+        /// The sender has no room for entries. It counts only if `unfit` names no reason.
         #[prost(bool, tag = "3")]
         pub is_full: bool,
         /// The sender's verdict on itself.
         #[prost(enumeration = "super::Unfit", tag = "4")]
         pub unfit: i32,
-        /// The sender's leader priority, up to 255. Absent before 0.1.4.
+        /// The sender's leader priority, up to 255. Without one, the sender ranks below all others.
         #[prost(uint32, optional, tag = "5")]
         pub priority: ::core::option::Option<u32>,
-        /// The term of the entry at `index`. The receiver elects no log that ends before that entry. 0 if it is not known,
-        /// and before 0.1.5.
+        /// The term of the entry at `index`. The receiver elects no log that ends before that entry.
+        /// 0 if it is not known.
         #[prost(uint64, tag = "6")]
         pub term: u64,
         /// The timestamp of that entry. It tells apart two histories that have used the same term.
         #[prost(uint64, tag = "7")]
         pub timestamp: u64,
-        /// How many bytes of a snapshot the sender takes beyond the offset that it has requested. With 0, and before 0.1.6,
-        /// it takes one chunk for each request.
+        /// How many bytes of a snapshot the sender takes beyond the offset that it has requested.
+        /// With 0, it takes one chunk for each request.
         #[prost(uint64, tag = "8")]
         pub snapshot_window_bytes: u64,
     }
@@ -1621,4 +1621,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 3427921049;
+pub(crate) const CHECKSUM: u32 = 2608088449;
