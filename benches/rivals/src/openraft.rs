@@ -18,7 +18,7 @@ use openraft::entry::RaftEntry as _;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse, WriteOption,
 };
 use openraft::storage::{
     EntryResponder, IOFlushed, LogState, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder,
@@ -78,7 +78,10 @@ impl Adapter {
             Clients::Together => self.runtime.block_on(async {
                 for _ in 0..rounds {
                     let commands = commands.iter().cloned().map(Command);
-                    let mut answers = leader.client_write_many(commands).await.expect("leads");
+                    let mut answers = leader
+                        .client_write_many(commands, WriteOption::default())
+                        .await
+                        .expect("leads");
                     while let Some(answer) = answers.try_next().await.expect("runs") {
                         answer.expect("leads");
                     }
@@ -185,7 +188,7 @@ impl RaftNetworkV2<Types> for Link {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         self.0.append_entries(rpc).await.map_err(|e| RPCError::Unreachable(Unreachable::new(&e)))
     }
 
