@@ -74,7 +74,7 @@ pub enum CallError {
     #[error("the command may have counted, and only the state can tell: {0}")]
     IdRefused(IdRefusal),
     /// The command has taken effect, once. Its response is too large, does not read back, or is no
-    /// longer kept.
+    /// longer kept. After `RaftHandle::forget`, the retry of any earlier call gets this error.
     #[error("the command has counted, but its response is lost: {0}")]
     ResponseLost(String),
     /// The state machine has panicked at this command, which has stopped the node. The command is
@@ -227,6 +227,12 @@ impl<A: Replicated> RaftHandle<Typed<A>> {
 
     /// The members that keep the cluster below the version of this node's release, and why. Empty
     /// once the cluster has that version, so ask a node with the newest release.
+    ///
+    /// | `HoldReason` | the member | what to do |
+    /// |---|---|---|
+    /// | `OlderRelease` | runs an older release, or its replay differs | upgrade it, or end its alarm |
+    /// | `Setting` | has `version_max` | restart it without that setting |
+    /// | `Unreachable` | is down or cut off; a learner counts for only 30 s | bring it back, or remove it |
     #[must_use]
     pub fn version_holders(&self) -> BTreeMap<NodeId, HoldReason> {
         self.version_holders_if_typed()

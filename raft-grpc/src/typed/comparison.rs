@@ -35,6 +35,11 @@ pub struct Comparison {
     pub different: BTreeSet<NodeId>,
     /// Why this node's state does not read back. While that lasts, it has no new snapshot or backup.
     /// A comparison finds that out, or for a large state the next snapshot.
+    ///
+    /// Deploy a release whose types can hold the value, such as an enum in place of `Option<Option<T>>`.
+    /// It replays the log, so nothing is lost. If an earlier snapshot has the field's old form, declare
+    /// the field in `Replicated::CONVERTED`. Or remove the value with a command. After either fix, call
+    /// `RaftHandle::snapshot` on each node.
     pub unencodable: Option<FormatError>,
     /// Set if the replay of the log has given another state at this index than the node had before
     /// its start. It then takes no snapshot, and each start sets this again, until the previous release

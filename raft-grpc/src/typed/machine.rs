@@ -32,6 +32,9 @@ const ANNOUNCEMENTS_MAX: usize = 1024;
 /// comparison may hold another clone meanwhile, and the allocator may keep that memory afterwards.
 /// A node warns once if a clone has taken 100 ms of CPU time.
 ///
+/// A node that cannot read a command or a snapshot stops, and logs the type and the field. Its callers
+/// see only a shutdown.
+///
 /// A [wrapper](crate::guide::typed#wrappers) must forward three methods. Without `on_node_start`,
 /// the node finds the `Typed` only when it restores a snapshot or applies a command. Until then, as
 /// in a new cluster, it refuses no command that is too early for the cluster's version, and only

@@ -13,10 +13,21 @@ use serde::de::DeserializeOwned;
 /// [`Clone`] copies the state for a snapshot or a comparison. [`PartialEq`] tells whether a
 /// value reads back as it was written.
 ///
-/// A NaN equals nothing, so for a value with one the [`Debug`] text decides. A list, a map, a
-/// struct and a variant with content each count as one level of
-/// [nesting](crate::guide::typed#types). A chain of many thousand boxes can overflow the stack in
-/// `clone`, before its depth is refused.
+/// # Values that are refused
+///
+/// - `Some(None)`, `Some(())` and `Some(Value::Null)`, which read back as `None`. Use an enum.
+/// - A skipped field that is not a `Cache`, unless it has its default value.
+/// - A variant of an untagged enum that reads back as another variant.
+/// - Under `flatten`, `tag` or `untagged`: `u128`, `i128`, `()`, a unit struct, or a type with a
+///   compact form, such as `IpAddr`.
+/// - A flattened map whose keys are numbers.
+/// - More than 64 levels of nesting in a command, or 120 in the state.
+///
+/// A list, a map, a struct and a variant with content each count as one level of nesting. A chain of
+/// many thousand boxes can overflow the stack in `clone`, before its depth is refused.
+///
+/// A NaN equals nothing, so for a value with one the [`Debug`] text decides. The guide has the
+/// [types that need care](crate::guide::typed#types).
 pub trait Replicated:
     Clone + Debug + Default + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static
 {
@@ -43,6 +54,8 @@ pub trait Replicated:
     /// Fields and variants that earlier releases have stored under another name, as `(old, new)`.
     /// Each also needs `#[serde(alias = "old")]`. To change a name only in Rust, you need neither:
     /// `#[serde(rename = "old")]` keeps the stored one.
+    ///
+    /// If a release has already written a new name by mistake, read both names in this way.
     const RENAMED: &'static [(&'static str, &'static str)] = &[];
 
     /// Fields that earlier releases have stored, and that this release drops on purpose.
@@ -107,7 +120,7 @@ pub trait Replicated:
     /// This runs once for an entry. A deadline that it leaves in the past costs an entry each
     /// second for each member, and each node warns of that once. That lasts throughout an upgrade
     /// if this waits for a new [`Context::version`] and [`next_deadline`](Self::next_deadline) does
-    /// not.
+    /// not. So store a new kind of deadline only once the cluster has the version that handles it.
     fn on_deadline(&mut self, context: Context) {
         let _ = context;
     }
@@ -121,6 +134,10 @@ pub struct Context {
     /// unique numbers.
     pub position: LogPosition,
     /// When the leader accepted it, in milliseconds since the Unix epoch. It never decreases.
+    ///
+    /// A leader whose clock is more than a second from the median of the clocks uses that median. With
+    /// only two clocks, the median is the earlier one. So timestamps stand still if one of two survivors
+    /// is slow, and jump ahead when a returning node outvotes the slow clock.
     pub timestamp: Timestamp,
     /// The cluster's [version](Replicated::VERSION) at this entry, also when a later release replays it.
     pub version: u32,
