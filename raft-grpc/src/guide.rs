@@ -49,6 +49,21 @@ pub mod typed {}
 #[doc = include_str!("../docs/bytes.md")]
 pub mod bytes {}
 
+// Why the cases of "What no code can prevent" remain:
+//
+// - Initial members that all start empty look like a first start.
+// - An old copy of a disk looks like a slow node.
+// - A host with an unreadable log cannot tell in which of two groups with one number it was.
+// - A sync that a disk only reports is invisible, and a damaged last batch looks like a power cut.
+// - With a majority, or with all disks that had an entry, the data is gone.
+// - For stale reads to have the last writes after a crash, each write would need a second sync.
+// - A backup predates the writes, erasures and fencing tokens that a restored cluster lacks.
+// - If the restore of a group waited for every host, retired hosts would block every restore.
+// - Only the sender knows that a command without a known id is a retry.
+// - `apply` and the first state are the application's code.
+// - No node can measure the drift of clocks.
+// - Backups, archives and the application's logs are outside the data directory.
+
 /// [fencing]: crate::guide#what-clocks-can-do-to-a-lease
 /// [first program]: crate::guide#run-it-on-three-machines
 /// [own server]: crate::guide#your-own-server-network-or-disk

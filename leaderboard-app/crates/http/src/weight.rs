@@ -1,5 +1,8 @@
 //! The weight of a request: its cost, as far as its head and the length of its body tell. A request
 //! that weighs more than one is **heavy**. Nodes refuse wrong parameters, so those need no right weight.
+//!
+//! A write takes one more permit of its lane for each KiB of its body, up to 256. A read takes one for
+//! each 250 rows, or for each 128 KiB of its response.
 
 use std::borrow::Cow;
 

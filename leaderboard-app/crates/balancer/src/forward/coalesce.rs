@@ -6,6 +6,8 @@
 //! The first read of a page is sent at once. Those that arrive while it is in flight form a batch.
 //! The first of them sends it when an earlier one is answered, when [`BATCH_TARGET`] have joined, or
 //! after [`LINGER_MAX`].
+//!
+//! Reads are not coalesced if they have a player token, or while a node has `--rate-limit`.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

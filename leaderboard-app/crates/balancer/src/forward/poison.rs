@@ -3,6 +3,8 @@
 //! A request that has left as many stalled nodes as the cluster tolerates is **pinned** to the next
 //! node. But nodes also fail together for other reasons, such as a power cut. So the pin ends once
 //! the number of these nodes that fail their probes has been tolerable for a try timeout.
+//! A node counts as stalled if it fell silent while it had the request. A cluster tolerates one such
+//! node of three, or two of five.
 //! The price: for each node that recovers, a poison request can stall another.
 
 use std::sync::Arc;

@@ -4,6 +4,9 @@
 //! number. Every request therefore names the id of the cluster, and a node with another id refuses
 //! it. The balancer never leaves a cluster that it has confirmed: one that has taken its place may be
 //! empty, and the scores that it acknowledged would be lost when the right one returns.
+//!
+//! A silent address counts towards the confirmation if the cluster lists it as a member's HTTP
+//! address, in the same spelling.
 
 use http::{HeaderMap, HeaderValue};
 use leaderboard_app_http::headers::RAFT_CLUSTER;
