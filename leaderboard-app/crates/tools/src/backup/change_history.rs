@@ -1,5 +1,7 @@
 //! `leaderboard backup history`: what administrators have changed, or the scores of a board or
 //! of a player. It replays the log, because only the state can tell what a command did.
+//!
+//! Automatic seals are listed too, but cannot be undone.
 
 mod lines;
 

@@ -3,6 +3,9 @@
 //! A key of the index has a *tag* and 12 bytes of a folded name. A name has one key for each 12 bytes, whose
 //! tag stands for all bytes before them. So the names with any beginning are one range of keys. Each later
 //! word has one more key, with its first 12 bytes.
+//!
+//! Case, width and accents don't matter: `rodriguez` finds `[XYZ] Rodríguez`. Punctuation and the order
+//! of words do. Metadata is not searched.
 
 use xxhash_rust::xxh3::xxh3_64;
 

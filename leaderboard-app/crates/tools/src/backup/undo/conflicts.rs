@@ -4,6 +4,18 @@
 //! - For a copy in the same cluster, only a hidden, banned or erased player is a conflict.
 //! - An undo of an earlier mistake may report the conflicts of a forced undo again, because it
 //!   replays the log without both mistakes.
+//! - On a full board with a `capacity`, an undo usually needs `--force`, because each player who
+//!   returns pushes the last one out.
+//!
+//! | a restore would | for example |
+//! |---|---|
+//! | change or reopen a seal | the wrong import is ranked in a sealed season |
+//! | seal a season that nobody could review | its waiting time ran out while the board was deleted |
+//! | rank a hidden or banned player | the hidden row came from the mistake, and the player has scored since |
+//! | bring an erased player back | the source is a file or has a gap, and the cluster has erased anybody since |
+//! | change a rule that the mistake did not | the game has created the deleted board again, with other rules |
+//! | cost a score that is no part of the mistake | the restored bounds refuse it |
+//! | repeat a decision on another basis | support has corrected a score that had the mistake in it |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

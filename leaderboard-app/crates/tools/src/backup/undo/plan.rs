@@ -1,4 +1,7 @@
 //! The plan of a restore: both runs of the log up to the cluster's present, and what follows from them.
+//!
+//! If the source does not lead up to the cluster's log, the command downloads the cluster's state to
+//! compare with.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! The changes that make a ranking agree with a file.
+//!
+//! A hidden player gets the score, and stays hidden. A player is refused who is banned, or would
+//! leave the board's `bounds`. `submission_bounds` don't apply.
 
 use futures_util::future::try_join_all;
 use leaderboard_app_score_files::{BadRow, PlayerScores, Row, RowError};

@@ -7,6 +7,9 @@
 //! So of two imports that begin at once on an empty board, only one gets in, and later scores stop
 //! no import. A row in any ranking is a score, whatever `--season` says. `--again` and
 //! `--from-line` begin a new import, which is checked again.
+//!
+//! Hidden rows and the rows of ended seasons are scores too. An interrupted import continues
+//! without `--add`.
 
 use bytes::Bytes;
 use leaderboard_app_state::log::command::ALL_TIME_ONLY;
