@@ -3,9 +3,6 @@
 //!
 //! The command cannot check for conflicts that arise during the upload with `--before`, `--at` or
 //! `--as`, or without the cluster's log. It warns in those cases.
-//!
-//! The restore begins again if, during its upload, a score is corrected, the `ranking` is switched, or
-//! too many scores arrive. After three attempts it gives up, and nothing has changed.
 
 use leaderboard_app_state::log::command::RestoreStep;
 use leaderboard_app_state::log::undo::UndoRecord;
