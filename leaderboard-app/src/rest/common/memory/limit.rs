@@ -3,6 +3,9 @@
 //! The smallest limit of the connected voters applies, so that the cluster keeps its redundancy. A
 //! learner or an absent voter decides nothing, and neither does a voter that the state has outgrown,
 //! if the others are a majority. Such a node stops.
+//!
+//! Without `--memory-max`, a node's own limit is the lowest of these: its cgroup's limit, the
+//! machine's memory, three quarters of `ulimit -d`, and half of `ulimit -v`.
 
 use leaderboard_app_state::memory::Footprint;
 use raft_grpc::{NodeId, NodeStatus};
