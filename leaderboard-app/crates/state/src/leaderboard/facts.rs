@@ -10,18 +10,9 @@
 //! The digest for lifting a ban or a hiding covers whether a returning row would drop a score from
 //! a full ranking, but not who is last.
 //!
-//! | entity tag | fails if this has changed |
-//! |---|---|
-//! | a player's `ban_etag` | the ban, or the rows that would return |
-//! | a player's `deletion_etag` | the ban, the list of the player's unsealed rankings, or a score by a correction or a restore |
-//! | a player's `hiding_etag` | the hiding, or the rows that would return |
-//! | a player's `name_etag` | the display name |
-//! | a row's `hiding_etag` | the score, or what hides it |
-//! | a row's `etag` | the score, even if it has changed and come back, or its metadata |
-//! | a row's `subtraction_etag` | the score by a correction, a removal or a restore. With a `capacity`, also by new points |
-//! | a review's `seal_etag` | the first 100 ranks, the bans among them, or the first 100 hidden rows |
-//!
-//! A player's tags also fail once the id is renamed or erased, and in rare cases without any change.
+//! `docs/support.md` lists what each tag covers. A row's `etag` also fails if its score has changed and
+//! come back. A player's tags also fail once the id is renamed or erased, and in rare cases without
+//! any change.
 
 use bytes::BufMut as _;
 use raft_state_machine::{LogIndex, Timestamp};

@@ -3,10 +3,6 @@
 //! The rows go in batches. The idempotency key of a batch is a hash of the board, the file, and all
 //! rows up to the end of the batch, so that a repeated import sends the same keys, whatever its
 //! season. The `checkpoint` file says which batches need not be sent again.
-//!
-//! Two files are the same if they have the same bytes, and two workbooks if they have the same
-//! cells. The file name does not matter. If the same file is imported with another `--season`, or
-//! with none, only the rows that have not counted yet count, in the season that is named now.
 
 use std::path::PathBuf;
 use std::{fs, io};
