@@ -237,7 +237,9 @@ fn import_resumes_after_client_and_node_crash() {
     let again = NodeArguments { http: &at, ..NodeArguments::single(&data) };
     let (_again, address) = start_node(again.command());
     assert_eq!(address, at);
-    assert_eq!(second.exit_code(), Some(0), "{}", second.rest_of_log());
+    let (code, said) = (second.exit_code(), second.rest_of_log());
+    assert_eq!(code, Some(0), "{said}");
+    assert!(said.contains("best rows: player-9999 (9999), "), "{said}");
     assert_eq!(run_cli_ok("export default", &at), rows);
     assert!(!directory.path().join("a.csv.import").exists());
     let (code, stderr) = run(import());

@@ -168,7 +168,13 @@ impl Import<'_> {
             let next = rows.next();
             let is_over = next.is_none();
             match next {
-                Some(Ok(row)) if row.line >= from_line => batch.push(row),
+                Some(Ok(row)) if row.line >= from_line => {
+                    // The interrupted run has submitted this row, but has shown no summary.
+                    if before.is_some() {
+                        self.extremes.add(&row);
+                    }
+                    batch.push(row);
+                }
                 Some(Err(RowError::Row(row))) if before.is_none() && row.line >= from_line => {
                     self.bad.add(&row, &mut self.done)?;
                 }
