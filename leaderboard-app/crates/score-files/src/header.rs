@@ -3,8 +3,8 @@
 use super::census::question_without_rows;
 use super::columns::{ColumnError, ColumnSelection, Columns, list_names, split_joined};
 use super::headings::{
-    is_known_column, is_player_name, is_rank_or_id, may_name_players, normalize_name,
-    normalize_names,
+    is_known_column, is_player_name, is_rank_or_id, may_name_players, may_name_scores,
+    normalize_name, normalize_names,
 };
 use super::number::Scale;
 use super::options::Options;
@@ -97,7 +97,13 @@ impl Header {
         let rows =
             &records[records.partition_point(|it| heading.is_some() && it.line <= first.line)..];
         let (width, names) = (first.cells.len(), first.texts());
-        if !(0..width).any(|at| mostly(rows, |row| row.has_number(at))) {
+        // Below a heading such as `Score`, most players may lack a result.
+        let is_headed = |at| heading.is_some_and(|heading| may_name_scores(heading.text(at)));
+        let may_have_scores = |at| {
+            mostly(rows, |row| row.has_number(at))
+                || is_headed(at) && rows.iter().any(|row| row.has_number(at))
+        };
+        if !(0..width).any(may_have_scores) {
             return Ok(None);
         }
         let mut columns =

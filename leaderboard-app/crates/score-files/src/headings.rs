@@ -114,6 +114,11 @@ pub(crate) fn is_start_number(text: &str) -> bool {
     ends_in(text, |name| ["bib", "bibno", "no", "nr", "num", "number", "startnr"].contains(&name))
 }
 
+/// Whether a heading is that of a name or a part of it, as `First name` is.
+pub(crate) fn ends_in_name(text: &str) -> bool {
+    ends_in(text, |name| name == "name")
+}
+
 /// Whether a heading or its last word, normalised, passes the test.
 fn ends_in(text: &str, test: impl Fn(&str) -> bool) -> bool {
     let last_word = text.rsplit([' ', '_']).next().unwrap_or(text);

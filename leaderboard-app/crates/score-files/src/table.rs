@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use super::columns::split_joined;
 use super::formula::unescape;
 use super::header::Header;
-use super::headings::{is_attribute, is_known_column, may_name_players, normalize_name};
+use super::headings::{
+    ends_in_name, is_attribute, is_known_column, may_name_players, normalize_name,
+};
 use super::number::{self, DecimalMark};
 use super::options::{Inclusion, Options};
 use super::record::{Cell, CellKind, Record};
@@ -68,7 +70,9 @@ impl Table {
         let Header { columns, .. } = &self.header;
         let chosen = options.player_column.iter().flat_map(|it| split_joined(it));
         let chosen: Vec<_> = chosen.map(normalize_name).collect();
-        let is_heading = |it: &String| may_name_players(it) || chosen.contains(&normalize_name(it));
+        let is_heading = |it: &String| {
+            may_name_players(it) || ends_in_name(it) || chosen.contains(&normalize_name(it))
+        };
         // Too few lines may have been given, such as those of a title.
         let is_answered =
             options.header_lines.is_some_and(|it| it == 0 || self.numbered_header.is_some());

@@ -280,6 +280,7 @@ fn first_row_below_certain_header_gets_no_notice() {
         ("Name,Laps\na,1", ""),
         ("Place,Pilot,Points\n1,a,7", ""),
         ("Pilot,Points\na,1", "player=Pilot"),
+        ("First name,Last name,Score\nAnna,Berg,7\nBo,Lind,DNF\nCy,Moe,5", ""),
         ("Drivers,2024\na,1", "header=1"),
         ("a,1\nb,2", "header=0"),
         (r#"[{"name":"a","score":1}]"#, ""),
@@ -287,6 +288,15 @@ fn first_row_below_certain_header_gets_no_notice() {
     ] {
         assert!(!told(file, words).contains("counts as a player"), "{file}");
     }
+}
+
+#[test]
+fn headed_scores_with_many_gaps_leave_only_player_to_choose() {
+    let file = "First name,Last name,Score\nAnna,Berg,7\nBo,Lind,DNF\nCy,Moe,\nDi,Roy,5";
+    let question = outcome(file, "").unwrap_err();
+    assert!(question.contains(r#"--player-column "First name+Last name""#), "{question}");
+    assert!(!question.contains("--score-column"), "{question}");
+    assert_eq!(outcome(file, "player=1+2").as_deref(), Ok("Anna Berg=7 !3 !4 Di Roy=5"));
 }
 
 #[test]
