@@ -14,6 +14,8 @@
  */
 
 const BINARY = "application/octet-stream";
+/** From its file, because `cargo run --example cluster` puts no program `leaderboard` on the PATH. */
+const LOCAL_KEY = '$(cat "${XDG_DATA_HOME:-$HOME/.local/share}/leaderboard/admin.key")';
 
 /**
  * The operations whose examples make what another example needs.
@@ -62,7 +64,7 @@ function command(operation) {
   ];
   const lines = [
     head.filter(Boolean).join(" "),
-    "x-administration" in operation && `-H "Authorization: Bearer $(leaderboard key show)"`,
+    "x-administration" in operation && `-H "Authorization: Bearer ${LOCAL_KEY}"`,
     // Without a key, a repeated POST counts again.
     posts && parameters.some((it) => it.name === "Idempotency-Key") && `-H 'Idempotency-Key: ${newKey()}'`,
     json && `--json ${quoted(JSON.stringify(json))}`,

@@ -160,6 +160,7 @@ pub(crate) static FILES: &[StaticFile] = files! {
     "/docs/images/archive.svg" SVG "docs/images/archive.svg"
     "/docs/images/machines.svg" SVG "docs/images/machines.svg"
     "/docs" HTML "reference/index.html"
+    "/docs/address.js" SCRIPT "reference/address.js"
     "/docs/copy.js" SCRIPT "reference/copy.js"
     "/docs/elements.js" SCRIPT "reference/elements.js"
     "/docs/examples.js" SCRIPT "reference/examples.js"

@@ -8,7 +8,6 @@ use service_tests::Result;
 use service_tests::access::DATA_HOME;
 use service_tests::cluster::{Cluster, free_address_array};
 use service_tests::polling::{Polling, with_timeout};
-use service_tests::program::PROGRAM;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 
@@ -81,9 +80,9 @@ async fn run_quick_start(page: &Page, cluster: &Cluster) -> Result<()> {
         let example = format!(".example:has(.reply) > :nth-child({at} of .copyable)");
         commands.push(copy(page, &example).await?);
     }
-    let script = (commands.join("\n"))
-        .replace("localhost:8080", &cluster.balancer_address().to_string())
-        .replace("~/.local/share", r#""$XDG_DATA_HOME""#);
+    let script = commands.join("\n");
+    assert!(script.contains(&cluster.url()) && !script.contains("localhost:8080"), "{script}");
+    page.wait_for_text_containing("#address", "--endpoints").await?;
     run(&script, page.keep()).await?;
     page.check_screen_sizes("quick-start").await
 }
@@ -97,7 +96,8 @@ async fn copy(page: &Page, example: &str) -> Result<String> {
     Ok(serde_json::from_value(page.evaluate("window.copied").await?)?)
 }
 
-/// Runs the commands in a shell. Each must get a success, and a stream must begin.
+/// Runs the commands in a shell, without the program on the PATH, as after `cargo run`.
+/// Each must get a success, and a stream must begin.
 async fn run(example: &str, directory: &Path) -> Result<()> {
     let curl = "curl --silent --show-error --fail-with-body --noproxy '*'";
     let is_endless = example.starts_with("curl -N ");
@@ -105,8 +105,6 @@ async fn run(example: &str, directory: &Path) -> Result<()> {
     let launch = if is_endless { "exec" } else { "command" };
     let mut shell = Command::new("sh");
     shell.arg("-ec").arg(format!("curl() {{ {launch} {curl} \"$@\"; }}\n{example}"));
-    let programs = PROGRAM.parent().ok_or("the program is in a directory")?.display();
-    shell.env("PATH", format!("{programs}:{}", std::env::var("PATH")?));
     shell.env("XDG_DATA_HOME", &*DATA_HOME);
     shell.current_dir(directory).stdout(Stdio::piped()).kill_on_drop(true);
     if is_endless {

@@ -239,6 +239,7 @@ pub static FILES: &[&str] = &[
     "/docs/images/archive.svg",
     "/docs/images/machines.svg",
     "/docs",
+    "/docs/address.js",
     "/docs/copy.js",
     "/docs/elements.js",
     "/docs/examples.js",
