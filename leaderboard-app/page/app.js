@@ -40,7 +40,8 @@
 //                                  [data-option] for each answer, #import-refused, #import-twins,
 //                                  #import-changes [data-player] and #import-outcome; its buttons
 //                                  are #import-add, -overwrite, -sign, -back, -retry and -close
-//   #key-form, #key                visible when the service wants an API key; where it is given
+//   #key-form, #key                visible when the service wants an API key; where it is given;
+//                                  #key-error says that it is not valid
 //   #nodes-line[data-answer]       the link to /cluster; how many nodes answer
 //
 // Everything that comes from the service is shown as text, never as markup.
@@ -57,7 +58,7 @@ import { reason } from "./reasons.js";
 import * as receipts from "./receipts.js";
 import * as scores from "./scores.js";
 import { paced, poller } from "./service.js";
-import { drawStatus, liveWords } from "./status.js";
+import { checkKey, drawStatus, liveWords } from "./status.js";
 import { $, number, plural, setData, setText } from "./words.js";
 
 const DRAW_MS = 250; // rows move at most so often, or nobody could follow them
@@ -222,14 +223,19 @@ setInterval(() => { // the age of what is shown, and what waits for too long
 
 const wakeBoards = boards.start(() => {
   me.moved();
+  scores.clearComplaint();
   go();
 });
-key.start(() => {
+key.start(async () => {
   access.reset();
   receipts.close();
   wake();
   wakeBoards();
+  await checkKey();
+  if (key.isSignedIn()) files.resume();
+  else wakeNodes();
 });
+checkKey();
 access.start();
 me.start((player) => {
   draw();

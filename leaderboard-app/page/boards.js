@@ -120,17 +120,19 @@ const valueOf = ({ season: name, kind, open }) => {
   return kind === "named" ? "current" : kind;
 };
 
+/** Shows the view at an `address`. */
+export function go(to) {
+  const { pathname, search } = new URL(to, location);
+  if (pathname + search === location.pathname + location.search) return;
+  history.pushState(null, "", to);
+  arrive();
+  // The pager is below the rows, and the new rows begin at the top.
+  if ($("pager").contains(document.activeElement)) $("ranking").focus({ preventScroll: true });
+  if ($("ranking").getBoundingClientRect().top < 0) $("ranking").scrollIntoView();
+}
+
 /** Draws the tabs and follows the boards; `changed` runs when another ranking is looked at. */
 export function start(changed) {
-  const go = (to) => {
-    const { pathname, search } = new URL(to, location);
-    if (pathname + search === location.pathname + location.search) return;
-    history.pushState(null, "", to);
-    arrive();
-    // The pager is below the rows, and the new rows begin at the top.
-    if ($("pager").contains(document.activeElement)) $("ranking").focus({ preventScroll: true });
-    if ($("ranking").getBoundingClientRect().top < 0) $("ranking").scrollIntoView();
-  };
   arrive = () => {
     choosing = false;
     const before = view.board;
@@ -207,6 +209,9 @@ export function draw() {
   const isDefault = view.board === DEFAULT;
   setText($("ranking-title"), isDefault ? "Ranking" : visible(view.board));
   document.title = isDefault ? "Leaderboard" : `${visible(view.board)} · Leaderboard`;
+  const ranking = new URLSearchParams({ board: view.board });
+  if (seasonName() !== undefined) ranking.set("season", seasonName());
+  $("support-link").href = `support#${ranking}`;
   // There is always a board of votes. Unused, it comes last, and only for those who could vote.
   const names = new Set([DEFAULT, ...boards.map(({ board }) => board), own?.board ?? DEFAULT]);
   if (firstBoard() !== DEFAULT) names.delete(DEFAULT);

@@ -3,6 +3,10 @@
 import { ask } from "./service.js";
 import { duration, known, node, number, plural } from "./words.js";
 
+// How often, and after what pause, the nodes are asked again before a leader is said to lack its majority.
+const RECHECKS_MAX = 4;
+const RECHECK_MS = 500;
+
 const idOf = new Map(); // address -> node id, learnt from every answer
 const lastSeen = new Map(); // node id -> its last document, for when it does not answer
 let behindBalancer = true;
@@ -14,13 +18,30 @@ export const cluster = { view: null, current: false, problem: null };
 /** Asks for the cluster, with the `options` of `ask`, or throws a `Problem`. */
 export async function pollCluster(options) {
   try {
-    cluster.view = picture(await askCluster(options));
+    cluster.view = await settledPicture(options);
     cluster.current = true;
   } catch (problem) {
     Object.assign(cluster, { current: false, problem });
     throw problem;
   }
 }
+
+/**
+ * The nodes answer at different moments, and a new leader has not heard from all its followers yet.
+ * So if most voters answer, a leader without a majority is believed only when that lasts.
+ */
+async function settledPicture(options) {
+  const isBelieved = ({ leader }) => cluster.view !== null && lacksFollowers(cluster.view)
+    && cluster.view.leader.term === leader.term;
+  for (let rechecks = 0; ; rechecks += 1) {
+    const view = picture(await askCluster(options));
+    if (!lacksFollowers(view) || isBelieved(view) || rechecks === RECHECKS_MAX) return view;
+    await new Promise((done) => setTimeout(done, RECHECK_MS));
+  }
+}
+
+const lacksFollowers = ({ leader, votes: { size, answer, serve } }) =>
+  leader !== null && answer * 2 > size && serve * 2 <= size;
 
 /** Takes in the id of the node at an address. */
 export function learnId(address, id) {
@@ -79,6 +100,7 @@ export function reserve() {
   const { leader, votes: { size, serve } } = cluster.view ?? { leader: null, votes: {} };
   if (!cluster.current || leader === null || serve === size) return "";
   const spare = serve - Math.floor(size / 2) - 1;
+  if (spare < 0) return ""; // The majority is gone already.
   return ` · ${spare > 0 ? number(spare) : "no"} other may fail`;
 }
 

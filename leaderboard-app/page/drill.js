@@ -11,14 +11,19 @@ const PATH = "/lb/launcher"; // with an order behind it: /kill/2
 const EVERY_MS = 500;
 
 let drill = null; // as the launcher has told it last
+let askedAt = 0; // when the request for that was sent
 let roles = new Map(); // node id -> what it does, as the nodes tell
+let members = null; // their ids, once a leader has told them
+let requests = 0; // how many were sent to the launcher
+let newestAnswer = 0; // to which of them
 let wake = null;
 let refusal = null; // of the last order: `{ words, transient }`
 
 /** Takes in a picture of the cluster, and adds to its nodes what was done to them. */
-export function mark({ balancer, nodes }) {
+export function mark({ balancer, nodes, leader }) {
   if (balancer?.launcher && wake === null) start();
   roles = new Map(nodes.map((n) => [n.id, n.role]));
+  if (leader !== null) members = new Set(nodes.filter((n) => n.member).map((n) => n.id));
   for (const n of nodes) n.harm = harm(drill?.nodes.find(({ id }) => String(id) === n.id));
   if (drill !== null) drawVictims();
 }
@@ -29,6 +34,24 @@ export function damage() {
   if (lost > 0) return `The drill has lost ${plural(lost, "score", "scores")}`;
   return doubled > 0 ? `The drill has counted ${plural(doubled, "score", "scores")} twice` : "";
 }
+
+/**
+ * The members that are out, each with the button that brings it back. There are none unless one is
+ * paused or cut off: that is what the nodes cannot know, and so they advise something else.
+ */
+export function remedies() {
+  const victims = drill?.nodes.filter((victim) => !isRemoved(victim)) ?? [];
+  if (!victims.some(harm)) return [];
+
+  const buttons = { down: "Start", paused: "Resume", "cut off": "Rejoin" };
+  return victims.flatMap((victim) => {
+    const state = harm(victim) ?? victim.state;
+    return state in buttons ? [`Node ${victim.id} is ${state}: press “${buttons[state]}” under “Break it”`] : [];
+  });
+}
+
+/** All nodes of the launcher begin as members. */
+const isRemoved = ({ id }) => members !== null && !members.has(String(id));
 
 /** Shows why the last order was refused, or with `null` that the reason is over. */
 export function setRefusal(latest) {
@@ -43,7 +66,7 @@ function harm(victim) {
 }
 
 function start() {
-  wake = poller(async () => take(await ask(PATH)), {
+  wake = poller(() => askLauncher(PATH), {
     every: () => paced(EVERY_MS),
     // The launcher listens to nobody else than whoever sits at its machine.
     failed: ({ status }) => { if (status === 404) $("drill").hidden = true; },
@@ -60,9 +83,8 @@ function onPress(button, give) {
 
 async function order(words) {
   try {
-    const answer = await ask(`${PATH}/${words}`, { method: "POST" });
-    take(answer);
-    setRefusal(answer.body.refused ? { words: answer.body.refused } : null);
+    const { refused } = await askLauncher(`${PATH}/${words}`, { method: "POST" });
+    setRefusal(refused ? { words: refused } : null);
   } catch (problem) {
     if (!(problem instanceof Problem)) throw problem;
     setRefusal(problem);
@@ -70,7 +92,19 @@ async function order(words) {
   }
 }
 
-function take({ body }) {
+/** Each answer has the launcher's whole state. A poll that an order has overtaken would undo that order here. */
+async function askLauncher(path, options) {
+  const sentAt = Date.now();
+  const request = (requests += 1);
+  const { body } = await ask(path, options);
+  if (request > newestAnswer) {
+    take(body);
+    [newestAnswer, askedAt] = [request, sentAt];
+  }
+  return body;
+}
+
+function take(body) {
   const before = drill;
   drill = body;
   $("drill").hidden = false;
@@ -85,14 +119,15 @@ function take({ body }) {
 
 /** Puts what was done into what happened, whoever did it. */
 function tell(was, is) {
-  const who = node(is.id);
+  // The previous answer did not show it yet, so it happened after that request was sent.
+  const happened = (kind, what) => note(kind, is.id, what, askedAt);
   if (is.is_cut !== was.is_cut) {
-    if (is.is_cut) note("down", `${who} was cut off from the others`, EVERY_MS);
-    else note("up", `${who} was connected to the others again`);
+    if (is.is_cut) happened("down", "was cut off from the others");
+    else happened("up", "was connected to the others again");
   }
   if (is.state === was.state) return;
-  if (is.state === "paused") note("down", `${who} was paused`, EVERY_MS);
-  if (was.state === "paused" && is.state === "running") note("up", `${who} was resumed`);
+  if (is.state === "paused") happened("down", "was paused");
+  if (was.state === "paused" && is.state === "running") happened("up", "was resumed");
 }
 
 const seconds = (ms) => (ms < 1000 ? `${ms} ms` : `${(ms / 1000).toFixed(1)} s`);
@@ -137,7 +172,7 @@ function makeVictim() {
 function drawVictim(item, victim) {
   const { id, state, is_cut: isCut } = victim;
   setData(item, { victim: id, state, cut: isCut ? "true" : null });
-  const role = roles.get(String(id)) ?? "";
+  const role = isRemoved(victim) ? "removed" : roles.get(String(id)) ?? "";
   const runs = state === "running" ? role : state;
   setData(item, { leads: runs === "leader" ? "true" : null });
   setText(item.querySelector(".victim-name"), node(id));

@@ -33,6 +33,9 @@ const FILE_BYTES_MAX = 1 << 20;
 /** @type {Map<string, Addition>} By the id of the upload: those that have no definite answer. */
 const unanswered = new Map();
 
+/** @type {{ upload: Upload, answers: Options[] } | null} The file whose preview has sent the visitor to sign in. */
+let interrupted = null;
+
 export function start() {
   byId("export").addEventListener("click", exportRanking);
   const field = /** @type {HTMLInputElement} */ (byId("import-file"));
@@ -65,6 +68,7 @@ async function importFile(chosen) {
   const { name, size, lastModified } = chosen;
   const [dialog, id] = [openDialog(name), JSON.stringify([view.board, name, size, lastModified])];
   const shown = { board: view.board, season: view.season };
+  interrupted = null;
   tell("");
   const file = await copyOf(chosen);
   if (typeof file === "string") return dialog.show("failed", [element("p", {}, file)], [dialog.closer("Close")]);
@@ -147,7 +151,7 @@ async function preview(upload, answers, notice = "") {
   dialog.show("reading", [element("p", {}, "Reading the file…")], [dialog.closer("Cancel")]);
   const target = await fetchTarget(upload.view).catch(asProblem);
   const again = button("import-retry", "Try again", () => preview(upload, answers));
-  if (target instanceof Problem) return fail(upload, `${reason(target)} Nothing was added.`, again);
+  if (target instanceof Problem) return fail(upload, `${reason(target)} Nothing was added.`, target.transient && again);
   const read = await dryRun(upload, target, options).catch(asProblem);
   /** @param {Options} more */
   const answer = (more) => preview(upload, [...answers, { ...options, ...more }]);
@@ -158,25 +162,40 @@ async function preview(upload, answers, notice = "") {
     dialog.closer("Cancel"),
   ];
   if (read instanceof Problem) {
-    if (!["unclear_file", "wrong_type"].includes(read.code)) return fail(upload, `${reason(read)} Nothing was added.`, again);
-    return dialog.show("question", [element("p", { class: "sub" }, "Nothing counts yet."), ...drawQuestions(read.detail, asking), other], leave);
+    if (!["unclear_file", "wrong_type"].includes(read.code)) return fail(upload, `${reason(read)} Nothing was added.`, read.transient && again);
+    const questions = drawQuestions(read.detail, asking);
+    other.open = !questions.some((question) => question.querySelector("button"));
+    return dialog.show("question", [element("p", { class: "sub" }, "Nothing counts yet."), ...questions, other], leave);
   }
   const { query, found } = read;
   const { parts, offers } = drawPreview(found, target, asking, other);
   dialog.show("preview", [notice && element("p", { class: "warning" }, notice), ...parts], [
     ...leave,
     offers.add && button("import-add", "Add", () => add(upload, { key: makeKey(), triesInDoubt: 0, query, target }, answers)),
-    offers.signIn && button("import-sign", "Sign in to overwrite", () => signIn(dialog)),
+    offers.signIn && button("import-sign", "Sign in to overwrite", () => signIn(upload, answers)),
     offers.overwrite && button("import-overwrite", "Overwrite", () => correct(upload, target, found, answers)),
   ]);
 }
 
-/** @param {Dialog} dialog */
-function signIn(dialog) {
-  dialog.close();
-  tell("Sign in with an administrator’s key, and choose the file again.");
+/**
+ * The form for the key lies behind the dialog, so that closes until `resume`.
+ * @param {Upload} upload
+ * @param {Options[]} answers
+ */
+function signIn(upload, answers) {
+  upload.dialog.close();
+  interrupted = { upload, answers };
+  tell(`${upload.name} opens again when you have signed in with an administrator’s key.`);
   missed("scope_required");
   askFor("scope_required");
+}
+
+/** Somebody has signed in: shows the file again that waits for that, as it was read. */
+export function resume() {
+  if (interrupted === null) return;
+  const { upload, answers } = interrupted;
+  interrupted = null;
+  preview({ ...upload, dialog: openDialog(upload.name) }, answers);
 }
 
 /**
@@ -256,7 +275,7 @@ function finish({ dialog, name }, counted, refused, rows) {
 /**
  * @param {Upload} upload
  * @param {string} words
- * @param {HTMLElement} [again]
+ * @param {HTMLElement | false} [again]
  */
 function fail({ dialog, name }, words, again) {
   tell(`${name}: ${words}`);

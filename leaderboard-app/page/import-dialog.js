@@ -7,6 +7,12 @@ import { number, plural, visible } from "./words.js";
 /** @typedef {ReturnType<typeof openDialog>} Dialog */
 /** @typedef {{ line?: number, player: string, score: string, reason: string }} RefusedRow */
 
+/** The reason of a total ends in advice for the file in which the command line lists refused rows. */
+const TOTAL_ADVICE = "; if it is a player, delete this reason";
+
+/** @param {RefusedRow} row */
+export const isTotal = (row) => row.reason.includes(TOTAL_ADVICE);
+
 /**
  * Each file has a dialog of its own, so a late answer cannot show in that of another.
  * @param {string} name Of the file.
@@ -78,7 +84,7 @@ export function refusedRows(count, rows, title = `${plural(count, "row does", "r
   const items = rows.map(({ line, player, score, reason }) => element("li", {},
     line !== undefined && `Line ${number(line)}: `,
     element("bdi", {}, visible(player)), " ", element("bdi", {}, score),
-    element("small", {}, reason.replace(/\.$/, ""))));
+    element("small", {}, reason.replace(TOTAL_ADVICE, "").replace(/\.$/, ""))));
   return element("section", { id: "import-refused", class: "warning" },
     element("h3", {}, title),
     element("ul", { tabindex: 0, "aria-label": "Refused rows" }, ...items),

@@ -4,7 +4,7 @@
 // rows can be read.
 
 import { element, paragraph } from "./dom.js";
-import { refusedRows, table } from "./import-dialog.js";
+import { button, isTotal, refusedRows, table } from "./import-dialog.js";
 import { drawQuestions } from "./import-questions.js";
 import { number, plural, scoreText, visible } from "./words.js";
 
@@ -82,6 +82,8 @@ export function drawPreview(found, target, asking, other) {
   const parts = [
     summary(found, target),
     shows.overwrite ? refusedByAdding(found, target) : refusedRows(found.refused, found.rows),
+    found.rows.some(isTotal) && element("div", { class: "question" },
+      button("import-totals", "Count the rows that sum up others as players", () => asking.answer({ totals: "keep" }))),
     namesakes(found.changes.players),
     found.namesakes && element("section", { id: "import-namesakes", class: "warning" }, ...drawQuestions(found.namesakes, asking)),
     shows.add && capacityWarning(found, target),
@@ -108,7 +110,8 @@ function summary({ counted, refused, players, changes }, target) {
   const among = changes.more ? ` Only the first ${number(changes.players.length)} are compared with the board.` : "";
   return element("p", { id: "import-summary" },
     `Nothing counts yet. The file has ${plural(counted + refused, "row", "rows")}, with scores of ${plural(players, "player", "players")}.${among} `,
-    `${fresh === 0 ? "No player is" : plural(fresh, "player is", "players are")} new in ${rankingName(target)} of “${visible(target.board)}”.`);
+    `${fresh === 0 ? "No player is" : plural(fresh, "player is", "players are")} new in ${rankingName(target)} of “${visible(target.board)}”.`,
+    fresh > 0 && element("small", {}, "Names must match exactly: another capital or accent makes another player. Check the new ones below."));
 }
 
 /**

@@ -21,6 +21,8 @@ const PARAMETER = String.raw`(?:scale|header_lines|\w+_column)=[\d+]+|decimal_ma
 const TOKEN = new RegExp(`${QUOTED}|\\b((?:${PARAMETER})(?: (?:${PARAMETER}))*)`, "g");
 /** The start of the advice that the buttons replace. */
 const ADVICE = new RegExp(`${QUOTED}|([:;,.] (?:use|choose|name the|say which|add|if it is a heading|to read plain|To tell them)\\b)`, "g");
+/** Advice whose parameters only show the syntax. As a button, they would pass for the service's guess. */
+const SYNTAX = /: choose (?:them by name or number, as in .*|others by name or number)$/m;
 const EXAMPLE_CHARACTERS = 40;
 
 /** @type {Record<string, string>} */
@@ -62,7 +64,8 @@ const UTF_16 = { "utf-16le": "Unicode, from Windows", "utf-16be": "Unicode, from
  */
 export function drawQuestions(text, asking) {
   // An indented line is an answer to the line above.
-  const questions = text.replace(/^Nothing was added: /, "").split(/\n(?! )/).filter(Boolean);
+  const questions = text.replace(/^Nothing was added: /, "").replace(SYNTAX, ". Enter their columns below")
+    .split(/\n(?! )/).filter(Boolean);
   return questions.map((question) => {
     const { words, answers } = parse(question, asking);
     const buttons = answers.map(({ options, words: label, example }) => {

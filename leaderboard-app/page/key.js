@@ -10,6 +10,7 @@ const STORED = "api-key";
 export const isFramed = window.top !== window;
 
 let key = isFramed ? "" : stored();
+let isInvalid = false; // as far as the service has told
 takeFromLink();
 
 /** Takes the key of a link that ends with `#key=…` out of the address, and tells whether there was one. */
@@ -25,6 +26,7 @@ function takeFromLink() {
 function keep(text) {
   // What no header can hold is no key either.
   key = text.replace(/[^!-~]/g, "");
+  isInvalid = false;
   try {
     sessionStorage.setItem(STORED, key);
   } catch {
@@ -62,6 +64,16 @@ export function tokenPlayer() {
 /** Whether one was given. */
 export const given = () => key !== "";
 
+/** Whether one was given, and is not known to be invalid. */
+export const isSignedIn = () => given() && !isInvalid;
+
+/** Says that the service does not know the key, and asks for another. */
+export function reject() {
+  isInvalid = true;
+  $("key-error").textContent = "This key is not valid.";
+  $("key-form").hidden = false;
+}
+
 /** Whether another key would help against a refusal with this code. */
 export const wouldHelp = (code) => code === "key_required" || code === "scope_required";
 
@@ -91,6 +103,7 @@ export function signOut() {
 export function start(used) {
   const use = () => {
     $("key").value = "";
+    $("key-error").textContent = "";
     $("key-form").hidden = true;
     used();
   };
@@ -100,6 +113,7 @@ export function start(used) {
     use();
   });
   window.addEventListener("hashchange", () => takeFromLink() && use());
+  $("key-form").append(element("p", { id: "key-error", class: "form-error", role: "alert" }));
   $("key-form").append(element("p", { id: "key-help" },
     "If the server has no file of API keys, ", element("code", {}, "leaderboard key show"),
     " prints its admin key. That is usually in ", element("code", {}, "~/.local/share/leaderboard/admin.key"), "."));

@@ -10,6 +10,7 @@ import { nameOf } from "./words.js";
 /** @typedef {{ player: string, display_name: string | undefined, metadata: unknown }} Named */
 
 const MATCHES_MAX = 8;
+const TIE_PAGES_MAX = 10; // of 1,000 rows each
 
 /** @param {string} name Without case, width and accents, as the service compares display names, and with single spaces. */
 const fold = (name) => name.normalize("NFKD").replace(/\p{M}/gu, "").replace(/\s+/g, " ").toLowerCase();
@@ -48,6 +49,40 @@ export async function matches(name) {
     more: mayHaveMore || rows.length > MATCHES_MAX,
     isPartial: !isWhole(),
   };
+}
+
+/** How to find the players who are not on the page. That depends on the kind of names that the board has. */
+export function howToFindOthers() {
+  /** @type {Named[]} */
+  const rows = shownRows();
+  if (rows.some((row) => row.display_name)) {
+    return "To find a player on another page, type the beginning of a word of the name, or the exact id.";
+  }
+  if (rows.some((row) => row.metadata && nameOf(row) !== row.player)) {
+    return "The names on other pages cannot be searched. To find such a player, type the exact id.";
+  }
+  return "To find a player on another page, type the whole name exactly: with the same capitals, accents and apostrophes (' is not ’).";
+}
+
+/**
+ * The place of a player in the list. The service tells only the rank, which many may share, so this
+ * counts the rows of that rank. It is `null` if they are too many. Throws a `Problem`.
+ * @param {{ player: string, rank: number }} row Of a ranking that is not dense.
+ */
+export async function placeOf({ player, rank }) {
+  const board = pathOf(view.board);
+  let next = `ranks?${new URLSearchParams({ from: `${rank}`, to: `${rank}`, season: view.season, consistency: "stale" })}`;
+  let place = rank;
+  for (let pages = 0; pages < TIE_PAGES_MAX; pages += 1) {
+    /** @type {{ rows: Named[], next: string | null }} */
+    const page = (await ask(`${board}/${next}`)).body;
+    const at = page.rows.findIndex((row) => row.player === player);
+    if (at >= 0) return place + at;
+    if (page.next === null) return rank; // The player has moved meanwhile.
+    place += page.rows.length;
+    next = page.next;
+  }
+  return null;
 }
 
 /**

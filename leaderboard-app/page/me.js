@@ -1,8 +1,8 @@
 // Where one player stands: rank, neighbours, and among all scores. It is whoever last added a score
 // here or was looked for.
 
-import { address, hasRules, pathOf, rules, view } from "./boards.js";
-import { matches } from "./lookup.js";
+import { address, go, hasRules, pathOf, rules, view } from "./boards.js";
+import { howToFindOthers, matches, placeOf } from "./lookup.js";
 import { rankText, shared, shownRows } from "./ranking.js";
 import { reason } from "./reasons.js";
 import { ask, paced, Problem } from "./service.js";
@@ -142,8 +142,23 @@ function drawStanding(name, standing, row) {
   drawNeighbours(standing.rows, row);
   // The list goes by places, and a dense rank does not tell the place.
   $("to-place").hidden = isListed(name) || rules().ranking === "dense";
-  $("to-place").href = address({ from: row.rank - NEIGHBOURS });
+  $("to-place").onclick = () => showInList(row);
   setText($("to-place"), `Show rank ${number(row.rank)} in the list`);
+}
+
+/** Turns to the page that has the player's row. */
+async function showInList(row) {
+  const generation = (searches += 1);
+  const place = await placeOf(row).catch((problem) => problem);
+  if (generation !== searches) return;
+  if (place instanceof Error) {
+    if (!(place instanceof Problem)) throw place;
+    drawMatches(`${reason(place)} Try again.`, []);
+    return;
+  }
+
+  go(address({ from: (place ?? row.rank) - NEIGHBOURS }));
+  if (place === null) drawMatches("Too many players share this rank to find one among them. The list shows the first of them.", []);
 }
 
 const isListed = (id) => shownRows().some((row) => row.player === id);
@@ -235,11 +250,11 @@ function better({ rank }, all) {
 
 /** The question for the result of a search, with what the search has left out. */
 function question({ rows, areEqual, more, isPartial }) {
-  const others = "To search the others, type the whole name, with its accents.";
-  if (rows.length === 0) return `Nobody on this page has such a name. ${others}`;
-  const which = rows.length === 1 ? "This player?" : "Which one?";
-  if (isPartial && !areEqual) return `${which} The list may lack players who are not on this page. ${others}`;
-  return more ? `${which} More names match.` : which;
+  if (rows.length === 0) return `No name on this page contains that. ${howToFindOthers()}`;
+  const words = [rows.length === 1 ? "This player?" : "Which one?"];
+  if (more) words.push("More names match.");
+  if (isPartial && !areEqual) words.push("The list may lack players who are not on this page.", howToFindOthers());
+  return words.join(" ");
 }
 
 /** Lets the visitor choose: display names are not unique, and a part of a name may mean somebody else. */

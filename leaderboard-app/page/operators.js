@@ -14,14 +14,16 @@
 //                                  data-term, data-commit, data-applied, and [data-order] buttons:
 //                                  transfer, promote, remove
 //   #findings > li                 a line for each problem or note of `leaderboard status`; those of
-//                                  one kind share a line, with all but the first in its details
+//                                  one kind share a line, with all but the first in its details. A node that the
+//                                  drill has paused or cut off comes first
 //   #disputes > li                 a line for each node that sees the cluster differently
 //   #digest[data-state]            same, differ: whether nodes hold the same data
 //   #events > li[data-kind]        what happened, the newest first: leader, vote, down, up, member,
 //                                  snapshot
 //   #backup, #snapshot, #add-node  orders for no node in particular; #confirm asks, #go says yes
 //   #orders > li[data-state]       what became of orders: pending, committed, refused, unknown
-//   #key-form, #key, #sign         asks for the key that an order needs; #sign drops it
+//   #key-form, #key, #sign         asks for the key that an order needs; #sign drops it, and #key-error
+//                                  says that it is not valid
 //   #drill                         visible only with `leaderboard cluster`; with data-writes,
 //                                  data-acknowledged, data-lost, data-doubled; #load has scores
 //                                  written, or stops that
@@ -31,13 +33,13 @@
 
 import { backup, cluster, pollCluster, reserve, summary, verdict } from "./cluster.js";
 import { element, fill } from "./dom.js";
-import { damage, mark, setRefusal } from "./drill.js";
+import { damage, mark, remedies, setRefusal } from "./drill.js";
 import * as key from "./key.js";
 import { drawNodes } from "./nodes.js";
 import * as orders from "./orders.js";
 import { drawScene, play } from "./scene.js";
 import { paced, poller } from "./service.js";
-import { drawStatus, liveWords } from "./status.js";
+import { checkKey, drawStatus, liveWords } from "./status.js";
 import { learn } from "./timeline.js";
 import { $, duration, number, plural, setData, setText } from "./words.js";
 
@@ -55,7 +57,7 @@ function state() {
 }
 
 function drawState() {
-  $("sign").hidden = !key.given();
+  $("sign").hidden = !key.isSignedIn();
   const votes = cluster.view?.votes;
   const partial = votes !== undefined && votes.serve < votes.size;
   const fresh = cluster.current ? 0 : cluster.view?.at ?? 0; // an age is told of what is old
@@ -70,20 +72,35 @@ function drawState() {
   setData($("cluster"), { stale: cluster.current ? null : "true" });
 }
 
-/** One fault of the network makes a finding for each node, and these would push the others out of sight. */
 function drawFindings(findings) {
-  const lines = findings.map((f) => f.text.replace(/`(.*?)`/g, "“$1”"));
+  const groups = groupFindings(findings);
   const list = $("findings");
-  list.hidden = lines.length === 0;
-  if (list.drawn === lines.join()) return; // a link keeps the focus
-  list.drawn = lines.join();
+  list.hidden = groups.length === 0;
+  if (list.drawn === JSON.stringify(groups)) return; // a link keeps the focus
+  list.drawn = JSON.stringify(groups);
   const open = list.querySelector("[open]") !== null;
-  const kinds = Map.groupBy(lines, (line) => line.split(": ")[0]);
-  fill(list, [...kinds.values()].map(([first, ...others]) => {
-    const more = element("details", { open }, element("summary", {}, `${others.length} more like this`),
-      ...others.map((line) => element("p", {}, ...linked(line))));
-    return element("li", {}, ...linked(first), others.length > 0 && more);
+  fill(list, groups.map(({ first, folded = [], label }) => {
+    const more = element("details", { open }, element("summary", {}, label),
+      ...folded.map((line) => element("p", {}, ...linked(line))));
+    return element("li", {}, ...linked(first), folded.length > 0 && more);
   }));
+}
+
+/** The lines of the list, the most urgent first, each with the findings that are folded below it. */
+function groupFindings(findings) {
+  const textOf = (finding) => finding.text.replace(/`(.*?)`/g, "“$1”");
+
+  // The nodes take the drill's harm for a fault of the network or of a process, so their advice cannot help.
+  const causes = cluster.current ? remedies().map((first) => ({ first })) : [];
+  const effects = causes.length > 0 ? findings.filter((finding) => finding.kind === "temporary") : [];
+  if (effects.length > 0) Object.assign(causes.at(-1), { folded: effects.map(textOf), label: "What the nodes report" });
+
+  // One fault of the network makes a finding for each node, and these would push the others out of sight.
+  const others = findings.filter((finding) => !effects.includes(finding));
+  const notesLast = others.toSorted((a, b) => (a.kind === "note") - (b.kind === "note"));
+  const kinds = Map.groupBy(notesLast.map(textOf), (line) => line.split(": ")[0]);
+  const alike = [...kinds.values()].map(([first, ...folded]) => ({ first, folded, label: `${folded.length} more like this` }));
+  return [...causes, ...alike];
 }
 
 /** The pages of the manual that a finding names become links. */
@@ -105,7 +122,7 @@ const wake = poller(async () => {
   const leads = cluster.view.leader !== null;
   Object.assign(page, { problem: null, since: leads ? 0 : page.since || Date.now() });
   mark(cluster.view);
-  orders.count(cluster.view);
+  orders.learn(cluster.view);
   drawNodes(cluster.view, orders.drawActions);
   drawScene(cluster.view);
   play(learn(cluster.view));
@@ -125,7 +142,9 @@ setInterval(drawState, 1000); // the age of what is shown
 $("sign").addEventListener("click", key.signOut);
 key.start(() => {
   setRefusal(null);
+  checkKey().then(drawState);
   wake();
 });
+checkKey().then(drawState);
 orders.start(wake);
 wake();

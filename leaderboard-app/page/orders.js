@@ -1,8 +1,8 @@
 // What operators have the cluster do. Each order is confirmed by who gives it, and its outcome is
-// told as it is: done, refused, or not known.
+// told as it is: done, refused, or not known until the nodes show it.
 
 import { askFor } from "./key.js";
-import { ask, download, Problem } from "./service.js";
+import { ask, download, Problem, sentence } from "./service.js";
 import { drawId } from "./status.js";
 import { $, fromTemplate, node, number, plural, setData, setText } from "./words.js";
 
@@ -11,6 +11,7 @@ const ORDERS_MAX = 6;
 
 let voters = 0; // how many there are
 let done = () => {};
+const unconfirmed = new Map(); // the line of an order without a definite answer -> that order
 
 /** `changed` runs when an order has had an answer. */
 export function start(changed) {
@@ -25,10 +26,8 @@ export function start(changed) {
 export function drawActions(item, n) {
   const bar = item.querySelector(".actions");
   const may = [];
-  if (n.member && n.role !== "leader") {
-    if (n.kind === "learner") may.push("promote");
-    else if (n.state !== "down") may.push("transfer");
-  }
+  const isReachable = n.state !== "down" && n.harm === undefined;
+  if (n.member && n.role !== "leader" && isReachable) may.push(n.kind === "learner" ? "promote" : "transfer");
   if (n.member && (voters > 1 || !n.votes)) may.push("remove");
   const now = `${n.id} ${n.votes} ${may}`;
   if (bar.dataset.drawn === now) return; // whoever has the focus keeps it
@@ -45,9 +44,18 @@ export function drawActions(item, n) {
   }));
 }
 
-export function count(picture) {
+/** Takes in a picture of the cluster, which may show that an unconfirmed order was done. */
+export function learn(picture) {
   voters = picture.votes.size;
+  for (const [item, order] of unconfirmed) {
+    const answer = order.answerIn?.(picture, order.body);
+    if (answer) drawOutcome(item, "committed", `Done: ${order.told(answer)}.`);
+    if (answer || !item.isConnected) unconfirmed.delete(item);
+  }
 }
+
+/** "voter" or "learner"; `undefined` if the node is no member. */
+const kindIn = ({ nodes }, id) => nodes.find((n) => n.id === String(id))?.kind;
 
 const majority = (size) => Math.floor(size / 2) + 1;
 /** What a cluster of so many voters can bear. */
@@ -57,6 +65,7 @@ function bears(size) {
   return `${plural(size, "voter", "voters")} will be left: ${survive}.`;
 }
 
+// `told` words the answer to an order. `answerIn` gives that answer if a picture shows the order's effect.
 const orders = {
   transfer: ({ id }) => ({
     short: "Make leader",
@@ -66,6 +75,7 @@ const orders = {
     path: "/v1/cluster/leader:transfer",
     body: { to: Number(id) },
     told: ({ leader }) => `${node(leader)} leads`,
+    answerIn: ({ leader }) => String(leader?.node) === id && { leader: id },
   }),
   promote: ({ id }) => ({
     short: "Make voter",
@@ -73,6 +83,7 @@ const orders = {
     words: `The node must have caught up. A majority is then ${majority(voters + 1)} of ${voters + 1}.`,
     path: `/v1/cluster/members/${id}:promote`,
     told: () => `${node(id)} is a voter`,
+    answerIn: (picture) => kindIn(picture, id) === "voter" && {},
   }),
   remove: ({ id, votes }) => ({
     short: "Remove",
@@ -83,6 +94,7 @@ const orders = {
     method: "DELETE",
     path: `/v1/cluster/members/${id}`,
     told: () => `${node(id)} is no longer a member`,
+    answerIn: (picture) => picture.leader !== null && kindIn(picture, id) === undefined && {},
   }),
   snapshot: () => ({
     verb: "Take a snapshot",
@@ -107,6 +119,10 @@ const orders = {
     fields: true,
     path: "/v1/cluster/members",
     told: ({ id, kind }) => `${node(id)} is a ${kind}`,
+    answerIn(picture, { id, learner }) {
+      const kind = learner ? "learner" : "voter";
+      return kindIn(picture, id) === kind && { id, kind };
+    },
   }),
 };
 
@@ -134,30 +150,40 @@ function described() {
   return body;
 }
 
-async function give({ verb, path, method = "POST", body, told, send = ask }) {
+async function give(order) {
+  const { verb, path, method = "POST", body, told, send = ask } = order;
   const item = fromTemplate("order-template");
   $("orders").prepend(item);
   while ($("orders").children.length > ORDERS_MAX) $("orders").lastElementChild.remove();
-  const tell = (state, words, id = "") => {
-    setData(item, { state });
-    setText(item.querySelector(".order-words"), words);
-    drawId(item.querySelector(".request"), id);
-  };
   setText(item.querySelector(".order-verb"), verb);
-  tell("pending", "Under way…");
+  drawOutcome(item, "pending", "Under way…");
   const init = body === undefined ? {} : {
     headers: { "Content-Type": "application/json" }, body: JSON.stringify(body),
   };
   try {
     const answer = await send(path, { method, timeout: ORDER_MS_MAX, ...init });
-    tell("committed", `Done: ${told(answer.body)}.`);
+    drawOutcome(item, "committed", `Done: ${told(answer.body)}.`);
   } catch (problem) {
     if (!(problem instanceof Problem)) throw problem;
-    const refused = problem.outcome === "not_applied";
-    const words = refused ? `Not done. ${problem.words}`
-      : `It may have been done. ${problem.words} Look at the nodes before you order it again.`;
-    tell(refused ? "refused" : "unknown", words, problem.id);
+    if (problem.outcome === "not_applied") {
+      drawOutcome(item, "refused", `Not done. ${problem.words}`, problem.id);
+    } else {
+      drawOutcome(item, "unknown", `Not confirmed. ${doubt(problem)}`, problem.id);
+      unconfirmed.set(item, order);
+    }
     askFor(problem.code);
   }
   done();
+}
+
+/** A node's detail says how far the order got. Its title names only the kind of error, as if that were final. */
+function doubt({ status, detail, words }) {
+  const isFromNode = status !== 0 && detail !== "";
+  return isFromNode ? sentence(detail) : `${words} It may have been done.`;
+}
+
+function drawOutcome(item, state, words, id = "") {
+  setData(item, { state });
+  setText(item.querySelector(".order-words"), words);
+  drawId(item.querySelector(".request"), id);
 }

@@ -51,7 +51,7 @@ export const total = () => ranking?.of ?? 0;
 
 /**
  * Draws the last ranking, which begins at the place `from`, and marks what waits (`waiting`: player
- * -> `{ name, words }`) and who is looking (`me`). Rows that move glide from where they were:
+ * -> `{ name, words, note }`) and who is looking (`me`). Rows that move glide from where they were:
  * measure, change, measure again, play the difference back (FLIP).
  */
 export function drawRanking({ waiting, me, rules, from }) {
@@ -71,7 +71,7 @@ export function drawRanking({ waiting, me, rules, from }) {
   const longest = Math.max(0, ...ranking.rows.map((entry) => written(entry).length));
   list.style.setProperty("--digits", longest);
   const items = ranking.rows.map((entry, at) => {
-    const waits = waiting.get(entry.player)?.words;
+    const waits = waiting.get(entry.player)?.note;
     const row = drawRow(keyOf(entry, at), entry, { waits, first, rules });
     setText(row.rank, written(entry));
     row.fill.style.transform = `scaleX(${lane(entry.score)})`;
@@ -120,7 +120,7 @@ function drawRow(key, entry, { waits, first, rules }) {
   Object.assign(row, { value: score, place: rank });
   setText(row.name, nameOf(entry));
   setText(row.score, scoreText(score, rules));
-  setText(row.note, waits === undefined ? row.news : `${waits} waiting`);
+  setText(row.note, waits ?? row.news);
   setData(row.item, { rank, score, pending: waits === undefined ? null : "true" });
   return row;
 }
@@ -154,7 +154,7 @@ function waitingRow(player, { name: called, words }) {
   setText(name, called);
   setData(item, { pendingPlayer: player, pending: "true" });
   setText(rank, "…");
-  setText(note, "waiting");
+  setText(note, "unconfirmed");
   setText(score, words);
   return item;
 }

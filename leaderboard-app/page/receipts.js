@@ -97,12 +97,15 @@ export function waiting(index) {
   /** @param {Score} score Who has no room on the page will not be seen there. */
   const isUnseen = ({ receipt, changedAt }) => receipt !== undefined && receipt.index > index
     && (receipt.rank ?? Infinity) < view.from + TOP && Date.now() - changedAt < SHOWN_WITHIN_MS;
-  /** @type {Map<string, { name: string, score: number, words: string }>} */
+  /** @type {Map<string, { name: string, score: number, words: string, note: string }>} */
   const waits = new Map();
   for (const it of oldestFirst()) {
     if (it.board !== view.board || !(it.state === "waiting" || isUnseen(it))) continue;
     const score = it.score + (rules().operator === "sum" ? waits.get(it.player)?.score ?? 0 : 0);
-    waits.set(it.player, { name: it.note.name, score, words: written(score, rules()) });
+    const words = written(score, rules());
+    // The ranking can show a score before its receipt comes, and the page cannot tell whether it does.
+    const note = rules().operator === "sum" ? `unconfirmed: may include ${words}` : `${words} unconfirmed`;
+    waits.set(it.player, { name: it.note.name, score, words, note });
   }
   return waits;
 }

@@ -77,6 +77,12 @@ async function submit(event) {
   }
 }
 
+/** What was wrong on one ranking need not be so on the next. */
+export function clearComplaint() {
+  complain("", "");
+  warned = {};
+}
+
 /** Shows what is wrong with a field, and tells whether anything is. */
 function complain(field, wrong) {
   for (const id of ["player", "score"]) $(id).setAttribute("aria-invalid", String(id === field));

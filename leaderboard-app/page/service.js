@@ -61,9 +61,11 @@ export class Problem extends Error {
   }
 }
 
-function sentence(text) {
+/** The text with a capital and a full stop. A node such as `n2` keeps its spelling. */
+export function sentence(text) {
   const end = /[.!?]$/.test(text) ? "" : ".";
-  return text[0].toUpperCase() + text.slice(1) + end;
+  const start = /^n\d/.test(text) ? text[0] : text[0].toUpperCase();
+  return start + text.slice(1) + end;
 }
 
 /**

@@ -1,6 +1,7 @@
 // What both pages say about themselves: live or not, since when, and what is wrong.
 
 import * as key from "./key.js";
+import { ask, Problem } from "./service.js";
 import { $, duration, setData, setText } from "./words.js";
 
 const BANNER_AFTER_MS = 1500; // an election is over before anybody can read about it
@@ -47,6 +48,22 @@ export function drawStatus({ state, fresh, since, problem, live, partial }) {
 export function liveWords(votes) {
   if (!votes) return "Live";
   return votes.serve * 2 > votes.size ? `Live · ${votes.serve} of ${votes.size} nodes` : "No majority";
+}
+
+/**
+ * Tells the visitor if the key is not valid. Where everybody may read, the page's own requests
+ * succeed with any key. This one needs a key, which is checked before its unknown parameter is refused.
+ */
+export async function checkKey() {
+  // A player's token never may moderate, so its refusal would prove nothing.
+  if (!key.given() || key.tokenPlayer() !== "") return;
+  const checked = key.credentials().Authorization;
+  try {
+    await ask("/v1/bans?check=key", { quiet: true });
+  } catch (problem) {
+    if (!(problem instanceof Problem)) throw problem;
+    if (problem.code === "key_required" && checked === key.credentials().Authorization) key.reject();
+  }
 }
 
 function lockedWords() {

@@ -1,14 +1,17 @@
 // What happened, in words: the events of all nodes, put together, and what is seen from here.
 
-import { $, node, number, plural, setData, setText } from "./words.js";
+import { $, duration, node, number, plural, setData, setText } from "./words.js";
 
 const ITEMS_MAX = 60;
 // What is noticed late was before what came of it, as the next election.
 const NOTICED_MS_MAX = 1500;
+// A time that may be further off than this says so.
+const VAGUE_MS = 5000;
 
 const items = new Map(); // a name for what happened -> { at, kind, words, more }
 const votes = new Map(); // term -> who voted for whom
 const seen = new Map(); // node id -> the names of its events
+const notedAt = new Map(); // node id -> when something was last done to it
 let before = null; // the picture before
 
 /** Takes in a picture of the cluster: the events that are new, the oldest first. */
@@ -62,8 +65,9 @@ const words = {
     `${who} lets others lead: it is loading its state`, `${number(applied)} of ${number(commit)} entries`],
   transfer_started: ({ to, timestamp_ms: at }, who) => [`transfer-${at}`, "vote",
     `${who} hands over to ${node(to)}`],
-  transfer_failed: ({ to, timestamp_ms: at }, who) => [`kept-${at}`, "down",
-    `${node(to)} did not take over from ${who}`],
+  // The other node may still take over, if it was only slow.
+  transfer_failed: ({ to, timestamp_ms: at }, who) => [`kept-${at}`, "vote",
+    `${who} stops waiting for ${node(to)} to take over`],
   promoting: ({ learner, timestamp_ms: at }) => [`vote-${at}`, "member",
     `${node(learner)} has caught up, and becomes a voter`],
   compacted: ({ index, by }, who) => [`cut-${by}-${index}`, "snapshot",
@@ -83,10 +87,15 @@ const words = {
   },
 };
 
-/** Adds what somebody has done just now, or up to `late` milliseconds ago. */
-export function note(kind, text, late = 0) {
-  const at = Date.now() - late;
-  items.set(`note-${at}-${text}`, { at, kind, words: text, more: "" });
+/**
+ * Adds what somebody has done to a node between `at` and now. It gets the earliest of these times,
+ * so that it stands before all that came of it.
+ */
+export function note(kind, id, what, at) {
+  const span = Date.now() - at;
+  const more = span > VAGUE_MS ? `or up to ${duration(span)} later` : "";
+  items.set(`note-${at}-${id}-${what}`, { at, kind, words: `${node(id)} ${what}`, more });
+  notedAt.set(String(id), at);
 }
 
 /** What no node can tell of itself: that it is gone, or back. */
@@ -98,7 +107,8 @@ function compare(old, now) {
     const behind = n.lag > 0 ? `, ${plural(n.lag, "entry", "entries")} behind` : "";
     const text = is === "down" ? "stopped answering" : `is back${behind}`;
     const kind = is === "down" ? "down" : "up";
-    const at = is === "down" ? Math.max(old.at, now.at - NOTICED_MS_MAX) : now.at;
+    const earliest = Math.max(old.at, now.at - NOTICED_MS_MAX, (notedAt.get(n.id) ?? 0) + 1);
+    const at = is === "down" ? earliest : now.at;
     const item = { at, kind, words: `${node(n.id)} ${text}`, more: "" };
     items.set(`${kind}-${n.id}-${now.at}`, item);
   }

@@ -40,6 +40,7 @@ mod files;
 mod large_board;
 pub(crate) mod launcher;
 mod nginx;
+mod operators;
 mod outages;
 mod outcomes;
 mod page;
@@ -57,6 +58,7 @@ const TABLES: &[&[(&str, Test)]] = &[
     corrections::TESTS,
     outcomes::TESTS,
     outages::TESTS,
+    operators::TESTS,
     reference::TESTS,
     large_board::TESTS,
 ];
@@ -251,6 +253,7 @@ async fn score_stays_pending_until_quorum_returns(
     page.add_score("bob", "4").await?;
     page.wait_for("#receipt[data-state=pending]").await?;
     page.wait_for("#rows > [data-player=bob][data-pending][data-score='1']").await?;
+    page.wait_for_text("#rows > [data-player=bob] .note", "unconfirmed: may include +4").await?;
     page.wait_for("#status[data-state=no-leader]").await?;
     page.wait_for("#banner:not([hidden])").await?;
     page.check_screen_sizes("waiting").await?;

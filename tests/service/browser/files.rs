@@ -5,10 +5,12 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 use service_tests::Result;
+use service_tests::access::LOCAL_KEY;
 use service_tests::client::Client;
 use service_tests::cluster::Cluster;
 
 use super::page::Page;
+use super::web_driver::ENTER;
 use super::{Test, signed_link};
 
 pub(super) const TESTS: &[(&str, Test)] = tests![
@@ -73,6 +75,7 @@ async fn corrected_file_corrects_board_of_each_operator(
         page.open(&signed_link(&cluster.url(), &format!("?board={operator}"))).await?;
         choose(page, RESULTS).await?;
         page.wait_for_text_containing("#import-summary", "4 players are new").await?;
+        page.wait_for_text("#import-summary small", "Names must match exactly").await?;
         press(page, "#import-add", "4 rows have counted.").await?;
         page.click("#import-close").await?;
 
@@ -111,10 +114,12 @@ async fn file_overwrites_only_the_scores_that_it_showed(
     choose(page, CORRECTED).await?;
     page.click("#import-sign").await?;
     page.wait_for("#key:focus").await?;
+    page.press_keys(&format!("wrong{ENTER}")).await?;
+    page.wait_for_text("#key-error", "This key is not valid.").await?;
+    page.wait_for("#support-link[href='support#board=cup&season=spring']").await?;
 
-    page.open(&signed_link(&cluster.url(), "?board=cup&season=spring")).await?;
-    page.wait_for("#key-form[hidden]").await?;
-    choose(page, CORRECTED).await?;
+    // The file opens again by itself.
+    page.fill("#key", &format!("{}{ENTER}", *LOCAL_KEY)).await?;
     page.wait_for("#import-overwrite").await?;
     page.expect_invisible("#import-add").await?;
     set("Ben", 50).await?;
@@ -207,6 +212,30 @@ async fn questions_about_file_are_answered_in_its_dialog(
     page.wait_for("#import-changes [data-player='Jürgen North']").await?;
     press(page, "#import-add", "2 rows have counted.").await?;
     assert_eq!(ranking(cluster, "default", "all").await?, "Jürgen North 13, Jürgen South 5");
+    check_advice_fits_page(page).await
+}
+
+/// Each answer that the dialog offers can be followed there, and is no guess.
+async fn check_advice_fits_page(page: &Page) -> Result<()> {
+    choose(page, "Name,Points\nAnna,25\nBen,81\nTotal,106\n").await?;
+    page.wait_for("#import-totals").await?;
+    let reason = page.evaluate("document.querySelector('#import-refused small').textContent");
+    assert_eq!(reason.await?, "it sums up other rows");
+    page.click("#import-totals").await?;
+    page.wait_for("#import-changes [data-player=Total]").await?;
+
+    let rows = "Anna,Berg,7\nBo,Lind,DNF\nCy,Moe,\nDi,Roy,5\n";
+    choose(page, format!("First name,Last name,Score\n{rows}")).await?;
+    page.wait_for("[data-option='player_column=First name+Last name']").await?;
+    page.expect_invisible("[data-option^=header_lines], [data-option*=score_column]").await?;
+
+    choose(page, format!("First name,Last name,Laps\n{rows}")).await?;
+    page.wait_for_text_containing(".question", "Enter their columns below.").await?;
+    page.wait_for("#import-other[open]").await?;
+    page.expect_invisible("[data-option]").await?;
+
+    let gap = "parseFloat(getComputedStyle(document.querySelector('#import-body > *')).marginTop)";
+    assert_eq!(page.evaluate(&format!("{gap} > 3")).await?, true, "the focus frame needs room");
     Ok(())
 }
 

@@ -8,6 +8,7 @@ use service_tests::cluster::{Cluster, free_address_array};
 use super::Test;
 use super::page::Page;
 use super::signed_link;
+use super::web_driver::ENTER;
 
 pub(super) const TESTS: &[(&str, Test)] = tests![
     Launcher drill_after_outage_of_all_nodes_goes_on,
@@ -116,7 +117,9 @@ async fn cut_off_nodes(page: &Page) -> Result<()> {
     page.wait_for_text_containing("#summary", "3 of 3 answer, but no majority is connected")
         .await?;
     page.wait_for_text(&format!("[data-node='{cut}'] [data-fact=up]"), "–").await?;
-    page.wait_for_text("#findings summary", "2 more like this").await?;
+    page.wait_for_text_containing("#findings > :nth-child(2)", "is cut off: press “Rejoin”")
+        .await?;
+    page.wait_for_text("#findings summary", "What the nodes report").await?;
     page.check_screen_sizes("two-cut-off").await?;
     for id in [cut, second] {
         order(page, "reconnect", id).await?;
@@ -135,7 +138,8 @@ async fn pause_nodes(page: &Page) -> Result<()> {
     for id in (1..=3).filter(|id| *id != first) {
         order(page, "pause", id).await?;
     }
-    page.wait_for_text("#findings li", "no node answers the balancer: start or resume").await
+    page.wait_for_text("#findings > :nth-child(3)", "Node 3 is paused: press “Resume”").await?;
+    page.wait_for_text_containing("#findings", "node answers the balancer: start or resume").await
 }
 
 /// Adds a learner. Only the removal of a voter changes how many nodes may fail.
@@ -163,11 +167,15 @@ async fn kill_without_key_asks_for_it_and_link_signs_in(page: &Page, url: &str) 
     let is_in_view = "document.getElementById('key').getBoundingClientRect().top >= 0";
     assert_eq!(page.evaluate(is_in_view).await?, json!(true));
     page.wait_for_text_containing("#key-help", "leaderboard key show").await?;
+    page.press_keys(&format!("wrong{ENTER}")).await?;
+    page.wait_for_text("#key-error", "This key is not valid.").await?;
+    page.wait_for("#sign[hidden]").await?;
     page.check_screen_sizes("asks-for-key").await?;
 
     page.open(&signed_link(url, "cluster")).await?;
     page.wait_for("#sign:not([hidden])").await?;
     page.wait_for("#drill-refused:empty").await?;
+    page.wait_for("#key-form[hidden] #key-error:empty").await?;
     assert_eq!(page.evaluate("location.href").await?, json!(format!("{url}cluster")));
     page.activate(kill).await?;
     page.wait_for("[data-victim='1'][data-state=down]").await?;

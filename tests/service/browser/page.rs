@@ -156,7 +156,7 @@ impl Page {
                        for (const name of last.keys()) \
                          if (!names.includes(name)) window.wrong.push(['gone', name, names]); \
                        for (const note of rows.querySelectorAll('.row:not([data-pending]) .note')) \
-                         if (note.textContent.includes('waiting')) window.wrong.push(['waits', names]); \
+                         if (note.textContent.includes('unconfirmed')) window.wrong.push(['waits', names]); \
                        now.forEach(({ player, rank, score }, at) => { \
                          if (Number(rank) !== at + 1) window.wrong.push(['rank', player, rank]); \
                          if (Number(score) < last.get(player)) window.wrong.push(['back', player, score]); \

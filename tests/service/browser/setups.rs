@@ -165,7 +165,7 @@ async fn framed_ranking_of_open_cluster_only_reads(
     page.wait_for("#rows > [data-player=bob]").await?;
     page.expect_players(&["alice", "bob"]).await?;
     page.screenshot("framed").await?;
-    page.expect_invisible("[data-needs], #sign, [href=cluster], [href=support], [href=docs]")
+    page.expect_invisible("[data-needs], #sign, [href=cluster], [href^=support], [href=docs]")
         .await?;
 
     // A frame, like a visitor without a key, cannot ask whether there is a leader.
