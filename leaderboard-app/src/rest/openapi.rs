@@ -67,6 +67,8 @@ fn build_document() -> Document {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use leaderboard_app_http::routes::Route;
     use serde_json::Value;
 
@@ -107,6 +109,39 @@ mod tests {
         ids.sort();
         ids.dedup();
         assert_eq!(ids.len(), count, "an operation has the id of another");
+    }
+
+    /// Generators of clients spell all names in one style, wherever a parameter is sent.
+    #[test]
+    fn openapi_parameters_of_an_operation_differ_in_any_spelling() {
+        let document = build_document();
+        let paths = document.paths.clone();
+        let whole = document.finish();
+
+        for operation in paths.values().flat_map(|methods| methods.values()) {
+            let mut names = BTreeSet::new();
+            for parameter in operation["parameters"].as_array().unwrap() {
+                let parameter = match parameter["$ref"].as_str() {
+                    Some(target) => whole.pointer(target.strip_prefix('#').unwrap()).unwrap(),
+                    None => parameter,
+                };
+                let name = parameter["name"].as_str().unwrap().to_lowercase();
+                let is_new = names.insert(name.replace(['-', '_'], ""));
+                assert!(is_new, "{} has {name} twice", operation["operationId"]);
+            }
+        }
+    }
+
+    #[test]
+    fn openapi_object_schema_is_never_repeated() {
+        let mut objects = BTreeSet::new();
+        visit_json(&build_document().finish(), &mut |key, value| {
+            if key == "properties" {
+                let is_new = objects.insert(value.to_string());
+                assert!(is_new, "give this a name with `Document::define_schema`: {value}");
+            }
+        });
+        assert!(objects.len() > 50, "{objects:?}");
     }
 
     #[test]

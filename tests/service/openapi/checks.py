@@ -108,9 +108,6 @@ def before_call(ctx, case, kwargs):
     if body.get("step", "begin") != "begin":
         # The later steps of a restore name its beginning.
         body.setdefault("id", 1)
-    if "consistency" in query:
-        # The header is the same parameter.
-        headers.pop("Consistency", None)
     if "Idempotency-Key" in headers:
         # Each request needs a new key.
         headers["Idempotency-Key"] = str(uuid.uuid4())

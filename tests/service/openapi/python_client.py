@@ -43,7 +43,7 @@ def expect(kind: type[T], answer: object) -> T:
 
 
 class GeneratedClient(unittest.TestCase):
-    def create(self, board: str, rules: models.SetBoardBody) -> None:
+    def create(self, board: str, rules: models.Rules) -> None:
         only_new = models.SetBoardIfNoneMatch("*")
         answer = set_board.sync(board, client=CLIENT, body=rules, if_none_match=only_new)
         self.assertTrue(expect(models.BoardSet, answer).created)
@@ -78,13 +78,13 @@ class GeneratedClient(unittest.TestCase):
         }
         # A zone excludes a fixed offset.
         self.assertEqual(rules.keys(), described_rules().keys() - {"time_zone"})
-        self.create("py/rules", models.SetBoardBody.from_dict(rules))
+        self.create("py/rules", models.Rules.from_dict(rules))
         board = expect(models.Board, get_board.sync("py/rules", client=CLIENT))
         self.assertEqual({name: board.to_dict()[name] for name in rules}, rules)
         self.assertIn(board, expect(models.Boards, list_boards.sync(client=CLIENT)).boards)
 
     def test_board_without_rules_has_the_described_defaults(self) -> None:
-        self.create("py-defaults", models.SetBoardBody())
+        self.create("py-defaults", models.Rules())
         board = expect(models.Board, get_board.sync("py-defaults", client=CLIENT)).to_dict()
         no_bounds = {"min": -(2**53 - 1), "max": 2**53 - 1}
         for name, schema in described_rules().items():
@@ -93,15 +93,15 @@ class GeneratedClient(unittest.TestCase):
             self.assertEqual(None if value == no_bounds else value, default, name)
 
     def test_change_of_one_rule_keeps_the_others(self) -> None:
-        self.create("py-change", models.SetBoardBody(capacity=5))
-        change = models.ChangeBoardBody(decimals=2)
+        self.create("py-change", models.Rules(capacity=5))
+        change = models.Rules(decimals=2)
         expect(models.BoardSet, change_board.sync("py-change", client=CLIENT, body=change))
         board = expect(models.Board, get_board.sync("py-change", client=CLIENT))
         self.assertEqual((board.capacity, board.decimals), (5, 2))
 
     def test_submitted_scores_are_read(self) -> None:
         name = "py-scores"
-        self.create(name, models.SetBoardBody(bounds=models.SetBoardBodyBoundsType0(max_=100)))
+        self.create(name, models.Rules(bounds=models.LimitsType0(max_=100)))
         self.assertEqual(expect(models.Receipt, self.submit(name, "ann", 10)).rank, 1)
         item = models.SubmitScoresBodyType1ScoresItem
         several = models.SubmitScoresBodyType1(scores=[item("bob", 7), item("eve", 101)])
@@ -123,7 +123,7 @@ class GeneratedClient(unittest.TestCase):
 
     def test_sealed_season_is_listed_and_read(self) -> None:
         name = "py-seasons"
-        self.create(name, models.SetBoardBody(season="spring", windows=[models.SetBoardBodyWindowsType0Item.WEEK]))
+        self.create(name, models.Rules(season="spring", windows=[models.RulesWindowsType0Item.WEEK]))
         expect(models.Receipt, self.submit(name, "ann", 10))
         expect(models.SeasonChanged, end_season.sync(name, "spring", client=CLIENT))
         expect(models.SeasonChanged, seal_season.sync(name, "spring", client=CLIENT))
@@ -132,14 +132,14 @@ class GeneratedClient(unittest.TestCase):
         self.assertEqual(expect(models.Page, top.sync(name, client=CLIENT, season="spring")).of, 1)
 
     def test_imported_file_is_exported(self) -> None:
-        self.create("py-files", models.SetBoardBody())
+        self.create("py-files", models.Rules())
         file = File(io.BytesIO(b"player,score\nann,10\nbob,7\n"))
         self.assertEqual(expect(models.Imported, import_scores.sync("py-files", client=CLIENT, body=file)).counted, 2)
         self.assertIn("ann,10", expect(str, export_board.sync("py-files", client=CLIENT)))
         self.assertTrue(expect(File, take_backup.sync(client=CLIENT)).payload.read())
 
     def test_vote_counts(self) -> None:
-        vote = models.AddVoteJsonBody(player="py-voter", score=3)
+        vote = models.NewVote(player="py-voter", score=3)
         self.assertEqual(expect(models.CountedVote, add_vote.sync(client=CLIENT, body=vote)).score, 3)
         self.assertIn("py-voter", [vote.player for vote in expect(list, top_scores.sync(client=CLIENT))])
 
@@ -151,5 +151,4 @@ class GeneratedClient(unittest.TestCase):
 
 def described_rules() -> dict[str, dict[str, str]]:
     """The schema of each rule of a board."""
-    body = DOCUMENT["paths"]["/v1/boards/{board}"]["put"]["requestBody"]
-    return body["content"]["application/json"]["schema"]["properties"]
+    return DOCUMENT["components"]["schemas"]["Rules"]["properties"]

@@ -20,6 +20,8 @@ pub use shared::{NAME, NAME_BYTES_MAX, name_schema};
 /// A description that is being written.
 pub struct Document {
     schemas: SchemaGenerator,
+    /// The schemas that come from no type, by name.
+    defined: Map<String, Value>,
     /// By path, and then by method.
     pub paths: BTreeMap<String, Map<String, Value>>,
     tags: Vec<Value>,
@@ -31,7 +33,12 @@ impl Default for Document {
             settings.definitions_path = "/components/schemas".into();
             settings.meta_schema = None;
         });
-        Self { schemas: settings.into_generator(), paths: BTreeMap::new(), tags: Vec::new() }
+        Self {
+            schemas: settings.into_generator(),
+            defined: Map::from_iter([(NAME.to_owned(), name_schema())]),
+            paths: BTreeMap::new(),
+            tags: Vec::new(),
+        }
     }
 }
 
@@ -39,6 +46,15 @@ impl Document {
     /// Begins a group of operations.
     pub fn tag(&mut self, name: &'static str, description: &str) {
         self.tags.push(json!({ "name": name, "description": description }));
+    }
+
+    /// Names a schema that is used more than once, and returns a reference to it.
+    ///
+    /// Generators of clients make up a name for each inline object. For a repeated one, they write
+    /// two types, or import one that they have not written.
+    pub fn define_schema(&mut self, name: &str, schema: Value) -> Value {
+        self.defined.insert(name.to_owned(), schema);
+        json!({ "$ref": format!("#/components/schemas/{name}") })
     }
 
     /// Begins the description of a route; `id` is its name in generated clients.
@@ -59,7 +75,12 @@ impl Document {
         self.schemas.subschema_for::<crate::problem::Document<'_>>();
         let mut schemas = self.schemas.take_definitions(true);
         schemas.values_mut().for_each(constants_to_enum);
-        schemas.insert(NAME.to_owned(), name_schema());
+        schemas.values_mut().for_each(make_variants_exclusive);
+        for (name, schema) in self.defined {
+            assert!(!schemas.contains_key(&name), "a type has the name of the schema {name}");
+            schemas.insert(name, schema);
+        }
+
         let mut whole = json!({
             "openapi": "3.1.0",
             "info": {
@@ -96,6 +117,17 @@ fn constants_to_enum(schema: &mut Value) {
         words.iter().zip(choices).map(|(word, choice)| format!("`{word}`: {}", text(choice)));
     let description: Vec<_> = std::iter::once(text(schema)).chain(variants).collect();
     *schema = json!({ "type": "string", "enum": words, "description": description.join("\n\n") });
+}
+
+/// schemars writes an untagged enum as `anyOf`, which openapi-generator merges into one type with
+/// the required fields of all variants. Its client then fails to read any of them. No value fits
+/// two of our variants, so `oneOf` is true as well.
+fn make_variants_exclusive(schema: &mut Value) {
+    if let Some(members) = schema.as_object_mut()
+        && let Some(variants) = members.remove("anyOf")
+    {
+        members.insert("oneOf".to_owned(), variants);
+    }
 }
 
 /// Doc comments link to other types. Here, these links have no target, so only their text stays.

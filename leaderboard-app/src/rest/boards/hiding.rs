@@ -172,6 +172,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         "required": ["reason"],
         "additionalProperties": false,
     });
+    let body = document.define_schema("NewHiding", body);
     for (route, id, summary) in [
         (&routes::HIDE_PLAYER, "hidePlayer", "Hide a player in all unsealed rankings"),
         (&routes::UNHIDE_PLAYER, "unhidePlayer", "Unhide a player"),

@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
 
+use leaderboard_app_http::openapi::Document;
 use leaderboard_app_state::calendar::{WeekStart, Window};
 use leaderboard_app_state::rules::{
     Bounds, DECIMALS_MAX, METADATA_BYTES_MAX, OPERATORS, ORDERS, RANKINGS, Rules, RulesChange,
@@ -191,13 +192,14 @@ fn season_param(params: &mut Params, name: &str) -> Result<Option<Option<SeasonN
 }
 
 /// The schema of the object that [`parse`] takes.
-pub(super) fn schema() -> Value {
+pub(super) fn schema(document: &mut Document) -> Value {
     let score = json!({ "type": "integer", "minimum": Score::MIN, "maximum": Score::MAX });
     let bounds = json!({
         "type": ["object", "null"],
         "properties": { "min": score, "max": score },
         "additionalProperties": false,
     });
+    let bounds = document.define_schema("Limits", bounds);
     let windows = json!({ "type": ["array", "null"], "items": { "enum": Window::ALL }, "maxItems": Window::ALL.len() });
     let season = json!({
         "type": ["string", "null"],
@@ -273,7 +275,7 @@ mod tests {
 
     #[test]
     fn schema_of_every_rule_describes_its_default() {
-        let rules = &schema()["properties"];
+        let rules = &schema(&mut Document::default())["properties"];
         let description = |name: &str| rules[name]["description"].as_str().unwrap();
         assert!(NAMES.iter().all(|name| description(name).contains(". Default: `")), "{rules}");
         assert!(description("operator").ends_with("Default: `\"best\"`."));
@@ -287,7 +289,7 @@ mod tests {
         rules["time_zone"] = Value::Null;
         let mut names: Vec<_> = NAMES.to_vec();
         names.sort_unstable();
-        for object in [&rules, &schema()["properties"]] {
+        for object in [&rules, &schema(&mut Document::default())["properties"]] {
             let mut there: Vec<_> = object.as_object().unwrap().keys().collect();
             there.sort_unstable();
             assert_eq!(there, names);

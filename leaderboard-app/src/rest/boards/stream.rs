@@ -212,8 +212,12 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
         )
         .query("n", "Number of players; default 100.", &rows)
         .query("metadata", "Whether rows have their metadata; then `n` is at most 100.", &json!({ "type": "boolean" }))
-        .query("last_event_id", "For clients that can't set the header `Last-Event-ID`.", &index)
-        .header("Last-Event-ID", "The last `id` that the client has seen; overrides the query.", &index)
+        // The query is no parameter of its own, because generated clients would give both one name.
+        .header(
+            "Last-Event-ID",
+            "The last `id` that the client has seen. If you can't set headers, put it into the query as `last_event_id`.",
+            &index,
+        )
         .with_min_index()
         .streaming_read()
         .sse_response("Events, each with a JSON object as data")

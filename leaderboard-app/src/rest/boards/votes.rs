@@ -149,6 +149,7 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
         "required": ["player"],
         "additionalProperties": false,
     });
+    let schema = document.define_schema("NewVote", schema);
     let content = json!({
         "application/json": { "schema": schema, "example": { "player": "alice", "score": 10 } },
         "application/x-www-form-urlencoded": { "schema": schema },

@@ -81,12 +81,7 @@ impl<'d> Operation<'d> {
 
     /// A read of a board, with the consistency that the client requests.
     pub fn board_read(mut self) -> Self {
-        self.add_shared_params(&[
-            "consistency",
-            "Consistency",
-            "Raft-Min-Index",
-            "Request-Timeout",
-        ]);
+        self.add_shared_params(&["consistency", "Raft-Min-Index", "Request-Timeout"]);
         self.headers.extend(PLACE);
         self.headers.push("ETag");
         if self.method == "GET" {
@@ -114,7 +109,7 @@ impl<'d> Operation<'d> {
 
     /// The response is as fresh as the client requests.
     pub fn with_consistency(mut self) -> Self {
-        self.add_shared_params(&["consistency", "Consistency", "Raft-Min-Index"]);
+        self.add_shared_params(&["consistency", "Raft-Min-Index"]);
         self.problem_codes(&[Code::ConflictingParameters, Code::OutOfRange, Code::WrongType])
     }
 
@@ -300,6 +295,7 @@ impl<'d> Operation<'d> {
             "type": "object",
             "properties": { "id": text, "event": text, "data": data },
         });
+        let event = self.document.define_schema("ServerSentEvent", event);
         let content = json!({ "text/event-stream": { "schema": event } });
         self.add_response(StatusCode::OK, description, Some(content));
         self

@@ -61,11 +61,11 @@ fn parameter(name: &str, place: &str, description: &str, schema: &Value) -> Valu
 pub(super) fn parameters() -> Value {
     let level = json!({ "type": "string", "enum": ["linearizable", "leader", "session", "stale"] });
     json!({
+        // The header is no parameter of its own, because generated clients would give both one name.
         "consistency": parameter(
-            "consistency", "query", "How recent the data must be; default `linearizable`.", &level,
-        ),
-        "Consistency": parameter(
-            "Consistency", "header", "The same as the parameter `consistency`.", &level,
+            "consistency", "query",
+            "How recent the data must be; default `linearizable`. The header `Consistency` does the same.",
+            &level,
         ),
         "Raft-Min-Index": parameter(
             "Raft-Min-Index", "header",
