@@ -53,7 +53,7 @@ METHODS = [
     ("erase_player", f"DELETE {PLAYER}", "Removes a player from all boards and seasons."),
 ]
 RENAMED = {"PlayerOnBoard": "Standing", "RefusedScore": "Refusal", "Window2": "Around"}
-CLIENT_CODES = ["no_answer", "unexpected_response", "no_token", "aborted"]
+CLIENT_CODES = ["no_answer", "untrusted_certificate", "unexpected_response", "no_token", "aborted"]
 STRING, INTEGER = {"type": "string"}, {"type": "integer"}
 SCALARS = {
     "string": ("str", "string"),
@@ -168,9 +168,7 @@ def read_schemas(api: Schema) -> dict[str, Schema]:
     # Programs also build pages of their own, such as an empty page for an outage, and empty profiles.
     schemas["Page"]["optional"] = ["next"]
     schemas["Profile"]["optional"] = ["ban_etag", "deletion_etag", "hiding_etag", "name_etag"]
-    rules = schemas["Rules"] = content(api["paths"][BOARD]["put"]["requestBody"])
-    schemas["Limits"] = rules["properties"]["bounds"]
-    rules["properties"].update(bounds=ref("Limits"), submission_bounds=ref("Limits"))
+    rules = schemas["Rules"]
     rules["properties"]["windows"] = {"anyOf": [rules["properties"]["windows"], {"type": "null"}]}
     correction = content(api["paths"][f"{ROW}/corrections"]["post"]["requestBody"])["properties"]["rankings"]
     schemas["RowCorrection"], correction["items"] = correction["items"], ref("RowCorrection")
@@ -186,9 +184,16 @@ def content(message: Schema) -> Any:
     return message["content"]["application/json"]["schema"]
 
 
+def resolve(api: Schema, part: Schema) -> Any:
+    """A schema or parameter itself, if `part` refers to one."""
+    if "$ref" not in part:
+        return part
+    *_, kind, name = part["$ref"].split("/")
+    return api["components"][kind][name]
+
+
 def query(api: Schema, operation: Schema) -> list[Schema]:
-    shared = api["components"]["parameters"]
-    parameters = (shared[it["$ref"].split("/")[-1]] if "$ref" in it else it for it in operation["parameters"])
+    parameters = (resolve(api, it) for it in operation["parameters"])
     return [it for it in parameters if it["in"] == "query"]
 
 
@@ -203,7 +208,7 @@ def read_method(api: Schema, name: str, request: str, summary: str) -> Method:
     if "requestBody" in operation and route == BOARD:
         arguments.append(Argument("rules", "", ref("Rules"), "rules", True))
     elif "requestBody" in operation:
-        body = content(operation["requestBody"])
+        body = resolve(api, content(operation["requestBody"]))
         for field, schema in body["properties"].items():
             own = f"new_{field}" if field in in_path else field
             arguments.append(Argument(own, field, schema, "body", field in body.get("required", [])))
@@ -266,40 +271,44 @@ def jsdoc(tags: list[str], indent: str) -> str:
 
 
 def javascript_method(method: Method, types: Types) -> str:
-    def field(it: Argument) -> str:
-        value = "exactScore(score)" if it.name == "score" else camel(it.name)
-        return value if value == it.field else f"{it.field}: {value}"
+    def fields(place: str) -> str:
+        values = {it.field: camel(it.name) for it in method.arguments if it.place == place}
+        if "score" in values:
+            values["score"] = "exactScore(score)"
+        return ", ".join(field if field == value else f"{field}: {value}" for field, value in values.items())
 
+    name = camel(method.name)
     required = [it for it in method.arguments if it.is_required]
-    optional = [it for it in method.arguments if not it.is_required and it.place != "options"]
+    optional = [it for it in method.arguments if not it.is_required]
+    # These go into the query or the body. The other options are those of `request`.
+    own = [it for it in optional if it.place != "options"]
+
     bases = {"consistency": "QueryOptions", "key": "WriteOptions", "if_match": "Condition"}
-    options = [bases[it.name] for it in method.arguments if it.name in bases]
-    if optional:
-        options.append(
-            f"{{ {', '.join(f'{camel(it.name)}?: {types.spell(it.schema)}' for it in optional)} }}"
-        )
+    options = [bases[it.name] for it in optional if it.name in bases]
+    if own:
+        options.append(f"{{ {', '.join(f'{camel(it.name)}?: {types.spell(it.schema)}' for it in own)} }}")
     tags = [method.summary, *(f"@param {{{types.spell(it.schema)}}} {camel(it.name)}" for it in required)]
     tags += [
         f"@param {{{' & '.join(options)}}} [options]",
+        "@param {never[]} surplus",
         f"@returns {{Promise<{types.spell(method.result)}>}}",
     ]
-    taken = "".join(
-        camel(it.name) + (", " if it.default is None else f" = {json.dumps(it.default)}, ")
-        for it in optional
-        if it.place == "body"
-    )
-    signature = [
-        *(camel(it.name) for it in required),
-        f"{{ {taken}...options }} = {{}}" if taken else "options = {}",
+
+    signature = [*(camel(it.name) for it in required), "options = {}", "...surplus"]
+    names = [*(camel(it.name) for it in optional), "signal"]
+    taken = [camel(it.name) + ("" if it.default is None else f" = {json.dumps(it.default)}") for it in own]
+    pattern = f"{{ {', '.join(taken)}, ...common }}" if taken else "common"
+
+    call = [
+        "...common",
+        *(f"{place}: {{ {fields(place)} }}" for place in ("params", "body") if fields(place)),
     ]
-    call = ["...options", *(field(it) for it in required if it.place == "params")]
     call += ["body: rules" for it in required if it.place == "rules"]
-    if body := [field(it) for it in method.arguments if it.place == "body"]:
-        call.append(f"body: {{ {', '.join(body)} }}")
     call += {"create_board": ['ifNoneMatch: "*"'], "board": ["withEtag: true"]}.get(method.name, [])
     return f"""{jsdoc(tags, "  ")}
-  async {camel(method.name)}({", ".join(signature)}) {{
-    return this.#call("{method.verb}", "{method.route}", {{ {", ".join(call)} }});
+  async {name}({", ".join(signature)}) {{
+    const {pattern} = takeOptions("{name}", options, surplus, {json.dumps(names)});
+    return this.#request("{method.verb}", "{method.route}", {{ {", ".join(call)} }});
   }}
 """
 

@@ -1,6 +1,6 @@
 /** A request that was refused, or did not succeed in time. */
 export declare class LeaderboardError extends Error {
-    /** A code of `docs/errors.md`, or `no_answer`, `unexpected_response`, `no_token` or `aborted`. */
+    /** A code of `docs/errors.md`, or `no_answer`, `untrusted_certificate`, `unexpected_response`, `no_token` or `aborted`. */
     code: ErrorCode;
     /** Covers all attempts. After `unknown`, repeat the write with `key` and `since`. */
     outcome: "not_applied" | "unknown";
@@ -35,18 +35,20 @@ declare class Methods {
      * Reads the first `n` rows. With a page's `next` as `cursor`, reads on.
      * @param {string} board
      * @param {QueryOptions & { season?: string, n?: number, cursor?: string }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Page>}
      */
     top(board: string, options?: QueryOptions & {
         season?: string;
         n?: number;
         cursor?: string;
-    }): Promise<Page>;
+    }, ...surplus: never[]): Promise<Page>;
     /**
      * Reads a range of ranks, with all tied players.
      * @param {string} board
      * @param {QueryOptions & { season?: string, from?: number, to?: number, by?: "rank" | "position", n?: number, cursor?: string
      *   }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Page>}
      */
     ranks(board: string, options?: QueryOptions & {
@@ -56,300 +58,345 @@ declare class Methods {
         by?: "rank" | "position";
         n?: number;
         cursor?: string;
-    }): Promise<Page>;
+    }, ...surplus: never[]): Promise<Page>;
     /**
      * Reads a player's score and rank, or fails with `unknown_player`.
      * @param {string} board
      * @param {string} player
      * @param {QueryOptions & { season?: string }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Standing>}
      */
     player(board: string, player: string, options?: QueryOptions & {
         season?: string;
-    }): Promise<Standing>;
+    }, ...surplus: never[]): Promise<Standing>;
     /**
      * Reads a player's row, and the rows `above` and `below` it.
      * @param {string} board
      * @param {string} player
      * @param {QueryOptions & { season?: string, above?: number, below?: number }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Around>}
      */
     around(board: string, player: string, options?: QueryOptions & {
         season?: string;
         above?: number;
         below?: number;
-    }): Promise<Around>;
+    }, ...surplus: never[]): Promise<Around>;
     /**
      * Ranks up to 1,000 players among each other.
      * @param {string} board
      * @param {Array<string>} players
      * @param {QueryOptions & { season?: string }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Group>}
      */
     friends(board: string, players: Array<string>, options?: QueryOptions & {
         season?: string;
-    }): Promise<Group>;
+    }, ...surplus: never[]): Promise<Group>;
     /**
      * Finds rows by an id, or by a word of a display name.
      * @param {string} board
      * @param {string} name
      * @param {QueryOptions & { n?: number, season?: string }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<FoundRows>}
      */
     search(board: string, name: string, options?: QueryOptions & {
         n?: number;
         season?: string;
-    }): Promise<FoundRows>;
+    }, ...surplus: never[]): Promise<FoundRows>;
     /**
      * Reads a histogram of the scores.
      * @param {string} board
      * @param {QueryOptions & { season?: string, buckets?: number }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Distribution>}
      */
     distribution(board: string, options?: QueryOptions & {
         season?: string;
         buckets?: number;
-    }): Promise<Distribution>;
+    }, ...surplus: never[]): Promise<Distribution>;
     /**
      * Lists the boards.
      * @param {QueryOptions & { n?: number, cursor?: string }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Boards>}
      */
     boards(options?: QueryOptions & {
         n?: number;
         cursor?: string;
-    }): Promise<Boards>;
+    }, ...surplus: never[]): Promise<Boards>;
     /**
      * Reads a board's rules, and its `etag` for conditional writes.
      * @param {string} board
      * @param {QueryOptions} [options]
+     * @param {never[]} surplus
      * @returns {Promise<TaggedBoard>}
      */
-    board(board: string, options?: QueryOptions): Promise<TaggedBoard>;
+    board(board: string, options?: QueryOptions, ...surplus: never[]): Promise<TaggedBoard>;
     /**
      * Creates a board, or fails with `board_exists`.
      * @param {string} board
      * @param {Rules} rules
      * @param {WriteOptions} [options]
+     * @param {never[]} surplus
      * @returns {Promise<BoardSet>}
      */
-    createBoard(board: string, rules: Rules, options?: WriteOptions): Promise<BoardSet>;
+    createBoard(board: string, rules: Rules, options?: WriteOptions, ...surplus: never[]): Promise<BoardSet>;
     /**
      * Changes the given rules, and keeps the others.
      * @param {string} board
      * @param {Rules} rules
      * @param {WriteOptions & Condition} [options]
+     * @param {never[]} surplus
      * @returns {Promise<BoardSet>}
      */
-    updateBoard(board: string, rules: Rules, options?: WriteOptions & Condition): Promise<BoardSet>;
+    updateBoard(board: string, rules: Rules, options?: WriteOptions & Condition, ...surplus: never[]): Promise<BoardSet>;
     /**
      * Deletes a board and its scores.
      * @param {string} board
      * @param {WriteOptions & Condition} [options]
+     * @param {never[]} surplus
      * @returns {Promise<BoardDeleted>}
      */
-    deleteBoard(board: string, options?: WriteOptions & Condition): Promise<BoardDeleted>;
+    deleteBoard(board: string, options?: WriteOptions & Condition, ...surplus: never[]): Promise<BoardDeleted>;
     /**
      * Lists a board's seasons.
      * @param {string} board
      * @param {QueryOptions} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Seasons>}
      */
-    seasons(board: string, options?: QueryOptions): Promise<Seasons>;
+    seasons(board: string, options?: QueryOptions, ...surplus: never[]): Promise<Seasons>;
     /**
      * Ends a named season.
      * @param {string} board
      * @param {string} season
      * @param {WriteOptions & Condition} [options]
+     * @param {never[]} surplus
      * @returns {Promise<SeasonChanged>}
      */
-    endSeason(board: string, season: string, options?: WriteOptions & Condition): Promise<SeasonChanged>;
+    endSeason(board: string, season: string, options?: WriteOptions & Condition, ...surplus: never[]): Promise<SeasonChanged>;
     /**
      * Reopens a named season that is not sealed.
      * @param {string} board
      * @param {string} season
      * @param {WriteOptions & Condition} [options]
+     * @param {never[]} surplus
      * @returns {Promise<SeasonChanged>}
      */
-    reopenSeason(board: string, season: string, options?: WriteOptions & Condition): Promise<SeasonChanged>;
+    reopenSeason(board: string, season: string, options?: WriteOptions & Condition, ...surplus: never[]): Promise<SeasonChanged>;
     /**
      * Makes the ranks of an ended season final.
      * @param {string} board
      * @param {string} season
      * @param {WriteOptions & Condition} [options]
+     * @param {never[]} surplus
      * @returns {Promise<SeasonChanged>}
      */
-    sealSeason(board: string, season: string, options?: WriteOptions & Condition): Promise<SeasonChanged>;
+    sealSeason(board: string, season: string, options?: WriteOptions & Condition, ...surplus: never[]): Promise<SeasonChanged>;
     /**
      * Reads the top of a season, with bans and hidden rows.
      * @param {string} board
      * @param {QueryOptions & { season?: string, n?: number }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Review>}
      */
     review(board: string, options?: QueryOptions & {
         season?: string;
         n?: number;
-    }): Promise<Review>;
+    }, ...surplus: never[]): Promise<Review>;
     /**
      * Sets the name that all rankings show.
      * @param {string} player
      * @param {string} displayName
      * @param {WriteOptions & Condition} [options]
+     * @param {never[]} surplus
      * @returns {Promise<NamedPlayer>}
      */
-    setDisplayName(player: string, displayName: string, options?: WriteOptions & Condition): Promise<NamedPlayer>;
+    setDisplayName(player: string, displayName: string, options?: WriteOptions & Condition, ...surplus: never[]): Promise<NamedPlayer>;
     /**
      * Removes a player's display name.
      * @param {string} player
      * @param {WriteOptions & Condition} [options]
+     * @param {never[]} surplus
      * @returns {Promise<NamedPlayer>}
      */
-    removeDisplayName(player: string, options?: WriteOptions & Condition): Promise<NamedPlayer>;
+    removeDisplayName(player: string, options?: WriteOptions & Condition, ...surplus: never[]): Promise<NamedPlayer>;
     /**
      * Finds players of all boards by id or display name.
      * @param {string} name
      * @param {QueryOptions & { n?: number }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<FoundPlayers>}
      */
     findPlayers(name: string, options?: QueryOptions & {
         n?: number;
-    }): Promise<FoundPlayers>;
+    }, ...surplus: never[]): Promise<FoundPlayers>;
     /**
      * Reads a player's standing, and scores on all boards.
      * @param {string} player
      * @param {QueryOptions & { cursor?: string }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Profile>}
      */
     profile(player: string, options?: QueryOptions & {
         cursor?: string;
-    }): Promise<Profile>;
+    }, ...surplus: never[]): Promise<Profile>;
     /**
      * Corrects a score in one ranking.
      * @param {string} board
      * @param {string} player
      * @param {number} score
      * @param {WriteOptions & Condition & { season?: string, ifScore?: number, metadata?: any }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Receipt>}
      */
-    setScore(board: string, player: string, score: number, { ifScore, metadata, ...options }?: WriteOptions & Condition & {
+    setScore(board: string, player: string, score: number, options?: WriteOptions & Condition & {
         season?: string;
         ifScore?: number;
         metadata?: any;
-    }): Promise<Receipt>;
+    }, ...surplus: never[]): Promise<Receipt>;
     /**
      * Takes one false score out of several rankings.
      * @param {string} board
      * @param {string} player
      * @param {Array<RowCorrection>} rankings
      * @param {WriteOptions & Condition} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Corrected>}
      */
-    correctScore(board: string, player: string, rankings: Array<RowCorrection>, options?: WriteOptions & Condition): Promise<Corrected>;
+    correctScore(board: string, player: string, rankings: Array<RowCorrection>, options?: WriteOptions & Condition, ...surplus: never[]): Promise<Corrected>;
     /**
      * Removes a player from a board, or from one season.
      * @param {string} board
      * @param {string} player
      * @param {WriteOptions & Condition & { season?: string }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<RemovedPlayer>}
      */
     removeScore(board: string, player: string, options?: WriteOptions & Condition & {
         season?: string;
-    }): Promise<RemovedPlayer>;
+    }, ...surplus: never[]): Promise<RemovedPlayer>;
     /**
      * Hides a player's rows on a board, or in one season.
      * @param {string} board
      * @param {string} player
      * @param {string} reason
      * @param {WriteOptions & Condition & { season?: string }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<ScoresHidden>}
      */
     hideScore(board: string, player: string, reason: string, options?: WriteOptions & Condition & {
         season?: string;
-    }): Promise<ScoresHidden>;
+    }, ...surplus: never[]): Promise<ScoresHidden>;
     /**
      * Shows hidden rows again.
      * @param {string} board
      * @param {string} player
      * @param {WriteOptions & Condition & { season?: string }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<ScoresHidden>}
      */
     unhideScore(board: string, player: string, options?: WriteOptions & Condition & {
         season?: string;
-    }): Promise<ScoresHidden>;
+    }, ...surplus: never[]): Promise<ScoresHidden>;
     /**
      * Hides a player on all boards.
      * @param {string} player
      * @param {string} reason
      * @param {WriteOptions & Condition} [options]
+     * @param {never[]} surplus
      * @returns {Promise<PlayerHidden>}
      */
-    hidePlayer(player: string, reason: string, options?: WriteOptions & Condition): Promise<PlayerHidden>;
+    hidePlayer(player: string, reason: string, options?: WriteOptions & Condition, ...surplus: never[]): Promise<PlayerHidden>;
     /**
      * Shows a hidden player again.
      * @param {string} player
      * @param {WriteOptions & Condition} [options]
+     * @param {never[]} surplus
      * @returns {Promise<PlayerHidden>}
      */
-    unhidePlayer(player: string, options?: WriteOptions & Condition): Promise<PlayerHidden>;
+    unhidePlayer(player: string, options?: WriteOptions & Condition, ...surplus: never[]): Promise<PlayerHidden>;
     /**
      * Lists the hidden players.
      * @param {QueryOptions & { cursor?: string }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<HiddenPlayers>}
      */
     hiddenPlayers(options?: QueryOptions & {
         cursor?: string;
-    }): Promise<HiddenPlayers>;
+    }, ...surplus: never[]): Promise<HiddenPlayers>;
     /**
      * Refuses new scores. Hides the present ones, or deletes them.
      * @param {string} player
      * @param {WriteOptions & Condition & { keepScores?: boolean, reason?: string }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Banned>}
      */
-    ban(player: string, { keepScores, reason, ...options }?: WriteOptions & Condition & {
+    ban(player: string, options?: WriteOptions & Condition & {
         keepScores?: boolean;
         reason?: string;
-    }): Promise<Banned>;
+    }, ...surplus: never[]): Promise<Banned>;
     /**
      * Lifts a ban.
      * @param {string} player
      * @param {WriteOptions & Condition} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Unbanned>}
      */
-    unban(player: string, options?: WriteOptions & Condition): Promise<Unbanned>;
+    unban(player: string, options?: WriteOptions & Condition, ...surplus: never[]): Promise<Unbanned>;
     /**
      * Lists the banned players.
      * @param {QueryOptions & { cursor?: string }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Bans>}
      */
     bans(options?: QueryOptions & {
         cursor?: string;
-    }): Promise<Bans>;
+    }, ...surplus: never[]): Promise<Bans>;
     /**
      * Gives a player another id on all boards.
      * @param {string} player
      * @param {string} newPlayer
      * @param {WriteOptions & Condition} [options]
+     * @param {never[]} surplus
      * @returns {Promise<RenamedPlayer>}
      */
-    renamePlayer(player: string, newPlayer: string, options?: WriteOptions & Condition): Promise<RenamedPlayer>;
+    renamePlayer(player: string, newPlayer: string, options?: WriteOptions & Condition, ...surplus: never[]): Promise<RenamedPlayer>;
     /**
      * Removes a player from all boards and seasons.
      * @param {string} player
      * @param {WriteOptions & Condition} [options]
+     * @param {never[]} surplus
      * @returns {Promise<RemovedPlayer>}
      */
-    erasePlayer(player: string, options?: WriteOptions & Condition): Promise<RemovedPlayer>;
+    erasePlayer(player: string, options?: WriteOptions & Condition, ...surplus: never[]): Promise<RemovedPlayer>;
 }
 export type Score = {
     player: string;
     score: number | bigint;
     metadata?: unknown;
-    season?: string;
 };
 export type Ranking = {
     board: string;
     season: string;
     of: number;
+};
+export type SubmitOptions = {
+    /**
+     * The score counts only while this season is open.
+     */
+    season?: string;
+    /**
+     * The receipt also has the ranks in the open seasons.
+     */
+    seasonRanks?: boolean;
+    /**
+     * The score counts in no season: for old data.
+     */
+    allTimeOnly?: boolean;
 };
 export declare class Leaderboard extends Methods {
     #private;
@@ -364,80 +411,82 @@ export declare class Leaderboard extends Methods {
      * @param {number | undefined} [options.silenceMs] After this silence, a stream reconnects; default 8 s.
      * @param {number | undefined} [options.streamsMax] How many lists of all tabs of a browser get a stream; default 2.
      *   The others poll. Raise it only with HTTP/2.
+     * @param {never[]} surplus
      */
-    constructor(endpoints: string | string[], { token, allowPlaintext, timeoutMs, attemptMs, silenceMs, streamsMax }?: {
+    constructor(endpoints: string | string[], options?: {
         token?: string | (() => string | Promise<string>) | undefined;
         allowPlaintext?: boolean | undefined;
         timeoutMs?: number | undefined;
         attemptMs?: number | undefined;
         silenceMs?: number | undefined;
         streamsMax?: number | undefined;
-    });
+    }, ...surplus: never[]);
     /**
      * Submits a score, which counts at most once.
      * @param {string} board
      * @param {string} player
      * @param {number | bigint} score
-     * @param {WriteOptions & Condition & { metadata?: unknown, season?: string, seasonRanks?: boolean }} [options]
-     *   With `seasonRanks`, the receipt also has the ranks in the open seasons.
+     * @param {WriteOptions & Condition & SubmitOptions & { metadata?: unknown }} [options]
+     * @param {never[]} surplus
      * @returns {Promise<Receipt>}
      */
-    submit(board: string, player: string, score: number | bigint, { metadata, season, seasonRanks, ifMatch, key, since, signal }?: WriteOptions & Condition & {
+    submit(board: string, player: string, score: number | bigint, options?: WriteOptions & Condition & SubmitOptions & {
         metadata?: unknown;
-        season?: string;
-        seasonRanks?: boolean;
-    }): Promise<Receipt>;
+    }, ...surplus: never[]): Promise<Receipt>;
     /**
      * Submits up to 1,000 scores. Each has its own result, in the same order.
      * @param {string} board
      * @param {Score[]} scores
-     * @param {WriteOptions & Condition & { season?: string, seasonRanks?: boolean }} [options]
+     * @param {WriteOptions & Condition & SubmitOptions} [options]
+     * @param {never[]} surplus
      * @returns {Promise<(Receipt | Refusal)[]>}
      */
-    submitMany(board: string, scores: Score[], { season, seasonRanks, ifMatch, key, since, signal }?: WriteOptions & Condition & {
-        season?: string;
-        seasonRanks?: boolean;
-    }): Promise<(Receipt | Refusal)[]>;
+    submitMany(board: string, scores: Score[], options?: WriteOptions & Condition & SubmitOptions, ...surplus: never[]): Promise<(Receipt | Refusal)[]>;
     /**
      * Opens an outbox, which keeps scores on the device, and repeats each until it is settled.
      * @param {string} owner The player who is logged in. The stored scores of other owners are left alone.
      *   An owner must never switch between a player token and an API key, or a score could count twice.
      *   The service keeps their idempotency keys apart.
      * @param {OutboxOptions} [options]
+     * @param {never[]} surplus
      */
-    outbox(owner: string, options?: OutboxOptions): Outbox;
+    outbox(owner: string, options?: OutboxOptions, ...surplus: never[]): Outbox;
     /**
-     * Yields a whole ranking, in pages of `n` rows.
+     * Yields a whole ranking, in pages of `n` rows. With a page's `next` as `cursor`, yields the pages after it.
      * @param {string} board
-     * @param {QueryOptions & { season?: string, n?: number }} [options]
+     * @param {QueryOptions & { season?: string, n?: number, cursor?: string }} [options]
+     * @param {never[]} surplus
      * @returns {AsyncGenerator<Page, void, void>}
      */
     pages(board: string, options?: QueryOptions & {
         season?: string;
         n?: number;
-    }): AsyncGenerator<Page, void, void>;
+        cursor?: string;
+    }, ...surplus: never[]): AsyncGenerator<Page, void, void>;
     /**
      * Calls any route that takes and returns JSON.
      * @param {string} method
      * @param {string} route As in `docs/interface.md`, such as `/v1/bans/{player}`.
      * @param {RequestOptions & { params?: Params }} [options] `params` fill the route;
      *   the others go into the query. `withEtag` adds the field `etag` to the answer.
+     * @param {never[]} surplus
      * @returns {Promise<any>} `null` if a read still has the tag in `ifNoneMatch`.
      */
-    request(method: string, route: string, { params, body, key, since, signal, consistency, minIndex, ifMatch, ifNoneMatch, withEtag }?: RequestOptions & {
+    request(method: string, route: string, options?: RequestOptions & {
         params?: Params;
-    }): Promise<any>;
+    }, ...surplus: never[]): Promise<any>;
     /**
      * Yields the first `n` rows whenever they change, until `signal` aborts or the loop is left.
-     * Once it has a list, it reconnects without a time limit, and throws only if it is refused for good.
+     * Once it has a list, it reconnects without a time limit, and throws only if it is refused for good, or trusts no endpoint.
      * @param {string} board
      * @param {ReadOptions & { n?: number, metadata?: boolean }} [options]
+     * @param {never[]} surplus
      * @returns {AsyncGenerator<List, void, void>}
      */
-    follow(board: string, { signal, ...query }?: ReadOptions & {
+    follow(board: string, options?: ReadOptions & {
         n?: number;
         metadata?: boolean;
-    }): AsyncGenerator<List, void, void>;
+    }, ...surplus: never[]): AsyncGenerator<List, void, void>;
 }
 export type ReadOptions = {
     season?: string;
@@ -664,7 +713,7 @@ export type ItemStore = {
     update: (key: string, change: Change) => Promise<StoredItem | undefined>;
     watch?: (onOutcome: () => void, signal: AbortSignal | undefined) => void;
 };
-export type ErrorCode = "aborted" | "board_exists" | "board_not_empty" | "board_of_votes" | "body_too_large" | "change_in_progress" | "clocks_apart" | "condition_failed" | "conflicting_parameters" | "cross_origin" | "deadline_passed" | "disk_full" | "duplicate_parameter" | "head_too_large" | "idempotency_key_expired" | "idempotency_key_reused" | "incomplete_body" | "internal" | "interrupted" | "invalid_address" | "invalid_cursor" | "invalid_header" | "invalid_name" | "invalid_rules" | "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" | "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" | "missing_parameter" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" | "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "out_of_range" | "overloaded" | "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" | "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" | "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" | "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_cluster" | "wrong_type";
+export type ErrorCode = "aborted" | "board_exists" | "board_not_empty" | "board_of_votes" | "body_too_large" | "change_in_progress" | "clocks_apart" | "condition_failed" | "conflicting_parameters" | "cross_origin" | "deadline_passed" | "disk_full" | "duplicate_parameter" | "head_too_large" | "idempotency_key_expired" | "idempotency_key_reused" | "incomplete_body" | "internal" | "interrupted" | "invalid_address" | "invalid_cursor" | "invalid_header" | "invalid_name" | "invalid_rules" | "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" | "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" | "missing_parameter" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" | "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "out_of_range" | "overloaded" | "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" | "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" | "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" | "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "untrusted_certificate" | "would_lose_quorum" | "wrong_cluster" | "wrong_type";
 export type Consistency = "linearizable" | "leader" | "session" | "stale";
 export type SeasonRank = {
     season: string;
@@ -1043,8 +1092,8 @@ export {};
  *   "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" |
  *   "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" |
  *   "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" |
- *   "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_cluster" |
- *   "wrong_type"} ErrorCode
+ *   "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "untrusted_certificate" |
+ *   "would_lose_quorum" | "wrong_cluster" | "wrong_type"} ErrorCode
  */
 /** @typedef {"linearizable" | "leader" | "session" | "stale"} Consistency */
 /** @typedef {{ season: string, kind: string, score: number, rank: number, of: number }} SeasonRank */

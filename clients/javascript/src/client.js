@@ -5,11 +5,12 @@
 // carry one `Idempotency-Since`, so that none counts after the key is dropped. `Leaderboard.#retry`
 // enforces both.
 import { budget } from "./budget.js";
-import { LeaderboardError, retryAfterMs, suggestsOtherEndpoint, unexpected } from "./errors.js";
+import { LeaderboardError, retryAfterMs, suggestsOtherEndpoint, unanswered, unexpected } from "./errors.js";
 import { applyEvent, readEvents } from "./events.js";
 import { Methods } from "./methods.js";
+import { isRecord, takeOptions } from "./options.js";
 import { Outbox } from "./outbox.js";
-import { checkEtag, checkToken, exactScore, expandRoute, IS_BROWSER, isPlaintextNetwork, isUnreadable, matchesRequest, parseEndpoint, parseIndex, parseJson, randomKey } from "./requests.js";
+import { checkToken, exactScore, expandRoute, IS_BROWSER, isPlaintextNetwork, isUnreadable, matchesRequest, parseEndpoint, parseIndex, parseJson, randomKey, strongEtag } from "./requests.js";
 import { backoff, rejectOnAbort, sleep, watchdog } from "./time.js";
 /** @import { FollowBudget, Follower } from "./budget.js" */
 /** @import { List } from "./events.js" */
@@ -17,8 +18,14 @@ import { backoff, rejectOnAbort, sleep, watchdog } from "./time.js";
 /** @import { Condition, Params, QueryOptions, ReadOptions, RequestOptions, WriteOptions } from "./requests.js" */
 /** @import { Page, Receipt, Refusal } from "./schema.js" */
 
-/** @typedef {{ player: string, score: number | bigint, metadata?: unknown, season?: string }} Score */
+/** @typedef {{ player: string, score: number | bigint, metadata?: unknown }} Score */
 /** @typedef {{ board: string, season: string, of: number }} Ranking */
+/**
+ * @typedef {object} SubmitOptions
+ * @property {string} [season] The score counts only while this season is open.
+ * @property {boolean} [seasonRanks] The receipt also has the ranks in the open seasons.
+ * @property {boolean} [allTimeOnly] The score counts in no season: for old data.
+ */
 
 /** A shorter attempt would hardly get an answer, and so only make the outcome unknown. */
 const ATTEMPT_MIN_MS = 100;
@@ -70,9 +77,13 @@ export class Leaderboard extends Methods {
    * @param {number | undefined} [options.silenceMs] After this silence, a stream reconnects; default 8 s.
    * @param {number | undefined} [options.streamsMax] How many lists of all tabs of a browser get a stream; default 2.
    *   The others poll. Raise it only with HTTP/2.
+   * @param {never[]} surplus
    */
-  constructor(endpoints, { token, allowPlaintext = false, timeoutMs = 30_000, attemptMs = 10_000, silenceMs = 8000, streamsMax = 2 } = {}) {
-    super((method, route, options) => this.request(method, route, options));
+  constructor(endpoints, options = {}, ...surplus) {
+    super((method, route, requestOptions) => this.request(method, route, requestOptions));
+    const { token, allowPlaintext = false, timeoutMs = 30_000, attemptMs = 10_000, silenceMs = 8000, streamsMax = 2 } =
+      takeOptions("Leaderboard", options, surplus, ["token", "allowPlaintext", "timeoutMs", "attemptMs", "silenceMs", "streamsMax"]);
+
     this.#endpoints = [endpoints].flat().map(parseEndpoint);
     if (this.#endpoints.length === 0) throw new TypeError("Give at least one endpoint.");
     if (!(timeoutMs > 0 && attemptMs > 0 && silenceMs > 0)) throw new RangeError("Time limits must be positive.");
@@ -90,25 +101,34 @@ export class Leaderboard extends Methods {
    * @param {string} board
    * @param {string} player
    * @param {number | bigint} score
-   * @param {WriteOptions & Condition & { metadata?: unknown, season?: string, seasonRanks?: boolean }} [options]
-   *   With `seasonRanks`, the receipt also has the ranks in the open seasons.
+   * @param {WriteOptions & Condition & SubmitOptions & { metadata?: unknown }} [options]
+   * @param {never[]} surplus
    * @returns {Promise<Receipt>}
    */
-  async submit(board, player, score, { metadata, season, seasonRanks, ifMatch, key, since, signal } = {}) {
-    const body = { player, score: exactScore(score), metadata, season, season_ranks: seasonRanks };
-    return this.request("POST", "/v1/boards/{board}/scores", { params: { board }, body, ifMatch, key, since, signal });
+  async submit(board, player, score, options = {}, ...surplus) {
+    const { metadata, season, seasonRanks, allTimeOnly, ...common } =
+      takeOptions("submit", options, surplus, ["metadata", "season", "seasonRanks", "allTimeOnly", "key", "since", "ifMatch", "signal"]);
+
+    const body = { player, score: exactScore(score), metadata, season, season_ranks: seasonRanks, all_time_only: allTimeOnly };
+    return this.request("POST", "/v1/boards/{board}/scores", { ...common, params: { board }, body });
   }
 
   /**
    * Submits up to 1,000 scores. Each has its own result, in the same order.
    * @param {string} board
    * @param {Score[]} scores
-   * @param {WriteOptions & Condition & { season?: string, seasonRanks?: boolean }} [options]
+   * @param {WriteOptions & Condition & SubmitOptions} [options]
+   * @param {never[]} surplus
    * @returns {Promise<(Receipt | Refusal)[]>}
    */
-  async submitMany(board, scores, { season, seasonRanks, ifMatch, key, since, signal } = {}) {
-    const body = { scores: scores.map((row) => ({ ...row, score: exactScore(row.score) })), season, season_ranks: seasonRanks };
-    return (await this.request("POST", "/v1/boards/{board}/scores", { params: { board }, body, ifMatch, key, since, signal })).results;
+  async submitMany(board, scores, options = {}, ...surplus) {
+    const { season, seasonRanks, allTimeOnly, ...common } =
+      takeOptions("submitMany", options, surplus, ["season", "seasonRanks", "allTimeOnly", "key", "since", "ifMatch", "signal"]);
+
+    const rows = scores.map((row) => ({ ...row, score: exactScore(row.score) }));
+    const body = { scores: rows, season, season_ranks: seasonRanks, all_time_only: allTimeOnly };
+    const answer = await this.request("POST", "/v1/boards/{board}/scores", { ...common, params: { board }, body });
+    return answer.results;
   }
 
   /**
@@ -117,8 +137,10 @@ export class Leaderboard extends Methods {
    *   An owner must never switch between a player token and an API key, or a score could count twice.
    *   The service keeps their idempotency keys apart.
    * @param {OutboxOptions} [options]
+   * @param {never[]} surplus
    */
-  outbox(owner, options = {}) {
+  outbox(owner, options = {}, ...surplus) {
+    options = takeOptions("outbox", options, surplus, ["onChange", "storage", "signal"]);
     if (typeof owner !== "string") throw new TypeError("The owner of an outbox is a string, such as the player's id.");
     const { signal } = options;
     // Games can share an origin, and one game's cluster must not get the scores of another.
@@ -127,12 +149,15 @@ export class Leaderboard extends Methods {
   }
 
   /**
-   * Yields a whole ranking, in pages of `n` rows.
+   * Yields a whole ranking, in pages of `n` rows. With a page's `next` as `cursor`, yields the pages after it.
    * @param {string} board
-   * @param {QueryOptions & { season?: string, n?: number }} [options]
+   * @param {QueryOptions & { season?: string, n?: number, cursor?: string }} [options]
+   * @param {never[]} surplus
    * @returns {AsyncGenerator<Page, void, void>}
    */
-  async *pages(board, options = {}) {
+  async *pages(board, options = {}, ...surplus) {
+    options = takeOptions("pages", options, surplus, ["season", "n", "cursor", "consistency", "minIndex", "signal"]);
+
     let page = await this.top(board, options);
     yield page;
     // By the season's name, because an alias may move on.
@@ -145,20 +170,31 @@ export class Leaderboard extends Methods {
    * @param {string} route As in `docs/interface.md`, such as `/v1/bans/{player}`.
    * @param {RequestOptions & { params?: Params }} [options] `params` fill the route;
    *   the others go into the query. `withEtag` adds the field `etag` to the answer.
+   * @param {never[]} surplus
    * @returns {Promise<any>} `null` if a read still has the tag in `ifNoneMatch`.
    */
-  async request(method, route, { params = {}, body, key, since, signal, consistency, minIndex, ifMatch, ifNoneMatch, withEtag } = {}) {
+  async request(method, route, options = {}, ...surplus) {
+    options = takeOptions("request", options, surplus, [
+      "params", "body", "key", "since", "consistency", "minIndex", "ifMatch", "ifNoneMatch", "withEtag", "signal",
+    ]);
+    const { params = {}, body, key, since, signal, consistency, ifMatch, ifNoneMatch, withEtag } = options;
     method = method.toUpperCase();
-    const target = expandRoute(route, { consistency, ...params });
-    if (consistency === "session") minIndex = Math.max(minIndex ?? 0, this.#sessionIndex);
-    if (method === "GET" && body !== undefined) throw new TypeError("GET takes `params`, not a body.");
     const isWrite = method !== "GET" && !route.endsWith(":batchGet");
+
+    if (!isRecord(params)) throw new TypeError("`params` is an object, such as { board, n }.");
+    if (body !== undefined && !isRecord(body)) throw new TypeError("`body` is an object, which the client sends as JSON.");
+    if (consistency !== undefined && params.consistency !== undefined) throw new TypeError("Give `consistency` only once.");
+    if (method === "GET" && body !== undefined) throw new TypeError("GET takes `params`, not a body.");
+    if (!isWrite && key !== undefined) throw new TypeError("Only a write takes a `key`.");
     if (key !== undefined && !(typeof key === "string" && /^[ -~]{1,128}$/.test(key))) {
       throw new TypeError("A key is a string of 1 to 128 printable ASCII characters.");
     }
     if (since !== undefined && !(key !== undefined && Number.isSafeInteger(since) && since >= 0)) {
       throw new TypeError("`since` is the log index of an error, and needs its `key`.");
     }
+
+    const target = expandRoute(route, { ...params, consistency: consistency ?? params.consistency });
+    const minIndex = consistency === "session" ? Math.max(options.minIndex ?? 0, this.#sessionIndex) : options.minIndex;
     // Requests for operators ignore keys.
     const isKeyed = isWrite && !/^\/v1\/(cluster|snapshots)/.test(route);
     // The caller may have used its own key before.
@@ -168,10 +204,11 @@ export class Leaderboard extends Methods {
       ...(write && { "Idempotency-Key": write.key }),
       ...(body !== undefined && { "Content-Type": "application/json" }),
       ...(minIndex !== undefined && { "Raft-Min-Index": `${minIndex};seen` }),
-      ...(ifMatch !== undefined && { "If-Match": checkEtag(ifMatch) }),
-      ...(ifNoneMatch !== undefined && { "If-None-Match": checkEtag(ifNoneMatch) }),
+      ...(ifMatch !== undefined && { "If-Match": strongEtag(ifMatch) }),
+      ...(ifNoneMatch !== undefined && { "If-None-Match": strongEtag(ifNoneMatch) }),
     };
     const init = { method, headers, body: JSON.stringify(body) };
+
     const deadline = performance.now() + this.#timeoutMs;
     if (write?.mayMoveSince) await this.#refreshOldIndex(signal);
     return this.#retry(target, init, { write, signal, deadline }, async (response) => {
@@ -192,12 +229,15 @@ export class Leaderboard extends Methods {
 
   /**
    * Yields the first `n` rows whenever they change, until `signal` aborts or the loop is left.
-   * Once it has a list, it reconnects without a time limit, and throws only if it is refused for good.
+   * Once it has a list, it reconnects without a time limit, and throws only if it is refused for good, or trusts no endpoint.
    * @param {string} board
    * @param {ReadOptions & { n?: number, metadata?: boolean }} [options]
+   * @param {never[]} surplus
    * @returns {AsyncGenerator<List, void, void>}
    */
-  async *follow(board, { signal, ...query } = {}) {
+  async *follow(board, options = {}, ...surplus) {
+    const { signal, ...query } = takeOptions("follow", options, surplus, ["season", "n", "metadata", "signal"]);
+
     const target = expandRoute("/v1/boards/{board}/stream", { ...query, board });
     const probe = expandRoute("/v1/boards/{board}/top", { board, season: query.season, n: 1 });
     /** @type {Follower} */
@@ -295,7 +335,7 @@ export class Leaderboard extends Methods {
   }
 
   /**
-   * Sends a request until it succeeds, is refused for good, or the time is over.
+   * Sends a request until it succeeds, is refused for good, has found no endpoint to trust, or the time is over.
    * @template T
    * @param {string} target
    * @param {{ method?: string, headers: Record<string, string>, body?: string }} init
@@ -309,12 +349,14 @@ export class Leaderboard extends Methods {
     let mayRefresh = typeof this.#token === "function";
     // By the wall clock, which also runs while the device sleeps.
     let doubtSince = Date.now();
+    /** @type {Set<number>} The endpoints of the latest attempts in a row that have met an untrusted certificate. */
+    const untrusted = new Set();
     for (let failures = 0, renewals = 0; ; failures++) {
       const sentAt = Date.now();
       if (!write?.isInDoubt) doubtSince = sentAt;
       if (write?.mayMoveSince) write.since = this.#index;
       const headers = { ...init.headers, ...(write?.since !== undefined && { "Idempotency-Since": String(write.since) }) };
-      const endpoint = this.#current;
+      const endpoint = this.#endpointExcept(untrusted);
       const limitMs = Math.min(this.#attemptMs, deadline - performance.now());
       try {
         return await this.#attempt(this.#endpoints[endpoint], target, { ...init, headers }, limitMs, signal, read);
@@ -325,6 +367,12 @@ export class Leaderboard extends Methods {
         if (signal?.aborted) {
           Object.assign(error, { code: "aborted", message: "aborted: The caller has ended the request.", cause: signal.reason });
         }
+
+        // Waiting mends no certificate. But any other failure may pass, so after one the count begins again.
+        if (error.code === "untrusted_certificate") untrusted.add(endpoint);
+        else untrusted.clear();
+        if (untrusted.size === this.#endpoints.length) error.retry = "never";
+
         if (write) {
           // The index has expired. Had the browser sent a copy that counted, its key would be known, unless the device slept.
           const isRenewable = error.headers?.has("Idempotency-Since") && Date.now() - sentAt <= DOUBT_MAX_MS;
@@ -343,7 +391,7 @@ export class Leaderboard extends Methods {
         error.outcome = write?.isInDoubt ? "unknown" : "not_applied";
         const refreshes = error.status === 401 && mayRefresh;
         mayRefresh = typeof this.#token === "function" && error.status !== 401;
-        const waitMs = retryAfterMs(error) + backoff(failures);
+        const waitMs = untrusted.size > 0 ? 0 : retryAfterMs(error) + backoff(failures);
         const isLate = performance.now() + waitMs + ATTEMPT_MIN_MS > deadline;
         const isForbidden = this.#endpoints.every((it) => this.#corsSuspects.has(it));
         // A proxy's error page looks the same, so a write keeps trying.
@@ -417,13 +465,7 @@ export class Leaderboard extends Methods {
       this.#corsSuspects[mayBeCors ? "add" : "delete"](endpoint);
       attempt.abort();
       if (cause instanceof LeaderboardError) throw cause;
-      // Node.js tells why; browsers don't, not even if CORS forbids the request.
-      const reason = /** @type {{ cause?: { code?: string } }} */ (cause).cause?.code;
-      const outcome = reason === "ECONNREFUSED" || reason === "ENOTFOUND" ? "not_applied" : "unknown";
-      const what = mayBeCors
-        ? `answers, but CORS forbids this page to read it. Start the service with --cors-origin ${globalThis.location.origin}, or check its proxy`
-        : `did not answer (${reason ?? cause})`;
-      throw new LeaderboardError("no_answer", `${new URL(endpoint).origin} ${what}.`, { outcome, cause });
+      throw unanswered(endpoint, cause, mayBeCors);
     } finally {
       cancel();
     }
@@ -482,6 +524,16 @@ export class Leaderboard extends Methods {
   /** @param {Promise<string> | undefined} token Another request may have replaced it already. */
   #forgetToken(token) {
     if (this.#cachedToken === token) this.#cachedToken = undefined;
+  }
+
+  /**
+   * The current endpoint, or the next that is not excluded. Other requests move the current one too, perhaps back.
+   * @param {Set<number>} excluded Not all.
+   */
+  #endpointExcept(excluded) {
+    let endpoint = this.#current;
+    while (excluded.has(endpoint)) endpoint = (endpoint + 1) % this.#endpoints.length;
+    return endpoint;
   }
 
   /** @param {number} failed Another request may have left this endpoint already. */

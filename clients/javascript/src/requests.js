@@ -1,4 +1,5 @@
 // The parts of requests and answers, and their checks.
+import { isRecord } from "./options.js";
 /** @import { Consistency } from "./schema.js" */
 
 /** @typedef {{ season?: string, signal?: AbortSignal }} ReadOptions */
@@ -36,9 +37,13 @@ async function isUnreadable(endpoint, signal) {
   return (await answers("no-cors")) && !(await answers("cors")) && !signal.aborted;
 }
 
-/** @param {unknown} etag */
-function checkEtag(etag) {
-  if (typeof etag === "string" && /^[ -~]+$/.test(etag)) return etag;
+/**
+ * The entity tag as the service has sent it. All its tags are strong, and a weak one never matches `If-Match`.
+ * But a proxy that compresses an answer marks its tag as weak, with `W/`.
+ * @param {unknown} etag
+ */
+function strongEtag(etag) {
+  if (typeof etag === "string" && /^[ -~]+$/.test(etag)) return etag.replace(/(^|, *)W\//g, "$1");
   throw new TypeError("A condition is the `etag` of an answer.");
 }
 
@@ -93,6 +98,7 @@ function expandRoute(route, params) {
   // The `next` of a page is a URL. Only its cursor is used, so that no answer chooses the route.
   if (typeof query.cursor === "string") query.cursor = new URLSearchParams(query.cursor.split("?")[1]).get("cursor") ?? query.cursor;
   const path = route.replace(/\{(\w+)\}/g, (_, name) => {
+    if (isRecord(params[name])) throw new TypeError(`The ${name} is a string, not an object. Options come last.`);
     const value = String(params[name] ?? "");
     if (value === "") throw new TypeError(`The ${name} cannot be empty.`);
     // Proxies decode `%2F` and resolve `..`, so a name in the path could choose another route.
@@ -148,4 +154,4 @@ function parseJson(text) {
   }
 }
 
-export { checkEtag, checkToken, exactScore, expandRoute, IS_BROWSER, isPlaintextNetwork, isUnreadable, matchesRequest, parseEndpoint, parseIndex, parseJson, randomKey };
+export { checkToken, exactScore, expandRoute, IS_BROWSER, isPlaintextNetwork, isUnreadable, matchesRequest, parseEndpoint, parseIndex, parseJson, randomKey, strongEtag };

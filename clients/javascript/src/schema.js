@@ -13,8 +13,8 @@
  *   "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" |
  *   "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" |
  *   "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" |
- *   "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_cluster" |
- *   "wrong_type"} ErrorCode
+ *   "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "untrusted_certificate" |
+ *   "would_lose_quorum" | "wrong_cluster" | "wrong_type"} ErrorCode
  */
 /** @typedef {"linearizable" | "leader" | "session" | "stale"} Consistency */
 /** @typedef {{ season: string, kind: string, score: number, rank: number, of: number }} SeasonRank */

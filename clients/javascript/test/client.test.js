@@ -1,8 +1,14 @@
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
-import { inspect, isDeepStrictEqual } from "node:util";
+import { getCACertificates, setDefaultCACertificates } from "node:tls";
+import { inspect, isDeepStrictEqual, promisify } from "node:util";
 import { Leaderboard, LeaderboardError } from "raft-leaderboard-client";
-import { answer, closedUrl, Cluster, expire, freezeAfterSnapshot, hang, loseAnswer, pass, proxy, refuse, sinces, succeed, until } from "./servers.js";
+import { describeMethods } from "./methods.js";
+import {
+  answer, certify, closedUrl, Cluster, compress, expire, freezeAfterSnapshot, hang, loseAnswer, pass, proxy, refuse, sinces, succeed, tlsProxy, until,
+} from "./servers.js";
 
 const cluster = await Cluster.start();
 const { admin, balancer } = cluster;
@@ -20,6 +26,13 @@ function watch(t, client, board, options) {
   })();
   t.after(() => (stop.abort(), done));
   return watched;
+}
+
+/** Trusts the authority of a certificate until the test ends. */
+function trust(t, { ca }) {
+  const before = getCACertificates();
+  setDefaultCACertificates([readFileSync(ca)]);
+  t.after(() => setDefaultCACertificates(before));
 }
 
 after(() => cluster.stop());
@@ -279,6 +292,150 @@ test("arguments_invalid_are_refused_before_sending", async () => {
   assert.throws(() => connect(balancer, { token: "secret\nkey" }), (error) => !error.message.includes("secret"));
   for (const board of ["", "..", "a/../../cluster", "..\\a", undefined]) await assert.rejects(admin.top(board), TypeError);
   for (const key of ["ü", Promise.resolve("key")]) await assert.rejects(admin.submit("default", "a", 1, { key }), TypeError);
+});
+
+test("every_method_passes_an_option_on_or_refuses_it_before_sending", async (t) => {
+  const methods = await describeMethods(t, await admin.request("GET", "/openapi.json"));
+  const allOptions = new Map(methods.flatMap((method) => method.parameters).map((it) => [it.option, it.value]));
+  assert.ok(methods.length >= 38 && allOptions.has("allTimeOnly"));
+
+  for (const { name, parameters, send } of methods) {
+    for (const { option, value, isIn } of parameters) {
+      // `since` belongs to a key.
+      const options = { ...(option === "since" && { key: "k" }), [option]: value };
+      assert.ok(isIn(await send(options)), `${name} does not pass on ${option}`);
+      assert.ok(isIn(await send(Object.create(options))), `${name} does not pass on an inherited ${option}`);
+    }
+    assert.equal(await send({ signal: AbortSignal.abort() }), undefined, `${name} ignores its signal`);
+
+    const foreign = [...allOptions].filter(([option]) => !parameters.some((it) => it.option === option));
+    const misspelt = [["idempotencyKey", "k"], ["all_time_only", true], ["board", "other"], ["body", {}]];
+    for (const [option, value] of [...foreign, ...misspelt]) {
+      await assert.rejects(send({ [option]: value }), { name: "TypeError", message: new RegExp(`^.${name}. has no option .${option}.`) });
+    }
+    for (const misplaced of [["spring"], [10], [true], [[]], [new Map([["n", 1]])], [t.signal], [{}, { n: 1 }], [undefined, "spring"]]) {
+      await assert.rejects(send(...misplaced), { name: "TypeError", message: /in one object/ }, `${name} takes ${inspect(misplaced)}`);
+    }
+  }
+});
+
+test("constructor_outbox_and_request_refuse_what_they_would_drop", async (t) => {
+  const fetched = t.mock.method(globalThis, "fetch");
+  const top = "/v1/boards/default/top";
+  const calls = [
+    async (...rest) => new Leaderboard(balancer, ...rest),
+    async (...rest) => admin.outbox("owner", ...rest),
+    (...rest) => admin.request("GET", top, ...rest),
+  ];
+  for (const call of calls) {
+    for (const rest of [[{ season: "week" }], ["text"], [t.signal], [{}, {}]]) await assert.rejects(call(...rest), TypeError);
+  }
+
+  const twice = { consistency: "stale", params: { consistency: "leader" } };
+  for (const options of [{ key: "k" }, { params: new URLSearchParams("n=1") }, twice]) await assert.rejects(admin.request("GET", top, options), TypeError);
+  await assert.rejects(admin.request("PUT", "/v1/bans/a", { body: new URLSearchParams("keep_scores=false") }), TypeError);
+  await assert.rejects(admin.ban({ player: "a" }), TypeError);
+  assert.equal(fetched.mock.callCount(), 0);
+
+  for (const call of calls) await call({}, undefined);
+  await admin.request("GET", top, { consistency: "stale", params: { n: 1, consistency: undefined } });
+  assert.equal(fetched.mock.calls.at(-1).arguments[0].split("?")[1], "n=1&consistency=stale");
+});
+
+test("submit_for_all_time_only_counts_in_no_season", async () => {
+  await cluster.createBoard("history", { operator: "sum", windows: ["week"] });
+  await admin.submit("history", "old", 1, { allTimeOnly: true });
+  await admin.submitMany("history", [{ player: "older", score: 1 }], { allTimeOnly: true });
+  assert.equal((await admin.top("history")).of, 2);
+  assert.equal((await admin.top("history", { season: "week" })).of, 0);
+});
+
+test("condition_with_weak_tag_of_compressing_proxy_holds_until_a_change", async (t) => {
+  await cluster.createBoard("packed");
+  const client = connect((await proxy(t, balancer, compress)).url);
+  const { etag } = await client.board("packed");
+  assert.match(etag, /^W\//);
+  assert.equal(await client.request("GET", "/v1/boards/packed", { ifNoneMatch: etag }), null);
+  await client.updateBoard("packed", { capacity: 9 }, { ifMatch: etag });
+  await assert.rejects(client.updateBoard("packed", { capacity: 8 }, { ifMatch: etag }), { code: "condition_failed" });
+});
+
+test("certificates_all_untrusted_end_a_call_after_one_attempt_each", async (t) => {
+  const otherHost = certify(t, "game.example");
+  trust(t, otherHost);
+  const proxies = [await tlsProxy(t, balancer, certify(t), pass), await tlsProxy(t, balancer, otherHost, pass)];
+  const client = connect(proxies.map((it) => it.url), { timeoutMs: Infinity });
+  const untrusted = { code: "untrusted_certificate", outcome: "not_applied", retry: "never", message: /NODE_EXTRA_CA_CERTS=ca\.pem/ };
+
+  // At the same time, because calls share their choice of an endpoint.
+  const calls = [client.top("default"), client.submit("default", "a", 1), client.follow("default").next()];
+  await Promise.all(calls.map((call) => assert.rejects(call, untrusted)));
+  assert.deepEqual(proxies.map((it) => it.connections), [3, 3]);
+
+  await assert.rejects(client.submit("default", "a", 1, { key: "own" }), { ...untrusted, outcome: "unknown", key: "own" });
+});
+
+test("certificate_trusted_as_the_error_says_lets_a_call_succeed", async (t) => {
+  const certificate = certify(t);
+  const { url } = await tlsProxy(t, balancer, certificate, pass);
+  const script = `import { Leaderboard } from "raft-leaderboard-client"; await new Leaderboard("${url}").request("GET", "/readyz");`;
+  const run = (env) => promisify(execFile)(process.execPath, ["--input-type=module", "--eval", script], { env });
+  await assert.rejects(run({}), /untrusted_certificate/);
+  await run({ NODE_EXTRA_CA_CERTS: certificate.ca });
+});
+
+test("certificate_untrusted_after_lost_answer_leaves_the_write_unknown", async (t) => {
+  const [known, strange] = [certify(t), certify(t)];
+  trust(t, known);
+  const server = await tlsProxy(t, balancer, known, (outgoing, forward) => (server.present(strange), loseAnswer(outgoing, forward)));
+  const error = await failure(connect(server.url).submit("default", "replaced", 5));
+  assert.deepEqual([error.code, error.outcome], ["untrusted_certificate", "unknown"]);
+
+  await admin.submit("default", "replaced", 5, { key: error.key, since: error.since });
+  assert.equal(await scoreOf("replaced"), 5);
+});
+
+test("certificate_untrusted_at_one_endpoint_lets_a_call_wait_for_the_other", async (t) => {
+  const busy = refuse(503, "no_leader", "safe");
+  const endpoints = [(await tlsProxy(t, balancer, certify(t), pass)).url, (await proxy(t, balancer, busy, busy, pass)).url];
+  assert.equal((await connect(endpoints).submit("default", "mixed", 5)).score, 5);
+  assert.equal((await connect(endpoints).follow("default", { signal: t.signal }).next()).value.live, true);
+});
+
+test("certificate_untrusted_at_reconnection_ends_a_stream", async (t) => {
+  const known = certify(t);
+  trust(t, known);
+  const server = await tlsProxy(t, balancer, known, freezeAfterSnapshot);
+  const lists = connect(server.url, { silenceMs: 500 }).follow("default", { signal: t.signal });
+  assert.equal((await lists.next()).value.live, true);
+
+  server.present(certify(t));
+  await assert.rejects(async () => { for (;;) await lists.next(); }, { code: "untrusted_certificate" });
+});
+
+test("certificate_untrusted_keeps_a_score_waiting_in_the_outbox", async (t) => {
+  const [known, portal] = [certify(t), certify(t)];
+  trust(t, known);
+  // The portal appears before the score has its index, and again before its first attempt.
+  const passThenPortal = (outgoing, forward) => {
+    server.present(portal);
+    forward((it) => it.pipe(outgoing.writeHead(it.statusCode, { ...it.headers, connection: "close" })));
+  };
+  const server = await tlsProxy(t, balancer, portal, passThenPortal, pass);
+  const entries = [];
+  const outbox = connect(server.url).outbox("captive", { onChange: (entry) => entries.push(entry), signal: t.signal });
+  const failures = () => entries.filter((entry) => entry.error?.code === "untrusted_certificate").length;
+
+  outbox.add("default", "captive", 5);
+  for (const requests of [0, 1]) {
+    await until(() => server.seen.length === requests);
+    const before = failures();
+    await until(() => (outbox.retry(), failures() >= before + 2));
+    assert.ok(entries.every((entry) => entry.state === "waiting"));
+    server.present(known);
+  }
+  await until(() => entries.at(-1).state === "counted");
+  assert.equal(await scoreOf("captive"), 5);
 });
 
 test("follow_deltas_give_the_ranks_of_each_ranking", async (t) => {

@@ -4,10 +4,12 @@ import { execFileSync, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, request } from "node:http";
+import { createServer as createTlsServer } from "node:https";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
+import { createGzip } from "node:zlib";
 import { Leaderboard } from "raft-leaderboard-client";
 
 const PROGRAM = process.env.LEADERBOARD_PROGRAM;
@@ -115,26 +117,57 @@ export const closedUrl = () => `http://127.0.0.1:${nextPort++}`;
 
 /** Starts an HTTP server that ends with the test, and returns its URL. */
 export async function serve(test, handler) {
-  const server = createServer(handler).listen(nextPort++, "127.0.0.1");
-  await once(server, "listening");
+  return `http://127.0.0.1:${await listen(test, createServer(handler))}`;
+}
+
+/** Returns the port. */
+async function listen(test, server) {
+  await once(server.listen(nextPort++, "127.0.0.1"), "listening");
   test.after(() => server.close().closeAllConnections());
-  return `http://127.0.0.1:${server.address().port}`;
+  return server.address().port;
+}
+
+/** A certificate for `host` from a new authority, whose file is `ca`. */
+export function certify(test, host = "127.0.0.1") {
+  const dir = mkdtempSync(join(tmpdir(), "certificates-"));
+  test.after(() => rmSync(dir, { recursive: true }));
+  execFileSync(PROGRAM, ["certs", "--out", dir, "--http", host], { stdio: "pipe" });
+  return { ca: `${dir}/ca.pem`, cert: readFileSync(`${dir}/http.pem`), key: readFileSync(`${dir}/http.key`) };
 }
 
 /** Treats each request by the next of `steps`, and repeats the last. Passes on preflights and probes for CORS. `seen` has the headers. */
 export async function proxy(test, upstream, ...steps) {
   const seen = [];
-  const url = await serve(test, (incoming, outgoing) => {
+  return { url: await serve(test, treatBySteps(upstream, steps, seen)), seen };
+}
+
+/** Like `proxy`, with TLS. `present` changes its certificate, and `connections` counts the attempts to reach it. */
+export async function tlsProxy(test, upstream, { cert, key }, ...steps) {
+  const seen = [];
+  const server = createTlsServer({ cert, key }, treatBySteps(upstream, steps, seen));
+  const present = ({ cert, key }) => server.setSecureContext({ cert, key });
+  const started = { url: `https://127.0.0.1:${await listen(test, server)}`, seen, present, connections: 0 };
+  server.on("connection", () => started.connections++);
+  return started;
+}
+
+function treatBySteps(upstream, steps, seen) {
+  return (incoming, outgoing) => {
     const { method, headers } = incoming;
     const forward = (then) => incoming.pipe(request(upstream + incoming.url, { method, headers, agent: false }, then).on("error", () => outgoing.destroy()));
     if (method === "OPTIONS" || incoming.url === "/livez") return pass(outgoing, forward);
     steps[Math.min(seen.push(headers), steps.length) - 1](outgoing, forward);
-  });
-  return { url, seen };
+  };
 }
 
 export const pass = (outgoing, forward) =>
   forward((answer) => answer.on("error", () => {}).pipe(outgoing.writeHead(answer.statusCode, answer.headers)));
+/** Compresses the answer, and so weakens its `ETag`, as nginx does. */
+export const compress = (outgoing, forward) => forward((answer) => {
+  const headers = { ...answer.headers, "content-encoding": "gzip", ...(answer.headers.etag && { etag: `W/${answer.headers.etag}` }) };
+  delete headers["content-length"];
+  answer.pipe(createGzip()).pipe(outgoing.writeHead(answer.statusCode, headers));
+});
 export const loseAnswer = (outgoing, forward) => forward(() => outgoing.destroy());
 export const hang = () => {};
 export const answer = (status, body = "", headers = {}) => (outgoing) =>

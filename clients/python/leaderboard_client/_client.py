@@ -131,17 +131,18 @@ class Leaderboard(Methods):
         metadata: object = None,
         season: str | None = None,
         season_ranks: bool = False,
+        all_time_only: bool = False,
         if_match: str | None = None,
         key: str | None = None,
         since: int | None = None,
     ) -> Receipt:
         """Submits a score, which counts at most once.
 
-        `key` and `since` of an error repeat a write whose outcome is unknown.
+        With `season_ranks`, the receipt also has the ranks in the open seasons. With `all_time_only`, the
+        score counts in no season. `key` and `since` of an error repeat a write whose outcome is unknown.
         """
-        optional = without_none(
-            {"metadata": metadata, "season": season, "season_ranks": season_ranks or None}
-        )
+        flags = {"season_ranks": season_ranks or None, "all_time_only": all_time_only or None}
+        optional = without_none({"metadata": metadata, "season": season, **flags})
         body = {"player": player, "score": score, **optional}
         answer = self.request(
             "POST", "/v1/boards/{board}/scores", {"board": board}, body, key, since, if_match=if_match
@@ -155,6 +156,7 @@ class Leaderboard(Methods):
         *,
         season: str | None = None,
         season_ranks: bool = False,
+        all_time_only: bool = False,
         if_match: str | None = None,
         key: str | None = None,
         since: int | None = None,
@@ -165,7 +167,8 @@ class Leaderboard(Methods):
         Read a result with `result["score"]`, or with `result.get(name)` if the name is a variable.
         To have a result's error code checked, annotate it as `ErrorCode`.
         """
-        optional = without_none({"season": season, "season_ranks": season_ranks or None})
+        flags = {"season_ranks": season_ranks or None, "all_time_only": all_time_only or None}
+        optional = without_none({"season": season, **flags})
         body = {"scores": [dict(score) for score in scores], **optional}
         answer = self.request(
             "POST", "/v1/boards/{board}/scores", {"board": board}, body, key, since, if_match=if_match
@@ -178,12 +181,15 @@ class Leaderboard(Methods):
         *,
         n: int | None = None,
         season: str | None = None,
+        cursor: str | None = None,
         consistency: Consistency | None = None,
+        min_index: int | None = None,
     ) -> Generator[Page, None, None]:
-        """Yields a whole ranking, in pages of `n` rows."""
-        cursor = None
+        """Yields a whole ranking, in pages of `n` rows. With a page's `next` as `cursor`, those after it."""
         while True:
-            page = self.top(board, n=n, season=season, cursor=cursor, consistency=consistency)
+            page = self.top(
+                board, n=n, season=season, cursor=cursor, consistency=consistency, min_index=min_index
+            )
             # By the season's name, because an alias may move on.
             cursor, season = page["next"], page["season"]
             yield page
@@ -210,24 +216,33 @@ class Leaderboard(Methods):
         `params` fill a route such as `/v1/bans/{player}`; the others go into the query. `with_etag` adds
         the field `etag` to the answer. The answer is None if a read still has the tag in `if_none_match`.
         """
+        method = method.upper()
+        is_write = method != "GET" and not route.endswith(":batchGet")
+        query = {**(params or {})}
+
+        if consistency is not None:
+            if query.get("consistency") is not None:
+                raise ValueError("Give `consistency` only once.")
+            query["consistency"] = consistency
+        if key is not None and not is_write:
+            raise ValueError("Only a write takes a `key`.")
         if key is not None and not re.fullmatch(r"[ -~]{1,128}", key):
             raise ValueError("A key is 1 to 128 printable ASCII characters.")
         if since is not None and (key is None or type(since) is not int or since < 0):
             raise ValueError("`since` is the log index of an error, and needs its `key`.")
-        request = _Request(
-            method.upper(), expand_route(route, {"consistency": consistency, **(params or {})}), {}
-        )
+
+        request = _Request(method, expand_route(route, query), {})
         if consistency == "session":
             min_index = max(min_index or 0, self._session_index)
         if min_index is not None:
             request.headers["Raft-Min-Index"] = f"{min_index};seen"
         for name, etag in (("If-Match", if_match), ("If-None-Match", if_none_match)):
             if etag is not None:
-                request.headers[name] = etag
+                request.headers[name] = _strong_etag(etag)
         if body is not None:
             request.headers["Content-Type"] = "application/json"
             request.body = _ENCODER.encode(body).encode()
-        if request.method != "GET" and not route.endswith(":batchGet"):
+        if is_write:
             request.key = request.headers["Idempotency-Key"] = key or secrets.token_hex(16)
             # The caller may have used its own key before.
             request.is_in_doubt = key is not None
@@ -259,7 +274,8 @@ class Leaderboard(Methods):
     ) -> Generator[LiveList, None, None]:
         """Yields the first `n` rows whenever they change, until the generator is closed.
 
-        Once it has a list, it reconnects without a time limit, and raises only if it is refused for good.
+        Once it has a list, it reconnects without a time limit. It raises only if it is refused for good,
+        or trusts no endpoint.
         """
         params: Params = {"board": board, "n": n, "season": season, "metadata": metadata or None}
         request = _Request("GET", expand_route("/v1/boards/{board}/stream", params), {})
@@ -301,17 +317,19 @@ class Leaderboard(Methods):
         read: Callable[[HTTPResponse], _T],
         body_timeout: float | None = None,
     ) -> _T:
-        """Sends a request until it succeeds, is refused for good, or the time is over."""
+        """Sends a request until it succeeds, is refused for good, trusts no endpoint, or the time is over."""
         was_unauthorized = False
         failures = renewals = 0
         # By the wall clock, which also runs while the device sleeps.
         doubt_since = time.time()
+        # The endpoints of the latest attempts in a row that have met an untrusted certificate.
+        untrusted: set[int] = set()
         while True:
             if not request.is_in_doubt:
                 doubt_since = time.time()
             if request.may_move_since:
                 request.since = self._index
-            endpoint = self._current
+            endpoint = self._endpoint_except(untrusted)
             try:
                 return self._attempt(self._endpoints[endpoint], request, deadline, read, body_timeout)
             except LeaderboardError as error:
@@ -325,6 +343,15 @@ class Leaderboard(Methods):
                 # But each endpoint has its own rate limit, which a client should not evade.
                 if (error.retry != "never" or error.outcome == "unknown") and error.status != 429:
                     self._fail_over(endpoint)
+
+                # Waiting mends no certificate. But any other failure may pass, so the count begins again.
+                if error.code == "untrusted_certificate":
+                    untrusted.add(endpoint)
+                else:
+                    untrusted.clear()
+                if len(untrusted) == len(self._endpoints):
+                    error.retry = "never"
+
                 if request.key is not None:
                     request.may_move_since &= error.outcome != "unknown"
                     request.is_in_doubt |= error.outcome == "unknown"
@@ -337,8 +364,7 @@ class Leaderboard(Methods):
                 error.outcome = "unknown" if request.is_in_doubt else "not_applied"
                 refreshes = error.status == 401 and self._tokens.can_renew and not was_unauthorized
                 was_unauthorized = error.status == 401
-                retry_after = headers.get("Retry-After", "")
-                wait = (int(retry_after) if retry_after.isdecimal() else 0) + _backoff(failures)
+                wait = 0 if untrusted else _retry_after(headers) + _backoff(failures)
                 is_late = time.monotonic() + wait + _ATTEMPT_MIN > deadline
                 if is_late or (error.retry == "never" and not refreshes):
                     raise
@@ -389,6 +415,8 @@ class Leaderboard(Methods):
             with response:
                 problem = _parse_json(response.read())
             is_reusable = True
+        except ssl.SSLCertVerificationError as cause:
+            raise _untrusted(url, cause) from cause
         except (OSError, HTTPException) as cause:
             # The other kept connections may be dead too, and each would cost an attempt.
             self._pool.close()
@@ -432,8 +460,15 @@ class Leaderboard(Methods):
             self._attempt(self._endpoints[endpoint], request, deadline, HTTPResponse.read, None)
         except LeaderboardError as error:
             # There, the write would probably end in doubt, with the old index.
-            if error.code == "no_answer":
+            if error.code in ("no_answer", "untrusted_certificate"):
                 self._fail_over(endpoint)
+
+    def _endpoint_except(self, excluded: set[int]) -> int:
+        """The current endpoint, or the next that is not excluded. Other threads move the current one too."""
+        endpoint = self._current
+        while endpoint in excluded:
+            endpoint = (endpoint + 1) % len(self._endpoints)
+        return endpoint
 
     def _fail_over(self, failed: int) -> None:
         # Another thread may have left this endpoint already.
@@ -458,6 +493,15 @@ def _is_plaintext_network(url: SplitResult) -> bool:
     return url.scheme == "http" and not is_loopback
 
 
+def _strong_etag(etag: str) -> str:
+    """The entity tag as the service has sent it.
+
+    All its tags are strong, and a weak one never matches `If-Match`. But a proxy that compresses an answer
+    marks its tag as weak, with `W/`.
+    """
+    return re.sub(r"(^|, *)W/", r"\1", etag)
+
+
 def _parse_index(text: str | None) -> int | None:
     return int(text) if text and _INDEX.fullmatch(text) else None
 
@@ -480,10 +524,25 @@ def _unexpected(response: HTTPResponse) -> LeaderboardError:
     )
 
 
+def _untrusted(url: SplitResult, cause: ssl.SSLCertVerificationError) -> LeaderboardError:
+    detail = (
+        f"The certificate of {url.netloc} is not trusted ({cause}). It must be current, name this host, and "
+        "come from a trusted authority. To trust your own, set SSL_CERT_FILE=ca.pem, or pass "
+        '`ssl_context=ssl.create_default_context(cafile="ca.pem")`.'
+    )
+    # The handshake comes before the request, so nothing was sent.
+    return LeaderboardError("untrusted_certificate", detail, "not_applied")
+
+
 def _check_stream(response: HTTPResponse) -> HTTPResponse:
     if response.headers.get_content_type() != "text/event-stream":
         raise _unexpected(response)
     return response
+
+
+def _retry_after(headers: HTTPMessage) -> int:
+    seconds = headers.get("Retry-After", "")
+    return int(seconds) if seconds.isdecimal() else 0
 
 
 def _backoff(failures: int) -> float:

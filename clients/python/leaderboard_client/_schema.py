@@ -131,6 +131,7 @@ ErrorCode = Literal[
     "unknown_player",
     "unknown_season",
     "unsupported_media_type",
+    "untrusted_certificate",
     "would_lose_quorum",
     "wrong_cluster",
     "wrong_type",

@@ -45,8 +45,8 @@ class _ErrorFields(Exception):
 class LeaderboardError(_ErrorFields):
     """A request that was refused, or did not succeed in time.
 
-    `code` is one of `docs/errors.md`, or `no_answer`, `unexpected_response` or `no_token`.
-    `outcome` covers all attempts. After `unknown`, repeat the write with `key` and `since`.
+    `code` is one of `docs/errors.md`, or `no_answer`, `untrusted_certificate`, `unexpected_response` or
+    `no_token`. `outcome` covers all attempts. After `unknown`, repeat the write with `key` and `since`.
     """
 
     if TYPE_CHECKING:

@@ -4,6 +4,7 @@ import itertools
 import json
 import os
 import socket
+import ssl
 import threading
 import time
 from collections.abc import Callable, Iterable
@@ -35,7 +36,7 @@ class Exchange(BaseHTTPRequestHandler):
     server: "Proxy"
 
     def do_GET(self) -> None:
-        self._body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         seen, steps = self.server.seen, self.server.steps
         self.server.connections.add(self.connection)
         seen.append(dict(self.headers))
@@ -50,7 +51,7 @@ class Exchange(BaseHTTPRequestHandler):
 
     def _forward(self) -> HTTPResponse:
         connection = HTTPConnection(self.server.upstream.removeprefix("http://"))
-        connection.request(self.command, self.path, self._body, dict(self.headers))
+        connection.request(self.command, self.path, self.body, dict(self.headers))
         with closing(connection.sock):
             return connection.getresponse()
 
@@ -69,6 +70,14 @@ class Exchange(BaseHTTPRequestHandler):
                 self.wfile.write(data)
                 if last and last in data:
                     return
+
+    def relay_with_weak_etag(self) -> None:
+        """As a proxy does that compresses answers."""
+        with self._forward() as response:
+            headers = [
+                (name, f"W/{it}" if name.lower() == "etag" else it) for name, it in response.getheaders()
+            ]
+            self.answer(response.status, headers, response.read())
 
     def keep_alive(self) -> None:
         self.answer(200, [("Connection", "keep-alive"), ("Content-Length", "2")], b"{}")
@@ -117,3 +126,17 @@ class Proxy(ThreadingHTTPServer):
     def stop(self) -> None:
         self.shutdown()
         self.server_close()
+
+
+class TlsProxy(Proxy):
+    """`certificate` may be changed at any time. `handshakes` counts the attempts to reach it."""
+
+    def __init__(self, upstream: str, steps: tuple[Step, ...], certificate: ssl.SSLContext) -> None:
+        self.certificate, self.handshakes = certificate, 0
+        super().__init__(upstream, steps)
+        self.url = f"https://127.0.0.1:{self.server_port}"
+
+    def get_request(self) -> tuple[socket.socket, object]:
+        connection, peer = super().get_request()
+        self.handshakes += 1
+        return self.certificate.wrap_socket(connection, server_side=True), peer

@@ -392,6 +392,23 @@ class ClientTest(unittest.TestCase):
         self.assertEqual(ADMIN.friends("cup", ["w", "x", "y"])["unknown"], ["x", "y"])
         self.assertEqual(ADMIN.end_season("cup", "spring")["ended"], ["spring"])
 
+    def test_submit_for_all_time_only_counts_in_no_season(self) -> None:
+        CLUSTER.create_board("history", windows=["week"])
+        ADMIN.submit("history", "old", 1, all_time_only=True)
+        ADMIN.submit_many("history", [{"player": "older", "score": 1}], all_time_only=True)
+        self.assertEqual([ADMIN.top("history", season=it)["of"] for it in ("all", "week")], [2, 0])
+
+    def test_condition_with_weak_tag_holds_until_a_change(self) -> None:
+        CLUSTER.create_board("packed")
+        client = connect(self.proxy(Exchange.relay_with_weak_etag).url)
+        etag = client.board("packed")["etag"]
+        self.assertRegex(etag, "^W/")
+        self.assertIsNone(client.request("GET", "/v1/boards/packed", if_none_match=etag))
+        client.update_board("packed", {"capacity": 9}, if_match=etag)
+        self.fails(
+            lambda: client.update_board("packed", {"capacity": 8}, if_match=etag), code="condition_failed"
+        )
+
     def test_session_read_after_write_asks_for_its_index(self) -> None:
         proxy = self.proxy(Exchange.relay)
         client = connect(proxy.url)
