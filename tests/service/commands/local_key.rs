@@ -35,12 +35,28 @@ fn first_start_creates_key_that_only_its_user_finds_and_no_output_shows() {
     let (code, stderr) = run(command_of_user(home.path(), &set));
     assert_eq!(code, Some(0), "{stderr}");
 
+    let status = format!("status --endpoints {at} --api-key of-another-cluster");
+    let refused = command_of_user(home.path(), &status).output().unwrap();
+    let said = String::from_utf8([refused.stdout, refused.stderr].concat()).unwrap();
+    assert!(!refused.status.success() && said.contains("has no --api-keys"), "{said}");
+
     let key = std::fs::read_to_string(home.path().join(KEY_PATH)).unwrap();
     assert_eq!(command_of_user(home.path(), "key show").output().unwrap().stdout, key.as_bytes());
     node.signal("TERM");
     assert_eq!(node.exit_code(), Some(0));
     let printed = node.rest_of_log() + &std::fs::read_to_string(output.path()).unwrap();
     assert!(!printed.contains(key.trim()), "{printed}");
+}
+
+#[test]
+fn key_show_says_so_only_when_it_creates_key() {
+    let home = tempfile::tempdir().unwrap();
+    let show = || run(command_of_user(home.path(), "key show"));
+
+    let (code, notice) = show();
+    let path = home.path().join(KEY_PATH);
+    assert!(code == Some(0) && notice.contains(path.to_str().unwrap()), "{notice}");
+    assert_eq!(show(), (Some(0), String::new()));
 }
 
 #[test]

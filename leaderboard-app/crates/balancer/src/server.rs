@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use http::header::{AUTHORIZATION, VIA};
-use http::{HeaderValue, Method, Request, Response};
+use http::{HeaderMap, HeaderValue, Method, Request, Response};
 use hyper::body::{Body, Incoming};
 use leaderboard_app_http::body::Body as Content;
 use leaderboard_app_http::budget::{AnswerBudget, AnswerKind};
@@ -15,7 +15,7 @@ use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::connector::Connector;
 use leaderboard_app_http::headers::{
-    API_KEY_NAME, API_KEY_REQUIRED, PLAYER_TOKEN_REQUIRED, RAFT_NODE, REQUEST_ID,
+    API_KEY_NAME, API_KEY_REQUIRED, API_KEY_UNKNOWN, PLAYER_TOKEN_REQUIRED, RAFT_NODE, REQUEST_ID,
 };
 use leaderboard_app_http::mux::is_mux_upgrade;
 use leaderboard_app_http::protection::{
@@ -184,16 +184,35 @@ async fn authorize<B: Body + Sync>(
         None => route.requires(method, path),
     };
     let mut caller = match shared.guard.check(origin.peer.ip(), headers, required).await {
-        // The nodes may have `--api-keys`, or run as another user.
-        Err(Denial::NotLocalKey | Denial::LocalKeyUnavailable(_))
-            if own.is_none() && !shared.guard.is_open() && headers.contains_key(AUTHORIZATION) =>
-        {
-            Caller::with_unchecked_key()
-        }
+        Err(
+            denial @ (Denial::NotLocalKey | Denial::LocalKeyUnavailable(_) | Denial::ForeignKey),
+        ) if !shared.guard.is_open() => admit_unknown_key(shared, headers, own.is_some(), denial)?,
         checked => checked?,
     };
     caller.key_name.take_if(|_| !route.records_key_name(method, headers, caller.scope));
     Ok((caller, required.scopes))
+}
+
+/// Decides about a key that a balancer without `--api-keys` does not know. The nodes may know it:
+/// they may have `--api-keys`, or run as another user.
+fn admit_unknown_key(
+    shared: &Shared,
+    headers: &HeaderMap,
+    is_own_path: bool,
+    denial: Denial,
+) -> Result<Caller, Denial> {
+    let Some(key) = headers.get(AUTHORIZATION) else { return Err(denial) };
+
+    if !is_own_path && shared.forwarder.nodes().may_receive(key) {
+        return Ok(Caller::with_unchecked_key());
+    }
+    if denial != Denial::ForeignKey {
+        return Err(denial);
+    }
+
+    // No node will see the key, so the request gets what it would get without one.
+    shared.guard.check_site(headers)?;
+    Ok(Caller::default())
 }
 
 async fn handle_request(
@@ -276,6 +295,12 @@ async fn forward(
         request::validate_and_buffer(request, route, origin, config, bodies, keys).await?;
     request.headers.append(VIA, if is_relayed { shared.via.value() } else { BALANCER_VIA });
     request.is_relayed = is_relayed;
+    if has_unchecked_key {
+        request.headers.insert(API_KEY_UNKNOWN, HeaderValue::from_static("true"));
+    } else if shared.guard.has_keys() {
+        // A client could otherwise get a refusal for all who share its key, and so its response.
+        request.headers.remove(API_KEY_UNKNOWN);
+    }
     request.headers.remove(API_KEY_NAME);
     if let Some(name) = key_name.and_then(|it| it.parse().ok()) {
         request.headers.insert(API_KEY_NAME, name);

@@ -46,6 +46,10 @@ pub const BALANCER_NAME: &str = "1.1 leaderboard-balancer";
 /// From the balancer: the name of the API key of a change that the history lists.
 pub const API_KEY_NAME: HeaderName = HeaderName::from_static("api-key-name");
 
+/// From a balancer without `--api-keys`: it does not know the request's key. A node that does not
+/// know it either refuses even a read.
+pub const API_KEY_UNKNOWN: HeaderName = HeaderName::from_static("api-key-unknown");
+
 /// Any text that all requests of one import share, so that the history lists them as one.
 pub const IMPORT_ID: HeaderName = HeaderName::from_static("import-id");
 

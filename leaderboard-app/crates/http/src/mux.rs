@@ -49,7 +49,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 pub(crate) const PATH: &str = "/v1/trunk";
 
 /// The protocol of the upgrade.
-const PROTOCOL: HeaderValue = HeaderValue::from_static("leaderboard-trunk/1");
+pub(crate) const PROTOCOL: HeaderValue = HeaderValue::from_static("leaderboard-trunk/1");
 
 /// The bytes of the number and the length before each message.
 const PREFIX_BYTES: usize = 12;

@@ -58,7 +58,7 @@ pub struct Protection {
     /// set.
     pub rate_limit: Option<RateLimit>,
     /// The file with the keys that sign player tokens, which is read again when it changes. No
-    /// token is accepted unless set.
+    /// token is accepted unless set. It excludes [`Access::LocalKey`].
     pub token_keys: Option<PathBuf>,
     /// Maximum request rate of one player with a token, instead of `rate_limit`; 10 a second if
     /// `None`.
@@ -99,7 +99,8 @@ impl Protection {
 #[non_exhaustive]
 pub enum Access {
     /// Everybody may read and submit, and all else needs the key in this file, which is created if it
-    /// is missing. Only at a loopback address. The default, with the user's file.
+    /// is missing. Any other key is refused, and so is a request without a key for another host than
+    /// `localhost` or an IP address. Only at a loopback address. The default, with the user's file.
     LocalKey(LocalKeyFile),
     /// Everybody who can reach the address may read, submit and operate the cluster.
     Open,
@@ -127,6 +128,11 @@ pub enum ProtectionError {
          if you trust everyone on that network"
     )]
     KeysInPlaintext(SocketAddr),
+    #[error(
+        "--token-keys needs --api-keys FILE (`leaderboard key new` makes keys): without it, a caller \
+         who sends no token could submit for every player. Give --no-api-keys if that is what you want"
+    )]
+    TokensWithoutKeys,
     #[error(transparent)]
     File(#[from] FileError),
 }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use leaderboard_app::protection::{Access, LocalKeyFile};
+use leaderboard_app_http::headers::BALANCER_NAME;
 use leaderboard_app_http::protection::{Scope, Scopes};
 use leaderboard_app_http::routes;
 use service_tests::access::balancer_config;
@@ -90,11 +91,13 @@ async fn visitor_of_hidden_proxy_only_reads_and_submits_on_every_route() {
     let key = format!("Bearer {}", site.key_file().read().unwrap());
     let launcher = ("POST /lb/launcher/kill/1".to_owned(), false);
     let disguises: [&[_]; 4] = [
-        &[("host", "game.example")],
+        &[("host", "game.example"), ("via", BALANCER_NAME)],
         &[("host", "localhost"), ("origin", "http://localhost")],
         &[("forwarded", "for=a"), ("x-forwarded-host", "localhost"), ("api-key-name", "ops")],
-        &[("authorization", "Bearer wrong"), ("connection", "api-key-required")],
+        &[("authorization", "Basic YTpi")],
     ];
+    let wrong_key =
+        [("authorization", "Bearer wrong"), ("connection", "api-key-required, api-key-unknown")];
     for behind in [server.client.0, front.address] {
         // It leaves no trace in a request.
         let proxy = Proxy::start(behind).await;
@@ -106,6 +109,9 @@ async fn visitor_of_hidden_proxy_only_reads_and_submits_on_every_route() {
                 let got = status(proxy.address, &line, headers).await;
                 assert!((got != 401) == is_public && got != 403, "{line} {headers:?}: {got}");
             }
+            assert_eq!(status(proxy.address, &line, &wrong_key).await, 401, "{line}");
+            let by_name = status(proxy.address, &line, &[("host", "game.example")]).await;
+            assert_eq!(by_name, if is_public { 403 } else { 401 }, "{line}");
         }
     }
     server.stop().await;
@@ -121,6 +127,31 @@ async fn balancer_with_default_access_lets_only_nodes_with_keys_judge_other_keys
             refused.assert_problem(401, "key_required", "not_applied", "never");
         }
         assert_eq!(create_board(front.address, Some(API_KEY)).await.status, with_api_key);
+        server.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn balancer_with_default_access_serves_host_name_only_for_key_that_is_known() {
+    let site = Site::new();
+    let (name, key) = (("host", "game.example"), format!("Bearer {API_KEY}"));
+    let (key, wrong) = (("authorization", &*key), ("authorization", "Bearer wrong"));
+
+    for (node, with_api_key) in [(site.api_keys(), 200), (Access::Open, 401), (site.local(), 401)] {
+        let (server, front) = start(node, site.local()).await;
+        for (line, headers, expected) in [
+            ("GET /top_n_scores", &[name][..], 403),
+            ("GET /top_n_scores", &[name, wrong], 401),
+            ("GET /top_n_scores", &[name, key], with_api_key),
+            ("POST /add_vote?player=a", &[key], with_api_key),
+            // No node checks a key for the balancer's own paths.
+            ("GET /lb/status", &[key], 200),
+            ("GET /lb/status", &[name, wrong], 403),
+            ("GET /livez", &[name, wrong], 200),
+            ("GET /readyz", &[name, wrong], 200),
+        ] {
+            assert_eq!(status(front.address, line, headers).await, expected, "{line} {headers:?}");
+        }
         server.stop().await;
     }
 }

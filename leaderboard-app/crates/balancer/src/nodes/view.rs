@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, VIA};
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
@@ -14,6 +14,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::lane::Lane;
+use crate::loops::BALANCER_VIA;
 use crate::nodes::cluster;
 use crate::nodes::node::Node;
 
@@ -36,6 +37,8 @@ pub(crate) async fn fetch_cluster_view(
     limit: Duration,
 ) -> Result<Value, ViewError> {
     let mut request = Request::new(Full::default());
+    // A node without API keys lets only a balancer call it by a host name.
+    request.headers_mut().insert(VIA, BALANCER_VIA);
     request.headers_mut().extend(key.map(|key| (AUTHORIZATION, key)));
     request.headers_mut().extend(cluster.map(|id| (RAFT_CLUSTER, id)));
     *request.uri_mut() = PathAndQuery::from_static(routes::CLUSTER.pattern).into();

@@ -1,14 +1,33 @@
 //! Protection against cross-site request forgery: a page of another site can make a visitor's
 //! browser send requests that need no permission, such as a POST without a body. The browser then
 //! names that site in the header `Origin`.
+//!
+//! A site can also point its own name at the visitor's machine (DNS rebinding). The browser then
+//! lets its page read the responses, and only the header `Host` shows that.
 
 use std::net::IpAddr;
 
-use http::header::{ACCESS_CONTROL_REQUEST_METHOD, HOST, ORIGIN};
+use http::header::{ACCESS_CONTROL_REQUEST_METHOD, HOST, ORIGIN, UPGRADE};
 use http::{HeaderMap, HeaderValue};
 
 use super::cors::Cors;
 use crate::headers::{FORWARDED_HOST, has_passed_balancer};
+use crate::mux;
+
+/// Whether a balancer has sent this request. A page can set neither `Via` nor `Upgrade`, but any
+/// other client can, so this must never admit more than a request without a key gets.
+pub(super) fn is_from_balancer(headers: &HeaderMap) -> bool {
+    has_passed_balancer(headers) || headers.get(UPGRADE) == Some(&mux::PROTOCOL)
+}
+
+/// Whether a request without a key is for a host that no other site can point here.
+pub(super) fn is_for_own_host(headers: &HeaderMap) -> bool {
+    // Every browser sends `Host`. `X-Forwarded-Host` proves nothing, because a page can set it.
+    let Some(host) = headers.get(HOST) else { return true };
+
+    // A balancer sends the name by which it knows this node, and has checked its client's `Host`.
+    is_from_balancer(headers) || host.to_str().is_ok_and(is_safe_from_dns_rebinding)
+}
 
 /// Whether a request without a key is from no page, from our own, or from a site that `cors` allows.
 pub(super) fn is_from_allowed_site(headers: &HeaderMap, cors: Option<&Cors>) -> bool {

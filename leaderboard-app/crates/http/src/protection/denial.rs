@@ -12,7 +12,7 @@ use super::scope::{Scope, Scopes};
 use crate::problem::Code;
 
 const WHERE_LOCAL_KEY_IS: &str = "`leaderboard key show` prints it for the user who runs the server; \
-    it is usually in ~/.local/share/leaderboard/admin.key.";
+    the server's log names its file, which is usually ~/.local/share/leaderboard/admin.key.";
 
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +38,10 @@ pub enum Denial {
     LocalKeyUnavailable(LocalKeyError),
     /// The request has no key, and is from a page of a site that is not allowed.
     ForeignOrigin,
+    /// The request has no key, and its `Host` is a name that another site could have pointed here.
+    ForeignHost,
+    /// The request would need no key, but has one that a server without API keys does not know.
+    ForeignKey,
     /// The client has sent too many requests, and may send the next one after this many seconds.
     RateLimited(u32),
 }
@@ -56,9 +60,10 @@ impl Denial {
             | Self::InvalidToken(_)
             | Self::NoLocalKey
             | Self::NotLocalKey
+            | Self::ForeignKey
             | Self::LocalKeyUnavailable(_) => Code::KeyRequired,
             Self::NeedsScope(_) | Self::TokenForbids(_) => Code::ScopeRequired,
-            Self::ForeignOrigin => Code::CrossOrigin,
+            Self::ForeignOrigin | Self::ForeignHost => Code::CrossOrigin,
             Self::RateLimited(_) => Code::TooManyRequests,
         }
     }
@@ -67,9 +72,9 @@ impl Denial {
     pub fn header(self) -> Option<(HeaderName, HeaderValue)> {
         let error = match self {
             Self::RateLimited(seconds) => return Some((RETRY_AFTER, seconds.into())),
-            Self::ForeignOrigin => return None,
+            Self::ForeignOrigin | Self::ForeignHost => return None,
             Self::NoKey | Self::Preflight | Self::NoLocalKey | Self::LocalKeyUnavailable(_) => "",
-            Self::UnknownKey | Self::NotLocalKey | Self::InvalidToken(_) => {
+            Self::UnknownKey | Self::NotLocalKey | Self::ForeignKey | Self::InvalidToken(_) => {
                 r#", error="invalid_token""#
             }
             Self::NeedsScope(_) | Self::TokenForbids(_) => r#", error="insufficient_scope""#,
@@ -90,6 +95,15 @@ impl Denial {
                 "{PREFLIGHT_REFUSED} Without --api-keys, that holds for the service's own pages too, \
                  unless you open them at localhost or at an IP address."
             ),
+            Self::ForeignHost => "Without a key, this server answers only requests for localhost or an \
+                 IP address such as 127.0.0.1, because any site could point another name at it. To use \
+                 a host name, start the server with --api-keys FILE, or with --no-api-keys to let \
+                 everybody do everything."
+                .to_owned(),
+            Self::ForeignKey => "This server has no --api-keys, and the request's key is not its local \
+                 admin key, so the request may be meant for another cluster. Check the address. For \
+                 this server, send no key, or start it with --api-keys FILE or --no-api-keys."
+                .to_owned(),
             Self::NoLocalKey => format!(
                 "This needs the local admin key, as `Authorization: Bearer KEY`. \
                  {WHERE_LOCAL_KEY_IS} A server with --no-api-keys requires none."

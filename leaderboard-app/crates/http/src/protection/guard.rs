@@ -28,7 +28,7 @@ use super::scope::{Scope, Scopes};
 use super::tls::{self, Stream, Tls};
 use super::tokens::{PlayerToken, SigningKeys, is_jwt};
 use super::{Access, Protection, ProtectionError, csrf, reload_logger};
-use crate::headers::{API_KEY_NAME, API_KEY_REQUIRED, PLAYER_TOKEN_REQUIRED};
+use crate::headers::{API_KEY_NAME, API_KEY_REQUIRED, API_KEY_UNKNOWN, PLAYER_TOKEN_REQUIRED};
 use crate::health::{Credential, CredentialTrouble};
 
 /// Checks requests before anything else is done for them.
@@ -86,12 +86,16 @@ impl Guard {
             Access::LocalKey(_) if is_on_network => {
                 return Err(ProtectionError::OpenToOthers(listen));
             }
+            Access::LocalKey(_) if protection.token_keys.is_some() => {
+                return Err(ProtectionError::TokensWithoutKeys);
+            }
             Access::Keys(_) if is_on_network && !protects_keys => {
                 return Err(ProtectionError::KeysInPlaintext(listen));
             }
             Access::LocalKey(file) => {
-                if let Err(why) = file.read_or_create() {
-                    tracing::warn!("administration is refused: {}", file.explain(why));
+                match file.read_or_create() {
+                    Ok(_) => tracing::info!("administration needs the {}", file.describe()),
+                    Err(why) => tracing::warn!("administration is refused: {}", file.explain(why)),
                 }
                 (None, Some(file.clone()))
             }
@@ -113,10 +117,6 @@ impl Guard {
             watchers.spawn(Arc::clone(&signing).follow(reload_logger("token keys")));
             let limit = protection.token_rate_limit.unwrap_or(RateLimit::PER_PLAYER);
             tokens = Some((signing, RateLimiter::new(limit)));
-            if keys.is_none() {
-                tracing::warn!(%listen, "--token-keys \
-                    without --api-keys: a player who sends no token can submit for everybody");
-            }
         }
         let tls = protection.tls.as_ref();
         let tls = tls.map(|files| Tls::open(files, protection.refuses_tls12)).transpose()?;
@@ -255,16 +255,20 @@ impl Guard {
         required: Requirement<'_>,
     ) -> Result<Caller, Denial> {
         let checked = self.check_without_local_key(peer, headers, required);
-        let (Err(denial @ (Denial::NoLocalKey | Denial::ForeignOrigin)), Some(file), Some(scopes)) =
-            (&checked, &self.local_key, required.scopes)
+        let Err(denial @ (Denial::NoLocalKey | Denial::ForeignOrigin | Denial::ForeignKey)) =
+            checked
         else {
             return checked;
         };
+        let (Some(file), Some(scopes)) = (&self.local_key, required.scopes) else {
+            return checked;
+        };
+
         // Boxed, so that the future of other requests stays small.
         match Box::pin(check_local_key(file.clone(), headers, scopes)).await {
             Ok(()) => Ok(Caller::default()),
-            Err(_) if *denial == Denial::ForeignOrigin => checked,
-            Err(denial) => Err(denial),
+            Err(about_key) if denial == Denial::NoLocalKey => Err(about_key),
+            Err(_) => checked,
         }
     }
 
@@ -313,16 +317,32 @@ impl Guard {
     /// Checks a request without a player token, where there is no file of API keys.
     fn check_without_keys(&self, headers: &HeaderMap, scopes: Scopes) -> Result<(), Denial> {
         if self.local_key.is_none() {
-            // Any client can send this header, and others may share the answer to its read.
-            let is_unchecked = scopes.is_administration() && headers.contains_key(API_KEY_REQUIRED);
-            return if is_unchecked { Err(Denial::NotLocalKey) } else { Ok(()) };
+            return check_at_open_server(headers, scopes);
         }
         if scopes.is_administration() {
-            Err(Denial::NoLocalKey)
-        } else if csrf::is_from_allowed_site(headers, self.cors.as_ref()) {
-            Ok(())
-        } else {
+            return Err(Denial::NoLocalKey);
+        }
+        if !has_bearer_key(headers) {
+            return self.check_site(headers);
+        }
+        if !csrf::is_from_allowed_site(headers, self.cors.as_ref()) {
+            return Err(Denial::ForeignOrigin);
+        }
+
+        // A caller with an unknown key has probably meant another cluster. But a balancer may have
+        // keys of its own, and says so if it has not accepted this one.
+        let is_accepted = csrf::is_from_balancer(headers) && !headers.contains_key(API_KEY_UNKNOWN);
+        if is_accepted { Ok(()) } else { Err(Denial::ForeignKey) }
+    }
+
+    /// Checks that a request which no key admits cannot come from a page of another site.
+    pub fn check_site(&self, headers: &HeaderMap) -> Result<(), Denial> {
+        if !csrf::is_for_own_host(headers) {
+            Err(Denial::ForeignHost)
+        } else if !csrf::is_from_allowed_site(headers, self.cors.as_ref()) {
             Err(Denial::ForeignOrigin)
+        } else {
+            Ok(())
         }
     }
 
@@ -392,6 +412,18 @@ impl Guard {
     }
 }
 
+/// A server with `--no-api-keys` refuses only a key that a balancer has left to it to check.
+fn check_at_open_server(headers: &HeaderMap, scopes: Scopes) -> Result<(), Denial> {
+    if scopes.is_administration() && headers.contains_key(API_KEY_REQUIRED) {
+        return Err(Denial::NotLocalKey);
+    }
+    // Any client can send this header, and all clients without a key may share one response.
+    if headers.contains_key(API_KEY_UNKNOWN) && has_bearer_key(headers) {
+        return Err(Denial::ForeignKey);
+    }
+    Ok(())
+}
+
 /// The file may be on a slow or hung disk, which must hold up no other request.
 async fn check_local_key(
     file: LocalKeyFile,
@@ -434,6 +466,10 @@ fn extract_api_key(headers: &HeaderMap) -> Result<&[u8], Denial> {
         None if is_proxy_login(value) => Err(Denial::NoKey),
         None => Err(Denial::UnknownKey),
     }
+}
+
+fn has_bearer_key(headers: &HeaderMap) -> bool {
+    headers.get_all(AUTHORIZATION).iter().any(|value| parse_bearer(value).is_some())
 }
 
 /// Whether a browser has sent this header `Authorization` to sign in at a proxy. It counts as no

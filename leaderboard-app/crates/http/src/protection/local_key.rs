@@ -84,10 +84,20 @@ impl LocalKeyFile {
         }
     }
 
+    /// Whether the next [`Self::read_or_create`] would create a key.
+    pub(super) fn is_missing(&self) -> bool {
+        self.read() == Err(LocalKeyError::Io(ErrorKind::NotFound))
+    }
+
     /// The error with the file's path, for the user of this machine.
     pub fn explain(&self, error: LocalKeyError) -> String {
-        let place = self.0.as_ref().map_or_default(|it| format!(" in {}", it.display()));
-        format!("no local admin key{place}: {error}")
+        format!("no {}: {error}", self.describe())
+    }
+
+    /// "local admin key in PATH", for the user of this machine.
+    pub(super) fn describe(&self) -> String {
+        let place = self.0.as_ref().map_or_default(|path| format!(" in {}", path.display()));
+        format!("local admin key{place}")
     }
 
     /// The end of a link that signs a page in. `None` unless standard output is a terminal, because

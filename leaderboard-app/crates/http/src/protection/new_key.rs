@@ -101,10 +101,7 @@ const TOKEN_LIFETIME: Duration = Duration::from_hours(1);
 /// Runs the command; returns the texts for standard error and for standard output.
 pub fn run(args: &KeyArgs) -> Result<(String, String), String> {
     let (for_people, line) = match &args.what {
-        KeyCommand::Show => {
-            let file = LocalKeyFile::of_user();
-            (String::new(), file.read_or_create().map_err(|why| file.explain(why))?)
-        }
+        KeyCommand::Show => show_local_key(&LocalKeyFile::of_user())?,
         KeyCommand::New { name, scope } => {
             let secret = random_secret(PREFIX)?;
             let line = format_key_line(name, *scope, &secret);
@@ -135,6 +132,23 @@ pub fn run(args: &KeyArgs) -> Result<(String, String), String> {
         }
     };
     Ok((for_people, format!("{line}\n")))
+}
+
+/// Returns a notice for people, and the key.
+fn show_local_key(file: &LocalKeyFile) -> Result<(String, String), String> {
+    let is_new = file.is_missing();
+    let key = file.read_or_create().map_err(|why| file.explain(why))?;
+    if !is_new {
+        return Ok((String::new(), key));
+    }
+
+    // A server creates its key at its start, so one that runs may be looking elsewhere.
+    let notice = format!(
+        "created a new {}. A server of another user, or with another XDG_DATA_HOME, does not \
+         accept it: that server's log names its own file\n",
+        file.describe()
+    );
+    Ok((notice, key))
 }
 
 fn parse_name(text: &str) -> Result<String, String> {

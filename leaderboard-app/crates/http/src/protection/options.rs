@@ -71,7 +71,7 @@ pub struct ProtectionOptions {
     )]
     pub cors_origins: Vec<Origin>,
     /// Accept player tokens (JWT) that are signed with a key from this file. `leaderboard key new-secret` prints
-    /// the lines for it. Reloaded when the file changes
+    /// the lines for it. Reloaded when the file changes. Needs --api-keys or --no-api-keys
     #[arg(long, env = "LEADERBOARD_TOKEN_KEYS", value_name = "FILE")]
     pub token_keys: Option<PathBuf>,
     /// Maximum rate of requests per player with a token, instead of --rate-limit [default: 10/s]

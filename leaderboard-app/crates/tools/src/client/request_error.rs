@@ -73,6 +73,9 @@ impl RequestError {
     pub(crate) fn reason(self) -> String {
         match self {
             Self::NotSent(why) | Self::Broken(why) => why,
+            Self::Refused(refusal) if is_about_local_key(&refusal) => {
+                format!("{} {LOCAL_KEY}", refusal.detail)
+            }
             Self::Refused(refusal) if refusal.code == "key_required" => {
                 advice_for_refusal(&refusal).to_owned()
             }
@@ -143,6 +146,11 @@ const FACTS_CHANGED: &str = "nothing was changed, because a score or another fac
     meanwhile\nLook again, with `leaderboard players show` or `seasons review`, and repeat the \
     command only if it is still needed. An --if-match then needs the new tag.";
 
+/// Why a command has not sent the key that a server without `--api-keys` wants.
+const LOCAL_KEY: &str = "A command sends the key of `leaderboard key show` only if \
+    LEADERBOARD_API_KEY and --api-key give no other, and only to localhost or a loopback address \
+    in full, such as 127.0.0.1: not to 0.0.0.0, 127.1 or a host name.";
+
 const UPGRADE: &str = "Finish the upgrade of all nodes, and repeat the command. `leaderboard \
     status` shows their versions, and any --version-max.";
 
@@ -158,6 +166,11 @@ fn advice_for_stranger(status: StatusCode) -> &'static str {
         500.. => "Check that the balancer or node behind the proxy runs",
         _ => "If it is a proxy, it must pass on all paths and methods unchanged",
     }
+}
+
+/// Whether a server without `--api-keys` has refused the key, or its absence.
+fn is_about_local_key(refusal: &Refusal) -> bool {
+    refusal.code == "key_required" && refusal.detail.contains("local admin key")
 }
 
 /// Advice about a refusal.
@@ -196,6 +209,7 @@ fn advice_for_refusal(refusal: &Refusal) -> &'static str {
         "tls_required" => {
             "Use https://HOST:PORT in --endpoints, and name the certificate authority with --ca."
         }
+        _ if is_about_local_key(refusal) => LOCAL_KEY,
         "key_required" => "Set a valid API key in LEADERBOARD_API_KEY, or use --api-key.",
         "no_node_reachable" => {
             "The balancer runs, but reaches no node. Start the nodes, or check its --nodes."

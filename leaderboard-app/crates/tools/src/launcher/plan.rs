@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use leaderboard_app_http::data_home::data_path;
 use leaderboard_app_http::listen::ListenAddress;
-use leaderboard_app_http::protection::Origin;
+use leaderboard_app_http::protection::{Origin, ProtectionError};
 use raft_core::NodeId;
 use raft_env::durable::{self, Draft};
 
@@ -90,7 +90,8 @@ pub struct ClusterArgs {
     /// and checking scores needs admin
     #[arg(long, env = "LEADERBOARD_API_KEY", hide_env_values = true, value_name = "KEY")]
     api_key: Option<ApiKey>,
-    /// File with the keys that sign player tokens; `leaderboard key new-secret` creates one
+    /// File with the keys that sign player tokens; `leaderboard key new-secret` creates one. Needs
+    /// --api-keys or --no-api-keys
     #[arg(long, value_name = "FILE")]
     token_keys: Option<PathBuf>,
     /// Let everyone read rankings, although there are --api-keys
@@ -201,7 +202,9 @@ impl LaunchPlan {
         };
         let ClusterArgs { nodes, base_port, tls, no_api_keys, insecure_clients, .. } = *options;
         let direct = options.direct || !can_relay();
-        let (api_keys, api_key) = (options.api_keys.clone(), options.api_key.clone());
+        let api_keys = options.api_keys.clone();
+        // The environment may have the key of another cluster, which nodes without keys would refuse.
+        let api_key = options.api_key.clone().filter(|_| api_keys.is_some());
         if !listen.ip().is_loopback() && api_keys.is_none() && !no_api_keys {
             return Err(format!(
                 "other machines can reach --listen {listen}, and each of them could read and submit scores: give \
@@ -218,6 +221,9 @@ impl LaunchPlan {
             return Err(
                 "--public-rankings needs --api-keys: without keys, writes are public too".into()
             );
+        }
+        if options.token_keys.is_some() && api_keys.is_none() && !no_api_keys {
+            return Err(ProtectionError::TokensWithoutKeys.to_string());
         }
         let plan = Self {
             nodes,
@@ -597,8 +603,8 @@ mod tests {
     #[test]
     fn origins_and_token_keys_apply_to_all_servers() {
         let origins = "http://localhost:3000,capacitor://localhost";
-        let plan =
-            parse_plan(&["--cors-origin", origins, "--token-keys", "t"]).expect("it can run");
+        let plan = parse_plan(&["--cors-origin", origins, "--token-keys", "t", "--no-api-keys"])
+            .expect("it can run");
         for member in plan.processes().filter(|it| *it != Member::Backup) {
             assert_eq!(flag_value(&plan, member, "--token-keys"), "t", "{member}");
             for origin in origins.split(',') {
@@ -608,6 +614,7 @@ mod tests {
                 );
             }
         }
+        assert!(parse_plan(&["--token-keys", "t"]).is_err_and(|why| why.contains("--api-keys")));
         assert!(parse_plan(&["--public-rankings"]).is_err_and(|why| why.contains("--api-keys")));
     }
 
@@ -622,6 +629,7 @@ mod tests {
             assert_eq!(flag_value(&keys, member, "--api-keys"), "k", "{member}");
         }
         assert_eq!(keys.api_key().map(ApiKey::reveal), Some("s"));
+        assert!(parse_plan(&["--api-key", "s"]).expect("it can run").api_key().is_none());
         let error = parse_plan(&["--listen", "0.0.0.0:8080"]).expect_err("open to others");
         assert!(error.contains("--no-api-keys"), "{error}");
         let open = parse_plan(&["--listen", "0.0.0.0:8080", "--no-api-keys"]).expect("it can run");

@@ -1,5 +1,6 @@
 //! The guard admits and refuses requests by key, scope and rate.
 
+use http::HeaderName;
 use http::header::WWW_AUTHENTICATE;
 
 use super::*;
@@ -140,20 +141,94 @@ async fn server_that_cannot_create_local_key_refuses_only_administration() {
     let no_directory = tempfile::NamedTempFile::new().unwrap();
     let access = Access::LocalKey(LocalKeyFile::at(no_directory.path().join("admin.key")));
     let guard = build_access_guard("127.0.0.1:1", access).unwrap();
+    assert_eq!(check_scope(&guard, &HeaderMap::new(), Scope::Submit).await, Ok(()));
     for headers in [HeaderMap::new(), bearing("any")] {
-        assert_eq!(check_scope(&guard, &headers, Scope::Submit).await, Ok(()));
         let detail = check_scope(&guard, &headers, Scope::Backup).await.unwrap_err().detail();
         assert!(detail.contains("cannot be read or created (not a directory)"), "{detail}");
     }
 }
 
 #[tokio::test]
-async fn open_node_refuses_unchecked_key_only_for_administration() {
+async fn open_node_refuses_only_what_balancer_has_left_unchecked() {
     let open = build_access_guard("127.0.0.1:1", Access::Open).unwrap();
     let unchecked = HeaderMap::from_iter([(API_KEY_REQUIRED, HeaderValue::from_static("true"))]);
     assert_eq!(check_scope(&open, &unchecked, Scope::Backup).await, Err(Denial::NotLocalKey));
     assert_eq!(check_scope(&open, &unchecked, Scope::Read).await, Ok(()));
     assert_eq!(check_scope(&open, &HeaderMap::new(), Scope::Backup).await, Ok(()));
+
+    let mut with_key = bearing("any");
+    assert_eq!(check_scope(&open, &with_key, Scope::Read).await, Ok(()));
+    with_key.insert(API_KEY_UNKNOWN, HeaderValue::from_static("true"));
+    assert_eq!(check_scope(&open, &with_key, Scope::Read).await, Err(Denial::ForeignKey));
+}
+
+const BALANCER: (&str, &str) = ("via", crate::headers::BALANCER_NAME);
+const MUX_UPGRADE: (&str, &str) = ("upgrade", "leaderboard-trunk/1");
+
+fn header_map(lines: &[(&'static str, &str)]) -> HeaderMap {
+    let parse = |(name, value): &(&'static str, &str)| {
+        (HeaderName::from_static(name), value.parse().unwrap())
+    };
+    lines.iter().map(parse).collect()
+}
+
+#[tokio::test]
+async fn server_without_api_keys_refuses_bearer_key_other_than_its_own() {
+    let (guard, home) = build_local_guard();
+    let own = LocalKeyFile::at(home.path().join("admin.key")).read().unwrap();
+    let own = format!("Bearer {own}");
+    let wrong = ("authorization", "Bearer lbk_other");
+
+    for (lines, expected) in [
+        (&[wrong][..], Err(Denial::ForeignKey)),
+        (&[("authorization", "Bearer lbk_local0123")], Err(Denial::ForeignKey)),
+        (&[("authorization", "Bearer a.player.token")], Err(Denial::ForeignKey)),
+        (&[("authorization", "Basic YTpi"), wrong], Err(Denial::ForeignKey)),
+        (&[wrong, BALANCER, ("api-key-unknown", "true")], Err(Denial::ForeignKey)),
+        (&[], Ok(())),
+        (&[("authorization", &own)], Ok(())),
+        (&[("authorization", "Basic YTpi")], Ok(())),
+        (&[wrong, BALANCER], Ok(())),
+        (&[wrong, MUX_UPGRADE], Ok(())),
+    ] {
+        for scope in [Scope::Read, Scope::Submit] {
+            assert_eq!(check_scope(&guard, &header_map(lines), scope).await, expected, "{lines:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn request_without_key_is_refused_for_host_that_any_site_can_point_here() {
+    let (guard, _home) = build_local_guard();
+    let read = async |lines: &[_]| check_scope(&guard, &header_map(lines), Scope::Read).await;
+
+    for host in ["localhost", "LocalHost:80", "a.localhost", "127.0.0.1:1", "10.0.0.1", "[::1]:1"] {
+        assert_eq!(read(&[("host", host)]).await, Ok(()), "{host}");
+    }
+    for host in ["a.example", "localhost.example:1", "127.0.0.1.example", "alocalhost"] {
+        let host = ("host", host);
+        for forged in [("x-forwarded-host", "localhost"), ("authorization", "Basic YTpi")] {
+            assert_eq!(read(&[host, forged]).await, Err(Denial::ForeignHost), "{host:?}");
+        }
+        assert_eq!(read(&[host, BALANCER]).await, Ok(()), "{host:?}");
+        assert_eq!(read(&[host, MUX_UPGRADE]).await, Ok(()), "{host:?}");
+    }
+
+    let detail = Denial::ForeignHost.detail();
+    assert!(detail.contains(" --api-keys") && detail.contains("--no-api-keys"), "{detail}");
+}
+
+#[tokio::test]
+async fn token_keys_require_api_keys_or_opt_out() {
+    let (_with_api_keys, dir) = build_token_guard(|_| {});
+    let open_with = |access| {
+        let token_keys = Some(dir.path().join("token-keys"));
+        Guard::open(&Protection { access, token_keys, ..Protection::default() }, (CLIENT, 1).into())
+    };
+
+    let local = Access::LocalKey(LocalKeyFile::at(dir.path().join("admin.key")));
+    assert!(matches!(open_with(local), Err(ProtectionError::TokensWithoutKeys)));
+    assert!(open_with(Access::Open).unwrap().accepts_tokens());
 }
 
 /// With API keys and player tokens.
