@@ -4,6 +4,7 @@ use std::fs;
 use std::time::Instant;
 
 use serde_json::Value;
+use service_tests::cluster::free_address_array;
 use service_tests::polling::TEST_TIMEOUT;
 use service_tests::program::{ChildProcess, request, run};
 use service_tests::single_node::SingleNode;
@@ -106,6 +107,30 @@ fn displaced_archive_is_waited_for_and_replaced_one_ends_backup() {
     fs::rename(site.node.path("other"), site.node.path("archive")).unwrap();
     assert_eq!(backup.exit_code(), Some(3));
     assert_eq!(fs::read(site.node.path("archive/ARCHIVE")).unwrap(), manifest);
+}
+
+#[test]
+fn copy_from_endpoints_of_two_clusters_is_refused() {
+    let [own, other] = [Site::start(), Site::start()];
+    let [at, stranger] = [&own, &other].map(|site| {
+        site.ok("submit default ann 1");
+        &site.node.at
+    });
+
+    for line in ["backup save copy", "backup save -", "export default copy", "export default"] {
+        let (code, told) = run(own.node.command(&format!("{line} --endpoints {stranger},{at}")));
+        assert!(code == Some(1) && told.contains("different clusters"), "{line}: {told}");
+        assert!(!own.node.path("copy").exists(), "{line}");
+    }
+    let (code, told) =
+        run(own.node.command(&format!("backup follow archive --endpoints {stranger},{at}")));
+    assert!(code == Some(1) && told.contains("different clusters"), "{told}");
+
+    // An address at which nothing listens is no other cluster.
+    let [nobody] = free_address_array();
+    let healthy = format!("--endpoints {nobody},{at}");
+    own.ok(&format!("backup save file {healthy}; export default copy {healthy}"));
+    drop(own.follow(&format!("archive {healthy}")));
 }
 
 #[test]

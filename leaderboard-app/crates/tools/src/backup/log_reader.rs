@@ -114,8 +114,15 @@ impl LogReader {
                 "has the log of another cluster than this archive. Correct --endpoints; a new or restored cluster needs a new archive",
             )
         };
-        let answer = client.get_with_headers(endpoint, &path, trouble, limit).await;
-        let (headers, bytes) = answer.map_err(|error| match error {
+        let answer = async {
+            // A new archive takes the cluster of its first batch for good.
+            if after.is_none() {
+                client.check_cluster_to_copy(endpoint, limit).await?;
+            }
+            client.get_with_headers(endpoint, &path, trouble, limit).await
+        };
+        let (headers, bytes) = answer.await.map_err(|error| match error {
+            RequestError::Failed(failure) => ReadError::Refused(failure),
             RequestError::Refused(it) if it.code == "wrong_cluster" => other_cluster(),
             RequestError::Refused(it) if matches!(it.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
                 let scopes = routes::READ_LOG.scopes().expect("the log has all data");

@@ -1,7 +1,8 @@
 //! The cluster that a command acts on. An outdated address may lead to a node of another one.
 //!
-//! A command's changes go only to the first cluster that names itself, and not even there if as many
+//! A command changes only the first cluster that names itself, and not even that one if as many
 //! endpoints answer for another. No majority is needed, because one endpoint that works must be enough.
+//! The same holds for the cluster that a backup, an archive or an export copies.
 //!
 //! An address that has hung is still asked if its answer could decide which cluster that is. So it
 //! can delay the first change twice by `CROSS_CHECK_TIMEOUT`: once while the cluster is chosen, and
@@ -73,6 +74,19 @@ impl Client {
             self.cluster_id.get_or_init(|| id);
         }
         Ok(())
+    }
+
+    /// Precedes each attempt to copy the data at this address. A copy of the wrong cluster looks
+    /// whole, and is found out only when it is needed.
+    pub(crate) async fn check_cluster_to_copy(
+        &self,
+        endpoint: &str,
+        limit: Duration,
+    ) -> Result<(), RequestError> {
+        if self.endpoints.len() > 1 && self.cluster_id.get().is_none() {
+            self.learn_cluster(endpoint, limit).await?;
+        }
+        self.cross_check_cluster(limit).await.map_err(RequestError::Failed)
     }
 
     /// Keeps to the cluster of the first address that earlier requests have left: a read may have gone

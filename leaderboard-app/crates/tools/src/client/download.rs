@@ -120,6 +120,8 @@ impl Download {
         path: &str,
         limit: Duration,
     ) -> Result<Self, RequestError> {
+        client.check_cluster_to_copy(endpoint, limit).await?;
+
         let (head, body) = client.open_stream(endpoint, path, None, limit).await?.into_parts();
         let header = |name| head.headers.get(name)?.to_str().ok();
         let format = match header(CONTENT_TYPE).and_then(|it| it.split(';').next()) {
