@@ -18,7 +18,6 @@ fn score_with_point_or_colon_is_read_as_shown() {
         ("83e0", 83),
         ("83456e0", 83_456),
         ("0", 0),
-        ("1.25E7", 12_500_000),
     ] {
         for command in ["submit", "players set"] {
             let receipt = run_cli_ok(&format!("{command} laps ann {typed} -o json"), &at);

@@ -1,5 +1,6 @@
 //! A score as an argument. Its spelling decides the unit, and never its size: `83.0` is as the board
-//! shows it, `83e0` is as the board stores it, and `83` is refused where those two differ.
+//! shows it, `83e0` is as the board stores it, and `83` is refused where those two differ. So is any
+//! other exponent: programs such as awk print large scores as `1.23457e+06`, in either unit.
 
 use std::str::FromStr;
 
@@ -12,8 +13,10 @@ use crate::exit::{BAD_USAGE, Failure};
 
 #[derive(Clone, Debug)]
 pub(super) enum ScoreInput {
-    /// A whole number with an exponent, which no board shows.
+    /// Digits and `e0`, which no board shows and no program prints.
     Stored(i64),
+    /// A whole number with any other exponent, and its spelling.
+    Exponential(i64, String),
     /// A whole number in plain digits.
     Digits(i64),
     /// A fraction or a time, whose value depends on the board's rules.
@@ -31,11 +34,18 @@ impl FromStr for ScoreInput {
             return Ok(Self::Shown(text.to_owned()));
         }
         let score = parse_integer(text).ok().flatten().and_then(Score::new);
-        let whole = if text.contains(['e', 'E']) { Self::Stored } else { Self::Digits };
-        score.map(|score| whole(score.get())).ok_or(
+        let score = score.map(Score::get).ok_or(
             "a score is a whole number within ±9007199254740991, or as the board shows it, such as \
              83.456 or 1:12.350",
-        )
+        )?;
+
+        if text.strip_suffix("e0").is_some_and(|digits| digits.parse::<i64>().is_ok()) {
+            Ok(Self::Stored(score))
+        } else if text.contains(['e', 'E']) {
+            Ok(Self::Exponential(score, text.to_owned()))
+        } else {
+            Ok(Self::Digits(score))
+        }
     }
 }
 
@@ -44,9 +54,14 @@ impl ScoreInput {
     pub(super) fn resolve(&self, style: ScoreStyle) -> Result<i64, Failure> {
         let text = match self {
             Self::Digits(digits) if *digits != 0 && style.has_decimals() => {
-                return Err(two_readings(*digits, style));
+                return Err(two_readings(&digits.to_string(), *digits, style));
             }
-            Self::Stored(score) | Self::Digits(score) => return Ok(*score),
+            Self::Exponential(digits, typed) if style.has_decimals() => {
+                return Err(two_readings(typed, *digits, style));
+            }
+            Self::Stored(score) | Self::Digits(score) | Self::Exponential(score, _) => {
+                return Ok(*score);
+            }
             Self::Shown(text) => text,
         };
         Scale::parse_shown(style.scale(), text).map(Score::get).ok_or_else(|| {
@@ -60,10 +75,10 @@ impl ScoreInput {
     }
 }
 
-fn two_readings(digits: i64, style: ScoreStyle) -> Failure {
+fn two_readings(typed: &str, digits: i64, style: ScoreStyle) -> Failure {
     let unit = if style.is_time() { "seconds" } else { "as the board shows it" };
     let message = format!(
-        "{digits} has two readings on a board with decimals: write {digits}.0 for {digits} {unit}, \
+        "{typed} has two readings on a board with decimals: write {digits}.0 for {digits} {unit}, \
          or {digits}e0 for stored units, which is {}",
         style.format(digits)
     );
@@ -93,6 +108,27 @@ mod tests {
                 assert_eq!(resolve(&digits.to_string(), 0), Ok(digits));
             }
             assert_eq!(resolve("0", 2), Ok(0));
+        }
+    }
+
+    #[test]
+    fn exponent_other_than_e0_is_refused_only_on_board_with_decimals() {
+        for (typed, whole) in [
+            ("1.23457e+06", 1_234_570),
+            ("1e6", 1_000_000),
+            ("-1.5e3", -1500),
+            ("83E0", 83),
+            ("83.0e0", 83),
+            ("83e+0", 83),
+            ("83e00", 83),
+        ] {
+            let score: ScoreInput = typed.parse().unwrap();
+            assert_eq!(score.resolve(ScoreStyle::new(Number, 0)).ok(), Some(whole), "{typed}");
+
+            let refusal = score.resolve(ScoreStyle::new(Number, 2)).unwrap_err().message;
+            assert!(refusal.starts_with(typed), "{refusal}");
+            assert!(refusal.contains(&format!("{whole}.0 ")), "{refusal}");
+            assert!(refusal.contains(&format!("{whole}e0 ")), "{refusal}");
         }
     }
 }

@@ -27,7 +27,10 @@ a lower one. The command returns when a majority of nodes has the score on disk.
 lost response is retried, and the score still counts once.
 
 SCORE is as the board shows it, such as 1:11.255 or 71.255. On a board with decimals,
-plain digits other than 0 are refused: write 71.0, or stored units as in 71255e0.
+write a whole number as 71.0, or stored units as in 71255e0: plain digits other than
+0 and other exponents are refused.
+
+If the score changes, the player's metadata is replaced by --metadata, or removed.
 
 Examples:
   leaderboard submit default alice 10
@@ -64,8 +67,7 @@ pub(crate) struct ScoreArgs {
     /// 83456e0, within ±9007199254740991
     #[arg(value_name = "SCORE", allow_negative_numbers = true)]
     pub(super) score: ScoreInput,
-    /// JSON to store with the score; the board limits its size. If the score changes and this
-    /// option is missing, the player's metadata is removed
+    /// JSON to store with the score; the board limits its size
     #[arg(long, value_name = "JSON", value_parser = parse_metadata)]
     pub(crate) metadata: Option<Value>,
 }
