@@ -2,7 +2,7 @@
 // parameter, such as `scale=1000`: here it becomes a button.
 
 import { element } from "./dom.js";
-import { number, scoreText } from "./words.js";
+import { scoreText } from "./words.js";
 
 /** @typedef {Record<string, string>} Options The parameters that say how to read a file. */
 /** @typedef {{ options: Options, words: string, example?: string }} Answer */
@@ -95,9 +95,6 @@ function parse(question, asking) {
     const words = "The file does not say how its letters are stored. Which of these looks right?";
     return { words, answers: encodings(encoding.startsWith("utf-16") ? UTF_16 : ENCODINGS, asking.bytes) };
   }
-  // An answer that multiplies every score comes after those that keep their size.
-  const factor = (/** @type {Answer} */ { options }) => Number(options.scale ?? 0);
-  if (asking.rules.decimals === 0) answers.sort((a, b) => factor(a) - factor(b));
   const advice = answers.length > 0 ? [...lines[0].matchAll(ADVICE)].find((it) => it[1])?.index : undefined;
   const said = lines[0].slice(0, advice).replace(/^Also, /, "").replace(/^line \d+: (?=several|the rows could|no columns)/, "");
   // Before a comma stands the condition of the answer.
@@ -150,7 +147,7 @@ function answerWords(name, value, question, { rules }) {
  * @param {Asking["rules"]} rules
  */
 function scaleWords(scale, question, rules) {
-  if (rules.decimals === 0) return scale === 1 ? "Leave out the rows with fractions" : `Multiply every score by ${number(scale)}`;
+  if (rules.decimals === 0) return "Leave out the rows with fractions";
   const digits = /"(-?\d{1,9})"/.exec(question)?.[1] ?? "69";
   return `${digits} means ${scoreText(Number(digits) * scale, rules)}`;
 }

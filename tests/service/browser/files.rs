@@ -201,8 +201,10 @@ async fn questions_about_file_are_answered_in_its_dialog(
     page.expect_invisible("[data-option='encoding=windows-1250']").await?;
     page.check_screen_sizes("file-encoding").await?;
     page.click(western).await?;
-    page.click("[data-option='scale=1000']").await?;
-    page.wait_for_text_containing("#import-changes", "17,500").await?;
+    page.wait_for_text_containing(".question", "boards set --decimals 1 default").await?;
+    page.check_screen_sizes("file-fractions").await?;
+    page.click("[data-option='scale=1']").await?;
+    page.wait_for("#import-changes [data-player='Jürgen']").await?;
     page.click("#import-back").await?;
     page.click(".question > p + [data-option='round=true']").await?;
     page.wait_for_text("#import-namesakes", "1 of 2 rows repeats a name").await?;

@@ -81,7 +81,9 @@ fn import_into_sum_with_scores_needs_add() {
         assert!(site.import(edited, options, 1).contains("needs --add"), "{options}");
     }
     site.import(edited, "--dry-run --add", 0);
-    assert!(site.import(edited, "--add", 0).contains("and import it with --add"));
+    let told = site.import(edited, "--add", 0);
+    let advised = told.split_once("and run `leaderboard import ").unwrap().1;
+    assert!(advised.contains("--add "), "{told}");
     site.assert_ann_has(2);
 }
 

@@ -12,6 +12,7 @@ use service_tests::program::{
     ChildProcess, NodeArguments, leaderboard_command, run, run_cli, run_cli_ok, start_node,
     start_single_node,
 };
+use service_tests::single_node::SingleNode;
 use xxhash_rust::xxh3::xxh3_128;
 
 #[test]
@@ -135,7 +136,7 @@ fn import_with_question_in_last_row_counts_nothing() {
     fs::write(&file, format!("Name;Points\n{}{}x;\nlast;5,5\n", batch(1), batch(1000))).unwrap();
     let import = |options| run_cli(&format!("import b {file}{options}"), std::slice::from_ref(&at));
     for (options, exit_code, said) in [
-        ("", 1, "--scale 1000"),
+        ("", 1, "--decimals 1 b`"),
         (" --scale 10 --strict", 1, "line 2002: the score is missing"),
         (" --scale 10 --dry-run", 0, "1001 to submit, 1001 refused"),
     ] {
@@ -153,6 +154,27 @@ fn import_with_question_in_last_row_counts_nothing() {
     run_cli_ok("boards set wide --like b --rules {\"bounds\":null}", &at);
     run_cli_ok(&format!("import wide {file}.refused.csv"), &at);
     assert!(run_cli_ok("export wide", &at).starts_with("player,score\np0,10000\n"));
+}
+
+#[test]
+fn command_for_refused_rows_counts_them_as_the_file_was_counted() {
+    let node = SingleNode::start();
+    let run_ok = |line: &str| {
+        let (code, told) = run(node.command(line));
+        assert_eq!(code, Some(0), "{line}: {told}");
+        told
+    };
+    run_ok("boards set arcade --windows week");
+    fs::write(node.path("old.csv"), "Name;Points\nann;900\nbob;94,6O\n").unwrap();
+
+    let told = run_ok("import arcade old.csv --all-time-only --round");
+    let advised = told.split('`').nth(1).unwrap().strip_prefix("leaderboard ").unwrap();
+    let list = node.path("old.csv.refused.csv");
+    fs::write(&list, fs::read_to_string(&list).unwrap().replace("6O", "60")).unwrap();
+    run_ok(advised);
+
+    assert_eq!(run_cli_ok("export arcade", &node.at), "player,score\nann,900\nbob,95\n");
+    assert_eq!(run_cli_ok("export arcade --season week", &node.at), "player,score\n");
 }
 
 #[test]

@@ -9,6 +9,8 @@ use crate::escape::sanitize;
 pub enum Argument<'a> {
     /// An option such as `--board`, and its value.
     Named(&'static str, &'a dyn Display),
+    /// An option without a value, such as `--add`.
+    Flag(&'static str),
     Positional(&'a dyn Display),
 }
 
@@ -20,6 +22,7 @@ pub fn command(words: &'static str, arguments: &[Argument<'_>]) -> String {
     for argument in arguments {
         match argument {
             Argument::Named(name, value) => line.push(option(name, &value.to_string())),
+            Argument::Flag(name) => line.push((*name).to_owned()),
             Argument::Positional(value) => positional.push(value.to_string()),
         }
     }

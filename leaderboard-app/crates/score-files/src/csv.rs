@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use super::options::Options;
-use super::record::{Cell, CellKind, LOOK_AT, Record};
+use super::record::{Cell, CellKind, Record, first_of_table};
 use super::text::{ITEM_BYTES_MAX, TextReader, decode_utf8};
 use super::{Format, RowError, fatal_error};
 
@@ -29,7 +29,7 @@ pub(crate) fn separator_candidates(head: &[u8], options: &Options) -> Vec<(u8, V
         None if options.format == Some(Format::Tsv) => vec![b'\t'],
         None => vec![b',', b';', b'\t', b'|'],
     };
-    let records = |separator| (separator, first_records(head, separator));
+    let records = |separator| (separator, first_records(head, separator, options));
     let mut candidates: Vec<_> = separators.into_iter().map(records).collect();
     // Those that split most lines come first, a comma after them: it may be in names or numbers.
     let splits_most = |records: &[Record]| {
@@ -47,11 +47,11 @@ fn declared_separator(head: &[u8]) -> Option<u8> {
 }
 
 /// The first records that are not blank.
-fn first_records(head: &[u8], separator: u8) -> Vec<Record> {
+fn first_records(head: &[u8], separator: u8, options: &Options) -> Vec<Record> {
     let Ok(mut text) = TextReader::open(head, Some("utf-8")) else { return Vec::new() };
     // The last record may be cut off, and what cannot be read is told later.
     let records = std::iter::from_fn(|| next_record(&mut text, separator).ok()?);
-    records.filter(|record| !record.is_blank()).take(LOOK_AT).collect()
+    first_of_table(records, options.header_lines)
 }
 
 /// Reads the cells of a record, which may have line breaks in quotes.

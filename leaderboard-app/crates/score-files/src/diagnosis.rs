@@ -8,6 +8,8 @@ use super::record::{CellKind, Record};
 
 const NO_COLUMNS: &str = "no columns with players and scores are found";
 
+const OR_ENCODING: &str = ". Or the file is not in UTF-8, and needs --encoding <NAME>";
+
 /// The notice that shows what the reader has seen; `None` if the file is empty.
 pub(crate) fn first_line(head: &[u8]) -> Option<String> {
     let head = String::from_utf8_lossy(head);
@@ -28,8 +30,11 @@ pub(crate) fn why_no_layout(
     let table = splits.iter().find(|(_, records)| {
         2 * records.iter().filter(|it| it.cells.len() > 1).count() > records.len()
     });
+    // The look at the first records ends at a line that is not UTF-8.
+    let or_encoding = if options.encoding.is_none() { OR_ENCODING } else { "" };
+
     if let Some((_, records)) = table {
-        no_columns(records, options)
+        no_columns(records, options) + or_encoding
     } else if is_all_quoted {
         format!("{NO_COLUMNS}, because a whole line in quotes is one cell: remove those quotes")
     } else if let Some(remedy) = Lines::remedy(&String::from_utf8_lossy(head), options) {
@@ -39,7 +44,7 @@ pub(crate) fn why_no_layout(
     } else {
         format!(
             "{NO_COLUMNS}, because the lines are not a name, a known separator and a bare number: \
-             write them as in alice,10 without a unit or a sign after the score"
+             write them as in alice,10 without a unit or a sign after the score{or_encoding}"
         )
     }
 }

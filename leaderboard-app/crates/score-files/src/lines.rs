@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use super::headings::{may_name_players, normalize_name};
+use super::headings::normalize_name;
 use super::number::is_number;
 use super::options::Options;
 use super::text::TextReader;
@@ -88,26 +88,7 @@ impl Lines {
 
     /// Whether the first line with a score has only that and a name.
     fn has_two_fields(self, head: &str) -> bool {
-        self.first_split(head).is_some_and(|(name, _)| !self.has_several_fields(name))
-    }
-
-    /// Whether a name has any separator or a number in it. A number belongs to the name after a
-    /// word such as `Player`, and as its last word if more than a space parts it from the score.
-    fn has_several_fields(self, name: &str) -> bool {
-        let is_spaced = self.separator == Separator::Space;
-        let words = name.split(|it: char| it.is_whitespace() || it == ',');
-        let words: Vec<_> = words.filter(|it| !it.is_empty()).collect();
-        // Ranks, dates and times too.
-        let is_numeric = |word: &str| {
-            word.contains(char::is_numeric) && !word.contains(char::is_alphabetic)
-                || is_number(word)
-        };
-        let is_of_name = |at: usize| {
-            at > 0 && (!is_spaced && at + 1 == words.len() || may_name_players(words[at - 1]))
-        };
-        name.contains([':', '=', ';', '|'])
-            || name.contains(Separator::Dash.text())
-            || words.iter().enumerate().any(|(at, word)| is_numeric(word) && !is_of_name(at))
+        self.first_split(head).is_some_and(|(name, _)| !has_several_fields(name))
     }
 
     /// The name and the score of a line.
@@ -164,7 +145,7 @@ impl Lines {
                 && !whole.contains(": ")
                 && !(options.expects_times || options.scale.is_some());
             let has_more_fields =
-                !score.is_empty() && (self.has_several_fields(name) || may_be_two_numbers);
+                !score.is_empty() && (has_several_fields(name) || may_be_two_numbers);
             if has_more_fields && options.separator.is_none() {
                 let why = format!(
                     "{} may have more than two fields: if so, leave only commas or tabs between \
@@ -191,6 +172,28 @@ impl Lines {
         }
         Ok(None)
     }
+}
+
+/// Whether the name of a plain line has any separator or a number in it.
+fn has_several_fields(name: &str) -> bool {
+    // Ranks, dates and times too.
+    let is_numeric = |word: &str| {
+        word.contains(char::is_numeric) && !word.contains(char::is_alphabetic) || is_number(word)
+    };
+    name.contains([':', '=', ';', '|'])
+        || name.contains(Separator::Dash.text())
+        || words(name).any(is_numeric)
+        || may_include_score(name)
+}
+
+/// Whether a name has several words, of which one begins with a digit. Without headings, nothing
+/// tells the player `Apollo 13` from `ann 1200pts`, so only the user can.
+pub(crate) fn may_include_score(name: &str) -> bool {
+    words(name).nth(1).is_some() && words(name).any(|word| word.starts_with(char::is_numeric))
+}
+
+fn words(name: &str) -> impl Iterator<Item = &str> {
+    name.split(|sign: char| sign.is_whitespace() || sign == ',').filter(|word| !word.is_empty())
 }
 
 /// The lines that have more than spaces, without the spaces around them.

@@ -21,6 +21,10 @@ pub struct Options {
     pub scale: Option<Scale>,
     /// The scale that the board's rules imply: [`Scale::of_board`].
     pub board_scale: Option<Scale>,
+    /// The board's name, for advice.
+    pub board_name: Option<String>,
+    /// Whether the board has scores, and so keeps its decimals.
+    pub board_has_scores: bool,
     pub separator: Option<Separator>,
     /// The list or object with the rows of a JSON file, as in `levels.easy`.
     pub list: Option<String>,
@@ -37,6 +41,8 @@ pub struct Options {
     /// The number of lines above the first row of a table.
     pub header_lines: Option<u64>,
     pub quoting: Quoting,
+    /// The scale that the score with the most decimals needs, as an earlier pass has found it.
+    pub(crate) finest_scale: Option<Scale>,
     /// Headers have one row, and names keep their spaces, as in release 0.1.1.
     pub(crate) is_legacy: bool,
     /// The columns that an earlier pass has ruled out for the player, and for the score, in ascending order.

@@ -8,7 +8,7 @@ use leaderboard_app_state::types;
 use super::census::Census;
 use super::columns::Columns;
 use super::header::Header;
-use super::lines::ONLY_TWO_CELLS;
+use super::lines::{ONLY_TWO_CELLS, may_include_score};
 use super::namesakes::Namesakes;
 use super::notation::{ColumnShapes, Notation};
 use super::options::Options;
@@ -17,7 +17,7 @@ use super::rivals::Rivals;
 use super::rows::{Input, Rows};
 use super::scaling::read_score;
 use super::totals::Totals;
-use super::{Cells, RowError, fatal_error, quoted, with_notices};
+use super::{Cells, RowError, Separator, fatal_error, quoted, with_notices};
 
 /// All that the reading of a row takes from other rows.
 #[derive(Clone, Debug, Default)]
@@ -98,6 +98,8 @@ struct Findings {
     first_row: Option<(u64, String)>,
     /// The same of the first line with more than two fields.
     first_long_line: Option<(u64, String)>,
+    /// The question about the first name that may include a score, in a table without headings.
+    unclear_name: Option<RowError>,
 }
 
 impl Findings {
@@ -124,6 +126,12 @@ impl Findings {
         if has_score {
             self.rivals.observe(&cells.record, columns);
         }
+        if has_score
+            && self.unclear_name.is_none()
+            && let Some(separator) = rows.unconfirmed_separator(options)
+        {
+            self.unclear_name = question_about_name(cells, columns, separator);
+        }
         let may_count =
             (has_score || is_readable) && cells.no_name.is_none() && !cells.has_total_label;
         if may_count && rows.has_choice_of_columns() {
@@ -135,7 +143,11 @@ impl Findings {
     }
 
     /// The plan, or all questions that do not depend on the answer to another.
-    fn conclude<R>(self, rows: &Rows<R>, mut options: Options) -> Result<ReadingPlan, RowError> {
+    fn conclude<R>(
+        mut self,
+        rows: &Rows<R>,
+        mut options: Options,
+    ) -> Result<ReadingPlan, RowError> {
         let (mut questions, mut notices) = (Vec::new(), Vec::new());
         if let Some((line, player)) = &self.first_row {
             notices.extend(rows.first_row_notice(*line, player, &options));
@@ -167,6 +179,7 @@ impl Findings {
             let asked = doubt.into_iter().chain([choice]).filter(|why| !why.is_empty());
             questions.extend(asked.map(|why| RowError::Stop { line, why }));
             if is_player_settled {
+                questions.extend(self.unclear_name.take());
                 let is_sorted = rows.may_have_totals() && self.totals.is_sorted();
                 questions.extend(self.namesakes.check(columns, &self.census, is_sorted).err());
             }
@@ -200,13 +213,14 @@ impl Findings {
             return Some(ReadingPlan { options, ..ReadingPlan::default() });
         }
         let columns = rows.columns();
-        let may_have_written = columns.is_some_and(Columns::are_of_export)
-            && self.totals.is_sorted()
+        let is_export = columns.is_some_and(Columns::are_of_export);
+        let may_have_written = is_export && self.totals.is_sorted()
             || columns.is_some_and(|columns| columns.metadata.is_some());
         let notation = note(questions, self.scores.notation(&options));
-        let scale = note(questions, self.scores.scale(&options));
+        let scale = note(questions, self.scores.scale(&options, is_export));
         let totals = note(questions, self.totals.lines(options.totals, may_have_written));
         options.scale = scale?;
+        options.finest_scale = self.scores.finest_scale();
         // Alone, this question is the reader's, at the first row that raises it.
         if let Some((row, mark)) = self.scores.finest().filter(|_| !questions.is_empty()) {
             let stop = read_score(row, *mark, &options).err();
@@ -219,6 +233,21 @@ impl Findings {
             notices: Vec::new(),
         })
     }
+}
+
+/// `ann: 1200, 3` is also a row of CSV, with the player `ann: 1200`.
+fn question_about_name(cells: &Cells, columns: &Columns, separator: Separator) -> Option<RowError> {
+    let mut parts = columns.player_parts().map(|at| cells.record.text(at));
+    let name = parts.find(|part| may_include_score(part))?;
+    let why = format!(
+        "{} may be more than a name: if so, put the same separator between all fields. If the \
+         player is {} and the score {}, use --separator {}",
+        quoted(name),
+        quoted(&cells.row.player),
+        quoted(&cells.row.score),
+        separator.name()
+    );
+    Some(RowError::Stop { line: cells.row.line, why })
 }
 
 /// Notes the guessed columns that are not `left`. Returns whether there are any, and so another pass.

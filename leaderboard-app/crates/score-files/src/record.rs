@@ -3,7 +3,7 @@
 use super::number::is_number;
 
 /// How many records are looked at to find the header and the separator.
-pub(crate) const LOOK_AT: usize = 50;
+const LOOK_AT: usize = 50;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
@@ -42,6 +42,43 @@ pub(crate) enum CellKind {
     Uncalculated,
     /// An empty cell that is merged with this cell above it.
     Merged(Box<Cell>),
+}
+
+/// The first records of a table that are not blank. If `header_lines` include earlier tables, their
+/// records are left out, so that their headings are not taken for this table's.
+pub(crate) fn first_of_table(
+    records: impl Iterator<Item = Record>,
+    header_lines: Option<u64>,
+) -> Vec<Record> {
+    let mut first: Vec<Record> = Vec::new();
+    // What has come since the table in `first` began.
+    let (mut has_gap, mut has_rows) = (false, false);
+
+    for record in records {
+        let is_in_header = header_lines.is_some_and(|lines| record.line <= lines);
+        if record.is_blank() {
+            has_gap = true;
+            continue;
+        }
+
+        // A table begins with several cells: after a blank line, or with words below rows of numbers.
+        let begins_table = record.filled() > 1 && (has_gap || has_rows && !record.has_numbers());
+        if is_in_header && begins_table {
+            first.clear();
+            (has_gap, has_rows) = (false, false);
+        }
+        if is_in_header && record.has_numbers() {
+            has_rows |= first.iter().any(|above| above.filled() > 1);
+        }
+
+        if first.len() < LOOK_AT {
+            first.push(record);
+        }
+        if first.len() == LOOK_AT && !is_in_header {
+            break;
+        }
+    }
+    first
 }
 
 impl Cell {

@@ -12,9 +12,9 @@ use super::options::{Inclusion, Options};
 use super::record::Record;
 use super::redis::RedisLayout;
 use super::table::Table;
-use super::text::TextReader;
+use super::text::{ITEM_BYTES_MAX, TextReader};
 use super::workbook::Sheet;
-use super::{Cells, Format, RowError, csv, fatal_error, quoted, with_notices};
+use super::{Cells, Format, RowError, Separator, csv, fatal_error, quoted, with_notices};
 
 /// The source of the scores.
 #[derive(Debug)]
@@ -118,6 +118,17 @@ impl<R> Rows<R> {
         Some(format!("In line {line}, {} counts as a player; {remedy}", quoted(player)))
     }
 
+    /// The separator of a table of which neither headings nor an option say where a name ends.
+    pub(crate) fn unconfirmed_separator(&self, options: &Options) -> Option<Separator> {
+        let Self::Text(_, Layout::Table(byte, table)) = self else { return None };
+        let is_given = options.separator.is_some() || options.format == Some(Format::Tsv);
+        if is_given || !table.header.columns.names.is_empty() {
+            return None;
+        }
+        let of_tables = [Separator::Comma, Separator::Semicolon, Separator::Tab, Separator::Bar];
+        of_tables.into_iter().find(|separator| separator.text().as_bytes() == [*byte])
+    }
+
     pub(crate) const fn is_comma_separated(&self) -> bool {
         matches!(self, Self::Text(_, Layout::Table(b',', _)))
     }
@@ -144,7 +155,7 @@ impl<R> Rows<R> {
 
 fn detect_in_sheet(sheet: &Sheet, options: &Options) -> Result<Table, RowError> {
     let detect = |hidden| {
-        let records = join_header_rows(sheet.first_records(hidden), options);
+        let records = join_header_rows(sheet.first_records(hidden, options), options);
         let header = match Header::by_names(&records, options)? {
             None => Header::by_content(&records, options)?,
             found => found,
@@ -179,6 +190,7 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
     if head.trim_ascii().is_empty() {
         return fatal_error(1, "the file is empty");
     }
+    check_header_is_in_head(head, options)?;
     let is_open = |formats: &[Format]| options.format.is_none_or(|it| formats.contains(&it));
     let redis = RedisLayout::detect(head, options.format == Some(Format::Redis))
         .filter(|_| is_open(&[Format::Redis]) && options.separator.is_none());
@@ -234,6 +246,22 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
             fatal_error(1, why)
         }
     }
+}
+
+/// Headings are looked for only in the head. If the header ends below it, those of an earlier table
+/// would be found.
+fn check_header_is_in_head(head: &[u8], options: &Options) -> Result<(), RowError> {
+    let Some(header_lines) = options.header_lines else { return Ok(()) };
+    let count = |end: u8| head.split(|byte| *byte == end).count() as u64 - 1;
+    let whole_lines = count(b'\n').max(count(b'\r'));
+    if head.len() < ITEM_BYTES_MAX || header_lines <= whole_lines {
+        return Ok(());
+    }
+    let why = format!(
+        "the header must end within the first {} KiB: delete the lines above the table's headings",
+        ITEM_BYTES_MAX >> 10
+    );
+    fatal_error(header_lines, why)
 }
 
 /// Whether only the given format or separator is in the way.

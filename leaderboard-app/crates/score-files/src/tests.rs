@@ -304,6 +304,7 @@ fn options(words: &str) -> Options {
             "totals" => options.totals = ValueEnum::from_str(value, false).ok(),
             "hidden" => options.hidden = ValueEnum::from_str(value, false).ok(),
             "mark" => options.decimal_mark = ValueEnum::from_str(value, false).ok(),
+            "scored" => options.board_has_scores = true,
             "timed" => options.expects_times = true,
             "round" => options.round = true,
             "header" => options.header_lines = value.parse().ok(),
@@ -350,10 +351,15 @@ const TWO_READINGS: &[(&str, &str, &str, &str)] = &[
     ("id,name,score\n17,Sam,41\n23,Sam,9\n", "--player-column \"id\"", "player=id", "17=41 23=9"),
     ("900\n700\n400\n100\n", "--format redis", "format=redis", "900=700 400=100"),
     ("1) \"900\"\n2) \"700\"\n", "--format redis", "format=redis", "900=700"),
-    ("name,time\nada,61.25\nbo,69\n", "--scale 1000", "scale=1000", "ada=61250 bo=69000"),
+    ("name,time\nada,61.25\nbo,69\n", "--decimals 2", "scale=1000", "ada=61250 bo=69000"),
     ("name,time\nbo,69\nada,61.25\n", "--scale 1 ", "scale=1", "bo=69 !3"),
-    ("name,time\nada,1:23.456\nbo,1:25.010\n", "--scale", "scale=1000", "ada=83456 bo=85010"),
-    ("ada: 1:23.4\n", "--scale", "scale=10", "ada=834"),
+    (
+        "name,time\nada,1:23.456\nbo,1:25.010\n",
+        "--format time --decimals 3",
+        "board=1000 timed=",
+        "ada=83456 bo=85010",
+    ),
+    ("ada: 1:23.4\n", "--decimals 1", "board=10 timed=", "ada=834"),
     (
         "ada 1:23\n",
         "in --separator space (for the player \"ada\")",
@@ -540,7 +546,10 @@ fn board_with_decimals_decides_the_scale_or_asks() {
 #[test]
 fn whole_number_on_board_with_decimals_shows_both_readings() {
     for (file, other) in [
-        ("ada,0\nbo,-83\n", "--scale 1 for -0.83, as an export needs"),
+        (
+            "ada,0\nbo,-83\n",
+            "--scale 1 for -0.83, as an export of a board with these decimals needs",
+        ),
         ("ada,71.5\nbo,-83\n", "--scale 1 for -0.83, which refuses the fractions"),
         ("ada,1:11\nbo,-83\n", "write -0.83 in the file"),
     ] {

@@ -6,8 +6,8 @@ use std::io::{self, Read, Seek};
 use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Xlsx};
 
 use super::number::DecimalMark;
-use super::options::Inclusion;
-use super::record::{Cell, CellKind, LOOK_AT, Record};
+use super::options::{Inclusion, Options};
+use super::record::{Cell, CellKind, Record, first_of_table};
 use crate::offer;
 
 mod cell;
@@ -126,10 +126,13 @@ impl Sheet {
     }
 
     /// The first records, all as wide as the sheet, so that a note beside the table is no cell too many.
-    pub(crate) fn first_records(&self, hidden_columns: Inclusion) -> Vec<Record> {
+    pub(crate) fn first_records(
+        &self,
+        hidden_columns: Inclusion,
+        options: &Options,
+    ) -> Vec<Record> {
         let width = self.cells.iter().map(|((_, column), _)| *column as usize + 1).max();
-        let mut records: Vec<_> =
-            self.records_from(&mut 0).filter(|it| !it.is_blank()).take(LOOK_AT).collect();
+        let mut records = first_of_table(self.records_from(&mut 0), options.header_lines);
         for record in &mut records {
             record.cells.resize(width.unwrap_or_default(), Cell::default());
             for (at, cell) in record.cells.iter_mut().enumerate() {

@@ -76,6 +76,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     }
     let season = target_season(params.text("season")?, params.flag("all_time_only")?)?;
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
+    options.board_name = Some(board.as_str().to_owned());
     let condition = read_board(&api, &board, &writing, may_add, &mut options).await?;
     let ((rows, bad, survey), _slot) = parse_in_slot(&api, file, options).await?;
     let (rows, refused) = normalize_player_names(&api, writing.deadline, rows).await?;
@@ -125,6 +126,7 @@ async fn read_board(
     let state = state.map_err(Problem::from_read_error)?;
     let Some(board) = state.board(board) else { return Ok(None) };
     let rules = board.rules();
+    options.board_has_scores = board.has_rows();
     options.board_scale = Scale::of_board(rules.format, rules.decimals);
     options.expects_times = rules.format == ScoreFormat::Time;
     if may_add { Ok(None) } else { adding::condition_without_add(&state, board, writing) }

@@ -174,6 +174,12 @@ impl ColumnShapes {
         self.finest.as_ref().map(|(score, _)| score)
     }
 
+    /// The scale that this score needs. `None` if its decimals do not end, as those of a third.
+    pub(crate) fn finest_scale(&self) -> Option<Scale> {
+        let (_, step) = self.finest.as_ref()?;
+        (0..9).map(Scale).find(|scale| scale.factor() * step == number::ONE)
+    }
+
     /// The decimal mark, if some cells could not be read without it.
     pub(crate) fn missing_mark(
         &self,
@@ -338,10 +344,18 @@ impl ColumnShapes {
 
     /// Fractions and times are scores as the board shows them. On a board with decimals, a whole
     /// number may as well be a stored score, so only the user can give its scale.
-    pub(crate) fn scale(&self, options: &Options) -> Result<Option<Scale>, RowError> {
+    pub(crate) fn scale(
+        &self,
+        options: &Options,
+        is_export: bool,
+    ) -> Result<Option<Scale>, RowError> {
         let Some(board) = options.board_scale else { return Ok(options.scale) };
         match options.scale {
             Some(given) if given == board || given.0 == 0 && !self.has_times() => Ok(Some(given)),
+            // The stored scores of a board with fewer decimals.
+            Some(given) if is_export && given.0 < board.0 && !self.shown.occurs() => {
+                Ok(Some(given))
+            }
             None if board.0 == 0 => Ok(Some(board)),
             None if !self.whole.occurs() => Ok(self.shown.occurs().then_some(board)),
             None => self.ask_scale(board),
@@ -370,7 +384,9 @@ impl ColumnShapes {
         let other = match (self.has_times(), self.has_fractions) {
             (true, _) => format!("write {stored} in the file"),
             (false, true) => format!("--scale 1 for {stored}, which refuses the fractions"),
-            (false, false) => format!("--scale 1 for {stored}, as an export needs"),
+            (false, false) => {
+                format!("--scale 1 for {stored}, as an export of a board with these decimals needs")
+            }
         };
         self.whole.ask(&format!(
             "has two readings on a board with decimals: use --scale {board} for {shown}, or {other}"

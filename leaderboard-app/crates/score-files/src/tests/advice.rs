@@ -33,16 +33,109 @@ fn line_with_more_than_two_fields_is_a_question() {
 }
 
 #[test]
-fn name_with_number_of_its_own_needs_no_option() {
-    for (file, rows) in [
-        ("Player 1 20\nPlayer 2 30\n", "Player 1=20 Player 2=30"),
-        ("Team 7 Red: 20\n", "Team 7 Red=20"),
-        ("Apollo 13: 20\n", "Apollo 13=20"),
-        ("R2 D2 20\nann99 30\n", "R2 D2=20 ann99=30"),
-        ("Jean-Luc - 20\n", "Jean-Luc=20"),
+fn name_with_word_that_begins_with_digit_is_a_question_without_headings() {
+    for (line, separator, row) in [
+        ("ann 1200 - 3", "dash", "ann 1200=3"),
+        ("ann 1200: 3", "colon", "ann 1200=3"),
+        ("ann 1200 = 3", "equals", "ann 1200=3"),
+        ("ann 1200pts 3", "space", "ann 1200pts=3"),
+        ("Player 1 20", "space", "Player 1=20"),
+        ("Team 7 Red: 20", "colon", "Team 7 Red=20"),
+        ("ann: 1200, 3", "comma", "ann: 1200=3"),
+        ("ann 1200;3", "semicolon", "ann 1200=3"),
+        ("ann,1200;3", "semicolon", "ann,1200=3"),
+        ("1st ann\t3", "tab", "1st ann=3"),
+        ("ann 1200 | 3", "bar", "ann 1200=3"),
     ] {
-        assert_eq!(outcome(file, "").as_deref(), Ok(rows));
+        let file = format!("{line}\n{line}\n");
+        let question = outcome(&file, "").unwrap_err();
+        assert!(question.contains(&format!("use --separator {separator}")), "{question}");
+
+        let answered = outcome(&file, &format!("separator={separator}"));
+        assert_eq!(answered, Ok(format!("{row} {row}")), "{line}");
     }
+}
+
+#[test]
+fn name_with_digits_needs_no_option_if_it_cannot_include_a_score() {
+    for (file, given, rows) in [
+        ("R2 D2 20\nann99 30\n", "", "R2 D2=20 ann99=30"),
+        ("Jean-Luc - 20\n", "", "Jean-Luc=20"),
+        ("2pac,20\nR2 D2,30\n", "", "2pac=20 R2 D2=30"),
+        ("Name,Points\nApollo 13,20\n", "", "Apollo 13=20"),
+        ("Apollo 13\t20\n", "format=tsv", "Apollo 13=20"),
+        ("3 May,ann,20\n4 May,bob,30\n", "player=2 score=3", "ann=20 bob=30"),
+        (r#"{"Apollo 13":20}"#, "", "Apollo 13=20"),
+    ] {
+        assert_eq!(outcome(file, given).as_deref(), Ok(rows), "{file}");
+    }
+}
+
+const RACE: &str = "Pos,Driver,Laps,Pts\n1,ann,19,25\n2,bob,20,18\n";
+
+#[test]
+fn header_lines_take_no_headings_from_earlier_table() {
+    let long = format!("Name,Points\n{}\n", "cy,1\n".repeat(70));
+    for above in [
+        "League,Name,Points,Round\nClub,Spring cup,Custom,3\n\n",
+        "League,Name,Points,Round\nClub,Spring cup,Custom,3\n",
+        "League,Name,Points\nClub,Spring cup,Custom\n,,\nResults\n",
+        &long,
+    ] {
+        let given = format!("header={}", above.lines().count() + 1);
+        let rows = outcome(&format!("{above}{RACE}"), &given);
+        assert_eq!(rows.as_deref(), Ok("ann=25 bob=18"), "{above}");
+    }
+
+    let huge = format!("Name,Points\n{}\n{RACE}", "cy,1\n".repeat(20_000));
+    assert!(outcome(&huge, "header=20003").unwrap_err().contains("delete the lines above"));
+}
+
+#[test]
+fn header_lines_keep_headings_above_blank_line_or_subtitle() {
+    for (between, given) in [("\n", "header=2"), ("\nGroup A\n", "header=3")] {
+        let file = RACE.replacen('\n', &format!("\n{between}"), 1);
+        assert_eq!(outcome(&file, given).as_deref(), Ok("ann=25 bob=18"), "{between}");
+    }
+}
+
+#[test]
+fn score_too_fine_for_board_gets_advice_on_its_rules() {
+    let copy = "`leaderboard boards set --like BOARD --decimals 2 NEW` and \
+        `leaderboard import --scale";
+    for (scores, given, advice) in [
+        (["4.5", "3.25"], "", "First run `leaderboard boards set --decimals 2 BOARD`"),
+        (["4.5", "3.25"], "board=10", "First run `leaderboard boards set --decimals 2 BOARD`"),
+        (["1:11.5", "1:12"], "", "`leaderboard boards set --format time --decimals 1 BOARD`"),
+        (["4.5", "3.25"], "scored=", &format!("{copy} 100 NEW EXPORT`")),
+        (["4.5", "3.25"], "scored=", "--decimals N --reinterpret-scores BOARD`"),
+        (["4.5", "3.25"], "scored= board=10", &format!("{copy} 10 NEW EXPORT`")),
+        (["4.5", "3.25"], "scored= scale=10", "too many decimals: use --round to keep 1"),
+    ] {
+        let file = format!("name,points\nann,{}\nbob,{}\n", scores[0], scores[1]);
+        let question = outcome(&file, given).unwrap_err();
+        assert!(question.contains(advice), "{given}: {question}");
+
+        // Over HTTP, a command stays one, and no parameter multiplies the scores.
+        let over_http = with_parameter_names(&question);
+        assert!(!over_http.contains("scale=10") && !over_http.contains("format="), "{over_http}");
+    }
+}
+
+#[test]
+fn smaller_scale_than_that_of_board_fits_only_stored_scores_of_export() {
+    let given = "board=1000 scale=10";
+    assert_eq!(outcome("player,score\nann,7125\n", given).as_deref(), Ok("ann=71250"));
+    for other in ["player,score\nann,71.5\n", "Name,Points\nann,7125\n"] {
+        assert!(outcome(other, given).unwrap_err().contains("does not fit this board"), "{other}");
+    }
+}
+
+#[test]
+fn unreadable_headings_in_other_encoding_get_advice_on_encoding() {
+    let file = b"Rezultati;;\nIgra\xe8;Bodovi\nann;20\n";
+    let (_, faults) = read(file);
+    assert!(faults[0].contains("--encoding"), "{faults:?}");
 }
 
 const GUILDS: &str = r#"{"111":{"901":{"xp":37,"level":1}},"222":{"902":{"xp":15,"level":1}}}"#;

@@ -40,7 +40,8 @@ The file is CSV, TSV, .xlsx, JSON, JSON lines, `name: score` lines, or what `red
 zrange KEY 0 -1 withscores` prints. If it can be read in two ways, nothing counts, and
 the message names the option that decides. Scores count by the rules of the board, in
 the order of the file. Rows that cannot count are listed in FILE.refused.csv; correct
-them there, and import that file. The command fails if all rows are refused.
+them there, and run the command that is printed. An import fails if all rows are
+refused.
 
 An import into a board that sums and has scores needs --add. After an interruption,
 run the same command again: it continues, and no row counts twice.
@@ -56,7 +57,7 @@ import of the same file.
 Examples:
   leaderboard import race scores.csv --dry-run
   leaderboard import race corrected.csv --overwrite
-  leaderboard import race laps.xlsx --scale 1000
+  leaderboard import race laps.xlsx --sheet Final
   leaderboard import race export.csv --encoding windows-1252 \\
       --score-column Punkte
   redis-cli zrevrange race 0 -1 withscores | leaderboard import race -";
@@ -186,7 +187,7 @@ fn repetition_failure(board: &Board) -> Failure {
 
 /// Reads the whole file before anything counts.
 fn survey_file(args: &ImportArgs, board: &Board) -> Result<Source, Failure> {
-    let source = Source::open(&args.file, &args.reading, board.style, drop)?;
+    let source = Source::open(&args.file, &args.reading, board, drop)?;
     let is_strict = args.strict && args.from_line.is_none();
     if let Some(row) = source.survey.first_refused.clone().filter(|_| is_strict) {
         let (why, all) = (RowError::Row(row), source.survey.refused);

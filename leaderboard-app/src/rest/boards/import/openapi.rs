@@ -95,7 +95,7 @@ fn reading_parameters() -> [(&'static str, &'static str, serde_json::Value); 13]
         ("score_column", "The column with the score: its name, or its number from 1.", text()),
         (
             "scale",
-            "Multiply all scores by this power of ten, to read fractions and times.",
+            "Multiply all scores by this power of ten. For fractions, give the board `decimals`.",
             json!({ "type": "string", "pattern": "^10{0,9}$" }),
         ),
         (

@@ -71,6 +71,11 @@ impl Board {
         board_path(&self.name)
     }
 
+    /// Whether the ranking of all time shows any player.
+    pub(super) const fn has_players(&self) -> bool {
+        self.players > 0
+    }
+
     pub(super) fn sums(&self) -> bool {
         self.operator == Operator::Sum
     }

@@ -40,7 +40,7 @@ pub(super) async fn dry_run(args: &ImportArgs) -> Result<(), Failure> {
         };
         name.map(|why| format!("the name {why}")).or_else(score)
     };
-    let source = Source::open(&args.file, &args.reading, board.style, |row| match row {
+    let source = Source::open(&args.file, &args.reading, &board, |row| match row {
         Ok(row) => match refusal(&row) {
             None => extremes.add(&row),
             Some(why) => {

@@ -30,7 +30,7 @@ const TABLE_ROWS_MAX: usize = 10_000;
 pub(super) async fn overwrite(args: &ImportArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?.with_pool_size(REQUESTS_AT_ONCE);
     let ranking = Ranking::fetch(&client, &args.board, args.season.as_deref()).await?;
-    let source = Source::open(&args.file, &args.reading, ranking.board.style, drop)?;
+    let source = Source::open(&args.file, &args.reading, &ranking.board, drop)?;
     print_players(&source.survey);
     let plan = Plan::make(&ranking, &source).await?;
     show(&plan, &ranking);

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use indicatif::ProgressBar;
 use leaderboard_app_score_files::{
     BadRow, DecimalMark, Format, Gaps, Inclusion, Input, Options, Quoting, Reader, Row, RowError,
@@ -16,12 +16,12 @@ use leaderboard_app_score_files::{
 };
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
+use super::board::Board;
 use super::checkpoint::file_failure;
 use crate::client::download::temporary_directory;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 use crate::output::escape::sanitize;
 use crate::output::{print_progress as tell, progress};
-use crate::scores::style::ScoreStyle;
 
 /// Maximum bytes from a pipe, which are kept in a temporary file.
 const PIPED_BYTES_MAX: u64 = 16 << 30;
@@ -43,7 +43,7 @@ pub(super) struct ReadingArgs {
     #[arg(long, value_name = "MARK")]
     decimal_mark: Option<DecimalMark>,
     /// Multiply all scores by this power of ten. With 1000, both 83.456 and the time 1:23.456
-    /// become 83456
+    /// become 83456. The board does not remember it: for fractions, give the board --decimals
     #[arg(long, value_name = "FACTOR")]
     scale: Option<Scale>,
     /// The column with the player: its name, or its number from 1. Join several columns with +, as
@@ -85,7 +85,7 @@ pub(super) struct ReadingArgs {
 }
 
 impl ReadingArgs {
-    fn options(&self, style: ScoreStyle) -> Options {
+    fn options(&self, board: &Board) -> Options {
         let mut options = Options::default();
         options.quoting = Quoting::Shell;
         (options.format, options.separator) = (self.format, self.separator);
@@ -93,11 +93,14 @@ impl ReadingArgs {
         options.player_column.clone_from(&self.player_column);
         options.score_column.clone_from(&self.score_column);
         (options.decimal_mark, options.scale) = (self.decimal_mark, self.scale);
-        options.board_scale = style.scale();
+        options.board_scale = board.style.scale();
+        // A dry run may not have reached the board.
+        options.board_name = Some(board.name.clone()).filter(|name| !name.is_empty());
+        options.board_has_scores = board.has_players();
         (options.round, options.times, options.gaps) = (self.round, self.times, self.gaps);
         (options.totals, options.hidden) = (self.totals, self.hidden);
         options.header_lines = self.header_lines;
-        options.expects_times = style.is_time();
+        options.expects_times = board.style.is_time();
         options
     }
 }
@@ -118,7 +121,7 @@ impl Source {
     pub(super) fn open(
         path: &Path,
         args: &ReadingArgs,
-        style: ScoreStyle,
+        board: &Board,
         each: impl FnMut(Result<Row, BadRow>),
     ) -> Result<Self, Failure> {
         let failed = |error: io::Error| file_failure(path, &error);
@@ -136,7 +139,7 @@ impl Source {
             let message = "--sheet is only for .xlsx workbooks".to_owned();
             return Err(Failure { exit_code: BAD_USAGE, message });
         }
-        let options = args.options(style);
+        let options = args.options(board);
         let bar = progress::byte_progress_bar("reading", Some(stamp.0));
         let text = || Input::Text(FileWithBar { file: &file, bar: bar.clone() });
         let input = sheet.clone().map_or_else(text, Input::Sheet);
@@ -160,6 +163,31 @@ impl Source {
         let text = || Input::Text(FileWithBar { file: &self.file, bar: bar.clone() });
         let input = self.sheet.clone().map_or_else(text, Input::Sheet);
         Ok((self.survey.reread(input).map_err(|stop| reading_failure(&stop))?, bar))
+    }
+
+    /// The options, with their values, that the list of refused rows needs to be read as the file was.
+    /// That list is CSV with columns of its own, and remembers the scale.
+    pub(super) fn options_for_refused_rows(&self) -> Vec<(&'static str, String)> {
+        let Options { decimal_mark, times, gaps, .. } = self.options;
+
+        // Sums of gaps and the numbers of a sheet are listed with a point, whatever the file's mark is.
+        let has_two_marks = decimal_mark == Some(DecimalMark::Comma)
+            && (self.sheet.is_some() || gaps == Some(Gaps::Add));
+        let decimal_mark = decimal_mark.filter(|_| !has_two_marks);
+        // The winner to whom a gap would be added is not in the list.
+        let gaps = gaps.filter(|gaps| *gaps == Gaps::Keep);
+
+        let named = [
+            ("--decimal-mark", decimal_mark.and_then(|mark| mark.to_possible_value())),
+            ("--times", times.and_then(|times| times.to_possible_value())),
+            ("--gaps", gaps.and_then(|gaps| gaps.to_possible_value())),
+        ];
+        let given = named.into_iter().filter_map(|(name, value)| Some((name, value?)));
+        given.map(|(name, value)| (name, value.get_name().to_owned())).collect()
+    }
+
+    pub(super) const fn rounds(&self) -> bool {
+        self.options.round
     }
 
     /// Fails if the file may have rows that were not surveyed.

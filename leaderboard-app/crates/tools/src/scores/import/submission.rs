@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use http::Method;
+use leaderboard_app_http::advice;
+use leaderboard_app_http::advice::Argument::{Flag, Named, Positional};
 use leaderboard_app_score_files::{Row, RowError};
 use leaderboard_app_state::log::command::{ALL_TIME_ONLY, SCORES_MAX};
 use leaderboard_app_state::text::pluralize;
@@ -360,6 +362,27 @@ impl Import<'_> {
         }
     }
 
+    /// The command that counts the corrected rows where the others have counted, and in their unit.
+    fn command_for_refused_rows(&self) -> String {
+        let list = self.bad.path.display();
+        let reading = self.source.options_for_refused_rows();
+
+        let mut arguments = vec![Positional(&self.board.name), Positional(&list)];
+        arguments.extend(reading.iter().map(|(name, value)| Named(name, value)));
+        if self.source.rounds() {
+            arguments.push(Flag("--round"));
+        }
+        match &self.season {
+            Some(season) if *season == ALL_TIME_ONLY => arguments.push(Flag("--all-time-only")),
+            Some(season) => arguments.push(Named("--season", season)),
+            None => {}
+        }
+        if self.board.sums() {
+            arguments.push(Flag("--add"));
+        }
+        advice::command("leaderboard import", &arguments)
+    }
+
     /// Says what has counted, and what to do about the rest.
     pub(super) fn print_summary(
         &mut self,
@@ -405,10 +428,10 @@ impl Import<'_> {
             self.print_unchanged();
         }
         if refused > 0 {
-            let with = if self.board.sums() { " with --add" } else { "" };
             tell(&format!(
-                "{} lists the refused rows with the reasons: correct them there, and import it{with}",
-                self.bad.path.display()
+                "{} lists the refused rows with the reasons: correct them there, and run `{}`",
+                self.bad.path.display(),
+                self.command_for_refused_rows()
             ));
         }
         if let Some(renamed) = renamed {
