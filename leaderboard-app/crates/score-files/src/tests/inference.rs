@@ -555,7 +555,7 @@ fn line_with_three_cells_is_cut_in_two_with_warning_or_refused() {
             ("name/points/level\np-a/58/3\np-b/54/7", "", true),
             ("1/p-a/58\n2/p-b/54", "", true),
             ("58/p-a/3\n54/p-b/7", "player=2 score=1", true),
-            ("team/1/500\nada/7", "", name != "space"),
+            ("team/1/500\nada/7", "", true),
             ("ada/500\nbo/700", "", false),
             ("17/500\n18/700", "", false),
         ] {
