@@ -6,6 +6,6 @@ module.exports = [
   js.configs.recommended,
   { rules: { eqeqeq: "error", "no-var": "error", "prefer-const": "error" } },
   { files: ["**/leaderboard.js", "**/javascript/src/*.js"], languageOptions: { globals: globals["shared-node-browser"] } },
-  { files: ["**/game/{game,guest}.js", "**/{browser,device,game,players}.test.js", "**/{page,reference}/*.js"], languageOptions: { globals: globals.browser } },
+  { files: ["**/game/{game,guest}.js", "**/{browser,device,game,players,visits}.test.js", "**/test/engines.js", "**/{page,reference}/*.js"], languageOptions: { globals: globals.browser } },
   { files: ["**/test/*.js"], languageOptions: { globals: globals.nodeBuiltin } },
 ];

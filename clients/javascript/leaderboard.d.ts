@@ -586,6 +586,7 @@ export type OutboxEntry = {
     state: "waiting" | "counted" | "refused" | "unknown" | "gone";
     /**
      * Whether the score is on the device, and would survive this page and a crash of the browser.
+     * In a browser, it is false in the first report, and a further report tells when it changes.
      */
     isStored: boolean;
     /**
@@ -604,7 +605,8 @@ export type OutboxEntry = {
 };
 export type OutboxOptions = {
     /**
-     * Called for each new or stored score, and after each attempt.
+     * Called for each new or stored score, after each attempt,
+     * and when `isStored` changes.
      */
     onChange?: ((entry: OutboxEntry) => void) | undefined;
     /**
@@ -618,16 +620,16 @@ export type OutboxOptions = {
 };
 export type HeldScore = StoredScore & {
     key: string;
-    state: OutboxEntry["state"];
     triedAt: number;
-    isWriting: boolean;
+    result: SendResult;
+    wasStored?: boolean;
 };
 /**
  * Keeps each score on the device until its outcome is known. `Leaderboard.outbox` opens one.
  *
- * Invariant: a score's key and `Idempotency-Since` are stored before its first attempt, and never change.
+ * Invariant: a score's key and `Idempotency-Since` are fixed before its first attempt, and never change. `Device` sees to that.
  * So any tab may send any score at any time, and a tab may die at any point: the cluster counts at most one copy.
- * A score that cannot be stored lives only in the page. No tab sends a score whose item is gone, or has become an outcome.
+ * No tab sends a score once it has read that its item is gone, or has become an outcome.
  */
 export declare class Outbox {
     #private;
@@ -647,24 +649,39 @@ export declare class Outbox {
      * @param {string} board
      * @param {string} player
      * @param {number | bigint} score
-     * @param {{ metadata?: unknown, season?: string, seasonRanks?: boolean, note?: unknown }} [options]
-     *   `note` is JSON that stays on the device.
+     * @param {{ metadata?: unknown, season?: string, seasonRanks?: boolean, allTimeOnly?: boolean, note?: unknown }} [options]
+     *   `note` is JSON that stays on the device. The others are those of `submit`.
+     * @param {never[]} surplus
      * @returns {string} The score's key.
      */
-    add(board: string, player: string, score: number | bigint, { metadata, season, seasonRanks, note }?: {
+    add(board: string, player: string, score: number | bigint, options?: {
         metadata?: unknown;
         season?: string;
         seasonRanks?: boolean;
+        allTimeOnly?: boolean;
         note?: unknown;
-    }): string;
+    }, ...surplus: never[]): string;
     /** Makes the next attempt now, without waiting for its time. */
     retry(): void;
     /**
      * Forgets a score that is `unknown` or `waiting`, so that no tab sends it again. It may have counted, or may yet.
      * @param {string} key
+     * @param {never[]} surplus
      */
-    dismiss(key: string): void;
+    dismiss(key: string, ...surplus: never[]): void;
 }
+export type Unstored = {
+    item: StoredItem;
+    /**
+     * Whether the score has a copy outside this page. With `none`, it is private.
+     */
+    copy: "none" | "possible" | "staged";
+    /**
+     * A write is postponed if the store was busy, and is then repeated.
+     */
+    write: "pending" | "postponed" | "refused";
+    forgotten: AbortController;
+};
 export type SendResult = Pick<OutboxEntry, "state" | "receipt" | "headers" | "error">;
 export type StoredScore = {
     board: string;
@@ -682,7 +699,7 @@ export type StoredScore = {
     madeAt: number;
     note: unknown;
     /**
-     * Of an item that the client of 0.2.0 has in `localStorage`.
+     * The client of 0.3.0 has copied it from an item of 0.2.0 in `localStorage`.
      */
     isCopy?: true | undefined;
 };
@@ -707,11 +724,27 @@ export type ItemStore = {
      */
     read: (use: (items: Map<string, StoredItem>) => void) => Promise<void>;
     /**
-     * Goes on if the page is left.
+     * Calls `change` at its turn, and never after it has rejected.
      */
-    write: (key: string, item: StoredItem) => Promise<unknown>;
     update: (key: string, change: Change) => Promise<StoredItem | undefined>;
     watch?: (onOutcome: () => void, signal: AbortSignal | undefined) => void;
+    /**
+     * Only a store that takes its time has this and the following.
+     */
+    isStalled?: () => boolean;
+    waitUnlessStalled?: (work: Promise<unknown>) => Promise<void>;
+    /**
+     * Tells when a write may not get its turn any more.
+     */
+    onDeparture?: (listener: () => void, signal: AbortSignal) => void;
+    /**
+     * Leaves a write to any tab, at once. Returns whether that has worked.
+     */
+    stage?: (key: string, item: StoredItem) => boolean;
+};
+export type DatabaseRecord = {
+    name: string;
+    text: string;
 };
 export type ErrorCode = "aborted" | "board_exists" | "board_not_empty" | "board_of_votes" | "body_too_large" | "change_in_progress" | "clocks_apart" | "condition_failed" | "conflicting_parameters" | "cross_origin" | "deadline_passed" | "disk_full" | "duplicate_parameter" | "head_too_large" | "idempotency_key_expired" | "idempotency_key_reused" | "incomplete_body" | "internal" | "interrupted" | "invalid_address" | "invalid_cursor" | "invalid_header" | "invalid_name" | "invalid_rules" | "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" | "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" | "missing_parameter" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" | "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "out_of_range" | "overloaded" | "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" | "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" | "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" | "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "untrusted_certificate" | "would_lose_quorum" | "wrong_cluster" | "wrong_type";
 export type Consistency = "linearizable" | "leader" | "session" | "stale";

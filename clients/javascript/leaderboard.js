@@ -1508,6 +1508,7 @@ function isHidden() {
  * @property {any} note What the caller has stored with it.
  * @property {"waiting" | "counted" | "refused" | "unknown" | "gone"} state Covers all attempts of all tabs.
  * @property {boolean} isStored Whether the score is on the device, and would survive this page and a crash of the browser.
+ *   In a browser, it is false in the first report, and a further report tells when it changes.
  * @property {Receipt | undefined} [receipt] Once it has counted.
  * @property {Headers | undefined} [headers] Of the answer with the receipt.
  * @property {LeaderboardError | undefined} [error] Why the last attempt failed, perhaps that of the score before this one.
@@ -1515,11 +1516,15 @@ function isHidden() {
  */
 /**
  * @typedef {object} OutboxOptions
- * @property {((entry: OutboxEntry) => void) | undefined} [onChange] Called for each new or stored score, and after each attempt.
+ * @property {((entry: OutboxEntry) => void) | undefined} [onChange] Called for each new or stored score, after each attempt,
+ *   and when `isStored` changes.
  * @property {Pick<Storage, "length" | "key" | "getItem" | "setItem" | "removeItem"> | undefined} [storage] Takes the place of IndexedDB.
  * @property {AbortSignal | undefined} [signal] Closes the outbox. Its scores stay for the next outbox of this owner.
  */
-/** @typedef {StoredScore & { key: string, state: OutboxEntry["state"], triedAt: number, isWriting: boolean }} HeldScore */
+/**
+ * @typedef {StoredScore & { key: string, triedAt: number, result: SendResult, wasStored?: boolean }} HeldScore
+ *   `result` and `wasStored` are those of its last report.
+ */
 
 /** The codes that blame a score itself. Others with their statuses, such as `tls_required`, can come of the route or an older node. */
 const INVALID_SCORE = ["malformed_json", "wrong_type", "body_too_large", "invalid_name", "metadata_too_long", "out_of_range"];
@@ -1529,23 +1534,19 @@ const OUTBOX_BACKOFF_MAX_MS = 15_000;
 /** How often an outbox looks for scores that another tab has left. */
 const OUTBOX_SCAN_MS = 10_000;
 
-/** @type {Map<string, Map<string, StoredItem>>} The items that the device has not taken, by prefix and key. They last as long as the page. */
-const unstoredItems = new Map();
-
 /**
  * Keeps each score on the device until its outcome is known. `Leaderboard.outbox` opens one.
  *
- * Invariant: a score's key and `Idempotency-Since` are stored before its first attempt, and never change.
+ * Invariant: a score's key and `Idempotency-Since` are fixed before its first attempt, and never change. `Device` sees to that.
  * So any tab may send any score at any time, and a tab may die at any point: the cluster counts at most one copy.
- * A score that cannot be stored lives only in the page. No tab sends a score whose item is gone, or has become an outcome.
+ * No tab sends a score once it has read that its item is gone, or has become an outcome.
  */
 export class Outbox {
   #attempt;
   #onChange;
   /** @type {ItemStore} */
   #store;
-  /** @type {Map<string, StoredItem>} Overrules the store. */
-  #unstored;
+  #device;
   #signal;
   /** @type {Map<string, HeldScore>} The scores that are waiting or unknown, by key. */
   #held = new Map();
@@ -1562,13 +1563,16 @@ export class Outbox {
    * @param {OutboxOptions} options
    */
   constructor(prefix, attempt, { onChange, storage, signal }) {
+    if (onChange !== undefined && typeof onChange !== "function") throw new TypeError("`onChange` is a function.");
+    if (storage !== undefined && typeof storage?.setItem !== "function") throw new TypeError("`storage` needs the methods of `localStorage`.");
+
     this.#attempt = attempt;
     this.#onChange = onChange;
     this.#store = IS_BROWSER && storage === undefined ? new DatabaseStore(prefix) : new StorageStore(prefix, storage);
-    this.#unstored = unstoredItems.get(prefix) ?? new Map();
-    unstoredItems.set(prefix, this.#unstored);
+    this.#device = new Device(prefix, this.#store);
     this.#signal = signal;
     if (signal?.aborted) return;
+
     const scans = IS_BROWSER ? setInterval(() => this.#scan(), OUTBOX_SCAN_MS) : undefined;
     this.#store.watch?.(() => this.#scan(), signal);
     globalThis.addEventListener?.("online", () => this.retry(), { signal });
@@ -1581,22 +1585,32 @@ export class Outbox {
    * @param {string} board
    * @param {string} player
    * @param {number | bigint} score
-   * @param {{ metadata?: unknown, season?: string, seasonRanks?: boolean, note?: unknown }} [options]
-   *   `note` is JSON that stays on the device.
+   * @param {{ metadata?: unknown, season?: string, seasonRanks?: boolean, allTimeOnly?: boolean, note?: unknown }} [options]
+   *   `note` is JSON that stays on the device. The others are those of `submit`.
+   * @param {never[]} surplus
    * @returns {string} The score's key.
    */
-  add(board, player, score, { metadata, season, seasonRanks, note } = {}) {
+  add(board, player, score, options = {}, ...surplus) {
+    const { metadata, season, seasonRanks, allTimeOnly, note } =
+      takeOptions("outbox.add", options, surplus, ["metadata", "season", "seasonRanks", "allTimeOnly", "note"]);
     this.#signal?.throwIfAborted();
+
     this.#scan();
     // Right after the outbox has opened, the stored scores are not held yet, and so do not count.
     if (this.#held.size >= OUTBOX_SCORES_MAX) throw new RangeError(`The outbox is full, with ${OUTBOX_SCORES_MAX} scores.`);
+
     // Later than the others, even if the clock is set back.
-    const madeAt = Math.max(Date.now(), ...Array.from(this.#held.values(), (it) => it.madeAt + 1));
-    const body = { player, score: exactScore(score), metadata, season, season_ranks: seasonRanks };
+    const madeAt = Math.max(Date.now(), ...Array.from(this.#held.values(), (held) => held.madeAt + 1));
+    const body = { player, score: exactScore(score), metadata, season, season_ranks: seasonRanks, all_time_only: allTimeOnly };
     const item = parseItem(JSON.stringify({ board, body, since: null, madeAt, note }));
     if (!item || isOutcome(item)) throw new TypeError("A score needs the name of a board, and a player's id as a string.");
+
     const key = randomKey();
-    this.#insert(key, item);
+    // The write begins first: a `storage` completes it at once, so that the first report can tell.
+    this.#device.add(key, item).then(() => this.#reportStorage());
+    this.#hold(key, item);
+    this.retry();
+    this.#run();
     return key;
   }
 
@@ -1608,81 +1622,55 @@ export class Outbox {
   /**
    * Forgets a score that is `unknown` or `waiting`, so that no tab sends it again. It may have counted, or may yet.
    * @param {string} key
+   * @param {never[]} surplus
    */
-  dismiss(key) {
+  dismiss(key, ...surplus) {
+    if (!isScoreKey(key) || surplus.length > 0) throw new TypeError("`outbox.dismiss` takes only the `key` of a score.");
     this.#held.delete(key);
-    this.#settle(key, toOutcome("gone"));
-  }
-
-  /**
-   * @param {string} key
-   * @param {StoredScore} item
-   */
-  async #insert(key, item) {
-    const score = this.#hold(key, item);
-    score.isWriting = true;
-    try {
-      await this.#store.write(key, item);
-    } catch {
-      if (this.#held.has(key)) this.#unstored.set(key, item);
-    }
-    score.isWriting = false;
-    if (this.#held.has(key)) this.#report(score, { state: "waiting" });
-    this.retry();
-    this.#run();
-  }
-
-  /**
-   * @param {string} key
-   * @param {StoredOutcome} outcome
-   */
-  async #settle(key, outcome) {
-    const wasStored = !this.#unstored.has(key) || isOutcome(this.#unstored.get(key));
-    // Hides the score from scans, for as long as the store has it.
-    this.#unstored.set(key, outcome);
-    const isWritten = await this.#store.write(key, outcome).then(() => true, () => false);
-    if (isWritten || !wasStored) this.#unstored.delete(key);
+    this.#device.settle(key, toOutcome("gone"));
   }
 
   /** Takes up the scores of earlier pages and other tabs, and learns their outcomes. */
   async #scan() {
-    try {
-      await this.#store.read((items) => {
-        this.#takeUp(items);
-        for (const score of this.#held.values()) {
-          // An attempt brings a better answer.
-          const isBusy = score.isWriting || score === this.#inFlight;
-          if (!isBusy && !items.has(score.key) && !this.#unstored.has(score.key)) this.#report(score, { state: "gone" });
-        }
-      });
-    } catch {
+    await this.#device.read((items, isComplete) => {
+      for (const [key, item] of items) this.#takeUp(key, item);
+
       // A store that fails tells nothing of its scores.
-      this.#takeUp(new Map());
-    }
+      if (!isComplete) return;
+      for (const score of this.#held.values()) {
+        // An attempt brings a better answer.
+        if (!items.has(score.key) && score !== this.#inFlight) this.#report(score, { state: "gone" });
+      }
+    });
+    this.#device.resumeWrites().then(() => this.#reportStorage());
   }
 
-  /** @param {Map<string, StoredItem>} items */
-  #takeUp(items) {
-    for (const [key, item] of new Map([...items, ...this.#unstored])) {
-      const score = this.#held.get(key);
-      if (!isOutcome(item) && !score) {
-        this.#report(this.#hold(key, item), { state: "waiting" });
-        this.#run();
-      } else if (isOutcome(item) && score && (item.state !== "gone" || score !== this.#inFlight)) {
-        this.#report(score, fromOutcome(item));
-      }
+  /**
+   * @param {string} key
+   * @param {StoredItem} item
+   */
+  #takeUp(key, item) {
+    const score = this.#held.get(key);
+    if (isOutcome(item)) {
+      if (score && (item.state !== "gone" || score !== this.#inFlight)) this.#report(score, fromOutcome(item));
+    } else if (score) {
+      score.since ??= item.since;
+    } else {
+      this.#hold(key, item);
+      this.#run();
     }
   }
 
   /**
+   * Holds a score, and reports it.
    * @param {string} key
    * @param {StoredScore} item
    */
   #hold(key, item) {
     /** @type {HeldScore} */
-    const score = { ...item, key, state: "waiting", triedAt: 0, isWriting: false };
+    const score = { ...item, key, triedAt: 0, result: { state: "waiting" } };
     this.#held.set(key, score);
-    return score;
+    this.#report(score, score.result);
   }
 
   /** Sends until no score is waiting. */
@@ -1693,17 +1681,22 @@ export class Outbox {
     await undefined;
     for (let failures = 0; !this.#signal?.aborted; ) {
       this.#pause = new AbortController();
-      await this.#scan();
+      // The device may have earlier scores, which go first. But a stalled store must not hold up the others.
+      const scan = this.#scan();
+      await (this.#store.waitUnlessStalled?.(scan) ?? scan);
       const score = this.#next();
       if (!score || this.#signal?.aborted) break;
+
       score.triedAt = performance.now();
       this.#inFlight = score;
       const result = await this.#send(score);
       this.#inFlight = undefined;
       if (this.#signal?.aborted || !this.#held.has(score.key)) continue;
+
       const { state, error } = result;
-      if (state === "counted" || state === "refused") this.#settle(score.key, toOutcome(state, result));
+      if (state === "counted" || state === "refused") this.#device.settle(score.key, toOutcome(state, result));
       for (const it of state === "waiting" ? this.#queueOf(score) : [score]) this.#report(it, result);
+
       failures = state === "waiting" ? failures + 1 : 0;
       if (failures === 0) continue;
       await sleep(retryAfterMs(error), this.#signal);
@@ -1723,7 +1716,7 @@ export class Outbox {
    * @param {HeldScore} score
    */
   #queueOf({ board, body: { player } }) {
-    const waiting = [...this.#held.values()].filter((it) => it.state === "waiting" && !it.isWriting);
+    const waiting = [...this.#held.values()].filter((it) => it.result.state === "waiting");
     return waiting.filter((it) => it.board === board && it.body.player === player).sort((a, b) => a.madeAt - b.madeAt);
   }
 
@@ -1734,18 +1727,18 @@ export class Outbox {
   async #send(score) {
     try {
       if (score.since === null) {
-        const wasStored = !this.#unstored.has(score.key);
-        const item = await this.#storeSince(score.key, await this.#fetchIndex());
+        const item = await this.#device.assignIndex(score.key, await this.#fetchIndex());
         if (isOutcome(item)) return fromOutcome(item);
         if (!item || !this.#held.has(score.key)) return { state: "gone" };
         score.since = item.since;
-        // The page must stay open from now on, and the attempt may take long.
-        if (wasStored && this.#unstored.has(score.key)) this.#report(score, { state: "waiting" });
+        // The page may have to stay open from now on, and the attempt may take long.
+        this.#reportStorage();
       }
     } catch (cause) {
       const error = cause instanceof LeaderboardError ? cause : new LeaderboardError("no_answer", `The storage failed: ${cause}`, { cause });
       return { state: "waiting", error };
     }
+
     const headers = { "Content-Type": "application/json", "Idempotency-Key": score.key, "Idempotency-Since": String(score.since) };
     return this.#attempt(scoresPath(score.board), { method: "POST", headers, body: JSON.stringify(score.body) }, async (response) => {
       const receipt = parseJson(await response.text());
@@ -1766,30 +1759,11 @@ export class Outbox {
     });
   }
 
-  /**
-   * Reads the item after the index: if no tab has stored one by now, this index precedes every attempt.
-   * @param {string} key
-   * @param {number} index
-   * @returns {Promise<StoredItem | undefined>} The item as it is then.
-   */
-  async #storeSince(key, index) {
-    /** @param {StoredItem | undefined} item */
-    const withIndex = (item) => (isUnsent(item) ? { ...item, since: index } : item);
-    try {
-      const item = await this.#store.update(key, (it) => withIndex(it ?? this.#unstored.get(key)));
-      if (!isOutcome(this.#unstored.get(key))) this.#unstored.delete(key);
-      return item;
-    } catch {
-      /** @type {StoredItem | undefined} */
-      let item;
-      // An item without its `since` would pass for unsent. If a stored score cannot be removed either, it is not sent.
-      const kept = await this.#store.update(key, (it) => (isUnsent((item = it)) ? undefined : it)).catch((error) => {
-        if (!this.#unstored.has(key)) throw error;
-      });
-      if (kept) return kept;
-      item = withIndex(this.#unstored.get(key) ?? item);
-      if (item) this.#unstored.set(key, item);
-      return item;
+  /** Reports again the scores whose `isStored` has changed. */
+  #reportStorage() {
+    for (const score of this.#held.values()) {
+      // Without `wasStored`, a report is on its way.
+      if (score.wasStored === !this.#device.isStored(score.key)) this.#report(score, score.result);
     }
   }
 
@@ -1800,12 +1774,21 @@ export class Outbox {
    */
   #report(held, result) {
     const { key, board, body: { player, score }, madeAt, note } = held;
-    held.state = result.state;
-    if (held.state !== "waiting" && held.state !== "unknown") this.#held.delete(key);
-    const isStored = this.#held.has(key) && !this.#unstored.has(key);
+    held.result = result;
+    held.wasStored = undefined;
+    const staysHeld = result.state === "waiting" || result.state === "unknown";
+    if (!staysHeld) this.#held.delete(key);
     if (this.#signal?.aborted) return;
+
     // Later, so that the callback can use the outbox, and its exceptions stop no score.
-    queueMicrotask(() => this.#onChange?.({ key, board, player, score, madeAt, note, isStored, ...result }));
+    queueMicrotask(() => {
+      // It was dismissed or settled meanwhile.
+      if (staysHeld && !this.#held.has(key)) return;
+
+      const isStored = staysHeld && this.#device.isStored(key);
+      held.wasStored = isStored;
+      this.#onChange?.({ key, board, player, score, madeAt, note, isStored, ...result });
+    });
   }
 }
 
@@ -1821,6 +1804,233 @@ function stateAfter({ code, headers }) {
   return INVALID_SCORE.includes(code) ? "refused" : "waiting";
 }
 
+// What a device has of one owner's scores: the items in its store, and those that so far only the page has.
+//
+// A score counts once if all its attempts carry an `Idempotency-Since` that precedes them all. Any tab, today or in a year,
+// gives a fresh index to a score that it finds without one. Hence:
+//
+// Invariant: when a score is attempted, no other page can find it without its index, now or after a crash.
+//
+// So a score gets its index in the store, in a transaction. The one exception is a *private* score, of which no copy can exist
+// outside this page. It can be sent while the store is stalled, full or denied. A score stops being private when its write
+// gets its turn, or when it is staged. That is why it is staged only when the page departs, and not when it is added.
+
+/**
+ * @typedef {object} Unstored An item that the store has not confirmed.
+ * @property {StoredItem} item
+ * @property {"none" | "possible" | "staged"} copy Whether the score has a copy outside this page. With `none`, it is private.
+ * @property {"pending" | "postponed" | "refused"} write A write is postponed if the store was busy, and is then repeated.
+ * @property {AbortController} forgotten
+ */
+
+/** @type {Map<string, Map<string, Unstored>>} By prefix and key. They outlast an outbox, for the next one in this page. */
+const unstoredItems = new Map();
+
+class Device {
+  #store;
+  /** @type {Map<string, Unstored>} */
+  #unstored;
+
+  /**
+   * @param {string} prefix Of the names of its items.
+   * @param {ItemStore} store
+   */
+  constructor(prefix, store) {
+    this.#store = store;
+    this.#unstored = unstoredItems.get(prefix) ?? new Map();
+    unstoredItems.set(prefix, this.#unstored);
+  }
+
+  /** @param {string} key Of a score that the device has. */
+  isStored(key) {
+    return !this.#unstored.has(key);
+  }
+
+  /**
+   * Calls `use` with all items. If the store fails, they are only those of the page, and `isComplete` is false.
+   * @param {(items: Map<string, StoredItem>, isComplete: boolean) => void} use
+   */
+  async read(use) {
+    /** @param {Map<string, StoredItem>} items */
+    const withUnstored = (items) => {
+      for (const [key, { item }] of this.#unstored) items.set(key, furthest(items.get(key), item));
+      return items;
+    };
+
+    try {
+      await this.#store.read((items) => use(withUnstored(items), true));
+    } catch {
+      use(withUnstored(new Map()), false);
+    }
+  }
+
+  /**
+   * Resolves when the store has taken the score, or has failed to.
+   * @param {string} key
+   * @param {StoredScore} item
+   */
+  add(key, item) {
+    this.#keep(key, item, "none");
+    return this.#write(key);
+  }
+
+  /**
+   * @param {string} key
+   * @param {StoredOutcome} outcome
+   */
+  async settle(key, outcome) {
+    const wasPrivate = this.#isPrivate(key);
+    const unstored = this.#unstored.get(key) ?? this.#keep(key, outcome, "possible");
+    unstored.item = furthest(unstored.item, outcome);
+    // Whatever becomes of this page, the next one must not send the score's copy.
+    if (!wasPrivate) this.#stage(key, unstored);
+
+    await this.#write(key);
+    // If the store has failed, it has nothing that the outcome must overrule.
+    if (wasPrivate) this.#forget(key);
+  }
+
+  /** Repeats the writes for which the store was busy. */
+  async resumeWrites() {
+    if (this.#store.isStalled?.()) return;
+    const postponed = [...this.#unstored].filter(([, unstored]) => unstored.write === "postponed");
+    await Promise.all(postponed.map(([key]) => this.#write(key)));
+  }
+
+  /**
+   * Gives a score this index, unless it has one. Rejects if a copy without an index may remain: the score must then wait.
+   * @param {string} key
+   * @param {number} index Was fetched before this call. So if the score has none by now, it precedes every attempt.
+   * @returns {Promise<StoredItem | undefined>} The item as it is then.
+   */
+  async assignIndex(key, index) {
+    /** @type {<T extends StoredItem | undefined>(item: T) => T} */
+    const withIndex = (item) => (isUnsent(item) ? { ...item, since: index } : item);
+
+    const skipsStore = this.#isPrivate(key) && this.#store.isStalled?.();
+    if (!skipsStore) {
+      try {
+        return await this.#update(key, withIndex);
+      } catch (error) {
+        const unstored = this.#unstored.get(key);
+        if (unstored?.copy === "staged" || (unstored?.copy !== "none" && error instanceof StoreBusyError)) throw error;
+      }
+    }
+
+    // The store refuses the index, but a full one may still let the score go.
+    if (!this.#isPrivate(key)) {
+      const stored = await this.#withdraw(key);
+      if (!this.#isPrivate(key)) return stored;
+    }
+
+    // A write that is still waiting for its turn will find the item with its index.
+    const unstored = /** @type {Unstored} */ (this.#unstored.get(key));
+    unstored.item = withIndex(unstored.item);
+    return unstored.item;
+  }
+
+  /**
+   * Takes an unsent score out of the store, which makes it private again.
+   * @param {string} key
+   * @returns {Promise<StoredItem | undefined>} What the store keeps, because another tab has sent or settled the score.
+   */
+  async #withdraw(key) {
+    /** @type {StoredItem | undefined} */
+    let found;
+    const kept = await this.#store.update(key, (stored) => {
+      found = stored;
+      return isUnsent(stored) ? undefined : stored;
+    });
+    if (kept) return kept;
+
+    const unstored = this.#unstored.get(key) ?? (found && this.#keep(key, found, "none"));
+    if (unstored && unstored.copy !== "staged") {
+      unstored.copy = "none";
+      unstored.write = "refused";
+    }
+    return undefined;
+  }
+
+  /** @param {string} key */
+  #isPrivate(key) {
+    return this.#unstored.get(key)?.copy === "none";
+  }
+
+  /**
+   * @param {string} key
+   * @param {StoredItem} item
+   * @param {Unstored["copy"]} copy
+   */
+  #keep(key, item, copy) {
+    /** @type {Unstored} */
+    const unstored = { item, copy, write: "pending", forgotten: new AbortController() };
+    this.#unstored.set(key, unstored);
+
+    this.#store.onDeparture?.(() => {
+      // A staged score needs the store for its index, so one that the store refuses would never be sent.
+      if (unstored.write === "refused") return;
+      // Only once: another tab may have settled it since, and dropped the outcome.
+      if (unstored.copy !== "staged") this.#stage(key, unstored);
+    }, unstored.forgotten.signal);
+    return unstored;
+  }
+
+  /**
+   * @param {string} key
+   * @param {Unstored} unstored
+   */
+  #stage(key, unstored) {
+    if (this.#store.stage?.(key, unstored.item)) unstored.copy = "staged";
+  }
+
+  /** @param {string} key */
+  #forget(key) {
+    this.#unstored.get(key)?.forgotten.abort();
+    this.#unstored.delete(key);
+  }
+
+  /**
+   * Stores the page's item. If that fails, the item stays in the page.
+   * @param {string} key
+   */
+  async #write(key) {
+    await this.#update(key, (item) => item).catch(() => {});
+  }
+
+  /**
+   * Stores what the page knows of a score, with a change.
+   * @param {string} key
+   * @param {Change} change
+   */
+  async #update(key, change) {
+    const unstored = this.#unstored.get(key);
+    if (!unstored) return this.#store.update(key, change);
+
+    /** @type {StoredItem | undefined} */
+    let written;
+    unstored.write = "pending";
+    try {
+      const result = await this.#store.update(key, (stored) => {
+        // An earlier transaction has stored it.
+        if (unstored.forgotten.signal.aborted) return change(stored);
+
+        written = unstored.item;
+        if (unstored.copy === "none") unstored.copy = "possible";
+        // The staged copy has vanished, perhaps after other tabs have sent it. The index 0 precedes every attempt.
+        if (unstored.copy === "staged" && !stored && isUnsent(written)) return change({ ...written, since: 0 });
+        return change(furthest(stored, written));
+      });
+
+      // An outcome that has come meanwhile has its own write.
+      if (unstored.item === written) this.#forget(key);
+      return result;
+    } catch (error) {
+      unstored.write = error instanceof StoreBusyError ? "postponed" : "refused";
+      throw error;
+    }
+  }
+}
+
 // What a device keeps of a score: an item, whose name ends with the score's key, and whose value is JSON.
 
 /** @typedef {Pick<OutboxEntry, "state" | "receipt" | "headers" | "error">} SendResult */
@@ -1831,7 +2041,7 @@ function stateAfter({ code, headers }) {
  * @property {number | null} since Null until the first attempt.
  * @property {number} madeAt
  * @property {unknown} note
- * @property {true | undefined} [isCopy] Of an item that the client of 0.2.0 has in `localStorage`.
+ * @property {true | undefined} [isCopy] The client of 0.3.0 has copied it from an item of 0.2.0 in `localStorage`.
  */
 /**
  * @typedef {object} StoredOutcome Takes the place of a score that no tab may send again.
@@ -1846,10 +2056,16 @@ function stateAfter({ code, headers }) {
 /**
  * @typedef {object} ItemStore The items of one owner on the device, by key. A call that rejects has changed none.
  * @property {(use: (items: Map<string, StoredItem>) => void) => Promise<void>} read Calls `use` as soon as it has them.
- * @property {(key: string, item: StoredItem) => Promise<unknown>} write Goes on if the page is left.
- * @property {(key: string, change: Change) => Promise<StoredItem | undefined>} update
+ * @property {(key: string, change: Change) => Promise<StoredItem | undefined>} update Calls `change` at its turn, and never after it has rejected.
  * @property {(onOutcome: () => void, signal: AbortSignal | undefined) => void} [watch]
+ * @property {() => boolean} [isStalled] Only a store that takes its time has this and the following.
+ * @property {(work: Promise<unknown>) => Promise<void>} [waitUnlessStalled]
+ * @property {(listener: () => void, signal: AbortSignal) => void} [onDeparture] Tells when a write may not get its turn any more.
+ * @property {(key: string, item: StoredItem) => boolean} [stage] Leaves a write to any tab, at once. Returns whether that has worked.
  */
+
+/** A store has neither done a call nor refused it, so it may do it later. */
+class StoreBusyError extends Error {}
 
 /**
  * @param {StoredItem | undefined} item
@@ -1865,6 +2081,20 @@ function isOutcome(item) {
  */
 function isUnsent(item) {
   return item !== undefined && !isOutcome(item) && item.since === null;
+}
+
+/**
+ * Of two items of a score, the one that tells more. A score may count although it was dismissed.
+ * @template {StoredItem | undefined} T
+ * @param {StoredItem | undefined} stored
+ * @param {T} written
+ * @returns {StoredItem | T}
+ */
+function furthest(stored, written) {
+  if (!stored || !written) return stored ?? written;
+  if (isOutcome(stored) && stored.state !== "gone") return stored;
+  if (isOutcome(written)) return written;
+  return isUnsent(stored) && !isUnsent(written) ? written : stored;
 }
 
 /**
@@ -1910,7 +2140,12 @@ function parseItem(text) {
  */
 function keyIn(prefix, name) {
   const key = name.slice(prefix.length);
-  return name.startsWith(prefix) && /^[0-9a-f]{32}$/.test(key) ? [key] : [];
+  return name.startsWith(prefix) && isScoreKey(key) ? [key] : [];
+}
+
+/** @param {unknown} key */
+function isScoreKey(key) {
+  return typeof key === "string" && /^[0-9a-f]{32}$/.test(key);
 }
 
 /** @param {string} board */
@@ -1931,22 +2166,251 @@ function unlessThrown(action) {
   }
 }
 
-// An outbox's items in IndexedDB, whose transactions order the tabs, and are on disk when they complete.
+// When a page stops running, or may stop.
 //
-// `localStorage` reaches the disk up to a minute late, so a crash can undo any write or removal there. It has only these items:
+// After `pagehide` or `freeze`, a page runs no more: for ever, or until it returns from the back-forward cache.
+// A hidden page runs on, but a phone may suspend or end it without a further event.
+
+const STOP_EVENTS = ["pagehide", "freeze"];
+const RESUME_EVENTS = ["pageshow", "resume"];
+
+/** @type {boolean | undefined} Undefined until we listen for the events. */
+let hasStopped;
+
+/** Whether the page has been left or frozen, and runs its last code. */
+function isStopping() {
+  if (hasStopped === undefined) {
+    hasStopped = false;
+    listenTo(STOP_EVENTS, () => (hasStopped = true));
+    listenTo(RESUME_EVENTS, () => (hasStopped = false));
+  }
+  // A game may add a score in its own listener, which can run before ours.
+  return hasStopped || isPageEvent(globalThis.event, STOP_EVENTS);
+}
+
+/**
+ * @param {() => void} listener Called when the page is left or frozen.
+ * @param {AbortSignal} signal Removes the listener.
+ */
+function onStop(listener, signal) {
+  listenTo(STOP_EVENTS, listener, signal);
+}
+
+/**
+ * @param {() => void} listener Called when the page is left, frozen or hidden, and at once if that is happening now.
+ * @param {AbortSignal} signal Removes the listener.
+ */
+function onDeparture(listener, signal) {
+  const onVisibilityChange = () => {
+    if (globalThis.document.hidden) listener();
+  };
+  listenTo(["visibilitychange"], onVisibilityChange, signal);
+  onStop(listener, signal);
+
+  if (isStopping()) listener();
+  else if (isPageEvent(globalThis.event, ["visibilitychange"])) onVisibilityChange();
+}
+
+/**
+ * @param {string[]} types
+ * @param {() => void} listener
+ * @param {AbortSignal} [signal]
+ */
+function listenTo(types, listener, signal) {
+  /** @param {Event} event */
+  const onEvent = (event) => {
+    if (isPageEvent(event, types)) listener();
+  };
+  // `freeze` and `resume` go to the document and do not bubble, so the window gets them only by capture.
+  for (const type of types) globalThis.addEventListener(type, onEvent, { capture: true, signal });
+}
+
+/**
+ * A game's elements may have events of the same names as the page's.
+ * @param {Event | undefined} event
+ * @param {string[]} types
+ */
+function isPageEvent(event, types) {
+  if (!event || !types.includes(event.type)) return false;
+  return event.target === globalThis.document || event.target === globalThis.window;
+}
+
+// Transactions in IndexedDB, which order the tabs, and are on disk when they complete.
 //
-//   PREFIX KEY          A score of the client of 0.2.0, whose tabs may still be open. It stays until the score is settled.
-//   PREFIX copied KEY   Is written after that item. If only the item is missing, such a tab has removed it, and no crash.
-//   PREFIX staged KEY   A write whose transaction has not ended. Leaving the page would abort that.
+// A transaction waits until all earlier ones have ended, also those of other tabs. A tab can stand still inside
+// its own for any time: in a dialog, in the back-forward cache, or suspended by a phone. So the wait for a turn has a limit.
 //
-// A score that the client of 0.2.0 has stored is copied into the database, and waits while the
-// database takes no writes. It counts once. If a tab of 0.2.0 settles it, the others report `gone`.
-//
-// Invariant: the database overrules these items, and keeps a score's outcome until their removal is on disk.
+// Invariant: a transaction that has given up writes nothing, even if its turn comes later. One that has had its turn
+// never gives up, because it may commit. Only the browser's verdict ends it, however long the disk takes.
+
+/** @typedef {{ name: string, text: string }} DatabaseRecord */
 
 const DATABASE = "leaderboard outbox";
 const OBJECT_STORE = "items";
-const [COPIED, STAGED] = ["copied ", "staged "];
+/** A score is attempted within 3 s. This leaves one of them for fetching its index. */
+const TURN_WAIT_MAX_MS = 2000;
+
+/** @type {Promise<IDBDatabase> | undefined} All outboxes of a page share it, so their transactions run in the order of the calls. */
+let connection;
+/** Whether a wait has reached the limit, and no transaction has had its turn since. */
+let hasStalled = false;
+/** @type {Set<() => void>} Each ends a wait for the database. */
+const waits = new Set();
+
+function isDatabaseStalled() {
+  return hasStalled;
+}
+
+/**
+ * Waits for work that needs the database, but not while that is stalled.
+ * @param {Promise<unknown>} work
+ * @returns {Promise<void>}
+ */
+function waitUnlessStalled(work) {
+  return new Promise((resolve) => {
+    if (hasStalled) return resolve();
+
+    const endWait = () => {
+      waits.delete(endWait);
+      resolve();
+    };
+    waits.add(endWait);
+    work.then(endWait, endWait);
+  });
+}
+
+/** All transactions of the page stand in one queue. They give up together, so that their waits do not add up. */
+function stall() {
+  hasStalled = true;
+  for (const endWait of waits) endWait();
+}
+
+/**
+ * Reads, and then writes, in one transaction. Resolves when that is on disk.
+ * Rejects with a `StoreBusyError` if its turn does not come in time, or if the page stops.
+ * @template T
+ * @param {string | IDBKeyRange} names
+ * @param {(records: DatabaseRecord[], store: IDBObjectStore) => T} act Runs at its turn.
+ * @returns {Promise<T>}
+ */
+function readAndWrite(names, act) {
+  return new Promise((resolve, reject) => {
+    if (isStopping()) return reject(new StoreBusyError("The page is being left."));
+
+    /** @type {IDBTransaction | undefined} */
+    let transaction;
+    /** @type {unknown} Why we have aborted it. */
+    let failure;
+    const ended = new AbortController();
+    const timer = setTimeout(stall, TURN_WAIT_MAX_MS);
+
+    const endWait = () => {
+      clearTimeout(timer);
+      waits.delete(giveUp);
+    };
+    /** @param {unknown} error */
+    const fail = (error) => {
+      endWait();
+      ended.abort();
+      reject(error);
+    };
+    /** @param {unknown} error */
+    const abort = (error) => {
+      failure ??= error;
+      // It throws if the transaction is committing.
+      unlessThrown(() => transaction?.abort());
+      // Before its turn, it has written nothing, so we need no verdict.
+      if (waits.has(giveUp)) fail(failure);
+    };
+    const giveUp = () => abort(new StoreBusyError("The database does not answer. Another tab may be blocking it."));
+
+    waits.add(giveUp);
+    // WebKit keeps a transaction open while its page is in the back-forward cache, and all others would wait for it.
+    onStop(() => abort(new StoreBusyError("The page was left.")), ended.signal);
+
+    /** @param {IDBDatabase} database */
+    const begin = (database) => {
+      if (ended.signal.aborted) return;
+      const begun = database.transaction(OBJECT_STORE, "readwrite", { durability: "strict" });
+      transaction = begun;
+      begun.onabort = () => fail(failure ?? begun.error);
+
+      const store = begun.objectStore(OBJECT_STORE);
+      const request = store.getAll(names);
+      request.onsuccess = () => {
+        if (ended.signal.aborted) return;
+        endWait();
+        hasStalled = false;
+
+        try {
+          const result = act(request.result, store);
+          begun.oncomplete = () => {
+            ended.abort();
+            resolve(result);
+          };
+        } catch (error) {
+          abort(error);
+        }
+      };
+    };
+    withConnection(begin).catch(fail);
+  });
+}
+
+/**
+ * If the database cannot be opened or used, the next call opens it again.
+ * @param {(database: IDBDatabase) => void} use
+ */
+async function withConnection(use) {
+  const opening = (connection ??= openDatabase());
+  try {
+    use(await opening);
+  } catch (error) {
+    if (connection === opening) connection = undefined;
+    throw error;
+  }
+}
+
+/** @returns {Promise<IDBDatabase>} */
+function openDatabase() {
+  return new Promise((resolve, reject) => {
+    const request = globalThis.indexedDB.open(DATABASE, 1);
+
+    // The first visit creates the database in a transaction, which must end with its page like any other.
+    const opened = new AbortController();
+    onStop(() => unlessThrown(() => request.transaction?.abort()), opened.signal);
+    request.onupgradeneeded = () => request.result.createObjectStore(OBJECT_STORE, { keyPath: "name" });
+
+    request.onerror = () => {
+      opened.abort();
+      reject(request.error);
+    };
+    request.onsuccess = () => {
+      opened.abort();
+      const database = request.result;
+      database.onversionchange = database.onclose = () => {
+        database.close();
+        connection = undefined;
+      };
+      resolve(database);
+    };
+  });
+}
+
+// An outbox's items in IndexedDB.
+//
+// A page that is being left cannot wait for a transaction, so it puts its last writes into `localStorage`.
+// Any tab moves them into the database. `localStorage` has only these items:
+//
+//   PREFIX staged KEY   Such a write.
+//   PREFIX KEY          A score that the client of 0.2.0 has stored.
+//   PREFIX copied KEY   A mark that the client of 0.3.0 has put beside that. We only remove it.
+//
+// `localStorage` reaches the disk up to a minute late, so a crash can undo any write or removal there.
+// Invariant: the database overrules these items, and keeps a score's item until their removal is on disk.
+
+const STAGED = "staged ";
+const COPIED = "copied ";
 /** Ten times the delay of `localStorage`. */
 const OUTCOME_AGE_MIN_MS = 600_000;
 /** So many stay for longer, for tabs that sleep. A tab that misses an outcome reports `gone`. */
@@ -1955,6 +2419,9 @@ const OUTCOMES_KEPT = 100;
 /** @implements {ItemStore} */
 class DatabaseStore {
   #prefix;
+  isStalled = isDatabaseStalled;
+  waitUnlessStalled = waitUnlessStalled;
+  onDeparture = onDeparture;
 
   /** @param {string} prefix Of the names of its items. */
   constructor(prefix) {
@@ -1963,20 +2430,13 @@ class DatabaseStore {
 
   /** @param {(items: Map<string, StoredItem>) => void} use */
   async read(use) {
-    /** @param {(items: Map<string, StoredItem>) => Map<string, Change>} plan */
-    const readAll = (plan) => this.#transact(globalThis.IDBKeyRange.bound(this.#prefix, `${this.#prefix}\uffff`), plan);
-    // A full disk must not hide the scores that the database has.
-    use(await readAll((items) => this.#planTidying(items)).catch(() => readAll(() => new Map())));
-  }
-
-  /**
-   * @param {string} key
-   * @param {StoredItem} item
-   */
-  write(key, item) {
-    const [name, text] = [this.#prefix + STAGED + key, JSON.stringify(item)];
-    unlessThrown(() => globalThis.localStorage.setItem(name, text));
-    return this.update(key, (stored) => furthest(stored, item)).finally(() => removeLocal(name, text));
+    const names = globalThis.IDBKeyRange.bound(this.#prefix, `${this.#prefix}\uffff`);
+    const items = await this.#transact(names, (stored) => this.#planTidying(stored)).catch((error) => {
+      if (error instanceof StoreBusyError) throw error;
+      // A full disk must not hide the scores that the database has.
+      return this.#transact(names, () => new Map());
+    });
+    use(items);
   }
 
   /**
@@ -1984,7 +2444,23 @@ class DatabaseStore {
    * @param {Change} change
    */
   async update(key, change) {
-    return (await this.#transact(this.#prefix + key, () => new Map([[key, change]]))).get(key);
+    const items = await this.#transact(this.#prefix + key, () => new Map([[key, change]]));
+    return items.get(key);
+  }
+
+  /**
+   * @param {string} key
+   * @param {StoredItem} item
+   */
+  stage(key, item) {
+    const name = this.#prefix + STAGED + key;
+    try {
+      // Another tab may have staged the score's outcome.
+      globalThis.localStorage.setItem(name, JSON.stringify(furthest(parseItem(readLocal(name)), item)));
+      return true;
+    } catch {
+      return false;
+    }
   }
 
   /**
@@ -2014,11 +2490,13 @@ class DatabaseStore {
     const items = new Map();
     const sequels = await readAndWrite(names, (records, store) => {
       for (const { name, text } of records) {
-        const [[key], item] = [keyIn(this.#prefix, name), parseItem(text)];
+        const [key] = keyIn(this.#prefix, name);
+        const item = parseItem(text);
         if (key && item) items.set(key, item);
       }
       return Array.from(plan(items), ([key, change]) => this.#change(store, items, key, change));
     });
+
     for (const sequel of sequels) sequel();
     return items;
   }
@@ -2029,12 +2507,19 @@ class DatabaseStore {
    * @returns {Map<string, Change>}
    */
   #planTidying(items) {
-    const outcomes = [...items].flatMap(([key, item]) => (isOutcome(item) ? [{ key, age: Date.now() - item.settledAt }] : []));
-    const old = outcomes.sort((a, b) => a.age - b.age).slice(OUTCOMES_KEPT).filter((it) => it.age > OUTCOME_AGE_MIN_MS);
     /** @type {Map<string, Change>} */
-    const plan = new Map(old.map(({ key }) => [key, () => undefined]));
+    const plan = new Map();
+
+    const outcomes = [...items].flatMap(([key, item]) => (isOutcome(item) ? [{ key, age: Date.now() - item.settledAt }] : []));
+    outcomes.sort((a, b) => a.age - b.age);
+    for (const { key, age } of outcomes.slice(OUTCOMES_KEPT)) {
+      if (age > OUTCOME_AGE_MIN_MS) plan.set(key, () => undefined);
+    }
+
+    // This comes second, so that an outcome stays while `localStorage` has an item of its score.
     for (const name of unlessThrown(() => Object.keys(globalThis.localStorage)) ?? []) {
-      for (const key of ["", COPIED, STAGED].flatMap((kind) => keyIn(this.#prefix + kind, name))) plan.set(key, (it) => it);
+      const [key] = ["", STAGED, COPIED].flatMap((kind) => keyIn(this.#prefix + kind, name));
+      if (key) plan.set(key, (item) => item);
     }
     return plan;
   }
@@ -2047,56 +2532,43 @@ class DatabaseStore {
    * @returns {() => void} What remains to do when the transaction has completed.
    */
   #change(store, items, key, change) {
-    const [name, stagedName] = [this.#prefix + key, this.#prefix + STAGED + key];
-    const [before, staged, old] = [items.get(key), readLocal(stagedName), parseItem(readLocal(name))];
-    let item = change(this.#withOldItem(key, furthest(before, parseItem(staged)), old));
-    // Their removal has yet to reach the disk.
-    if (isOutcome(item) && (old || staged)) item = { ...item, settledAt: Date.now() };
-    // Before any attempt, or a tab of 0.2.0 would choose a later index.
-    if (isUnsent(old) && item && !isOutcome(item) && item.since !== null) {
-      globalThis.localStorage.setItem(name, JSON.stringify({ ...old, since: item.since }));
-    }
+    const name = this.#prefix + key;
+    const stagedName = this.#prefix + STAGED + key;
+    const stagedText = readLocal(stagedName);
+    const old = parseItem(readLocal(name));
+    const local = furthest(parseItem(stagedText), old);
+    const before = items.get(key);
+
+    let known = furthest(before, local);
+    // The client of 0.2.0 noted its attempts only in its own item, which is gone. The index 0 precedes every attempt.
+    if (isUnsent(known) && known.isCopy && !old) known = { ...known, since: 0 };
+
+    let item = change(known);
+    if (!item && local) throw new Error("The score cannot leave the device: a crash could bring it back from localStorage.");
+    // The outcome must outlast the removal below, which has yet to reach the disk.
+    if (isOutcome(item) && local) item = { ...item, settledAt: Date.now() };
+
     const text = JSON.stringify(item);
     const isChanged = text !== JSON.stringify(before);
-    if (isChanged && item) store.put({ name, text });
-    if (isChanged && !item) store.delete(name);
-    if (item) items.set(key, item);
-    else items.delete(key);
+    if (item) {
+      if (isChanged) store.put({ name, text });
+      items.set(key, item);
+    } else {
+      if (isChanged) store.delete(name);
+      items.delete(key);
+    }
+
     return () => {
-      if (staged) removeLocal(stagedName, staged);
-      if (item ? isOutcome(item) : isChanged) for (const it of [name, this.#prefix + COPIED + key]) removeLocal(it);
-      if (isOutcome(item) && isChanged) unlessThrown(() => this.#announce());
+      // The staged item of an unsent score stays, so that the refusal above sees it. A newer one has yet to be moved in.
+      if (stagedText && !isUnsent(item) && readLocal(stagedName) === stagedText) removeLocal(stagedName);
+      if (!isOutcome(item)) return;
+
+      // No earlier, because a tab of 0.3.0 takes the removal for the end of the score.
+      removeLocal(name);
+      removeLocal(this.#prefix + COPIED + key);
+      if (isChanged) unlessThrown(() => this.#announce());
     };
   }
-
-  /**
-   * Adds what the client of 0.2.0 has done with the score.
-   * @param {string} key
-   * @param {StoredItem | undefined} item
-   * @param {StoredItem | undefined} old That client's item.
-   * @returns {StoredItem | undefined}
-   */
-  #withOldItem(key, item, old) {
-    if (isOutcome(item)) return item;
-    const mark = this.#prefix + COPIED + key;
-    if (old && !isOutcome(old)) {
-      unlessThrown(() => globalThis.localStorage.setItem(mark, "1"));
-      return { ...(item ?? old), since: item?.since ?? old.since, isCopy: true };
-    }
-    if (!item?.isCopy) return item;
-    // Without the mark, the item is lost, perhaps with the index of an attempt. 0 precedes every attempt.
-    return readLocal(mark) ? toOutcome("gone") : { ...item, since: item.since ?? 0 };
-  }
-}
-
-/**
- * Of two items of a score, the one that tells more. A score may count although it was dismissed.
- * @param {StoredItem | undefined} stored
- * @param {StoredItem | undefined} written
- */
-function furthest(stored, written) {
-  if (isOutcome(stored) && stored.state !== "gone") return stored;
-  return isOutcome(written) ? written : (stored ?? written);
 }
 
 /** @param {string} name */
@@ -2104,63 +2576,9 @@ function readLocal(name) {
   return unlessThrown(() => globalThis.localStorage.getItem(name));
 }
 
-/**
- * @param {string} name
- * @param {string} [text] If the item has another value by now, it stays.
- */
-function removeLocal(name, text) {
-  if (text === undefined || readLocal(name) === text) unlessThrown(() => globalThis.localStorage.removeItem(name));
-}
-
-/** @type {Promise<IDBDatabase> | undefined} All outboxes of a page share it, so their transactions run in the order of the calls. */
-let connection;
-
-/** @returns {Promise<IDBDatabase>} */
-function openDatabase() {
-  return new Promise((resolve, reject) => {
-    const request = globalThis.indexedDB.open(DATABASE, 1);
-    request.onupgradeneeded = () => request.result.createObjectStore(OBJECT_STORE, { keyPath: "name" });
-    request.onerror = () => reject(request.error);
-    request.onsuccess = () => {
-      const database = request.result;
-      database.onversionchange = database.onclose = () => (database.close(), (connection = undefined));
-      resolve(database);
-    };
-  });
-}
-
-/**
- * Reads, and then writes, in one transaction. Resolves when that is on disk.
- * @template T
- * @param {string | IDBKeyRange} names
- * @param {(records: { name: string, text: string }[], store: IDBObjectStore) => T} act
- * @returns {Promise<T>}
- */
-async function readAndWrite(names, act) {
-  const opening = (connection ??= openDatabase());
-  let transaction;
-  try {
-    transaction = (await opening).transaction(OBJECT_STORE, "readwrite", { durability: "strict" });
-  } catch (error) {
-    if (connection === opening) connection = undefined;
-    throw error;
-  }
-  const store = transaction.objectStore(OBJECT_STORE);
-  const request = store.getAll(names);
-  return new Promise((resolve, reject) => {
-    /** @type {unknown} */
-    let failure;
-    request.onsuccess = () => {
-      try {
-        const result = act(request.result, store);
-        transaction.oncomplete = () => resolve(result);
-      } catch (error) {
-        failure = error;
-        transaction.abort();
-      }
-    };
-    transaction.onabort = () => reject(failure ?? transaction.error);
-  });
+/** @param {string} name */
+function removeLocal(name) {
+  unlessThrown(() => globalThis.localStorage.removeItem(name));
 }
 
 // An outbox's items in its option `storage`.
@@ -2193,14 +2611,6 @@ class StorageStore {
       if (item) items.set(key, item);
     }
     use(items);
-  }
-
-  /**
-   * @param {string} key
-   * @param {StoredItem} item
-   */
-  async write(key, item) {
-    this.#save(key, item);
   }
 
   /**

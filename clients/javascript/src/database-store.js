@@ -1,21 +1,21 @@
-// An outbox's items in IndexedDB, whose transactions order the tabs, and are on disk when they complete.
+// An outbox's items in IndexedDB.
 //
-// `localStorage` reaches the disk up to a minute late, so a crash can undo any write or removal there. It has only these items:
+// A page that is being left cannot wait for a transaction, so it puts its last writes into `localStorage`.
+// Any tab moves them into the database. `localStorage` has only these items:
 //
-//   PREFIX KEY          A score of the client of 0.2.0, whose tabs may still be open. It stays until the score is settled.
-//   PREFIX copied KEY   Is written after that item. If only the item is missing, such a tab has removed it, and no crash.
-//   PREFIX staged KEY   A write whose transaction has not ended. Leaving the page would abort that.
+//   PREFIX staged KEY   Such a write.
+//   PREFIX KEY          A score that the client of 0.2.0 has stored.
+//   PREFIX copied KEY   A mark that the client of 0.3.0 has put beside that. We only remove it.
 //
-// A score that the client of 0.2.0 has stored is copied into the database, and waits while the
-// database takes no writes. It counts once. If a tab of 0.2.0 settles it, the others report `gone`.
-//
-// Invariant: the database overrules these items, and keeps a score's outcome until their removal is on disk.
-import { isOutcome, isUnsent, keyIn, parseItem, toOutcome, unlessThrown } from "./items.js";
+// `localStorage` reaches the disk up to a minute late, so a crash can undo any write or removal there.
+// Invariant: the database overrules these items, and keeps a score's item until their removal is on disk.
+import { isDatabaseStalled, readAndWrite, waitUnlessStalled } from "./database.js";
+import { furthest, isOutcome, isUnsent, keyIn, parseItem, StoreBusyError, unlessThrown } from "./items.js";
+import { onDeparture } from "./lifecycle.js";
 /** @import { Change, ItemStore, StoredItem } from "./items.js" */
 
-const DATABASE = "leaderboard outbox";
-const OBJECT_STORE = "items";
-const [COPIED, STAGED] = ["copied ", "staged "];
+const STAGED = "staged ";
+const COPIED = "copied ";
 /** Ten times the delay of `localStorage`. */
 const OUTCOME_AGE_MIN_MS = 600_000;
 /** So many stay for longer, for tabs that sleep. A tab that misses an outcome reports `gone`. */
@@ -24,6 +24,9 @@ const OUTCOMES_KEPT = 100;
 /** @implements {ItemStore} */
 class DatabaseStore {
   #prefix;
+  isStalled = isDatabaseStalled;
+  waitUnlessStalled = waitUnlessStalled;
+  onDeparture = onDeparture;
 
   /** @param {string} prefix Of the names of its items. */
   constructor(prefix) {
@@ -32,20 +35,13 @@ class DatabaseStore {
 
   /** @param {(items: Map<string, StoredItem>) => void} use */
   async read(use) {
-    /** @param {(items: Map<string, StoredItem>) => Map<string, Change>} plan */
-    const readAll = (plan) => this.#transact(globalThis.IDBKeyRange.bound(this.#prefix, `${this.#prefix}\uffff`), plan);
-    // A full disk must not hide the scores that the database has.
-    use(await readAll((items) => this.#planTidying(items)).catch(() => readAll(() => new Map())));
-  }
-
-  /**
-   * @param {string} key
-   * @param {StoredItem} item
-   */
-  write(key, item) {
-    const [name, text] = [this.#prefix + STAGED + key, JSON.stringify(item)];
-    unlessThrown(() => globalThis.localStorage.setItem(name, text));
-    return this.update(key, (stored) => furthest(stored, item)).finally(() => removeLocal(name, text));
+    const names = globalThis.IDBKeyRange.bound(this.#prefix, `${this.#prefix}\uffff`);
+    const items = await this.#transact(names, (stored) => this.#planTidying(stored)).catch((error) => {
+      if (error instanceof StoreBusyError) throw error;
+      // A full disk must not hide the scores that the database has.
+      return this.#transact(names, () => new Map());
+    });
+    use(items);
   }
 
   /**
@@ -53,7 +49,23 @@ class DatabaseStore {
    * @param {Change} change
    */
   async update(key, change) {
-    return (await this.#transact(this.#prefix + key, () => new Map([[key, change]]))).get(key);
+    const items = await this.#transact(this.#prefix + key, () => new Map([[key, change]]));
+    return items.get(key);
+  }
+
+  /**
+   * @param {string} key
+   * @param {StoredItem} item
+   */
+  stage(key, item) {
+    const name = this.#prefix + STAGED + key;
+    try {
+      // Another tab may have staged the score's outcome.
+      globalThis.localStorage.setItem(name, JSON.stringify(furthest(parseItem(readLocal(name)), item)));
+      return true;
+    } catch {
+      return false;
+    }
   }
 
   /**
@@ -83,11 +95,13 @@ class DatabaseStore {
     const items = new Map();
     const sequels = await readAndWrite(names, (records, store) => {
       for (const { name, text } of records) {
-        const [[key], item] = [keyIn(this.#prefix, name), parseItem(text)];
+        const [key] = keyIn(this.#prefix, name);
+        const item = parseItem(text);
         if (key && item) items.set(key, item);
       }
       return Array.from(plan(items), ([key, change]) => this.#change(store, items, key, change));
     });
+
     for (const sequel of sequels) sequel();
     return items;
   }
@@ -98,12 +112,19 @@ class DatabaseStore {
    * @returns {Map<string, Change>}
    */
   #planTidying(items) {
-    const outcomes = [...items].flatMap(([key, item]) => (isOutcome(item) ? [{ key, age: Date.now() - item.settledAt }] : []));
-    const old = outcomes.sort((a, b) => a.age - b.age).slice(OUTCOMES_KEPT).filter((it) => it.age > OUTCOME_AGE_MIN_MS);
     /** @type {Map<string, Change>} */
-    const plan = new Map(old.map(({ key }) => [key, () => undefined]));
+    const plan = new Map();
+
+    const outcomes = [...items].flatMap(([key, item]) => (isOutcome(item) ? [{ key, age: Date.now() - item.settledAt }] : []));
+    outcomes.sort((a, b) => a.age - b.age);
+    for (const { key, age } of outcomes.slice(OUTCOMES_KEPT)) {
+      if (age > OUTCOME_AGE_MIN_MS) plan.set(key, () => undefined);
+    }
+
+    // This comes second, so that an outcome stays while `localStorage` has an item of its score.
     for (const name of unlessThrown(() => Object.keys(globalThis.localStorage)) ?? []) {
-      for (const key of ["", COPIED, STAGED].flatMap((kind) => keyIn(this.#prefix + kind, name))) plan.set(key, (it) => it);
+      const [key] = ["", STAGED, COPIED].flatMap((kind) => keyIn(this.#prefix + kind, name));
+      if (key) plan.set(key, (item) => item);
     }
     return plan;
   }
@@ -116,56 +137,43 @@ class DatabaseStore {
    * @returns {() => void} What remains to do when the transaction has completed.
    */
   #change(store, items, key, change) {
-    const [name, stagedName] = [this.#prefix + key, this.#prefix + STAGED + key];
-    const [before, staged, old] = [items.get(key), readLocal(stagedName), parseItem(readLocal(name))];
-    let item = change(this.#withOldItem(key, furthest(before, parseItem(staged)), old));
-    // Their removal has yet to reach the disk.
-    if (isOutcome(item) && (old || staged)) item = { ...item, settledAt: Date.now() };
-    // Before any attempt, or a tab of 0.2.0 would choose a later index.
-    if (isUnsent(old) && item && !isOutcome(item) && item.since !== null) {
-      globalThis.localStorage.setItem(name, JSON.stringify({ ...old, since: item.since }));
-    }
+    const name = this.#prefix + key;
+    const stagedName = this.#prefix + STAGED + key;
+    const stagedText = readLocal(stagedName);
+    const old = parseItem(readLocal(name));
+    const local = furthest(parseItem(stagedText), old);
+    const before = items.get(key);
+
+    let known = furthest(before, local);
+    // The client of 0.2.0 noted its attempts only in its own item, which is gone. The index 0 precedes every attempt.
+    if (isUnsent(known) && known.isCopy && !old) known = { ...known, since: 0 };
+
+    let item = change(known);
+    if (!item && local) throw new Error("The score cannot leave the device: a crash could bring it back from localStorage.");
+    // The outcome must outlast the removal below, which has yet to reach the disk.
+    if (isOutcome(item) && local) item = { ...item, settledAt: Date.now() };
+
     const text = JSON.stringify(item);
     const isChanged = text !== JSON.stringify(before);
-    if (isChanged && item) store.put({ name, text });
-    if (isChanged && !item) store.delete(name);
-    if (item) items.set(key, item);
-    else items.delete(key);
+    if (item) {
+      if (isChanged) store.put({ name, text });
+      items.set(key, item);
+    } else {
+      if (isChanged) store.delete(name);
+      items.delete(key);
+    }
+
     return () => {
-      if (staged) removeLocal(stagedName, staged);
-      if (item ? isOutcome(item) : isChanged) for (const it of [name, this.#prefix + COPIED + key]) removeLocal(it);
-      if (isOutcome(item) && isChanged) unlessThrown(() => this.#announce());
+      // The staged item of an unsent score stays, so that the refusal above sees it. A newer one has yet to be moved in.
+      if (stagedText && !isUnsent(item) && readLocal(stagedName) === stagedText) removeLocal(stagedName);
+      if (!isOutcome(item)) return;
+
+      // No earlier, because a tab of 0.3.0 takes the removal for the end of the score.
+      removeLocal(name);
+      removeLocal(this.#prefix + COPIED + key);
+      if (isChanged) unlessThrown(() => this.#announce());
     };
   }
-
-  /**
-   * Adds what the client of 0.2.0 has done with the score.
-   * @param {string} key
-   * @param {StoredItem | undefined} item
-   * @param {StoredItem | undefined} old That client's item.
-   * @returns {StoredItem | undefined}
-   */
-  #withOldItem(key, item, old) {
-    if (isOutcome(item)) return item;
-    const mark = this.#prefix + COPIED + key;
-    if (old && !isOutcome(old)) {
-      unlessThrown(() => globalThis.localStorage.setItem(mark, "1"));
-      return { ...(item ?? old), since: item?.since ?? old.since, isCopy: true };
-    }
-    if (!item?.isCopy) return item;
-    // Without the mark, the item is lost, perhaps with the index of an attempt. 0 precedes every attempt.
-    return readLocal(mark) ? toOutcome("gone") : { ...item, since: item.since ?? 0 };
-  }
-}
-
-/**
- * Of two items of a score, the one that tells more. A score may count although it was dismissed.
- * @param {StoredItem | undefined} stored
- * @param {StoredItem | undefined} written
- */
-function furthest(stored, written) {
-  if (isOutcome(stored) && stored.state !== "gone") return stored;
-  return isOutcome(written) ? written : (stored ?? written);
 }
 
 /** @param {string} name */
@@ -173,63 +181,9 @@ function readLocal(name) {
   return unlessThrown(() => globalThis.localStorage.getItem(name));
 }
 
-/**
- * @param {string} name
- * @param {string} [text] If the item has another value by now, it stays.
- */
-function removeLocal(name, text) {
-  if (text === undefined || readLocal(name) === text) unlessThrown(() => globalThis.localStorage.removeItem(name));
-}
-
-/** @type {Promise<IDBDatabase> | undefined} All outboxes of a page share it, so their transactions run in the order of the calls. */
-let connection;
-
-/** @returns {Promise<IDBDatabase>} */
-function openDatabase() {
-  return new Promise((resolve, reject) => {
-    const request = globalThis.indexedDB.open(DATABASE, 1);
-    request.onupgradeneeded = () => request.result.createObjectStore(OBJECT_STORE, { keyPath: "name" });
-    request.onerror = () => reject(request.error);
-    request.onsuccess = () => {
-      const database = request.result;
-      database.onversionchange = database.onclose = () => (database.close(), (connection = undefined));
-      resolve(database);
-    };
-  });
-}
-
-/**
- * Reads, and then writes, in one transaction. Resolves when that is on disk.
- * @template T
- * @param {string | IDBKeyRange} names
- * @param {(records: { name: string, text: string }[], store: IDBObjectStore) => T} act
- * @returns {Promise<T>}
- */
-async function readAndWrite(names, act) {
-  const opening = (connection ??= openDatabase());
-  let transaction;
-  try {
-    transaction = (await opening).transaction(OBJECT_STORE, "readwrite", { durability: "strict" });
-  } catch (error) {
-    if (connection === opening) connection = undefined;
-    throw error;
-  }
-  const store = transaction.objectStore(OBJECT_STORE);
-  const request = store.getAll(names);
-  return new Promise((resolve, reject) => {
-    /** @type {unknown} */
-    let failure;
-    request.onsuccess = () => {
-      try {
-        const result = act(request.result, store);
-        transaction.oncomplete = () => resolve(result);
-      } catch (error) {
-        failure = error;
-        transaction.abort();
-      }
-    };
-    transaction.onabort = () => reject(failure ?? transaction.error);
-  });
+/** @param {string} name */
+function removeLocal(name) {
+  unlessThrown(() => globalThis.localStorage.removeItem(name));
 }
 
 export { DatabaseStore };

@@ -11,7 +11,7 @@ import { expandRoute } from "./requests.js";
  * @property {number | null} since Null until the first attempt.
  * @property {number} madeAt
  * @property {unknown} note
- * @property {true | undefined} [isCopy] Of an item that the client of 0.2.0 has in `localStorage`.
+ * @property {true | undefined} [isCopy] The client of 0.3.0 has copied it from an item of 0.2.0 in `localStorage`.
  */
 /**
  * @typedef {object} StoredOutcome Takes the place of a score that no tab may send again.
@@ -26,10 +26,16 @@ import { expandRoute } from "./requests.js";
 /**
  * @typedef {object} ItemStore The items of one owner on the device, by key. A call that rejects has changed none.
  * @property {(use: (items: Map<string, StoredItem>) => void) => Promise<void>} read Calls `use` as soon as it has them.
- * @property {(key: string, item: StoredItem) => Promise<unknown>} write Goes on if the page is left.
- * @property {(key: string, change: Change) => Promise<StoredItem | undefined>} update
+ * @property {(key: string, change: Change) => Promise<StoredItem | undefined>} update Calls `change` at its turn, and never after it has rejected.
  * @property {(onOutcome: () => void, signal: AbortSignal | undefined) => void} [watch]
+ * @property {() => boolean} [isStalled] Only a store that takes its time has this and the following.
+ * @property {(work: Promise<unknown>) => Promise<void>} [waitUnlessStalled]
+ * @property {(listener: () => void, signal: AbortSignal) => void} [onDeparture] Tells when a write may not get its turn any more.
+ * @property {(key: string, item: StoredItem) => boolean} [stage] Leaves a write to any tab, at once. Returns whether that has worked.
  */
+
+/** A store has neither done a call nor refused it, so it may do it later. */
+class StoreBusyError extends Error {}
 
 /**
  * @param {StoredItem | undefined} item
@@ -45,6 +51,20 @@ function isOutcome(item) {
  */
 function isUnsent(item) {
   return item !== undefined && !isOutcome(item) && item.since === null;
+}
+
+/**
+ * Of two items of a score, the one that tells more. A score may count although it was dismissed.
+ * @template {StoredItem | undefined} T
+ * @param {StoredItem | undefined} stored
+ * @param {T} written
+ * @returns {StoredItem | T}
+ */
+function furthest(stored, written) {
+  if (!stored || !written) return stored ?? written;
+  if (isOutcome(stored) && stored.state !== "gone") return stored;
+  if (isOutcome(written)) return written;
+  return isUnsent(stored) && !isUnsent(written) ? written : stored;
 }
 
 /**
@@ -90,7 +110,12 @@ function parseItem(text) {
  */
 function keyIn(prefix, name) {
   const key = name.slice(prefix.length);
-  return name.startsWith(prefix) && /^[0-9a-f]{32}$/.test(key) ? [key] : [];
+  return name.startsWith(prefix) && isScoreKey(key) ? [key] : [];
+}
+
+/** @param {unknown} key */
+function isScoreKey(key) {
+  return typeof key === "string" && /^[0-9a-f]{32}$/.test(key);
 }
 
 /** @param {string} board */
@@ -111,4 +136,4 @@ function unlessThrown(action) {
   }
 }
 
-export { fromOutcome, isOutcome, isUnsent, keyIn, parseItem, scoresPath, toOutcome, unlessThrown };
+export { fromOutcome, furthest, isOutcome, isScoreKey, isUnsent, keyIn, parseItem, scoresPath, StoreBusyError, toOutcome, unlessThrown };

@@ -1,11 +1,13 @@
 // The outbox, which sends the scores that a device keeps.
 import { DatabaseStore } from "./database-store.js";
+import { Device } from "./device.js";
 import { LeaderboardError, retryAfterMs, unexpected } from "./errors.js";
-import { fromOutcome, isOutcome, isUnsent, parseItem, scoresPath, toOutcome } from "./items.js";
+import { fromOutcome, isOutcome, isScoreKey, parseItem, scoresPath, toOutcome } from "./items.js";
+import { takeOptions } from "./options.js";
 import { exactScore, IS_BROWSER, parseIndex, parseJson, randomKey } from "./requests.js";
 import { StorageStore } from "./storage-store.js";
 import { backoff, sleep } from "./time.js";
-/** @import { ItemStore, SendResult, StoredItem, StoredOutcome, StoredScore } from "./items.js" */
+/** @import { ItemStore, SendResult, StoredItem, StoredScore } from "./items.js" */
 /** @import { Receipt } from "./schema.js" */
 
 /**
@@ -18,6 +20,7 @@ import { backoff, sleep } from "./time.js";
  * @property {any} note What the caller has stored with it.
  * @property {"waiting" | "counted" | "refused" | "unknown" | "gone"} state Covers all attempts of all tabs.
  * @property {boolean} isStored Whether the score is on the device, and would survive this page and a crash of the browser.
+ *   In a browser, it is false in the first report, and a further report tells when it changes.
  * @property {Receipt | undefined} [receipt] Once it has counted.
  * @property {Headers | undefined} [headers] Of the answer with the receipt.
  * @property {LeaderboardError | undefined} [error] Why the last attempt failed, perhaps that of the score before this one.
@@ -25,11 +28,15 @@ import { backoff, sleep } from "./time.js";
  */
 /**
  * @typedef {object} OutboxOptions
- * @property {((entry: OutboxEntry) => void) | undefined} [onChange] Called for each new or stored score, and after each attempt.
+ * @property {((entry: OutboxEntry) => void) | undefined} [onChange] Called for each new or stored score, after each attempt,
+ *   and when `isStored` changes.
  * @property {Pick<Storage, "length" | "key" | "getItem" | "setItem" | "removeItem"> | undefined} [storage] Takes the place of IndexedDB.
  * @property {AbortSignal | undefined} [signal] Closes the outbox. Its scores stay for the next outbox of this owner.
  */
-/** @typedef {StoredScore & { key: string, state: OutboxEntry["state"], triedAt: number, isWriting: boolean }} HeldScore */
+/**
+ * @typedef {StoredScore & { key: string, triedAt: number, result: SendResult, wasStored?: boolean }} HeldScore
+ *   `result` and `wasStored` are those of its last report.
+ */
 
 /** The codes that blame a score itself. Others with their statuses, such as `tls_required`, can come of the route or an older node. */
 const INVALID_SCORE = ["malformed_json", "wrong_type", "body_too_large", "invalid_name", "metadata_too_long", "out_of_range"];
@@ -39,23 +46,19 @@ const OUTBOX_BACKOFF_MAX_MS = 15_000;
 /** How often an outbox looks for scores that another tab has left. */
 const OUTBOX_SCAN_MS = 10_000;
 
-/** @type {Map<string, Map<string, StoredItem>>} The items that the device has not taken, by prefix and key. They last as long as the page. */
-const unstoredItems = new Map();
-
 /**
  * Keeps each score on the device until its outcome is known. `Leaderboard.outbox` opens one.
  *
- * Invariant: a score's key and `Idempotency-Since` are stored before its first attempt, and never change.
+ * Invariant: a score's key and `Idempotency-Since` are fixed before its first attempt, and never change. `Device` sees to that.
  * So any tab may send any score at any time, and a tab may die at any point: the cluster counts at most one copy.
- * A score that cannot be stored lives only in the page. No tab sends a score whose item is gone, or has become an outcome.
+ * No tab sends a score once it has read that its item is gone, or has become an outcome.
  */
 export class Outbox {
   #attempt;
   #onChange;
   /** @type {ItemStore} */
   #store;
-  /** @type {Map<string, StoredItem>} Overrules the store. */
-  #unstored;
+  #device;
   #signal;
   /** @type {Map<string, HeldScore>} The scores that are waiting or unknown, by key. */
   #held = new Map();
@@ -72,13 +75,16 @@ export class Outbox {
    * @param {OutboxOptions} options
    */
   constructor(prefix, attempt, { onChange, storage, signal }) {
+    if (onChange !== undefined && typeof onChange !== "function") throw new TypeError("`onChange` is a function.");
+    if (storage !== undefined && typeof storage?.setItem !== "function") throw new TypeError("`storage` needs the methods of `localStorage`.");
+
     this.#attempt = attempt;
     this.#onChange = onChange;
     this.#store = IS_BROWSER && storage === undefined ? new DatabaseStore(prefix) : new StorageStore(prefix, storage);
-    this.#unstored = unstoredItems.get(prefix) ?? new Map();
-    unstoredItems.set(prefix, this.#unstored);
+    this.#device = new Device(prefix, this.#store);
     this.#signal = signal;
     if (signal?.aborted) return;
+
     const scans = IS_BROWSER ? setInterval(() => this.#scan(), OUTBOX_SCAN_MS) : undefined;
     this.#store.watch?.(() => this.#scan(), signal);
     globalThis.addEventListener?.("online", () => this.retry(), { signal });
@@ -91,22 +97,32 @@ export class Outbox {
    * @param {string} board
    * @param {string} player
    * @param {number | bigint} score
-   * @param {{ metadata?: unknown, season?: string, seasonRanks?: boolean, note?: unknown }} [options]
-   *   `note` is JSON that stays on the device.
+   * @param {{ metadata?: unknown, season?: string, seasonRanks?: boolean, allTimeOnly?: boolean, note?: unknown }} [options]
+   *   `note` is JSON that stays on the device. The others are those of `submit`.
+   * @param {never[]} surplus
    * @returns {string} The score's key.
    */
-  add(board, player, score, { metadata, season, seasonRanks, note } = {}) {
+  add(board, player, score, options = {}, ...surplus) {
+    const { metadata, season, seasonRanks, allTimeOnly, note } =
+      takeOptions("outbox.add", options, surplus, ["metadata", "season", "seasonRanks", "allTimeOnly", "note"]);
     this.#signal?.throwIfAborted();
+
     this.#scan();
     // Right after the outbox has opened, the stored scores are not held yet, and so do not count.
     if (this.#held.size >= OUTBOX_SCORES_MAX) throw new RangeError(`The outbox is full, with ${OUTBOX_SCORES_MAX} scores.`);
+
     // Later than the others, even if the clock is set back.
-    const madeAt = Math.max(Date.now(), ...Array.from(this.#held.values(), (it) => it.madeAt + 1));
-    const body = { player, score: exactScore(score), metadata, season, season_ranks: seasonRanks };
+    const madeAt = Math.max(Date.now(), ...Array.from(this.#held.values(), (held) => held.madeAt + 1));
+    const body = { player, score: exactScore(score), metadata, season, season_ranks: seasonRanks, all_time_only: allTimeOnly };
     const item = parseItem(JSON.stringify({ board, body, since: null, madeAt, note }));
     if (!item || isOutcome(item)) throw new TypeError("A score needs the name of a board, and a player's id as a string.");
+
     const key = randomKey();
-    this.#insert(key, item);
+    // The write begins first: a `storage` completes it at once, so that the first report can tell.
+    this.#device.add(key, item).then(() => this.#reportStorage());
+    this.#hold(key, item);
+    this.retry();
+    this.#run();
     return key;
   }
 
@@ -118,81 +134,55 @@ export class Outbox {
   /**
    * Forgets a score that is `unknown` or `waiting`, so that no tab sends it again. It may have counted, or may yet.
    * @param {string} key
+   * @param {never[]} surplus
    */
-  dismiss(key) {
+  dismiss(key, ...surplus) {
+    if (!isScoreKey(key) || surplus.length > 0) throw new TypeError("`outbox.dismiss` takes only the `key` of a score.");
     this.#held.delete(key);
-    this.#settle(key, toOutcome("gone"));
-  }
-
-  /**
-   * @param {string} key
-   * @param {StoredScore} item
-   */
-  async #insert(key, item) {
-    const score = this.#hold(key, item);
-    score.isWriting = true;
-    try {
-      await this.#store.write(key, item);
-    } catch {
-      if (this.#held.has(key)) this.#unstored.set(key, item);
-    }
-    score.isWriting = false;
-    if (this.#held.has(key)) this.#report(score, { state: "waiting" });
-    this.retry();
-    this.#run();
-  }
-
-  /**
-   * @param {string} key
-   * @param {StoredOutcome} outcome
-   */
-  async #settle(key, outcome) {
-    const wasStored = !this.#unstored.has(key) || isOutcome(this.#unstored.get(key));
-    // Hides the score from scans, for as long as the store has it.
-    this.#unstored.set(key, outcome);
-    const isWritten = await this.#store.write(key, outcome).then(() => true, () => false);
-    if (isWritten || !wasStored) this.#unstored.delete(key);
+    this.#device.settle(key, toOutcome("gone"));
   }
 
   /** Takes up the scores of earlier pages and other tabs, and learns their outcomes. */
   async #scan() {
-    try {
-      await this.#store.read((items) => {
-        this.#takeUp(items);
-        for (const score of this.#held.values()) {
-          // An attempt brings a better answer.
-          const isBusy = score.isWriting || score === this.#inFlight;
-          if (!isBusy && !items.has(score.key) && !this.#unstored.has(score.key)) this.#report(score, { state: "gone" });
-        }
-      });
-    } catch {
+    await this.#device.read((items, isComplete) => {
+      for (const [key, item] of items) this.#takeUp(key, item);
+
       // A store that fails tells nothing of its scores.
-      this.#takeUp(new Map());
-    }
+      if (!isComplete) return;
+      for (const score of this.#held.values()) {
+        // An attempt brings a better answer.
+        if (!items.has(score.key) && score !== this.#inFlight) this.#report(score, { state: "gone" });
+      }
+    });
+    this.#device.resumeWrites().then(() => this.#reportStorage());
   }
 
-  /** @param {Map<string, StoredItem>} items */
-  #takeUp(items) {
-    for (const [key, item] of new Map([...items, ...this.#unstored])) {
-      const score = this.#held.get(key);
-      if (!isOutcome(item) && !score) {
-        this.#report(this.#hold(key, item), { state: "waiting" });
-        this.#run();
-      } else if (isOutcome(item) && score && (item.state !== "gone" || score !== this.#inFlight)) {
-        this.#report(score, fromOutcome(item));
-      }
+  /**
+   * @param {string} key
+   * @param {StoredItem} item
+   */
+  #takeUp(key, item) {
+    const score = this.#held.get(key);
+    if (isOutcome(item)) {
+      if (score && (item.state !== "gone" || score !== this.#inFlight)) this.#report(score, fromOutcome(item));
+    } else if (score) {
+      score.since ??= item.since;
+    } else {
+      this.#hold(key, item);
+      this.#run();
     }
   }
 
   /**
+   * Holds a score, and reports it.
    * @param {string} key
    * @param {StoredScore} item
    */
   #hold(key, item) {
     /** @type {HeldScore} */
-    const score = { ...item, key, state: "waiting", triedAt: 0, isWriting: false };
+    const score = { ...item, key, triedAt: 0, result: { state: "waiting" } };
     this.#held.set(key, score);
-    return score;
+    this.#report(score, score.result);
   }
 
   /** Sends until no score is waiting. */
@@ -203,17 +193,22 @@ export class Outbox {
     await undefined;
     for (let failures = 0; !this.#signal?.aborted; ) {
       this.#pause = new AbortController();
-      await this.#scan();
+      // The device may have earlier scores, which go first. But a stalled store must not hold up the others.
+      const scan = this.#scan();
+      await (this.#store.waitUnlessStalled?.(scan) ?? scan);
       const score = this.#next();
       if (!score || this.#signal?.aborted) break;
+
       score.triedAt = performance.now();
       this.#inFlight = score;
       const result = await this.#send(score);
       this.#inFlight = undefined;
       if (this.#signal?.aborted || !this.#held.has(score.key)) continue;
+
       const { state, error } = result;
-      if (state === "counted" || state === "refused") this.#settle(score.key, toOutcome(state, result));
+      if (state === "counted" || state === "refused") this.#device.settle(score.key, toOutcome(state, result));
       for (const it of state === "waiting" ? this.#queueOf(score) : [score]) this.#report(it, result);
+
       failures = state === "waiting" ? failures + 1 : 0;
       if (failures === 0) continue;
       await sleep(retryAfterMs(error), this.#signal);
@@ -233,7 +228,7 @@ export class Outbox {
    * @param {HeldScore} score
    */
   #queueOf({ board, body: { player } }) {
-    const waiting = [...this.#held.values()].filter((it) => it.state === "waiting" && !it.isWriting);
+    const waiting = [...this.#held.values()].filter((it) => it.result.state === "waiting");
     return waiting.filter((it) => it.board === board && it.body.player === player).sort((a, b) => a.madeAt - b.madeAt);
   }
 
@@ -244,18 +239,18 @@ export class Outbox {
   async #send(score) {
     try {
       if (score.since === null) {
-        const wasStored = !this.#unstored.has(score.key);
-        const item = await this.#storeSince(score.key, await this.#fetchIndex());
+        const item = await this.#device.assignIndex(score.key, await this.#fetchIndex());
         if (isOutcome(item)) return fromOutcome(item);
         if (!item || !this.#held.has(score.key)) return { state: "gone" };
         score.since = item.since;
-        // The page must stay open from now on, and the attempt may take long.
-        if (wasStored && this.#unstored.has(score.key)) this.#report(score, { state: "waiting" });
+        // The page may have to stay open from now on, and the attempt may take long.
+        this.#reportStorage();
       }
     } catch (cause) {
       const error = cause instanceof LeaderboardError ? cause : new LeaderboardError("no_answer", `The storage failed: ${cause}`, { cause });
       return { state: "waiting", error };
     }
+
     const headers = { "Content-Type": "application/json", "Idempotency-Key": score.key, "Idempotency-Since": String(score.since) };
     return this.#attempt(scoresPath(score.board), { method: "POST", headers, body: JSON.stringify(score.body) }, async (response) => {
       const receipt = parseJson(await response.text());
@@ -276,30 +271,11 @@ export class Outbox {
     });
   }
 
-  /**
-   * Reads the item after the index: if no tab has stored one by now, this index precedes every attempt.
-   * @param {string} key
-   * @param {number} index
-   * @returns {Promise<StoredItem | undefined>} The item as it is then.
-   */
-  async #storeSince(key, index) {
-    /** @param {StoredItem | undefined} item */
-    const withIndex = (item) => (isUnsent(item) ? { ...item, since: index } : item);
-    try {
-      const item = await this.#store.update(key, (it) => withIndex(it ?? this.#unstored.get(key)));
-      if (!isOutcome(this.#unstored.get(key))) this.#unstored.delete(key);
-      return item;
-    } catch {
-      /** @type {StoredItem | undefined} */
-      let item;
-      // An item without its `since` would pass for unsent. If a stored score cannot be removed either, it is not sent.
-      const kept = await this.#store.update(key, (it) => (isUnsent((item = it)) ? undefined : it)).catch((error) => {
-        if (!this.#unstored.has(key)) throw error;
-      });
-      if (kept) return kept;
-      item = withIndex(this.#unstored.get(key) ?? item);
-      if (item) this.#unstored.set(key, item);
-      return item;
+  /** Reports again the scores whose `isStored` has changed. */
+  #reportStorage() {
+    for (const score of this.#held.values()) {
+      // Without `wasStored`, a report is on its way.
+      if (score.wasStored === !this.#device.isStored(score.key)) this.#report(score, score.result);
     }
   }
 
@@ -310,12 +286,21 @@ export class Outbox {
    */
   #report(held, result) {
     const { key, board, body: { player, score }, madeAt, note } = held;
-    held.state = result.state;
-    if (held.state !== "waiting" && held.state !== "unknown") this.#held.delete(key);
-    const isStored = this.#held.has(key) && !this.#unstored.has(key);
+    held.result = result;
+    held.wasStored = undefined;
+    const staysHeld = result.state === "waiting" || result.state === "unknown";
+    if (!staysHeld) this.#held.delete(key);
     if (this.#signal?.aborted) return;
+
     // Later, so that the callback can use the outbox, and its exceptions stop no score.
-    queueMicrotask(() => this.#onChange?.({ key, board, player, score, madeAt, note, isStored, ...result }));
+    queueMicrotask(() => {
+      // It was dismissed or settled meanwhile.
+      if (staysHeld && !this.#held.has(key)) return;
+
+      const isStored = staysHeld && this.#device.isStored(key);
+      held.wasStored = isStored;
+      this.#onChange?.({ key, board, player, score, madeAt, note, isStored, ...result });
+    });
   }
 }
 

@@ -35,14 +35,6 @@ class StorageStore {
 
   /**
    * @param {string} key
-   * @param {StoredItem} item
-   */
-  async write(key, item) {
-    this.#save(key, item);
-  }
-
-  /**
-   * @param {string} key
    * @param {Change} change
    */
   async update(key, change) {

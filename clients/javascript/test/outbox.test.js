@@ -267,3 +267,34 @@ test("outbox_full_or_given_invalid_score_throws_and_drops_none", async (t) => {
   assert.throws(() => tabs[0].outbox.add("default", "jo", 1), /full/);
   assert.equal(device.storage.length, 100);
 });
+
+test("outbox_given_unknown_option_throws_and_stores_nothing", async (t) => {
+  const device = await newDevice(t);
+  const { outbox } = device.openTab();
+  for (const rest of [[{ key: "m-7" }], [{ all_time_only: true }], [{ ifMatch: '"1"' }], ["spring"], [null], [{}, { season: "spring" }]]) {
+    assert.throws(() => outbox.add("default", "kay", 1, ...rest), TypeError);
+  }
+  for (const args of [[], [{ key: "0".repeat(32) }], ["0".repeat(32), { force: true }]]) assert.throws(() => outbox.dismiss(...args), TypeError);
+
+  const client = new Leaderboard(device.url);
+  for (const options of [{ onchange() {} }, { onChange: "update" }, { storage: new Map() }, () => {}]) {
+    assert.throws(() => client.outbox("kay", options), TypeError);
+  }
+  assert.deepEqual([device.storage.length, device.sent], [0, []]);
+});
+
+test("outbox_given_each_option_passes_it_on", async (t) => {
+  await cluster.createBoard("weekly", { operator: "best", windows: ["week"] });
+  const tab = (await newDevice(t)).openTab();
+  const outcomeOf = (...args) => {
+    const key = tab.outbox.add("weekly", ...args);
+    return until(() => tab.reports.find((report) => report.key === key && report.state !== "waiting"));
+  };
+
+  const { receipt, note } = await outcomeOf("new", 1, { seasonRanks: true, metadata: { car: 7 }, note: "mine" });
+  assert.deepEqual([receipt.seasons.map(({ kind }) => kind), note], [["week"], "mine"]);
+  assert.deepEqual((await cluster.admin.top("weekly")).rows[0].metadata, { car: 7 });
+  assert.equal((await outcomeOf("old", 2, { allTimeOnly: true })).state, "counted");
+  assert.deepEqual((await cluster.admin.top("weekly", { season: "week" })).rows.map(({ player }) => player), ["new"]);
+  assert.equal((await outcomeOf("late", 3, { season: "spring" })).state, "refused");
+});

@@ -1,0 +1,70 @@
+// When a page stops running, or may stop.
+//
+// After `pagehide` or `freeze`, a page runs no more: for ever, or until it returns from the back-forward cache.
+// A hidden page runs on, but a phone may suspend or end it without a further event.
+
+const STOP_EVENTS = ["pagehide", "freeze"];
+const RESUME_EVENTS = ["pageshow", "resume"];
+
+/** @type {boolean | undefined} Undefined until we listen for the events. */
+let hasStopped;
+
+/** Whether the page has been left or frozen, and runs its last code. */
+function isStopping() {
+  if (hasStopped === undefined) {
+    hasStopped = false;
+    listenTo(STOP_EVENTS, () => (hasStopped = true));
+    listenTo(RESUME_EVENTS, () => (hasStopped = false));
+  }
+  // A game may add a score in its own listener, which can run before ours.
+  return hasStopped || isPageEvent(globalThis.event, STOP_EVENTS);
+}
+
+/**
+ * @param {() => void} listener Called when the page is left or frozen.
+ * @param {AbortSignal} signal Removes the listener.
+ */
+function onStop(listener, signal) {
+  listenTo(STOP_EVENTS, listener, signal);
+}
+
+/**
+ * @param {() => void} listener Called when the page is left, frozen or hidden, and at once if that is happening now.
+ * @param {AbortSignal} signal Removes the listener.
+ */
+function onDeparture(listener, signal) {
+  const onVisibilityChange = () => {
+    if (globalThis.document.hidden) listener();
+  };
+  listenTo(["visibilitychange"], onVisibilityChange, signal);
+  onStop(listener, signal);
+
+  if (isStopping()) listener();
+  else if (isPageEvent(globalThis.event, ["visibilitychange"])) onVisibilityChange();
+}
+
+/**
+ * @param {string[]} types
+ * @param {() => void} listener
+ * @param {AbortSignal} [signal]
+ */
+function listenTo(types, listener, signal) {
+  /** @param {Event} event */
+  const onEvent = (event) => {
+    if (isPageEvent(event, types)) listener();
+  };
+  // `freeze` and `resume` go to the document and do not bubble, so the window gets them only by capture.
+  for (const type of types) globalThis.addEventListener(type, onEvent, { capture: true, signal });
+}
+
+/**
+ * A game's elements may have events of the same names as the page's.
+ * @param {Event | undefined} event
+ * @param {string[]} types
+ */
+function isPageEvent(event, types) {
+  if (!event || !types.includes(event.type)) return false;
+  return event.target === globalThis.document || event.target === globalThis.window;
+}
+
+export { isStopping, onDeparture, onStop };

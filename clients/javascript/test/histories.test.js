@@ -1,0 +1,369 @@
+// The outbox in a simulated browser: its time limits, and random histories of tabs that are left, frozen and killed.
+// SEED replays one history. SEEDS and FIRST_SEED choose others.
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { compile, LOCAL_DELAY_MS, Page, PREFIX, World } from "./simulated-browser.js";
+
+/** @import { Report } from "./simulated-browser.js" */
+
+const client = compile(readFileSync("node_modules/raft-leaderboard-client/clients/javascript/leaderboard.js", "utf8"));
+const lastRelease = compile(readFileSync("leaderboard-0.3.0.js", "utf8"));
+const ATTEMPT_WITHIN_MS = 3000;
+const FOR_EVER_MS = 1e9;
+
+const add = (/** @type {Page} */ page) => page.outbox.add("default", "ann", 1);
+const summaries = (/** @type {Page} */ page) => page.reports.map(({ state, isStored }) => `${state} ${isStored}`);
+
+test("outbox_database_healthy_reports_score_at_once_and_again_when_stored", async () => {
+  const world = new World(1);
+  const page = new Page(world, client);
+  add(page);
+  await world.run(0);
+  assert.deepEqual(summaries(page), ["waiting false"]);
+  await world.run(200);
+  assert.deepEqual(summaries(page), ["waiting false", "waiting true", "counted false"]);
+});
+
+test("outbox_score_dismissed_right_after_add_is_neither_reported_nor_sent", async () => {
+  const world = new World(1);
+  const page = new Page(world, client);
+  page.outbox.dismiss(add(page));
+  new Page(world, client);
+  await world.run(20_000);
+  assert.deepEqual([page.reports, world.service.attempts], [[], []]);
+});
+
+/** @type {Record<string, (world: World) => void>} */
+const STALLS = {
+  blocked_by_other_tab: (world) => world.database.begin(),
+  never_opens: (world) => (world.database.openMs = FOR_EVER_MS),
+  never_ends_first_scan: (world) => {
+    // The scan moves this item in, and so needs the disk.
+    world.local.storage[`${PREFIX}staged ${"0".repeat(32)}`] = JSON.stringify({ state: "gone", settledAt: 0 });
+    world.database.commitMs = FOR_EVER_MS;
+  },
+};
+for (const [name, stall] of Object.entries(STALLS)) {
+  test(`outbox_database_${name}_counts_each_score_within_three_seconds`, async () => {
+    // The pauses shift the scores against the outbox's own scans.
+    for (const pauseMs of [0, 500, 1900, 2100, 9000, 11_000]) {
+      const world = new World(1);
+      stall(world);
+      const page = new Page(world, client);
+      for (let count = 1; count <= 3; count++) {
+        await world.run(pauseMs);
+        add(page);
+        await world.run(ATTEMPT_WITHIN_MS);
+        assert.equal(world.service.counted.length, count);
+        assert.deepEqual(summaries(page).slice(-2), ["waiting false", "counted false"]);
+      }
+    }
+  });
+}
+
+test("outbox_database_answers_again_stores_score_with_index_of_its_attempts", async () => {
+  const world = new World(1);
+  const blocker = world.database.begin();
+  world.service.network = "loses answers";
+  const page = new Page(world, client);
+  const key = add(page);
+  await world.run(5000);
+  blocker.abort();
+  await world.run(11_000);
+
+  assert.equal(JSON.parse(world.database.records.get(PREFIX + key) ?? "").since, world.service.attempts[0].since);
+  assert.equal(page.reports.at(-1)?.isStored, true);
+  assert.ok(page.reports.at(-1)?.error);
+});
+
+test("outbox_commit_slower_than_limit_sends_nothing_before_it_is_on_disk", async () => {
+  const world = new World(1);
+  world.database.commitMs = 30_000;
+  const page = new Page(world, client);
+  const key = add(page);
+  await world.run(29_000);
+  assert.deepEqual([world.service.attempts, page.reports.some(({ isStored }) => isStored)], [[], false]);
+  world.database.commitMs = 5;
+  await world.run(30_000);
+  assert.deepEqual(world.service.counted, [key]);
+});
+
+test("outbox_page_left_at_any_moment_blocks_no_other_page_and_loses_no_score", async () => {
+  for (let ms = 0; ms < 130; ms++) {
+    const world = new World(1);
+    const first = new Page(world, client);
+    const key = add(first);
+    await world.run(ms);
+    await first.stop("pagehide");
+    new Page(world, client);
+    await world.run(1000);
+    assert.deepEqual(world.service.counted, [key], `after ${ms} ms`);
+  }
+});
+
+test("outbox_disk_full_and_page_hidden_still_sends_score", async () => {
+  const world = new World(1);
+  world.database.isFull = true;
+  world.service.network = "down";
+  const page = new Page(world, client);
+  const key = add(page);
+  await world.run(1000);
+  await page.setHidden(true);
+  world.service.network = "up";
+  await world.run(20_000);
+  assert.deepEqual(world.service.counted, [key]);
+});
+
+test("outbox_page_sleeps_until_outcome_is_dropped_does_not_bring_score_back", async () => {
+  const world = new World(1);
+  world.service.network = "down";
+  const sleeper = new Page(world, client);
+  const key = add(sleeper);
+  await sleeper.stop("freeze");
+  world.service.network = "up";
+  new Page(world, client);
+  await world.run(1000);
+  assert.deepEqual(world.service.counted, [key]);
+
+  world.database.records.clear();
+  world.service.dropKeys();
+  await sleeper.resume();
+  await sleeper.setHidden(true);
+  await world.run(60_000);
+  assert.deepEqual([world.service.counted, sleeper.reports.at(-1)?.state], [[key], "unknown"]);
+});
+
+test("outbox_disk_full_after_staged_score_is_moved_in_sends_it_only_with_stored_index", async () => {
+  const world = new World(1);
+  world.service.network = "down";
+  const left = new Page(world, client);
+  const key = add(left);
+  await left.stop("pagehide");
+  new Page(world, client);
+  await world.run(1000);
+
+  world.database.isFull = true;
+  world.service.network = "up";
+  await world.run(30_000);
+  assert.deepEqual(world.service.attempts, []);
+  world.database.isFull = false;
+  await world.run(30_000);
+  assert.deepEqual(world.service.counted, [key]);
+});
+
+/** Random steps of a player, a device and a network, with the promises that must hold meanwhile. */
+class History {
+  /** @type {string[]} */
+  trace = [];
+  /** @type {Map<string, { page: Page, isStored: boolean, leftAt?: number | undefined, isDismissed?: boolean }>} */
+  #scores = new Map();
+  /** @type {{ abort: () => void }[]} */
+  #blockers = [];
+  /** @type {string[]} */
+  #violations = [];
+  #world;
+  #hasFullDisk;
+  #hasLastRelease;
+
+  /** @param {number} seed */
+  constructor(seed) {
+    this.#world = new World(seed);
+    this.#hasFullDisk = seed % 4 === 0;
+    this.#hasLastRelease = seed % 4 === 1;
+  }
+
+  async run() {
+    const world = this.#world;
+    const steps = Object.entries(this.#steps());
+    // Each history has its own favourite steps, so that rare combinations come up.
+    const mix = steps.flatMap((step) => Array(world.pick(step[0] === "add" ? [3, 6] : [0, 1, 1, 3])).fill(step));
+
+    for (let count = 0; count < 60; count++) {
+      const [name, step] = world.pick(mix);
+      const page = world.pick(world.pages.filter(({ state }) => state === "running")) ?? this.#open(client);
+      this.trace.push(`${world.now} ms, page ${world.pages.indexOf(page)}: ${name}`);
+      await step(page);
+      await world.run(world.pick([0, 1, 2, 3, 5, 8, 20, 50, 100, 1000, 1999, 2001, 2050, 11_000]));
+    }
+
+    await this.#heal();
+    this.#check();
+  }
+
+  /** @returns {Record<string, (page: Page) => unknown>} */
+  #steps() {
+    const world = this.#world;
+    const { database, service } = world;
+    const maybeAdd = (/** @type {Page} */ page) => () => world.random() < 0.3 && this.#add(page);
+    return {
+      add: (page) => this.#add(page),
+      "add, and watch its attempt": (page) => this.#addAndWatch(page),
+      dismiss: (page) => this.#dismiss(page),
+      open: () => this.#open(client),
+      hide: (page) => page.setHidden(true, maybeAdd(page)),
+      leave: (page) => this.#stop(page, "pagehide", maybeAdd(page)),
+      freeze: (page) => this.#stop(page, "freeze", maybeAdd(page)),
+      "stand still": (page) => (page.state = "still"),
+      "resume another": () => world.pick(world.pages.filter(({ state }) => state === "still" || state === "away"))?.resume(),
+      "kill any": () => world.pick(world.pages.filter(({ state }) => state !== "dead")).kill(),
+      crash: () => this.#crash(),
+      "block the database": () => this.#blockers.push(database.begin()),
+      "unblock the database": () => this.#unblock(),
+      "change the disk": () => {
+        database.commitMs = world.pick([1, 5, 5, 1999, 5000]);
+        database.openMs = world.pick([1, 5, 5, 2500]);
+        database.isFull = this.#hasFullDisk && world.random() < 0.5;
+      },
+      "change the network": () => (service.network = world.pick(/** @type {const} */ (["up", "up", "down", "loses answers", "slow"]))),
+      "drop the keys": () => service.dropKeys(),
+      "a hundred other scores, and a long time": () => this.#ageOutcomes(),
+      "open a tab of 0.3.0": () => this.#hasLastRelease && this.#openLastRelease(),
+    };
+  }
+
+  /** @param {Function} release */
+  #open(release) {
+    const world = this.#world;
+    // A player has few tabs.
+    const alive = world.pages.filter(({ state }) => state !== "dead");
+    if (alive.length > 3) alive[0].kill();
+    return new Page(world, release, (report) => this.#onReport(report));
+  }
+
+  /** It only sends the scores of other tabs. */
+  #openLastRelease() {
+    const page = this.#open(lastRelease);
+    page.outbox = { add: () => "", dismiss: page.outbox.dismiss.bind(page.outbox) };
+  }
+
+  /** @param {Page} page */
+  #add(page) {
+    const key = add(page);
+    if (key) this.#scores.set(key, { page, isStored: false });
+    return key;
+  }
+
+  /** @param {Page} page */
+  async #addAndWatch(page) {
+    const { database, service } = this.#world;
+    // So that no attempt of the page is under way.
+    await this.#world.run(11_000);
+    const key = this.#add(page);
+    if (!key) return;
+
+    await this.#world.run(0);
+    assert.ok(page.reports.some((report) => report.key === key), `${key} is not reported at once`);
+    const states = new Map(page.reports.map((report) => [report.key, report.state]));
+    const reportCount = page.reports.length;
+    await this.#world.run(ATTEMPT_WITHIN_MS);
+
+    const hasEarlier = [...states].some(([other, state]) => other !== key && state === "waiting")
+      || page.reports.slice(reportCount).some((report) => report.key !== key);
+    if (hasEarlier || database.offered.has(PREFIX + key) || service.network !== "up") return;
+    assert.ok(service.attempts.some((attempt) => attempt.key === key), `${key} is not attempted in time`);
+  }
+
+  /** @param {Page} page */
+  #dismiss(page) {
+    const key = this.#world.pick(page.reports)?.key;
+    const score = this.#scores.get(key);
+    if (!score) return;
+    score.isDismissed = true;
+    page.outbox.dismiss(key);
+  }
+
+  /**
+   * @param {Page} page
+   * @param {"pagehide" | "freeze"} type
+   * @param {() => void} last
+   */
+  async #stop(page, type, last) {
+    await page.stop(type, last);
+    for (const score of this.#scores.values()) {
+      if (score.page === page) score.leftAt ??= this.#world.now;
+    }
+  }
+
+  #crash() {
+    this.#unblock();
+    this.#world.crash();
+    for (const score of this.#scores.values()) {
+      if ((score.leftAt ?? 0) > this.#world.now - LOCAL_DELAY_MS) score.leftAt = undefined;
+    }
+  }
+
+  #unblock() {
+    for (const blocker of this.#blockers.splice(0)) blocker.abort();
+  }
+
+  /** Makes the tabs drop the outcomes that the database has. */
+  async #ageOutcomes() {
+    const world = this.#world;
+    if (this.trace.filter((line) => line.includes("a long time")).length > 2) return;
+    await world.run(100_000);
+    world.now += 600_000;
+    for (let at = 0; at < 100; at++) {
+      world.database.records.set(PREFIX + `${at}`.padStart(32, "0"), JSON.stringify({ state: "gone", settledAt: world.now }));
+    }
+  }
+
+  /** @param {Report} report */
+  #onReport({ key, state, isStored }) {
+    const { database, service } = this.#world;
+    const score = this.#scores.get(key);
+    if (score && isStored) score.isStored = true;
+
+    // A page that has stood still may report what it read before. The score has then had an attempt, or was dismissed.
+    const isOvertaken = score?.isDismissed || service.attempts.some((attempt) => attempt.key === key) || this.#hasFullDisk;
+    if (isStored && !database.records.has(PREFIX + key) && !isOvertaken) this.#violations.push(`${key} is called stored`);
+    if (state === "counted" && !service.counted.includes(key)) this.#violations.push(`${key} is called counted`);
+    if (state === "gone" && !isOvertaken) this.#violations.push(`${key} is called gone`);
+  }
+
+  /** The faults end. Much later, the player comes back. */
+  async #heal() {
+    const world = this.#world;
+    this.#unblock();
+    Object.assign(world.database, { isFull: false, commitMs: 5, openMs: 5 });
+    world.service.network = "up";
+    for (const page of world.pages.filter(({ state }) => state !== "dead")) await page.resume();
+    await world.run(60_000);
+
+    world.service.dropKeys();
+    new Page(world, client, (report) => this.#onReport(report));
+    await world.run(20_000);
+  }
+
+  #check() {
+    const { service, local } = this.#world;
+    assert.deepEqual(this.#violations, []);
+
+    for (const [key, { page, isStored, leftAt, isDismissed }] of this.#scores) {
+      const count = service.counted.filter((other) => other === key).length;
+      assert.ok(count <= 1, `${key} has counted ${count} times`);
+
+      // A later index would count again as soon as the cluster drops the key, whether or not it has in this history.
+      const attempts = service.attempts.filter((attempt) => attempt.key === key);
+      assert.ok(attempts.every(({ since }) => since <= attempts[0].index), `${key} has an index after its first attempt`);
+      // With the index 0, a busy cluster would never count it.
+      assert.notEqual(attempts[0]?.since, 0, `${key} had no index of its own`);
+
+      // A full disk keeps nothing for sure: there, a score lasts as long as the pages.
+      const isKept = this.#hasFullDisk ? this.#world.pages.every(({ state }) => state !== "dead") : isStored || leftAt !== undefined || page.state !== "dead";
+      if (isKept && !isDismissed) assert.ok(count === 1 || service.expired.has(key), `${key} is lost`);
+    }
+    assert.deepEqual(Object.keys(local.storage), []);
+  }
+}
+
+test("outbox_random_histories_lose_and_double_no_score", async () => {
+  const { SEED, SEEDS = "150", FIRST_SEED = "1" } = process.env;
+  const seeds = SEED ? [Number(SEED)] : Array.from({ length: Number(SEEDS) }, (_, at) => Number(FIRST_SEED) + at);
+  for (const seed of seeds) {
+    const history = new History(seed);
+    await history.run().catch((cause) => {
+      throw new Error(`${history.trace.join("\n")}\nReplay it with SEED=${seed}: ${cause.message}`, { cause });
+    });
+  }
+});
