@@ -11,11 +11,10 @@ const AROUND_GAP_MS = 500;
 const TOP = 10;
 const RETRY_MS_MAX = 15_000;
 const BANNED = "Your last round was refused: you were banned from this ranking.";
-const BAD_NAME = "The ranking does not take this name. Type it again, or choose another one.";
 const NOT_SET_UP = "The ranking is not set up yet.";
 /** @type {Record<string, string>} Why a round was refused, by the code of the error. */
 const REFUSALS = {
-  invalid_name: BAD_NAME,
+  invalid_name: "The ranking does not take this name. Type it again, or choose another one.",
   player_banned: "You are banned from this ranking.",
   score_out_of_bounds: "The ranking does not take such a score.",
 };
@@ -29,9 +28,15 @@ const rounds = new Map();
 let shownSeason;
 /** @type {Row[]} */
 let rowsAround = [];
+/** Whether the last read of these rows has found no rank for the player. */
+let isUnranked = false;
+/** Why that read has failed, in the player's words. */
+let aroundProblem = "";
 const aroundRefresh = { isRunning: false, isDue: false };
-/** @type {string | undefined} The name with which a round has counted, so that the ranking should show it. */
+/** @type {string | undefined} The name with which a round has just counted, so that the next read should show it. */
 let sentName;
+/** @type {string | undefined} Such a name, if that read has not shown it. */
+let missingName;
 const loginUrl = new URL($("meta[name=login]").content, location.href);
 let unreachable = "The game cannot reach its server. It keeps trying, and then you can play.";
 // To a script, a request that the host's `connect-src` forbids looks like an outage.
@@ -112,7 +117,8 @@ async function play() {
   // Nothing above the field may move during a round.
   $("#rounds").hidden = true;
   sentName = undefined;
-  if ($("#notice").textContent === BAD_NAME) $("#notice").textContent = "";
+  missingName = undefined;
+  showStanding();
   $("#field").scrollIntoView({ block: "nearest" });
   $("#time").animate({ scale: ["1 1", "0 1"] }, ROUND_MS);
   await sleep(ROUND_MS);
@@ -142,7 +148,11 @@ function updateRound(round) {
   if (receipt) {
     save(memoKey("last season", player), weekOf(round, session)?.season ?? shownSeason ?? "");
     if (note?.name === session.name && headers?.get("Idempotency-Replayed") !== "true") sentName = session.name;
+    // The service has just taken a round, whatever was wrong before.
+    aroundProblem = "";
   }
+  // At once, because the next read may take long, or fail.
+  showStanding();
   if (state !== "waiting") refreshAround();
 }
 
@@ -213,27 +223,59 @@ async function refreshAround() {
 async function showAround() {
   const { client, board, season, player, name } = session;
   if (!player) return;
+  // Only a read that begins after the receipt can tell whether the name was taken.
   const isNameSent = sentName === name;
+
   try {
     rowsAround = (await client.around(board, player, { season, above: 2, below: 2 })).rows;
-    // The service counts a round even if it does not take the name.
-    const isNamed = rowsAround.some((it) => it.player === player && (it.display_name ?? player) === name);
-    $("#notice").textContent = isNameSent && !isNamed ? BAD_NAME : "";
-    $("#standing").textContent = "";
-  } catch (/** @type {any} */ error) {
-    if (error.code !== "unknown_player") {
-      warn(error);
-      $("#standing").textContent = isSetupMistake(error) ? NOT_SET_UP : "Your rank cannot be updated at the moment.";
-      return;
+    isUnranked = false;
+    aroundProblem = "";
+    // The service counts a round even if it does not take the name. We look only once: a later change is no refusal.
+    if (isNameSent && sentName === name) {
+      missingName = name;
+      sentName = undefined;
     }
-    rowsAround = [];
-    const lastRefusal = load(memoKey("last refusal", player));
-    $("#notice").textContent = lastRefusal === "player_banned" ? BANNED : "";
-    // A player whose round has counted in this season may be hidden, and is not to learn that.
-    const hasCounted = lastRefusal === "" && (!shownSeason || load(memoKey("last season", player)) === shownSeason);
-    $("#standing").textContent = hasCounted || lastRefusal === "player_banned" ? "" : "Play a round to get a rank.";
+    if (missingName === (ownRow()?.display_name ?? player)) missingName = undefined;
+  } catch (/** @type {any} */ error) {
+    if (error.code === "unknown_player") {
+      rowsAround = [];
+      isUnranked = true;
+      aroundProblem = "";
+    } else {
+      warn(error);
+      aroundProblem = isSetupMistake(error) ? NOT_SET_UP : "Your rank cannot be updated at the moment.";
+    }
   }
+
   showRows($("#around"), rowsAround);
+  showStanding();
+}
+
+function ownRow() {
+  return rowsAround.find((row) => row.player === session.player);
+}
+
+/** Words all that the page knows of the player's place. Each change of these facts calls it, so that no sentence outlives them. */
+function showStanding() {
+  const { player } = session;
+  const isBanned = isUnranked && load(memoKey("last refusal", player)) === "player_banned";
+  $("#notice").textContent = isBanned ? BANNED : nameNotice();
+
+  // A player whose round has counted in this season may be hidden, and is not to learn that.
+  const lastSeason = load(memoKey("last season", player));
+  const hasCounted = lastSeason !== undefined && lastSeason >= (shownSeason ?? "");
+  const isWaiting = [...rounds.values()].some((round) => round.player === player && round.state === "waiting");
+  const shouldPlay = isUnranked && !isBanned && !hasCounted && !isWaiting;
+  $("#standing").textContent = aroundProblem || (shouldPlay ? "Play a round to get a rank." : "");
+}
+
+function nameNotice() {
+  const row = ownRow();
+  // Another tab may have chosen another name since.
+  if (!row || missingName === undefined || missingName !== load("name")) return "";
+  if (row.display_name === undefined) return "The ranking has not taken this name. Type it again, or choose another one.";
+  // A moderator's choice of a name wins over any other, so a new one may not help.
+  return `The ranking has not taken this name, and still shows you as “${row.display_name}”.`;
 }
 
 async function followTop() {

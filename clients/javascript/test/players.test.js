@@ -48,6 +48,13 @@ const loseAnswer = async (route) => (await route.fetch(), route.abort());
 const endFaults = (page) => page.unrouteAll({ behavior: "wait" });
 const scoreOf = async (board, name) => (await admin.search(board, name)).rows.map((it) => it.score);
 
+/** Returns the id of a player of the game, who is erased after the test: later ones need room in the top 10. */
+async function passingPlayer(t, name) {
+  const [{ player }] = (await admin.search("dots", name)).rows;
+  t.after(() => admin.erasePlayer(player));
+  return player;
+}
+
 async function newTab(t) {
   const context = await browser.newContext({ viewport: PHONE, reducedMotion: "reduce" });
   const errors = [];
@@ -171,7 +178,7 @@ test("page_scores_in_doubt_survive_their_tab_and_count_once", async (t) => {
 
   await next.route("**/readyz?*", cut);
   await add(next, "Ann", "7");
-  await sees(next, "Not confirmed yet.");
+  await sees(next, "It stays on this device");
   await expireStoredScores(next);
   await next.goto("about:blank");
   await endFaults(next);
@@ -366,7 +373,7 @@ test("game_opened_in_outage_recovers_and_keeps_rounds_until_settled", async (t) 
 
   await page.route("**/readyz?*", cut);
   await play(page, "Kim");
-  await sees(page, "not confirmed");
+  await sees(page, "It stays on this device");
   await expireStoredScores(page);
   await page.goto("about:blank");
   await endFaults(page);
@@ -467,7 +474,7 @@ test("game_name_that_ranking_does_not_take_is_told_and_held_key_catches_once", a
   const page = await newTab(t);
   await page.goto(game);
   await play(page, "a\u200bb");
-  await sees(page, "The ranking does not take this name.");
+  await sees(page, "The ranking has not taken this name. Type it again");
   await checkPhone(page, "game-name");
   await page.getByLabel("Your name").fill("\u200fשרה");
   await page.getByRole("button", { name: "Play" }).click();
@@ -479,6 +486,67 @@ test("game_name_that_ranking_does_not_take_is_told_and_held_key_catches_once", a
   await sees(page, "You caught 2. This week: 3,");
   await page.locator("#around .me").getByText("שרה").waitFor();
   assert.equal(await page.locator("#notice").textContent(), "");
+});
+
+test("game_name_changed_by_other_tab_or_moderator_is_no_refusal", async (t) => {
+  const page = await newTab(t);
+  await page.goto(game);
+  await play(page, "Ann");
+  const showsName = (name) => page.locator("#around .me").getByText(name).waitFor();
+  await showsName("Ann");
+
+  const other = await page.context().newPage();
+  await other.goto(game);
+  await play(other, "Annie");
+  await sees(other, "This week: 2,");
+  await page.clock.fastForward(15_000);
+  await showsName("Annie");
+  assert.equal(await page.locator("#notice").textContent(), "");
+
+  await admin.setDisplayName(await passingPlayer(t, "Annie"), "Guest 7");
+  await page.clock.fastForward(15_000);
+  await showsName("Guest 7");
+  await other.locator("#around .me").getByText("Guest 7").waitFor();
+  for (const tab of [page, other]) assert.equal(await tab.locator("#notice").textContent(), "");
+
+  // Typing the name again would not help.
+  await play(page, "Anna");
+  await sees(page, "The ranking has not taken this name, and still shows you as “Guest 7”.");
+});
+
+test("game_round_counts_while_ranks_cannot_be_read_drops_advice_and_ban_notice", async (t) => {
+  const page = await newTab(t);
+  await page.goto(game);
+  await sees(page, "Play a round to get a rank.");
+  // The requests get no answer.
+  await page.route("**/around?*", () => {});
+  await play(page, "Noa");
+  await sees(page, "You caught 1. This week: 1,");
+  assert.doesNotMatch(await page.locator("#standing").textContent(), /Play a round/);
+
+  await page.unrouteAll();
+  const player = await passingPlayer(t, "Noa");
+  await admin.ban(player);
+  await page.reload();
+  await play(page, "Noa");
+  await sees(page, "Your last round was refused: you were banned");
+  await page.route("**/around?*", () => {});
+  await admin.unban(player);
+  await play(page, "Noa");
+  await sees(page, "You caught 1. This week: 2,");
+  assert.equal(await page.locator("#notice").textContent(), "");
+});
+
+test("game_database_does_not_answer_shows_round_at_once_and_counts_it", async (t) => {
+  const page = await newTab(t);
+  await page.addInitScript(() => (indexedDB.open = () => ({})));
+  await page.route("**/readyz?*", () => {});
+  await page.goto(game);
+  await play(page, "Oda");
+  await sees(page, "You caught 1. Saving…");
+  await page.unrouteAll();
+  await sees(page, "You caught 1. This week: 1,");
+  await passingPlayer(t, "Oda");
 });
 
 test("game_in_frame_of_other_site_keeps_round_or_says_what_browser_forbids", async (t) => {
