@@ -114,6 +114,9 @@ test("page_of_scores_takes_score_and_follows_ranking", async () => {
   await sees(tab, "#receipt", "42 points, rank 1");
   await admin.submit("cup", "eve", 7);
   await sees(tab, "#rows", "eve");
+
+  const fadeOfFirstBoard = () => getComputedStyle(document.querySelectorAll("#boards")[0]).getPropertyValue("--before");
+  assert.equal(await tab.evaluate(fadeOfFirstBoard), "0px");
   await checkPage(tab, "scores");
 });
 
