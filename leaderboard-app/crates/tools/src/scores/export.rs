@@ -90,7 +90,10 @@ pub(crate) async fn export(args: &ExportArgs) -> Result<(), Failure> {
     exported.map_err(|request_error| request_error.into_failure(client.guessing))?;
     if ScoreStyle::fetch(&client, &args.board).await.has_decimals() {
         let print = if is_to_stdout { print_progress } else { print_line };
-        print("the scores are in stored units: import them with --scale 1");
+        print(
+            "the scores are in stored units: import them with --scale 1, or with --scale 10 into a \
+             board with one more decimal",
+        );
     }
     Ok(())
 }
