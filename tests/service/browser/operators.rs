@@ -89,7 +89,8 @@ async fn unconfirmed_transfer_is_corrected(page: &Page) -> Result<()> {
     page.wait_for_text("#orders [data-state=unknown] .order-words", "Not confirmed. n3 is slow.")
         .await?;
 
-    let take_over = "const event = { event: 'transfer_failed', to: 3, timestamp_ms: Date.now() };
+    let take_over =
+        "const event = { event: 'transfer_failed', to: 3, timestamp_ms: Date.now() - 60_000 };
         script.views[1].events = [event];
         script.lead(3, 102);";
     run(page, take_over).await?;
@@ -100,19 +101,14 @@ async fn unconfirmed_transfer_is_corrected(page: &Page) -> Result<()> {
 /// The node steps down as early as it can: just after the last answer that does not show the cut.
 async fn cut_stands_before_its_effects(page: &Page) -> Result<()> {
     let cut = "script.beforeLauncherAnswers = () => {
+        if (script.launcherAskedAt === undefined) return;
         script.beforeLauncherAnswers = null;
         script.launcher.nodes[0].is_cut = true;
         script.views[0].events = [{ event: 'quorum_lost', term: 102, timestamp_ms: script.launcherAskedAt + 1 }];
     }";
     run(page, cut).await?;
-    let newest_first = ["n1 steps down", "n1 was cut off"];
-    for words in newest_first {
-        page.wait_for_text_containing("#events", words).await?;
-    }
-    let events = page.evaluate("document.getElementById('events').textContent").await?;
-    let events = events.as_str().ok_or("no text")?;
-    assert!(events.find(newest_first[0]) < events.find(newest_first[1]), "{events}");
-    Ok(())
+    page.wait_for_text("#events > :nth-child(2) span", "n1 was cut off").await?;
+    page.wait_for_text("#events > :nth-child(1) span", "n1 steps down").await
 }
 
 async fn findings_begin_with_what_helps(page: &Page) -> Result<()> {

@@ -243,7 +243,7 @@ async fn support_with_local_key_works_with_keyboard_only(
     page.add_score("alice", "1200").await?;
     page.wait_for("#receipt[data-state=committed]").await?;
     for (control, text, result) in [
-        ("[href=support]", "", "#review"),
+        ("#support-link", "", "#review"),
         ("#find-player", "alice", "#players"),
         ("#players a", "", "#profile"),
         ("[data-action=correct]", "", "#new-score:focus"),
