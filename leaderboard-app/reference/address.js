@@ -21,7 +21,6 @@ function adaptCommands() {
   // Commands of the program name no address, and would go to another cluster than the requests beside them.
   const notice = document.createElement("p");
   notice.id = "address";
-  notice.className = "notice";
   notice.textContent = `The requests on this page go to ${service}, which serves it. `
     + "The program “leaderboard” goes to 127.0.0.1:8080, unless you give it --endpoints.";
   commands[0]?.closest(".example")?.before(notice);
