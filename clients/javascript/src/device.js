@@ -103,7 +103,8 @@ class Device {
     /** @type {<T extends StoredItem | undefined>(item: T) => T} */
     const withIndex = (item) => (isUnsent(item) ? { ...item, since: index } : item);
 
-    const skipsStore = this.#isPrivate(key) && this.#store.isStalled?.();
+    // A private score whose write is pending or postponed must not wait for the store a second time.
+    const skipsStore = this.#isPrivate(key) && this.#unstored.get(key)?.write !== "refused";
     if (!skipsStore) {
       try {
         return await this.#update(key, withIndex);
@@ -119,7 +120,7 @@ class Device {
       if (!this.#isPrivate(key)) return stored;
     }
 
-    // A write that is still waiting for its turn will find the item with its index.
+    // A write that gets its turn later will find the item with its index.
     const unstored = /** @type {Unstored} */ (this.#unstored.get(key));
     unstored.item = withIndex(unstored.item);
     return unstored.item;

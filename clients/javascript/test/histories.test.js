@@ -62,6 +62,20 @@ for (const [name, stall] of Object.entries(STALLS)) {
   });
 }
 
+test("outbox_database_answers_briefly_between_two_stalls_counts_score_within_three_seconds", async () => {
+  const world = new World(1);
+  const page = new Page(world, client);
+  await world.run(7990);
+  const blocker = world.database.begin();
+  const key = add(page);
+  // The write has just given up, and the outbox's scan of the tenth second is waiting.
+  await world.run(2015);
+  world.database.begin();
+  blocker.abort();
+  await world.run(ATTEMPT_WITHIN_MS - 2015);
+  assert.deepEqual(world.service.counted, [key]);
+});
+
 test("outbox_database_answers_again_stores_score_with_index_of_its_attempts", async () => {
   const world = new World(1);
   const blocker = world.database.begin();
