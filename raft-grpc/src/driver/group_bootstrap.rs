@@ -235,14 +235,6 @@ impl Driver {
             | Message::RequestVoteReply { .. } => {
                 is_participant && state.verdict == BootstrapVerdict::Proceed
             }
-            // Such a leader cannot tell whether an earlier directory had this node's place.
-            Message::AppendEntries { .. } | Message::InstallSnapshot { .. }
-                if answer.is_some_and(|it| it.state == GroupState::Outdated)
-                    && self.node.membership().cluster().is_none() =>
-            {
-                self.join_instead(Joining::NewMember);
-                true
-            }
             // An empty log may have taken the place of one whose files were lost.
             Message::RequestVote { .. } if !state.may_have_voted(envelope.to) => is_participant,
             _ => is_participant || matches!(state.verdict, BootstrapVerdict::Follow(_)),

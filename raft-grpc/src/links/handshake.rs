@@ -32,7 +32,7 @@ pub(crate) use refusal::{HandshakeRefusal, RefusalReason};
 pub(crate) use sessions::{PeerProcess, PeerSession, Sessions};
 pub(crate) use updates::{ReceivedUpdates, SentUpdates};
 use version::{NEWEST_VERSION, OLDEST_VERSION};
-pub(crate) use version::{check_release, negotiate_version};
+pub(crate) use version::negotiate_version;
 
 /// How long a removed node keeps its streams. A leader that was removed asks another node to take
 /// over, and that message may arrive after the removal is committed here.
@@ -435,7 +435,7 @@ impl LocalNode {
         meant: NodeId,
     ) -> Result<Peer, HandshakeRefusal> {
         let welcome = welcome.ok_or_else(HandshakeRefusal::no_hello)?;
-        let version = negotiate_version(0, welcome.protocol_version.max(1))?;
+        let version = negotiate_version(0, welcome.protocol_version)?;
         let this = decode_node_id(welcome.node, "Welcome.node")?;
         check_target(meant, this)?;
         self.check_metadata(this, &welcome.members)?;

@@ -18,8 +18,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 use crate::inbox::Notice;
 use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, connect_to, with_handshake_timeout};
@@ -322,9 +322,6 @@ impl Inquiries {
     ) {
         let (witness, mut states, unlisted) = match reply.map(|reply| self.decode(reply)) {
             Ok(Some((witness, states))) => (Some(witness), states, GroupState::Never),
-            Err(LinkError::Status(it)) if it.code() == Code::Unimplemented => {
-                (None, BTreeMap::new(), GroupState::Outdated)
-            }
             Ok(None) | Err(_) => (None, BTreeMap::new(), GroupState::Unreachable),
         };
         for &(group, number) in asked {

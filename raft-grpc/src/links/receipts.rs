@@ -12,7 +12,8 @@ use tonic::Status;
 use crate::links::wire;
 use crate::links::wire::peer_reply::Content;
 
-/// The metadata key with which a caller asks for receipts, and the callee promises them.
+/// The metadata key with which a caller asks for receipts, and the callee promises them. This node
+/// does not look for it, but a peer of protocol version 2 refuses a stream without it.
 pub(crate) const RECEIPTS: &str = "raft-receipts";
 
 const INTERVAL: Duration = Duration::from_millis(200);

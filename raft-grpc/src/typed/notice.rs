@@ -1,7 +1,6 @@
 //! The commands by which nodes ask for versions, log the time, and the like.
 //!
-//! Each has the bytes of a report for the mark 0, which no round has. So release 0.1.7 reads it, and
-//! does nothing.
+//! Each has the bytes of a report for the mark 0, which no round has.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +26,7 @@ pub(super) enum Notice {
     Announce {
         poll: LogIndex,
         version: u32,
-        /// Whether this is the node's `version_max`. Release 0.2.0 takes such an answer for silence.
+        /// Whether this is the node's `version_max`.
         is_held: bool,
     },
     /// The node's report for this mark is of a replay that differs.

@@ -81,9 +81,10 @@ impl ReplayCheck {
     fn is_expected<A: Replicated>(&self, state: &A) -> bool {
         let is_reported =
             |own: CborDigest| self.expected.iter().any(|it| it.digest.unordered == own.unordered);
-        // Only a state that reads back in another form needs more than its digest in memory.
+        // Only a state that reads back in another form needs more than its digest in memory. Even
+        // for that, a log of release 0.2.0 has the digest in memory.
         let in_memory = catch_panic("a comparison", || state_codec::<A>().digest(state));
         matches!(in_memory, Ok(Ok((own, _))) if is_reported(own))
-            || check(state, ReadBack::Equal, true).digests.is_some_and(|it| is_reported(it.stored))
+            || check(state, ReadBack::Equal, true).digest.is_some_and(is_reported)
     }
 }

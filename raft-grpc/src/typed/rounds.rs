@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::alarms::Alarms;
 use super::budget;
-use super::check::{Checked, StateDigests, check};
+use super::check::{Checked, check};
 use super::codec::ReadBack;
 use super::comparison::Comparison;
 use super::digest::CborDigest;
@@ -55,7 +55,7 @@ pub(super) async fn run<A: Replicated>(
         mailbox,
         alarms,
         comparison: Comparison::default(),
-        digests: None,
+        digest: None,
         changed_at: None,
         jitter: Duration::ZERO,
         paused_until: Instant::now(),
@@ -69,8 +69,8 @@ struct Rounds<A> {
     mailbox: Arc<Mailbox<A>>,
     alarms: Alarms,
     comparison: Comparison,
-    /// This node's digests at its last mark.
-    digests: Option<StateDigests>,
+    /// This node's digest at its last mark.
+    digest: Option<CborDigest>,
     /// Since when a change waits for a mark.
     changed_at: Option<Instant>,
     jitter: Duration,
@@ -136,19 +136,20 @@ impl<A: Replicated> Rounds<A> {
         let (done, outcome) = oneshot::channel();
         self.pool.spawn(move || drop(done.send(budget::processor_time(work))));
         // Only the pool of a node that ends drops its work.
-        let Ok((Checked { digests, read_back }, cost)) = outcome.await else { return };
+        let Ok((Checked { digest, read_back }, cost)) = outcome.await else { return };
         let cost = cost + copy_cost;
         let pause = budget::charge(cost);
         self.paused_until = self.paused_until.max(Instant::now() + pause);
         self.mailbox.reopen_at(Instant::now() + budget::refusal_after(cost));
         self.alarms.record_check(cost);
-        (self.digests, self.comparison.index) = (digests, Some(mark));
+        self.digest = digest;
+        self.comparison.index = Some(mark);
         if let Some(outcome) = read_back {
             self.mailbox.on_read_back(number, outcome.err());
         }
         self.publish();
 
-        let Some(StateDigests { stored: digest, .. }) = digests else { return };
+        let Some(digest) = digest else { return };
         let report = DigestReport { mark, node: self.node.requests.id, digest, pause };
         if !self.report(report).await {
             // The others may not have heard of this state, so it needs another round.
@@ -164,9 +165,9 @@ impl<A: Replicated> Rounds<A> {
     }
 
     fn compare(&mut self, digests: impl IntoIterator<Item = (NodeId, CborDigest)>) {
-        if let Some(own) = self.digests {
+        if let Some(own) = self.digest {
             for (member, other) in digests {
-                self.comparison.record(member, own.counterpart(other), other);
+                self.comparison.record(member, own, other);
             }
         }
         let members = self.node.status.borrow().raft.membership.clone();

@@ -2,8 +2,8 @@
 //! just announced.**
 //!
 //! A node whose release is ahead of the cluster *polls* when it starts, and each such node answers with
-//! its version, or with its `version_max` if that is less. Any other stays silent, as release 0.1.7 and
-//! a node that is down do. Polls and answers are in the log, so each group of a host has its own, every
+//! its version, or with its `version_max` if that is less. Any other stays silent, as
+//! a node that is down does. Polls and answers are in the log, so each group of a host has its own, every
 //! node can name the members that hold the version back, and a cluster that waits for them is idle.
 //!
 //! A member's metadata could not carry the version: it belongs to a host, whose groups may have

@@ -7,7 +7,7 @@
 //! | 1 | it runs the group, with other voters, or with another directory under this node's number | join |
 //! | 2 | it runs the group without this node's directory, is no participant, and this node may be a replacement | join |
 //! | 3 | it runs the group, and is no participant | follow if it names this node's directory; else wait until it does |
-//! | 4 | it has deleted or stopped the group, cannot tell, or its first answer is pending | wait |
+//! | 4 | it has deleted or stopped the group, or its first answer is pending | wait |
 //! | 5 | it bootstraps the group with others, who have a majority without the participants | wait |
 //! | 6 | all initial members are participants, and have answered again since the last of them arrived | proceed |
 //! | 7 | anything else | wait |
@@ -118,7 +118,6 @@ impl BootstrapView<'_> {
         match &answer.state {
             GroupState::Deleted => Some(FoundingWait::Deleted(host)),
             GroupState::Stopped if !answer.is_participant => Some(FoundingWait::Stopped(host)),
-            GroupState::Outdated => Some(FoundingWait::Outdated(host)),
             GroupState::Pending => Some(FoundingWait::Unanswered(host)),
             GroupState::Bootstrapping(rivals)
                 if rivals.voters() != self.initial_members.voters()

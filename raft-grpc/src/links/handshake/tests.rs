@@ -82,7 +82,7 @@ fn invalid_hello_is_refused_with_specific_reason() {
     assert_eq!(refusal(from("c", 2)), RefusalReason::NonMember);
     let lost = here.check_hello(&identity("c", 1).hello_message(id(3))).unwrap_err();
     assert!(lost.text.starts_with("the address is that of n2, not of n3"), "{lost}");
-    let nobody = wire::Hello { protocol_version: 1, cluster: "c".into(), ..Default::default() };
+    let nobody = wire::Hello { protocol_version: 2, cluster: "c".into(), ..Default::default() };
     assert_eq!(refusal(nobody), RefusalReason::Malformed);
     let mut short = from("c", 1);
     short.incarnation = vec![1; 15].into();
@@ -102,8 +102,8 @@ fn invalid_hello_is_refused_with_specific_reason() {
 fn hello_with_overlapping_versions_gets_highest_common_one() {
     let here = identity("c", 2);
     let mut hello = identity("c", 1).hello_message(id(2));
-    assert_eq!((hello.oldest_protocol_version, hello.protocol_version), (1, 2));
-    for (range, common) in [((0, 1), 1), ((1, 1), 1), ((1, 2), 2), ((1, 3), 2), ((2, 3), 2)] {
+    assert_eq!((hello.oldest_protocol_version, hello.protocol_version), (2, 3));
+    for (range, common) in [((0, 2), 2), ((1, 2), 2), ((2, 3), 3), ((2, 4), 3), ((3, 4), 3)] {
         (hello.oldest_protocol_version, hello.protocol_version) = range;
         let version = here.check_hello(&hello).unwrap().peer.version;
         assert_eq!(here.welcome_message(id(1), version).protocol_version, common, "{range:?}");
@@ -117,7 +117,8 @@ fn welcome_is_accepted_only_with_announced_version() {
         let peer = here.check_welcome(Some(there.welcome_message(id(2), sent)), id(1));
         peer.map(|it| it.version).map_err(|it| it.reason)
     };
-    assert_eq!([0, 1, 2, 3].map(version), [Ok(1), Ok(1), Ok(2), Err(RefusalReason::Version)]);
+    let refused = Err(RefusalReason::Version);
+    assert_eq!([0, 1, 2, 3, 4].map(version), [refused, refused, Ok(2), Ok(3), refused]);
 }
 
 #[test]

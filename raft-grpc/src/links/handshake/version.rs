@@ -1,16 +1,13 @@
 //! Version negotiation: a caller announces a range of versions of `proto/raft.proto`, and the callee
 //! answers with the highest that both support.
 
-use tonic::metadata::MetadataMap;
-
 use super::{HandshakeRefusal, RefusalReason};
-use crate::links::receipts::RECEIPTS;
 
 /// The version of this release. Each release raises it, so that a later one can refuse it.
-pub(super) const NEWEST_VERSION: u32 = 2;
+pub(super) const NEWEST_VERSION: u32 = 3;
 
-/// The oldest version that this release runs beside. Releases up to 0.2.0 have version 1.
-pub(super) const OLDEST_VERSION: u32 = 1;
+/// The oldest version that this release runs beside. It is that of release 0.3.0.
+pub(super) const OLDEST_VERSION: u32 = 2;
 
 /// The highest version that this node has in common with another. An `oldest` of 0 was not sent. Call
 /// this first, because the version determines the meaning of the other fields.
@@ -24,11 +21,4 @@ pub(crate) fn negotiate_version(oldest: u32, newest: u32) -> Result<u32, Handsha
         "it speaks the protocol versions {oldest} to {newest}, this node {OLDEST_VERSION} to \
          {NEWEST_VERSION}; upgrade one version at a time"
     )))
-}
-
-/// Refuses a release before 0.1.1. It has version 1 too, but its streams of messages know no receipts.
-pub(crate) fn check_release(metadata: &MetadataMap) -> Result<(), HandshakeRefusal> {
-    let text = "one of the two nodes runs release 0.1.0, which cannot run beside this one; stop \
-                all nodes, and start them with the new program";
-    metadata.contains_key(RECEIPTS).ok_or_else(|| RefusalReason::Version.with(text))
 }

@@ -15,8 +15,6 @@ pub(crate) enum GroupState {
     Pending,
     /// No request has reached it.
     Unreachable,
-    /// Its release answers no inquiries.
-    Outdated,
     Never,
     Bootstrapping(Membership),
     Exists(Membership),
@@ -57,7 +55,6 @@ pub(crate) struct HostAnswer {
     /// From its last answer, if it knew that the members in that are committed.
     pub(crate) bound: Option<Bound>,
     /// From its last answer: the latest members in its log, running or not, if that has entries.
-    /// Release 0.1.7 tells them only for a group that runs.
     pub(crate) members: Option<Membership>,
 }
 
@@ -68,9 +65,7 @@ impl HostAnswer {
         witness: Option<Witness>,
         initial_members: &Membership,
     ) -> Self {
-        use GroupState::{
-            Bootstrapping, Deleted, Exists, Never, Outdated, Pending, Stopped, Unreachable,
-        };
+        use GroupState::{Bootstrapping, Deleted, Exists, Never, Pending, Stopped, Unreachable};
         let both = self.witness.zip(witness);
         let is_replaced = self.is_replaced || both.is_some_and(|(a, b)| a.directory != b.directory);
         let is_participant = !is_replaced
@@ -85,7 +80,7 @@ impl HostAnswer {
         };
         let is_kept = match (&self.state, &told) {
             (Pending, _) | (_, Exists(_)) => false,
-            (Exists(_) | Deleted, _) | (_, Unreachable) | (Stopped, Outdated) => true,
+            (Exists(_) | Deleted, _) | (_, Unreachable) => true,
             // The same directory has started a log that turns out to be empty.
             (Stopped, Bootstrapping(_) | Never) => is_replaced,
             _ => false,

@@ -83,11 +83,19 @@ fn frame_request(envelopes: Vec<wire::Envelope>) -> Peer {
 }
 
 #[tokio::test]
-async fn caller_of_release_0_1_0_is_told_how_to_upgrade() {
+async fn caller_of_release_0_2_0_is_refused_and_of_0_3_0_gets_its_header() {
     let Setup { node, mut client, identity } = setup().await;
-    let hello = wire::PeerRequest { content: Some(Peer::Hello(identity.hello_message(id(1)))) };
-    let end = client.peer(tokio_stream::once(hello)).await.unwrap_err();
-    assert!(end.message().contains("runs release 0.1.0"), "{end}");
+    let hello_up_to = |protocol_version| {
+        let own = identity.hello_message(id(1));
+        let hello = wire::Hello { oldest_protocol_version: 1, protocol_version, ..own };
+        tokio_stream::once(wire::PeerRequest { content: Some(Peer::Hello(hello)) })
+    };
+
+    let end = client.peer(hello_up_to(1)).await.unwrap_err();
+    assert!(end.message().contains("upgrade one version at a time"), "{end}");
+
+    let accepted = client.peer(hello_up_to(2)).await.unwrap();
+    assert!(accepted.metadata().contains_key("raft-receipts"));
     node.shutdown().await;
 }
 

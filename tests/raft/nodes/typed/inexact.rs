@@ -10,7 +10,7 @@ use raft_testkit::Recording;
 use serde::{Deserialize, Serialize};
 
 use super::alarms::{
-    assert_all_equal, assert_no_alarm_logged, numbers, wait_for_round, wait_for_round_of_follower,
+    assert_all_equal, assert_no_alarm_logged, wait_for_round, wait_for_round_of_follower,
 };
 
 const ADVICE: &str = "`const READS_BACK_EXACTLY: bool = false;`";
@@ -53,7 +53,7 @@ struct Account<const EXACT: bool> {
     calls: u64,
 }
 
-/// In a test cluster this checks its values as release 0.2.0 does everywhere.
+/// In a test cluster this logs the digests of its memory, as release 0.2.0 has done everywhere.
 type Strict = Account<true>;
 type Lenient = Account<false>;
 
@@ -151,8 +151,6 @@ fn response_that_only_old_release_loses_changes_no_state() {
             assert_eq!(old.call_with_id(call, compute), Ok(value));
             assert_eq!([old.state().calls, second.state().calls, new.state().calls], [calls; 3]);
             wait_for_round();
-            let comparison = new.comparison();
-            assert!(numbers(&comparison.equal) == [1, 2] && !comparison.is_alarm());
             assert!(old.comparison().unencodable.is_some());
         }
 

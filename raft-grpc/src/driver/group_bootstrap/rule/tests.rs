@@ -1,6 +1,6 @@
 //! Node 1 bootstraps a group with 2 and 3, and also knows host 4.
 
-use GroupState::{Deleted, Exists, Never, Outdated, Stopped, Unreachable};
+use GroupState::{Deleted, Exists, Never, Stopped, Unreachable};
 
 use super::*;
 use crate::links::inquiry::Witness;
@@ -41,7 +41,7 @@ impl Case {
         let directory = directory(host.into());
         let mut witness = Witness { directory, knows_predecessor: false };
         change(&mut witness);
-        let witness = (!matches!(state, Unreachable | Outdated)).then_some(witness);
+        let witness = (state != Unreachable).then_some(witness);
         let answer = self.answers.remove(&id(host)).unwrap_or_default();
         self.answers.insert(id(host), answer.updated(state, witness, &members(&[1, 2, 3])));
         self
@@ -95,8 +95,6 @@ fn any_host_that_had_the_group_blocks_bootstrap_for_good() {
         "it waits to be added"
     );
     assert_eq!(case(Deleted).then(4, Never).verdict(), waits(FoundingWait::Deleted, 4));
-    assert_eq!(case(Outdated).verdict(), waits(FoundingWait::Outdated, 4));
-    assert_eq!(case(Outdated).then(4, Never).verdict(), BootstrapVerdict::Proceed);
     let moved = case(Exists(members(&[4, 5, 6]))).then(4, Stopped);
     assert_eq!(moved.verdict(), BootstrapVerdict::Join(Joining::NewMember));
 }
