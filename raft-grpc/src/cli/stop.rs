@@ -7,7 +7,6 @@ use raft_state_machine::StateMachine;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use super::log_lines::LogWriter;
 use crate::api::group::NodeTask;
 use crate::api::handle::RaftHandle;
 use crate::error::Fatal;
@@ -28,8 +27,11 @@ use crate::error::Fatal;
 pub struct Stop(CancellationToken);
 
 impl Stop {
-    /// Listens for signals from now on. The first SIGTERM or SIGINT requests the stop. A second
-    /// ends the process at once, with exit code 143 or 130. Must run inside a tokio runtime.
+    /// Listens for signals from now on. The first SIGTERM or SIGINT requests the stop. Must run
+    /// inside a tokio runtime.
+    ///
+    /// A further signal never cuts the stop short, because wrappers such as `npm start` and `sudo`
+    /// often deliver two for one request. Only SIGKILL ends the process at once.
     ///
     /// SIGHUP is ignored. It arrives when a terminal closes, or when files should be read again, which
     /// happens automatically. If it ended the process, a supervisor would not restart the service,
@@ -44,30 +46,30 @@ impl Stop {
         let stop = Self(CancellationToken::new());
         let asked = stop.clone();
         tokio::spawn(async move {
-            let mut signals = 0;
             loop {
-                let (name, exit_code) = tokio::select! {
-                    _ = terminate.recv() => ("SIGTERM", 143),
-                    _ = interrupt.recv() => ("SIGINT", 130),
+                let name = tokio::select! {
+                    _ = terminate.recv() => "SIGTERM",
+                    _ = interrupt.recv() => "SIGINT",
                     _ = hangup.recv() => {
                         tracing::info!("SIGHUP is ignored: SIGTERM stops this process");
                         continue;
                     }
                 };
-                signals += 1;
-                if signals > 1 {
-                    tracing::warn!("a second signal, {name}: exiting at once");
-                    LogWriter::flush();
-                    std::process::exit(exit_code);
+                if asked.is_requested() {
+                    let pid = std::process::id();
+                    tracing::warn!(
+                        "{name} is ignored while stopping: `kill -9 {pid}` forces the end"
+                    );
+                } else {
+                    asked.request(name);
                 }
-                asked.request(name);
             }
         });
         Ok(stop)
     }
 
-    /// Also requests the stop when standard input ends, which counts as no signal. So a parent
-    /// process can stop its child, even if the same signal has reached both.
+    /// Also requests the stop when standard input ends. So a child does not outlive the parent that
+    /// holds its pipe, even if that parent is killed.
     pub fn also_at_end_of_stdin(&self) {
         let asked = self.clone();
         // A thread, because a read of standard input cannot be cancelled: it ends with the process.

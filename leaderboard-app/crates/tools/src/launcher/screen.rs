@@ -300,7 +300,7 @@ impl Screen {
     pub(crate) fn print_stopping(&self) {
         // A terminal has just echoed ^C without a line break.
         self.print_line("");
-        self.print_event(Style::Busy, "■", "stopping; once more kills what is left");
+        self.print_event(Style::Busy, "■", "stopping");
     }
 
     pub(crate) fn print_stopped(&self, data_dir: &str) {

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::{MissedTickBehavior, interval};
 
 use super::commands::{LauncherCommand, spawn_stdin_reader};
 use super::control_socket::{self, PageRequest};
@@ -44,9 +44,6 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How many commands may wait for their answers before no more are read.
 const UNANSWERED_MAX: usize = 32;
-
-/// The exit code after a second request to stop, such as Ctrl-C.
-const INTERRUPTED: u8 = 130;
 
 /// Starts the cluster and runs it until it is told to stop.
 pub(super) async fn run(plan: &LaunchPlan) -> Result<(), Failure> {
@@ -338,7 +335,7 @@ impl<'a> Launcher<'a> {
     }
 
     /// Stops everything: first the balancer, whose requests still need the nodes, then the nodes.
-    /// Processes that do not stop in time are killed; a second request to stop kills all at once.
+    /// Processes that do not stop in time are killed.
     async fn stop(&mut self, stop_requests: &mut StopSignals) -> Result<(), Failure> {
         if self.load.stats().acknowledged > 0 {
             self.load.finish(LOAD_CHECK_TIMEOUT).await;
@@ -346,35 +343,42 @@ impl<'a> Launcher<'a> {
         }
         self.screen.print_stopping();
         let nodes: Vec<Member> = self.plan.node_ids().map(Member::Node).collect();
-        let mut stopped = Ok(());
         for (members, timeout) in [
             (vec![Member::Balancer, Member::Backup], BALANCER_STOP_TIMEOUT),
             (nodes, NODES_STOP_TIMEOUT),
         ] {
             self.signal(&members, Signal::TERM);
             self.signal(&members, Signal::CONT); // A paused process handles no other signal.
-            tokio::select! {
-                () = self.wait_for_exit(&members) => {}
-                () = sleep(timeout) => {
-                    self.screen.print_hint("not everything stops in time: the rest is killed");
-                    self.signal(&members, Signal::KILL);
-                }
-                () = stop_requests.next() => {
-                    let message = "interrupted: the rest was killed".to_owned();
-                    stopped = Err(Failure { exit_code: INTERRUPTED, message });
-                    break;
-                }
+            let stopped = self.wait_despite_signals(&members, stop_requests);
+            if tokio::time::timeout(timeout, stopped).await.is_err() {
+                self.screen.print_hint("not everything stops in time: the rest is killed");
+                self.signal(&members, Signal::KILL);
             }
         }
         let all: Vec<Member> = self.plan.processes().collect();
         self.signal(&all, Signal::KILL);
         if tokio::time::timeout(KILL_TIMEOUT, self.wait_for_exit(&all)).await.is_err() {
-            let left: Vec<String> =
-                self.running.values().map(|process| process.pid.to_string()).collect();
-            return Err(failure(format!("still there after SIGKILL: {}", left.join(", "))));
+            return Err(failure(format!("still there after SIGKILL: {}", self.running_pids())));
         }
         self.screen.print_stopped(&display_path(self.plan.data_dir()));
-        stopped
+        Ok(())
+    }
+
+    /// Waits until none of these processes runs. A further signal never cuts that short, because
+    /// wrappers such as `npm start` and `sudo` often deliver two for one request.
+    async fn wait_despite_signals(&mut self, members: &[Member], stop_requests: &mut StopSignals) {
+        loop {
+            tokio::select! {
+                () = self.wait_for_exit(members) => return,
+                () = stop_requests.next() => {}
+            }
+            let pids = self.running_pids();
+            self.screen.print_hint(&format!("still stopping: `kill -9 {pids}` forces the end"));
+        }
+    }
+
+    fn running_pids(&self) -> String {
+        Vec::from_iter(self.running.values().map(|process| process.pid.to_string())).join(" ")
     }
 
     fn signal(&self, members: &[Member], signal: Signal) {
