@@ -7,6 +7,7 @@ use raft_testkit::Work;
 
 use super::{Drill, FOR_EVER};
 use crate::kinds::Kind;
+use crate::pauses::Callers;
 use crate::server::Server;
 use crate::site::Violation;
 use crate::slowness::Slowness;
@@ -25,23 +26,14 @@ const HOLD_TIME: Duration = Duration::from_secs(8);
 
 impl Drill<'_> {
     pub(super) async fn hold_slowness(&self, kind: Kind) -> Result<(), Violation> {
-        let Self { site, leader, followers, .. } = self;
-        let mut latency = Duration::ZERO;
+        let Self { site, followers, .. } = self;
         match kind {
             Kind::AllSlow | Kind::AllSlowAndLeaderLost => return self.slow_down_all(kind).await,
             Kind::FollowerSlow => {
                 self.slow_down(&followers[..1], Slowness::random(site, SPARE_MS_MAX));
                 return self.expect_no_disturbance(self.hold()).await;
             }
-            Kind::LeaderSlow => {
-                let mut slowness = Slowness::random(site, SPARE_MS_MAX);
-                if slowness.work.is_none() {
-                    // A leader gives way for its disk and its state machine, but not for its links.
-                    slowness.time = slowness.time.min(Duration::from_millis(NEEDED_MS_MAX));
-                    latency = slowness.time;
-                }
-                self.slow_down(&[Rc::clone(leader)], slowness);
-            }
+            Kind::LeaderSlow => return self.slow_down_leader().await,
             Kind::LeaderHangsLongest => {
                 for node in self.cluster.nodes() {
                     node.machine.slow_down(Work::Apply, FOR_EVER..=FOR_EVER);
@@ -52,7 +44,50 @@ impl Drill<'_> {
             Kind::LeaderLosesName => return self.elect_node_without_name().await,
             _ => unreachable!("{kind:?} is no slowness"),
         }
-        self.expect_bounded_pauses(&self.callers(followers, latency), self.hold()).await
+        self.expect_bounded_pauses(&self.callers(followers, Duration::ZERO), self.hold()).await
+    }
+
+    async fn slow_down_leader(&self) -> Result<(), Violation> {
+        let Self { site, leader, followers, .. } = self;
+        let mut slowness = Slowness::random(site, SPARE_MS_MAX);
+        let mut latency = Duration::ZERO;
+        if slowness.work.is_none() {
+            // A leader gives way for its disk and its state machine, but not for its links.
+            slowness.time = slowness.time.min(Duration::from_millis(NEEDED_MS_MAX));
+            latency = slowness.time;
+        }
+        let mut callers = self.callers(followers, latency);
+
+        // Above the promised load no pause is bounded, but safety must hold. So half of such runs
+        // keep the full load, for the other oracles.
+        let is_overload = self.exceeds_promised_load(&callers, slowness);
+        let keeps_overload = is_overload && site.one_in(2);
+        if is_overload && !keeps_overload {
+            self.lighten_load(&mut callers, latency).await;
+        }
+
+        self.slow_down(&[Rc::clone(leader)], slowness);
+        if keeps_overload {
+            return callers.write_during(|_| None, self.hold()).await;
+        }
+        self.expect_bounded_pauses(&callers, self.hold()).await
+    }
+
+    /// Whether commands go one by one. The usual load is then more than half of what slow nodes carry,
+    /// and the promise does not cover it.
+    fn exceeds_promised_load(&self, callers: &Callers<'_>, slowness: Slowness) -> bool {
+        // The keys limit the writes in flight: one that more writes overtake is refused as a late copy.
+        let lacks_keys = self.cluster.keys_max.is_some_and(|max| max < 2 * callers.all.len());
+        slowness.work == Some(Work::Apply) || self.site.has_happened(Kind::Buggify) || lacks_keys
+    }
+
+    /// Leaves only the writes of a few callers, until the end of the drill.
+    async fn lighten_load(&self, callers: &mut Callers<'_>, latency: Duration) {
+        callers.all = self.site.shuffled(std::mem::take(&mut callers.all));
+        callers.all.truncate(LIGHT_CALLERS);
+        callers.rest += 2 * latency * LIGHT_CALLERS as u32;
+        self.cluster.history.hold_writes(true);
+        self.site.world.sleep(Duration::from_secs(1)).await;
     }
 
     /// The leader is new, so that no follower has forwarded a write to it yet.
@@ -71,15 +106,8 @@ impl Drill<'_> {
         let (slowness, nodes) = (Slowness::random(site, NEEDED_MS_MAX), cluster.nodes());
         let healthy = if kind == Kind::AllSlow { &nodes } else { followers };
         let mut callers = self.callers(healthy, slowness.latency());
-        // The keys limit the writes in flight: one that more writes overtake is refused as a late copy.
-        let lacks_keys = cluster.keys_max.is_some_and(|max| max < 2 * callers.all.len());
-        // Where commands go one by one, the load must stay below half of what the nodes carry.
-        if slowness.work == Some(Work::Apply) || site.has_happened(Kind::Buggify) || lacks_keys {
-            callers.all = site.shuffled(callers.all);
-            callers.all.truncate(LIGHT_CALLERS);
-            callers.rest += 2 * slowness.latency() * LIGHT_CALLERS as u32;
-            cluster.history.hold_writes(true);
-            site.world.sleep(Duration::from_secs(1)).await;
+        if self.exceeds_promised_load(&callers, slowness) {
+            self.lighten_load(&mut callers, slowness.latency()).await;
         }
         self.slow_down(&nodes, slowness);
         let drill = async {
