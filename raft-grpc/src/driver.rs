@@ -311,6 +311,8 @@ impl Driver {
         self.poll_group_bootstrap(now)?;
         self.mark_joined_if_added()?;
         self.step_inputs(now, turn)?;
+        // The input may have brought another leader's members, which only the poll would store.
+        self.identity.check_voters(self.node.membership())?;
         self.run_periodic_duties(now)
     }
 

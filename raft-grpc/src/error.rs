@@ -10,6 +10,8 @@ use raft_env::reload::FileError;
 use raft_state_machine::{NoRoom, RestoreError};
 use raft_wal::WalError;
 
+use crate::only_initial_member::OnlyInitialMember;
+
 /// Why a proposal failed. The two variants differ in whether a retry is safe.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -219,6 +221,9 @@ pub enum StartError {
     /// too old, or from another log or [cluster](crate::StateMachine::saved_cluster).
     #[error("the state machine's own files: {0}")]
     State(#[source] std::io::Error),
+    /// This node would bootstrap alone, but its log has other voters.
+    #[error(transparent)]
+    OnlyInitialMember(#[from] OnlyInitialMember),
     /// The Raft port cannot be bound.
     #[error("cannot listen on {address}: {source}; is another node running there?")]
     Listen {
@@ -288,14 +293,15 @@ impl StartError {
     }
 
     /// Whether the start was refused to protect data: the directory belongs to another node or
-    /// cluster, the directory is in use, or the log is damaged. Nothing was changed. A program
-    /// should exit with code 3.
+    /// cluster, the directory is in use, the log is damaged, or the node could begin a second
+    /// cluster. Nothing was changed. A program should exit with code 3.
     #[must_use]
     pub fn is_safety_refusal(&self) -> bool {
         match self {
             Self::Log(error) => error.is_safety_refusal(),
             Self::InvalidLog(_)
             | Self::State(_)
+            | Self::OnlyInitialMember(_)
             | Self::GroupDeleted(_)
             | Self::GroupNumberTaken { .. }
             | Self::GroupVotesLost(_) => true,
@@ -322,6 +328,7 @@ impl StartError {
             | Self::Tls(_)
             | Self::InvalidLog(_)
             | Self::State(_)
+            | Self::OnlyInitialMember(_)
             | Self::GroupDeleted(_)
             | Self::GroupNumberTaken { .. }
             | Self::GroupVotesLost(_)
@@ -398,6 +405,10 @@ pub enum Fatal {
         /// The reason that it gives.
         why: String,
     },
+    /// This node would bootstrap alone, but the leader of a larger cluster has sent it the log. A
+    /// program should exit with code 3.
+    #[error(transparent)]
+    OnlyInitialMember(#[from] OnlyInitialMember),
     /// A host was to [bootstrap](crate::GroupConfig::found) a group alone, which exists already. Its
     /// empty log has the id of a new group, so it cannot wait to be added, as one of several
     /// initial members would. The host [remembers](crate::guide::groups#repair-a-second-founding) that.

@@ -132,6 +132,7 @@ pub mod fuzz;
 pub mod guide;
 mod inbox;
 mod links;
+mod only_initial_member;
 mod requests;
 mod snapshot_failure;
 mod status;
@@ -167,6 +168,7 @@ pub use inbox::committed::{CommittedEntries, EntriesError};
 pub use inbox::pending::Applied;
 pub use links::mount::{PeerCertificate, RaftService};
 pub use links::peer::PeerLink;
+pub use only_initial_member::OnlyInitialMember;
 pub use raft_core::{
     ChangeRefusal, DirectoryId, DiskEpoch, Entry, Event, GroupId, Ignored, LogIndex, LogPosition,
     Membership, NodeId, NodeIdError, Payload, PeerStatus, ReplicationState, RoleKind, SnapshotId,

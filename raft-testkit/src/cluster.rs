@@ -302,12 +302,14 @@ impl<S: StateMachine> SimCluster<S> {
         self.call(id, query).await.unwrap_or(Err(ReadError::ShuttingDown))
     }
 
-    /// Starts a node with the next id on a new machine, and waits until it is a voter.
+    /// Starts a node with the next id on a new machine, and waits until it is a voter. The
+    /// [only initial member](raft_grpc::OnlyInitialMember) is restarted first, with that node in its `peers`.
     ///
     /// # Panics
     /// If that takes more than a minute, or the world has no address left.
     pub async fn add_member(&self) -> NodeId {
-        let id = NodeId::new(self.nodes.borrow().len() as u64 + 1).expect("it is not zero");
+        self.allow_second_voter().await;
+        let id = self.next_id();
         tracing::info!("{id} is added");
         self.install_node(id, true);
         self.members.borrow_mut().push(id);
@@ -317,6 +319,30 @@ impl<S: StateMachine> SimCluster<S> {
         })
         .await;
         id
+    }
+
+    fn next_id(&self) -> NodeId {
+        NodeId::new(self.nodes.borrow().len() as u64 + 1).expect("it is not zero")
+    }
+
+    /// Restarts the only initial member, if there is one, with the next node in its `peers`.
+    async fn allow_second_voter(&self) {
+        for id in self.members() {
+            let node = self.node(id);
+            if !node.config.borrow().bootstraps_alone() {
+                continue;
+            }
+
+            // With the longer list, an empty log would wait for the next node for ever.
+            let has_log = || node.status().is_some_and(|status| status.raft.commit.0 > 0);
+            if self.world.timeout(TEST_TIMEOUT, self.world.until(has_log)).await.is_none() {
+                self.fail(&format!("{id} begins no cluster"));
+            }
+
+            let next = self.next_id();
+            node.config.borrow_mut().peers.insert(next, format!("{next}:{PORT}"));
+            self.restart(id);
+        }
     }
 
     /// Removes a member, and then turns its machine off.

@@ -25,7 +25,9 @@ use crate::common::missing_log::MissingLog;
 use crate::config::NodeConfig;
 use crate::config::security::CertificateStatus;
 use crate::error::{ProposeError, ReadError};
-use crate::inbox::admin::{AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError};
+use crate::inbox::admin::{
+    AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError, check_contact,
+};
 use crate::inbox::committed::{CommittedEntries, EntriesError};
 use crate::inbox::pending::Applied;
 use crate::links::handshake::LocalNode;
@@ -471,9 +473,31 @@ impl<S: StateMachine> RaftHandle<S> {
         address: &str,
         timeout: Duration,
     ) -> Result<(), OrderError> {
+        self.check_new_voter(id, address)?;
         let deadline = deadline_in(timeout);
         self.add_member(id, address, timeout).await?;
         self.promote(id, time_until(deadline)).await.map_err(OrderError::unfinished)
+    }
+
+    /// Whether this node [refuses a second voter](crate::OnlyInitialMember).
+    #[must_use]
+    pub fn is_only_initial_member(&self) -> bool {
+        self.shared.identity.bootstraps_alone
+    }
+
+    /// Tells in advance whether this node would refuse to [promote](Self::promote) a new node, so
+    /// that you need not add it first. [`add_voter`](Self::add_voter) begins with this.
+    ///
+    /// # Errors
+    /// [`OrderError::BadAddress`] or [`OrderError::OnlyInitialMember`].
+    pub fn check_new_voter(&self, id: NodeId, address: &str) -> Result<(), OrderError> {
+        check_contact(address, "")?;
+        let members = self.shared.status.borrow().raft.membership.with_voter(id);
+        self.shared.identity.check_voters(&members).map_err(|mut refusal| {
+            // The node does not know that address yet.
+            refusal.peers.insert(id, address.to_owned());
+            refusal.into()
+        })
     }
 
     /// Replaces a member: [makes `new` a voter](Self::add_voter), and only then removes `old`, which

@@ -182,6 +182,16 @@ impl<S: StateMachine> LocalCluster<S> {
         Ok(())
     }
 
+    /// The settings with which a node [restarts](Self::restart). A cluster of one node needs longer
+    /// `peers` [before it grows](crate::OnlyInitialMember).
+    ///
+    /// # Panics
+    /// If there is no such node.
+    pub fn config_mut(&mut self, id: NodeId) -> &mut NodeConfig {
+        let member = self.members.get_mut(&id);
+        &mut member.unwrap_or_else(|| panic!("{id} is no node of this cluster")).config
+    }
+
     /// Stops all nodes.
     ///
     /// # Errors

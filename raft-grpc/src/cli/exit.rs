@@ -57,6 +57,7 @@ pub fn code_of_fatal(error: &Fatal) -> u8 {
         | Fatal::UnreadableCommand { .. }
         | Fatal::LostDirectory { .. }
         | Fatal::NoFounder { .. }
+        | Fatal::OnlyInitialMember(_)
         | Fatal::Contradicted { .. } => REFUSED_FOR_SAFETY,
         _ => FAILED,
     }

@@ -119,6 +119,11 @@ impl Driver {
         {
             return Err(ChangeRefusal::Stale { actual: status.membership_index }.into());
         }
+        let target = target_membership(&status.membership, edit)?;
+        // Before the wait for a learner, which cannot help.
+        if let Some(target) = &target {
+            self.identity.check_voters(target)?;
+        }
         let (mut promotes, mut lacks_directory) = (false, false);
         for id in edit.promoted_learners(&status.membership) {
             promotes = true;
@@ -137,7 +142,7 @@ impl Driver {
         // If the members are already as requested, that counts only once they are committed.
         let settled = status.commit >= status.membership_index && !status.membership.is_joint();
         let index = status.membership_index;
-        match target_membership(&status.membership, edit)? {
+        match target {
             Some(target) => {
                 let (target, time) = (self.with_directory_ids(&target), self.links.time.now());
                 let change = self.node.change_membership(now, time, &target, Some(index))?;

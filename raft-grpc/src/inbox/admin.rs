@@ -207,6 +207,14 @@ pub(crate) fn target_membership(
     Ok(target.ok())
 }
 
+/// Checks the address and the metadata that an operator gives for a new member.
+pub(crate) fn check_contact(address: &str, metadata: &str) -> Result<(), OrderError> {
+    if is_valid_contact(address, metadata) {
+        return Ok(());
+    }
+    Err(OrderError::BadAddress(address.chars().take(100).collect()))
+}
+
 /// Whether this learner has enough of the leader's log to become a voter.
 pub(crate) fn check_caught_up(leader: &Status, id: NodeId) -> Result<(), OrderError> {
     let lag = match leader.peers.iter().find(|peer| peer.id == id) {
@@ -353,9 +361,8 @@ impl AdminSender {
     ) -> Result<AdminOutcome, OrderError> {
         let _room = self.room.try_acquire().map_err(|_| OrderError::Busy)?;
         if let LeaderRequest::Change(MembershipEdit::AddLearner { address, metadata, .. }) = wanted
-            && !is_valid_contact(address, metadata)
         {
-            return Err(OrderError::BadAddress(address.chars().take(100).collect()));
+            check_contact(address, metadata)?;
         }
         match wanted {
             LeaderRequest::Change(edit) => {

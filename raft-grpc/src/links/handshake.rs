@@ -19,6 +19,7 @@ use crate::links::address_book::AddressBook;
 use crate::links::convert::{decode_node_id, decode_raw_directory_id, directory_id_to_wire};
 use crate::links::slow_links::SlowLinks;
 use crate::links::wire;
+use crate::only_initial_member::OnlyInitialMember;
 
 mod members;
 mod peer_reports;
@@ -31,8 +32,8 @@ use peer_reports::PeerReports;
 pub(crate) use refusal::{HandshakeRefusal, RefusalReason};
 pub(crate) use sessions::{PeerProcess, PeerSession, Sessions};
 pub(crate) use updates::{ReceivedUpdates, SentUpdates};
-use version::{NEWEST_VERSION, OLDEST_VERSION};
 pub(crate) use version::negotiate_version;
+use version::{NEWEST_VERSION, OLDEST_VERSION};
 
 /// How long a removed node keeps its streams. A leader that was removed asks another node to take
 /// over, and that message may arrive after the removal is committed here.
@@ -64,6 +65,8 @@ pub(crate) struct LocalNode {
     pub(crate) keepalive: Option<Duration>,
     /// See [`NodeConfig::incompatible_metadata`](crate::NodeConfig::incompatible_metadata).
     incompatible_metadata: Vec<String>,
+    /// Whether it would begin a cluster on an empty directory, without asking any other node.
+    pub(crate) bootstraps_alone: bool,
     /// The processes that are connected.
     pub(crate) sessions: Sessions,
     /// The members in the logs of this node, which decide who is accepted.
@@ -113,6 +116,18 @@ impl LocalNode {
         Self { incompatible_metadata, ..self }
     }
 
+    pub(crate) fn with_bootstraps_alone(self, bootstraps_alone: bool) -> Self {
+        Self { bootstraps_alone, ..self }
+    }
+
+    /// Checks that this node may be in a cluster with these voters.
+    pub(crate) fn check_voters(&self, members: &Membership) -> Result<(), OnlyInitialMember> {
+        if !self.bootstraps_alone {
+            return Ok(());
+        }
+        OnlyInitialMember::check(self.id, members, |id| Some(self.book.get(id)?.address))
+    }
+
     pub(crate) const fn is_host(&self) -> bool {
         self.keepalive.is_some()
     }
@@ -137,6 +152,7 @@ impl LocalNode {
             security,
             keepalive: None,
             incompatible_metadata: Vec::new(),
+            bootstraps_alone: false,
             sessions: Sessions::default(),
             admission: Mutex::new(members::Versioned::new(Admission::with_directory(
                 id,

@@ -18,7 +18,8 @@ type HandleSlot<S> = OnceCell<RaftHandle<Observed<S>>>;
 
 pub(super) struct SimNode<S: StateMachine> {
     pub(super) machine: Machine,
-    config: NodeConfig,
+    /// The settings of the next boot.
+    pub(super) config: RefCell<NodeConfig>,
     tasks: Rc<BootTasks<S>>,
     /// Weak, so that the state machine ends with its process.
     running: RefCell<Weak<HandleSlot<S>>>,
@@ -27,6 +28,7 @@ pub(super) struct SimNode<S: StateMachine> {
 
 impl<S: StateMachine> SimNode<S> {
     pub(super) fn new(machine: Machine, config: NodeConfig, tasks: Rc<BootTasks<S>>) -> Self {
+        let config = RefCell::new(config);
         Self { machine, config, tasks, running: RefCell::default(), failure: Rc::default() }
     }
 
@@ -35,7 +37,7 @@ impl<S: StateMachine> SimNode<S> {
         self.failure.take();
         let running = Rc::new(HandleSlot::new());
         self.running.replace(Rc::downgrade(&running));
-        let (config, failure) = (self.config.clone(), Rc::clone(&self.failure));
+        let (config, failure) = (self.config.borrow().clone(), Rc::clone(&self.failure));
         // Its syncs take no time, because a state machine may hold a lock of `std` meanwhile.
         let disk = Arc::new(self.machine.disk().for_this_boot());
         let boot = Boot { id: config.id, disk, has_lost_power };
@@ -72,6 +74,7 @@ impl<S: StateMachine> SimNode<S> {
     }
 
     pub(super) fn failure(&self) -> Option<String> {
-        self.failure.borrow().as_ref().map(|failure| format!("{} {failure}", self.config.id))
+        let id = self.config.borrow().id;
+        self.failure.borrow().as_ref().map(|failure| format!("{id} {failure}"))
     }
 }

@@ -115,6 +115,8 @@ impl<S: StateMachine> SimCluster<S> {
         session: impl AsyncFn(&Client<'_, S>),
     ) {
         self.world.check_invariants();
+        // Before the faults, because that restart would end some of them, and fail beside others.
+        self.allow_second_voter().await;
         self.leader().await;
         let acknowledged = self.journal.lock_records().acknowledged;
         let committed = self.journal.lock_records().commands.len();

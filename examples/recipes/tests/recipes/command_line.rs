@@ -47,7 +47,7 @@ fn first_signal_leaves_snapshot_and_no_socket() {
 }
 
 #[test]
-fn signal_before_start_stops_gracefully_and_second_one_at_once() {
+fn signal_before_start_stops_gracefully_despite_further_signals() {
     let site = Site::new(1);
     let file = site.path("n1.toml");
     let settings = fs::read(&file).unwrap();
@@ -60,13 +60,14 @@ fn signal_before_start_stops_gracefully_and_second_one_at_once() {
         node.signal("TERM");
         node.wait_for_log("stopping because of SIGTERM");
         if is_impatient {
-            node.signal("INT");
-            node.ends_with(130, "a second signal");
-        } else {
-            pipe.write_all(&settings).unwrap();
-            drop(pipe);
-            node.ends_with(0, "stopped");
+            for signal in ["INT", "TERM"] {
+                node.signal(signal);
+                node.wait_for_log(&format!("SIG{signal} is ignored while stopping: `kill -9 "));
+            }
         }
+        pipe.write_all(&settings).unwrap();
+        drop(pipe);
+        node.ends_with(0, "stopped");
     }
 }
 
@@ -250,6 +251,16 @@ fn addition_waits_for_its_node_and_says_when_its_outcome_is_unknown() {
     let node = site.start(1);
     site.add(1, 10);
     let add = format!("members add 2 {}", site.raft[2]);
+    let peers = format!(r#"peers = {{ 1 = "{}", 2 = "{}" }}"#, site.raft[1], site.raft[2]);
+    site.expect(1, &add, 1, &peers);
+    site.expect_members(1, &[1], &[]);
+    drop(node);
+    let settings = fs::read_to_string(site.path("n1.toml")).unwrap();
+    let alone = format!("peers.1 = '{}'", site.raft[1]);
+    fs::write(site.path("n1.toml"), settings.replace(&alone, &peers)).unwrap();
+    let node = site.start(1);
+    site.expect(1, "ready", 0, "");
+
     let interrupted = site.spawn(1, &add);
     site.expect_members(1, &[1], &[2]);
     interrupted.signal("INT");
@@ -260,10 +271,14 @@ fn addition_waits_for_its_node_and_says_when_its_outcome_is_unknown() {
     drop(node);
     orphaned.ends_with(1, UNKNOWN);
 
-    let _node = site.start(1);
+    let node = site.start(1);
     site.expect(1, "ready", 0, "");
     let patient = site.spawn(1, &add);
     patient.wait_for_log("n2 has not caught up yet");
     let _new = site.start(2);
     site.expect_members(1, &[1, 2], &[3]);
+
+    drop(node);
+    fs::write(site.path("n1.toml"), settings).unwrap();
+    site.start(1).ends_with(3, &peers);
 }

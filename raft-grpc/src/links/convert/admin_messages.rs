@@ -8,6 +8,7 @@ use crate::inbox::admin::{AdminOutcome, Lag, LeaderRequest, MembershipEdit, Orde
 use crate::links::wire;
 use crate::links::wire::order_reply::{self, Outcome, Reason, Refusal};
 use crate::links::wire::order_request::{AddMember, Order, SetVoters, TransferLeadership};
+use crate::only_initial_member::OnlyInitialMember;
 
 /// The maximum length of a refusal's text.
 const TEXT_BYTES_MAX: usize = 300;
@@ -94,6 +95,15 @@ fn refusal_to_wire(why: &OrderError) -> Refusal {
         OrderError::LostDirectory(id) => about(Reason::LostDirectory, id),
         OrderError::AddressInUse(id) => about(Reason::AddressInUse, id),
         OrderError::LastVoter(id) => about(Reason::LastVoter, id),
+        OrderError::OnlyInitialMember(OnlyInitialMember { id, ref peers }) => {
+            let member = |(id, address): (&NodeId, &String)| wire::Member {
+                node: id.get(),
+                address: address.clone(),
+                ..wire::Member::default()
+            };
+            let peers = peers.iter().map(member).collect();
+            Refusal { peers, ..about(Reason::OnlyInitialMember, id) }
+        }
         OrderError::DidNotTakeOver(id) => about(Reason::DidNotTakeOver, id),
         OrderError::NotCaughtUp { id, lag } => {
             let refusal = about(Reason::NotCaughtUp, id);
@@ -172,6 +182,12 @@ fn refusal_from_wire(refusal: &Refusal) -> OrderError {
         (Reason::LostDirectory, Some(id)) => OrderError::LostDirectory(id),
         (Reason::AddressInUse, Some(id)) => OrderError::AddressInUse(id),
         (Reason::LastVoter, Some(id)) => OrderError::LastVoter(id),
+        (Reason::OnlyInitialMember, Some(id)) => {
+            let peer = |member: &wire::Member| {
+                Some((NodeId::new(member.node)?, sanitize_line(&member.address)))
+            };
+            OnlyInitialMember { id, peers: refusal.peers.iter().filter_map(peer).collect() }.into()
+        }
         (Reason::DidNotTakeOver, Some(id)) => OrderError::DidNotTakeOver(id),
         (Reason::NotCaughtUp, Some(id)) => {
             let lag = match (refusal.snapshot_bytes_held, refusal.missing_entries) {
@@ -268,6 +284,7 @@ mod tests {
             E::Leaving(id(4)),
             E::AddressInUse(id(2)),
             E::LastVoter(id(1)),
+            OnlyInitialMember { id: id(1), peers: [(id(2), "there:1".to_owned())].into() }.into(),
             E::DidNotTakeOver(id(3)),
             E::Superseded,
             E::Unknown,

@@ -263,6 +263,7 @@ fn admin_samples() -> Vec<(&'static str, Vec<u8>)> {
         snapshot_bytes_held: Some(65536),
         text: "not yet".into(),
         unfit: 0,
+        peers: Vec::new(),
     };
     let to = TransferLeadership { to: Some(2) };
     let not_leader = wire::answer::NotLeader { leader: Some(3) };

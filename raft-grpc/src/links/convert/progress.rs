@@ -12,7 +12,6 @@ pub(crate) fn progress_to_wire(group: u64, progress: PeerProgress) -> wire::fram
         index: progress.applied.index.0,
         term: progress.applied.term.0,
         timestamp: progress.timestamp.0,
-        is_full: matches!(progress.unfit, Some(Unfit::DiskFull | Unfit::LogBudget)),
         unfit: progress.unfit.map_or(0, unfit_to_wire),
         priority: progress.priority.map(u32::from),
         snapshot_window_bytes: progress.snapshot_window_bytes,
@@ -24,7 +23,7 @@ pub(crate) fn progress_from_wire(report: wire::frame::Applied) -> PeerProgress {
         snapshot_window_bytes: report.snapshot_window_bytes,
         applied: LogPosition::new(Term(report.term), LogIndex(report.index)),
         timestamp: Timestamp(report.timestamp),
-        unfit: unfit_from_wire(report.unfit).or(report.is_full.then_some(Unfit::DiskFull)),
+        unfit: unfit_from_wire(report.unfit),
         priority: report.priority.map(|it| u8::try_from(it).unwrap_or(u8::MAX)),
     }
 }
@@ -79,9 +78,6 @@ mod tests {
             assert_eq!((got.applied, got.unfit, got.priority), (sent.applied, unfit, Some(0)));
             assert_eq!((got.timestamp, got.snapshot_window_bytes), (sent.timestamp, 5));
         }
-        let earlier =
-            progress_from_wire(wire::frame::Applied { is_full: true, ..Default::default() });
-        assert_eq!((earlier.unfit, earlier.priority), (Some(Unfit::DiskFull), None));
         assert!(unfit_from_wire(99).is_some());
     }
 }

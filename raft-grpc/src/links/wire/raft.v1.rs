@@ -233,7 +233,7 @@ pub mod peer_reply {
     }
 }
 /// Bytes have arrived on this connection since the last receipt, though perhaps no whole frame. Sent up to five times a
-/// second, if the request and the response both have the metadata key `raft-receipts`.
+/// second. Version 2 refuses a stream unless its request and its response have the metadata key `raft-receipts`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Receipt {}
 /// All messages that had queued up, in order. At most 4 MiB.
@@ -292,9 +292,6 @@ pub mod frame {
         /// The state machine reflects the log up to this index.
         #[prost(uint64, tag = "2")]
         pub index: u64,
-        /// The sender has no room for entries. It counts only if `unfit` names no reason.
-        #[prost(bool, tag = "3")]
-        pub is_full: bool,
         /// The sender's verdict on itself.
         #[prost(enumeration = "super::Unfit", tag = "4")]
         pub unfit: i32,
@@ -843,7 +840,7 @@ pub mod order_reply {
         #[prost(uint64, optional, tag = "1")]
         pub leader: ::core::option::Option<u64>,
     }
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Refusal {
         #[prost(enumeration = "Reason", tag = "1")]
         pub reason: i32,
@@ -868,6 +865,9 @@ pub mod order_reply {
         /// Why the target of a transfer cannot take over.
         #[prost(enumeration = "super::Unfit", tag = "9")]
         pub unfit: i32,
+        /// The list of peers that the callee needs. Only their ids and addresses count.
+        #[prost(message, repeated, tag = "10")]
+        pub peers: ::prost::alloc::vec::Vec<super::Member>,
     }
     #[derive(
         Clone,
@@ -913,6 +913,8 @@ pub mod order_reply {
         LostDirectory = 17,
         /// With `node`, the member that has the address.
         AddressInUse = 18,
+        /// With `node`, which is the callee, and `peers`.
+        OnlyInitialMember = 19,
     }
     impl Reason {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -940,6 +942,7 @@ pub mod order_reply {
                 Self::NotAlive => "REASON_NOT_ALIVE",
                 Self::LostDirectory => "REASON_LOST_DIRECTORY",
                 Self::AddressInUse => "REASON_ADDRESS_IN_USE",
+                Self::OnlyInitialMember => "REASON_ONLY_INITIAL_MEMBER",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -964,6 +967,7 @@ pub mod order_reply {
                 "REASON_NOT_ALIVE" => Some(Self::NotAlive),
                 "REASON_LOST_DIRECTORY" => Some(Self::LostDirectory),
                 "REASON_ADDRESS_IN_USE" => Some(Self::AddressInUse),
+                "REASON_ONLY_INITIAL_MEMBER" => Some(Self::OnlyInitialMember),
                 _ => None,
             }
         }
@@ -1007,7 +1011,7 @@ pub mod order_reply {
             }
         }
     }
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Outcome {
         #[prost(message, tag = "2")]
         Done(Done),
@@ -1235,8 +1239,8 @@ pub mod raft_client {
             req.extensions_mut().insert(GrpcMethod::new("raft.v1.Raft", "Forward"));
             self.inner.streaming(req, path, codec).await
         }
-        /// An operator's request, forwarded by a follower to the leader. A node of an older version answers
-        /// UNIMPLEMENTED, as gRPC does by itself. Then nothing was done, nor if the callee refuses the Hello.
+        /// An operator's request, forwarded by a follower to the leader. If the callee refuses the Hello,
+        /// nothing was done.
         pub async fn order(
             &mut self,
             request: impl tonic::IntoRequest<super::OrderRequest>,
@@ -1315,8 +1319,8 @@ pub mod raft_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::ForwardRequest>>,
         ) -> std::result::Result<tonic::Response<Self::ForwardStream>, tonic::Status>;
-        /// An operator's request, forwarded by a follower to the leader. A node of an older version answers
-        /// UNIMPLEMENTED, as gRPC does by itself. Then nothing was done, nor if the callee refuses the Hello.
+        /// An operator's request, forwarded by a follower to the leader. If the callee refuses the Hello,
+        /// nothing was done.
         async fn order(
             &self,
             request: tonic::Request<super::OrderRequest>,
@@ -1621,4 +1625,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 2608088449;
+pub(crate) const CHECKSUM: u32 = 3591512596;

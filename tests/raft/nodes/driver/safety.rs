@@ -4,6 +4,7 @@
 mod bootstrap;
 mod hosts;
 mod links;
+mod only_initial_member;
 mod replacement;
 mod restarts;
 mod rollback;
@@ -51,9 +52,22 @@ fn read_sum(cluster: &Cluster, at: usize) -> u64 {
 /// Starts a new machine as node `number`, and makes it a voter. Returns its place in the cluster.
 fn join_new_voter(cluster: &mut Cluster, number: usize) -> usize {
     let place = cluster.add_joining(number);
+    if cluster.configs[0].bootstraps_alone() {
+        restart_with_peer(cluster, place);
+    }
     cluster.start(place);
     add_voter(cluster, number, place);
     place
+}
+
+/// Restarts node 1, once it has begun its cluster, with the node at this place in its `peers`.
+fn restart_with_peer(cluster: &mut Cluster, place: usize) {
+    read_sum(cluster, 1);
+    cluster.kill(1);
+    let id = cluster.configs[place - 1].id;
+    let address = cluster.address(place);
+    cluster.configs[0].peers.insert(id, address);
+    cluster.start(1);
 }
 
 /// Whether the first node has logged that the second refuses it.
@@ -77,12 +91,14 @@ fn copy_disk(from: &Machine, to: &Machine) {
     }
 }
 
-/// A cluster with the sum 10 that has grown from one node to three.
+/// A cluster with the sum 10 that has grown from one node to three. The next start of node 1 has
+/// its first settings again, as after an operator's mistake.
 fn cluster_grown_from_one_node() -> Cluster {
     let mut cluster = Cluster::start_new(1);
     cluster.node(1).increment(10);
     join_new_voter(&mut cluster, 2);
     join_new_voter(&mut cluster, 3);
     cluster.wait_for_convergence();
+    cluster.configs[0].peers.retain(|&peer, _| peer == id(1));
     cluster
 }

@@ -359,9 +359,13 @@ fn node_that_lost_membership_entries_stays_degraded() {
     let start = |cluster: &Cluster, n: usize| {
         RunningNode::start(cluster.configs[n].clone(), sums[n].clone()).unwrap()
     };
+    let alone = start(&cluster, 0);
+    cluster.block_on(add_100(&alone.handle));
+    cluster.block_on(alone.handle.shutdown());
+    drop(alone);
+    cluster.configs[0].peers.insert(second, there.clone());
     let nodes = [start(&cluster, 0), start(&cluster, 1)];
     let first = &nodes[0].handle;
-    cluster.block_on(add_100(first));
     cluster.block_on(first.add_member(second, &there, MINUTE)).unwrap();
     cluster.block_on(first.promote(second, MINUTE)).unwrap();
     cluster.block_on(add_100(first));

@@ -13,7 +13,7 @@ use raft_grpc::{
 };
 use raft_testkit::{Link, Machine};
 
-use super::{add_voter, make_leader, read_sum, was_refused};
+use super::{add_voter, make_leader, read_sum, restart_with_peer, was_refused};
 
 /// Two clusters of the same name, whose nodes all advertise their addresses.
 fn two_clusters() -> [Cluster; 2] {
@@ -409,6 +409,7 @@ fn initial_member_can_be_restarted_with_join() {
         (1..=2).for_each(|number| cluster.start(number));
         assert_eq!(cluster.node(2).status().raft.membership.voters(), [id(1)]);
         cluster.node(1).increment(10);
+        restart_with_peer(&mut cluster, 2);
         add_voter(&cluster, 2, 2);
         assert_eq!(cluster.wait_for_convergence().0, 10);
     });
