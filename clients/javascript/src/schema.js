@@ -9,12 +9,12 @@
  *   "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" |
  *   "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" |
  *   "missing_parameter" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" |
- *   "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "out_of_range" | "overloaded" |
- *   "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" |
- *   "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" |
- *   "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" |
- *   "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "untrusted_certificate" |
- *   "would_lose_quorum" | "wrong_cluster" | "wrong_type"} ErrorCode
+ *   "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "only_initial_member" |
+ *   "out_of_range" | "overloaded" | "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" |
+ *   "season_over" | "season_sealed" | "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" |
+ *   "too_many_boards" | "too_many_players" | "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" |
+ *   "unknown_member" | "unknown_parameter" | "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" |
+ *   "untrusted_certificate" | "would_lose_quorum" | "wrong_cluster" | "wrong_type"} ErrorCode
  */
 /** @typedef {"linearizable" | "leader" | "session" | "stale"} Consistency */
 /** @typedef {{ season: string, kind: string, score: number, rank: number, of: number }} SeasonRank */

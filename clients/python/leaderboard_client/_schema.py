@@ -106,6 +106,7 @@ ErrorCode = Literal[
     "not_a_voter",
     "not_caught_up",
     "not_the_leader",
+    "only_initial_member",
     "out_of_range",
     "overloaded",
     "player_banned",

@@ -45,11 +45,7 @@ fn join_instructions(why: Joining, id: NodeId, Addresses { raft, http }: &Addres
     let id = id.get();
     let add = advice::add_member(id, raft.as_deref(), http.as_deref());
     if why == Joining::Replacement {
-        return format!(
-            "member {id} has another data directory than this node. Put that directory back, or restore \
-             this node from the same backup as its peers, or replace the member: run `{}`, then `{add}`",
-            advice::remove_member(id)
-        );
+        return advice::replace_member(id, &add);
     }
     format!(
         "this node is not a member yet: run `{add}`. If it is an initial member of a cluster that has \

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use service_tests::cluster::free_address_array;
 use service_tests::program::{
     ChildProcess, NodeArguments, add_api_key, leaderboard_command, node_command, run_cli,
-    run_cli_ok, start_single_node, wait_until_ready,
+    run_cli_ok, start_node, start_single_node, wait_until_ready,
 };
 
 #[test]
@@ -81,12 +81,14 @@ fn commands_fail_over_from_hung_endpoint() {
 #[ignore = "slow: left to the gate"]
 fn interrupted_member_add_leaves_learner() {
     let data = tempfile::tempdir().unwrap();
-    let alone = start_single_node(data.path());
-    let address = alone.1;
+    drop(start_single_node(data.path()));
+    let peers = "1=127.0.0.1:1,2=127.0.0.1:3";
+    let restart = NodeArguments { peers, ..NodeArguments::single(data.path()) };
+    let (_node, address) = start_node(restart.command());
     let mut adding = leaderboard_command(&["members", "add", "2", "127.0.0.1:3", "127.0.0.1:2"]);
     adding.args(["--endpoints", &address]);
     let mut adding = ChildProcess::start(adding);
-    adding.wait_for_log("waiting: n2 has not caught up yet: it does not answer");
+    adding.wait_for_log("waiting: Node 2 does not answer");
     adding.signal("INT");
     assert_eq!(adding.exit_code(), Some(1));
     adding.wait_for_log("interrupted: node 2 is a learner");

@@ -134,7 +134,11 @@ fn logged_advice_with_tls_and_host_name_adds_node() {
     assert_eq!(run(command("certs --out . --http localhost")).0, Some(0));
     let node = format!("node --http-tls-cert http.pem --http-tls-key http.key --peers 1={raft}");
     let start = |rest: String| ChildProcess::start(command(&format!("{node} {rest}")));
-    let _first = start(format!("--id 1 --data-dir 1 --raft {raft} --http {http}"));
+    let first = format!("--id 1 --data-dir 1 --raft {raft} --http {http}");
+    let alone = start(first.clone());
+    assert_eq!(run(command("status --wait 30s")).0, Some(0));
+    drop(alone);
+    let _first = start(format!("{first} --peers 2={second_raft}"));
     assert_eq!(run(command("status --wait 30s")).0, Some(0));
     let mut second =
         start(format!("--id 2 --data-dir 2 --raft {second_raft} --http localhost:0 --join"));

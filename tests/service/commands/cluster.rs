@@ -7,7 +7,7 @@ use std::process::{ChildStdout, Stdio};
 
 use serde_json::Value;
 use service_tests::polling::wait_until;
-use service_tests::program::{ChildProcess, leaderboard_command, run, wait_until_ready};
+use service_tests::program::{ChildProcess, leaderboard_command, request, run, wait_until_ready};
 use service_tests::worlds;
 
 type Answers = Lines<BufReader<ChildStdout>>;
@@ -63,6 +63,42 @@ fn json_output_answers_each_command_until_input_ends() {
     assert_eq!(answers.count(), 3, "the last commands have their answers");
     let log = std::fs::read_to_string(data.path().join("node-1.log")).unwrap();
     assert!(log.starts_with('{'), "the node has its option: {log}");
+}
+
+#[test]
+fn further_signals_kill_no_node() {
+    let data = tempfile::tempdir().unwrap();
+    let (mut launcher, _answers, started) =
+        launch(data.path(), first_port() + 20, "--node-option=--drain-timeout=2s");
+    wait_until_serving(&started["balancer"]);
+
+    // A request that has begun keeps the node in its stop.
+    let mut client = TcpStream::connect(started["nodes"][0]["http"].as_str().unwrap()).unwrap();
+    client
+        .write_all(b"POST /add_vote HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\n")
+        .unwrap();
+    wait_until_serving(&started["nodes"][0]);
+    launcher.signal("TERM");
+    launcher.signal("INT");
+
+    assert_eq!(launcher.exit_code(), Some(0));
+    let log = std::fs::read_to_string(data.path().join("node-1.log")).unwrap();
+    assert!(log.trim_end().ends_with("stopped"), "{log}");
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn cluster_of_one_node_takes_longer_list_of_peers() {
+    let data = tempfile::tempdir().unwrap();
+    let peers = "--node-option=--peers=1=127.0.0.1:1,2=127.0.0.1:3";
+    for (option, is_alone) in [("--direct", true), (peers, false)] {
+        let (mut launcher, _answers, started) = launch(data.path(), first_port() + 30, option);
+        wait_until_serving(&started["nodes"][0]);
+        let view = request(started["nodes"][0]["http"].as_str().unwrap(), "GET /v1/cluster").json();
+        assert_eq!(view["only_initial_member"], is_alone);
+        launcher.signal("TERM");
+        assert_eq!(launcher.exit_code(), Some(0));
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use service_tests::program::{
 
 #[test]
 #[ignore = "slow: left to the gate"]
-fn default_single_node_cluster_can_add_member() {
+fn default_single_node_cluster_grows_after_restart_with_printed_options() {
     let home = tempfile::tempdir().unwrap();
     let [http, second_http, raft, second_raft] = free_address_array().map(|free| free.to_string());
     let start = |words: &[&str], http: &str, raft: &str| {
@@ -31,9 +31,23 @@ fn default_single_node_cluster_can_add_member() {
     let join = ["node", "--id", "2", "--join", "--peers", &peers];
     let mut second = start(&join, &second_http, &second_raft);
     second.http_address();
-    let mut add = leaderboard_command(&["members", "add", "2", &second_raft, &second_http]);
-    add.args(["--endpoints", &http]).env("XDG_DATA_HOME", home.path());
-    let (code, stderr) = run(add);
+    let add = || {
+        let mut add = leaderboard_command(&["members", "add", "2", &second_raft, &second_http]);
+        add.args(["--endpoints", &http]).env("XDG_DATA_HOME", home.path());
+        run(add)
+    };
+    let options = format!("--id 1 --peers 1={raft},2={second_raft}");
+    let (code, stderr) = add();
+    assert!(code == Some(1) && stderr.contains(&format!("`{options}`")), "{stderr}");
+    assert!(!request(&http, "GET /v1/cluster").text().contains("learner"));
+
+    let with_options = Vec::from_iter(["node"].into_iter().chain(options.split(' ')));
+    first.signal("TERM");
+    assert_eq!(first.exit_code(), Some(0));
+    first = start(&with_options, &http, &raft);
+    first.http_address();
+    wait_until_ready(&http);
+    let (code, stderr) = add();
     assert_eq!(code, Some(0), "{stderr}");
     let both = format!("{http},{second_http}");
     let agree = || {
@@ -48,6 +62,9 @@ fn default_single_node_cluster_can_add_member() {
     first.signal("TERM");
     assert_eq!(first.exit_code(), Some(0));
     first = start(&["node"], &http, &raft);
+    first.wait_for_log(&format!("`{options}`"));
+    assert_eq!(first.exit_code(), Some(3));
+    first = start(&with_options, &http, &raft);
     first.http_address();
     agree();
 }

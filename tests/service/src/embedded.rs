@@ -130,6 +130,17 @@ impl EmbeddedCluster {
         self.running.insert(id, started.unwrap());
     }
 
+    /// Restarts the only initial member with the node that joins in its list, so that it may get a
+    /// second voter.
+    pub async fn allow_second_voter(&mut self) {
+        self.endpoint(1).wait_until_ready().await;
+        self.stop(1).await;
+        let second = self.raft_address_of(2).to_string();
+        self.settings_mut(1).raft.peers.insert(node_id(2), second);
+        self.start_node(1).await;
+        self.endpoint(1).wait_until_ready().await;
+    }
+
     /// Starts the nodes that found the cluster.
     pub async fn start_voters(&mut self) {
         for id in self.voters() {

@@ -16,6 +16,7 @@ VOTERS = (1, 2, 3)
 LEARNER = 4
 BALANCER = 0
 PATIENCE_SECONDS = 30
+REFUSED_FOR_SAFETY = 3
 
 
 class Failure(Exception):
@@ -55,6 +56,8 @@ class Cluster:
         self.http = {number: free.pop() for number in (BALANCER, *VOTERS)}
         self.raft = {number: free.pop() for number in (*VOTERS, LEARNER)}
         self.directory = directory
+        self.peers: dict[int, Sequence[int]] = dict.fromkeys(VOTERS, VOTERS)
+        """The ids in each node's `--peers` at its next start."""
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
 
     def start(self, program: Path, *numbers: int, options: Sequence[str] = ()) -> None:
@@ -74,7 +77,7 @@ class Cluster:
             name = f"node-{number}"
             words = ["node", f"--id={number}", f"--data-dir={self.directory / name}", "--threads=4"]
             words += ["--http", self.http[number], "--raft", self.raft[number]]
-            words += ["--peers", ",".join(f"{it}={self.raft[it]}" for it in VOTERS)]
+            words += ["--peers", ",".join(f"{it}={self.raft[it]}" for it in self.peers[number])]
             # Each program then reads snapshots that the other one wrote.
             words += ["--snapshot-after-bytes=64KiB", "--trailing-bytes-max=16KiB"]
         words += options
@@ -96,6 +99,16 @@ class Cluster:
         process = self.processes.pop(number)
         process.kill()
         process.wait()
+
+    def expect_refused_start(self, program: Path, number: int) -> str:
+        """Returns the last words of a node that must refuse to start, for safety."""
+        self.spawn(program, number, ())
+        process = self.processes[number]
+        wait_for(f"node {number} to refuse its start", lambda: process.poll() is not None)
+        del self.processes[number]
+        if process.returncode != REFUSED_FOR_SAFETY:
+            raise Failure(f"node {number} ended with exit code {process.returncode}")
+        return (self.directory / f"node-{number}.log").read_text().splitlines()[-1]
 
     def wait_for(self, what: str, holds: Callable[[], object]) -> None:
         """Fails at once if a process has ended by itself."""

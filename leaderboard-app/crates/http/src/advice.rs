@@ -50,6 +50,17 @@ pub fn remove_member(id: u64) -> String {
     command("leaderboard members remove", &[Argument::Positional(&id)])
 }
 
+/// What to do about an empty node whose number a member with another data directory has. `add` is
+/// the [command](add_member) that adds the empty node.
+pub fn replace_member(id: u64, add: &str) -> String {
+    format!(
+        "node {id} is empty, and member {id} has another data directory. Put that directory back. \
+         If the cluster was just restored, restore the same backup on this node too. Or, while a \
+         node leads, replace the member: run `{}`, then `{add}`",
+        remove_member(id)
+    )
+}
+
 /// Displays a text so that a shell reads it as one word, unchanged.
 pub struct ShellWord<'a>(pub &'a str);
 

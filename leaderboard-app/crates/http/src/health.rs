@@ -38,6 +38,7 @@ impl HealthCheck {
     /// The findings in these views, after those that the caller has `found` itself.
     pub fn next_round(&mut self, views: Vec<ClusterView>, mut found: Vec<Finding>) -> Vec<Finding> {
         found.extend(diagnose(&Vec::from_iter(&views), &Vec::from_iter(&self.before)));
+        found.sort_by_key(|finding| finding.kind == Severity::Note); // Problems come first.
         self.before = views;
         let is_temporary = |it: &Finding| it.kind == Severity::Temporary;
         self.unsettled =

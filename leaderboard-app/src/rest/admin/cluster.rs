@@ -167,6 +167,7 @@ pub(super) fn describe_cluster(api: &Api, summary: StateSummary) -> ClusterView 
         cluster_id: status.cluster_id.map(|id| format_id(id.get())),
         bootstrapping: is_bootstrapping(&status),
         missing_members: status.missing_members.iter().map(|id| id.get()).collect(),
+        only_initial_member: api.raft.is_only_initial_member(),
         joining: status.joining.map(|why| match why {
             Joining::Replacement => "replacement".to_owned(),
             _ => "new_member".to_owned(),

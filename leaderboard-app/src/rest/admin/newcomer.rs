@@ -55,8 +55,7 @@ pub(super) async fn check_newcomer(
             }
             Some(old) if old < version => false,
             None if is_late && to_vote && members.contains(id) => {
-                let silent = OrderError::NotCaughtUp { id, lag: Lag::Silent };
-                return Err(Problem::retryable(Code::NotCaughtUp, format!("{silent}.")));
+                return Err(not_caught_up(id, Lag::Silent));
             }
             _ if is_connected => announced.is_some() || has_had_time,
             _ if to_vote && members.contains(id) => is_late,
@@ -89,6 +88,20 @@ pub(super) async fn take_back(api: &Api, id: NodeId, deadline: Deadline) -> bool
             removed => return removed.is_ok(),
         }
     }
+}
+
+/// Says only the reason, because the problem's title says that the node has not caught up.
+pub(super) fn not_caught_up(id: NodeId, lag: Lag) -> Problem {
+    let id = id.get();
+    let detail = match lag {
+        Lag::Silent => format!(
+            "Node {id} does not answer: check that it runs at that address, with that --id, the same \
+             --cluster, and --join."
+        ),
+        Lag::Unfit(why) => format!("Node {id} is not fit to lead: {why}."),
+        lag => format!("Node {id} needs more time: {lag}."),
+    };
+    Problem::retryable(Code::NotCaughtUp, detail)
 }
 
 fn too_old(id: NodeId, knows: Version, cluster: Version) -> Problem {

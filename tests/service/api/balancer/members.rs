@@ -31,6 +31,7 @@ async fn balancer_follows_members_joining_and_leaving() {
     });
     let [first, second] = [1, 2].map(|id| cluster.address_of(id));
     cluster.start_node(1).await;
+    cluster.allow_second_voter().await;
     wait_until("an id", || cluster.node(1).raft().status().cluster_id.is_some()).await;
     let config = BalancerConfig {
         probe_interval: Duration::from_millis(50),

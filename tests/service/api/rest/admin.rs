@@ -59,6 +59,37 @@ async fn invalid_admin_requests_are_rejected_without_effect() {
     server.stop().await;
 }
 
+/// A cluster of one node that may get node 4 as a voter.
+async fn start_with_fourth_peer() -> Server {
+    let directory = Server::start().await.stop().await;
+    let fourth = raft_grpc::NodeId::new(4).unwrap();
+    Server::start_in(directory, |settings| {
+        settings.raft.peers.insert(fourth, "127.0.0.1:3".to_owned());
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_initial_member_takes_learner_but_refuses_voter() {
+    let server = Server::start().await;
+    let client = server.client;
+    let assert_refused = |answer: service_tests::response::TestResponse| {
+        answer.assert_problem(409, "only_initial_member", "not_applied", "never");
+        let options = "`--id 1 --peers 1=127.0.0.1:1,4=127.0.0.1:3`";
+        assert!(answer.json()["detail"].as_str().unwrap().contains(options), "{answer:?}");
+    };
+
+    assert_refused(
+        client.post_json("/v1/cluster/members", r#"{"id":4,"raft":"127.0.0.1:3"}"#).await,
+    );
+    assert_eq!(member_kinds(client).await, [(1, "voter".to_owned())]);
+
+    let learner = r#"{"id":4,"raft":"127.0.0.1:3","learner":true}"#;
+    assert_eq!(client.post_json("/v1/cluster/members", learner).await.json()["kind"], "learner");
+    assert_refused(client.send("POST", "/v1/cluster/members/4:promote", &[], "").await);
+    server.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn cross_origin_admin_request_is_rejected() {
     let server = Server::start().await;
@@ -91,7 +122,7 @@ async fn cross_origin_admin_request_is_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
 async fn learner_add_and_remove_are_idempotent() {
-    let server = Server::start().await;
+    let server = start_with_fourth_peer().await;
     let client = server.client;
     client.vote("a", 1).await;
     let add = r#"{"id":4,"raft":"127.0.0.1:3","http":"127.0.0.1:2","learner":true}"#;
@@ -115,7 +146,10 @@ async fn learner_add_and_remove_are_idempotent() {
     let answer = client.send("POST", "/v1/cluster/members", &soon, vote).await;
     answer.assert_problem(409, "not_caught_up", "unknown", "never");
     let detail = answer.json()["detail"].as_str().unwrap().to_owned();
-    assert!(detail.starts_with("Node 4 is a member, but not a voter yet. n4 has not"), "{detail}");
+    assert!(
+        detail.starts_with("Node 4 is a member, but not a voter yet. Node 4 does not"),
+        "{detail}"
+    );
     assert_eq!(member_kinds(client).await, [(1, "voter".to_owned()), (4, "learner".to_owned())]);
 
     for _ in 0..2 {

@@ -297,6 +297,7 @@ async fn import_repeated_after_upgrade_counts_once() {
 async fn node_older_than_cluster_is_not_added() {
     let mut cluster = plan(1);
     cluster.start_node(1).await;
+    cluster.allow_second_voter().await;
     let old = start_old(&mut cluster, 2, 9).await;
     let client = ready_client(&cluster, 1).await;
     for learner in [false, true] {
@@ -363,6 +364,7 @@ async fn node_too_small_for_state_is_not_promoted() {
     let mut cluster = plan(1);
     cluster.settings_mut(2).memory_max = Some(SMALL);
     cluster.start_node(1).await;
+    cluster.allow_second_voter().await;
     cluster.start_node(2).await;
     let client = ready_client(&cluster, 1).await;
     for round in 0..40 {

@@ -4,9 +4,12 @@
 
 use std::cell::{Cell, RefCell};
 use std::fs;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::{Either, select};
+use leaderboard_app::cli::Embedded;
 use raft_wal::sim::Corruption;
 
 use crate::cluster::{Cluster, Servers, endpoints, is_majority};
@@ -56,14 +59,7 @@ impl Operator {
         let site = &self.site;
         let members = cluster.members.borrow().clone();
         if let [initial_member] = &members[..] {
-            self.pause(100..=3000).await;
-            self.provision_and_add_node(cluster, None).await;
-            self.provision_and_add_node(cluster, None).await;
-            site.count_event(Kind::GrowFromOne);
-            self.pause(200..=8000).await;
-            if !site.one_in(3) && self.try_procedure(Kind::Wipe, cluster, initial_member).await? {
-                site.count_event(Kind::InitialMemberWiped);
-            }
+            self.grow_from_one(cluster, initial_member).await?;
         }
         loop {
             self.pause(200..=8000).await;
@@ -77,6 +73,36 @@ impl Operator {
             };
             if self.try_procedure(kind, cluster, &node).await? {
                 site.count_event(kind);
+            }
+        }
+    }
+
+    /// Adds two nodes to a cluster of one, whose first node then mostly loses its disk.
+    async fn grow_from_one(&self, cluster: &Cluster, first: &Rc<Server>) -> Result<(), Violation> {
+        let site = &self.site;
+        self.pause(100..=3000).await;
+        self.provision_and_add_node(cluster, None).await;
+        self.provision_and_add_node(cluster, None).await;
+        site.count_event(Kind::GrowFromOne);
+
+        self.pause(200..=8000).await;
+        if site.one_in(3) {
+            return Ok(());
+        }
+        // Any client of a second cluster would lose its writes, however soon a member ends that cluster.
+        let begins_cluster = site.world.until(|| {
+            first.is_empty.get() && site.replicas.borrow().leads_alone(first.machine.name())
+        });
+        let wipe = self.try_procedure(Kind::Wipe, cluster, first);
+        match select(pin!(wipe), pin!(begins_cluster)).await {
+            Either::Left((is_done, _)) => {
+                if is_done? {
+                    site.count_event(Kind::InitialMemberWiped);
+                }
+                Ok(())
+            }
+            Either::Right(_) => {
+                Err(format!("quorum: {first} has lost its disk, and begins a second cluster"))
             }
         }
     }
@@ -221,8 +247,7 @@ impl Operator {
         // It waits to be added, at the address of the member that it has been.
         let is_waiting = old.is_empty.get()
             && old.is_enabled.get()
-            && !(old.is_deleted.get() || old.is_foreign.get())
-            && old.command_line.borrow().contains(',');
+            && !(old.is_deleted.get() || old.is_foreign.get());
         if let Some(line) = self.reconcile_line(cluster, &members).filter(|_| is_waiting) {
             let rest = members.iter().filter(|it| *it != old).cloned().collect();
             self.repeat_change(cluster, rest, &line).await;
@@ -237,11 +262,9 @@ impl Operator {
         }
         // An exit before the repair is judged by the state before the repair.
         old.reap(&self.site.world).unwrap_or_else(|violation| panic!("{violation}"));
-        // The same machine. It may be waiting already, unless it has bootstrapped a cluster or has
-        // stopped.
+        // The same machine. It may be waiting already, unless it has stopped.
         let all = [cluster.members.borrow().clone(), vec![Rc::clone(old)]].concat();
-        if !old.command_line.borrow().contains(',') || !old.is_enabled.get() || old.is_deleted.get()
-        {
+        if !old.is_enabled.get() || old.is_deleted.get() {
             old.machine.wipe();
             cluster.set_command_line(old, &all, true);
         }
@@ -409,7 +432,12 @@ impl Operator {
         // The checks choose their majorities and minorities by the voters as they are.
         self.wait_while_frozen().await;
         cluster.next_members.replace(Some(next));
-        while !self.try_command(cluster, line).await {
+        loop {
+            match self.run_command(cluster, line).await {
+                Some(Embedded { exit_code: 0, .. }) => break,
+                Some(refused) => follow_advice_on_peers(cluster, &refused.output),
+                None => {}
+            }
             self.site.sleep_random(100..=2000).await;
         }
         if line.contains("reconcile") {
@@ -425,6 +453,11 @@ impl Operator {
 
     /// `None` if the operator has interrupted the command.
     async fn exit_code_of(&self, cluster: &Cluster, line: &str) -> Option<u8> {
+        self.run_command(cluster, line).await.map(|ended| ended.exit_code)
+    }
+
+    /// `None` if the operator has interrupted the command.
+    async fn run_command(&self, cluster: &Cluster, line: &str) -> Option<Embedded> {
         let site = &self.site;
         let servers = if site.one_in(2) {
             cluster.balancers.borrow().clone()
@@ -437,7 +470,7 @@ impl Operator {
         if ended.is_none() {
             site.count_event(Kind::Interrupted);
         }
-        ended.map(|it| it.exit_code)
+        ended
     }
 
     /// Stops a process as systemd does. The supervisor starts the next one.
@@ -462,5 +495,19 @@ impl Operator {
 
     async fn wait_while_frozen(&self) {
         self.site.world.until(|| !self.is_frozen.get()).await;
+    }
+}
+
+/// Restarts the only initial member with the options that its refusal prints. The operator does that
+/// only when told, so the product alone keeps that node from beginning a second cluster.
+fn follow_advice_on_peers(cluster: &Cluster, output: &str) {
+    for node in cluster.members.borrow().iter() {
+        let Some((_, rest)) = output.split_once(&format!("`--id {} --peers ", node.id)) else {
+            continue;
+        };
+        let (peers, _) = rest.split_once('`').expect("a backtick ends the options");
+        tracing::info!("{node} is restarted with --peers {peers}");
+        node.set_option("--peers", peers);
+        node.terminate();
     }
 }

@@ -218,6 +218,13 @@ impl Replicas {
         self.views.get(machine).filter(|view| view.role == RoleKind::Leader).map(|view| view.term)
     }
 
+    /// Whether the machine was its cluster's leader and only voter when it was last seen.
+    pub(crate) fn leads_alone(&self, machine: &str) -> bool {
+        self.views.get(machine).is_some_and(|view| {
+            view.role == RoleKind::Leader && view.membership.voters() == [view.id]
+        })
+    }
+
     /// The last status of a machine, in one line.
     pub(crate) fn describe(&self, machine: &str) -> Option<String> {
         let Status {

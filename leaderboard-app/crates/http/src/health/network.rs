@@ -28,15 +28,10 @@ pub(super) fn link_faults(
         let (from, at) = (format_node_list(&down), sanitize(&format!("{}{why}", link.address)));
         found.push(if own.is_none() && up.is_empty() {
             let report = format!(
-                "node {id} is down or cut off: {from} cannot reach it at {at}. Start it, or check \
-                 the network"
+                "node {id} is down or cut off: {from} cannot reach it at {at}. Start or resume it, \
+                 or check the network"
             );
-            // Only a leader can change the members.
-            if views.iter().any(|view| view.leader.is_some()) {
-                format!("{report}; if it is gone for good, run `{}`", advice::remove_member(id))
-            } else {
-                report
-            }
+            with_advice_to_remove(report, id, views)
         } else {
             format!(
                 "the network fails: {from} cannot reach node {id} at {at}, although it runs. Check \
@@ -44,7 +39,9 @@ pub(super) fn link_faults(
             )
         });
     }
-    found.extend(report_refusals(id, &refused));
+    for report in report_refusals(id, &refused) {
+        found.push(if own.is_none() { with_advice_to_remove(report, id, views) } else { report });
+    }
     let blocked: Vec<_> =
         up.iter().copied().filter(|(_, link)| link.new_connection_error.is_some()).collect();
     if let Some((_, LinkView { address, new_connection_error: Some(why), .. })) = blocked.first() {
@@ -78,6 +75,28 @@ pub(super) fn link_faults(
         return vec![Cause::FollowerSilent.to_finding(text)];
     }
     found.into_iter().map(|text| Cause::LinkFails.to_finding(text)).collect()
+}
+
+/// Adds the way out for a member that does not come back. Only a leader can change the members.
+fn with_advice_to_remove(report: String, id: u64, views: &[&ClusterView]) -> String {
+    if views.iter().all(|view| view.leader.is_none()) {
+        return report;
+    }
+    format!("{report}; if node {id} is gone for good, run `{}`", advice::remove_member(id))
+}
+
+/// The member at whose address the leader finds this other node, and which does not answer elsewhere.
+pub(super) fn member_displaced_by<'a>(
+    node: u64,
+    views: &[&'a ClusterView],
+) -> Option<&'a MemberView> {
+    let leader = views.iter().find(|view| view.is_leader())?;
+    let words = format!("the address is that of n{node},");
+    let link = leader
+        .links
+        .iter()
+        .find(|link| link.refusal().is_some_and(|why| why.starts_with(&words)))?;
+    leader.member(link.id).filter(|member| views.iter().all(|view| view.node != member.id))
 }
 
 /// The handshakes with this member that fail, once for each address and reason. The network works there.

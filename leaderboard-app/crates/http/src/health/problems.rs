@@ -29,7 +29,8 @@ pub fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding>
         found.extend(view.credential_troubles.iter().map(|it| it.to_finding(&owner)));
         if view.joining.is_some() && Some(&view.cluster) == name {
             let early = bootstrap::report_early_joiner(view, views);
-            found.push(Cause::Joining.to_finding(early.unwrap_or_else(|| join_instructions(view))));
+            let text = early.unwrap_or_else(|| join_instructions(view, views));
+            found.push(Cause::Joining.to_finding(text));
             absent.push(view.node);
         } else if let Some(text) = report_missing_log(view) {
             found.push(Cause::LogMissing.to_finding(text));
@@ -109,16 +110,24 @@ pub fn report_outdated_nodes(balancer: &str, addresses: &[String]) -> Option<Fin
 }
 
 /// The commands that add a node which waits for that.
-fn join_instructions(view: &ClusterView) -> String {
-    let (node, add) = (view.node, format_add_command(view.node, view.member(view.node)));
-    if view.joining.as_deref() == Some("replacement") {
+fn join_instructions(joiner: &ClusterView, views: &[&ClusterView]) -> String {
+    let node = joiner.node;
+    let add = format_add_command(node, joiner.member(node));
+    if joiner.joining.as_deref() == Some("replacement") {
+        return advice::replace_member(node, &add);
+    }
+
+    // `members add` refuses an address that a member has.
+    if let Some(former) = network::member_displaced_by(node, views) {
         return format!(
-            "node {node} is empty, and member {node} has another data directory. Put that directory \
-             back, or replace the member: run `{}`, then {add}",
-            advice::remove_member(node)
+            "node {node} is empty, and runs at the address of member {}. If that member is gone for \
+             good, run `{}`, then `{}`",
+            former.id,
+            advice::remove_member(former.id),
+            format_add_command(node, Some(former))
         );
     }
-    format!("node {node} is empty and waits to be added: run {add}")
+    format!("node {node} is empty and waits to be added: run `{add}`")
 }
 
 /// The faults that keep entries from being committed and applied on all members but the `absent` ones.
@@ -138,10 +147,8 @@ fn report_replication_faults(
     if let Some(text) = bootstrap::report_missing_members(views, absent).filter(|_| !is_led) {
         found.push(Cause::NoLeader.to_finding(text));
     } else if !is_led {
-        let text = "there is no leader: an election is in progress, or no majority is running and \
-                    connected. If most nodes are lost for good, delete nothing, and follow \
-                    docs/recovery.md in the manual";
-        found.push(Cause::NoLeader.to_finding(text.to_owned()));
+        // First, because it is the cause of the failing writes, and the links are its details.
+        found.insert(0, Cause::NoLeader.to_finding(report_no_leader(views, reference, absent)));
     }
     // Only members are asked, so a stall of such a leader would go unnoticed.
     let is_unasked =
@@ -168,6 +175,32 @@ fn report_replication_faults(
         }
     }
     found
+}
+
+/// Why no node knows a leader. The `absent` ones run, and have findings of their own.
+fn report_no_leader(views: &[&ClusterView], reference: &ClusterView, absent: &[u64]) -> String {
+    let is_heard = |id: u64| {
+        let mut links = views.iter().flat_map(|view| &view.links).filter(|link| link.id == id);
+        absent.contains(&id)
+            || views.iter().any(|view| view.node == id)
+            || links.any(|link| link.connected || link.refusal().is_some())
+    };
+    let voters = Vec::from_iter(reference.members.iter().filter(|member| member.is_voter()));
+    let silent = Vec::from_iter(voters.iter().map(|voter| voter.id).filter(|&id| !is_heard(id)));
+
+    let has_majority = 2 * silent.len() < voters.len();
+    let cause = if has_majority || silent.is_empty() {
+        "an election is in progress, or no majority is running and connected".to_owned()
+    } else {
+        format!(
+            "the majority is down or cut off. Start or resume {}, or check the network",
+            name_nodes(&silent)
+        )
+    };
+    format!(
+        "there is no leader: {cause}. If most nodes are lost for good, delete nothing, and follow \
+         docs/recovery.md in the manual"
+    )
 }
 
 /// A node that makes no progress, by its own verdict.

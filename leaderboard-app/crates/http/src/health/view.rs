@@ -23,6 +23,9 @@ pub struct ClusterView {
     /// The initial members for which this empty node waits, before it bootstraps a cluster.
     #[serde(default)]
     pub missing_members: Vec<u64>,
+    /// Its `--peers` names only itself, so it refuses a second voter.
+    #[serde(default)]
+    pub only_initial_member: bool,
     /// Set while this node is empty and waits to be added: `new_member`, or `replacement` if the
     /// member with its number must be removed first.
     pub joining: Option<String>,
@@ -312,7 +315,7 @@ pub fn most_authoritative_view<'a>(
 pub fn format_add_command(id: u64, known: Option<&MemberView>) -> String {
     let raft = known.and_then(|it| it.raft.as_deref());
     let http = known.and_then(|it| it.http.as_deref());
-    format!("`{}`", advice::add_member(id, raft, http))
+    advice::add_member(id, raft, http)
 }
 
 /// These nodes, as in "node 1 and node 2".

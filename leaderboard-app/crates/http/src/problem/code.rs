@@ -61,9 +61,10 @@ codes! {
     LastVoter: CONFLICT "last_voter" "The node is the only voter";
     LostDirectory: CONFLICT "lost_directory" "The node is not the member with this id";
     NoSnapshot: CONFLICT "no_snapshot" "No snapshot was taken";
-    NoSuccessor: CONFLICT "no_successor" "No node took over leadership";
+    NoSuccessor: CONFLICT "no_successor" "No new leader is confirmed";
     NotAVoter: CONFLICT "not_a_voter" "The node is not a voter";
     NotCaughtUp: CONFLICT "not_caught_up" "The node has not caught up";
+    OnlyInitialMember: CONFLICT "only_initial_member" "The first node needs a longer list of peers";
     WouldLoseQuorum: CONFLICT "would_lose_quorum" "The change would cost the majority";
     PlayerExists: CONFLICT "player_exists" "Another player has this name";
     IdempotencyKeyExpired: CONFLICT "idempotency_key_expired" "The idempotency key may have been dropped";

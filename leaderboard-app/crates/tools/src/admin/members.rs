@@ -197,8 +197,12 @@ async fn add(
         );
         order.and(node)?;
     }
+    // The promotion is a request of its own, so that it can show progress. But the only initial member
+    // will refuse it, and must be asked for a voter at once, or the node would stay as a learner.
+    let as_learner = learner || !view.only_initial_member;
     // Also for a member: the leader checks that the node at this address is that member.
-    let body = json!({ "id": id, "raft": raft.as_str(), "http": http.as_str(), "learner": true });
+    let body =
+        json!({ "id": id, "raft": raft.as_str(), "http": http.as_str(), "learner": as_learner });
     let added = client.admin_request(&Method::POST, MEMBERS, Some(&body), client.timeout).await;
     added.map_err(|request_error| request_error.into_failure(client.guessing))?;
     if member.is_some_and(MemberView::is_voter) {
@@ -242,11 +246,12 @@ fn check_addresses_unique(
         if let Some(member) = view.members.iter().filter(|it| it.id != id).find(has_it) {
             let other = member.id;
             let mut message = format!("{address} is an address of node {other}");
+            let remove = advice::remove_member(other);
             if !member.is_voter() {
-                message += &format!(
-                    ", a learner. If it was added by mistake, run `{}` first",
-                    advice::remove_member(other)
-                );
+                message +=
+                    &format!(", a learner. If it was added by mistake, run `{remove}` first");
+            } else if !member.healthy {
+                message += &format!(". If that node is gone for good, run `{remove}` first");
             }
             return refused(message);
         }
@@ -418,7 +423,7 @@ async fn removal_advice(client: &Client, member: &MemberView) -> String {
     match found.map(|(view, _)| view).filter(|view| view.node == member.id) {
         Some(view) if view.joining.is_some() => {
             let add = format_add_command(member.id, Some(member));
-            format!("an empty node waits at its address: to add that one, run {add}")
+            format!("an empty node waits at its address: to add that one, run `{add}`")
         }
         Some(_) => "stop its process".to_owned(),
         None => "if it still runs with its old data directory, stop it".to_owned(),

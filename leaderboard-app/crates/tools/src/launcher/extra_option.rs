@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::str::FromStr;
 
 /// What the launcher decides for each process.
-const SET_BY_LAUNCHER: &str = "id id-from-hostname data-dir http raft peers join http-peers advertise \
+const SET_BY_LAUNCHER: &str = "id id-from-hostname data-dir http raft join http-peers advertise \
     cluster tls-ca tls-cert tls-key listen nodes launcher exit-with-stdin";
 
 /// What all processes must agree on. `leaderboard cluster` has options of the same names.
@@ -17,6 +17,10 @@ pub(crate) struct ExtraOption(String);
 impl ExtraOption {
     pub(crate) fn argument(&self) -> OsString {
         OsString::from(&self.0)
+    }
+
+    pub(crate) fn is_peers(&self) -> bool {
+        self.0.starts_with("--peers=")
     }
 }
 

@@ -475,7 +475,10 @@ impl LaunchPlan {
                 option("--data-dir", self.node_dir(id).into());
                 option("--http", self.http_address(id).to_string().into());
                 option("--raft", self.raft_listen_address(id).to_string().into());
-                option("--peers", list(&|id| format!("{id}={}", self.raft_address(id))));
+                // A cluster of one node needs a longer list before it can grow.
+                if !self.node_options.iter().any(ExtraOption::is_peers) {
+                    option("--peers", list(&|id| format!("{id}={}", self.raft_address(id))));
+                }
                 option("--http-peers", list(&|id| format!("{id}={}", self.http_address(id))));
                 // Nodes that join later learn the addresses of the others from this.
                 option("--advertise", self.raft_address(id).to_string().into());

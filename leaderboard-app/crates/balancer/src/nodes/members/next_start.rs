@@ -30,8 +30,10 @@ impl<'a> NextStart<'a> {
     /// Holds the election of a start, and tells `nodes` the addresses that would make it fail. A
     /// removed node does not count even while it answers, because its operator will stop it.
     pub(super) fn predict(&mut self, nodes: &Nodes, told: &MemberReports) {
-        // In an outage, nobody says which of the silent addresses are members.
-        let Some(id) = told.cluster.as_ref().filter(|_| told.asked > 0) else { return };
+        // In an outage, too few nodes say which of the silent addresses are members. That holds from
+        // its first moment, when the silent nodes still count as healthy and are asked.
+        let is_informed = told.is_majority(told.descriptions.len());
+        let Some(id) = told.cluster.as_ref().filter(|_| is_informed) else { return };
         self.twins.retain(|(_, number)| number.is_none_or(|it| !told.has_left(it)));
         let all = nodes.all();
         let claim = |address: &NodeAddress| {

@@ -399,3 +399,41 @@ fn follower_with_wrong_address_of_leader_gets_only_that_diagnosis() {
     let texts = problem_texts(&[leader, json!({ "links": [link] }), json!({})]);
     assert_matches!(&texts[..], [only] if only.ends_with("that of n3"));
 }
+
+#[test]
+fn lost_majority_is_first_problem_and_names_its_nodes() {
+    let link = |id, connected: bool| json!({ "id": id, "address": "a:1", "connected": connected });
+    let first_problem = |links: Value| {
+        let survivor = view(2, &json!({ "leader": null, "links": links }));
+        diagnose(&[&survivor], &[]).remove(0).text
+    };
+
+    let text = first_problem(json!([link(1, false), link(3, false)]));
+    assert!(
+        text.contains("majority is down or cut off. Start or resume node 1 and node 3"),
+        "{text}"
+    );
+
+    let text = first_problem(json!([link(1, false), link(3, true)]));
+    assert!(text.starts_with("there is no leader: an election is in progress"), "{text}");
+}
+
+#[test]
+fn empty_node_beside_restored_one_is_told_to_restore() {
+    let empty = || json!({ "leader": null, "joining": "replacement" });
+    let texts = problem_texts(&[json!({ "leader": null, "role": "follower" }), empty(), empty()]);
+    assert!(texts[0].contains("restore the same backup on this node"), "{texts:?}");
+}
+
+#[test]
+fn new_node_at_address_of_dead_member_is_told_to_remove_that_first() {
+    let error = "refused: the address is that of n4, not of n3";
+    let mut leader = view(1, &json!({ "links": [{ "id": 3, "address": "a:1", "error": error }] }));
+    leader.members[2].raft = Some("a:1".to_owned());
+    let joiner = view(4, &json!({ "leader": null, "joining": "new_member" }));
+
+    let found = diagnose(&[&leader, &joiner], &[]);
+    let steps = "`leaderboard members remove 3`, then `leaderboard members add 4 a:1 HTTP`";
+    assert!(found[0].text.ends_with(steps), "{found:?}");
+    assert!(found[1].text.ends_with("run `leaderboard members remove 3`"), "{found:?}");
+}
