@@ -375,6 +375,7 @@ mod tests {
             let refusal = Refusal {
                 reason, node, index, ready, needed, missing_entries, snapshot_bytes_held,
                 text: text.clone(), unfit: ready as i32 % 12,
+                peers: vec![wire::Member { node, address: text.clone(), ..Default::default() }],
             };
             let outcome = Some(Outcome::Refusal(refusal));
             super::fuzz_admin_reply(&wire::OrderReply { welcome: None, outcome }.encode_to_vec());
