@@ -114,9 +114,12 @@ pub(crate) fn is_start_number(text: &str) -> bool {
     ends_in(text, |name| ["bib", "bibno", "no", "nr", "num", "number", "startnr"].contains(&name))
 }
 
-/// Whether a heading is that of a name or a part of it, as `First name` is.
-pub(crate) fn ends_in_name(text: &str) -> bool {
-    ends_in(text, |name| name == "name")
+/// Whether a heading is that of a part of a person's name. Other names may be in a title, as
+/// `Tournament name` is.
+pub(crate) fn is_part_of_name(text: &str) -> bool {
+    const PARTS: [&str; 6] =
+        ["firstname", "givenname", "forename", "lastname", "familyname", "surname"];
+    PARTS.contains(&&*normalize_name(text))
 }
 
 /// Whether a heading or its last word, normalised, passes the test.

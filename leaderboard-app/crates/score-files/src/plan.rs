@@ -191,6 +191,7 @@ impl Findings {
         match plan {
             // The next pass comes to the same questions, and perhaps to more.
             Some(plan) if questions.is_empty() || plan.notation.is_none() => {
+                notices.extend(plan.notices);
                 Ok(ReadingPlan { notices, ..plan })
             }
             _ => Err(with_notices(join_questions(questions), &notices)),
@@ -229,8 +230,8 @@ impl Findings {
         Some(ReadingPlan {
             totals: totals?,
             notation: Some(notation?),
+            notices: Vec::from_iter(self.scores.scale_notice(&options)),
             options,
-            notices: Vec::new(),
         })
     }
 }

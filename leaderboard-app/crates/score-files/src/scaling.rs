@@ -78,13 +78,13 @@ fn advise_rules(needed: Scale, is_time: bool, options: &Options) -> String {
     let mut advice = if options.board_has_scores && needed.0 > decimals_now {
         let create = set_rules("NEW", Some(board));
         let factor = Scale(needed.0 - decimals_now);
-        let copy = advice::command(
-            "leaderboard import",
-            &[Named("--scale", &factor), Positional(&"NEW"), Positional(&"EXPORT")],
-        );
+        // An export has the totals of all time, which would otherwise count in the open seasons too.
+        let flags = [Named("--scale", &factor), Flag("--all-time-only")];
+        let operands = [Positional(&"NEW"), Positional(&"EXPORT")];
+        let copy = advice::command("leaderboard import", &[flags, operands].concat());
         format!(
             "Its scores keep their unit, so for more precision export them, run `{create}` and \
-             `{copy}`, and import this file there"
+             `{copy}`, and import this file there. That copies no seasons"
         )
     } else {
         format!("First run `{}`", set_rules(board, None))

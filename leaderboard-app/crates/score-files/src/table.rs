@@ -6,7 +6,7 @@ use super::columns::split_joined;
 use super::formula::unescape;
 use super::header::Header;
 use super::headings::{
-    ends_in_name, is_attribute, is_known_column, may_name_players, normalize_name,
+    is_attribute, is_known_column, is_part_of_name, may_name_players, normalize_name,
 };
 use super::number::{self, DecimalMark};
 use super::options::{Inclusion, Options};
@@ -71,7 +71,7 @@ impl Table {
         let chosen = options.player_column.iter().flat_map(|it| split_joined(it));
         let chosen: Vec<_> = chosen.map(normalize_name).collect();
         let is_heading = |it: &String| {
-            may_name_players(it) || ends_in_name(it) || chosen.contains(&normalize_name(it))
+            may_name_players(it) || is_part_of_name(it) || chosen.contains(&normalize_name(it))
         };
         // Too few lines may have been given, such as those of a title.
         let is_answered =

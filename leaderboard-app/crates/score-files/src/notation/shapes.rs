@@ -350,12 +350,11 @@ impl ColumnShapes {
         is_export: bool,
     ) -> Result<Option<Scale>, RowError> {
         let Some(board) = options.board_scale else { return Ok(options.scale) };
+        let may_be_stored = (is_export || self.is_excerpt) && !self.shown.occurs();
         match options.scale {
             Some(given) if given == board || given.0 == 0 && !self.has_times() => Ok(Some(given)),
-            // The stored scores of a board with fewer decimals.
-            Some(given) if is_export && given.0 < board.0 && !self.shown.occurs() => {
-                Ok(Some(given))
-            }
+            // The stored scores of a board with fewer decimals, or the refused rows among them.
+            Some(given) if may_be_stored && given.0 < board.0 => Ok(Some(given)),
             None if board.0 == 0 => Ok(Some(board)),
             None if !self.whole.occurs() => Ok(self.shown.occurs().then_some(board)),
             None => self.ask_scale(board),
@@ -375,6 +374,28 @@ impl ColumnShapes {
                 fatal_error(self.whole.line.max(self.shown.line).max(1), why)
             }
         }
+    }
+
+    /// What the first score counts as, if the scale is that for the export of a board with fewer
+    /// decimals. Anybody can write the header of an export, so that scale may be a mistake.
+    pub(crate) fn scale_notice(&self, options: &Options) -> Option<String> {
+        let (given, board) = options.scale.zip(options.board_scale)?;
+        if given.0 == 0 || given.0 >= board.0 || !self.whole.occurs() {
+            return None;
+        }
+
+        let Shape { line, text, first, .. } = &self.whole;
+        let counted = number::spell_with_decimals(first / board.factor() * given.factor(), board);
+        let mut notice = format!(
+            "In line {line}, {text} counts as {counted}, as in the export of a board with fewer \
+             decimals"
+        );
+        // A list of refused rows takes no other scale.
+        if !self.is_excerpt {
+            let shown = number::spell_with_decimals(*first, board);
+            notice += &format!("; use --scale {board} for {shown}");
+        }
+        Some(notice)
     }
 
     /// The question about the first whole number, with both of its readings.

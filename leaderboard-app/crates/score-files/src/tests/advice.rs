@@ -107,9 +107,10 @@ fn score_too_fine_for_board_gets_advice_on_its_rules() {
         (["4.5", "3.25"], "", "First run `leaderboard boards set --decimals 2 BOARD`"),
         (["4.5", "3.25"], "board=10", "First run `leaderboard boards set --decimals 2 BOARD`"),
         (["1:11.5", "1:12"], "", "`leaderboard boards set --format time --decimals 1 BOARD`"),
-        (["4.5", "3.25"], "scored=", &format!("{copy} 100 NEW EXPORT`")),
+        (["4.5", "3.25"], "scored=", &format!("{copy} 100 --all-time-only NEW EXPORT`")),
         (["4.5", "3.25"], "scored=", "--decimals N --reinterpret-scores BOARD`"),
-        (["4.5", "3.25"], "scored= board=10", &format!("{copy} 10 NEW EXPORT`")),
+        (["4.5", "3.25"], "scored= board=10", &format!("{copy} 10 --all-time-only NEW EXPORT`")),
+        (["4.5", "3.25"], "scored= board=10", "That copies no seasons"),
         (["4.5", "3.25"], "scored= scale=10", "too many decimals: use --round to keep 1"),
     ] {
         let file = format!("name,points\nann,{}\nbob,{}\n", scores[0], scores[1]);
@@ -129,6 +130,15 @@ fn smaller_scale_than_that_of_board_fits_only_stored_scores_of_export() {
     for other in ["player,score\nann,71.5\n", "Name,Points\nann,7125\n"] {
         assert!(outcome(other, given).unwrap_err().contains("does not fit this board"), "{other}");
     }
+}
+
+#[test]
+fn refused_rows_of_export_keep_its_smaller_scale() {
+    let list = |score: &str| {
+        format!("line,reason,player,score to scale by 10,metadata\n2,banned,ann,{score},\n")
+    };
+    assert_eq!(outcome(&list("7125"), "board=1000").as_deref(), Ok("ann=71250"));
+    assert!(outcome(&list("71.5"), "board=1000").unwrap_err().contains("does not fit"));
 }
 
 #[test]

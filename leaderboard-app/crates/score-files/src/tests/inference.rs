@@ -250,9 +250,22 @@ fn told(file: &str, words: &str) -> String {
 }
 
 #[test]
+fn smaller_scale_than_that_of_board_tells_what_a_score_counts_as() {
+    let file = "player,score\nann,69\n";
+    let reading = told(file, "board=1000 scale=100");
+    assert!(reading.contains(r#"In line 2, "69" counts as 6.900"#), "{reading}");
+    assert!(reading.contains("use --scale 1000 for 69.000"), "{reading}");
+
+    for words in ["board=1000 scale=1000", "board=1000 scale=1", "scale=100"] {
+        assert!(!told(file, words).contains("counts as"), "{words}");
+    }
+}
+
+#[test]
 fn heading_that_would_count_is_named_with_remedy() {
     let years = "Drivers,2024,2025\na,210,190\nb,180,240";
     let (titled, described) = (format!("Cup,,\n{years}"), format!("Cup,of,May\n{years}"));
+    let named = format!("Tournament name,Spring Open,Berlin\n{years}");
     for (file, words, line, remedy) in [
         (years, "", 1, "--header-lines 1"),
         (years, "score=3", 1, "--header-lines 1"),
@@ -260,6 +273,7 @@ fn heading_that_would_count_is_named_with_remedy() {
         (&titled, "score=3", 2, "--header-lines 2"),
         (&titled, "score=3 header=1", 2, "--header-lines 2"),
         (&described, "score=3", 2, "--header-lines 2"),
+        (&named, "score=3", 2, "--header-lines 2"),
         ("Cup,Points,Points\nDrivers,2024,2025\na,210,190", "", 2, "--header-lines 2"),
         ("Drivers,2024\na,210", "", 1, "--header-lines 1"),
         ("Drivers,2024\na,2.5", "", 1, "--header-lines 1"),
