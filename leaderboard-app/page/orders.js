@@ -1,5 +1,5 @@
 // What operators have the cluster do. Each order is confirmed by who gives it, and its outcome is
-// told as it is: done, refused, or not known until the nodes show it.
+// told as it is: done, refused, or not known.
 
 import { askFor } from "./key.js";
 import { ask, download, Problem, sentence } from "./service.js";
@@ -8,10 +8,11 @@ import { $, fromTemplate, node, number, plural, setData, setText } from "./words
 
 const ORDER_MS_MAX = 20_000; // a new node has to catch up within
 const ORDERS_MAX = 6;
+const LATE_TRANSFER_MS_MAX = 10_000; // a later leader may come from an election of its own
 
 let voters = 0; // how many there are
 let done = () => {};
-const unconfirmed = new Map(); // the line of an order without a definite answer -> that order
+const unconfirmed = new Map(); // the line of a transfer without a definite answer -> { order, at }
 
 /** `changed` runs when an order has had an answer. */
 export function start(changed) {
@@ -44,18 +45,21 @@ export function drawActions(item, n) {
   }));
 }
 
-/** Takes in a picture of the cluster, which may show that an unconfirmed order was done. */
+/**
+ * Takes in a picture of the cluster, which may show that an unconfirmed transfer was done. It proves
+ * no change of members: a node lists them as of its last entry, which may never be committed.
+ */
 export function learn(picture) {
   voters = picture.votes.size;
-  for (const [item, order] of unconfirmed) {
-    const answer = order.answerIn?.(picture, order.body);
-    if (answer) drawOutcome(item, "committed", `Done: ${order.told(answer)}.`);
-    if (answer || !item.isConnected) unconfirmed.delete(item);
+  for (const [item, { order, at }] of unconfirmed) {
+    if (Date.now() - at > LATE_TRANSFER_MS_MAX) {
+      unconfirmed.delete(item);
+    } else if (String(picture.leader?.node) === order.successor) {
+      drawOutcome(item, "committed", `Done: ${order.told({ leader: order.successor })}.`);
+      unconfirmed.delete(item);
+    }
   }
 }
-
-/** "voter" or "learner"; `undefined` if the node is no member. */
-const kindIn = ({ nodes }, id) => nodes.find((n) => n.id === String(id))?.kind;
 
 const majority = (size) => Math.floor(size / 2) + 1;
 /** What a cluster of so many voters can bear. */
@@ -65,7 +69,7 @@ function bears(size) {
   return `${plural(size, "voter", "voters")} will be left: ${survive}.`;
 }
 
-// `told` words the answer to an order. `answerIn` gives that answer if a picture shows the order's effect.
+// `told` words the answer to an order.
 const orders = {
   transfer: ({ id }) => ({
     short: "Make leader",
@@ -75,7 +79,7 @@ const orders = {
     path: "/v1/cluster/leader:transfer",
     body: { to: Number(id) },
     told: ({ leader }) => `${node(leader)} leads`,
-    answerIn: ({ leader }) => String(leader?.node) === id && { leader: id },
+    successor: id,
   }),
   promote: ({ id }) => ({
     short: "Make voter",
@@ -83,7 +87,6 @@ const orders = {
     words: `The node must have caught up. A majority is then ${majority(voters + 1)} of ${voters + 1}.`,
     path: `/v1/cluster/members/${id}:promote`,
     told: () => `${node(id)} is a voter`,
-    answerIn: (picture) => kindIn(picture, id) === "voter" && {},
   }),
   remove: ({ id, votes }) => ({
     short: "Remove",
@@ -94,7 +97,6 @@ const orders = {
     method: "DELETE",
     path: `/v1/cluster/members/${id}`,
     told: () => `${node(id)} is no longer a member`,
-    answerIn: (picture) => picture.leader !== null && kindIn(picture, id) === undefined && {},
   }),
   snapshot: () => ({
     verb: "Take a snapshot",
@@ -119,10 +121,6 @@ const orders = {
     fields: true,
     path: "/v1/cluster/members",
     told: ({ id, kind }) => `${node(id)} is a ${kind}`,
-    answerIn(picture, { id, learner }) {
-      const kind = learner ? "learner" : "voter";
-      return kindIn(picture, id) === kind && { id, kind };
-    },
   }),
 };
 
@@ -169,7 +167,7 @@ async function give(order) {
       drawOutcome(item, "refused", `Not done. ${problem.words}`, problem.id);
     } else {
       drawOutcome(item, "unknown", `Not confirmed. ${doubt(problem)}`, problem.id);
-      unconfirmed.set(item, order);
+      if (order.successor !== undefined) unconfirmed.set(item, { order, at: Date.now() });
     }
     askFor(problem.code);
   }

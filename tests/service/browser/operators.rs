@@ -30,7 +30,7 @@ const START_SCRIPT: &str = "(async () => {
     script.lead(1, 100);
 
     window.fetch = async (path, how) => {
-        if (how?.method === 'POST') return Response.json(script.problem, { status: 503 });
+        if (['POST', 'DELETE'].includes(how?.method)) return Response.json(script.problem, { status: 503 });
         if (String(path).endsWith('lb/launcher')) {
             script.beforeLauncherAnswers?.();
             script.launcherAskedAt = Date.now();
@@ -59,7 +59,8 @@ async fn cluster_page_with_late_facts_says_only_what_it_knows(
     missing_majority_is_told_only_if_it_lasts(page).await?;
     unconfirmed_transfer_is_corrected(page).await?;
     cut_stands_before_its_effects(page).await?;
-    findings_begin_with_what_helps(page).await
+    findings_begin_with_what_helps(page).await?;
+    unconfirmed_orders_without_proof_stay_unknown(page).await
 }
 
 async fn missing_majority_is_told_only_if_it_lasts(page: &Page) -> Result<()> {
@@ -96,6 +97,27 @@ async fn unconfirmed_transfer_is_corrected(page: &Page) -> Result<()> {
     run(page, take_over).await?;
     page.wait_for_text("#orders [data-state=committed] .order-words", "Done: n3 leads.").await?;
     page.wait_for_text_containing("#events", "n2 stops waiting for n3 to take over").await
+}
+
+/// Neither an election a minute later proves an order, nor members that may be uncommitted.
+async fn unconfirmed_orders_without_proof_stay_unknown(page: &Page) -> Result<()> {
+    let later = "const now = Date.now; Date.now = () => now() + 60_000;";
+    let removed =
+        "for (const view of script.views) view.members = view.members.filter((it) => it.id !== 3);";
+    for (button, change, term) in [
+        ("[data-node='2'] [data-order=transfer]", later, 103),
+        ("[data-node='3'] [data-order=remove]", removed, 104),
+    ] {
+        page.activate(button).await?;
+        page.activate("#confirm[open] #go").await?;
+        page.wait_for("#orders:not(:has([data-state=pending])) > [data-state=unknown]").await?;
+
+        run(page, &format!("{change} script.lead(2, {term});")).await?;
+        page.wait_for_text_containing("#summary", &format!("n2 leads in term {term}")).await?;
+        let state = "document.getElementById('orders').firstElementChild.dataset.state";
+        assert_eq!(page.evaluate(state).await?, "unknown", "{button}");
+    }
+    Ok(())
 }
 
 /// The node steps down as early as it can: just after the last answer that does not show the cut.
