@@ -3,7 +3,7 @@
 
 import { pollCluster } from "./cluster.js";
 import { byId } from "./dom.js";
-import { given, isFramed, isSignedIn, signOut } from "./key.js";
+import { given, isFramed, signOut } from "./key.js";
 import { ask, Problem } from "./service.js";
 
 /** `inspect` stands for the scope `read`: nodes and exports. */
@@ -63,7 +63,7 @@ function draw() {
   else byId("status").removeAttribute("href");
   byId("support-offer").hidden = !given() && !may.inspect;
   byId("sign-offer").hidden = !given() && may.inspect;
-  byId("sign").textContent = isSignedIn() ? "Sign out" : "Sign in";
+  byId("sign").textContent = given() ? "Sign out" : "Sign in";
 }
 
 export function start() {
@@ -73,7 +73,7 @@ export function start() {
     return;
   }
   byId("sign").addEventListener("click", () => {
-    if (isSignedIn()) return signOut();
+    if (given()) return signOut();
     byId("key-form").hidden = false;
     byId("key").focus();
   });

@@ -232,8 +232,7 @@ key.start(async () => {
   wake();
   wakeBoards();
   await checkKey();
-  if (key.isSignedIn()) files.resume();
-  else wakeNodes();
+  if (key.given()) files.resume();
 });
 checkKey();
 access.start();

@@ -10,7 +10,7 @@ const STORED = "api-key";
 export const isFramed = window.top !== window;
 
 let key = isFramed ? "" : stored();
-let isInvalid = false; // as far as the service has told
+let onChange = () => {};
 takeFromLink();
 
 /** Takes the key of a link that ends with `#key=…` out of the address, and tells whether there was one. */
@@ -26,11 +26,19 @@ function takeFromLink() {
 function keep(text) {
   // What no header can hold is no key either.
   key = text.replace(/[^!-~]/g, "");
-  isInvalid = false;
   try {
     sessionStorage.setItem(STORED, key);
   } catch {
     // It is asked for again after a reload.
+  }
+}
+
+function forget() {
+  key = "";
+  try {
+    sessionStorage.removeItem(STORED);
+  } catch {
+    // Then it was never stored.
   }
 }
 
@@ -64,14 +72,12 @@ export function tokenPlayer() {
 /** Whether one was given. */
 export const given = () => key !== "";
 
-/** Whether one was given, and is not known to be invalid. */
-export const isSignedIn = () => given() && !isInvalid;
-
-/** Says that the service does not know the key, and asks for another. */
+/** Drops a key that the service does not know, because it would also lock what is public. Asks for another. */
 export function reject() {
-  isInvalid = true;
+  forget();
   $("key-error").textContent = "This key is not valid.";
   $("key-form").hidden = false;
+  onChange();
 }
 
 /** Whether another key would help against a refusal with this code. */
@@ -91,21 +97,18 @@ export function askFor(code) {
 
 /** Drops the key, and with a reload all that was read with it. */
 export function signOut() {
-  try {
-    sessionStorage.removeItem(STORED);
-  } catch {
-    // Then it was never stored.
-  }
+  forget();
   location.reload();
 }
 
-/** Calls `used` when somebody has given a key. */
-export function start(used) {
+/** Calls `changed` when somebody has given a key, and when an invalid one is dropped. */
+export function start(changed) {
+  onChange = changed;
   const use = () => {
     $("key").value = "";
     $("key-error").textContent = "";
     $("key-form").hidden = true;
-    used();
+    changed();
   };
   $("key-form").addEventListener("submit", (event) => {
     event.preventDefault();

@@ -57,7 +57,7 @@ function state() {
 }
 
 function drawState() {
-  $("sign").hidden = !key.isSignedIn();
+  $("sign").hidden = !key.given();
   const votes = cluster.view?.votes;
   const partial = votes !== undefined && votes.serve < votes.size;
   const fresh = cluster.current ? 0 : cluster.view?.at ?? 0; // an age is told of what is old
@@ -142,9 +142,9 @@ setInterval(drawState, 1000); // the age of what is shown
 $("sign").addEventListener("click", key.signOut);
 key.start(() => {
   setRefusal(null);
-  checkKey().then(drawState);
+  checkKey();
   wake();
 });
-checkKey().then(drawState);
+checkKey();
 orders.start(wake);
 wake();

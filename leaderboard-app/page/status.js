@@ -51,8 +51,8 @@ export function liveWords(votes) {
 }
 
 /**
- * Tells the visitor if the key is not valid. Where everybody may read, the page's own requests
- * succeed with any key. This one needs a key, which is checked before its unknown parameter is refused.
+ * Drops the key if it is not valid, and tells the visitor. Where everybody may read, the page's own
+ * requests need not show that. This one needs a key, which is checked before its unknown parameter is refused.
  */
 export async function checkKey() {
   // A player's token never may moderate, so its refusal would prove nothing.

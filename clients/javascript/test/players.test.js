@@ -261,6 +261,38 @@ test("page_score_settled_in_other_tab_has_receipt_with_board_and_season_in_both"
   await checkPhone(other, "page-receipt");
 });
 
+test("page_with_wrong_key_says_so_forgets_it_and_shows_what_is_public", async (t) => {
+  const service = await Cluster.start({ size: 1, isPublic: true });
+  t.after(() => service.stop());
+  for (const path of ["", "cluster"]) {
+    const page = await newTab(t);
+    await page.goto(`${service.balancer}/${path}#key=wrong`);
+    await sees(page.locator("#key-error"), "This key is not valid.");
+    assert.equal(await page.evaluate(() => sessionStorage.getItem("api-key")), null);
+
+    // Here, the ranking is public, and the nodes are not.
+    await page.locator(`#status[data-state=${path === "" ? "live" : "locked"}]`).waitFor();
+    assert.ok(await page.locator("#key-error").isVisible());
+  }
+});
+
+test("manual_gives_its_requests_only_an_address_of_this_machine", async (t) => {
+  const page = await newTab(t);
+  const commands = async () => (await page.locator("pre.command").allTextContents()).join("\n");
+  await page.goto(`${cluster.balancer}/docs/seasons.md`);
+  await sees(page.locator("#manual > #address:first-child"), "--endpoints");
+  assert.ok((await commands()).includes(cluster.balancer));
+
+  const remote = "http://scores.test";
+  await page.route(`${remote}/**`, async (route) => {
+    await route.fulfill({ response: await route.fetch({ url: route.request().url().replace(remote, cluster.balancer) }) });
+  });
+  await page.goto(`${remote}/docs/seasons.md`);
+  assert.match(await commands(), /localhost:8080/);
+  assert.doesNotMatch(await commands(), /scores\.test/);
+  await endFaults(page);
+});
+
 test("page_file_fails_for_good_stops_reloading_and_says_so", async (t) => {
   const page = await newTab(t);
   let loads = 0;

@@ -42,11 +42,12 @@ export class Cluster {
     return cluster;
   }
 
-  async #launch({ size = 3, isOpen = false, origin = "*", env = process.env } = {}) {
+  async #launch({ size = 3, isOpen = false, isPublic = false, origin = "*", env = process.env } = {}) {
     this.#env = env;
     const options = [`--nodes=${size}`, `--base-port=${nextPort}`, `--data-dir=${this.#dir}`, `--cors-origin=${origin}`];
     nextPort += 1 + size;
     options.push(...(isOpen ? ["--no-api-keys"] : this.#createKeys()));
+    if (isPublic) options.push("--public-rankings");
     this.#launcher = spawn(PROGRAM, [...LAUNCH, ...options], { env, stdio: ["pipe", "pipe", "inherit"] });
     this.#exited = once(this.#launcher, "exit");
     this.#answers = createInterface(this.#launcher.stdout)[Symbol.asyncIterator]();
