@@ -216,6 +216,10 @@ def read_method(api: Schema, name: str, request: str, summary: str) -> Method:
         options = {"consistency": ref("Consistency"), "min_index": INTEGER}
     else:
         options = {"key": STRING, "since": INTEGER} | ({} if name == "create_board" else {"if_match": STRING})
+        # `create_board` always sends this header. A read with it may have no answer, so it needs `request`.
+        for header in (resolve(api, it) for it in operation["parameters"]):
+            if header["name"] == "If-None-Match" and name != "create_board":
+                options["if_none_match"] = header["schema"]
     arguments += [Argument(it, it, schema, "options") for it, schema in options.items()]
     result = ref("TaggedBoard") if name == "board" else content(operation["responses"]["200"])
     return Method(name, verb, route, summary, arguments, result)
@@ -285,8 +289,9 @@ def javascript_method(method: Method, types: Types) -> str:
 
     bases = {"consistency": "QueryOptions", "key": "WriteOptions", "if_match": "Condition"}
     options = [bases[it.name] for it in optional if it.name in bases]
-    if own:
-        options.append(f"{{ {', '.join(f'{camel(it.name)}?: {types.spell(it.schema)}' for it in own)} }}")
+    spelt = own + [it for it in optional if it.name == "if_none_match"]
+    if spelt:
+        options.append(f"{{ {', '.join(f'{camel(it.name)}?: {types.spell(it.schema)}' for it in spelt)} }}")
     tags = [method.summary, *(f"@param {{{types.spell(it.schema)}}} {camel(it.name)}" for it in required)]
     tags += [
         f"@param {{{' & '.join(options)}}} [options]",

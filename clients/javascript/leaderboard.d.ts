@@ -249,7 +249,7 @@ declare class Methods {
      * @param {string} board
      * @param {string} player
      * @param {number} score
-     * @param {WriteOptions & Condition & { season?: string, ifScore?: number, metadata?: any }} [options]
+     * @param {WriteOptions & Condition & { season?: string, ifScore?: number, metadata?: any, ifNoneMatch?: "*" }} [options]
      * @param {never[]} surplus
      * @returns {Promise<Receipt>}
      */
@@ -257,6 +257,7 @@ declare class Methods {
         season?: string;
         ifScore?: number;
         metadata?: any;
+        ifNoneMatch?: "*";
     }, ...surplus: never[]): Promise<Receipt>;
     /**
      * Takes one false score out of several rankings.
@@ -477,7 +478,7 @@ export declare class Leaderboard extends Methods {
     }, ...surplus: never[]): Promise<any>;
     /**
      * Yields the first `n` rows whenever they change, until `signal` aborts or the loop is left.
-     * Once it has a list, it reconnects without a time limit, and throws only if it is refused for good, or trusts no endpoint.
+     * Once it has a list, it reconnects without a time limit, and throws only if it is refused for good.
      * @param {string} board
      * @param {ReadOptions & { n?: number, metadata?: boolean }} [options]
      * @param {never[]} surplus

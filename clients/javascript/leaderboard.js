@@ -358,12 +358,12 @@ class Methods {
    * @param {string} board
    * @param {string} player
    * @param {number} score
-   * @param {WriteOptions & Condition & { season?: string, ifScore?: number, metadata?: any }} [options]
+   * @param {WriteOptions & Condition & { season?: string, ifScore?: number, metadata?: any, ifNoneMatch?: "*" }} [options]
    * @param {never[]} surplus
    * @returns {Promise<Receipt>}
    */
   async setScore(board, player, score, options = {}, ...surplus) {
-    const { season, ifScore, metadata, ...common } = takeOptions("setScore", options, surplus, ["season", "ifScore", "metadata", "key", "since", "ifMatch", "signal"]);
+    const { season, ifScore, metadata, ...common } = takeOptions("setScore", options, surplus, ["season", "ifScore", "metadata", "key", "since", "ifMatch", "ifNoneMatch", "signal"]);
     return this.#request("PUT", "/v1/boards/{board}/players/{player}", { ...common, params: { board, player, season }, body: { if_score: ifScore, metadata, score: exactScore(score) } });
   }
 
@@ -701,8 +701,9 @@ export class Leaderboard extends Methods {
       throw new TypeError("`since` is the log index of an error, and needs its `key`.");
     }
 
-    const target = expandRoute(route, { ...params, consistency: consistency ?? params.consistency });
-    const minIndex = consistency === "session" ? Math.max(options.minIndex ?? 0, this.#sessionIndex) : options.minIndex;
+    const level = consistency ?? params.consistency;
+    const target = expandRoute(route, { ...params, consistency: level });
+    const minIndex = level === "session" ? Math.max(options.minIndex ?? 0, this.#sessionIndex) : options.minIndex;
     // Requests for operators ignore keys.
     const isKeyed = isWrite && !/^\/v1\/(cluster|snapshots)/.test(route);
     // The caller may have used its own key before.
@@ -737,7 +738,7 @@ export class Leaderboard extends Methods {
 
   /**
    * Yields the first `n` rows whenever they change, until `signal` aborts or the loop is left.
-   * Once it has a list, it reconnects without a time limit, and throws only if it is refused for good, or trusts no endpoint.
+   * Once it has a list, it reconnects without a time limit, and throws only if it is refused for good.
    * @param {string} board
    * @param {ReadOptions & { n?: number, metadata?: boolean }} [options]
    * @param {never[]} surplus
@@ -787,8 +788,9 @@ export class Leaderboard extends Methods {
       if (!budget || budget.mayStream(follower)) {
         return yield* this.#stream(follower, follower.resumes ? { "Last-Event-ID": String(list.index) } : {}, deadline);
       }
+      const call = { signal, deadline, budget, waitsForTrust: true };
       // This read is linearizable, so a node that is cut off cannot confirm an old list.
-      const { headers } = await this.#retry(follower.probe, { headers: {} }, { signal, deadline, budget }, async (it) => (await it.text(), it));
+      const { headers } = await this.#retry(follower.probe, { headers: {} }, call, async (it) => (await it.text(), it));
       const [etag, index] = [headers.get("ETag"), headers.get("Raft-Index")];
       if (list.live && etag && etag === follower.etag) return true;
       budget.charge();
@@ -810,7 +812,8 @@ export class Leaderboard extends Methods {
    */
   async *#stream(follower, headers, deadline) {
     const { target, signal } = follower;
-    const stream = await this.#retry(target, { headers }, { signal, deadline, budget }, async (response) => {
+    const waitsForTrust = follower.list !== undefined;
+    const stream = await this.#retry(target, { headers }, { signal, deadline, budget, waitsForTrust }, async (response) => {
       const { body, headers } = response;
       if (body && headers.get("Content-Type")?.startsWith("text/event-stream")) return { reader: body.getReader(), headers };
       throw unexpected(response);
@@ -848,11 +851,13 @@ export class Leaderboard extends Methods {
    * @param {string} target
    * @param {{ method?: string, headers: Record<string, string>, body?: string }} init
    * @param {{ write?: { key: string, isInDoubt: boolean, isKeyed: boolean, since?: number, mayMoveSince: boolean },
-   *   signal?: AbortSignal, deadline: number, budget?: FollowBudget }} call With a `budget`, each retry waits for it.
+   *   signal?: AbortSignal, deadline: number, budget?: FollowBudget, waitsForTrust?: boolean }} call
+   *   With a `budget`, each retry waits for it. `waitsForTrust` is for a list that has had a trusted certificate:
+   *   an untrusted one is then a fault that may pass, such as a captive portal.
    * @param {(response: Response) => Promise<T>} read Reads a successful response.
    * @returns {Promise<T>}
    */
-  async #retry(target, init, { write, signal, deadline, budget }, read) {
+  async #retry(target, init, { write, signal, deadline, budget, waitsForTrust }, read) {
     const startedAt = performance.now();
     let mayRefresh = typeof this.#token === "function";
     // By the wall clock, which also runs while the device sleeps.
@@ -876,8 +881,8 @@ export class Leaderboard extends Methods {
           Object.assign(error, { code: "aborted", message: "aborted: The caller has ended the request.", cause: signal.reason });
         }
 
-        // Waiting mends no certificate. But any other failure may pass, so after one the count begins again.
-        if (error.code === "untrusted_certificate") untrusted.add(endpoint);
+        // Waiting mends no wrong set-up. But any other failure may pass, so after one the count begins again.
+        if (error.code === "untrusted_certificate" && !waitsForTrust) untrusted.add(endpoint);
         else untrusted.clear();
         if (untrusted.size === this.#endpoints.length) error.retry = "never";
 
@@ -1059,12 +1064,13 @@ export class Leaderboard extends Methods {
  * Returns a plain copy of a method's options, with the inherited ones. Throws a `TypeError` if the caller has said more.
  * @template {object} T
  * @param {string} method Its name, for the messages.
- * @param {T} options
+ * @param {T} options `null` stands for none.
  * @param {unknown[]} surplus The arguments after the options.
  * @param {(keyof NoInfer<T> & string)[]} names The options that the method has.
  * @returns {T}
  */
 function takeOptions(method, options, surplus, names) {
+  options ??= /** @type {T} */ ({});
   if (!isRecord(options) || surplus.some((argument) => argument !== undefined)) {
     throw new TypeError(`\`${method}\` takes its options in one object, as its last argument: { ${names.join(", ")} }.`);
   }

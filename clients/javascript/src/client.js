@@ -193,8 +193,9 @@ export class Leaderboard extends Methods {
       throw new TypeError("`since` is the log index of an error, and needs its `key`.");
     }
 
-    const target = expandRoute(route, { ...params, consistency: consistency ?? params.consistency });
-    const minIndex = consistency === "session" ? Math.max(options.minIndex ?? 0, this.#sessionIndex) : options.minIndex;
+    const level = consistency ?? params.consistency;
+    const target = expandRoute(route, { ...params, consistency: level });
+    const minIndex = level === "session" ? Math.max(options.minIndex ?? 0, this.#sessionIndex) : options.minIndex;
     // Requests for operators ignore keys.
     const isKeyed = isWrite && !/^\/v1\/(cluster|snapshots)/.test(route);
     // The caller may have used its own key before.
@@ -229,7 +230,7 @@ export class Leaderboard extends Methods {
 
   /**
    * Yields the first `n` rows whenever they change, until `signal` aborts or the loop is left.
-   * Once it has a list, it reconnects without a time limit, and throws only if it is refused for good, or trusts no endpoint.
+   * Once it has a list, it reconnects without a time limit, and throws only if it is refused for good.
    * @param {string} board
    * @param {ReadOptions & { n?: number, metadata?: boolean }} [options]
    * @param {never[]} surplus
@@ -279,8 +280,9 @@ export class Leaderboard extends Methods {
       if (!budget || budget.mayStream(follower)) {
         return yield* this.#stream(follower, follower.resumes ? { "Last-Event-ID": String(list.index) } : {}, deadline);
       }
+      const call = { signal, deadline, budget, waitsForTrust: true };
       // This read is linearizable, so a node that is cut off cannot confirm an old list.
-      const { headers } = await this.#retry(follower.probe, { headers: {} }, { signal, deadline, budget }, async (it) => (await it.text(), it));
+      const { headers } = await this.#retry(follower.probe, { headers: {} }, call, async (it) => (await it.text(), it));
       const [etag, index] = [headers.get("ETag"), headers.get("Raft-Index")];
       if (list.live && etag && etag === follower.etag) return true;
       budget.charge();
@@ -302,7 +304,8 @@ export class Leaderboard extends Methods {
    */
   async *#stream(follower, headers, deadline) {
     const { target, signal } = follower;
-    const stream = await this.#retry(target, { headers }, { signal, deadline, budget }, async (response) => {
+    const waitsForTrust = follower.list !== undefined;
+    const stream = await this.#retry(target, { headers }, { signal, deadline, budget, waitsForTrust }, async (response) => {
       const { body, headers } = response;
       if (body && headers.get("Content-Type")?.startsWith("text/event-stream")) return { reader: body.getReader(), headers };
       throw unexpected(response);
@@ -340,11 +343,13 @@ export class Leaderboard extends Methods {
    * @param {string} target
    * @param {{ method?: string, headers: Record<string, string>, body?: string }} init
    * @param {{ write?: { key: string, isInDoubt: boolean, isKeyed: boolean, since?: number, mayMoveSince: boolean },
-   *   signal?: AbortSignal, deadline: number, budget?: FollowBudget }} call With a `budget`, each retry waits for it.
+   *   signal?: AbortSignal, deadline: number, budget?: FollowBudget, waitsForTrust?: boolean }} call
+   *   With a `budget`, each retry waits for it. `waitsForTrust` is for a list that has had a trusted certificate:
+   *   an untrusted one is then a fault that may pass, such as a captive portal.
    * @param {(response: Response) => Promise<T>} read Reads a successful response.
    * @returns {Promise<T>}
    */
-  async #retry(target, init, { write, signal, deadline, budget }, read) {
+  async #retry(target, init, { write, signal, deadline, budget, waitsForTrust }, read) {
     const startedAt = performance.now();
     let mayRefresh = typeof this.#token === "function";
     // By the wall clock, which also runs while the device sleeps.
@@ -368,8 +373,8 @@ export class Leaderboard extends Methods {
           Object.assign(error, { code: "aborted", message: "aborted: The caller has ended the request.", cause: signal.reason });
         }
 
-        // Waiting mends no certificate. But any other failure may pass, so after one the count begins again.
-        if (error.code === "untrusted_certificate") untrusted.add(endpoint);
+        // Waiting mends no wrong set-up. But any other failure may pass, so after one the count begins again.
+        if (error.code === "untrusted_certificate" && !waitsForTrust) untrusted.add(endpoint);
         else untrusted.clear();
         if (untrusted.size === this.#endpoints.length) error.retry = "never";
 

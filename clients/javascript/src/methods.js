@@ -282,12 +282,12 @@ class Methods {
    * @param {string} board
    * @param {string} player
    * @param {number} score
-   * @param {WriteOptions & Condition & { season?: string, ifScore?: number, metadata?: any }} [options]
+   * @param {WriteOptions & Condition & { season?: string, ifScore?: number, metadata?: any, ifNoneMatch?: "*" }} [options]
    * @param {never[]} surplus
    * @returns {Promise<Receipt>}
    */
   async setScore(board, player, score, options = {}, ...surplus) {
-    const { season, ifScore, metadata, ...common } = takeOptions("setScore", options, surplus, ["season", "ifScore", "metadata", "key", "since", "ifMatch", "signal"]);
+    const { season, ifScore, metadata, ...common } = takeOptions("setScore", options, surplus, ["season", "ifScore", "metadata", "key", "since", "ifMatch", "ifNoneMatch", "signal"]);
     return this.#request("PUT", "/v1/boards/{board}/players/{player}", { ...common, params: { board, player, season }, body: { if_score: ifScore, metadata, score: exactScore(score) } });
   }
 

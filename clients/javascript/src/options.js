@@ -7,12 +7,13 @@
  * Returns a plain copy of a method's options, with the inherited ones. Throws a `TypeError` if the caller has said more.
  * @template {object} T
  * @param {string} method Its name, for the messages.
- * @param {T} options
+ * @param {T} options `null` stands for none.
  * @param {unknown[]} surplus The arguments after the options.
  * @param {(keyof NoInfer<T> & string)[]} names The options that the method has.
  * @returns {T}
  */
 function takeOptions(method, options, surplus, names) {
+  options ??= /** @type {T} */ ({});
   if (!isRecord(options) || surplus.some((argument) => argument !== undefined)) {
     throw new TypeError(`\`${method}\` takes its options in one object, as its last argument: { ${names.join(", ")} }.`);
   }

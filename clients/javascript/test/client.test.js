@@ -307,6 +307,7 @@ test("every_method_passes_an_option_on_or_refuses_it_before_sending", async (t) 
       assert.ok(isIn(await send(Object.create(options))), `${name} does not pass on an inherited ${option}`);
     }
     assert.equal(await send({ signal: AbortSignal.abort() }), undefined, `${name} ignores its signal`);
+    assert.ok(await send(null), `${name} refuses null for no options`);
 
     const foreign = [...allOptions].filter(([option]) => !parameters.some((it) => it.option === option));
     const misspelt = [["idempotencyKey", "k"], ["all_time_only", true], ["board", "other"], ["body", {}]];
@@ -340,6 +341,21 @@ test("constructor_outbox_and_request_refuse_what_they_would_drop", async (t) => 
   for (const call of calls) await call({}, undefined);
   await admin.request("GET", top, { consistency: "stale", params: { n: 1, consistency: undefined } });
   assert.equal(fetched.mock.calls.at(-1).arguments[0].split("?")[1], "n=1&consistency=stale");
+});
+
+test("set_score_with_if_none_match_sets_only_a_first_score", async () => {
+  await admin.setScore("default", "newcomer", 1, { ifNoneMatch: "*" });
+  await assert.rejects(admin.setScore("default", "newcomer", 2, { ifNoneMatch: "*" }), { code: "condition_failed" });
+  await assert.rejects(admin.setScore("default", "newcomer", 2, { ifNoneMatch: '"tag"' }), { code: "invalid_header" });
+  assert.equal(await scoreOf("newcomer"), 1);
+});
+
+test("session_in_params_asks_for_the_index", async (t) => {
+  const { url, seen } = await proxy(t, balancer, pass);
+  const client = connect(url);
+  const { index } = await client.submit("default", "in-params", 1);
+  await client.request("GET", "/v1/boards/default/top", { params: { consistency: "session" } });
+  assert.equal(seen.at(-1)["raft-min-index"], `${index};seen`);
 });
 
 test("submit_for_all_time_only_counts_in_no_season", async () => {
@@ -402,15 +418,20 @@ test("certificate_untrusted_at_one_endpoint_lets_a_call_wait_for_the_other", asy
   assert.equal((await connect(endpoints).follow("default", { signal: t.signal }).next()).value.live, true);
 });
 
-test("certificate_untrusted_at_reconnection_ends_a_stream", async (t) => {
+test("certificate_untrusted_at_reconnection_lets_a_stream_wait", async (t) => {
   const known = certify(t);
   trust(t, known);
-  const server = await tlsProxy(t, balancer, known, freezeAfterSnapshot);
+  const server = await tlsProxy(t, balancer, known, freezeAfterSnapshot, pass);
   const lists = connect(server.url, { silenceMs: 500 }).follow("default", { signal: t.signal });
   assert.equal((await lists.next()).value.live, true);
 
   server.present(certify(t));
-  await assert.rejects(async () => { for (;;) await lists.next(); }, { code: "untrusted_certificate" });
+  assert.equal((await lists.next()).value.live, false);
+
+  const [next, before] = [lists.next(), server.connections];
+  await Promise.race([next, until(() => server.connections >= before + 3)]);
+  server.present(known);
+  assert.equal((await next).value.live, true);
 });
 
 test("certificate_untrusted_keeps_a_score_waiting_in_the_outbox", async (t) => {

@@ -21,12 +21,15 @@ const HEADERS = {
   "Idempotency-Key": ["key", "own", "own"],
   "Idempotency-Since": ["since", 7, "7"],
   "If-Match": ["ifMatch", '"tag"', '"tag"'],
+  "If-None-Match": ["ifNoneMatch", "*", "*"],
   "Raft-Min-Index": ["minIndex", 7, "7;seen"],
 };
-/** The client sets the first two itself. Only `request` takes the third, because the answer may then be `null`. */
-const NO_OPTIONS = ["Request-Timeout", "Last-Event-ID", "If-None-Match"];
-/** A new board has no tag, and a new stream reflects all acknowledged writes anyway. */
-const NO_OPTIONS_OF = { createBoard: ["If-Match"], follow: ["Raft-Min-Index"] };
+/** The client sets these itself. */
+const NO_OPTIONS = ["Request-Timeout", "Last-Event-ID"];
+/** Only `request` takes this for a read, because the answer may then be `null`. */
+const NO_OPTIONS_OF_READS = ["If-None-Match"];
+/** `createBoard` has its own condition, and a new stream reflects all acknowledged writes anyway. */
+const NO_OPTIONS_OF = { createBoard: ["If-Match", "If-None-Match"], follow: ["Raft-Min-Index"] };
 
 /**
  * Replaces `fetch` until the test ends, so that nothing reaches a server.
@@ -49,6 +52,7 @@ export async function describeMethods(test, api) {
     const plain = await send();
     const operation = findOperation(api, plain);
     const withoutOption = [...required, ...NO_OPTIONS, ...(NO_OPTIONS_OF[name] ?? [])];
+    if (plain.method === "GET") withoutOption.push(...NO_OPTIONS_OF_READS);
     const inHead = operation.parameters.map((it) => resolve(api, it)).filter((it) => it.in !== "path" && !withoutOption.includes(it.name));
     // The rules are the body as a whole.
     const inBody = required.includes("rules") ? [] : optionalFields(api, operation, plain);

@@ -65,6 +65,8 @@ class _Request:
     since: int | None = None
     # Whether `since` follows the latest index. A later one would hide that a copy in doubt has counted.
     may_move_since: bool = False
+    # After a stream has had a trusted certificate, an untrusted one may pass, as a captive portal does.
+    waits_for_trust: bool = False
 
     @property
     def is_keyed(self) -> bool:
@@ -232,7 +234,7 @@ class Leaderboard(Methods):
             raise ValueError("`since` is the log index of an error, and needs its `key`.")
 
         request = _Request(method, expand_route(route, query), {})
-        if consistency == "session":
+        if query.get("consistency") == "session":
             min_index = max(min_index or 0, self._session_index)
         if min_index is not None:
             request.headers["Raft-Min-Index"] = f"{min_index};seen"
@@ -274,8 +276,7 @@ class Leaderboard(Methods):
     ) -> Generator[LiveList, None, None]:
         """Yields the first `n` rows whenever they change, until the generator is closed.
 
-        Once it has a list, it reconnects without a time limit. It raises only if it is refused for good,
-        or trusts no endpoint.
+        Once it has a list, it reconnects without a time limit. It raises only if it is refused for good.
         """
         params: Params = {"board": board, "n": n, "season": season, "metadata": metadata or None}
         request = _Request("GET", expand_route("/v1/boards/{board}/stream", params), {})
@@ -297,6 +298,7 @@ class Leaderboard(Methods):
                     self._record_index(changed["index"], response.headers)
                     is_news = event != "bookmark" or not (current and current["live"])
                     current, deadline, failures = changed, math.inf, 0
+                    request.waits_for_trust = True
                     request.headers["Last-Event-ID"] = str(current["index"])
                     if is_news:
                         # A copy, because later deltas need the rows as they are.
@@ -344,8 +346,8 @@ class Leaderboard(Methods):
                 if (error.retry != "never" or error.outcome == "unknown") and error.status != 429:
                     self._fail_over(endpoint)
 
-                # Waiting mends no certificate. But any other failure may pass, so the count begins again.
-                if error.code == "untrusted_certificate":
+                # Waiting mends no wrong set-up. But any other failure may pass, so the count begins again.
+                if error.code == "untrusted_certificate" and not request.waits_for_trust:
                     untrusted.add(endpoint)
                 else:
                     untrusted.clear()

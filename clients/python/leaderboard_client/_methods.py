@@ -409,6 +409,7 @@ class Methods:
         key: str | None = None,
         since: int | None = None,
         if_match: str | None = None,
+        if_none_match: Literal["*"] | None = None,
     ) -> Receipt:
         """Corrects a score in one ranking."""
         answer = self.request(
@@ -420,6 +421,7 @@ class Methods:
             key=key,
             since=since,
             if_match=if_match,
+            if_none_match=if_none_match,
         )
         return cast(Receipt, answer)
 
@@ -1000,6 +1002,7 @@ class AsyncMethods:
         key: str | None = None,
         since: int | None = None,
         if_match: str | None = None,
+        if_none_match: Literal["*"] | None = None,
     ) -> Receipt:
         """Corrects a score in one ranking."""
         answer = await self.request(
@@ -1011,6 +1014,7 @@ class AsyncMethods:
             key=key,
             since=since,
             if_match=if_match,
+            if_none_match=if_none_match,
         )
         return cast(Receipt, answer)
 

@@ -85,13 +85,22 @@ class CertificateTest(unittest.TestCase):
         self.assertEqual(Leaderboard(urls, token=CLUSTER.admin_key).submit("default", "mixed", 5)["score"], 5)
         self.assertTrue(next(Leaderboard(urls, token=CLUSTER.admin_key).follow("default"))["live"])
 
-    def test_certificate_untrusted_at_reconnection_ends_a_stream(self) -> None:
+    def test_certificate_untrusted_at_reconnection_lets_a_stream_wait(self) -> None:
         known, ca = self.certify()
-        proxy = self.proxy(known, Exchange.freeze_after_snapshot)
+        proxy = self.proxy(known, Exchange.freeze_after_snapshot, Exchange.relay)
         trust = ssl.create_default_context(cafile=ca)
         client = Leaderboard(proxy.url, token=CLUSTER.admin_key, silence_timeout=0.5, ssl_context=trust)
         lists = client.follow("default")
         self.assertTrue(next(lists)["live"])
 
         proxy.certificate, _ = self.certify()
-        self.distrusts(lambda: list(lists))
+        self.assertFalse(next(lists)["live"])
+
+        before = proxy.handshakes
+
+        def restore_after_three_attempts(_seconds: float) -> None:
+            if proxy.handshakes >= before + 3:
+                proxy.certificate = known
+
+        with mock.patch("leaderboard_client._client.pause", restore_after_three_attempts):
+            self.assertTrue(next(lists)["live"])

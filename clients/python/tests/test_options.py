@@ -31,12 +31,15 @@ HEADERS = {
     "Idempotency-Key": ("key", "own", "own"),
     "Idempotency-Since": ("since", 7, "7"),
     "If-Match": ("if_match", '"tag"', '"tag"'),
+    "If-None-Match": ("if_none_match", "*", "*"),
     "Raft-Min-Index": ("min_index", 7, "7;seen"),
 }
-# The client sets the first two itself. Only `request` takes the third, because the answer may then be None.
-NO_OPTIONS = ["Request-Timeout", "Last-Event-ID", "If-None-Match"]
-# A new board has no tag, and a new stream reflects all acknowledged writes anyway.
-NO_OPTIONS_OF = {"create_board": ["If-Match"], "follow": ["Raft-Min-Index"]}
+# The client sets these itself.
+NO_OPTIONS = ["Request-Timeout", "Last-Event-ID"]
+# Only `request` takes this for a read, because the answer may then be None.
+NO_OPTIONS_OF_READS = ["If-None-Match"]
+# `create_board` has its own condition, and a new stream reflects all acknowledged writes anyway.
+NO_OPTIONS_OF = {"create_board": ["If-Match", "If-None-Match"], "follow": ["Raft-Min-Index"]}
 
 
 @dataclass
@@ -88,10 +91,13 @@ class OptionsTest(unittest.TestCase):
         signature = inspect.signature(method).parameters.values()
         required = [it.name for it in signature if it.default is it.empty]
         args = [ARGUMENTS.get(it, it) for it in required]
+        plain = self.send(method, *args)
         without_option = [*required, *NO_OPTIONS, *NO_OPTIONS_OF.get(name, [])]
+        if plain.method == "GET":
+            without_option += NO_OPTIONS_OF_READS
 
         passed_on = set()
-        for parameter in parameters(self.send(method, *args), takes_rules="rules" in required):
+        for parameter in parameters(plain, takes_rules="rules" in required):
             if parameter["name"] in without_option:
                 continue
             option, value, spelt = example(parameter)
@@ -120,6 +126,10 @@ class OptionsTest(unittest.TestCase):
 
             sent = self.send(*read, {"n": 1, "consistency": None}, consistency="stale")
             self.assertEqual(sent.values["query"], {"n": "1", "consistency": "stale"})
+
+    def test_session_in_params_asks_for_the_index(self) -> None:
+        sent = self.send(Leaderboard(self.proxy.url).request, "GET", "/v1/boards", {"consistency": "session"})
+        self.assertEqual(sent.values["header"].get("Raft-Min-Index"), "0;seen")
 
 
 async def first_result(call: Any) -> object:

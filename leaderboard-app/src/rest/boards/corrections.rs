@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use http::header::IF_NONE_MATCH;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
@@ -20,9 +19,9 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::false_score::explain_bounds;
-use super::names;
 use super::scores::{ParsedScore, Receipt};
 use super::view::{ALL, find_season, with_season_param};
+use super::{is_create_only, names};
 use crate::rest::common::api::Api;
 use crate::rest::common::path;
 use crate::rest::common::problem::{Code, Problem};
@@ -33,7 +32,7 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
     let board = path::board(&request)?;
     let player = path::player(&mut request)?;
     let allowed = &["score", "metadata", "if_score"];
-    let only_new = request.headers().get_all(IF_NONE_MATCH).iter().any(|tags| tags == "*");
+    let only_new = is_create_only(request.headers())?;
     let (season, mut params, mut writing) =
         WriteOptions::parse_with_season(request, allowed, api.request_timeout).await?;
     let keeps_metadata = !params.has("metadata");
@@ -209,12 +208,14 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         "required": ["score"],
         "additionalProperties": false,
     });
+    let only_new = json!({ "type": "string", "enum": ["*"] });
     let set = document.operation(&routes::SET_SCORE, "setScore", "Set a player's score");
     with_season_param(set)
         .with_description(
             "Whatever the `operator` of the board is, in one ranking: that of all time, or that of \
              `season`, which may have ended. The others stay as they are.",
         )
+        .header("If-None-Match", "`*`: only if the player has no score yet.", &only_new)
         .json_body(true, &score, &json!({ "corrected": { "value": { "score": 10 } } }))
         .conditional_write()
         .problem_codes(&[Code::CrossOrigin, Code::InvalidName, Code::ScoreOutOfBounds])

@@ -497,6 +497,10 @@ async fn if_none_match_star_prevents_overwriting_and_deleting() {
             let answer = at.send(line, ADMIN, &any, body).await;
             answer.assert_problem(412, "condition_failed", "not_applied", "never");
         }
+
+        let tag = [("if-none-match", "\"tag\"")];
+        let answer = at.send("PUT /v1/boards/cup/players/b", ADMIN, &tag, r#"{"score":0}"#).await;
+        answer.assert_problem(400, "invalid_header", "not_applied", "never");
     }
     assert_eq!(service.players("cup").await, ["a"]);
 }
