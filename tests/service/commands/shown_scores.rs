@@ -110,7 +110,7 @@ fn export_of_board_with_decimals_is_imported_with_scale_that_it_names() {
     run_cli_ok("submit a ann 690.0", &at);
     let file = data.path().join("a.jsonl");
     let file = file.display();
-    assert!(run_cli_ok(&format!("export a {file}"), &at).ends_with("with --scale 1\n"));
+    assert!(run_cli_ok(&format!("export a {file}"), &at).contains("with --scale 1,"));
     let (code, _, stderr) = run_cli(&format!("import b {file}"), std::slice::from_ref(&at));
     assert!(code == Some(1) && stderr.contains("--scale 1 for 690.00"), "{stderr}");
     run_cli_ok(&format!("import b {file} --scale 1"), &at);
