@@ -41,6 +41,11 @@ jobs:
             ~/.cache/raft-leaderboard/cargo-deny-*
             ~/.cache/raft-leaderboard/mdbook-*
           key: tools-${{ hashFiles('.ci/tool') }}
+      - if: matrix.part == 'service'
+        uses: actions/cache@v6
+        with:
+          path: ~/.cache/raft-leaderboard/geckodriver-*
+          key: geckodriver-${{ hashFiles('.ci/tool') }}
       - run: bash .ci/run ${{ matrix.part }}
 
   # The first command of the README, as a user types it.
