@@ -665,7 +665,8 @@ export declare class Outbox {
     /** Makes the next attempt now, without waiting for its time. */
     retry(): void;
     /**
-     * Forgets a score that is `unknown` or `waiting`, so that no tab sends it again. It may have counted, or may yet.
+     * Forgets a score that is `unknown` or `waiting`. It may have counted, or may yet: this outbox does not send it again,
+     * but another tab does until it can read of the dismissal, which a blocked or full database delays.
      * @param {string} key
      * @param {never[]} surplus
      */
@@ -674,13 +675,14 @@ export declare class Outbox {
 export type Unstored = {
     item: StoredItem;
     /**
-     * Whether the score has a copy outside this page. With `none`, it is private.
+     * How many writes may have put the score into the store: they have had their turn, and have not failed.
      */
-    copy: "none" | "possible" | "staged";
+    copies: number;
+    isStaged: boolean;
     /**
-     * A write is postponed if the store was busy, and is then repeated.
+     * Whether its write must be repeated.
      */
-    write: "pending" | "postponed" | "refused";
+    hasFailed: boolean;
     forgotten: AbortController;
 };
 export type SendResult = Pick<OutboxEntry, "state" | "receipt" | "headers" | "error">;
@@ -735,9 +737,9 @@ export type ItemStore = {
     isStalled?: () => boolean;
     waitUnlessStalled?: (work: Promise<unknown>) => Promise<void>;
     /**
-     * Tells when a write may not get its turn any more.
+     * Tells when the page runs its last code.
      */
-    onDeparture?: (listener: () => void, signal: AbortSignal) => void;
+    onStop?: (listener: () => void, signal: AbortSignal) => void;
     /**
      * Leaves a write to any tab, at once. Returns whether that has worked.
      */

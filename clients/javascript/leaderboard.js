@@ -1537,7 +1537,7 @@ const INVALID_SCORE = ["malformed_json", "wrong_type", "body_too_large", "invali
 const OUTBOX_SCORES_MAX = 100;
 /** An outbox never gives up, and a page may stay open for days. */
 const OUTBOX_BACKOFF_MAX_MS = 15_000;
-/** How often an outbox looks for scores that another tab has left. */
+/** How often an outbox looks for scores that another tab has left, and repeats failed writes. */
 const OUTBOX_SCAN_MS = 10_000;
 
 /**
@@ -1579,7 +1579,7 @@ export class Outbox {
     this.#signal = signal;
     if (signal?.aborted) return;
 
-    const scans = IS_BROWSER ? setInterval(() => this.#scan(), OUTBOX_SCAN_MS) : undefined;
+    const scans = IS_BROWSER ? setInterval(() => this.#scan().then(() => this.#resumeWrites()), OUTBOX_SCAN_MS) : undefined;
     this.#store.watch?.(() => this.#scan(), signal);
     globalThis.addEventListener?.("online", () => this.retry(), { signal });
     signal?.addEventListener("abort", () => (clearInterval(scans), this.#pause.abort()));
@@ -1626,7 +1626,8 @@ export class Outbox {
   }
 
   /**
-   * Forgets a score that is `unknown` or `waiting`, so that no tab sends it again. It may have counted, or may yet.
+   * Forgets a score that is `unknown` or `waiting`. It may have counted, or may yet: this outbox does not send it again,
+   * but another tab does until it can read of the dismissal, which a blocked or full database delays.
    * @param {string} key
    * @param {never[]} surplus
    */
@@ -1648,7 +1649,11 @@ export class Outbox {
         if (!items.has(score.key) && score !== this.#inFlight) this.#report(score, { state: "gone" });
       }
     });
-    this.#device.resumeWrites().then(() => this.#reportStorage());
+  }
+
+  async #resumeWrites() {
+    await this.#device.resumeWrites();
+    this.#reportStorage();
   }
 
   /**
@@ -1705,6 +1710,9 @@ export class Outbox {
 
       failures = state === "waiting" ? failures + 1 : 0;
       if (failures === 0) continue;
+
+      // Not before an attempt, which would have to wait for the write.
+      this.#resumeWrites();
       await sleep(retryAfterMs(error), this.#signal);
       await sleep(backoff(failures, OUTBOX_BACKOFF_MAX_MS), this.#pause.signal);
     }
@@ -1818,14 +1826,18 @@ function stateAfter({ code, headers }) {
 // Invariant: when a score is attempted, no other page can find it without its index, now or after a crash.
 //
 // So a score gets its index in the store, in a transaction. The one exception is a *private* score, of which no copy can exist
-// outside this page. It can be sent while the store is stalled, full or denied. A score stops being private when its write
-// gets its turn, or when it is staged. That is why it is staged only when the page departs, and not when it is added.
+// outside this page. It can be sent while the store is stalled, full or denied. A score is not private from the turn of its
+// write on, unless that fails, and never again once it is staged.
+//
+// So a score is staged only when its page stops, and not when it is added or the page is hidden: staged without an index,
+// it waits for the store, and the player's later scores wait behind it.
 
 /**
  * @typedef {object} Unstored An item that the store has not confirmed.
  * @property {StoredItem} item
- * @property {"none" | "possible" | "staged"} copy Whether the score has a copy outside this page. With `none`, it is private.
- * @property {"pending" | "postponed" | "refused"} write A write is postponed if the store was busy, and is then repeated.
+ * @property {number} copies How many writes may have put the score into the store: they have had their turn, and have not failed.
+ * @property {boolean} isStaged
+ * @property {boolean} hasFailed Whether its write must be repeated.
  * @property {AbortController} forgotten
  */
 
@@ -1876,7 +1888,7 @@ class Device {
    * @param {StoredScore} item
    */
   add(key, item) {
-    this.#keep(key, item, "none");
+    this.#keep(key, item, { copies: 0 });
     return this.#write(key);
   }
 
@@ -1886,7 +1898,7 @@ class Device {
    */
   async settle(key, outcome) {
     const wasPrivate = this.#isPrivate(key);
-    const unstored = this.#unstored.get(key) ?? this.#keep(key, outcome, "possible");
+    const unstored = this.#unstored.get(key) ?? this.#keep(key, outcome, { copies: 1 });
     unstored.item = furthest(unstored.item, outcome);
     // Whatever becomes of this page, the next one must not send the score's copy.
     if (!wasPrivate) this.#stage(key, unstored);
@@ -1896,11 +1908,11 @@ class Device {
     if (wasPrivate) this.#forget(key);
   }
 
-  /** Repeats the writes for which the store was busy. */
+  /** Repeats the writes that have failed. A store that was busy or full, or had lost its connection, may take them now. */
   async resumeWrites() {
     if (this.#store.isStalled?.()) return;
-    const postponed = [...this.#unstored].filter(([, unstored]) => unstored.write === "postponed");
-    await Promise.all(postponed.map(([key]) => this.#write(key)));
+    const failed = [...this.#unstored].filter(([, unstored]) => unstored.hasFailed);
+    await Promise.all(failed.map(([key]) => this.#write(key)));
   }
 
   /**
@@ -1913,14 +1925,13 @@ class Device {
     /** @type {<T extends StoredItem | undefined>(item: T) => T} */
     const withIndex = (item) => (isUnsent(item) ? { ...item, since: index } : item);
 
-    // A private score whose write is pending or postponed must not wait for the store a second time.
-    const skipsStore = this.#isPrivate(key) && this.#unstored.get(key)?.write !== "refused";
-    if (!skipsStore) {
+    if (!this.#isPrivate(key)) {
       try {
         return await this.#update(key, withIndex);
       } catch (error) {
-        const unstored = this.#unstored.get(key);
-        if (unstored?.copy === "staged" || (unstored?.copy !== "none" && error instanceof StoreBusyError)) throw error;
+        // The score's own write may have failed meanwhile, and left it private.
+        const mustWait = this.#unstored.has(key) ? !this.#isPrivate(key) : error instanceof StoreBusyError;
+        if (mustWait) throw error;
       }
     }
 
@@ -1950,34 +1961,29 @@ class Device {
     });
     if (kept) return kept;
 
-    const unstored = this.#unstored.get(key) ?? (found && this.#keep(key, found, "none"));
-    if (unstored && unstored.copy !== "staged") {
-      unstored.copy = "none";
-      unstored.write = "refused";
-    }
+    if (found && !this.#unstored.has(key)) this.#keep(key, found, { copies: 0 }).hasFailed = true;
     return undefined;
   }
 
   /** @param {string} key */
   #isPrivate(key) {
-    return this.#unstored.get(key)?.copy === "none";
+    const unstored = this.#unstored.get(key);
+    return unstored?.copies === 0 && !unstored.isStaged;
   }
 
   /**
    * @param {string} key
    * @param {StoredItem} item
-   * @param {Unstored["copy"]} copy
+   * @param {Pick<Unstored, "copies">} state
    */
-  #keep(key, item, copy) {
+  #keep(key, item, { copies }) {
     /** @type {Unstored} */
-    const unstored = { item, copy, write: "pending", forgotten: new AbortController() };
+    const unstored = { item, copies, isStaged: false, hasFailed: false, forgotten: new AbortController() };
     this.#unstored.set(key, unstored);
 
-    this.#store.onDeparture?.(() => {
-      // A staged score needs the store for its index, so one that the store refuses would never be sent.
-      if (unstored.write === "refused") return;
+    this.#store.onStop?.(() => {
       // Only once: another tab may have settled it since, and dropped the outcome.
-      if (unstored.copy !== "staged") this.#stage(key, unstored);
+      if (!unstored.isStaged) this.#stage(key, unstored);
     }, unstored.forgotten.signal);
     return unstored;
   }
@@ -1987,7 +1993,7 @@ class Device {
    * @param {Unstored} unstored
    */
   #stage(key, unstored) {
-    if (this.#store.stage?.(key, unstored.item)) unstored.copy = "staged";
+    if (this.#store.stage?.(key, unstored.item)) unstored.isStaged = true;
   }
 
   /** @param {string} key */
@@ -2015,16 +2021,16 @@ class Device {
 
     /** @type {StoredItem | undefined} */
     let written;
-    unstored.write = "pending";
+    unstored.hasFailed = false;
     try {
       const result = await this.#store.update(key, (stored) => {
         // An earlier transaction has stored it.
         if (unstored.forgotten.signal.aborted) return change(stored);
 
         written = unstored.item;
-        if (unstored.copy === "none") unstored.copy = "possible";
-        // The staged copy has vanished, perhaps after other tabs have sent it. The index 0 precedes every attempt.
-        if (unstored.copy === "staged" && !stored && isUnsent(written)) return change({ ...written, since: 0 });
+        unstored.copies++;
+        // The staged copy has vanished, as it does long after another tab has sent or dismissed the score.
+        if (unstored.isStaged && !stored && isUnsent(written)) return change(toOutcome("gone"));
         return change(furthest(stored, written));
       });
 
@@ -2032,7 +2038,8 @@ class Device {
       if (unstored.item === written) this.#forget(key);
       return result;
     } catch (error) {
-      unstored.write = error instanceof StoreBusyError ? "postponed" : "refused";
+      if (written) unstored.copies--;
+      unstored.hasFailed = true;
       throw error;
     }
   }
@@ -2067,7 +2074,7 @@ class Device {
  * @property {(onOutcome: () => void, signal: AbortSignal | undefined) => void} [watch]
  * @property {() => boolean} [isStalled] Only a store that takes its time has this and the following.
  * @property {(work: Promise<unknown>) => Promise<void>} [waitUnlessStalled]
- * @property {(listener: () => void, signal: AbortSignal) => void} [onDeparture] Tells when a write may not get its turn any more.
+ * @property {(listener: () => void, signal: AbortSignal) => void} [onStop] Tells when the page runs its last code.
  * @property {(key: string, item: StoredItem) => boolean} [stage] Leaves a write to any tab, at once. Returns whether that has worked.
  */
 
@@ -2173,10 +2180,10 @@ function unlessThrown(action) {
   }
 }
 
-// When a page stops running, or may stop.
+// When a page stops running.
 //
-// After `pagehide` or `freeze`, a page runs no more: for ever, or until it returns from the back-forward cache.
-// A hidden page runs on, but a phone may suspend or end it without a further event.
+// After `pagehide` or `freeze`, a page runs no more: for ever, or until it returns, as from the back-forward cache.
+// A page that is only hidden runs on.
 
 const STOP_EVENTS = ["pagehide", "freeze"];
 const RESUME_EVENTS = ["pageshow", "resume"];
@@ -2190,32 +2197,22 @@ function isStopping() {
     hasStopped = false;
     listenTo(STOP_EVENTS, () => (hasStopped = true));
     listenTo(RESUME_EVENTS, () => (hasStopped = false));
+    // A page can return without either event.
+    listenTo(["visibilitychange"], () => {
+      if (!globalThis.document.hidden) hasStopped = false;
+    });
   }
   // A game may add a score in its own listener, which can run before ours.
   return hasStopped || isPageEvent(globalThis.event, STOP_EVENTS);
 }
 
 /**
- * @param {() => void} listener Called when the page is left or frozen.
+ * @param {() => void} listener Called when the page is left or frozen, and at once if that is happening now.
  * @param {AbortSignal} signal Removes the listener.
  */
 function onStop(listener, signal) {
   listenTo(STOP_EVENTS, listener, signal);
-}
-
-/**
- * @param {() => void} listener Called when the page is left, frozen or hidden, and at once if that is happening now.
- * @param {AbortSignal} signal Removes the listener.
- */
-function onDeparture(listener, signal) {
-  const onVisibilityChange = () => {
-    if (globalThis.document.hidden) listener();
-  };
-  listenTo(["visibilitychange"], onVisibilityChange, signal);
-  onStop(listener, signal);
-
   if (isStopping()) listener();
-  else if (isPageEvent(globalThis.event, ["visibilitychange"])) onVisibilityChange();
 }
 
 /**
@@ -2259,10 +2256,17 @@ const TURN_WAIT_MAX_MS = 2000;
 
 /** @type {Promise<IDBDatabase> | undefined} All outboxes of a page share it, so their transactions run in the order of the calls. */
 let connection;
+/** @type {boolean | undefined} Undefined until the first verdict. It stays true if the connection is lost later. */
+let hasOpened;
 /** Whether a wait has reached the limit, and no transaction has had its turn since. */
 let hasStalled = false;
 /** @type {Set<() => void>} Each ends a wait for the database. */
 const waits = new Set();
+
+/** Whether the browser has refused to open the database, and has never opened it for this page. */
+function isDatabaseDenied() {
+  return hasOpened === false;
+}
 
 function isDatabaseStalled() {
   return hasStalled;
@@ -2373,6 +2377,7 @@ async function withConnection(use) {
   try {
     use(await opening);
   } catch (error) {
+    hasOpened ??= false;
     if (connection === opening) connection = undefined;
     throw error;
   }
@@ -2394,6 +2399,7 @@ function openDatabase() {
     };
     request.onsuccess = () => {
       opened.abort();
+      hasOpened = true;
       const database = request.result;
       database.onversionchange = database.onclose = () => {
         database.close();
@@ -2411,7 +2417,7 @@ function openDatabase() {
 //
 //   PREFIX staged KEY   Such a write.
 //   PREFIX KEY          A score that the client of 0.2.0 has stored.
-//   PREFIX copied KEY   A mark that the client of 0.3.0 has put beside that. We only remove it.
+//   PREFIX copied KEY   A mark that the client of 0.3.0 has written after that item. If only the mark is left, a tab of 0.2.0 has ended the score.
 //
 // `localStorage` reaches the disk up to a minute late, so a crash can undo any write or removal there.
 // Invariant: the database overrules these items, and keeps a score's item until their removal is on disk.
@@ -2428,7 +2434,7 @@ class DatabaseStore {
   #prefix;
   isStalled = isDatabaseStalled;
   waitUnlessStalled = waitUnlessStalled;
-  onDeparture = onDeparture;
+  onStop = onStop;
 
   /** @param {string} prefix Of the names of its items. */
   constructor(prefix) {
@@ -2460,6 +2466,9 @@ class DatabaseStore {
    * @param {StoredItem} item
    */
   stage(key, item) {
+    // Only the database can take a staged score in. If the page keeps it, it can still send it when it returns.
+    if (isDatabaseDenied() && !isOutcome(item)) return false;
+
     const name = this.#prefix + STAGED + key;
     try {
       // Another tab may have staged the score's outcome.
@@ -2541,14 +2550,17 @@ class DatabaseStore {
   #change(store, items, key, change) {
     const name = this.#prefix + key;
     const stagedName = this.#prefix + STAGED + key;
+    const markName = this.#prefix + COPIED + key;
     const stagedText = readLocal(stagedName);
     const old = parseItem(readLocal(name));
     const local = furthest(parseItem(stagedText), old);
     const before = items.get(key);
 
     let known = furthest(before, local);
-    // The client of 0.2.0 noted its attempts only in its own item, which is gone. The index 0 precedes every attempt.
-    if (isUnsent(known) && known.isCopy && !old) known = { ...known, since: 0 };
+    if (known && !isOutcome(known) && known.isCopy && !old) {
+      // Without the mark, the original is lost, perhaps with the index of an attempt. The index 0 precedes every attempt.
+      known = readLocal(markName) ? toOutcome("gone") : { ...known, since: known.since ?? 0 };
+    }
 
     let item = change(known);
     if (!item && local) throw new Error("The score cannot leave the device: a crash could bring it back from localStorage.");
@@ -2572,7 +2584,7 @@ class DatabaseStore {
 
       // No earlier, because a tab of 0.3.0 takes the removal for the end of the score.
       removeLocal(name);
-      removeLocal(this.#prefix + COPIED + key);
+      removeLocal(markName);
       if (isChanged) unlessThrown(() => this.#announce());
     };
   }

@@ -5,13 +5,13 @@
 //
 //   PREFIX staged KEY   Such a write.
 //   PREFIX KEY          A score that the client of 0.2.0 has stored.
-//   PREFIX copied KEY   A mark that the client of 0.3.0 has put beside that. We only remove it.
+//   PREFIX copied KEY   A mark that the client of 0.3.0 has written after that item. If only the mark is left, a tab of 0.2.0 has ended the score.
 //
 // `localStorage` reaches the disk up to a minute late, so a crash can undo any write or removal there.
 // Invariant: the database overrules these items, and keeps a score's item until their removal is on disk.
-import { isDatabaseStalled, readAndWrite, waitUnlessStalled } from "./database.js";
-import { furthest, isOutcome, isUnsent, keyIn, parseItem, StoreBusyError, unlessThrown } from "./items.js";
-import { onDeparture } from "./lifecycle.js";
+import { isDatabaseDenied, isDatabaseStalled, readAndWrite, waitUnlessStalled } from "./database.js";
+import { furthest, isOutcome, isUnsent, keyIn, parseItem, StoreBusyError, toOutcome, unlessThrown } from "./items.js";
+import { onStop } from "./lifecycle.js";
 /** @import { Change, ItemStore, StoredItem } from "./items.js" */
 
 const STAGED = "staged ";
@@ -26,7 +26,7 @@ class DatabaseStore {
   #prefix;
   isStalled = isDatabaseStalled;
   waitUnlessStalled = waitUnlessStalled;
-  onDeparture = onDeparture;
+  onStop = onStop;
 
   /** @param {string} prefix Of the names of its items. */
   constructor(prefix) {
@@ -58,6 +58,9 @@ class DatabaseStore {
    * @param {StoredItem} item
    */
   stage(key, item) {
+    // Only the database can take a staged score in. If the page keeps it, it can still send it when it returns.
+    if (isDatabaseDenied() && !isOutcome(item)) return false;
+
     const name = this.#prefix + STAGED + key;
     try {
       // Another tab may have staged the score's outcome.
@@ -139,14 +142,17 @@ class DatabaseStore {
   #change(store, items, key, change) {
     const name = this.#prefix + key;
     const stagedName = this.#prefix + STAGED + key;
+    const markName = this.#prefix + COPIED + key;
     const stagedText = readLocal(stagedName);
     const old = parseItem(readLocal(name));
     const local = furthest(parseItem(stagedText), old);
     const before = items.get(key);
 
     let known = furthest(before, local);
-    // The client of 0.2.0 noted its attempts only in its own item, which is gone. The index 0 precedes every attempt.
-    if (isUnsent(known) && known.isCopy && !old) known = { ...known, since: 0 };
+    if (known && !isOutcome(known) && known.isCopy && !old) {
+      // Without the mark, the original is lost, perhaps with the index of an attempt. The index 0 precedes every attempt.
+      known = readLocal(markName) ? toOutcome("gone") : { ...known, since: known.since ?? 0 };
+    }
 
     let item = change(known);
     if (!item && local) throw new Error("The score cannot leave the device: a crash could bring it back from localStorage.");
@@ -170,7 +176,7 @@ class DatabaseStore {
 
       // No earlier, because a tab of 0.3.0 takes the removal for the end of the score.
       removeLocal(name);
-      removeLocal(this.#prefix + COPIED + key);
+      removeLocal(markName);
       if (isChanged) unlessThrown(() => this.#announce());
     };
   }

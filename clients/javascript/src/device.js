@@ -6,16 +6,20 @@
 // Invariant: when a score is attempted, no other page can find it without its index, now or after a crash.
 //
 // So a score gets its index in the store, in a transaction. The one exception is a *private* score, of which no copy can exist
-// outside this page. It can be sent while the store is stalled, full or denied. A score stops being private when its write
-// gets its turn, or when it is staged. That is why it is staged only when the page departs, and not when it is added.
-import { furthest, isUnsent, StoreBusyError } from "./items.js";
+// outside this page. It can be sent while the store is stalled, full or denied. A score is not private from the turn of its
+// write on, unless that fails, and never again once it is staged.
+//
+// So a score is staged only when its page stops, and not when it is added or the page is hidden: staged without an index,
+// it waits for the store, and the player's later scores wait behind it.
+import { furthest, isUnsent, StoreBusyError, toOutcome } from "./items.js";
 /** @import { Change, ItemStore, StoredItem, StoredOutcome, StoredScore } from "./items.js" */
 
 /**
  * @typedef {object} Unstored An item that the store has not confirmed.
  * @property {StoredItem} item
- * @property {"none" | "possible" | "staged"} copy Whether the score has a copy outside this page. With `none`, it is private.
- * @property {"pending" | "postponed" | "refused"} write A write is postponed if the store was busy, and is then repeated.
+ * @property {number} copies How many writes may have put the score into the store: they have had their turn, and have not failed.
+ * @property {boolean} isStaged
+ * @property {boolean} hasFailed Whether its write must be repeated.
  * @property {AbortController} forgotten
  */
 
@@ -66,7 +70,7 @@ class Device {
    * @param {StoredScore} item
    */
   add(key, item) {
-    this.#keep(key, item, "none");
+    this.#keep(key, item, { copies: 0 });
     return this.#write(key);
   }
 
@@ -76,7 +80,7 @@ class Device {
    */
   async settle(key, outcome) {
     const wasPrivate = this.#isPrivate(key);
-    const unstored = this.#unstored.get(key) ?? this.#keep(key, outcome, "possible");
+    const unstored = this.#unstored.get(key) ?? this.#keep(key, outcome, { copies: 1 });
     unstored.item = furthest(unstored.item, outcome);
     // Whatever becomes of this page, the next one must not send the score's copy.
     if (!wasPrivate) this.#stage(key, unstored);
@@ -86,11 +90,11 @@ class Device {
     if (wasPrivate) this.#forget(key);
   }
 
-  /** Repeats the writes for which the store was busy. */
+  /** Repeats the writes that have failed. A store that was busy or full, or had lost its connection, may take them now. */
   async resumeWrites() {
     if (this.#store.isStalled?.()) return;
-    const postponed = [...this.#unstored].filter(([, unstored]) => unstored.write === "postponed");
-    await Promise.all(postponed.map(([key]) => this.#write(key)));
+    const failed = [...this.#unstored].filter(([, unstored]) => unstored.hasFailed);
+    await Promise.all(failed.map(([key]) => this.#write(key)));
   }
 
   /**
@@ -103,14 +107,13 @@ class Device {
     /** @type {<T extends StoredItem | undefined>(item: T) => T} */
     const withIndex = (item) => (isUnsent(item) ? { ...item, since: index } : item);
 
-    // A private score whose write is pending or postponed must not wait for the store a second time.
-    const skipsStore = this.#isPrivate(key) && this.#unstored.get(key)?.write !== "refused";
-    if (!skipsStore) {
+    if (!this.#isPrivate(key)) {
       try {
         return await this.#update(key, withIndex);
       } catch (error) {
-        const unstored = this.#unstored.get(key);
-        if (unstored?.copy === "staged" || (unstored?.copy !== "none" && error instanceof StoreBusyError)) throw error;
+        // The score's own write may have failed meanwhile, and left it private.
+        const mustWait = this.#unstored.has(key) ? !this.#isPrivate(key) : error instanceof StoreBusyError;
+        if (mustWait) throw error;
       }
     }
 
@@ -140,34 +143,29 @@ class Device {
     });
     if (kept) return kept;
 
-    const unstored = this.#unstored.get(key) ?? (found && this.#keep(key, found, "none"));
-    if (unstored && unstored.copy !== "staged") {
-      unstored.copy = "none";
-      unstored.write = "refused";
-    }
+    if (found && !this.#unstored.has(key)) this.#keep(key, found, { copies: 0 }).hasFailed = true;
     return undefined;
   }
 
   /** @param {string} key */
   #isPrivate(key) {
-    return this.#unstored.get(key)?.copy === "none";
+    const unstored = this.#unstored.get(key);
+    return unstored?.copies === 0 && !unstored.isStaged;
   }
 
   /**
    * @param {string} key
    * @param {StoredItem} item
-   * @param {Unstored["copy"]} copy
+   * @param {Pick<Unstored, "copies">} state
    */
-  #keep(key, item, copy) {
+  #keep(key, item, { copies }) {
     /** @type {Unstored} */
-    const unstored = { item, copy, write: "pending", forgotten: new AbortController() };
+    const unstored = { item, copies, isStaged: false, hasFailed: false, forgotten: new AbortController() };
     this.#unstored.set(key, unstored);
 
-    this.#store.onDeparture?.(() => {
-      // A staged score needs the store for its index, so one that the store refuses would never be sent.
-      if (unstored.write === "refused") return;
+    this.#store.onStop?.(() => {
       // Only once: another tab may have settled it since, and dropped the outcome.
-      if (unstored.copy !== "staged") this.#stage(key, unstored);
+      if (!unstored.isStaged) this.#stage(key, unstored);
     }, unstored.forgotten.signal);
     return unstored;
   }
@@ -177,7 +175,7 @@ class Device {
    * @param {Unstored} unstored
    */
   #stage(key, unstored) {
-    if (this.#store.stage?.(key, unstored.item)) unstored.copy = "staged";
+    if (this.#store.stage?.(key, unstored.item)) unstored.isStaged = true;
   }
 
   /** @param {string} key */
@@ -205,16 +203,16 @@ class Device {
 
     /** @type {StoredItem | undefined} */
     let written;
-    unstored.write = "pending";
+    unstored.hasFailed = false;
     try {
       const result = await this.#store.update(key, (stored) => {
         // An earlier transaction has stored it.
         if (unstored.forgotten.signal.aborted) return change(stored);
 
         written = unstored.item;
-        if (unstored.copy === "none") unstored.copy = "possible";
-        // The staged copy has vanished, perhaps after other tabs have sent it. The index 0 precedes every attempt.
-        if (unstored.copy === "staged" && !stored && isUnsent(written)) return change({ ...written, since: 0 });
+        unstored.copies++;
+        // The staged copy has vanished, as it does long after another tab has sent or dismissed the score.
+        if (unstored.isStaged && !stored && isUnsent(written)) return change(toOutcome("gone"));
         return change(furthest(stored, written));
       });
 
@@ -222,7 +220,8 @@ class Device {
       if (unstored.item === written) this.#forget(key);
       return result;
     } catch (error) {
-      unstored.write = error instanceof StoreBusyError ? "postponed" : "refused";
+      if (written) unstored.copies--;
+      unstored.hasFailed = true;
       throw error;
     }
   }

@@ -30,7 +30,7 @@ import { expandRoute } from "./requests.js";
  * @property {(onOutcome: () => void, signal: AbortSignal | undefined) => void} [watch]
  * @property {() => boolean} [isStalled] Only a store that takes its time has this and the following.
  * @property {(work: Promise<unknown>) => Promise<void>} [waitUnlessStalled]
- * @property {(listener: () => void, signal: AbortSignal) => void} [onDeparture] Tells when a write may not get its turn any more.
+ * @property {(listener: () => void, signal: AbortSignal) => void} [onStop] Tells when the page runs its last code.
  * @property {(key: string, item: StoredItem) => boolean} [stage] Leaves a write to any tab, at once. Returns whether that has worked.
  */
 

@@ -1,7 +1,7 @@
-// When a page stops running, or may stop.
+// When a page stops running.
 //
-// After `pagehide` or `freeze`, a page runs no more: for ever, or until it returns from the back-forward cache.
-// A hidden page runs on, but a phone may suspend or end it without a further event.
+// After `pagehide` or `freeze`, a page runs no more: for ever, or until it returns, as from the back-forward cache.
+// A page that is only hidden runs on.
 
 const STOP_EVENTS = ["pagehide", "freeze"];
 const RESUME_EVENTS = ["pageshow", "resume"];
@@ -15,32 +15,22 @@ function isStopping() {
     hasStopped = false;
     listenTo(STOP_EVENTS, () => (hasStopped = true));
     listenTo(RESUME_EVENTS, () => (hasStopped = false));
+    // A page can return without either event.
+    listenTo(["visibilitychange"], () => {
+      if (!globalThis.document.hidden) hasStopped = false;
+    });
   }
   // A game may add a score in its own listener, which can run before ours.
   return hasStopped || isPageEvent(globalThis.event, STOP_EVENTS);
 }
 
 /**
- * @param {() => void} listener Called when the page is left or frozen.
+ * @param {() => void} listener Called when the page is left or frozen, and at once if that is happening now.
  * @param {AbortSignal} signal Removes the listener.
  */
 function onStop(listener, signal) {
   listenTo(STOP_EVENTS, listener, signal);
-}
-
-/**
- * @param {() => void} listener Called when the page is left, frozen or hidden, and at once if that is happening now.
- * @param {AbortSignal} signal Removes the listener.
- */
-function onDeparture(listener, signal) {
-  const onVisibilityChange = () => {
-    if (globalThis.document.hidden) listener();
-  };
-  listenTo(["visibilitychange"], onVisibilityChange, signal);
-  onStop(listener, signal);
-
   if (isStopping()) listener();
-  else if (isPageEvent(globalThis.event, ["visibilitychange"])) onVisibilityChange();
 }
 
 /**
@@ -67,4 +57,4 @@ function isPageEvent(event, types) {
   return event.target === globalThis.document || event.target === globalThis.window;
 }
 
-export { isStopping, onDeparture, onStop };
+export { isStopping, onStop };

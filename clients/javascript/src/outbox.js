@@ -43,7 +43,7 @@ const INVALID_SCORE = ["malformed_json", "wrong_type", "body_too_large", "invali
 const OUTBOX_SCORES_MAX = 100;
 /** An outbox never gives up, and a page may stay open for days. */
 const OUTBOX_BACKOFF_MAX_MS = 15_000;
-/** How often an outbox looks for scores that another tab has left. */
+/** How often an outbox looks for scores that another tab has left, and repeats failed writes. */
 const OUTBOX_SCAN_MS = 10_000;
 
 /**
@@ -85,7 +85,7 @@ export class Outbox {
     this.#signal = signal;
     if (signal?.aborted) return;
 
-    const scans = IS_BROWSER ? setInterval(() => this.#scan(), OUTBOX_SCAN_MS) : undefined;
+    const scans = IS_BROWSER ? setInterval(() => this.#scan().then(() => this.#resumeWrites()), OUTBOX_SCAN_MS) : undefined;
     this.#store.watch?.(() => this.#scan(), signal);
     globalThis.addEventListener?.("online", () => this.retry(), { signal });
     signal?.addEventListener("abort", () => (clearInterval(scans), this.#pause.abort()));
@@ -132,7 +132,8 @@ export class Outbox {
   }
 
   /**
-   * Forgets a score that is `unknown` or `waiting`, so that no tab sends it again. It may have counted, or may yet.
+   * Forgets a score that is `unknown` or `waiting`. It may have counted, or may yet: this outbox does not send it again,
+   * but another tab does until it can read of the dismissal, which a blocked or full database delays.
    * @param {string} key
    * @param {never[]} surplus
    */
@@ -154,7 +155,11 @@ export class Outbox {
         if (!items.has(score.key) && score !== this.#inFlight) this.#report(score, { state: "gone" });
       }
     });
-    this.#device.resumeWrites().then(() => this.#reportStorage());
+  }
+
+  async #resumeWrites() {
+    await this.#device.resumeWrites();
+    this.#reportStorage();
   }
 
   /**
@@ -211,6 +216,9 @@ export class Outbox {
 
       failures = state === "waiting" ? failures + 1 : 0;
       if (failures === 0) continue;
+
+      // Not before an attempt, which would have to wait for the write.
+      this.#resumeWrites();
       await sleep(retryAfterMs(error), this.#signal);
       await sleep(backoff(failures, OUTBOX_BACKOFF_MAX_MS), this.#pause.signal);
     }

@@ -10,6 +10,7 @@ import { compile, LOCAL_DELAY_MS, Page, PREFIX, World } from "./simulated-browse
 const client = compile(readFileSync("node_modules/raft-leaderboard-client/clients/javascript/leaderboard.js", "utf8"));
 const lastRelease = compile(readFileSync("leaderboard-0.3.0.js", "utf8"));
 const ATTEMPT_WITHIN_MS = 3000;
+const TURN_WAIT_MAX_MS = 2000;
 const FOR_EVER_MS = 1e9;
 
 const add = (/** @type {Page} */ page) => page.outbox.add("default", "ann", 1);
@@ -116,17 +117,178 @@ test("outbox_page_left_at_any_moment_blocks_no_other_page_and_loses_no_score", a
   }
 });
 
-test("outbox_disk_full_and_page_hidden_still_sends_score", async () => {
+/** @type {Record<string, (world: World) => () => void>} Each returns a function that ends the fault. */
+const FAULTS = {
+  denied({ database }) {
+    database.isDenied = true;
+    return () => (database.isDenied = false);
+  },
+  full({ database }) {
+    database.isFull = true;
+    return () => (database.isFull = false);
+  },
+  blocked({ database }) {
+    const blocker = database.begin();
+    return () => blocker.abort();
+  },
+};
+for (const [name, fault] of Object.entries(FAULTS)) {
+  test(`outbox_database_${name}_and_page_hidden_counts_each_score_within_three_seconds`, async () => {
+    const world = new World(1);
+    fault(world);
+    const page = new Page(world, client);
+    const keys = [add(page)];
+    await page.setHidden(true, () => keys.push(add(page)));
+    keys.push(add(page));
+    await world.run(ATTEMPT_WITHIN_MS);
+    assert.deepEqual(world.service.counted, keys);
+  });
+
+  test(`outbox_database_${name}_keeps_staged_score_of_earlier_page_and_lets_new_one_pass`, async () => {
+    const world = new World(1);
+    const left = new Page(world, client);
+    const staged = add(left);
+    await left.stop("pagehide");
+
+    const heal = fault(world);
+    const page = new Page(world, client);
+    const key = add(page);
+    await world.run(30_000);
+    assert.deepEqual(world.service.counted, [key]);
+
+    heal();
+    await world.run(30_000);
+    assert.deepEqual(world.service.counted, [key, staged]);
+  });
+}
+
+test("outbox_database_denied_and_page_frozen_sends_score_after_return", async () => {
+  const world = new World(1);
+  world.database.isDenied = true;
+  world.service.network = "down";
+  const page = new Page(world, client);
+  const key = add(page);
+  await world.run(1000);
+  await page.stop("freeze");
+
+  world.service.network = "up";
+  await page.resume();
+  await world.run(20_000);
+  assert.deepEqual([world.service.counted, Object.keys(world.local.storage)], [[key], []]);
+});
+
+test("outbox_score_added_in_hidden_page_that_is_killed_soon_counts", async () => {
+  const world = new World(1);
+  world.service.network = "down";
+  const page = new Page(world, client);
+  await page.setHidden(true);
+  const key = add(page);
+  await world.run(50);
+  page.kill();
+
+  world.service.network = "up";
+  new Page(world, client);
+  await world.run(1000);
+  assert.deepEqual(world.service.counted, [key]);
+});
+
+test("outbox_write_fails_once_while_offline_is_repeated", async () => {
   const world = new World(1);
   world.database.isFull = true;
   world.service.network = "down";
   const page = new Page(world, client);
   const key = add(page);
+  await world.run(50);
+  world.database.isFull = false;
   await world.run(1000);
-  await page.setHidden(true);
-  world.service.network = "up";
-  await world.run(20_000);
+  assert.deepEqual([world.database.records.has(PREFIX + key), summaries(page).at(-1)], [true, "waiting true"]);
+});
+
+for (const network of /** @type {const} */ (["down", "loses answers"])) {
+  test(`outbox_writes_fail_and_network_${network.replace(" ", "_")}_until_page_is_left_counts_score_once`, async () => {
+    const world = new World(1);
+    world.database.isFull = true;
+    world.service.network = network;
+    const left = new Page(world, client);
+    const key = add(left);
+    await world.run(5000);
+    await left.stop("pagehide");
+
+    world.database.isFull = false;
+    world.service.network = "up";
+    const next = new Page(world, client);
+    await world.run(1000);
+    assert.deepEqual([world.service.counted, summaries(next).at(-1)], [[key], "counted false"]);
+    assert.equal(new Set(world.service.attempts.map(({ since }) => since)).size, 1);
+  });
+}
+
+test("outbox_write_aborted_and_database_then_blocked_counts_score_within_three_seconds", async () => {
+  const world = new World(1);
+  world.database.isFull = true;
+  const page = new Page(world, client);
+  await world.run(1000);
+  const blocker = world.database.begin();
+  const key = add(page);
+  await world.run(1900);
+  blocker.abort();
+  world.database.begin();
+  await world.run(ATTEMPT_WITHIN_MS - 1900);
   assert.deepEqual(world.service.counted, [key]);
+});
+
+test("outbox_score_dismissed_while_database_is_blocked_ends_in_other_tab_when_it_answers", async () => {
+  const world = new World(1);
+  world.service.network = "loses answers";
+  const page = new Page(world, client);
+  const key = add(page);
+  const other = new Page(world, client);
+  await world.run(11_000);
+  const blocker = world.database.begin();
+  page.outbox.dismiss(key);
+  await world.run(5000);
+
+  blocker.abort();
+  await world.run(11_000);
+  const attemptCount = world.service.attempts.length;
+  await world.run(60_000);
+  assert.deepEqual([summaries(other).at(-1), world.service.attempts.length], ["gone false", attemptCount]);
+});
+
+for (const since of [null, 1]) {
+  test(`outbox_copy_by_0_3_0_with_index_${since}_whose_original_was_settled_is_not_sent`, async () => {
+    const world = new World(1);
+    const key = "a".repeat(32);
+    const copy = { board: "default", body: { player: "ann", score: 1 }, since, madeAt: 1, isCopy: true };
+    world.database.records.set(PREFIX + key, JSON.stringify(copy));
+    world.local.storage[`${PREFIX}copied ${key}`] = "1";
+    new Page(world, client);
+    await world.run(20_000);
+    assert.deepEqual([world.service.attempts, Object.keys(world.local.storage)], [[], []]);
+  });
+}
+
+test("outbox_page_returns_without_pageshow_stores_and_sends_score", async () => {
+  const world = new World(1);
+  const page = new Page(world, client);
+  await world.run(1000);
+  await page.stop("pagehide");
+  await page.resume("visibilitychange");
+  add(page);
+  await world.run(200);
+  assert.deepEqual(summaries(page), ["waiting false", "waiting true", "counted false"]);
+});
+
+test("outbox_page_hidden_after_pagehide_stages_score_added_then", async () => {
+  const world = new World(1);
+  const left = new Page(world, client);
+  await world.run(1000);
+  await left.dispatch("pagehide");
+  await left.setHidden(true, () => add(left));
+  left.kill();
+  new Page(world, client);
+  await world.run(1000);
+  assert.equal(world.service.counted.length, 1);
 });
 
 test("outbox_page_sleeps_until_outcome_is_dropped_does_not_bring_score_back", async () => {
@@ -143,9 +305,10 @@ test("outbox_page_sleeps_until_outcome_is_dropped_does_not_bring_score_back", as
   world.database.records.clear();
   world.service.dropKeys();
   await sleeper.resume();
-  await sleeper.setHidden(true);
+  await sleeper.stop("freeze");
+  await sleeper.resume();
   await world.run(60_000);
-  assert.deepEqual([world.service.counted, sleeper.reports.at(-1)?.state], [[key], "unknown"]);
+  assert.deepEqual([world.service.attempts.length, sleeper.reports.at(-1)?.state], [1, "gone"]);
 });
 
 test("outbox_disk_full_after_staged_score_is_moved_in_sends_it_only_with_stored_index", async () => {
@@ -179,12 +342,16 @@ class History {
   #world;
   #hasFullDisk;
   #hasLastRelease;
+  #isDenied;
 
   /** @param {number} seed */
   constructor(seed) {
     this.#world = new World(seed);
     this.#hasFullDisk = seed % 4 === 0;
     this.#hasLastRelease = seed % 4 === 1;
+    this.#isDenied = seed % 8 === 2;
+    this.#world.database.isDenied = this.#isDenied;
+    this.#world.database.isFull = this.#hasFullDisk;
   }
 
   async run() {
@@ -219,7 +386,10 @@ class History {
       leave: (page) => this.#stop(page, "pagehide", maybeAdd(page)),
       freeze: (page) => this.#stop(page, "freeze", maybeAdd(page)),
       "stand still": (page) => (page.state = "still"),
-      "resume another": () => world.pick(world.pages.filter(({ state }) => state === "still" || state === "away"))?.resume(),
+      "resume another": () => {
+        const page = world.pick(world.pages.filter(({ state }) => state === "still" || state === "away"));
+        return page?.resume(world.pick(/** @type {const} */ (["pageshow", "visibilitychange"])));
+      },
       "kill any": () => world.pick(world.pages.filter(({ state }) => state !== "dead")).kill(),
       crash: () => this.#crash(),
       "block the database": () => this.#blockers.push(database.begin()),
@@ -263,18 +433,24 @@ class History {
     const { database, service } = this.#world;
     // So that no attempt of the page is under way.
     await this.#world.run(11_000);
+    const deadline = this.#world.now + ATTEMPT_WITHIN_MS;
     const key = this.#add(page);
     if (!key) return;
 
+    // Neither a switch of tabs nor a stall behind the score's write excuses a delay.
+    if (this.#world.random() < 0.3) await page.setHidden(true);
     await this.#world.run(0);
     assert.ok(page.reports.some((report) => report.key === key), `${key} is not reported at once`);
+    if (this.#world.random() < 0.3) this.#blockers.push(database.begin());
     const states = new Map(page.reports.map((report) => [report.key, report.state]));
     const reportCount = page.reports.length;
     await this.#world.run(ATTEMPT_WITHIN_MS);
 
     const hasEarlier = [...states].some(([other, state]) => other !== key && state === "waiting")
       || page.reports.slice(reportCount).some((report) => report.key !== key);
-    if (hasEarlier || database.offered.has(PREFIX + key) || service.network !== "up") return;
+    // While the database may hold the score, the outbox may begin a wait for it.
+    const mayWait = (database.heldUntil.get(PREFIX + key) ?? 0) + TURN_WAIT_MAX_MS >= deadline;
+    if (hasEarlier || mayWait || service.network !== "up") return;
     assert.ok(service.attempts.some((attempt) => attempt.key === key), `${key} is not attempted in time`);
   }
 
@@ -295,7 +471,7 @@ class History {
   async #stop(page, type, last) {
     await page.stop(type, last);
     for (const score of this.#scores.values()) {
-      if (score.page === page) score.leftAt ??= this.#world.now;
+      if (score.page === page && !this.#isDenied) score.leftAt ??= this.#world.now;
     }
   }
 
@@ -335,13 +511,22 @@ class History {
     if (state === "gone" && !isOvertaken) this.#violations.push(`${key} is called gone`);
   }
 
-  /** The faults end. Much later, the player comes back. */
+  /** The faults end, those of the device first. Much later, the player comes back. */
   async #heal() {
     const world = this.#world;
     this.#unblock();
-    Object.assign(world.database, { isFull: false, commitMs: 5, openMs: 5 });
+    Object.assign(world.database, { isDenied: false, isFull: false, commitMs: 5, openMs: 5 });
+    world.service.network = "down";
+    const alive = world.pages.filter(({ state }) => state !== "dead");
+    for (const page of alive) await page.resume();
+    await world.run(30_000);
+
+    for (const [key, { page, isDismissed }] of this.#scores) {
+      const report = page.reports.findLast((other) => other.key === key);
+      if (alive.includes(page) && !isDismissed && report?.state === "waiting") assert.ok(report.isStored, `${key} is never stored`);
+    }
+
     world.service.network = "up";
-    for (const page of world.pages.filter(({ state }) => state !== "dead")) await page.resume();
     await world.run(60_000);
 
     world.service.dropKeys();
@@ -350,7 +535,7 @@ class History {
   }
 
   #check() {
-    const { service, local } = this.#world;
+    const { database, service, local } = this.#world;
     assert.deepEqual(this.#violations, []);
 
     for (const [key, { page, isStored, leftAt, isDismissed }] of this.#scores) {
@@ -363,8 +548,8 @@ class History {
       // With the index 0, a busy cluster would never count it.
       assert.notEqual(attempts[0]?.since, 0, `${key} had no index of its own`);
 
-      // A full disk keeps nothing for sure: there, a score lasts as long as the pages.
-      const isKept = this.#hasFullDisk ? this.#world.pages.every(({ state }) => state !== "dead") : isStored || leftAt !== undefined || page.state !== "dead";
+      // Any page may take a score out of a full database to send it. It then lasts as long as that page.
+      const isKept = database.withdrawn.has(PREFIX + key) ? this.#world.pages.every(({ state }) => state !== "dead") : isStored || leftAt !== undefined || page.state !== "dead";
       if (isKept && !isDismissed) assert.ok(count === 1 || service.expired.has(key), `${key} is lost`);
     }
     assert.deepEqual(Object.keys(local.storage), []);

@@ -201,10 +201,11 @@ export class Page {
     this.state = "away";
   }
 
-  async resume() {
+  /** @param {"pageshow" | "visibilitychange"} type The only event that tells a page of its return. */
+  async resume(type = "pageshow") {
     const wasAway = this.state === "away";
     this.state = "running";
-    if (wasAway) await this.dispatch("pageshow");
+    if (wasAway) await (type === "pageshow" ? this.dispatch(type) : this.setHidden(false));
     // The events that have waited for the page come before any new one.
     await this.#world.run(0);
   }
@@ -219,8 +220,11 @@ export class Page {
 class Database {
   /** @type {Map<string, string>} What is on disk. */
   records = new Map();
-  /** @type {Set<string>} The names for which a transaction has asked to write. */
-  offered = new Set();
+  /** @type {Map<string, number>} By name, until when it may have held a record. A write counts until it is aborted. */
+  heldUntil = new Map();
+  /** @type {Set<string>} The names of the scores that were deleted without an outcome. */
+  withdrawn = new Set();
+  isDenied = false;
   isFull = false;
   openMs = 5;
   commitMs = 5;
@@ -235,6 +239,7 @@ class Database {
 
   /** @param {Page} page */
   open(page) {
+    if (this.isDenied) throw new Error("The database is denied.");
     const request = { result: { transaction: () => this.begin(page) }, onsuccess: () => {} };
     this.#world.after(this.openMs, () => request.onsuccess(), page);
     return request;
@@ -292,7 +297,7 @@ class Transaction {
       },
       put: (/** @type {{ name: string, text: string }} */ { name, text }) => {
         this.#writes.set(name, text);
-        this.#world.database.offered.add(name);
+        this.#world.database.heldUntil.set(name, Infinity);
       },
       delete: (/** @type {string} */ name) => this.#writes.set(name, undefined),
     };
@@ -320,8 +325,9 @@ class Transaction {
 
   #commit() {
     const { database } = this.#world;
-    if (database.isFull && [...this.#writes.values()].some(Boolean)) return this.#end(() => this.onabort());
+    if (database.isFull && [...this.#writes.values()].some(Boolean)) return this.#rollBack();
     for (const [name, text] of this.#writes) {
+      if (!text && database.records.get(name)?.includes('"since"')) database.withdrawn.add(name);
       if (text) database.records.set(name, text);
       else database.records.delete(name);
     }
@@ -329,9 +335,17 @@ class Transaction {
   }
 
   abort() {
-    if (this.state === "open") return this.#end(() => this.onabort());
+    if (this.state === "open") return this.#rollBack();
     // A commit wins against an abort, and the caller may not learn that.
     if (this.#world.random() < 0.5) throw new Error("The transaction has finished.");
+  }
+
+  #rollBack() {
+    const { database, now } = this.#world;
+    for (const name of this.#writes.keys()) {
+      if (!database.records.has(name)) database.heldUntil.set(name, now);
+    }
+    this.#end(() => this.onabort());
   }
 
   /** @param {() => void} notify */
