@@ -10,7 +10,7 @@ import { ask, askWithKey, expired, makeKey, Problem, untilSettled } from "./serv
  *   seal_at_ms?: number, format: "number" | "time", decimals: number }} Ranking
  * @typedef {{ score: number, rank: number, time_ms?: number, hidden_by: ("player" | "score" | "ban")[],
  *   hiding?: Hiding, would_drop?: Person & { score: number },
- *   etag: string, hiding_etag?: string, subtraction_etag?: string }} Entry
+ *   etag: string, hiding_etag: string, subtraction_etag?: string }} Entry
  * @typedef {Ranking & Entry & { metadata?: string }} Score Its metadata is JSON text.
  * @typedef {Person & { banned: boolean, ban?: Ban, hidden: Hiding | null, scores: Score[],
  *   ban_etag?: string, deletion_etag?: string, hiding_etag?: string, name_etag?: string }} Profile
@@ -56,10 +56,10 @@ export class Overtaken extends Failure {
 
 /**
  * The headers with which the cluster makes a change only if its facts are as they were read.
- * @param {string | undefined} etag A node of an earlier release gives none.
+ * @param {string | undefined} etag The empty profile of an unknown id has none.
  */
 export function ifMatch(etag) {
-  if (etag === undefined) throw new Failure("Not done. Some nodes run an older version: upgrade all nodes first.");
+  if (etag === undefined) throw new Failure("Not done. No player has this id any more.");
   return { "If-Match": etag };
 }
 

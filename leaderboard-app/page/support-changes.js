@@ -250,7 +250,7 @@ export function changeName(profile) {
     title: phrase`Change the name of ${whoExactly(profile)}`,
     body: [
       paragraph`The name shows in every ranking, sealed ones too. No score changes.`,
-      field.node, note("An empty field removes the name. The game may then set it again."),
+      field.node, note("The game cannot replace this name. An empty field removes the name, and the game may then set one again."),
     ],
     verb: "Change the name",
     subject: { about: "name", player },
@@ -258,7 +258,7 @@ export function changeName(profile) {
     async run(write) {
       const name = field.text(NAME_BYTES_MAX);
       const target = { path: route(["players", "-", "name"], { player }), headers: ifMatch(profile.name_etag) };
-      await write(name === "" ? { method: "DELETE", ...target } : { method: "PUT", body: { display_name: name }, ...target });
+      await write(name === "" ? { method: "DELETE", ...target } : { method: "PUT", body: { display_name: name, lock: true }, ...target });
     },
   };
 }

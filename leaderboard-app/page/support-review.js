@@ -16,7 +16,7 @@ import { nameOf, number, plural, scoreText } from "./words.js";
 /** @import { Place } from "./support-outcome.js" */
 /**
  * @typedef {Person & Score & { banned: boolean, ban?: Ban }} Row
- * @typedef {Ranking & { seal_etag?: string, rows: Row[], hidden: Row[] }} Review
+ * @typedef {Ranking & { seal_etag: string, rows: Row[], hidden: Row[] }} Review
  * @typedef {{ season: string, open: boolean, seal: object | null, players: number }} Season
  */
 

@@ -232,6 +232,8 @@ impl Rest {
         let required = route.requires(method, request.uri().path());
         let caller = self.guard.check(peer, headers, required).await;
         let Caller { token, key_name, scope, .. } = caller.map_err(Problem::denied)?;
+        let is_moderator =
+            route.changes_display_name(method) && Box::pin(self.guard.may_moderate(headers)).await;
         if let Some(token) = &token {
             request.extensions_mut().insert(Arc::clone(token));
         } else if route.records_key_name(method, headers, scope) {
@@ -241,6 +243,9 @@ impl Rest {
                 headers,
             );
             request.extensions_mut().insert(audit);
+        }
+        if is_moderator {
+            request.extensions_mut().insert(boards::Moderator);
         }
         Ok(token)
     }

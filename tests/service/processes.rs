@@ -111,7 +111,7 @@ fn stored_data_trials() -> Vec<Trial> {
             Box::pin(released::directories_open_whole(cluster, "0.1.1"))
         }),
         trial("release_0_1_1_directories_take_writes_with_a_voter_down", |cluster, _| {
-            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.1", 10))
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.1", 11))
         }),
         trial("release_0_1_1_backup_restores_whole", |cluster, _| {
             Box::pin(released::backup_restores_whole(cluster, "0.1.1"))
@@ -120,7 +120,7 @@ fn stored_data_trials() -> Vec<Trial> {
             Box::pin(released::directories_open_whole(cluster, "0.1.2"))
         }),
         trial("release_0_1_2_directories_take_writes_with_a_voter_down", |cluster, _| {
-            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.2", 10))
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.2", 11))
         }),
         trial("release_0_1_2_backup_restores_whole", |cluster, _| {
             Box::pin(released::backup_restores_whole(cluster, "0.1.2"))
@@ -138,7 +138,7 @@ fn stored_data_trials() -> Vec<Trial> {
             Box::pin(released::directories_open_whole(cluster, "0.1.3"))
         }),
         trial("release_0_1_3_directories_take_writes_with_a_voter_down", |cluster, _| {
-            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.3", 10))
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.3", 11))
         }),
         trial("release_0_1_3_backup_restores_whole", |cluster, _| {
             Box::pin(released::backup_restores_whole(cluster, "0.1.3"))
@@ -165,7 +165,7 @@ fn last_release_trials() -> Vec<Trial> {
             Box::pin(released::directories_open_whole(cluster, "0.1.7"))
         }),
         trial("release_0_1_7_directories_take_writes_with_a_voter_down", |cluster, _| {
-            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.7", 10))
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.1.7", 11))
         }),
         trial("release_0_1_7_backup_restores_whole", |cluster, _| {
             Box::pin(released::backup_restores_whole(cluster, "0.1.7"))
@@ -177,7 +177,7 @@ fn last_release_trials() -> Vec<Trial> {
             Box::pin(released::directories_open_whole(cluster, "0.2.0"))
         }),
         trial("release_0_2_0_directories_take_writes_with_a_voter_down", |cluster, _| {
-            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.2.0", 9))
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.2.0", 11))
         }),
         trial("release_0_2_0_small_files_keep_their_meaning", |cluster, _| {
             Box::pin(released::small_files_keep_their_meaning(cluster, "0.2.0"))
@@ -187,6 +187,18 @@ fn last_release_trials() -> Vec<Trial> {
         }),
         trial("release_0_2_0_archive_restores_whole", |cluster, _| {
             Box::pin(released::archive_restores_whole(cluster, "0.2.0"))
+        }),
+        trial("release_0_3_0_directories_open_whole", |cluster, _| {
+            Box::pin(released::directories_open_whole(cluster, "0.3.0"))
+        }),
+        trial("release_0_3_0_directories_take_writes_with_a_voter_down", |cluster, _| {
+            Box::pin(released::directories_take_writes_with_a_voter_down(cluster, "0.3.0", 10))
+        }),
+        trial("release_0_3_0_backup_restores_whole", |cluster, _| {
+            Box::pin(released::backup_restores_whole(cluster, "0.3.0"))
+        }),
+        trial("release_0_3_0_archive_restores_whole", |cluster, _| {
+            Box::pin(released::archive_restores_whole(cluster, "0.3.0"))
         }),
     ]
 }

@@ -201,11 +201,11 @@ mod tests {
     #[test]
     fn version_max_holds_only_a_written_version_below_the_newest() {
         let newest = u32::from(Version::NEWEST.get());
-        assert_eq!(hold_of(Some(9)), Ok(Some(Version::OLDEST_WRITTEN)));
+        assert_eq!(hold_of(Some(10)), Ok(Some(Version::OLDEST_WRITTEN)));
         for no_hold in [None, Some(newest), Some(newest + 1), Some(256 + 9)] {
             assert_eq!(hold_of(no_hold), Ok(None));
         }
-        for too_old in [0, 6, 7, 8] {
+        for too_old in [0, 6, 7, 8, 9] {
             assert!(hold_of(Some(too_old)).is_err());
         }
     }

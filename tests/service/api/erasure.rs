@@ -449,6 +449,35 @@ fn repeated_request_goes_on_with_purge_and_tells_of_success_only_at_its_end() {
 }
 
 #[test]
+fn purge_after_late_copy_of_erasure_or_score_purges_again() {
+    World::run(1, async |world| {
+        let studio = studio_with_person(world).await;
+        let node = &studio.nodes[0];
+        let score = json!({ "player": MARK }).to_string();
+        let requests = [
+            ("POST", "/add_vote".to_owned(), score),
+            ("DELETE", format!("/v1/players/{MARK}"), String::new()),
+        ];
+        let send = async |(method, target, body): (&'static str, String, String)| {
+            let to = Endpoint(SocketAddr::new(node.ip(), 80));
+            let headers = [("content-type", "application/json"), ("idempotency-key", method)];
+            let answer =
+                studio.front.spawn(async move { to.send(method, &target, &headers, body).await });
+            assert_eq!(answer.await.unwrap().status, 200);
+            studio.command("status --wait 30s").await;
+        };
+        for request in requests.clone() {
+            send(request).await;
+        }
+        assert_purges(&studio, node).await;
+        for late_copy in requests {
+            send(late_copy).await;
+            assert_purges(&studio, node).await;
+        }
+    });
+}
+
+#[test]
 fn erasure_during_purge_gets_purge_of_its_own() {
     World::run(1, async |world| {
         let studio = studio_with_person(world).await;

@@ -19,6 +19,7 @@ mod local_key;
 mod log;
 mod moderation;
 mod omissions;
+mod rules;
 mod scores;
 mod secrets;
 mod shown_scores;

@@ -373,16 +373,16 @@ fn time_zone_is_shown_copied_and_replaced() {
     let desk = Desk::start();
     desk.admin("boards set laps --windows day --time-zone Europe/Berlin");
     assert_in_order(&desk.admin("boards show laps"), &["time_zone", "Europe/Berlin"]);
-    for (options, zone) in [
-        ("--like laps", json!("Europe/Berlin")),
-        ("--like laps --utc-offset +09:00", Value::Null),
-        ("--like default --time-zone Asia/Tokyo", json!("Asia/Tokyo")),
-        ("--like default", Value::Null),
-        ("--time-zone Asia/Tokyo", json!("Asia/Tokyo")),
-        ("--time-zone none", Value::Null),
+    for (board, options, zone) in [
+        ("a", "--like laps", json!("Europe/Berlin")),
+        ("b", "--like laps --utc-offset +09:00", Value::Null),
+        ("c", "--like default --time-zone Asia/Tokyo", json!("Asia/Tokyo")),
+        ("copy", "--like default", Value::Null),
+        ("copy", "--time-zone Asia/Tokyo", json!("Asia/Tokyo")),
+        ("copy", "--time-zone none", Value::Null),
     ] {
-        desk.admin(&format!("boards set copy {options}"));
-        assert_eq!(desk.json("boards show copy")["time_zone"], zone, "{options}");
+        desk.admin(&format!("boards set {board} {options}"));
+        assert_eq!(desk.json(&format!("boards show {board}"))["time_zone"], zone, "{options}");
     }
     desk.node.run_as("admin", "boards set copy --time-zone Europe/Atlantis", 1);
 }

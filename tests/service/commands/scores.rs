@@ -211,7 +211,10 @@ fn scores_follow_format_and_decimals_except_in_json() {
         ("time", 3, -3_723_004, "-1:02:03.004"),
         ("time", 3, 71_255, "1:11.255"),
     ] {
-        run_cli_ok(&format!("boards set b --format {format} --decimals {decimals}"), &at);
+        run_cli_ok(
+            &format!("boards set b --format {format} --decimals {decimals} --reinterpret-scores"),
+            &at,
+        );
         let receipt = run_cli_ok(&format!("submit b ann {score}e0"), &at);
         assert_eq!(receipt, format!("ann has {shown}, rank 1 of 1\n"));
     }

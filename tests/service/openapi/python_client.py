@@ -68,6 +68,7 @@ class GeneratedClient(unittest.TestCase):
             "windows": ["day", "week", "month"],
             "season": "spring",
             "seasons_kept": 3,
+            "named_seasons_kept": 30,
             "utc_offset_minutes": 540,
             "week_start": "sunday",
             "season_until_ms": 9_000_000_000_000,
@@ -151,4 +152,5 @@ class GeneratedClient(unittest.TestCase):
 
 def described_rules() -> dict[str, dict[str, str]]:
     """The schema of each rule of a board."""
-    return DOCUMENT["components"]["schemas"]["Rules"]["properties"]
+    fields = DOCUMENT["components"]["schemas"]["Rules"]["properties"]
+    return {name: schema for name, schema in fields.items() if name != "reinterpret_scores"}

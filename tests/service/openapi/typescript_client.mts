@@ -17,7 +17,7 @@ async function ok<T>(request: Promise<{ data?: T; error?: unknown }>): Promise<T
 }
 
 test("board_with_every_rule_takes_scores_and_is_read", async () => {
-  const rules: Omit<Required<Rules>, "time_zone"> = {
+  const rules: Omit<Required<Rules>, "time_zone" | "reinterpret_scores"> = {
     operator: "sum",
     order: "asc",
     ranking: "dense",
@@ -27,6 +27,7 @@ test("board_with_every_rule_takes_scores_and_is_read", async () => {
     windows: ["day", "week", "month"],
     season: "spring",
     seasons_kept: 3,
+    named_seasons_kept: 30,
     utc_offset_minutes: 540,
     week_start: "sunday",
     season_until_ms: 9_000_000_000_000,

@@ -308,7 +308,10 @@ async fn forward(
     if token.is_some() {
         request.headers.insert(PLAYER_TOKEN_REQUIRED, HeaderValue::from_static("true"));
     }
-    if has_unchecked_key {
+    // Open nodes take every client for a moderator, who could replace a locked name.
+    let lacks_moderate = route.changes_display_name(&request.method)
+        && !Box::pin(shared.guard.may_moderate(&request.headers)).await;
+    if has_unchecked_key || lacks_moderate {
         request.headers.insert(API_KEY_REQUIRED, HeaderValue::from_static("true"));
     }
     if request

@@ -37,7 +37,7 @@ pub const UNCONFIRMED_SUFFIX: &[u8] = b";unconfirmed";
 /// From the balancer: it has admitted this request for a player token, so the node must check that too.
 pub const PLAYER_TOKEN_REQUIRED: HeaderName = HeaderName::from_static("player-token-required");
 
-/// From a balancer without `--api-keys`: it does not know the key of this request, so the node must.
+/// From a balancer: it knows no key that lets this request administer or moderate, so the node must.
 pub const API_KEY_REQUIRED: HeaderName = HeaderName::from_static("api-key-required");
 
 /// The entry in `Via` of each request that a balancer forwards, or its beginning.

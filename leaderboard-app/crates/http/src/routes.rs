@@ -7,7 +7,7 @@
 
 use std::sync::LazyLock;
 
-use http::header::IF_NONE_MATCH;
+use http::header::{IF_MATCH, IF_NONE_MATCH};
 use http::{HeaderMap, Method};
 use hyper::body::SizeHint;
 
@@ -394,14 +394,31 @@ impl Path {
         })
     }
 
-    /// Whether the request has `If-None-Match: *` for a change that cannot honour it, and so must
-    /// not be made (RFC 9110 §13.1.2). The targets of `POST` have no representation: there it holds.
+    /// Whether this sets or removes a display name. The scope `submit` is enough for that, unless
+    /// the name is locked.
+    pub fn changes_display_name(&self, method: &Method) -> bool {
+        self.is_among(method, &[&SET_DISPLAY_NAME, &REMOVE_DISPLAY_NAME])
+    }
+
+    /// Whether the request has an `If-None-Match` that its change cannot honour, and so must not be
+    /// made (RFC 9110 §13.1.2). The targets of `POST` have no representation: there it holds.
     pub fn fails_if_none_match(&self, method: &Method, headers: &HeaderMap) -> bool {
-        let creates =
-            method == Method::PUT && [SET_BOARD.pattern, SET_SCORE.pattern].contains(&self.pattern);
-        matches!(*method, Method::PUT | Method::PATCH | Method::DELETE)
-            && !creates
-            && headers.get_all(IF_NONE_MATCH).iter().any(|tags| tags == "*")
+        if !matches!(*method, Method::PUT | Method::PATCH | Method::DELETE) {
+            return false;
+        }
+        let can_create_only = self.is_among(method, &[&SET_BOARD, &SET_SCORE]);
+        let is_honoured = |tags| can_create_only && tags == "*";
+        !headers.get_all(IF_NONE_MATCH).iter().all(is_honoured)
+    }
+
+    /// Whether the request has `If-Match: *` for the `PUT` of a player's score, ban, hiding or name.
+    /// That must not create its target (RFC 9110 §13.1.1), but a command can only ask for a board to exist.
+    pub fn fails_if_match_any(&self, method: &Method, headers: &HeaderMap) -> bool {
+        if method != Method::PUT || !self.pattern.contains("{player}") {
+            return false;
+        }
+        let lists = headers.get_all(IF_MATCH).iter().filter_map(|list| list.to_str().ok());
+        lists.flat_map(|list| list.split(',')).any(|tag| tag.trim() == "*")
     }
 
     /// Whether this is a read of a page of a ranking.

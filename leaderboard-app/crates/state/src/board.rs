@@ -516,6 +516,14 @@ impl<'a> Board<'a> {
         self.state.all_rankings().any(Standings::has_rows)
     }
 
+    /// Whether this change would give the board's scores another unit. They are stored as whole
+    /// numbers, so with one more decimal each would be worth a tenth.
+    #[must_use]
+    pub fn would_reinterpret_scores(self, change: &RulesChange) -> bool {
+        let has_other_decimals = change.applied_to(self.rules()).decimals != self.rules().decimals;
+        has_other_decimals && self.has_rows()
+    }
+
     /// The seasons: first the open ones, then the ended ones, the latest first.
     pub fn seasons(self) -> impl Iterator<Item = Season<'a>> {
         let seasons = self.state.open.iter().chain(self.state.ended.iter().rev().map(Deref::deref));

@@ -210,10 +210,15 @@ fn describe_moderation(
         (Action::UnhideScores { season, .. }, Ok(Applied::HidingChanged(count))) => {
             format!("unhid {} of {player}{}", pluralize(count, "score"), within(*season))
         }
-        (Action::SetDisplayName { name, .. }, Ok(Applied::DisplayNameSet(true))) => match name {
-            Some(name) => format!("set the display name of {player} to {name:?}"),
-            None => format!("removed the display name of {player}"),
-        },
+        (Action::SetDisplayName { name, locks, .. }, Ok(Applied::DisplayNameSet(true))) => {
+            match name {
+                Some(name) if *locks => {
+                    format!("set the display name of {player} to {name:?}, and locked it")
+                }
+                Some(name) => format!("set the display name of {player} to {name:?}"),
+                None => format!("removed the display name of {player}"),
+            }
+        }
         _ => return None,
     })
 }

@@ -71,6 +71,8 @@ pub struct Leaderboard {
     last_removal: LogIndex,
     /// The last such entry that erased a person.
     last_erasure: LogIndex,
+    /// The last such entry that was refused, at least in part, or was the copy of an earlier request.
+    last_without_effect: LogIndex,
     /// The last such entry that changed a display name.
     last_display_name: LogIndex,
     auditor: Option<Arc<dyn audit::Auditor>>,
@@ -141,6 +143,7 @@ impl Leaderboard {
             last_removal,
             hidden: HiddenPlayers::default(),
             last_erasure: LogIndex(0),
+            last_without_effect: LogIndex(0),
             last_display_name: LogIndex(0),
             auditor: None,
             restore_bytes_max: u64::MAX,
@@ -254,6 +257,12 @@ impl Leaderboard {
         self.last_erasure
     }
 
+    /// The last refused request, retry or late copy, of the entries that this node has applied since it
+    /// restored a snapshot. It may name an erased person, although the state does not get the name back.
+    pub const fn last_without_effect(&self) -> LogIndex {
+        self.last_without_effect
+    }
+
     /// The last entry of the whole log that may have erased a person; `None` if the cluster's
     /// version of commands cannot tell.
     #[must_use]
@@ -337,9 +346,13 @@ mod old_version_tests;
 #[cfg(test)]
 mod omission_tests;
 #[cfg(test)]
+mod override_tests;
+#[cfg(test)]
 mod player_index_tests;
 #[cfg(test)]
 mod ranking_tests;
+#[cfg(test)]
+mod retention_tests;
 #[cfg(test)]
 mod test_cluster;
 #[cfg(test)]

@@ -152,7 +152,7 @@ impl Action<'_> {
             } => {
                 return Growth::New;
             }
-            Self::SetDisplayName { player, name: Some(name) } => {
+            Self::SetDisplayName { player, name: Some(name), .. } => {
                 return name_growth(state, player, name);
             }
             Self::Ban { .. } | Self::HidePlayer { .. } | Self::HideScores { .. } => {

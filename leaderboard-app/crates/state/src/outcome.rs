@@ -54,6 +54,7 @@ pub enum Refusal {
     /// The board `default` cannot be deleted, and ranks votes in one way.
     BoardOfVotes,
     /// Operator and order cannot change while the board has scores, nor can dense ranks come or go.
+    /// Its decimals then change only with an override.
     BoardNotEmpty,
     /// The rules are not valid.
     InvalidRules,
@@ -71,6 +72,8 @@ pub enum Refusal {
     UnknownPlayer,
     /// Another player has the name, or a ban holds it.
     NameTaken,
+    /// A moderator has locked the display name.
+    NameLocked,
     /// The player is banned.
     PlayerBanned,
     /// The player has a ban that would not follow to the new id.
@@ -149,7 +152,7 @@ pub(crate) const fn to_stored(outcome: Outcome) -> reply::Outcome {
             | Refusal::NotBanned
             | Refusal::NotHidden,
         ) => Stored::Refused(Code::UnknownPlayer),
-        Err(Refusal::NameTaken) => Stored::Refused(Code::PlayerExists),
+        Err(Refusal::NameTaken | Refusal::NameLocked) => Stored::Refused(Code::PlayerExists),
         Err(Refusal::MetadataTooLong) => Stored::Refused(Code::MetadataTooLong),
         Err(Refusal::ConditionFailed | Refusal::RestoreEnded) => {
             Stored::Refused(Code::ConditionFailed)

@@ -108,7 +108,7 @@ pub enum Refusal {
     ConditionFailed = 10,
     /// The board has no such season.
     UnknownSeason = 11,
-    /// Another player has this name already, or it is banned.
+    /// Another player has this name already, or it is banned. For a display name: it is locked.
     PlayerExists = 12,
 }
 

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::calendar::{Span, WeekStart, Window};
 use crate::types::{self, Score};
+use crate::version::Version;
 use crate::zone::Zone;
 
 mod change;
@@ -19,7 +20,7 @@ pub use change::RulesChange;
 
 /// The upper limit of [`Rules::metadata_bytes_max`].
 pub const METADATA_BYTES_MAX: u16 = 4096;
-/// The upper limit of [`Rules::seasons_kept`].
+/// The upper limit of [`Rules::seasons_kept`] and [`Rules::named_seasons_kept`].
 pub const SEASONS_KEPT_MAX: u16 = 400;
 /// The upper limit of [`Rules::seal_after_seconds`]: a year.
 pub const SEAL_AFTER_MAX: i64 = 366 * 24 * 60 * 60;
@@ -249,8 +250,10 @@ pub struct Rules {
     /// The season that an operator has begun by name, if any.
     #[schemars(with = "Option<String>")]
     pub season: Option<SeasonName>,
-    /// The number of ended seasons of each kind that stay readable.
+    /// The number of ended days, of ended weeks and of ended months that stay readable.
     pub seasons_kept: u16,
+    /// The number of ended named seasons that stay readable.
+    pub named_seasons_kept: u16,
     /// The time zone of days, weeks and months, in minutes east of UTC: 540 for Tokyo.
     pub utc_offset_minutes: i16,
     /// The first day of a week.
@@ -271,6 +274,8 @@ pub struct Rules {
 }
 
 impl Default for Rules {
+    /// Snapshots and digests have only what differs from these rules, so they never change. A new
+    /// board begins with [`Rules::of_new_board`].
     fn default() -> Self {
         Self {
             operator: Operator::default(),
@@ -282,6 +287,7 @@ impl Default for Rules {
             windows: Windows::NONE,
             season: None,
             seasons_kept: 10,
+            named_seasons_kept: 10,
             utc_offset_minutes: 0,
             week_start: WeekStart::default(),
             season_until_ms: None,
@@ -301,12 +307,29 @@ impl Rules {
         Self { operator: Operator::Sum, ..Self::default() }
     }
 
+    /// The rules of a board that is created without any, in a cluster of this version.
+    #[must_use]
+    pub fn of_new_board(cluster: Version) -> Self {
+        if cluster.keeps_named_seasons_apart() {
+            // Only an operator begins a named season, so they do not pile up as days do.
+            Self { named_seasons_kept: SEASONS_KEPT_MAX, ..Self::default() }
+        } else {
+            Self::default()
+        }
+    }
+
+    /// Whether a cluster of this version can hold these rules.
+    pub(crate) fn fit_version(&self, cluster: Version) -> bool {
+        cluster.keeps_named_seasons_apart() || self.named_seasons_kept == self.seasons_kept
+    }
+
     /// Whether a board could have these rules.
     #[must_use]
     pub(crate) fn are_valid(&self) -> bool {
         self.bounds.min <= self.bounds.max
             && self.metadata_bytes_max <= METADATA_BYTES_MAX
             && self.seasons_kept <= SEASONS_KEPT_MAX
+            && self.named_seasons_kept <= SEASONS_KEPT_MAX
     }
 
     /// Whether scores have the same meaning and the same ranks under both rules.

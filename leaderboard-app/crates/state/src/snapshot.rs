@@ -112,6 +112,15 @@
 //! | 8 | after the restores: how many slots of `revisions.rs` follow, ascending |
 //! | number, 8 | *slot*: its number, and the index of the last entry about it |
 //!
+//! Version 11 is version 10 with the following. A node writes it once the log has raised the version of commands to 11.
+//!
+//! | bytes | version 11 |
+//! |---|---|
+//! | rules | *board*: they can have `named_seasons_kept`, if that differs from `seasons_kept` |
+//! | 8 | *board*, after the discarded seasons: how many rankings have lost rows by that entry, ascending |
+//! | text, 8 | *ranking*: the name of its season or `all`, and the number of these rows |
+//! | 1 | *display name*: 2 in place of the 1 for a claim, if it is locked |
+//!
 //! Version 1 had no rules, no seasons and no metadata: a board had its name and one ranking.
 //!
 //! No bytes follow. The digest covers the records; the hash at the end also covers the limits, the
@@ -169,6 +178,8 @@ const VERSION_8: u8 = 8;
 const VERSION_9: u8 = 9;
 /// The version with revisions, and with a sealed season's own ranking.
 const VERSION_10: u8 = 10;
+/// The version with locked names, counts of dropped rows, and a separate number of named seasons.
+const VERSION_11: u8 = 11;
 /// The first version, which is still readable.
 const VERSION_1: u8 = 1;
 const HASH_BYTES: usize = size_of::<u128>();
@@ -318,7 +329,9 @@ impl Captured {
 
     /// The oldest version that can hold the state, so that older releases read it if they can.
     fn min_format_version(&self) -> u8 {
-        if self.commands >= Version::V10 {
+        if self.commands >= Version::V11 {
+            VERSION_11
+        } else if self.commands >= Version::V10 {
             VERSION_10
         } else if self.commands.marks_erasures() {
             VERSION_9
@@ -364,7 +377,7 @@ impl Captured {
                 write_hidden_players(&terms.hidden, out)?;
             }
             if let Some(board) = &staging.board {
-                write_board(board, &self.names, VERSION_7, out)?;
+                write_board(board, &self.names, version, out)?;
             }
             put_element_count(out.buffer()?, staging.backlog().len());
             for (by, command) in staging.backlog() {
@@ -415,6 +428,14 @@ fn write_board(
         board.encode_extension(head);
         for names in [&board.effects.1.ended, &board.effects.1.discarded] {
             out.write_strings(names.len(), names.iter().map(|name| &**name))?;
+        }
+        if version >= VERSION_11 {
+            let dropped = &board.effects.1.dropped;
+            put_element_count(out.buffer()?, dropped.len());
+            for (ranking, rows) in dropped {
+                codec::put_short_string(out.buffer()?, ranking);
+                out.buffer()?.put_u64_le(*rows);
+            }
         }
     }
     if version >= VERSION_6 {

@@ -25,13 +25,15 @@ impl Version {
     pub(crate) const V9: Self = Self(9);
     /// The first version in which an erasure clears the reason of a ban.
     pub const V10: Self = Self(10);
+    /// The first version that guards the unit of scores, and locks display names.
+    pub const V11: Self = Self(11);
 
     /// The version of a cluster whose log has raised none.
     pub const BASE: Self = Self::V5;
     /// The oldest version that a node writes. It raises a cluster to this before it takes a write.
-    pub const OLDEST_WRITTEN: Self = Self::V9;
+    pub const OLDEST_WRITTEN: Self = Self::V10;
     /// The newest version that this program knows.
-    pub const NEWEST: Self = Self::V10;
+    pub const NEWEST: Self = Self::V11;
 
     /// The version with this number, which this program need not know.
     #[must_use]
@@ -125,14 +127,31 @@ impl Version {
     }
 
     /// Whether a condition can name [facts](crate::leaderboard::facts), and a correction several rows.
-    #[must_use]
-    pub fn has_facts(self) -> bool {
+    pub(crate) fn has_facts(self) -> bool {
         self >= Self::V10
     }
 
     /// Whether a board with scores can switch between ordinal and competition ranks.
     pub(crate) fn switches_ranking(self) -> bool {
         self >= Self::V10
+    }
+
+    /// Whether a command carries [`Overrides`](crate::log::command::Overrides), and a cluster refuses
+    /// the changes that need one without it.
+    #[must_use]
+    pub fn has_overrides(self) -> bool {
+        self >= Self::V11
+    }
+
+    /// Whether a board can keep another number of named seasons than of days, weeks and months.
+    #[must_use]
+    pub fn keeps_named_seasons_apart(self) -> bool {
+        self >= Self::V11
+    }
+
+    /// Whether the [effects](crate::board::Effects) of a change count the rows that it has dropped.
+    pub(crate) fn counts_dropped_rows(self) -> bool {
+        self >= Self::V11
     }
 
     /// Whether a board keeps seasons that end without players.

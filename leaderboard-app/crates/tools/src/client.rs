@@ -153,9 +153,12 @@ impl Client {
     /// The local admin key, if this request needs it and stays on this machine.
     fn local_key_for(&self, endpoint: &str, request: &Request<Full<Bytes>>) -> Option<ApiKey> {
         let file = self.local_key.as_ref()?;
-        let scopes = routes::find(request.uri().path()).scopes(request.method());
-        let is_needed = scopes.is_some_and(Scopes::is_administration)
-            && endpoint.parse().is_ok_and(|it: NodeAddress| it.is_loopback());
+        let (path, method) = (routes::find(request.uri().path()), request.method());
+        // Everybody may set a display name, but only staff may lock one, or change a locked one.
+        let is_for_staff = path.scopes(method).is_some_and(Scopes::is_administration)
+            || path.changes_display_name(method);
+        let is_needed =
+            is_for_staff && endpoint.parse().is_ok_and(|it: NodeAddress| it.is_loopback());
         // If the file is unusable, a server of the same user says why.
         is_needed.then(|| file.read().ok())??.parse().ok()
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use http::header::IF_NONE_MATCH;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
@@ -19,9 +20,9 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::false_score::explain_bounds;
+use super::names;
 use super::scores::{ParsedScore, Receipt};
 use super::view::{ALL, find_season, with_season_param};
-use super::{is_create_only, names};
 use crate::rest::common::api::Api;
 use crate::rest::common::path;
 use crate::rest::common::problem::{Code, Problem};
@@ -32,7 +33,8 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
     let board = path::board(&request)?;
     let player = path::player(&mut request)?;
     let allowed = &["score", "metadata", "if_score"];
-    let only_new = is_create_only(request.headers())?;
+    // The router has refused any other value than `*`.
+    let only_new = request.headers().contains_key(IF_NONE_MATCH);
     let (season, mut params, mut writing) =
         WriteOptions::parse_with_season(request, allowed, api.request_timeout).await?;
     let keeps_metadata = !params.has("metadata");

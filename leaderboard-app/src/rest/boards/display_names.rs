@@ -32,6 +32,10 @@ const PLAYERS_MAX: i64 = 1000;
 /// The default number of results.
 const RESULTS: i64 = 20;
 
+/// An extension of a request that sets or removes a name: its client has the scope `moderate`.
+#[derive(Clone, Copy)]
+pub(crate) struct Moderator;
+
 #[derive(Serialize, JsonSchema)]
 struct NamedPlayer<'a> {
     player: &'a str,
@@ -44,12 +48,21 @@ pub(super) async fn set_or_remove(
     mut request: Request,
 ) -> Result<Response, Problem> {
     let (player, sets) = (path::player(&mut request)?, request.method() == Method::PUT);
-    let allowed: &[&str] = if sets { &["display_name"] } else { &[] };
-    let (mut params, writing) = WriteOptions::parse(request, allowed, api.request_timeout).await?;
+    let is_moderator = request.extensions().get::<Moderator>().is_some();
+    let allowed: &[&str] = if sets { &["display_name", "lock"] } else { &[] };
+    let (mut params, mut writing) =
+        WriteOptions::parse(request, allowed, api.request_timeout).await?;
     let name = sets.then(|| display_name_param(&mut params)).transpose()?;
+    let locks = sets && params.boolean("lock")? == Some(true);
+    if locks && !is_moderator {
+        let detail = "Only a key with the scope `moderate` can lock a display name.";
+        return Err(Problem::client_error(Code::ScopeRequired, detail));
+    }
+    writing.overrides.replaces_locked_name = is_moderator;
+
     let player = names::normalize_name(&api, writing.deadline, player).await?;
     let (player, name) = (player.as_str(), name.as_deref());
-    let decided = writing.propose(&api, Action::SetDisplayName { player, name }).await?;
+    let decided = writing.propose(&api, Action::SetDisplayName { player, name, locks }).await?;
     decided.applied(&BoardId::default(), Some)?;
     Ok(decided.respond(&NamedPlayer { player, display_name: name }))
 }
@@ -181,9 +194,13 @@ pub(super) fn add_to_openapi(document: &mut Document) {
     .json_response(StatusCode::OK, "Their rows", &rows)
     .finish();
     let name = json!({ "type": "string", "minLength": 1, "maxLength": DISPLAY_NAME_BYTES_MAX });
+    let lock = json!({
+        "type": "boolean",
+        "description": "Needs the scope `moderate`. Only that scope can then replace or remove the name.",
+    });
     let body = json!({
         "type": "object",
-        "properties": { "display_name": name },
+        "properties": { "display_name": name, "lock": lock },
         "required": ["display_name"],
         "additionalProperties": false,
     });
@@ -192,6 +209,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .with_description("For all rankings, also sealed ones. No token can change it afterwards.")
         .json_body(true, &body, &json!({ "name": { "value": { "display_name": display_name } } }))
         .conditional_write()
+        .problem_codes(&[Code::NameLocked])
         .json_response(StatusCode::OK, "Set", &NamedPlayer { player, display_name })
         .finish();
     document
@@ -201,6 +219,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
             "Remove a player's display name",
         )
         .conditional_write()
+        .problem_codes(&[Code::NameLocked])
         .json_response(StatusCode::OK, "Removed", &NamedPlayer { player, display_name: None })
         .finish();
 }

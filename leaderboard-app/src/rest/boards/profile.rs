@@ -183,6 +183,9 @@ struct Profile<'a> {
     player: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     display_name: Option<&'a str>,
+    /// Whether only a moderator can change the display name. Missing if it is not locked.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    name_locked: bool,
     banned: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     ban: Option<BanJson<'a>>,
@@ -230,6 +233,7 @@ pub(super) async fn get_profile(api: Arc<Api>, mut request: Request) -> Result<R
         Ok(json(&Profile {
             player,
             display_name: state.display_name(player),
+            name_locked: state.has_locked_name(player),
             banned,
             ban: state.ban_of(player).map(BanJson::from),
             hidden,
@@ -317,6 +321,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
     let profile = Profile {
         player: "alice",
         display_name: Some("Alice"),
+        name_locked: false,
         banned: false,
         ban: None,
         hidden: None,

@@ -48,7 +48,7 @@ pub(super) async fn restore_step(api: Arc<Api>, request: Request) -> Result<Resp
         metadata::validate_and_compact(text).is_ok_and(|it| it.as_deref() == Some(text))
     };
     let veto = match step {
-        RestoreStep::Begin { .. } => super::check_if_new(&api, &writing, &board).await?,
+        RestoreStep::Begin { .. } => super::set::check_if_new(&api, &writing, &board).await?,
         RestoreStep::Part { number: 1.., .. } if !part_metadata(&bytes).all(is_compact_json) => {
             return Err(Problem::client_error(
                 Code::MalformedJson,

@@ -10,6 +10,7 @@ use leaderboard_app_state::rules::{
     SEAL_AFTER_MAX, SEASONS_KEPT_MAX, ScoreFormat, SeasonName, Windows,
 };
 use leaderboard_app_state::types::{BoardId, NAME_BYTES_MAX, Score};
+use leaderboard_app_state::version::Version;
 use leaderboard_app_state::zone::{UTC_OFFSETS, Zone};
 use raft_grpc::Timestamp;
 use serde::de::IntoDeserializer as _;
@@ -21,8 +22,14 @@ use crate::rest::common::params::Params;
 use crate::rest::common::problem::{Code, Problem};
 use crate::tasks::time_zones;
 
+/// The field by which a request agrees that other `decimals` give the stored scores another unit.
+pub(super) const REINTERPRET_SCORES: &str = "reinterpret_scores";
+
 /// The names of the rules.
-pub(super) const NAMES: &[&str] = &[
+const NAMES: &[&str] = FIELDS.split_last().expect("there are fields").1;
+
+/// The fields of a request: the rules, and then [`REINTERPRET_SCORES`].
+pub(super) const FIELDS: &[&str] = &[
     "operator",
     "order",
     "ranking",
@@ -32,6 +39,7 @@ pub(super) const NAMES: &[&str] = &[
     "windows",
     "season",
     "seasons_kept",
+    "named_seasons_kept",
     "utc_offset_minutes",
     "week_start",
     "season_until_ms",
@@ -40,11 +48,17 @@ pub(super) const NAMES: &[&str] = &[
     "format",
     "decimals",
     "time_zone",
+    REINTERPRET_SCORES,
 ];
 
-/// The rules that `null` stands for.
-pub(super) fn defaults_of(board: &BoardId) -> Rules {
-    if *board == BoardId::default() { Rules::of_votes() } else { Rules::default() }
+/// The rules that `null` stands for, in a cluster of this version.
+pub(super) fn defaults_of(board: &BoardId, cluster: Version) -> Rules {
+    let rules = Rules::of_new_board(cluster);
+    if *board == BoardId::default() {
+        Rules { operator: Rules::of_votes().operator, ..rules }
+    } else {
+        rules
+    }
 }
 
 /// Parses the rules that are given; `now` decides which offsets of a time zone go into the log.
@@ -68,6 +82,7 @@ fn parse_rules(
     defaults: &Rules,
     now: Timestamp,
 ) -> Result<RulesChange, Problem> {
+    let (seasons_kept, named_seasons_kept) = seasons_kept_params(params, defaults)?;
     let change = &mut Nullable(params);
     Ok(RulesChange {
         operator: change.rule("operator", defaults.operator, enum_param)?,
@@ -84,12 +99,8 @@ fn parse_rules(
         )?,
         windows: change.rule("windows", defaults.windows, windows_param)?,
         season: change.rule("season", None, season_param)?,
-        seasons_kept: change.number(
-            "seasons_kept",
-            defaults.seasons_kept,
-            0..=SEASONS_KEPT_MAX.into(),
-            |it| it as u16,
-        )?,
+        seasons_kept,
+        named_seasons_kept,
         utc_offset_minutes: change.number("utc_offset_minutes", 0, UTC_OFFSETS, |it| it as i16)?,
         week_start: change.rule("week_start", defaults.week_start, enum_param)?,
         season_until_ms: change
@@ -110,6 +121,28 @@ fn parse_rules(
         zone: change.rule("time_zone", None, |params, name| zone_param(params, name, now))?,
         resets_extra: false,
     })
+}
+
+/// Parses `seasons_kept` and `named_seasons_kept`. `null` for the first resets both, unless the
+/// second is given.
+fn seasons_kept_params(
+    params: &mut Params,
+    defaults: &Rules,
+) -> Result<(Option<u16>, Option<u16>), Problem> {
+    let range = 0..=i64::from(SEASONS_KEPT_MAX);
+    let mut named = Nullable(params).number(
+        "named_seasons_kept",
+        defaults.named_seasons_kept,
+        range.clone(),
+        |count| count as u16,
+    )?;
+    let kept = if params.take_null("seasons_kept") {
+        named = named.or(Some(defaults.named_seasons_kept));
+        Some(defaults.seasons_kept)
+    } else {
+        params.integer("seasons_kept", range)?.map(|count| count as u16)
+    };
+    Ok((kept, named))
 }
 
 /// Parameters of which each stands for its default if it is `null`, and is `None` if it is missing.
@@ -225,8 +258,10 @@ pub(super) fn schema(document: &mut Document) -> Value {
         (season, "The open named season. Another name, or `null`, ends it."),
         (
             number(0..=SEASONS_KEPT_MAX.into()),
-            "How many ended seasons of each kind stay; older ones are discarded, even if sealed.",
+            "How many ended seasons of each kind stay; older ones are discarded, even if sealed. \
+             Also sets `named_seasons_kept` if that is not given, but lowers it only along with itself.",
         ),
+        (number(0..=SEASONS_KEPT_MAX.into()), "How many ended named seasons stay."),
         (number(UTC_OFFSETS), "A fixed offset east of UTC, instead of `time_zone`: 540 for Tokyo."),
         (word_or_null(WeekStart::ALL), "The first day of a week."),
         (number(0..=Score::MAX.get()), "When `season` ends by itself, in milliseconds since 1970."),
@@ -245,7 +280,12 @@ pub(super) fn schema(document: &mut Document) -> Value {
         ),
         (json!({ "type": ["string", "null"] }), "The zone of `windows`, such as `Europe/Berlin`."),
     ];
-    let defaults = json!(Rules::default());
+    object_of_rules(rules)
+}
+
+/// Takes the schema and the description of each rule, in the order of [`NAMES`].
+fn object_of_rules(rules: [(Value, &str); NAMES.len()]) -> Value {
+    let defaults = json!(Rules::of_new_board(Version::NEWEST));
     let properties = NAMES.iter().zip(rules).map(|(name, (mut schema, description))| {
         // No `default`: generated clients would send it with each `PATCH`.
         let default = defaults.get(name).unwrap_or(&Value::Null);
@@ -253,7 +293,13 @@ pub(super) fn schema(document: &mut Document) -> Value {
         schema["description"] = format!("{description} Default: `{default}`.").into();
         (*name, schema)
     });
-    json!({ "type": "object", "properties": Value::from_iter(properties), "additionalProperties": false })
+    let mut properties = Value::from_iter(properties);
+    properties[REINTERPRET_SCORES] = json!({
+        "type": "boolean",
+        "description": "No rule. Allows other `decimals` on a board with scores, whose stored numbers \
+            stay: from 2 to 3 decimals, 71.25 becomes 7.125.",
+    });
+    json!({ "type": "object", "properties": properties, "additionalProperties": false })
 }
 
 fn word_or_null(words: impl IntoIterator<Item: Serialize>) -> Value {
@@ -289,7 +335,9 @@ mod tests {
         rules["time_zone"] = Value::Null;
         let mut names: Vec<_> = NAMES.to_vec();
         names.sort_unstable();
-        for object in [&rules, &schema(&mut Document::default())["properties"]] {
+        let mut properties = schema(&mut Document::default())["properties"].take();
+        properties.as_object_mut().unwrap().remove(REINTERPRET_SCORES).unwrap();
+        for object in [&rules, &properties] {
             let mut there: Vec<_> = object.as_object().unwrap().keys().collect();
             there.sort_unstable();
             assert_eq!(there, names);
@@ -308,6 +356,7 @@ mod tests {
             format: Some(ScoreFormat::Number),
             decimals: Some(0),
             zone: Some(None),
+            named_seasons_kept: Some(10),
             resets_extra: false,
             ..RulesChange::default().replacing(&Rules::default())
         };

@@ -1,5 +1,6 @@
 //! The seasons of a board: their list, and their end, seal and reopening.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::StatusCode;
@@ -132,7 +133,8 @@ pub(super) async fn list_seasons(api: Arc<Api>, request: Request) -> Result<Resp
     reading.with_body_in_etag().read_board(&api, &board, all).await
 }
 
-/// The seasons that a change has ended or discarded. A list is missing if it is empty.
+/// The seasons that a change has ended or discarded, and the rows that it has dropped. A field is
+/// missing if it is empty.
 #[derive(Default, Serialize, JsonSchema)]
 pub(super) struct EffectsJson<'a> {
     /// The seasons that were open, and have ended by this request.
@@ -141,13 +143,17 @@ pub(super) struct EffectsJson<'a> {
     /// The seasons that this request has deleted, with their scores.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     discarded: Vec<&'a str>,
+    /// How many rows this request has deleted from each ranking, by its season or `all`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    dropped: BTreeMap<&'a str, u64>,
 }
 
 impl<'a> EffectsJson<'a> {
     pub(super) fn from_write_result(decided: &'a WriteResult) -> Self {
         let Some(effects) = &decided.response.effects else { return Self::default() };
         let texts = |names: &'a [Arc<str>]| names.iter().map(|name| &**name).collect();
-        Self { ended: texts(&effects.ended), discarded: texts(&effects.discarded) }
+        let dropped = effects.dropped.iter().map(|(ranking, rows)| (&**ranking, *rows)).collect();
+        Self { ended: texts(&effects.ended), discarded: texts(&effects.discarded), dropped }
     }
 }
 

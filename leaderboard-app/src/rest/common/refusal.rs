@@ -81,7 +81,8 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
         R::BoardNotEmpty => (
             Code::BoardNotEmpty,
             "`operator` and `order` can only change while the board has no scores. So can `ranking`, \
-             except between `ordinal` and `competition` once all nodes are upgraded.",
+             except between `ordinal` and `competition`. `decimals` then change only with \
+             `reinterpret_scores`.",
         ),
         R::InvalidRules => (
             Code::InvalidRules,
@@ -106,6 +107,11 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
             Code::PlayerExists,
             "Another player has the new id, or that id is banned or hidden. To join two ids of one \
              person, see \"Link a guest to an account\" in docs/support.md of the manual.",
+        ),
+        R::NameLocked => (
+            Code::NameLocked,
+            "A moderator has set and locked this player's display name. Only a request with the \
+             scope `moderate` can replace or remove it.",
         ),
         R::RenameOfBanned => (
             Code::PlayerBanned,
@@ -148,7 +154,8 @@ const fn explanation_for_restore(refusal: Refusal) -> Option<(Code, &'static str
         R::InvalidPart => (
             Code::InvalidRules,
             "This is not the next part of a valid board, so the restore has ended. Only a board with \
-             the rules of `default` can replace that one.",
+             the rules of `default` can replace that one. A cluster that has not finished its upgrade takes \
+             no board whose `named_seasons_kept` differs from its `seasons_kept`.",
         ),
         _ => return None,
     })

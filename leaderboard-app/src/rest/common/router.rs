@@ -72,8 +72,13 @@ impl Routes {
             return Err(self.method_not_allowed(path, &request));
         };
         if path.fails_if_none_match(method, request.headers()) {
-            let detail = "Only PUT of a board or score takes `If-None-Match: *`. Read first, and send the \
-                ETag in If-Match.";
+            let detail = "Only the PUT of a board or a score takes If-None-Match, and only as `*`. Read \
+                first, and send the ETag in If-Match.";
+            return Err(Problem::client_error(Code::ConditionFailed, detail));
+        }
+        if path.fails_if_match_any(method, request.headers()) {
+            let detail = "A PUT for a player does not take `If-Match: *`. Read the player with \
+                GET /v1/players/{player}, and send the tag for this change in If-Match.";
             return Err(Problem::client_error(Code::ConditionFailed, detail));
         }
         let answering = handler(Arc::clone(api), request);

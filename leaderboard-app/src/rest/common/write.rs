@@ -12,11 +12,12 @@ use leaderboard_app_http::queue::Priority;
 use leaderboard_app_state::idempotency::IdempotencyKey;
 use leaderboard_app_state::idempotency::watermarks::Since;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::log::command::{Action, Command};
+use leaderboard_app_state::log::command::{Action, Command, Overrides};
 use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::log::response::{self, Outcomes};
 use leaderboard_app_state::outcome::{Applied, Outcome, Refusal};
 use leaderboard_app_state::types::{self, BoardId};
+use leaderboard_app_state::version::Version;
 use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard};
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
@@ -40,6 +41,7 @@ pub(crate) struct WriteOptions {
     pub(crate) key: Option<IdempotencyKey>,
     since: Option<Since>,
     pub(crate) condition: Condition,
+    pub(crate) overrides: Overrides,
     pub(crate) deadline: Deadline,
     token: Option<Arc<PlayerToken>>,
     pub(crate) audit: Audit,
@@ -112,7 +114,8 @@ impl WriteOptions {
             .map(|index| Since::new(index, 1));
         let audit = head.extensions.get().cloned().unwrap_or_default();
         let condition = etag::parse_if_match(headers)?;
-        Ok(Self { key, since, condition, deadline, token, audit })
+        let overrides = Overrides::default();
+        Ok(Self { key, since, condition, overrides, deadline, token, audit })
     }
 
     /// The options for a request with up to so many scores.
@@ -162,6 +165,7 @@ impl WriteOptions {
         let mut command = Command::from(action);
         (command.key, command.since) = (self.key.as_ref().map(IdempotencyKey::as_str), self.since);
         command.condition = self.condition.clone();
+        command.overrides = self.overrides;
         command.provenance = self.audit.provenance();
         command
     }
@@ -176,14 +180,24 @@ impl WriteOptions {
         Ok(state.await.map_err(Problem::from_read_before_write)?.was_raised_before(first))
     }
 
-    /// Refuses a command that the cluster's version cannot carry. It is never made without its condition.
-    async fn check_has_facts(&self, api: &Api) -> Result<(), Problem> {
+    /// The version in which the cluster takes commands now, also if this node lags.
+    pub(crate) async fn cluster_version(&self, api: &Api) -> Result<Version, Problem> {
         let version = api.command_version.current(self.deadline.remaining()).await;
-        if version.map_err(Problem::from_read_before_write)?.has_facts() {
+        Ok(version.map_err(Problem::from_read_before_write)?.written())
+    }
+
+    /// Makes sure that the command will be written in a version that carries all of it, or refuses it.
+    async fn check_version(&self, api: &Api, action: &Action<'_>) -> Result<(), Problem> {
+        if action.version_needed() <= self.cluster_version(api).await? {
             return Ok(());
         }
-        let detail = "Until all nodes are upgraded, and none has --version-max, the cluster can neither \
-            check this condition nor correct several rankings at once. Finish the upgrade, and try again.";
+        let feature = match action {
+            Action::SetDisplayName { .. } => "lock a display name",
+            _ => "keep another number of named seasons than `seasons_kept`",
+        };
+        let detail = format!(
+            "Until all nodes are upgraded, and none has --version-max, the cluster cannot {feature}."
+        );
         Err(Problem::client_error(Code::NodesDiffer, detail))
     }
 
@@ -252,8 +266,11 @@ impl WriteOptions {
         let mut command = self.command(action);
         command.veto = veto.as_ref().map(|it| it.refusal);
         command.claimed_name = claimed_name.as_deref();
-        if command.needs_facts() {
-            Box::pin(self.check_has_facts(api)).await?;
+        // A node that lags would write an older version than the cluster has, and so drop an override.
+        if command.action.version_needed() > Version::OLDEST_WRITTEN
+            || command.overrides != Overrides::default()
+        {
+            Box::pin(self.check_version(api, &command.action)).await?;
         }
         let _reservation = match (&veto, self.key.as_ref()) {
             (Some(_), None) => None,

@@ -13,6 +13,17 @@ pub(crate) struct Scope {
     pub(crate) as_of: LogIndex,
     /// The last removal up to that entry.
     pub(super) removal: Removal,
+    /// Whether the cluster may ever have erased a person. Any entry since then may have the id.
+    pub(super) may_have_erased: bool,
+    /// If so, the last refused request, retry or late copy up to that entry.
+    pub(super) last_without_effect: LogIndex,
+}
+
+impl Scope {
+    /// Whether the log has got no removal, and no entry without effect, between this scope and a later one.
+    fn covers(self, later: Self) -> bool {
+        self.removal >= later.removal && self.last_without_effect >= later.last_without_effect
+    }
 }
 
 /// How far a job is, with the newest snapshot that it has taken.
@@ -65,10 +76,10 @@ pub(super) struct Jobs {
 }
 
 impl Jobs {
-    /// The job that runs, unless a player was removed after its start; otherwise the next one.
+    /// The job that runs, unless it may miss a name that came after its start; otherwise the next one.
     pub(super) fn request(&mut self, scope: Scope) -> Job {
         self.latest.take_if(|it| it.progress.borrow().has_ended());
-        if let Some(running) = self.latest.as_ref().filter(|it| it.scope.removal >= scope.removal) {
+        if let Some(running) = self.latest.as_ref().filter(|it| it.scope.covers(scope)) {
             return running.clone();
         }
         let new_job = || Job { scope, progress: watch::Sender::new(Progress::Queued) };
@@ -94,7 +105,13 @@ mod tests {
     use super::*;
 
     fn scope(as_of: u64, removal: u64) -> Scope {
-        Scope { as_of: LogIndex(as_of), removal: (0, LogIndex(removal)) }
+        let removal = (0, LogIndex(removal));
+        Scope {
+            as_of: LogIndex(as_of),
+            removal,
+            may_have_erased: true,
+            last_without_effect: LogIndex(0),
+        }
     }
 
     fn jobs_with_running(scope: Scope) -> (Jobs, Job) {
@@ -113,6 +130,13 @@ mod tests {
         let (mut jobs, running) = jobs_with_running(scope(10, 7));
         assert!(is_same(&jobs.request(scope(20, 7)), &running));
         assert!(jobs.begin_next().is_none());
+    }
+
+    #[test]
+    fn request_after_late_copy_gets_next_job() {
+        let (mut jobs, running) = jobs_with_running(scope(10, 7));
+        let later = Scope { last_without_effect: LogIndex(15), ..scope(20, 7) };
+        assert!(!is_same(&jobs.request(later), &running));
     }
 
     #[test]

@@ -33,7 +33,7 @@ async fn boards_are_created_changed_and_deleted() {
     let expected = json!({
         "board": "b", "operator": "best", "order": "asc", "ranking": "ordinal", "capacity": null,
         "bounds": { "min": 0, "max": 9 }, "metadata_bytes_max": 256, "windows": ["week"],
-        "season": null, "seasons_kept": 10, "players": 0, "created_index": board.json()["created_index"],
+        "season": null, "seasons_kept": 10, "named_seasons_kept": 400, "players": 0, "created_index": board.json()["created_index"],
         "utc_offset_minutes": 0, "week_start": "monday", "season_until_ms": null,
         "seal_after_seconds": null, "format": "number", "decimals": 0,
         "submission_bounds": { "min": -9_007_199_254_740_991_i64, "max": 9_007_199_254_740_991_i64 },

@@ -199,3 +199,43 @@ async fn page_votes_without_key_only_from_own_or_allowed_site() {
     }
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locked_name_needs_moderator_whichever_server_checks_the_key() {
+    let site = Site::new();
+    let local_key = site.key_file().read_or_create().unwrap();
+    // `printf play | sha256sum`
+    let game = "\ng submit sha256:aba4cc9b8af82df5d4efaade764d6a77466453f3e4156bb0b4e489710516b1c3";
+    let Access::Keys(file) = site.api_keys() else { unreachable!() };
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + game).unwrap();
+    let keys = || Access::Keys(file.clone());
+    for (node, balancer, staff_key, game_key) in [
+        (site.local(), site.local(), &*local_key, None),
+        (Access::Open, site.local(), &*local_key, None),
+        (keys(), site.local(), API_KEY, Some("play")),
+        (Access::Open, keys(), API_KEY, Some("play")),
+    ] {
+        let (server, front) = start(node, balancer).await;
+        let send = async |key: Option<&str>, method, body: &'static str| {
+            let bearer = key.map(|key| format!("Bearer {key}"));
+            let mut headers = vec![JSON];
+            headers.extend(bearer.as_deref().map(|bearer| ("authorization", bearer)));
+            front.request(method, "/v1/players/u1/name", &headers, body).await
+        };
+        let plain = r#"{"display_name":"Rude"}"#;
+        let locking = r#"{"display_name":"Player 1","lock":true}"#;
+        assert_eq!(send(Some(staff_key), "PUT", plain).await.status, 200);
+        assert_eq!(send(game_key, "PUT", plain).await.status, 200, "a key alone locks nothing");
+        let refused = send(game_key, "PUT", locking).await;
+        refused.assert_problem(403, "scope_required", "not_applied", "never");
+
+        assert_eq!(send(Some(staff_key), "PUT", locking).await.status, 200);
+        for (method, body) in [("PUT", plain), ("DELETE", "")] {
+            let refused = send(game_key, method, body).await;
+            refused.assert_problem(403, "name_locked", "not_applied", "never");
+        }
+        assert_eq!(send(Some(staff_key), "DELETE", "").await.status, 200);
+        assert_eq!(send(game_key, "PUT", plain).await.status, 200);
+        server.stop().await;
+    }
+}

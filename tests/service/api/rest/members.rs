@@ -35,8 +35,8 @@ async fn start_old(
     raft_grpc::start(config, Leaderboard::default()).await.unwrap().0
 }
 
-/// Starts node 1, and returns its leader, which raises no version: as one of 0.2.0 whose absent voter
-/// is older still.
+/// Starts node 1, and returns its leader, which raises no version: so the cluster has none
+/// that a node writes, like the data of an early release.
 async fn start_behind_old_leader(cluster: &mut EmbeddedCluster) -> RaftHandle<Leaderboard> {
     cluster.settings_mut(1).raft.election_timeout = Duration::from_mins(1);
     cluster.start_node(1).await;
@@ -92,12 +92,12 @@ async fn silent_members_hold_back_no_version() {
 async fn version_rises_once_old_voter_is_upgraded() {
     let mut cluster = plan(2);
     cluster.start_node(1).await;
-    let old = start_old(&mut cluster, 2, 9).await;
+    let old = start_old(&mut cluster, 2, 10).await;
     let client = ready_client(&cluster, 1).await;
     assert_eq!(add(&cluster, 3, true).await.status, StatusCode::OK);
     assert_eq!(client.send("PUT", "/v1/bans/a", &[], "").await.status, StatusCode::OK);
     let view = client.get("/v1/cluster").await.json();
-    assert_eq!((&view["command_version"], &view["outdated_members"]), (&json!(9), &json!([2])));
+    assert_eq!((&view["command_version"], &view["outdated_members"]), (&json!(10), &json!([2])));
     old.shutdown().await;
     let again =
         json!({ "id": 2, "raft": cluster.raft_address_of(2).to_string(), "http": "127.0.0.1:1" });
@@ -117,17 +117,17 @@ async fn version_stays_at_hold_of_follower_until_it_is_lifted() {
     let mut cluster = plan(2);
     let lifted = cluster.settings_mut(2).clone();
     let mut held = lifted.clone();
-    (held.raft.version_max, held.raft.election_timeout) = (Some(9), Duration::from_mins(1));
+    (held.raft.version_max, held.raft.election_timeout) = (Some(10), Duration::from_mins(1));
     *cluster.settings_mut(2) = held.clone();
     cluster.start_voters().await;
     let client = ready_client(&cluster, 1).await;
-    wait_for(client, "/command_version", json!(9)).await;
+    wait_for(client, "/command_version", json!(10)).await;
     client.vote("a", 5).await;
     for id in [1, 2] {
         wait_for(cluster.endpoint(id), "/held_members", json!([2])).await;
     }
     let view = client.get("/v1/cluster").await.json();
-    assert_eq!((&view["command_version"], &view["outdated_members"]), (&json!(9), &json!([])));
+    assert_eq!((&view["command_version"], &view["outdated_members"]), (&json!(10), &json!([])));
 
     cluster.stop(2).await;
     *cluster.settings_mut(2) = lifted;
@@ -145,44 +145,50 @@ async fn version_stays_at_hold_of_follower_until_it_is_lifted() {
 async fn new_cluster_with_hold_rises_to_it_unless_that_is_too_old() {
     let mut cluster = plan(1);
     let settings = cluster.settings_mut(1);
-    settings.raft.version_max = Some(8);
-    assert!(matches!(Node::start(settings.clone()).await, Err(NodeError::Usage(_))));
     settings.raft.version_max = Some(9);
+    assert!(matches!(Node::start(settings.clone()).await, Err(NodeError::Usage(_))));
+    settings.raft.version_max = Some(10);
     cluster.start_node(1).await;
     let client = ready_client(&cluster, 1).await;
-    wait_for(client, "/command_version", json!(9)).await;
+    wait_for(client, "/command_version", json!(10)).await;
     client.vote("a", 5).await;
     let view = client.get("/v1/cluster").await.json();
-    assert_eq!((&view["command_version"], &view["held_members"]), (&json!(9), &json!([1])));
+    assert_eq!((&view["command_version"], &view["held_members"]), (&json!(10), &json!([1])));
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: left to the gate"]
-async fn conditional_change_beside_old_voter_is_refused_until_upgrade() {
+async fn cluster_of_version_10_guards_unit_and_refuses_newer_features_until_upgrade() {
     let mut cluster = plan(2);
     cluster.start_node(1).await;
-    let old = start_old(&mut cluster, 2, 9).await;
+    let old = start_old(&mut cluster, 2, 10).await;
     let client = ready_client(&cluster, 1).await;
     client.vote("a", 5).await;
+    let board = "/v1/boards/default";
     let attempts = async || {
-        let profile = client.get("/v1/players/a").await.json();
-        let condition = [("if-match", profile["ban_etag"].as_str().unwrap())];
-        let rows = r#"{"rankings":[{"season":"all","subtract":1}]}"#;
         [
-            client.send("PUT", "/v1/bans/a", &condition, "").await,
-            client.post_json("/v1/boards/default/players/a/corrections", rows).await,
+            client.put("/v1/players/a/name", &json!({ "display_name": "A", "lock": true })).await,
+            client.put(board, &json!({ "named_seasons_kept": 20 })).await,
         ]
     };
     for refused in attempts().await {
         refused.assert_problem(501, "nodes_differ", "not_applied", "never");
     }
-    assert_eq!(client.get("/v1/boards/default/players/a").await.json()["score"], 5);
+    let refused = client.put(board, &json!({ "decimals": 1 })).await;
+    refused.assert_problem(409, "board_not_empty", "not_applied", "never");
+    for rules in [
+        json!({ "decimals": 0, "seasons_kept": null }),
+        json!({ "seasons_kept": 5, "named_seasons_kept": 5 }),
+        json!({ "decimals": 1, "reinterpret_scores": true }),
+    ] {
+        assert_eq!(client.put(board, &rules).await.status, StatusCode::OK, "{rules}");
+    }
 
     old.shutdown().await;
     cluster.start_node(2).await;
-    wait_for(client, "/command_version", json!(10)).await;
-    assert_eq!(attempts().await.map(|it| it.status), [StatusCode::OK; 2]);
+    wait_for(client, "/command_version", json!(11)).await;
+    assert_eq!(attempts().await.map(|answer| answer.status), [StatusCode::OK; 2]);
     cluster.stop_all().await;
 }
 
@@ -233,7 +239,7 @@ async fn voter_before_oldest_written_version_is_refused() {
     let client = ready_client(&cluster, 1).await;
     ready_client(&cluster, 3).await;
     cluster.stop(3).await;
-    let old = start_old(&mut cluster, 3, 8).await;
+    let old = start_old(&mut cluster, 3, 9).await;
     let is_refused =
         |peer: &PeerLink| peer.error.as_ref().is_some_and(|it| it.contains("upgrade n3"));
     let deadline = Instant::now() + TEST_TIMEOUT;
@@ -257,7 +263,7 @@ async fn follower_raises_version_before_its_first_write() {
     let headers = [("content-type", "application/json")];
     let ban = client.send("PUT", "/v1/bans/a", &headers, r#"{"reason":"why"}"#).await;
     assert_eq!(ban.status, StatusCode::OK);
-    wait_for(client, "/command_version", json!(9)).await;
+    wait_for(client, "/command_version", json!(10)).await;
     old.shutdown().await;
     cluster.stop(1).await;
 }
@@ -298,7 +304,7 @@ async fn node_older_than_cluster_is_not_added() {
     let mut cluster = plan(1);
     cluster.start_node(1).await;
     cluster.allow_second_voter().await;
-    let old = start_old(&mut cluster, 2, 9).await;
+    let old = start_old(&mut cluster, 2, 10).await;
     let client = ready_client(&cluster, 1).await;
     for learner in [false, true] {
         let refused = add(&cluster, 2, learner).await.json();

@@ -228,6 +228,7 @@ async fn board_put_keeps_each_rule_that_it_omits_and_resets_it_for_null() {
         ("windows", json!(["week"])),
         ("season", json!("spring")),
         ("seasons_kept", json!(52)),
+        ("named_seasons_kept", json!(52)),
         ("utc_offset_minutes", json!(540)),
         ("week_start", json!("sunday")),
         ("seal_after_seconds", json!(3600)),
@@ -245,6 +246,70 @@ async fn board_put_keeps_each_rule_that_it_omits_and_resets_it_for_null() {
     }
     let of_votes = client.put("/v1/boards/default", &json!({ "operator": null })).await;
     assert_eq!(of_votes.status, 200);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_decimals_for_scores_are_refused_with_both_readings_unless_request_says_so() {
+    let server = Server::start().await;
+    let client = server.client;
+    client.put(BOARD, &json!({ "order": "asc", "format": "time", "decimals": 2 })).await;
+    submit_lap_time(client, "bea", 8000).await;
+    submit_lap_time(client, "ann", 7125).await;
+    for (method, decimals, reading) in
+        [("PUT", json!(3), "0:07.125"), ("PATCH", Value::Null, "1:58:45")]
+    {
+        let refused = request_json(client, method, "", json!({ "decimals": decimals })).await;
+        assert_eq!(refused["code"], "board_not_empty");
+        let detail = refused["detail"].as_str().unwrap();
+        assert!(detail.contains(&format!("1:11.25, would become {reading},")), "{detail}");
+    }
+    assert_eq!(client.put(BOARD, &json!({ "decimals": 2 })).await.status, 200);
+    let explicit = json!({ "decimals": 3, "reinterpret_scores": true });
+    assert_eq!(client.put(BOARD, &explicit).await.status, 200);
+    assert_eq!(client.get(BOARD).await.json()["decimals"], 3);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lower_capacity_reports_dropped_rows_also_to_retry() {
+    let server = Server::start().await;
+    let client = server.client;
+    client.put(BOARD, &json!({ "season": "spring" })).await;
+    for (player, ms) in [("ann", 1), ("bea", 2), ("cat", 3)] {
+        submit_lap_time(client, player, ms).await;
+    }
+    let headers = [("content-type", "application/json"), ("idempotency-key", "k")];
+    for _ in 0..2 {
+        let answer = client.send("PATCH", BOARD, &headers, r#"{"capacity":1}"#).await.json();
+        assert_eq!(answer["dropped"], json!({ "all": 2, "spring": 2 }));
+    }
+    assert_eq!(client.put(BOARD, &json!({ "capacity": 5 })).await.json().get("dropped"), None);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn condition_that_change_cannot_honour_is_refused() {
+    let server = Server::start().await;
+    let client = server.client;
+    client.put(BOARD, &json!({})).await;
+    let current = client.get(BOARD).await.header("etag").unwrap().to_owned();
+    let score = &*format!("{BOARD}/players/ann");
+    for (method, target, condition, body) in [
+        ("PUT", score, ("if-match", "*"), r#"{"score":5}"#),
+        ("PUT", "/v1/bans/ann", ("if-match", "\"other\", *"), "{}"),
+        ("PUT", "/v1/players/ann/name", ("if-match", "*"), r#"{"display_name":"Ann"}"#),
+        ("PUT", score, ("if-none-match", &current), r#"{"score":5}"#),
+        ("PUT", BOARD, ("if-none-match", &current), "{}"),
+        ("DELETE", BOARD, ("if-none-match", &current), ""),
+    ] {
+        let headers = [("content-type", "application/json"), condition];
+        let refused = client.send(method, target, &headers, body).await;
+        refused.assert_problem(412, "condition_failed", "not_applied", "never");
+    }
+    assert_eq!(client.get("/v1/players/ann").await.status, 404);
+    let exists = [("content-type", "application/json"), ("if-match", "*")];
+    assert_eq!(client.send("PUT", BOARD, &exists, "{}").await.status, 200);
     server.stop().await;
 }
 

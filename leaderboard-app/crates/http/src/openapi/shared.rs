@@ -78,7 +78,7 @@ pub(super) fn parameters() -> Value {
         ),
         "If-Match": parameter(
             "If-Match", "header",
-            "`ETag` of an earlier answer: 412 if the board has changed since. `*`: 412 if there is none. \
+            "`ETag` of an earlier answer: 412 if the board has changed since. `*`: 412 if there is none, or in a PUT for a player. \
              A ban, a hiding, a display name, a score and a seal also take their own tag from a profile or a review.",
             &json!({ "type": "string" }),
         ),

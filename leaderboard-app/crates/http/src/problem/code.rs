@@ -42,6 +42,7 @@ codes! {
     CrossOrigin: FORBIDDEN "cross_origin" "Other sites cannot administer the cluster";
     ScopeRequired: FORBIDDEN "scope_required" "The API key does not allow this";
     PlayerBanned: FORBIDDEN "player_banned" "The player is banned";
+    NameLocked: FORBIDDEN "name_locked" "A moderator has locked the display name";
     UnknownPath: NOT_FOUND "unknown_path" "This path does not exist";
     UnknownBoard: NOT_FOUND "unknown_board" "The board does not exist";
     UnknownSeason: NOT_FOUND "unknown_season" "The season does not exist";

@@ -31,6 +31,8 @@ use super::{Access, Protection, ProtectionError, csrf, reload_logger};
 use crate::headers::{API_KEY_NAME, API_KEY_REQUIRED, API_KEY_UNKNOWN, PLAYER_TOKEN_REQUIRED};
 use crate::health::{Credential, CredentialTrouble};
 
+mod moderation;
+
 /// Checks requests before anything else is done for them.
 #[derive(Debug)]
 pub struct Guard {

@@ -3,7 +3,7 @@
 //!
 //! Invariant: a sealed season never opens again, and none of its scores and ranks changes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use raft_state_machine::{LogIndex, Timestamp};
@@ -11,6 +11,7 @@ use raft_state_machine::{LogIndex, Timestamp};
 use super::set_time::merge_scores;
 use super::{ApplyContext, BoardState, EndedSeason, Seal, SeasonEnd, SeasonKind, SeasonState};
 use crate::calendar::Window;
+use crate::correction::ALL_TIME;
 use crate::discard::drop_in_background;
 use crate::outcome::Refusal;
 use crate::ranking::names::Names;
@@ -33,7 +34,7 @@ impl SeasonAction {
     pub(crate) const ALL: [Self; 3] = [Self::End, Self::Seal, Self::Reopen];
 }
 
-/// The seasons that a change has ended or discarded.
+/// The seasons that a change has ended or discarded, and the rows that it has dropped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Effects {
@@ -41,6 +42,9 @@ pub struct Effects {
     pub ended: Vec<Arc<str>>,
     /// The names of the seasons that are gone, with their scores.
     pub discarded: Vec<Arc<str>>,
+    /// How many rows each ranking has lost, by the name of its season or by `all`. Empty before
+    /// version 11 of commands.
+    pub dropped: BTreeMap<Arc<str>, u64>,
 }
 
 impl BoardState {
@@ -110,11 +114,10 @@ impl BoardState {
         self.prune_ended_seasons();
     }
 
-    /// Keeps the latest `seasons_kept` of each kind. Empty ones push out none with players, and those
-    /// that wait for their seal do not count yet.
+    /// Keeps as many of the latest seasons of each kind as the rules say. Empty ones push out none with
+    /// players, and those that wait for their seal do not count yet.
     fn prune_ended_seasons(&mut self) {
-        let (kept, lists_empty) =
-            (usize::from(self.rules.seasons_kept), self.version.keeps_empty_seasons());
+        let lists_empty = self.version.keeps_empty_seasons();
         let is_empty = |season: &EndedSeason| lists_empty && season.row_count() == 0;
         let rules = &self.rules;
         let counts = |season: &EndedSeason| season.auto_seal_time(rules).is_none();
@@ -134,7 +137,11 @@ impl BoardState {
                 &mut later_by_kind[usize::from(season.kind().number())];
             *later -= 1;
             *later_with_players -= usize::from(!is_empty(season));
-            kept <= if is_empty(season) { *later } else { *later_with_players }
+            let kept = match season.kind() {
+                SeasonKind::Calendar(_) => rules.seasons_kept,
+                SeasonKind::Named => rules.named_seasons_kept,
+            };
+            usize::from(kept) <= if is_empty(season) { *later } else { *later_with_players }
         };
         self.ended.extract_if(.., goes).for_each(drop_in_background);
         // With room for the next one, so that a midnight seldom allocates.
@@ -297,31 +304,50 @@ impl BoardState {
         Ok(())
     }
 
-    /// Makes a change, and records the seasons that it ends or discards. `change` returns those
-    /// whose scores it has moved: nothing of them is discarded.
+    /// Makes a change, and records its [`Effects`]. `change` returns the seasons whose scores it has
+    /// moved: nothing of them is discarded.
     pub(crate) fn track_season_changes(
         &mut self,
         by: ApplyContext,
         change: impl FnOnce(&mut Self) -> Result<Vec<Arc<str>>, Refusal>,
     ) -> Result<(), Refusal> {
+        // What time alone ends is no effect of this change.
         self.roll_over_seasons(by);
-        let name = |season: &SeasonState| Arc::clone(&season.name);
-        let open = |board: &Self| board.open.iter().map(name).collect::<BTreeSet<_>>();
-        let all = |board: &Self| board.seasons().map(name).collect::<BTreeSet<_>>();
-        let (were_open, were_there) = (open(self), all(self));
+        let were_open = self.open_season_names();
+        let mut rows_before = self.row_counts_by_name();
+
         let merged = change(self)?;
-        let effects = Effects {
-            ended: were_open.difference(&open(self)).cloned().collect(),
-            discarded: were_there
-                .difference(&all(self))
-                .filter(|it| !merged.contains(it))
-                .cloned()
-                .collect(),
-        };
+        rows_before.retain(|name, _| !merged.contains(name));
+
+        let ended = were_open.difference(&self.open_season_names()).cloned().collect();
+        let mut effects = Effects { ended, ..Effects::default() };
+        let rows_after = self.row_counts_by_name();
+        for (name, before) in rows_before {
+            let after = rows_after.get(&name).copied();
+            if after.is_none() {
+                effects.discarded.push(Arc::clone(&name));
+            }
+            let dropped = before.saturating_sub(after.unwrap_or(0));
+            if dropped > 0 && by.cluster.counts_dropped_rows() {
+                effects.dropped.insert(name, dropped);
+            }
+        }
+
         if effects != Effects::default() {
-            (self.version, self.effects) = (Version::V5, (by.index, Arc::new(effects)));
+            self.version = Version::V5;
+            self.effects = (by.index, Arc::new(effects));
         }
         Ok(())
+    }
+
+    fn open_season_names(&self) -> BTreeSet<Arc<str>> {
+        self.open.iter().map(|season| Arc::clone(&season.name)).collect()
+    }
+
+    /// The number of rows of each ranking. No season can have the name [`ALL_TIME`].
+    fn row_counts_by_name(&self) -> BTreeMap<Arc<str>, u64> {
+        let seasons = self.seasons().map(|season| Arc::clone(&season.name));
+        std::iter::once(ALL_TIME.into()).chain(seasons).zip(self.row_counts()).collect()
     }
 
     /// The effects of the entry at `index`, unless those of a later one have replaced them.

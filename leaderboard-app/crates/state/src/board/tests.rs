@@ -119,7 +119,7 @@ proptest! {
         seal_after_seconds in prop::option::of(Just(60)),
         version in prop::sample::select(vec![Version::V1, Version::V5]),
     ) {
-        let rules = Rules { seasons_kept, seal_after_seconds, ..Rules::default() };
+        let rules = Rules { seasons_kept, named_seasons_kept: seasons_kept, seal_after_seconds, ..Rules::default() };
         let mut board = BoardState::new(BoardId::new("b").unwrap(), rules, LogIndex(1));
         board.version = version;
         for (number, &(kind, has_rows, is_sealed)) in seasons.iter().enumerate() {

@@ -239,7 +239,9 @@ fn accidentally_ended_season_is_reported_and_can_reopen() {
         game.set_rules(named_season_rules("w2")).unwrap();
         game.submit("bea", 2).unwrap();
         let accident = set_board(RulesChange { seasons_kept: Some(1), ..named_season_rules("") });
-        let effects = Some(Effects { ended: vec!["w2".into()], discarded: vec!["w1".into()] });
+        let dropped = version.counts_dropped_rows().then(|| ("w1".into(), 1)).into_iter().collect();
+        let effects =
+            Some(Effects { ended: vec!["w2".into()], discarded: vec!["w1".into()], dropped });
         assert_eq!(game.send(&keyed(Some("k"), accident.clone())).effects, effects);
         assert_eq!(
             game.apply_season_action(SeasonAction::Reopen, "w2"),

@@ -20,7 +20,7 @@ const DELETE: Action<'_> = Action::Ban { player: "ann", reason: None, keeps_scor
 const UNBAN: Action<'_> = Action::Unban { player: "ann" };
 const HIDE: Action<'_> = Action::HidePlayer { player: "ann", reason: "mine" };
 const UNHIDE: Action<'_> = Action::UnhidePlayer { player: "ann" };
-const NAME: Action<'_> = Action::SetDisplayName { player: "ann", name: Some("Ann") };
+const NAME: Action<'_> = Action::SetDisplayName { player: "ann", name: Some("Ann"), locks: false };
 const HIDE_ROW: Action<'_> =
     Action::HideScores { board: "b", season: Some("summer"), player: "ann", reason: "mine" };
 const UNHIDE_ROW: Action<'_> =
@@ -88,7 +88,8 @@ fn newer_decision_of_colleague_is_neither_replaced_nor_lifted() {
     }
     assert_eq!(decide(&[], &[DELETE], BAN), FAILED);
     assert_eq!(decide(&[], &[BAN], DELETE), FAILED);
-    let other_name = Action::SetDisplayName { player: "ann", name: Some("Player 4712") };
+    let other_name =
+        Action::SetDisplayName { player: "ann", name: Some("Player 4712"), locks: false };
     assert_eq!(decide(&[], &[other_name], NAME), FAILED);
 }
 

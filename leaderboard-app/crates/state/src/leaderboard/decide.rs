@@ -33,6 +33,10 @@ impl Leaderboard {
         };
         let mut response = if let Some(response) = self.recall(&logged, position) {
             self.keys.note_reuse(logged.command.key.unwrap_or_default(), position.index);
+            // The copy changes nothing, but it has put the name into this node's log again.
+            if let Action::RemovePlayer { .. } = logged.command.action {
+                self.last_removal = position.index;
+            }
             response
         } else {
             let outcomes = discard::batch(|| self.decide(&logged, position, timestamp));
@@ -40,6 +44,9 @@ impl Leaderboard {
             self.record(&logged, timestamp, &response);
             response
         };
+        if response.replayed || response.outcomes.as_slice().iter().any(Result::is_err) {
+            self.last_without_effect = position.index;
+        }
         self.keys.note_entry(timestamp, position.index);
         if let Action::SetBoard { board, .. } | Action::ChangeSeason { board, .. } =
             logged.command.action
@@ -139,7 +146,19 @@ impl Leaderboard {
             ref action if action.version_needed() > self.version => Some(Refusal::Unreadable),
             Action::SetBoard { board, presence, ref rules } if presence != Presence::Absent => {
                 let board = self.boards.get(board)?.view(&self.names);
+                // The cluster's version decides, because a node that lags may write an older one.
+                if self.version.has_overrides()
+                    && !command.overrides.reinterprets_scores
+                    && board.would_reinterpret_scores(rules)
+                {
+                    return Some(Refusal::BoardNotEmpty);
+                }
                 omitted.would_harm(board, rules).then_some(Refusal::InvalidRules)
+            }
+            Action::SetDisplayName { player, .. }
+                if self.has_locked_name(player) && !command.overrides.replaces_locked_name =>
+            {
+                Some(Refusal::NameLocked)
             }
             Action::HidePlayer { player, .. } if !self.knows_player(player) => {
                 Some(Refusal::UnknownPlayer)

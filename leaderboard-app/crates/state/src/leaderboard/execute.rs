@@ -90,7 +90,9 @@ impl Leaderboard {
             Action::UnhideScores { board, season, player } => {
                 self.hide_scores((board, season), player, None, by)
             }
-            Action::SetDisplayName { player, name } => Ok(self.name_player(player, name, by)),
+            Action::SetDisplayName { player, name, locks } => {
+                Ok(self.name_player(player, name, locks, by))
+            }
             Action::RollOver => self.roll_over(by),
             Action::SetTime { .. } => {
                 self.move_seasons(by, |board, names| board.set_time(names, by))
@@ -254,7 +256,12 @@ impl Leaderboard {
             return Err(Refusal::TooManyBoards);
         }
         let id = BoardId::new(name).expect("it was checked when it was read");
-        let mut board = BoardState::new(id, Rules::default(), by.index);
+        // A `seasons_kept` that a board is created with holds for its named seasons too.
+        let defaults = match rules.seasons_kept {
+            Some(_) => Rules::default(),
+            None => Rules::of_new_board(by.cluster),
+        };
+        let mut board = BoardState::new(id, defaults, by.index);
         board.change_rules(&mut self.names, rules, version, by)?;
         self.boards.insert(board);
         Ok(Applied::BoardCreated)
@@ -418,6 +425,13 @@ impl Leaderboard {
         }
         let may_have_unmarked_erasures = !is_new && !self.version.marks_erasures();
         self.version = self.version.max(version);
+        // The board `default` exists before any version does. Until a cluster has data, it is a new board.
+        if is_new && self.version.keeps_named_seasons_apart() {
+            let kept = Rules::of_new_board(self.version).named_seasons_kept;
+            self.boards.change(BoardId::default().as_str(), &mut self.names, |board, _| {
+                board.rules.named_seasons_kept = kept;
+            });
+        }
         if may_have_unmarked_erasures {
             self.mark_erasure(by);
         }

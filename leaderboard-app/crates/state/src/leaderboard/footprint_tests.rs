@@ -150,7 +150,11 @@ impl Game {
             }
             Shape::DisplayNames => {
                 for player in self.players.clone().iter().take(self.random.usize(100..1000)) {
-                    self.apply(Action::SetDisplayName { player, name: Some("Ann Lee") });
+                    self.apply(Action::SetDisplayName {
+                        player,
+                        name: Some("Ann Lee"),
+                        locks: false,
+                    });
                 }
             }
             Shape::HiddenRows => self.hide_rows(),

@@ -62,7 +62,9 @@ fn new_player_on_a_full_board_is_growth_only_if_hidden() {
     cluster.apply(set_board("b", 3)).unwrap();
     let vote = Action::Vote { board: "b", player: "dan", delta: Score::new(1).unwrap() };
     assert_eq!(cluster.growth(vote.clone()), Growth::None);
-    cluster.apply(Action::SetDisplayName { player: "dan", name: Some("Dan") }).unwrap();
+    cluster
+        .apply(Action::SetDisplayName { player: "dan", name: Some("Dan"), locks: false })
+        .unwrap();
     cluster.apply(Action::HidePlayer { player: "dan", reason: "why" }).unwrap();
     assert_eq!(cluster.growth(vote), New);
 }
@@ -70,7 +72,7 @@ fn new_player_on_a_full_board_is_growth_only_if_hidden() {
 #[test]
 fn name_grows_if_it_is_new_or_longer() {
     let mut cluster = Cluster::new();
-    let name = |name| Action::SetDisplayName { player: "ann", name: Some(name) };
+    let name = |name| Action::SetDisplayName { player: "ann", name: Some(name), locks: false };
     assert_eq!(cluster.growth(name("Ann")), New);
     cluster.apply(name("Ann")).unwrap();
     assert_eq!(

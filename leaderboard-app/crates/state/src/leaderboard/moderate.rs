@@ -8,7 +8,7 @@ use crate::hiding::{HiddenBy, Hiding};
 use crate::log::command::ALL_TIME_ONLY;
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Outcome, Refusal};
-use crate::ranking::names::DisplayName;
+use crate::ranking::names::{DisplayName, NameSource};
 
 impl Leaderboard {
     pub(super) fn ban(
@@ -99,9 +99,11 @@ impl Leaderboard {
         &mut self,
         player: &str,
         name: Option<&str>,
+        locks: bool,
         by: ApplyContext,
     ) -> Applied {
-        let name = name.map(|text| DisplayName { text, is_claim: false });
+        let source = if locks { NameSource::Locked } else { NameSource::Request };
+        let name = name.map(|text| DisplayName { text, source });
         Applied::DisplayNameSet(self.set_display_name(player, name, by))
     }
 

@@ -41,7 +41,7 @@ fn hide(player: &str) -> Action<'_> {
 }
 
 fn name<'a>(player: &'a str, name: &'a str) -> Action<'a> {
-    Action::SetDisplayName { player, name: Some(name) }
+    Action::SetDisplayName { player, name: Some(name), locks: false }
 }
 
 fn patch(change: impl FnOnce(&mut RulesChange)) -> Action<'static> {
@@ -67,7 +67,7 @@ fn player_is_known_by_any_one_fact() {
     assert_eq!(cluster.state.display_name("eve"), Some("Eve"));
 
     cluster.apply(hide("eve")).unwrap();
-    cluster.apply(Action::SetDisplayName { player: "eve", name: None }).unwrap();
+    cluster.apply(Action::SetDisplayName { player: "eve", name: None, locks: false }).unwrap();
     assert!(is_known(&cluster, "eve"));
     assert_eq!(&*cluster.state.hiding_of("eve").unwrap().reason, "too fast");
     assert_eq!(Vec::from_iter(cluster.state.hidden_after("ann").map(|it| it.0)), ["eve"]);

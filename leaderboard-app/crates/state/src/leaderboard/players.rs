@@ -10,7 +10,7 @@ use crate::hiding::Hiding;
 use crate::log::command::{Action, Command};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Refusal};
-use crate::ranking::names::{DisplayName, Matches};
+use crate::ranking::names::{DisplayName, Matches, NameSource};
 use crate::ranking::standings::{Row, Scores};
 use crate::types::Player;
 
@@ -46,6 +46,11 @@ impl Leaderboard {
     /// The player's display name, if one is set.
     pub fn display_name(&self, player: &str) -> Option<&str> {
         self.names.display_name(player).map(|it| it.text)
+    }
+
+    /// Whether a moderator has locked the player's display name.
+    pub fn has_locked_name(&self, player: &str) -> bool {
+        self.names.display_name(player).is_some_and(|name| name.source == NameSource::Locked)
     }
 
     /// The digest of all display names.
@@ -127,12 +132,16 @@ impl Leaderboard {
                 }
             }
             (Action::RenamePlayer { player, to }, _) if is_ok && player != to => {
-                let name = self.names.display_name(to).or(self.names.display_name(player));
-                let Some((text, is_claim)) = name.map(|it| (it.text.to_owned(), it.is_claim))
-                else {
-                    return;
+                // The new id keeps a name that it has, unless that would undo a moderator's choice.
+                let own_name = self.names.display_name(player);
+                let name = if self.has_locked_name(player) && !self.has_locked_name(to) {
+                    own_name
+                } else {
+                    self.names.display_name(to).or(own_name)
                 };
-                self.set_display_name(to, Some(DisplayName { text: &text, is_claim }), by);
+                let Some(DisplayName { text, source }) = name else { return };
+                let text = text.to_owned();
+                self.set_display_name(to, Some(DisplayName { text: &text, source }), by);
                 self.set_display_name(player, None, by);
             }
             (Action::Vote { .. } | Action::Submit { .. }, Some(text))
@@ -146,8 +155,13 @@ impl Leaderboard {
                         .zip(self.names.number_of(player))
                         .is_some_and(|(board, it)| board.has_player(it))
                 };
-                if self.names.display_name(player).map_or_else(is_on_board, |it| it.is_claim) {
-                    self.set_display_name(player, Some(DisplayName { text, is_claim: true }), by);
+                let source = NameSource::Claim;
+                if self
+                    .names
+                    .display_name(player)
+                    .map_or_else(is_on_board, |it| it.source == source)
+                {
+                    self.set_display_name(player, Some(DisplayName { text, source }), by);
                 }
             }
             _ => {}

@@ -210,6 +210,13 @@ impl Leaderboard {
                 {
                     false
                 }
+                // Only a change that has counted could reach the backlog.
+                _ if by.cluster.has_overrides()
+                    && outcomes.as_slice() == [Ok(Applied::BoardChanged)]
+                    && needs_version_11(action, name, staging) =>
+                {
+                    false
+                }
                 Some(_) => v7::defer(name, staging, live, command, outcomes, by),
                 None => legacy::defer((name, staging), sanctions, live, (action, outcomes), by),
             };
@@ -231,6 +238,16 @@ fn may_switch_ranking(action: &Action<'_>, name: &BoardId, staging: &Staging) ->
     let Action::SetBoard { board, rules, .. } = action else { return false };
     let Some(from) = rules.ranking.and_then(Ranking::counterpart) else { return false };
     *board == name.as_str() && staging.board.as_ref().is_none_or(|it| it.rules.ranking == from)
+}
+
+/// Whether the action changes the staged board in a way that a backlog gets wrong. That has commands
+/// of version 7, which lack `named_seasons_kept`, and let any change of `decimals` pass.
+fn needs_version_11(action: &Action<'_>, name: &BoardId, staging: &Staging) -> bool {
+    let Action::SetBoard { board, rules, .. } = action else { return false };
+    // Before its first part, the staged board's decimals are not known.
+    let staged_decimals = staging.board.as_ref().map(|staged| staged.rules.decimals);
+    let may_change_decimals = rules.decimals.is_some() && rules.decimals != staged_decimals;
+    *board == name.as_str() && (may_change_decimals || rules.named_seasons_kept.is_some())
 }
 
 #[cfg(test)]

@@ -190,7 +190,11 @@ pub(super) fn any_action() -> impl Strategy<Value = Action<'static>> {
                 reason: "why",
             },
             13 => Action::UnhideScores { board: "b", season: None, player },
-            14 => Action::SetDisplayName { player, name: (other > 0).then_some(season) },
+            14 => Action::SetDisplayName {
+                player,
+                name: (other > 0).then_some(season),
+                locks: other == 2,
+            },
             15 => {
                 let rules = RulesChange {
                     capacity: Some(std::num::NonZeroU64::new(2 * other as u64)),

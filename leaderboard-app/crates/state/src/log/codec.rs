@@ -16,6 +16,7 @@
 //! | text, number, number | if 128 is added to the byte above, the [`Provenance`]: the name of the key or an empty text, the import or 0, its offset plus 1 or 0 | from 6 |
 //! | text | if 64 is added to it, the display name that a token claims | from 6 |
 //! | 1 | if 32 is added to it, the rules that the request has left out, as `omissions.rs` reads them | 9 |
+//! | | the [`Overrides`]: 16 is added to it if the command reinterprets scores, and 8 if it may replace a locked name | from 11 |
 //!
 //! | bytes | then, by the kind | from version 6 on, and in |
 //! |---|---|---|
@@ -45,6 +46,7 @@
 //! | text, text | 20, *hide a player*: the player, the reason; 21, *unhide*: without a reason | |
 //! | text, text, text, text | 22, *hide scores*: the board, the season or an empty text, the player, the reason; 23, *unhide*: without a reason | |
 //! | text, text | 24, *set a display name*: the player, the name or an empty text | |
+//! | 1 | and from version 11, only if it locks the name: 1 | |
 //! | zone | 25, *renew a time zone* | |
 //! | text | 26, *note* | |
 //! | text, text, 1 | from version 7: 27, *ban on terms*: the player, the reason or an empty text, 1 if it keeps the scores | |
@@ -58,7 +60,7 @@ use bytes::{BufMut as _, Bytes};
 use raft_state_machine::LogIndex;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::command::{Action, Command, Presence, Provenance, RestoreStep};
+use super::command::{Action, Command, Overrides, Presence, Provenance, RestoreStep};
 use super::condition::Condition;
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::idempotency::watermarks::{Room, Since};
@@ -129,7 +131,7 @@ pub(crate) const fn has_kind(version: u8, kind: u8) -> bool {
             | (5, SET_BOARD | END_SEASON..=UNBAN)
             | (6, VOTE..=NOTE)
             | (7..=9, VOTE..=BAN_ON_TERMS)
-            | (10, VOTE..=CORRECT_ROWS)
+            | (10..=11, VOTE..=CORRECT_ROWS)
     )
 }
 
@@ -175,7 +177,7 @@ impl Command<'_> {
         codec::put_short_string(&mut bytes, self.key.unwrap_or_default());
         self.condition.encode_into(&mut bytes);
         bytes.put_u8(self.veto_code());
-        put_origin(&mut bytes, self);
+        put_origin(&mut bytes, self, version);
         self.action.encode_into(&mut bytes, version);
         bytes.into()
     }
@@ -234,11 +236,12 @@ impl<'a> Logged<'a> {
         };
         let veto = if has_head_from(Version::V3) { reader.u8()? } else { 0 };
         let veto = (veto != 0).then(|| reply::Refusal::from_code(veto)).transpose()?;
-        let Origin { since, provenance, claimed_name, omitted } = if has_head_from(Version::V6) {
+        let origin = if has_head_from(Version::V6) {
             read_origin(reader, version)?
         } else {
             Origin::default()
         };
+        let Origin { since, provenance, claimed_name, overrides, omitted } = origin;
         let request = reader.0;
         let action = Action::read(kind, version, reader)?;
         reader.expect_end()?;
@@ -247,7 +250,8 @@ impl<'a> Logged<'a> {
         }
         let fingerprint = fingerprint(&action, version, request);
         let veto = veto.map(|code| action.refusal(code));
-        let command = Command { action, key, since, condition, veto, provenance, claimed_name };
+        let command =
+            Command { action, key, since, condition, veto, provenance, claimed_name, overrides };
         Ok(Self { command, version, omitted, fingerprint })
     }
 
@@ -261,6 +265,15 @@ impl<'a> Logged<'a> {
 fn fingerprint(action: &Action<'_>, version: Version, request: &[u8]) -> u128 {
     let request = match action {
         Action::Vote { board, player, delta } => return vote_fingerprint(board, player, *delta),
+        // Version 10 may have decided the same request, without this rule. The price is that a key which
+        // is reused for a request that differs only in it gets a replay, and no refusal.
+        Action::SetBoard { board, presence, rules } if rules.has_implied_named_seasons_kept() => {
+            let rules = RulesChange { named_seasons_kept: None, ..rules.clone() };
+            let earlier = Action::SetBoard { board, presence: *presence, rules };
+            let mut request = Vec::new();
+            earlier.encode_into(&mut request, version);
+            return fingerprint(&earlier, version, &request);
+        }
         // The offsets are not the client's, and another node may find others.
         Action::SetBoard { rules: RulesChange { zone: Some(zone), .. }, .. } => {
             &request[..request.len() - zone.as_ref().map_or(0, Zone::transition_bytes)]
@@ -292,6 +305,8 @@ pub(super) fn read_key<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a str>, D
 const HAS_PROVENANCE: u8 = 128;
 const HAS_CLAIM: u8 = 64;
 const HAS_OMISSIONS: u8 = 32;
+const REINTERPRETS_SCORES: u8 = 16;
+const REPLACES_LOCKED_NAME: u8 = 8;
 
 /// The part of the head that versions before 6 lack.
 #[derive(Default)]
@@ -299,20 +314,33 @@ struct Origin<'a> {
     since: Option<Since>,
     provenance: Provenance<'a>,
     claimed_name: Option<&'a str>,
+    overrides: Overrides,
     omitted: OmittedRules,
 }
 
-fn put_origin(bytes: &mut Vec<u8>, command: &Command<'_>) {
-    let &Command { since, provenance, claimed_name, .. } = command;
-    let flag = if provenance == Provenance::default() { 0 } else { HAS_PROVENANCE };
-    bytes.put_u8(
-        flag | claimed_name.map_or(0, |_| HAS_CLAIM)
-            | since.map_or(0, |since| 1 + since.room as u8),
-    );
+fn put_origin(bytes: &mut Vec<u8>, command: &Command<'_>, version: Version) {
+    let &Command { since, provenance, claimed_name, overrides, .. } = command;
+    let has_provenance = provenance != Provenance::default();
+    // An earlier version has no protections to override.
+    let overrides = if version.has_overrides() { overrides } else { Overrides::default() };
+
+    let mut first = since.map_or(0, |since| 1 + since.room as u8);
+    for (flag, is_set) in [
+        (HAS_PROVENANCE, has_provenance),
+        (HAS_CLAIM, claimed_name.is_some()),
+        (REINTERPRETS_SCORES, overrides.reinterprets_scores),
+        (REPLACES_LOCKED_NAME, overrides.replaces_locked_name),
+    ] {
+        if is_set {
+            first |= flag;
+        }
+    }
+    bytes.put_u8(first);
+
     if let Some(since) = since {
         codec::put_varint(bytes, since.index.0);
     }
-    if flag != 0 {
+    if has_provenance {
         codec::put_short_string(bytes, provenance.key_name.unwrap_or_default());
         codec::put_varint(bytes, provenance.import.map_or(0, NonZeroU64::get));
         codec::put_varint(bytes, provenance.import_offset.map_or(0, |it| it.saturating_add(1)));
@@ -325,7 +353,14 @@ fn put_origin(bytes: &mut Vec<u8>, command: &Command<'_>) {
 fn read_origin<'a>(reader: &mut Reader<'a>, version: Version) -> Result<Origin<'a>, DecodeError> {
     let (first, mut since, mut provenance) = (reader.u8()?, None, Provenance::default());
     let omissions = if version.lists_omitted_rules() { first & HAS_OMISSIONS } else { 0 };
-    if let Some(at) = (first & !(HAS_PROVENANCE | HAS_CLAIM | omissions)).checked_sub(1) {
+    let override_flags = if version.has_overrides() {
+        first & (REINTERPRETS_SCORES | REPLACES_LOCKED_NAME)
+    } else {
+        0
+    };
+    // A flag that this version lacks stays in the number of the room, which then is not valid.
+    let room_number = first & !(HAS_PROVENANCE | HAS_CLAIM | omissions | override_flags);
+    if let Some(at) = room_number.checked_sub(1) {
         let room = Room::ALL.get(usize::from(at)).ok_or(DecodeError::Damaged("no such room"))?;
         since = Some(Since { index: LogIndex(reader.varint()?), room: *room });
     }
@@ -338,5 +373,9 @@ fn read_origin<'a>(reader: &mut Reader<'a>, version: Version) -> Result<Origin<'
     let claimed_name = claimed_name.transpose()?;
     let omitted =
         if omissions == 0 { OmittedRules::default() } else { OmittedRules::read(reader)? };
-    Ok(Origin { since, provenance, claimed_name, omitted })
+    let overrides = Overrides {
+        reinterprets_scores: override_flags & REINTERPRETS_SCORES != 0,
+        replaces_locked_name: override_flags & REPLACES_LOCKED_NAME != 0,
+    };
+    Ok(Origin { since, provenance, claimed_name, overrides, omitted })
 }

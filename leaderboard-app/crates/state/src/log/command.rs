@@ -44,6 +44,18 @@ pub struct Command<'a> {
     /// The display name in the token that has submitted a score. It is no part of the request: a retry
     /// may have a newer token. Versions before 6 lack this.
     pub claimed_name: Option<&'a str>,
+    /// Versions before 11 lack this. It is no part of the request either, because the retry of a
+    /// request may be written in a newer version.
+    pub overrides: Overrides,
+}
+
+/// The protections of data that a command may pass. Without its override, `apply` refuses the change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Overrides {
+    /// The request agrees that other `decimals` give the stored scores another unit.
+    pub reinterprets_scores: bool,
+    /// The request has the scope `moderate`, so it may replace or remove a locked display name.
+    pub replaces_locked_name: bool,
 }
 
 /// Where an administrator's change or an import comes from. It has no effect on the state.
@@ -58,14 +70,6 @@ pub struct Provenance<'a> {
     pub import_offset: Option<u64>,
 }
 
-impl Command<'_> {
-    /// Whether only a cluster whose version [has facts](Version::has_facts) can take it.
-    #[must_use]
-    pub const fn needs_facts(&self) -> bool {
-        self.condition.facts().is_some() || matches!(self.action, Action::CorrectRows { .. })
-    }
-}
-
 impl<'a> From<Action<'a>> for Command<'a> {
     fn from(action: Action<'a>) -> Self {
         let (condition, provenance) = (Condition::Always, Provenance::default());
@@ -77,6 +81,7 @@ impl<'a> From<Action<'a>> for Command<'a> {
             veto: None,
             provenance,
             claimed_name: None,
+            overrides: Overrides::default(),
         }
     }
 }
@@ -139,8 +144,9 @@ pub enum Action<'a> {
     HideScores { board: &'a str, season: Option<&'a str>, player: &'a str, reason: &'a str },
     /// Shows such rows again, also those that a ban has hidden.
     UnhideScores { board: &'a str, season: Option<&'a str>, player: &'a str },
-    /// Sets or removes a player's display name.
-    SetDisplayName { player: &'a str, name: Option<&'a str> },
+    /// Sets or removes a player's display name. If it locks the name, which needs one, only a command
+    /// with the [override](Overrides::replaces_locked_name) can change it again.
+    SetDisplayName { player: &'a str, name: Option<&'a str>, locks: bool },
     /// Gives these offsets to all boards that have a time zone of that name.
     RenewZone { zone: Zone },
     /// Changes nothing: it records a change of the members or of the leader, with its provenance.
@@ -235,8 +241,11 @@ impl<'a> Action<'a> {
     }
 
     /// The oldest version of a cluster that can take the action.
-    pub(crate) fn version_needed(&self) -> Version {
+    #[must_use]
+    pub fn version_needed(&self) -> Version {
         match self {
+            Self::SetBoard { rules: RulesChange { named_seasons_kept: Some(_), .. }, .. }
+            | Self::SetDisplayName { locks: true, .. } => Version::V11,
             Self::CorrectRows { .. } => Version::V10,
             Self::SetScore { keeps_metadata: true, .. } => Version::V9,
             Self::Restore { step: RestoreStep::Finish { undo: Some(_), .. }, .. }

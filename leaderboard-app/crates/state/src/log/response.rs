@@ -1,6 +1,6 @@
 //! The state machine's response to a command, and its bytes: those of a [reply]. From version 5
-//! on, a byte comes first, which is 1 if the [`Effects`] follow it. [`Refusal::KeyExpired`] is the
-//! kind 14.
+//! on, a byte comes first, which is 1 if the [`Effects`] follow it. These have the dropped rows
+//! only from version 11 on. [`Refusal::KeyExpired`] is the kind 14.
 
 use std::sync::Arc;
 
@@ -71,7 +71,7 @@ impl Response {
     pub(crate) fn encode(&self, version: Version) -> Bytes {
         let mut bytes = Vec::with_capacity(64 * self.outcomes.as_slice().len());
         if version >= Version::V5 {
-            put_effects(&mut bytes, self.effects.as_ref());
+            put_effects(&mut bytes, self.effects.as_ref(), version);
         }
         reply::put_header(&mut bytes, self.position, self.replayed);
         if let Outcomes::PerScore(outcomes) = &self.outcomes {
@@ -92,8 +92,8 @@ impl Response {
     /// For bytes that the state machine did not write. Never panics.
     pub fn decode(bytes: &[u8], command: &[u8], action: &Action<'_>) -> Result<Self, DecodeError> {
         let reader = &mut Reader(bytes);
-        let has_effects = super::codec::version_of(command) >= Version::V5;
-        let effects = if has_effects { read_effects(reader)? } else { None };
+        let version = super::codec::version_of(command);
+        let effects = if version >= Version::V5 { read_effects(reader, version)? } else { None };
         let (position, replayed) = reply::read_header(reader)?;
         if reader.0 == [KIND_KEY_EXPIRED] {
             return Ok(Self::refusal(position, Refusal::KeyExpired));
@@ -178,25 +178,40 @@ impl Action<'_> {
             (Code::ConditionFailed, Self::Restore { .. }) => Refusal::RestoreEnded,
             (Code::ConditionFailed, _) => Refusal::ConditionFailed,
             (Code::UnknownSeason, _) => Refusal::UnknownSeason,
+            (Code::PlayerExists, Self::SetDisplayName { .. }) => Refusal::NameLocked,
             (Code::PlayerExists, _) => Refusal::NameTaken,
         }
     }
 }
 
-fn put_effects(bytes: &mut Vec<u8>, effects: Option<&Effects>) {
+fn put_effects(bytes: &mut Vec<u8>, effects: Option<&Effects>, version: Version) {
     bytes.put_u8(effects.is_some().into());
-    for names in effects.into_iter().flat_map(|it| [&it.ended, &it.discarded]) {
+    let Some(effects) = effects else { return };
+    for names in [&effects.ended, &effects.discarded] {
         codec::put_varint(bytes, names.len() as u64);
         names.iter().for_each(|name| codec::put_short_string(bytes, name));
     }
+    if version.counts_dropped_rows() {
+        codec::put_varint(bytes, effects.dropped.len() as u64);
+        for (ranking, rows) in &effects.dropped {
+            codec::put_short_string(bytes, ranking);
+            codec::put_varint(bytes, *rows);
+        }
+    }
 }
 
-fn read_effects(reader: &mut Reader<'_>) -> Result<Option<Effects>, DecodeError> {
+fn read_effects(reader: &mut Reader<'_>, version: Version) -> Result<Option<Effects>, DecodeError> {
     if !reader.read_bool()? {
         return Ok(None);
     }
     let mut names = || {
         (0..reader.varint()?).map(|_| read_name(reader).map(Arc::from)).collect::<Result<_, _>>()
     };
-    Ok(Some(Effects { ended: names()?, discarded: names()? }))
+    let mut effects = Effects { ended: names()?, discarded: names()?, ..Effects::default() };
+    if version.counts_dropped_rows() {
+        for _ in 0..reader.varint()? {
+            effects.dropped.insert(read_name(reader)?.into(), reader.varint()?);
+        }
+    }
+    Ok(Some(effects))
 }

@@ -21,7 +21,7 @@ mod fold;
 mod search;
 
 pub use display::DISPLAY_NAME_BYTES_MAX;
-pub(crate) use display::{DisplayName, DisplayNameLoader};
+pub(crate) use display::{DisplayName, DisplayNameLoader, NameSource};
 pub use fold::fold_name;
 pub use search::Matches;
 

@@ -4,12 +4,13 @@ use std::num::NonZeroU64;
 
 use super::{Bounds, Operator, Order, Ranking, Rules, ScoreFormat, SeasonName, Windows};
 use crate::calendar::WeekStart;
+use crate::version::Version;
 use crate::zone::Zone;
 
 /// A change of a board's [`Rules`]; a field that is `None` stays as it is.
 ///
-/// The log and snapshots store the rules in three parts: the *basic* ones up to `seasons_kept`,
-/// the *extra* ones up to `decimals`, and the zone.
+/// The log and snapshots store the rules in three parts: the *basic* ones up to
+/// `named_seasons_kept`, the *extra* ones up to `decimals`, and the zone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each is what it is in `Rules`")]
 pub struct RulesChange {
@@ -21,7 +22,10 @@ pub struct RulesChange {
     pub metadata_bytes_max: Option<u16>,
     pub windows: Option<Windows>,
     pub season: Option<Option<SeasonName>>,
+    /// Also sets `named_seasons_kept` if that is not given, but lowers it only along with itself.
     pub seasons_kept: Option<u16>,
+    /// Only from version 11 on.
+    pub named_seasons_kept: Option<u16>,
     pub utc_offset_minutes: Option<i16>,
     pub week_start: Option<WeekStart>,
     pub season_until_ms: Option<Option<u64>>,
@@ -69,6 +73,13 @@ impl RulesChange {
             Some(_) => 0,
             None => self.utc_offset_minutes.unwrap_or(extra.utc_offset_minutes),
         };
+        let named_seasons_kept = match (self.named_seasons_kept, self.seasons_kept) {
+            (Some(named), _) => named,
+            (None, Some(kept)) if kept < rules.seasons_kept => kept,
+            // A request that asks to keep more seasons must not discard any.
+            (None, Some(kept)) => kept.max(rules.named_seasons_kept),
+            (None, None) => rules.named_seasons_kept,
+        };
         Rules {
             operator: self.operator.unwrap_or(rules.operator),
             order: self.order.unwrap_or(rules.order),
@@ -79,6 +90,7 @@ impl RulesChange {
             windows: self.windows.unwrap_or(rules.windows),
             season,
             seasons_kept: self.seasons_kept.unwrap_or(rules.seasons_kept),
+            named_seasons_kept,
             utc_offset_minutes,
             week_start: self.week_start.unwrap_or(extra.week_start),
             season_until_ms: self.season_until_ms.unwrap_or(season_until_ms),
@@ -111,6 +123,7 @@ impl RulesChange {
             windows: if_not_default(&rules.windows, &default.windows),
             season: if_not_default(&rules.season, &default.season),
             seasons_kept: if_not_default(&rules.seasons_kept, &default.seasons_kept),
+            named_seasons_kept: if_not_default(&rules.named_seasons_kept, &rules.seasons_kept),
             ..Self::default()
         }
     }
@@ -127,6 +140,16 @@ impl RulesChange {
             decimals: Some(rules.decimals),
             ..Self::default()
         }
+    }
+
+    /// Whether a handler would leave `named_seasons_kept` out of this change in version 10 of commands:
+    /// it equals `seasons_kept`, or both have the values of a new board, as after a reset.
+    pub(crate) fn has_implied_named_seasons_kept(&self) -> bool {
+        let (Some(kept), Some(named)) = (self.seasons_kept, self.named_seasons_kept) else {
+            return false;
+        };
+        let new = Rules::of_new_board(Version::V11);
+        kept == named || (kept, named) == (new.seasons_kept, new.named_seasons_kept)
     }
 
     /// Whether the change gives a value to an extra rule.

@@ -26,6 +26,7 @@ mod tag {
     pub(super) const WINDOWS: u8 = 7;
     pub(super) const SEASON: u8 = 8;
     pub(super) const SEASONS_KEPT: u8 = 9;
+    pub(super) const NAMED_SEASONS_KEPT: u8 = 10;
 }
 
 const FORMATS: [ScoreFormat; 2] = [ScoreFormat::Number, ScoreFormat::Time];
@@ -70,6 +71,10 @@ impl RulesChange {
             bytes.put_u8(tag::SEASONS_KEPT);
             codec::put_varint(bytes, kept.into());
         }
+        if let Some(kept) = self.named_seasons_kept {
+            bytes.put_u8(tag::NAMED_SEASONS_KEPT);
+            codec::put_varint(bytes, kept.into());
+        }
         bytes.put_u8(tag::END);
     }
 
@@ -104,6 +109,7 @@ impl RulesChange {
                 }
                 tag::SEASON => change.season = Some(read_season(reader)?),
                 tag::SEASONS_KEPT => change.seasons_kept = Some(read_u16(reader)?),
+                tag::NAMED_SEASONS_KEPT => change.named_seasons_kept = Some(read_u16(reader)?),
                 _ => return Err(UNKNOWN),
             }
         }

@@ -1,5 +1,6 @@
 //! The outline of a board: all but its rows, as in a snapshot of version 7, and their hash. It is in
 //! the log, as the first part of a restore. From version 10 on, a sealed season may have its own ranking.
+//! From version 11 on, the rules may have `named_seasons_kept`.
 
 use raft_state_machine::Timestamp;
 
@@ -40,6 +41,7 @@ impl BoardState {
         decoder.source.verify_checksum()?;
         let is_valid =
             board.all_rankings().all(|it| !it.has_rows() && it.change_count() <= CHANGES_MAX)
+                && board.rules.fit_version(cluster)
                 && board.seasons().all(has_name_of_its_kind)
                 && (board.id != BoardId::default() || board.rules.capacity.is_none());
         if is_valid { Ok(board) } else { Err(DecodeError::Damaged("no board has this outline")) }

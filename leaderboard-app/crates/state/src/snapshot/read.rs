@@ -1,6 +1,6 @@
 //! The decoder for snapshots. It refuses any bytes that are not a valid state.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::room::Room;
 use super::source::Source;
 use super::{
     VERSION_1, VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8, VERSION_9,
-    VERSION_10,
+    VERSION_10, VERSION_11,
 };
 use crate::bans::{Ban, Bans};
 use crate::board::{ApplyContext, BoardState, Effects, Seal, SeasonEnd, SeasonKind, SeasonState};
@@ -131,7 +131,7 @@ impl<'a> Decoder<'a> {
     /// Reads the state before the digest.
     pub(super) fn decode_state(&mut self) -> Result<Leaderboard, DecodeError> {
         self.version = match self.source.read_record(Reader::u8)? {
-            version @ VERSION_1..=VERSION_10 => version,
+            version @ VERSION_1..=VERSION_11 => version,
             version => return Err(DecodeError::UnknownVersion(version)),
         };
         let has_time = self.version >= VERSION_3;
@@ -166,6 +166,9 @@ impl<'a> Decoder<'a> {
             }
         }
         let commands = self.decode_key_history(&mut keys)?;
+        if !boards.values().all(|board| board.rules.fit_version(commands.0)) {
+            return Err(DecodeError::Damaged("a board has a rule of a later version"));
+        }
         let erasure_mark = match self.version {
             VERSION_9.. => self.source.read_record(ErasureMark::read)?,
             _ => ErasureMark::default(),
@@ -311,6 +314,7 @@ impl<'a> Decoder<'a> {
             return Ok((Version::BASE, LogIndex(0)));
         }
         let expected: &[Version] = match self.version {
+            VERSION_11 => &[Version::V11],
             VERSION_10 => &[Version::V10],
             VERSION_9 => &[Version::V9],
             VERSION_8 => &[Version::V7, Version::V8],
@@ -352,8 +356,25 @@ impl<'a> Decoder<'a> {
             return Err(DecodeError::Damaged("a board lacks a rule"));
         }
         let index = LogIndex(self.source.read_record(Reader::u64)?);
-        let effects = Effects { ended: self.decode_names()?, discarded: self.decode_names()? };
+        let ended = self.decode_names()?;
+        let discarded = self.decode_names()?;
+        let effects = Effects { ended, discarded, dropped: self.decode_dropped_rows()? };
         Ok(Some((rules, (index, Arc::new(effects)))))
+    }
+
+    fn decode_dropped_rows(&mut self) -> Result<BTreeMap<Arc<str>, u64>, DecodeError> {
+        let mut dropped = BTreeMap::new();
+        if self.version < VERSION_11 {
+            return Ok(dropped);
+        }
+        let mut last = String::new();
+        for _ in 0..self.source.read_record(Reader::u64)? {
+            let (ranking, rows) = self
+                .source
+                .read_record(|reader| Ok((read_next_name(reader, &mut last)?, reader.u64()?)))?;
+            dropped.insert(ranking.into(), rows);
+        }
+        Ok(dropped)
     }
 
     fn decode_batches(&mut self, keys: &mut IdempotencyTable) -> Result<(), DecodeError> {

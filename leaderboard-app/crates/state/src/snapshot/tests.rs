@@ -334,8 +334,8 @@ fn invalid_snapshot_is_rejected_with_specific_reason() {
     assert_eq!(refused(&|b| b[191] = b'1'), "an idempotency key is there twice");
     assert_eq!(refused(&|b| b[156] = 2), "a flag is neither 0 nor 1");
     assert_eq!(
-        Leaderboard::from_snapshot(b"\x0b").unwrap_err(),
-        DecodeError::UnknownVersion(11),
+        Leaderboard::from_snapshot(b"\x0c").unwrap_err(),
+        DecodeError::UnknownVersion(12),
         "whatever a later version looks like"
     );
 }

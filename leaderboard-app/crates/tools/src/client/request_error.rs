@@ -189,7 +189,16 @@ fn advice_for_refusal(refusal: &Refusal) -> &'static str {
             "`leaderboard boards list` shows all boards, and `boards set` creates one."
         }
         "unknown_season" => "`leaderboard seasons list BOARD` shows the seasons of a board.",
-        "board_exists" => "`leaderboard boards set` changes its rules.",
+        "board_exists" => {
+            "To change it, name the rules in `leaderboard boards set`, without --like."
+        }
+        "board_not_empty" if refusal.detail.contains("would become") => {
+            "In a command, that is --reinterpret-scores. docs/command-line.md of the manual shows the \
+             way to more precision."
+        }
+        "nodes_differ" | "scope_required" if refusal.detail.contains("lock a display name") => {
+            "With --no-lock, the command sets the name, but the game's server can replace it."
+        }
         "condition_failed" if refusal.detail.starts_with("The player") => {
             "--if-score does not match, so nothing is changed. `leaderboard players show` has the \
              scores as the boards show them."

@@ -26,8 +26,8 @@ use crate::output::{Output, print_json, print_line};
 
 const SET_HELP: &str = "\
 Creates the board, or changes only the given rules of an existing one. Once the board
-has scores, --operator and --order are fixed, and --ranking can only switch between
-ordinal and competition. With --capacity, players who drop out of the best are
+has scores, --operator, --order and --decimals are fixed, and --ranking can only switch
+between ordinal and competition. With --capacity, players who drop out of the best are
 forgotten, and start again from nothing.
 
 Examples:
@@ -97,9 +97,14 @@ enum BoardsCommand {
         /// The board
         #[arg(value_name = "BOARD", value_parser = parse_name)]
         board: String,
-        /// Copy the rules of this other board; further options override them
+        /// Create the board with the rules of this other one; further options override them. Fails
+        /// if the board exists
         #[arg(long, value_name = "BOARD", value_parser = parse_name)]
         like: Option<String>,
+        /// Allow other --decimals on a board with scores. Their stored numbers stay, so from 2 to 3
+        /// decimals, 71.25 becomes 7.125
+        #[arg(long, conflicts_with = "like")]
+        reinterpret_scores: bool,
         #[command(flatten)]
         rules: Box<RulesArgs>,
     },
@@ -162,8 +167,11 @@ pub(crate) async fn boards(args: &BoardsArgs) -> Result<(), Failure> {
             let rules = rules.resolve_bounds(rules.to_json()?, ScoreStyle::default())?;
             create(&client, board, &rules).await?;
         }
-        BoardsCommand::Set { board, like, rules } => {
-            set(&client, board, like.as_deref(), rules).await?;
+        BoardsCommand::Set { board, like: Some(like), rules, .. } => {
+            create_like(&client, board, like, rules).await?;
+        }
+        BoardsCommand::Set { board, like: None, reinterpret_scores, rules } => {
+            set(&client, board, rules, *reinterpret_scores).await?;
         }
         BoardsCommand::Delete { board, unchanged_since, yes } => {
             delete::delete(&client, board, unchanged_since.as_deref(), *yes).await?;
@@ -180,17 +188,30 @@ async fn create(client: &Client, board: &str, rules: &Value) -> Result<(), Failu
     Ok(())
 }
 
+/// Never changes an existing board: the other board's rules could end or discard its seasons, although
+/// the command names none of them.
+async fn create_like(
+    client: &Client,
+    board: &str,
+    like: &str,
+    args: &RulesArgs,
+) -> Result<(), Failure> {
+    let mut rules = args.to_json()?;
+    let other = client.request(&Method::GET, &board_path(like), None, None).await?;
+    inherit_rules(&mut rules, from_json(other)?);
+    create(client, board, &args.resolve_bounds(rules, ScoreStyle::default())?).await
+}
+
 /// Rules that are not given stay as they are, or get their defaults on a new board.
 async fn set(
     client: &Client,
     board: &str,
-    like: Option<&str>,
     args: &RulesArgs,
+    reinterprets_scores: bool,
 ) -> Result<(), Failure> {
     let mut rules = args.to_json()?;
-    if let Some(like) = like {
-        let other = client.request(&Method::GET, &board_path(like), None, None).await?;
-        inherit_rules(&mut rules, from_json(other)?);
+    if reinterprets_scores {
+        rules.insert("reinterpret_scores".to_owned(), true.into());
     }
     let there: Boards = from_json(client.request(&Method::GET, "/v1/boards", None, None).await?)?;
     let current = there.boards.iter().find(|it| it.board == board);

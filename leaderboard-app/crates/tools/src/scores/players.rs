@@ -30,6 +30,9 @@ const NAME_HELP: &str = "\
 The display name shows beside the id in every ranking, also in sealed seasons. No score
 changes. Several players may have the same display name.
 
+The name is locked: only a key with the scope `moderate` can replace or remove it, so
+the game's server cannot bring an offensive name back.
+
 Examples:
   leaderboard players name u17 Kenji
   leaderboard players name u17 --clear";
@@ -144,6 +147,9 @@ enum PlayersCommand {
         /// Remove the display name
         #[arg(long, conflicts_with = "name")]
         clear: bool,
+        /// Let the game's server replace the name. A key with the scope `submit` needs this
+        #[arg(long, conflicts_with = "clear")]
+        no_lock: bool,
         #[command(flatten)]
         condition: ConditionArgs,
         #[command(flatten)]
@@ -239,8 +245,9 @@ pub(crate) async fn players(args: &PlayersArgs) -> Result<(), Failure> {
             set_score(client, new, season.as_deref(), if_score.as_ref(), output).await
         }
         PlayersCommand::Correct(correction) => correction.run(client, output).await,
-        PlayersCommand::Name { player, name, condition, .. } => {
-            set_name(&condition.client(client, None), player, name.as_deref(), output).await
+        PlayersCommand::Name { player, name, no_lock, condition, .. } => {
+            let client = &condition.client(client, None);
+            set_name(client, player, name.as_deref(), !no_lock, output).await
         }
         PlayersCommand::Rename { player, to } => {
             let body = Some(json!({ "player": to }));
@@ -334,11 +341,16 @@ async fn set_name(
     client: &Client,
     player: &str,
     name: Option<&str>,
+    locks: bool,
     output: Output,
 ) -> Result<(), Failure> {
     let path = format!("/v1/players/-/name?{}", player_query(player));
     let method = if name.is_some() { Method::PUT } else { Method::DELETE };
-    let body = name.map(|name| json!({ "display_name": name }));
+    let body = match name {
+        Some(name) if locks => Some(json!({ "display_name": name, "lock": true })),
+        Some(name) => Some(json!({ "display_name": name })),
+        None => None,
+    };
     let answer = send(client, method, &path, body, player).await?;
     let line = match answer["display_name"].as_str() {
         Some(name) => format!("{player} is shown as {name}"),

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use leaderboard_app_http::duration::parse_duration;
+use leaderboard_app_state::rules::DECIMALS_MAX;
 use leaderboard_app_state::text::format_timestamp;
 use leaderboard_app_state::types::Score;
 use serde_json::{Map, Value, json};
@@ -44,7 +45,7 @@ pub(super) struct RulesArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_grace_period)]
     seal_after: Option<Value>,
     /// Keep this many ended seasons of each kind (days, weeks, months, named seasons), and discard
-    /// older ones. A new board keeps 10
+    /// older ones. Without this, a new board keeps 400 named seasons, and 10 of the others
     #[arg(long, value_name = "N")]
     seasons_kept: Option<u64>,
     /// Offset from UTC at which days, weeks and months begin, such as +09:00
@@ -144,11 +145,37 @@ pub(super) fn inherit_rules(rules: &mut Map<String, Value>, mut other: Map<Strin
     if rules.contains_key("utc_offset_minutes") {
         other.remove("time_zone");
     }
+    // Bounds are in stored units, so with other decimals they need other numbers for the same range.
+    let decimals_of =
+        |rules: &Map<String, Value>| rules.get("decimals").map(|it| it.as_u64().unwrap_or(0));
+    if let (Some(old), Some(new)) = (decimals_of(&other), decimals_of(rules)) {
+        for name in ["bounds", "submission_bounds"] {
+            for end in other.get_mut(name).and_then(Value::as_object_mut).into_iter().flatten() {
+                *end.1 = rescale_bound(end.1.as_i64().unwrap_or_default(), old, new).into();
+            }
+        }
+    }
+    // `seasons_kept` is for all kinds of seasons.
+    if rules.contains_key("seasons_kept") {
+        other.remove("named_seasons_kept");
+    }
     for (name, rule) in other {
         if !["board", "players", "created_index"].contains(&&*name) {
             rules.entry(name).or_insert(rule);
         }
     }
+}
+
+/// An end of a range in the stored units of a board with `new` decimals in place of `old` ones. Digits
+/// that no longer fit are cut off, and an open end stays open.
+fn rescale_bound(bound: i64, old: u64, new: u64) -> i64 {
+    let (min, max) = (Score::MIN.get(), Score::MAX.get());
+    if bound == min || bound == max {
+        return bound;
+    }
+    // The nodes refuse more decimals than `DECIMALS_MAX`.
+    let factor = 10_i64.pow(old.abs_diff(new).min(DECIMALS_MAX as u64) as u32);
+    if new >= old { bound.saturating_mul(factor).clamp(min, max) } else { bound / factor }
 }
 
 /// All that a node says about a board, so that newer nodes can say more.

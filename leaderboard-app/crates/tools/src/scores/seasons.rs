@@ -1,8 +1,12 @@
 //! `leaderboard seasons`: lists, ends, reviews, seals and reopens the seasons of a board.
 
+use std::collections::BTreeMap;
+
 use clap::{Args, Subcommand};
 use http::Method;
+use leaderboard_app_state::log::command::ALL_TIME_ONLY;
 use leaderboard_app_state::text::format_timestamp;
+use leaderboard_app_state::text::pluralize;
 use serde::Deserialize;
 
 use super::condition::ConditionArgs;
@@ -111,6 +115,8 @@ struct Seal {
 pub(super) struct Effects {
     ended: Vec<String>,
     discarded: Vec<String>,
+    /// The rows that each ranking has lost.
+    dropped: BTreeMap<String, u64>,
     banned: Vec<String>,
 }
 
@@ -120,7 +126,17 @@ impl Effects {
             print_line(&format!("season {} has ended", sanitize(season)));
         }
         for season in &self.discarded {
-            print_line(&format!("season {} is discarded, with its scores", sanitize(season)));
+            let count = self.dropped.get(season);
+            let scores = count.map_or("scores".to_owned(), |rows| pluralize(*rows, "score"));
+            print_line(&format!("season {} is discarded, with its {scores}", sanitize(season)));
+        }
+        for (season, rows) in &self.dropped {
+            let ranking = match season.as_str() {
+                _ if self.discarded.contains(season) => continue,
+                ALL_TIME_ONLY => "the ranking of all time".to_owned(),
+                season => format!("season {}", sanitize(season)),
+            };
+            print_line(&format!("{ranking} has dropped its last {}", pluralize(*rows, "player")));
         }
         if !self.banned.is_empty() {
             let players = sanitize(&self.banned.join(", "));

@@ -23,6 +23,8 @@ pub enum Harm {
     Conditional,
     /// A player goes, because another one has got the id.
     Displaced,
+    /// Scores would get another unit, because the two runs differ in `decimals`, or in when those change.
+    Reinterpreted,
 }
 
 /// A harm, and where it is.

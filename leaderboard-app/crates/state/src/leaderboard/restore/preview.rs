@@ -122,6 +122,7 @@ impl Rerun {
             // Before version 8 of commands, the ban stays with the old id, and would not find the rows later.
             self.state.execute(&Action::plain_ban(player), *version, by);
         }
+        let reinterprets = self.gets_other_unit(first, &action);
         // The client's condition has held in the first run. For a correction, the scores are compared below.
         let condition_fails = self.merges
             && action.board().is_some()
@@ -129,6 +130,9 @@ impl Rerun {
             && !self.state.condition_holds(command);
         let (outcome, mut conflicts) = self.redo(&action, *version, by);
         self.pass_time(first, entry);
+        if reinterprets {
+            conflicts.push(Conflict::of_action(Harm::Reinterpreted, &action));
+        }
         if condition_fails {
             conflicts.push(Conflict::of_action(Harm::Conditional, &action));
         }
@@ -181,6 +185,19 @@ impl Rerun {
             Ok(_) => return None,
         };
         Some(Conflict::new(harm, Some(player), season))
+    }
+
+    /// Whether following this action would give scores a unit that nobody has chosen for them.
+    fn gets_other_unit(&self, first: &Leaderboard, action: &Action<'_>) -> bool {
+        let (Some(own), Some(live)) = (self.board(), first.board(&self.id)) else { return false };
+        match action {
+            // The author of the change saw an empty board, but this one has scores.
+            Action::SetBoard { rules, .. } => {
+                !live.has_rows() && own.would_reinterpret_scores(rules)
+            }
+            // The scores were meant for the decimals of the cluster's board.
+            _ => !action.scores().is_empty() && own.rules().decimals != live.rules().decimals,
+        }
     }
 
     fn should_follow(&self, action: &Action<'_>, response: &Response) -> bool {

@@ -16,6 +16,7 @@ use crate::version::Version;
 use crate::zone::Zone;
 
 const KEEPS_METADATA: u8 = 1;
+const LOCKS_NAME: u8 = 1;
 
 impl<'a> Action<'a> {
     pub(super) const fn kind(&self) -> u8 {
@@ -107,8 +108,9 @@ impl<'a> Action<'a> {
             Self::UnhideScores { board, season, player } => {
                 put_names(bytes, [board, season.unwrap_or_default(), player]);
             }
-            Self::SetDisplayName { player, name } => {
+            Self::SetDisplayName { player, name, locks } => {
                 put_names(bytes, [player, name.unwrap_or_default()]);
+                bytes.extend(locks.then_some(LOCKS_NAME));
             }
             Self::RenewZone { ref zone } => Zone::encode_into(Some(zone), bytes),
             Self::Note { text } => put_names(bytes, [text]),
@@ -197,10 +199,7 @@ impl<'a> Action<'a> {
                 season: read_optional_name(reader)?,
                 player: read_name(reader)?,
             },
-            kind::SET_DISPLAY_NAME => Self::SetDisplayName {
-                player: read_name(reader)?,
-                name: reader.read_optional_line(DISPLAY_NAME_BYTES_MAX)?,
-            },
+            kind::SET_DISPLAY_NAME => read_set_display_name(reader, version)?,
             kind::RENEW_ZONE => Self::RenewZone {
                 zone: Zone::read(reader)?.ok_or(DecodeError::Damaged("a time zone has no name"))?,
             },
@@ -243,6 +242,19 @@ fn read_set_score<'a>(
     Ok(Action::SetScore { board, season, score, keeps_metadata })
 }
 
+fn read_set_display_name<'a>(
+    reader: &mut Reader<'a>,
+    version: Version,
+) -> Result<Action<'a>, DecodeError> {
+    let player = read_name(reader)?;
+    let name = reader.read_optional_line(DISPLAY_NAME_BYTES_MAX)?;
+    let locks = version.has_overrides() && name.is_some() && reader.0 == [LOCKS_NAME];
+    if locks {
+        reader.u8()?;
+    }
+    Ok(Action::SetDisplayName { player, name, locks })
+}
+
 fn put_mark(bytes: &mut Vec<u8>, mark: Option<Mark>) {
     bytes.put_u64_le(mark.map_or(0, |it| it.index.0));
     mark.iter().for_each(|it| bytes.put_u128_le(it.digest.get()));
@@ -265,6 +277,9 @@ fn read_set_board<'a>(
     let presence = PRESENCES.get(usize::from(reader.u8()?)).copied();
     let presence = presence.ok_or(DecodeError::Damaged("no such presence"))?;
     let mut rules = RulesChange::read_basic(reader)?;
+    if rules.named_seasons_kept.is_some() && !version.keeps_named_seasons_apart() {
+        return Err(DecodeError::Damaged("a rule of a board is not known"));
+    }
     if version.extends_boards() {
         rules.resets_extra = reader.read_bool()?;
         rules = rules.read_extra(reader)?;

@@ -214,9 +214,9 @@ proptest! {
 
 #[test]
 fn command_for_an_older_cluster_is_in_the_oldest_written_version() {
-    let written = [5, 6, 7, 8, 9, 10]
+    let written = [5, 6, 7, 8, 9, 10, 11]
         .map(|it| Command::from(Action::RollOver).encode(Version(it).written())[0]);
-    assert_eq!(written, [9, 9, 9, 9, 9, 10]);
+    assert_eq!(written, [10, 10, 10, 10, 10, 10, 11]);
 }
 
 /// A retry may be answered by a node of another version: the fingerprint must not change.
@@ -238,7 +238,7 @@ fn v1_vote_stays_readable() {
 
 #[test]
 fn kind_is_known_only_in_its_versions() {
-    assert_eq!(Logged::decode(b"\x0b\x01").unwrap_err(), DecodeError::UnknownVersion(11));
+    assert_eq!(Logged::decode(b"\x0c\x01").unwrap_err(), DecodeError::UnknownVersion(12));
     assert_eq!(Logged::decode(b"\x02\x01").unwrap_err(), DecodeError::UnknownKind(1));
     assert_eq!(Logged::decode(b"\x01\x0c").unwrap_err(), DecodeError::UnknownKind(12));
     for (command, known) in [

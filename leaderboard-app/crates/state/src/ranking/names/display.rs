@@ -18,26 +18,50 @@ pub const DISPLAY_NAME_BYTES_MAX: usize = 128;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DisplayName<'a> {
     pub(crate) text: &'a str,
-    /// Whether it is the claim of a token. Only then may another claim replace it: an old token must
-    /// not bring back a name that a moderator has changed.
-    pub(crate) is_claim: bool,
+    pub(crate) source: NameSource,
+}
+
+/// Where a display name comes from, which decides what may replace it. Snapshots have the numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NameSource {
+    /// A request has set it, and any other may replace it.
+    Request = 0,
+    /// The claim of a token. Only this kind gives way to a claim: an old token must not bring back a
+    /// name that a request has changed.
+    Claim = 1,
+    /// A moderator has locked it, so it gives way only to another moderator. From version 11 on.
+    Locked = 2,
+}
+
+impl NameSource {
+    const fn from_number(number: u8) -> Option<Self> {
+        match number {
+            0 => Some(Self::Request),
+            1 => Some(Self::Claim),
+            2 => Some(Self::Locked),
+            _ => None,
+        }
+    }
 }
 
 impl<'a> DisplayName<'a> {
     pub(crate) fn encode_into(self, player: &str, bytes: &mut impl BufMut) {
         codec::put_short_string(bytes, player);
         codec::put_short_string(bytes, self.text);
-        bytes.put_u8(self.is_claim.into());
+        bytes.put_u8(self.source as u8);
     }
 
     /// Reads the bytes after the player.
     pub(crate) fn read(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
-        Ok(Self { text: reader.read_line(DISPLAY_NAME_BYTES_MAX)?, is_claim: reader.read_bool()? })
+        let text = reader.read_line(DISPLAY_NAME_BYTES_MAX)?;
+        let source = NameSource::from_number(reader.u8()?)
+            .ok_or(DecodeError::Damaged("a display name has no such source"))?;
+        Ok(Self { text, source })
     }
 
-    /// The text after one byte: `c` for a claim, else `s`.
+    /// The text after one digit, which is the number of the source.
     fn stored_text(self) -> String {
-        [if self.is_claim { "c" } else { "s" }, self.text].concat()
+        format!("{}{}", self.source as u8, self.text)
     }
 
     fn hash(self, player: &str, take: impl FnOnce(&[u8])) {
@@ -53,7 +77,8 @@ impl NameStore {
     pub(crate) fn display_name(&self, number: u32) -> Option<DisplayName<'_>> {
         let (source, text) = self.display.name_bytes(number)?.split_first()?;
         let text = str::from_utf8(text).expect("a name was text when it came");
-        Some(DisplayName { text, is_claim: *source == b'c' })
+        let source = NameSource::from_number(source - b'0').expect("it was stored as its number");
+        Some(DisplayName { text, source })
     }
 
     /// The players of [`Names::display_index`] in the order of their ids, with their display names.
@@ -172,12 +197,12 @@ mod tests {
         fn loaded_display_names_match_those_set_one_by_one(
             named in prop::collection::btree_map(
                 prop::string::string_regex("(a{15})?[ab]{1,7}").unwrap(),
-                (prop::string::string_regex("[aB][aB ]{0,30}").unwrap(), any::<bool>()),
+                (prop::string::string_regex("[aB][aB ]{0,30}").unwrap(), 0..3_u8),
                 0..150,
             ),
         ) {
-            let records = named.iter().map(|(player, (text, is_claim))| {
-                (player.as_str(), DisplayName { text, is_claim: *is_claim })
+            let records = named.iter().map(|(player, (text, source))| {
+                (player.as_str(), DisplayName { text, source: NameSource::from_number(*source).unwrap() })
             });
             let records: Vec<_> = records.collect();
             let (mut loaded, mut plain) = (Names::default(), Names::default());

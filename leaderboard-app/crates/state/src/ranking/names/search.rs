@@ -147,10 +147,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::ranking::names::DisplayName;
+    use crate::ranking::names::{DisplayName, NameSource};
 
     fn set(names: &mut Names, player: usize, text: Option<&str>) {
-        let name = text.map(|text| DisplayName { text, is_claim: false });
+        let name = text.map(|text| DisplayName { text, source: NameSource::Request });
         names.set_display_name(&format!("p{player}"), name);
     }
 

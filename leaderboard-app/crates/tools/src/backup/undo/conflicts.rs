@@ -74,6 +74,10 @@ impl Kind {
                 "the restored board has players whose ids were later given to others",
                 "--force removes the earlier owners.",
             ),
+            Self::Harm(Harm::Reinterpreted) => (
+                "scores would get another unit, because the board's decimals have changed",
+                "Look at a copy first, with --as; --force keeps their stored numbers, whatever these then mean.",
+            ),
             Self::Loss => (
                 "these players would lose scores, although the mistake does not name them",
                 "--force accepts that; or look at a copy first, with --as.",
@@ -84,7 +88,7 @@ impl Kind {
             ),
             Self::RuleChanged => (
                 "the restored board has other rules",
-                "--force takes them. Then `boards set` can change all but operator, order and ranking; to keep those, restore with --as.",
+                "--force takes them. Then `boards set` can change all but operator, order, ranking and decimals; to keep those, restore with --as.",
             ),
             Self::Uncorrected => (
                 "these players were unhidden later with a lesser score, and would be ranked with the earlier one",

@@ -324,6 +324,11 @@ fn check_result(
             found.remove(&kind);
         }
     }
+    // The nodes do not compare units, so the command names what has come during the upload.
+    let reinterpreted = Kind::Harm(Harm::Reinterpreted);
+    if world.has_played_during_upload && named.kinds().any(|it| it == reinterpreted) {
+        found.remove(&reinterpreted);
+    }
     check(!plain.has_refusal && found.is_empty(), || {
         format!("silent harm: {found:?}, {}", plain.has_refusal)
     })?;

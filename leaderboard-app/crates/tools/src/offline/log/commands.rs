@@ -237,8 +237,9 @@ impl CommandField {
             Action::UnhideScores { season, .. } => {
                 ("unhide_scores", vec![board, ("season", season), player])
             }
-            Action::SetDisplayName { name, .. } => {
-                ("set_display_name", vec![player, ("display_name", name)])
+            Action::SetDisplayName { name, locks, .. } => {
+                let kind = if locks { "lock_display_name" } else { "set_display_name" };
+                (kind, vec![player, ("display_name", name)])
             }
             Action::RenewZone { ref zone } => {
                 ("renew_zone", vec![("time_zone", Some(zone.name()))])

@@ -20,6 +20,9 @@ pub(super) struct BasicRulesJson {
     windows: Windows,
     season: Option<SeasonName>,
     seasons_kept: u16,
+    /// Only from version 11 on can it differ from `seasons_kept`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    named_seasons_kept: Option<u16>,
 }
 
 impl From<&Rules> for BasicRulesJson {
@@ -34,6 +37,8 @@ impl From<&Rules> for BasicRulesJson {
             windows: rules.windows,
             season: rules.season.clone(),
             seasons_kept: rules.seasons_kept,
+            named_seasons_kept: Some(rules.named_seasons_kept)
+                .filter(|kept| *kept != rules.seasons_kept),
         }
     }
 }

@@ -103,7 +103,7 @@ async fn confirm_ban(client: &Client, player: &str) -> Result<Option<String>, Fa
     print_progress(&format!(
         "This bans {label}, and deletes the player's scores of all time and of open seasons. Only a backup brings them back."
     ));
-    let shown = profile.as_ref().and_then(|it| it.deletion_etag.clone());
+    let shown = profile.as_ref().map(|it| it.deletion_etag.clone());
     if let Some(Profile { mut scores, next, .. }) = profile {
         scores.retain(|it| it.state == "open");
         if !scores.is_empty() {

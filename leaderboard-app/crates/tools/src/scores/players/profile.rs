@@ -18,13 +18,14 @@ use crate::scores::style::ScoreStyle;
 pub(super) struct Profile {
     player: String,
     pub(super) display_name: Option<String>,
+    #[serde(default)]
+    name_locked: bool,
     banned: bool,
     ban: Option<Ban>,
     hidden: Option<Hiding>,
     pub(super) scores: Vec<ProfileScore>,
     pub(super) next: Option<String>,
-    /// A node of release 0.2.0 has none.
-    pub(super) deletion_etag: Option<String>,
+    pub(super) deletion_etag: String,
 }
 
 impl Profile {
@@ -68,7 +69,6 @@ pub(super) struct ProfileScore {
     pub(super) time_ms: Option<u64>,
     hidden_by: Vec<String>,
     hiding: Option<Hiding>,
-    #[serde(default)]
     pub(super) etag: String,
     pub(super) subtraction_etag: Option<String>,
 }
@@ -92,6 +92,9 @@ pub(super) async fn show(client: &Client, player: &str, output: Output) -> Resul
         (true, Some(hiding)) => format!(" is banned, and hidden {}", hiding.describe()),
     };
     print_line(&(player_label(&profile.player, profile.display_name.as_deref()) + &standing));
+    if profile.name_locked {
+        print_line("the display name is locked");
+    }
     profile.ban.as_ref().and_then(Ban::describe).iter().for_each(|line| print_line(line));
     match &*profile.scores {
         [] => print_line("no scores"),

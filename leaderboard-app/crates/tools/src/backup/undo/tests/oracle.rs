@@ -360,8 +360,9 @@ impl Replayed {
         }
         if let Action::HidePlayer { player, .. } = action {
             // The cluster may know the player from another board.
-            self.run(entry, Action::SetDisplayName { player, name: Some("known") });
+            self.run(entry, Action::SetDisplayName { player, name: Some("known"), locks: false });
         }
+        self.note_unit(entry, &action);
         let second = self.run(entry, action.clone());
         match (&action, first[0], second[0]) {
             (&Action::RenamePlayer { player, to }, _, Err(Refusal::UnknownPlayer)) => {
@@ -382,6 +383,24 @@ impl Replayed {
         }
     }
 
+    /// Scores get another unit if the replay has them at a change of decimals and the cluster had none,
+    /// or if they were submitted under other decimals than the replay has.
+    fn note_unit(&mut self, entry: &Decided, action: &Action<'_>) {
+        let (Some(own), Some((decimals, had_rows))) = (self.state.board(&board()), entry.unit)
+        else {
+            return;
+        };
+        let is_misread = match action {
+            Action::SetBoard { rules, .. } => {
+                rules.decimals.is_some() && own.has_rows() && !had_rows
+            }
+            _ => !action.scores().is_empty(),
+        };
+        if is_misread && own.rules().decimals != decimals {
+            self.found.insert(Kind::Harm(Harm::Reinterpreted));
+        }
+    }
+
     /// The player has rows only on another board, or only because of the mistake.
     fn rename_elsewhere(&mut self, entry: &Decided, player: &str, to: &str) {
         if player == to {
@@ -391,7 +410,10 @@ impl Replayed {
         self.has_refusal |= list(&self.state).is_some_and(|it| has_row(&it));
         if self.state.hiding_of(player).is_some() {
             self.run(entry, Action::UnhidePlayer { player });
-            self.run(entry, Action::SetDisplayName { player: to, name: Some("known") });
+            self.run(
+                entry,
+                Action::SetDisplayName { player: to, name: Some("known"), locks: false },
+            );
             self.run(entry, Action::HidePlayer { player: to, reason: "why" });
         }
         if self.state.ban_of(player).is_some_and(|it| it.keeps_scores) {

@@ -349,3 +349,47 @@ fn plan_with_too_many_indexes_is_refused() {
         assert_eq!(failure.is_some_and(|it| it.message.contains("too many indexes")), is_refused);
     }
 }
+
+#[test]
+fn undo_that_brings_scores_under_other_decimals_is_refused() {
+    let set = |presence, decimals| {
+        let rules = RulesChange { decimals: Some(decimals), ..best_scores() };
+        Action::SetBoard { board: "b", presence, rules }
+    };
+    let removal = Action::RemovePlayer { board: Some("b"), player: "ann" };
+    let deletion = Action::DeleteBoard { board: "b" };
+    for (mistake, presence, conflict) in [
+        (removal, Presence::Present, "scores would get another unit"),
+        (deletion, Presence::Absent, "decimals 0 in place of 2"),
+    ] {
+        for decimals in [0, 2] {
+            let mut world = World::scripted(best_scores());
+            append(&mut world, submit("ann", 9));
+            let mistake = append(&mut world, mistake.clone());
+            append(&mut world, set(presence, decimals));
+            append(&mut world, submit("bea", 1));
+            if decimals == 0 {
+                let ending = run(&mut world, undo(&[mistake]), false);
+                assert!(matches!(ending, Ok(Ending::Restored(_))), "{world}");
+            } else {
+                assert_refused(&mut world, &[mistake], conflict);
+            }
+        }
+    }
+}
+
+#[test]
+fn undo_of_other_decimals_is_refused_only_if_scores_came_since() {
+    // Version 7 lets the decimals change without an override.
+    let mut world = World::scripted_in(VERSION_7, best_scores());
+    append(&mut world, submit("ann", 9));
+    let rules = RulesChange { decimals: Some(2), ..RulesChange::default() };
+    let change = Action::SetBoard { board: "b", presence: Presence::Present, rules };
+    let mistake = append(&mut world, change.clone());
+    let ending = run(&mut world, undo(&[mistake]), false);
+    assert!(matches!(ending, Ok(Ending::Restored(_))), "{world}");
+
+    let mistake = append(&mut world, change);
+    append(&mut world, submit("bea", 125));
+    assert_refused(&mut world, &[mistake], "scores would get another unit");
+}

@@ -56,6 +56,8 @@ pub(super) struct Decided {
     pub(super) deleted: Option<Listing>,
     /// The board after an entry that has restored it.
     pub(super) restored: Option<Listing>,
+    /// The board's decimals after the entry, and whether it had rows then.
+    pub(super) unit: Option<(u8, bool)>,
 }
 
 impl Decided {
@@ -146,6 +148,8 @@ impl World {
         first_rules.operator = rng.choice(operators);
         first_rules.order = rng.choice([Order::Desc, Order::Asc]);
         first_rules.season_until_ms = None;
+        // The oracle replays in version 7, whose default for named seasons is another.
+        first_rules.seasons_kept.get_or_insert(10);
         let version = [Version::NEWEST, Version::new(9), VERSION_7, VERSION_7][seed as usize % 4];
         Self::with_rules(seed, rng, kinds, first_rules, version)
     }
@@ -230,7 +234,17 @@ impl World {
         let has_sealed =
             self.state.new_seals(&Action::RollOver, LogIndex(id.index)).next().is_some();
         let sealed = if has_sealed { list(&self.state) } else { None };
-        self.log.push(Decided { id, bytes, response, is_rollover_due, sealed, deleted, restored });
+        let unit = self.state.board(&board()).map(|it| (it.rules().decimals, it.has_rows()));
+        self.log.push(Decided {
+            id,
+            bytes,
+            response,
+            is_rollover_due,
+            sealed,
+            deleted,
+            restored,
+            unit,
+        });
         self.log[self.log.len() - 1].response.outcome()
     }
 
@@ -292,6 +306,7 @@ impl World {
             }
             return;
         }
+        command.overrides.reinterprets_scores = true;
         command.key = self.rng.bool().then_some(&*key);
         if let Some(live) = self.state.board(&board()).filter(|_| self.kinds.contains(&21)) {
             command.condition = match (self.rng.u8(..12), &command.action) {
@@ -363,7 +378,7 @@ impl World {
                     Action::RollOver,
                     Action::Compare { before: None },
                     Action::Note { text: "note" },
-                    Action::SetDisplayName { player, name: Some(name) },
+                    Action::SetDisplayName { player, name: Some(name), locks: false },
                     Action::TrimKeys { through: LogIndex(self.log.len() as u64 / 2), count: 9 },
                     Action::RenewZone { zone: zone(120) },
                 ])
