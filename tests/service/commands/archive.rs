@@ -122,12 +122,16 @@ fn copy_from_endpoints_of_two_clusters_is_refused() {
         assert!(code == Some(1) && told.contains("different clusters"), "{line}: {told}");
         assert!(!own.node.path("copy").exists(), "{line}");
     }
-    let (code, told) =
-        run(own.node.command(&format!("backup follow archive --endpoints {stranger},{at}")));
-    assert!(code == Some(1) && told.contains("different clusters"), "{told}");
 
-    // An address at which nothing listens is no other cluster.
+    // The error of an address at which nothing listens does not hide the refusal.
     let [nobody] = free_address_array();
+    for endpoints in [format!("{stranger},{at}"), format!("{nobody},{stranger},{at}")] {
+        let line = format!("backup follow archive --endpoints {endpoints}");
+        let (code, told) = run(own.node.command(&line));
+        assert!(code == Some(1) && told.contains("different clusters"), "{line}: {told}");
+    }
+
+    // Nor is that address another cluster.
     let healthy = format!("--endpoints {nobody},{at}");
     own.ok(&format!("backup save file {healthy}; export default copy {healthy}"));
     drop(own.follow(&format!("archive {healthy}")));

@@ -24,7 +24,8 @@ const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) enum ReadError {
     /// Another attempt may succeed.
     Unavailable(String),
-    /// All attempts have met another cluster, or had their key refused.
+    /// The endpoints belong to different clusters, or all attempts have met another cluster, or had
+    /// their key refused.
     Refused(Failure),
 }
 
@@ -58,7 +59,22 @@ impl LogReader {
         let (mut left, mut limit) = (self.client.endpoints.len().max(ATTEMPTS_MIN), FIRST_TIMEOUT);
         let mut place = self.client.current_place();
         loop {
-            match self.ask(place, after, report, limit).await {
+            // A new archive takes the cluster of its first batch for good.
+            let endpoint = self.client.endpoints[place].as_str();
+            let checked = match after {
+                None => self.client.check_cluster_to_copy(endpoint, limit).await,
+                Some(_) => Ok(()),
+            };
+            let attempt = match checked {
+                Ok(()) => self.ask(place, after, report, limit).await,
+                // A later check would pass as soon as the other cluster misses one probe.
+                Err(RequestError::Failed(failure)) => return Err(ReadError::Refused(failure)),
+                Err(other) => {
+                    Err(ReadError::Unavailable(format!("{endpoint}: {}", other.reason())))
+                }
+            };
+
+            match attempt {
                 Ok(answer) if after.is_none_or(|it| it.1 == answer.0.previous) => {
                     return Ok(self.accept(answer));
                 }
@@ -114,13 +130,7 @@ impl LogReader {
                 "has the log of another cluster than this archive. Correct --endpoints; a new or restored cluster needs a new archive",
             )
         };
-        let answer = async {
-            // A new archive takes the cluster of its first batch for good.
-            if after.is_none() {
-                client.check_cluster_to_copy(endpoint, limit).await?;
-            }
-            client.get_with_headers(endpoint, &path, trouble, limit).await
-        };
+        let answer = client.get_with_headers(endpoint, &path, trouble, limit);
         let (headers, bytes) = answer.await.map_err(|error| match error {
             RequestError::Failed(failure) => ReadError::Refused(failure),
             RequestError::Refused(it) if it.code == "wrong_cluster" => other_cluster(),
