@@ -63,11 +63,17 @@ pub(crate) fn first_of_table(
 
         // A table begins with several cells: after a blank line, or with words below rows of numbers.
         let begins_table = record.filled() > 1 && (has_gap || has_rows && !record.has_numbers());
-        if is_in_header && begins_table {
+        // A table without headings begins below the header. Only rows show that the lines above the
+        // gap were another table, because headings too may have a blank line below them.
+        let follows_table = !is_in_header && has_rows && has_gap;
+        if is_in_header && begins_table || follows_table {
             first.clear();
             (has_gap, has_rows) = (false, false);
         }
-        if is_in_header && record.has_numbers() {
+        if !is_in_header {
+            // A gap further down is within this table.
+            has_rows = false;
+        } else if record.has_numbers() {
             has_rows |= first.iter().any(|above| above.filled() > 1);
         }
 

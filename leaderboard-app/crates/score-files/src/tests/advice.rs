@@ -92,6 +92,23 @@ fn header_lines_take_no_headings_from_earlier_table() {
 }
 
 #[test]
+fn header_lines_above_table_without_headings_take_none_from_earlier_table() {
+    let rows = "1,ann,19,25\n2,bob,20,18\n";
+    let file = format!("League,Name,Points,Round,Track\nClub,Spring cup,Custom,3,Spa\n\n{rows}");
+
+    let unanswered = outcome(&file, "header=3");
+    assert_ne!(unanswered.as_deref(), Ok("ann=19 bob=20"));
+    assert_eq!(unanswered.ok(), outcome(rows, "header=0").ok());
+    assert_eq!(outcome(&file, "header=3 player=2 score=4").as_deref(), Ok("ann=25 bob=18"));
+}
+
+#[test]
+fn header_lines_that_include_a_row_keep_headings_despite_later_blank_line() {
+    let file = format!("{RACE}\n3,cy,21,15\n");
+    assert_eq!(outcome(&file, "header=2").as_deref(), Ok("bob=18 cy=15"));
+}
+
+#[test]
 fn header_lines_keep_headings_above_blank_line_or_subtitle() {
     for (between, given) in [("\n", "header=2"), ("\nGroup A\n", "header=3")] {
         let file = RACE.replacen('\n', &format!("\n{between}"), 1);
