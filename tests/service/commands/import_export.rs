@@ -177,6 +177,48 @@ fn command_for_refused_rows_counts_them_as_the_file_was_counted() {
     assert_eq!(run_cli_ok("export arcade --season week", &node.at), "player,score\n");
 }
 
+/// Runs an import that refuses a row. Returns the arguments of the command that it advises.
+#[track_caller]
+fn advice_after_import(node: &SingleNode, arguments: &str) -> String {
+    let (code, told) = run(node.command(&format!("import {arguments}")));
+    assert_eq!(code, Some(0), "{arguments}: {told}");
+
+    let (_, rest) = told.split_once("and run `leaderboard ").unwrap();
+    rest.split_once('`').unwrap().0.to_owned()
+}
+
+#[test]
+fn command_for_refused_rows_counts_them_in_the_chosen_cluster() {
+    let [local, chosen] = [SingleNode::start(), SingleNode::start()];
+    fs::write(local.path("old.csv"), "Name,Points\nann,900\nbob,slow\n").unwrap();
+
+    let advised =
+        advice_after_import(&local, &format!("default old.csv --endpoints {}", chosen.at));
+    let list = local.path("old.csv.refused.csv");
+    fs::write(&list, fs::read_to_string(&list).unwrap().replace(",slow", ",800")).unwrap();
+    let (code, told) = run(local.command(&advised));
+    assert_eq!(code, Some(0), "{advised}: {told}");
+
+    assert_eq!(run_cli_ok("export default", &chosen.at), "player,score\nann,900\nbob,800\n");
+    assert_eq!(run_cli_ok("export default", &local.at), "player,score\n");
+}
+
+#[test]
+fn command_for_refused_rows_of_json_takes_no_point_for_thousands() {
+    let node = SingleNode::start();
+    run_cli_ok("boards set laps --decimals 3", &node.at);
+    let json = r#"[{"player":"ann","score":"1,5"},{"player":null,"score":1.234}]"#;
+    fs::write(node.path("laps.json"), json).unwrap();
+    fs::write(node.path("laps.csv"), "Name;Points\ncy;2,5\ndee;slow\n").unwrap();
+
+    let for_json = advice_after_import(&node, "laps laps.json --decimal-mark ,");
+    assert!(!for_json.contains("--decimal-mark"), "{for_json}");
+
+    // All scores of a CSV file have the given mark.
+    let for_csv = advice_after_import(&node, "laps laps.csv --decimal-mark ,");
+    assert!(for_csv.contains("--decimal-mark ','"), "{for_csv}");
+}
+
 #[test]
 #[ignore = "slow: left to the gate"]
 fn copy_by_spreadsheet_export_keeps_names_and_rules() {

@@ -114,6 +114,10 @@ impl<R> Reader<R> {
         self.rows.columns()
     }
 
+    pub(crate) const fn is_json(&self) -> bool {
+        self.rows.is_json()
+    }
+
     fn is_total(&self, cells: &Cells) -> bool {
         cells.is_total
             || self.plan.totals.contains(&cells.row.line)

@@ -129,6 +129,10 @@ impl<R> Rows<R> {
         of_tables.into_iter().find(|separator| separator.text().as_bytes() == [*byte])
     }
 
+    pub(crate) const fn is_json(&self) -> bool {
+        matches!(self, Self::Text(_, Layout::Json(_)))
+    }
+
     pub(crate) const fn is_comma_separated(&self) -> bool {
         matches!(self, Self::Text(_, Layout::Table(b',', _)))
     }

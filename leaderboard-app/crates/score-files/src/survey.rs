@@ -21,6 +21,8 @@ pub struct Survey {
     pub reading: String,
     /// The scale that was given, or follows from the file and the board.
     pub scale: Option<Scale>,
+    /// Whether the file is JSON, whose numbers have a point whatever the given decimal mark is.
+    pub is_json: bool,
     pub first_rows: Vec<Row>,
     pub first_refused: Option<BadRow>,
     pub rows: u64,
@@ -74,7 +76,7 @@ impl Survey {
         survey.namesakes =
             reader.columns().and_then(|columns| with_refused.notice(columns, &census, survey.rows));
         let reading = [&[reader.reading()], &survey.plan.notices[..]].concat().join("\n");
-        Ok(Self { reading, scale: reader.scale(), ..survey })
+        Ok(Self { reading, scale: reader.scale(), is_json: reader.is_json(), ..survey })
     }
 }
 

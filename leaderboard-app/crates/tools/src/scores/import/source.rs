@@ -170,9 +170,10 @@ impl Source {
     pub(super) fn options_for_refused_rows(&self) -> Vec<(&'static str, String)> {
         let Options { decimal_mark, times, gaps, .. } = self.options;
 
-        // Sums of gaps and the numbers of a sheet are listed with a point, whatever the file's mark is.
+        // Sums of gaps and the numbers of a sheet or of JSON are listed with a point, whatever the
+        // file's mark is. Without the option, the import of the list asks about an unclear score.
         let has_two_marks = decimal_mark == Some(DecimalMark::Comma)
-            && (self.sheet.is_some() || gaps == Some(Gaps::Add));
+            && (self.sheet.is_some() || self.survey.is_json || gaps == Some(Gaps::Add));
         let decimal_mark = decimal_mark.filter(|_| !has_two_marks);
         // The winner to whom a gap would be added is not in the list.
         let gaps = gaps.filter(|gaps| *gaps == Gaps::Keep);
