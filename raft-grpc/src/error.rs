@@ -294,7 +294,7 @@ impl StartError {
 
     /// Whether the start was refused to protect data: the directory belongs to another node or
     /// cluster, the directory is in use, the log is damaged, or the node could begin a second
-    /// cluster. Nothing was changed. A program should exit with code 3.
+    /// cluster. The log is unchanged. A program should exit with code 3.
     #[must_use]
     pub fn is_safety_refusal(&self) -> bool {
         match self {

@@ -8,7 +8,8 @@
 //! those on disk at a start, those of a change before the node proposes it, and those that another
 //! leader sends, before the node stores them.
 //!
-//! The groups of a host are exempt, because they ask all known hosts before they bootstrap.
+//! The groups of a host are exempt. They ask all hosts in `peers` before they bootstrap, and a host may
+//! rightly have groups of one voter beside larger ones. So its operator must list the other hosts.
 
 use std::collections::BTreeMap;
 use std::fmt;
