@@ -43,6 +43,9 @@ pub const API_KEY_REQUIRED: HeaderName = HeaderName::from_static("api-key-requir
 /// The entry in `Via` of each request that a balancer forwards, or its beginning.
 pub const BALANCER_NAME: &str = "1.1 leaderboard-balancer";
 
+/// The value of `Upgrade` with which a balancer opens a multiplexed connection.
+pub(crate) const MUX_PROTOCOL: HeaderValue = HeaderValue::from_static("leaderboard-trunk/1");
+
 /// From the balancer: the name of the API key of a change that the history lists.
 pub const API_KEY_NAME: HeaderName = HeaderName::from_static("api-key-name");
 

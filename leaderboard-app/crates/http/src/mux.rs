@@ -39,7 +39,6 @@ use std::io;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 pub use client::{MuxClient, MuxError};
-use http::HeaderValue;
 pub use message::RequestHead;
 pub use server::ANSWER_BYTES_MAX;
 pub use server::{MuxServer, is_mux_upgrade};
@@ -47,9 +46,6 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// The path that opens a multiplexed connection.
 pub(crate) const PATH: &str = "/v1/trunk";
-
-/// The protocol of the upgrade.
-pub(crate) const PROTOCOL: HeaderValue = HeaderValue::from_static("leaderboard-trunk/1");
 
 /// The bytes of the number and the length before each message.
 const PREFIX_BYTES: usize = 12;

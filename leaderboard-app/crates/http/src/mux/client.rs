@@ -16,9 +16,10 @@ use tokio::task::JoinSet;
 use super::header_cache::HeaderCache;
 use super::message::{RequestHead, parse_response, put_request};
 use super::outbox::Outbox;
-use super::{FrameReader, GOAWAY, PATH, PROTOCOL, READ_BYTES};
+use super::{FrameReader, GOAWAY, PATH, READ_BYTES};
 use crate::address::NodeAddress;
 use crate::connector::{Connector, HttpConnection};
+use crate::headers::MUX_PROTOCOL;
 use crate::socket::Socket;
 
 /// Maximum bytes of the response to an upgrade request.
@@ -251,7 +252,7 @@ async fn upgrade(
     let malformed = |why: &'static str| io::Error::new(io::ErrorKind::InvalidData, why);
     let mut headers = HeaderMap::new();
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
-    headers.insert(UPGRADE, PROTOCOL);
+    headers.insert(UPGRADE, MUX_PROTOCOL);
     if let Some(key) = key {
         headers.insert(AUTHORIZATION, key);
     }
@@ -279,7 +280,7 @@ async fn upgrade(
                 return Err(io::Error::other("it is starting or busy"));
             }
             let accepted = welcome.status() == StatusCode::SWITCHING_PROTOCOLS
-                && welcome.headers().get(UPGRADE) == Some(&PROTOCOL);
+                && welcome.headers().get(UPGRADE) == Some(&MUX_PROTOCOL);
             return Ok(accepted.then_some(bytes));
         }
         if bytes.len() > WELCOME_BYTES_MAX {

@@ -21,10 +21,11 @@ use tokio::time::timeout;
 use super::header_cache::HeaderCache;
 use super::message::{parse_request, put_response};
 use super::outbox::{Outbox, Share};
-use super::{FrameReader, GOAWAY, PATH, PROTOCOL};
+use super::{FrameReader, GOAWAY, PATH};
 use crate::body::{Body, Response};
 use crate::budget::{AnswerBudget, AnswerKind};
 use crate::headers::FORWARDED_FOR;
+use crate::headers::MUX_PROTOCOL;
 use crate::routes;
 
 /// Maximum number of multiplexed connections: one for each balancer, and some that are about to
@@ -56,7 +57,7 @@ pub fn is_mux_upgrade<B>(request: &Request<B>) -> bool {
     let is_upgrade = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"upgrade");
     request.method() == Method::GET
         && request.uri().path() == PATH
-        && headers.get(UPGRADE) == Some(&PROTOCOL)
+        && headers.get(UPGRADE) == Some(&MUX_PROTOCOL)
         && headers.get(CONNECTION).is_some_and(is_upgrade)
         && ![VIA, FORWARDED, FORWARDED_FOR].iter().any(|name| headers.contains_key(name))
 }
@@ -134,7 +135,7 @@ impl MuxServer {
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
         let headers = response.headers_mut();
         headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
-        headers.insert(UPGRADE, PROTOCOL);
+        headers.insert(UPGRADE, MUX_PROTOCOL);
         response
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::stream::pending;
 use http::uri::PathAndQuery;
-use http::{HeaderMap, HeaderName, Method, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -23,6 +23,7 @@ use super::server::{BUDGET_KIB, REQUEST_KIB};
 use super::*;
 use crate::body::Body;
 use crate::connector::Connector;
+use crate::headers::MUX_PROTOCOL;
 use crate::protection::{Authorities, Guard, Protection};
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -293,7 +294,7 @@ async fn malformed_frame_closes_only_its_mux() {
     let node = Node::start(true).await;
     let upgrade = format!(
         "GET {PATH} HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\nupgrade: {}\r\n\r\n",
-        PROTOCOL.to_str().unwrap()
+        MUX_PROTOCOL.to_str().unwrap()
     );
     let too_long = [&1_u64.to_be_bytes()[..], &u32::MAX.to_be_bytes()].concat();
     for nonsense in [too_long, b"half".to_vec()] {

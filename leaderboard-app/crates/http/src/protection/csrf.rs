@@ -11,13 +11,12 @@ use http::header::{ACCESS_CONTROL_REQUEST_METHOD, HOST, ORIGIN, UPGRADE};
 use http::{HeaderMap, HeaderValue};
 
 use super::cors::Cors;
-use crate::headers::{FORWARDED_HOST, has_passed_balancer};
-use crate::mux;
+use crate::headers::{FORWARDED_HOST, MUX_PROTOCOL, has_passed_balancer};
 
 /// Whether a balancer has sent this request. A page can set neither `Via` nor `Upgrade`, but any
 /// other client can, so this must never admit more than a request without a key gets.
 pub(super) fn is_from_balancer(headers: &HeaderMap) -> bool {
-    has_passed_balancer(headers) || headers.get(UPGRADE) == Some(&mux::PROTOCOL)
+    has_passed_balancer(headers) || headers.get(UPGRADE) == Some(&MUX_PROTOCOL)
 }
 
 /// Whether a request without a key is for a host that no other site can point here.
