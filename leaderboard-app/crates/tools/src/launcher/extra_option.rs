@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::str::FromStr;
 
 /// What the launcher decides for each process.
-const SET_BY_LAUNCHER: &str = "id id-from-hostname data-dir http raft join http-peers advertise \
+const SET_BY_LAUNCHER: &str = "id id-from-hostname data-dir http raft peers join http-peers advertise \
     cluster tls-ca tls-cert tls-key listen nodes launcher exit-with-stdin";
 
 /// What all processes must agree on. `leaderboard cluster` has options of the same names.
@@ -34,12 +34,14 @@ impl FromStr for ExtraOption {
             return Err("write it as --NAME or --NAME=VALUE, such as --threads=2".to_owned());
         };
         let is_among = |names: &str| names.split(' ').any(|it| it == name);
-        if is_among(SET_BY_LAUNCHER) {
+        // A single node needs a longer list of peers before it can grow. The plan checks the size.
+        let option = Self(word.to_owned());
+        if is_among(SET_BY_LAUNCHER) && !option.is_peers() {
             return Err(format!("`leaderboard cluster` decides {flag} for each of its processes"));
         }
         if is_among(SHARED) {
             return Err(format!("give {flag} to `leaderboard cluster` itself, which passes it on"));
         }
-        Ok(Self(word.to_owned()))
+        Ok(option)
     }
 }

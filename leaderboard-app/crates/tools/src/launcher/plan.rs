@@ -189,6 +189,18 @@ fn can_relay() -> bool {
     cfg!(target_os = "linux") && TcpListener::bind((BEHIND_RELAYS, 0)).is_ok()
 }
 
+impl ClusterArgs {
+    fn check_peers_option(&self) -> Result<(), String> {
+        let has_peers = |options: &[ExtraOption]| options.iter().any(ExtraOption::is_peers);
+        if has_peers(&self.balancer_options) || self.nodes != 1 && has_peers(&self.node_options) {
+            return Err(
+                "`leaderboard cluster` decides --peers, except for the node of --nodes 1".into()
+            );
+        }
+        Ok(())
+    }
+}
+
 impl LaunchPlan {
     /// Creates the plan, with defaults for missing options.
     pub(crate) fn new(options: &ClusterArgs, listen: SocketAddr) -> Result<Self, String> {
@@ -225,6 +237,7 @@ impl LaunchPlan {
         if options.token_keys.is_some() && api_keys.is_none() && !no_api_keys {
             return Err(ProtectionError::TokensWithoutKeys.to_string());
         }
+        options.check_peers_option()?;
         let plan = Self {
             nodes,
             base_port,
@@ -664,6 +677,21 @@ mod tests {
                 let why = flag.parse::<ExtraOption>().expect_err(flag);
                 assert!(why.contains("`leaderboard cluster`"), "{why}");
             }
+        }
+    }
+
+    #[test]
+    fn list_of_peers_is_taken_only_for_single_node() {
+        let plan =
+            parse_plan(&["--nodes=1", "--node-option=--peers=1=a:1,2=b:1"]).expect("it can run");
+        let words = plan.process_arguments(Member::Node(1));
+        let lists = words.iter().filter(|word| word.to_string_lossy().starts_with("--peers"));
+        assert_eq!(Vec::from_iter(lists), ["--peers=1=a:1,2=b:1"]);
+        for options in [
+            ["--nodes=3", "--node-option=--peers=1=a:1"],
+            ["--nodes=1", "--balancer-option=--peers=1=a:1"],
+        ] {
+            assert!(parse_plan(&options).is_err_and(|why| why.contains("decides --peers")));
         }
     }
 
