@@ -211,11 +211,13 @@ declare class Methods {
      * Sets the name that all rankings show.
      * @param {string} player
      * @param {string} displayName
-     * @param {WriteOptions & Condition} [options]
+     * @param {WriteOptions & Condition & { lock?: boolean }} [options]
      * @param {never[]} surplus
      * @returns {Promise<NamedPlayer>}
      */
-    setDisplayName(player: string, displayName: string, options?: WriteOptions & Condition, ...surplus: never[]): Promise<NamedPlayer>;
+    setDisplayName(player: string, displayName: string, options?: WriteOptions & Condition & {
+        lock?: boolean;
+    }, ...surplus: never[]): Promise<NamedPlayer>;
     /**
      * Removes a player's display name.
      * @param {string} player
@@ -749,7 +751,7 @@ export type DatabaseRecord = {
     name: string;
     text: string;
 };
-export type ErrorCode = "aborted" | "board_exists" | "board_not_empty" | "board_of_votes" | "body_too_large" | "change_in_progress" | "clocks_apart" | "condition_failed" | "conflicting_parameters" | "cross_origin" | "deadline_passed" | "disk_full" | "duplicate_parameter" | "head_too_large" | "idempotency_key_expired" | "idempotency_key_reused" | "incomplete_body" | "internal" | "interrupted" | "invalid_address" | "invalid_cursor" | "invalid_header" | "invalid_name" | "invalid_rules" | "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" | "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" | "missing_parameter" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" | "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "only_initial_member" | "out_of_range" | "overloaded" | "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" | "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" | "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" | "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "untrusted_certificate" | "would_lose_quorum" | "wrong_cluster" | "wrong_type";
+export type ErrorCode = "aborted" | "board_exists" | "board_not_empty" | "board_of_votes" | "body_too_large" | "change_in_progress" | "clocks_apart" | "condition_failed" | "conflicting_parameters" | "cross_origin" | "deadline_passed" | "disk_full" | "duplicate_parameter" | "head_too_large" | "idempotency_key_expired" | "idempotency_key_reused" | "incomplete_body" | "internal" | "interrupted" | "invalid_address" | "invalid_cursor" | "invalid_header" | "invalid_name" | "invalid_rules" | "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" | "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" | "missing_parameter" | "name_locked" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" | "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "only_initial_member" | "out_of_range" | "overloaded" | "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" | "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" | "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" | "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "untrusted_certificate" | "would_lose_quorum" | "wrong_cluster" | "wrong_type";
 export type Consistency = "linearizable" | "leader" | "session" | "stale";
 export type SeasonRank = {
     season: string;
@@ -865,6 +867,7 @@ export type Board = {
     windows: Array<"day" | "week" | "month">;
     season: string | null;
     seasons_kept: number;
+    named_seasons_kept: number;
     utc_offset_minutes: number;
     week_start: "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday";
     season_until_ms: number | null;
@@ -891,6 +894,7 @@ export type TaggedBoard = {
     windows: Array<"day" | "week" | "month">;
     season: string | null;
     seasons_kept: number;
+    named_seasons_kept: number;
     utc_offset_minutes: number;
     week_start: "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday";
     season_until_ms: number | null;
@@ -913,9 +917,11 @@ export type Rules = {
     decimals?: number | null;
     format?: "number" | "time" | null;
     metadata_bytes_max?: number | null;
+    named_seasons_kept?: number | null;
     operator?: "best" | "latest" | "sum" | "min" | "max" | "first" | null;
     order?: "desc" | "asc" | null;
     ranking?: "ordinal" | "competition" | "dense" | null;
+    reinterpret_scores?: boolean;
     seal_after_seconds?: number | null;
     season?: string | null;
     season_until_ms?: number | null;
@@ -930,6 +936,7 @@ export type BoardSet = {
     board: string;
     created: boolean;
     discarded?: Array<string>;
+    dropped?: Record<string, any>;
     ended?: Array<string>;
 };
 export type BoardDeleted = {
@@ -959,6 +966,7 @@ export type SeasonChanged = {
     season: string;
     banned?: Array<string>;
     discarded?: Array<string>;
+    dropped?: Record<string, any>;
     ended?: Array<string>;
 };
 export type Ban = {
@@ -1046,6 +1054,7 @@ export type Profile = {
     next: string | null;
     ban?: Ban;
     display_name?: string;
+    name_locked?: boolean;
     ban_etag?: string;
     deletion_etag?: string;
     hiding_etag?: string;
@@ -1123,9 +1132,9 @@ export {};
  *   "internal" | "interrupted" | "invalid_address" | "invalid_cursor" | "invalid_header" | "invalid_name" | "invalid_rules" |
  *   "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" |
  *   "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" |
- *   "missing_parameter" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" |
- *   "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "only_initial_member" |
- *   "out_of_range" | "overloaded" | "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" |
+ *   "missing_parameter" | "name_locked" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" |
+ *   "no_token" | "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "only_initial_member"
+ *   | "out_of_range" | "overloaded" | "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" |
  *   "season_over" | "season_sealed" | "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" |
  *   "too_many_boards" | "too_many_players" | "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" |
  *   "unknown_member" | "unknown_parameter" | "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" |
@@ -1165,30 +1174,34 @@ export {};
 /**
  * @typedef {{ board: string, operator: "best" | "latest" | "sum" | "min" | "max" | "first", order: "desc" | "asc", ranking:
  *   "ordinal" | "competition" | "dense", capacity: number | null, bounds: Bounds, metadata_bytes_max: number, windows:
- *   Array<"day" | "week" | "month">, season: string | null, seasons_kept: number, utc_offset_minutes: number, week_start:
- *   "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday", season_until_ms: number | null,
- *   seal_after_seconds: number | null, submission_bounds: Bounds, format: "number" | "time", decimals: number, players:
- *   number, created_index: number, time_zone?: string }} Board
+ *   Array<"day" | "week" | "month">, season: string | null, seasons_kept: number, named_seasons_kept: number,
+ *   utc_offset_minutes: number, week_start: "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" |
+ *   "tuesday", season_until_ms: number | null, seal_after_seconds: number | null, submission_bounds: Bounds, format: "number"
+ *   | "time", decimals: number, players: number, created_index: number, time_zone?: string }} Board
  */
 /** @typedef {{ boards: Array<Board>, next?: string }} Boards */
 /**
  * @typedef {{ board: string, operator: "best" | "latest" | "sum" | "min" | "max" | "first", order: "desc" | "asc", ranking:
  *   "ordinal" | "competition" | "dense", capacity: number | null, bounds: Bounds, metadata_bytes_max: number, windows:
- *   Array<"day" | "week" | "month">, season: string | null, seasons_kept: number, utc_offset_minutes: number, week_start:
- *   "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday", season_until_ms: number | null,
- *   seal_after_seconds: number | null, submission_bounds: Bounds, format: "number" | "time", decimals: number, players:
- *   number, created_index: number, etag: string, time_zone?: string }} TaggedBoard
+ *   Array<"day" | "week" | "month">, season: string | null, seasons_kept: number, named_seasons_kept: number,
+ *   utc_offset_minutes: number, week_start: "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" |
+ *   "tuesday", season_until_ms: number | null, seal_after_seconds: number | null, submission_bounds: Bounds, format: "number"
+ *   | "time", decimals: number, players: number, created_index: number, etag: string, time_zone?: string }} TaggedBoard
  */
 /** @typedef {{ max?: number, min?: number }} Limits */
 /**
  * @typedef {{ bounds?: Limits, capacity?: number | null, decimals?: number | null, format?: "number" | "time" | null,
- *   metadata_bytes_max?: number | null, operator?: "best" | "latest" | "sum" | "min" | "max" | "first" | null, order?: "desc"
- *   | "asc" | null, ranking?: "ordinal" | "competition" | "dense" | null, seal_after_seconds?: number | null, season?: string
- *   | null, season_until_ms?: number | null, seasons_kept?: number | null, submission_bounds?: Limits, time_zone?: string |
- *   null, utc_offset_minutes?: number | null, week_start?: "monday" | "sunday" | "saturday" | "friday" | "thursday" |
- *   "wednesday" | "tuesday" | null, windows?: Array<"day" | "week" | "month"> | null }} Rules
+ *   metadata_bytes_max?: number | null, named_seasons_kept?: number | null, operator?: "best" | "latest" | "sum" | "min" |
+ *   "max" | "first" | null, order?: "desc" | "asc" | null, ranking?: "ordinal" | "competition" | "dense" | null,
+ *   reinterpret_scores?: boolean, seal_after_seconds?: number | null, season?: string | null, season_until_ms?: number | null,
+ *   seasons_kept?: number | null, submission_bounds?: Limits, time_zone?: string | null, utc_offset_minutes?: number | null,
+ *   week_start?: "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday" | null, windows?:
+ *   Array<"day" | "week" | "month"> | null }} Rules
  */
-/** @typedef {{ board: string, created: boolean, discarded?: Array<string>, ended?: Array<string> }} BoardSet */
+/**
+ * @typedef {{ board: string, created: boolean, discarded?: Array<string>, dropped?: Record<string, any>, ended?: Array<string>
+ *   }} BoardSet
+ */
 /** @typedef {{ board: string, deleted: boolean }} BoardDeleted */
 /** @typedef {{ index: number, digest: string }} Seal */
 /**
@@ -1197,8 +1210,8 @@ export {};
  */
 /** @typedef {{ board: string, seasons: Array<Season> }} Seasons */
 /**
- * @typedef {{ board: string, season: string, banned?: Array<string>, discarded?: Array<string>, ended?: Array<string> }}
- *   SeasonChanged
+ * @typedef {{ board: string, season: string, banned?: Array<string>, discarded?: Array<string>, dropped?: Record<string, any>,
+ *   ended?: Array<string> }} SeasonChanged
  */
 /** @typedef {{ keep_scores: boolean, reason?: string, time_ms?: number }} Ban */
 /** @typedef {{ reason: string, time_ms: number }} Hiding */
@@ -1223,7 +1236,8 @@ export {};
  */
 /**
  * @typedef {{ player: string, banned: boolean, hidden: Hiding | null, scores: Array<ProfileScore>, next: string | null, ban?:
- *   Ban, display_name?: string, ban_etag?: string, deletion_etag?: string, hiding_etag?: string, name_etag?: string }} Profile
+ *   Ban, display_name?: string, name_locked?: boolean, ban_etag?: string, deletion_etag?: string, hiding_etag?: string,
+ *   name_etag?: string }} Profile
  */
 /** @typedef {{ season: string, etag?: string, remove?: boolean, score?: number, subtract?: number }} RowCorrection */
 /** @typedef {{ season: string, previous: number, score: number | null, rank: number | null }} CorrectedRow */

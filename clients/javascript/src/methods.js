@@ -232,13 +232,13 @@ class Methods {
    * Sets the name that all rankings show.
    * @param {string} player
    * @param {string} displayName
-   * @param {WriteOptions & Condition} [options]
+   * @param {WriteOptions & Condition & { lock?: boolean }} [options]
    * @param {never[]} surplus
    * @returns {Promise<NamedPlayer>}
    */
   async setDisplayName(player, displayName, options = {}, ...surplus) {
-    const common = takeOptions("setDisplayName", options, surplus, ["key", "since", "ifMatch", "signal"]);
-    return this.#request("PUT", "/v1/players/{player}/name", { ...common, params: { player }, body: { display_name: displayName } });
+    const { lock, ...common } = takeOptions("setDisplayName", options, surplus, ["lock", "key", "since", "ifMatch", "signal"]);
+    return this.#request("PUT", "/v1/players/{player}/name", { ...common, params: { player }, body: { display_name: displayName, lock } });
   }
 
   /**

@@ -95,6 +95,7 @@ ErrorCode = Literal[
     "metadata_too_long",
     "method_not_allowed",
     "missing_parameter",
+    "name_locked",
     "no_answer",
     "no_leader",
     "no_node_reachable",
@@ -285,6 +286,7 @@ class Board(_Board):
     windows: list[Literal["day", "week", "month"]]
     season: str | None
     seasons_kept: int
+    named_seasons_kept: int
     utc_offset_minutes: int
     week_start: Literal["monday", "sunday", "saturday", "friday", "thursday", "wednesday", "tuesday"]
     season_until_ms: int | None
@@ -319,6 +321,7 @@ class TaggedBoard(_TaggedBoard):
     windows: list[Literal["day", "week", "month"]]
     season: str | None
     seasons_kept: int
+    named_seasons_kept: int
     utc_offset_minutes: int
     week_start: Literal["monday", "sunday", "saturday", "friday", "thursday", "wednesday", "tuesday"]
     season_until_ms: int | None
@@ -342,9 +345,11 @@ class Rules(TypedDict, total=False):
     decimals: int | None
     format: Literal["number", "time", None]
     metadata_bytes_max: int | None
+    named_seasons_kept: int | None
     operator: Literal["best", "latest", "sum", "min", "max", "first", None]
     order: Literal["desc", "asc", None]
     ranking: Literal["ordinal", "competition", "dense", None]
+    reinterpret_scores: bool
     seal_after_seconds: int | None
     season: str | None
     season_until_ms: int | None
@@ -358,6 +363,7 @@ class Rules(TypedDict, total=False):
 
 class _BoardSet(TypedDict, total=False):
     discarded: list[str]
+    dropped: dict[str, Any]
     ended: list[str]
 
 
@@ -395,6 +401,7 @@ class Seasons(TypedDict):
 class _SeasonChanged(TypedDict, total=False):
     banned: list[str]
     discarded: list[str]
+    dropped: dict[str, Any]
     ended: list[str]
 
 
@@ -510,6 +517,7 @@ class ProfileScore(_ProfileScore):
 class _Profile(TypedDict, total=False):
     ban: Ban
     display_name: str
+    name_locked: bool
     ban_etag: str
     deletion_etag: str
     hiding_etag: str
