@@ -685,6 +685,10 @@ export type Unstored = {
      * Whether its write must be repeated.
      */
     hasFailed: boolean;
+    /**
+     * Whether a write has failed although the store was not busy.
+     */
+    wasRefused: boolean;
     forgotten: AbortController;
 };
 export type SendResult = Pick<OutboxEntry, "state" | "receipt" | "headers" | "error">;
@@ -741,11 +745,16 @@ export type ItemStore = {
     /**
      * Tells when the page runs its last code.
      */
-    onStop?: (listener: () => void, signal: AbortSignal) => void;
+    onStop?: (listener: (event?: Event) => void, signal: AbortSignal) => void;
     /**
-     * Leaves a write to any tab, at once. Returns whether that has worked.
+     * Leaves a write to any tab, at once.
+     * Returns whether that has worked.
      */
-    stage?: (key: string, item: StoredItem) => boolean;
+    stage?: (key: string, change: (staged: StoredItem | undefined) => StoredItem) => boolean;
+    /**
+     * Works even while the other calls fail.
+     */
+    readStaged?: () => Map<string, StoredItem>;
 };
 export type DatabaseRecord = {
     name: string;

@@ -1831,6 +1831,9 @@ function stateAfter({ code, headers }) {
 //
 // So a score is staged only when its page stops, and not when it is added or the page is hidden: staged without an index,
 // it waits for the store, and the player's later scores wait behind it.
+//
+// Against loss, there is one rule: a page keeps its own copy of a score until the store has confirmed the score or its outcome,
+// and stages that copy whenever it is left. A staged copy confirms nothing, because a game may clear `localStorage`.
 
 /**
  * @typedef {object} Unstored An item that the store has not confirmed.
@@ -1838,6 +1841,7 @@ function stateAfter({ code, headers }) {
  * @property {number} copies How many writes may have put the score into the store: they have had their turn, and have not failed.
  * @property {boolean} isStaged
  * @property {boolean} hasFailed Whether its write must be repeated.
+ * @property {boolean} wasRefused Whether a write has failed although the store was not busy.
  * @property {AbortController} forgotten
  */
 
@@ -1848,6 +1852,8 @@ class Device {
   #store;
   /** @type {Map<string, Unstored>} */
   #unstored;
+  /** @type {Set<string>} The keys of the unsent scores that were added here, and have never been staged. */
+  #neverStaged = new Set();
 
   /**
    * @param {string} prefix Of the names of its items.
@@ -1865,20 +1871,47 @@ class Device {
   }
 
   /**
-   * Calls `use` with all items. If the store fails, they are only those of the page, and `isComplete` is false.
+   * Calls `use` with all items. If the store fails, they are only the staged ones and those of the page, and `isComplete` is false.
    * @param {(items: Map<string, StoredItem>, isComplete: boolean) => void} use
    */
   async read(use) {
     /** @param {Map<string, StoredItem>} items */
     const withUnstored = (items) => {
+      this.#addStaged(items);
       for (const [key, { item }] of this.#unstored) items.set(key, furthest(items.get(key), item));
       return items;
     };
 
     try {
-      await this.#store.read((items) => use(withUnstored(items), true));
+      await this.#store.read((stored) => {
+        const items = withUnstored(stored);
+        for (const key of this.#neverStaged) {
+          if (!isUnsent(items.get(key))) this.#neverStaged.delete(key);
+        }
+        use(items, true);
+      });
     } catch {
       use(withUnstored(new Map()), false);
+    }
+  }
+
+  /**
+   * Adds the staged items that need not wait until the store takes them in: outcomes, and scores that got their index while private.
+   * @param {Map<string, StoredItem>} items
+   */
+  #addStaged(items) {
+    for (const [key, item] of this.#store.readStaged?.() ?? []) {
+      if (isOutcome(item)) {
+        items.set(key, furthest(items.get(key), item));
+        continue;
+      }
+
+      // The index 0 stands in for a copy without an index, which a crash could bring back.
+      const hasOwnIndex = item.since !== null && item.since > 0;
+      if (!hasOwnIndex || items.has(key) || this.#unstored.has(key)) continue;
+
+      const unstored = this.#keep(key, item, { copies: 1 });
+      unstored.hasFailed = true;
     }
   }
 
@@ -1888,6 +1921,7 @@ class Device {
    * @param {StoredScore} item
    */
   add(key, item) {
+    this.#neverStaged.add(key);
     this.#keep(key, item, { copies: 0 });
     return this.#write(key);
   }
@@ -1930,7 +1964,7 @@ class Device {
         return await this.#update(key, withIndex);
       } catch (error) {
         // The score's own write may have failed meanwhile, and left it private.
-        const mustWait = this.#unstored.has(key) ? !this.#isPrivate(key) : error instanceof StoreBusyError;
+        const mustWait = this.#unstored.has(key) ? !this.#isPrivate(key) : error instanceof StoreBusyError || !this.#mayWithdraw(key);
         if (mustWait) throw error;
       }
     }
@@ -1938,7 +1972,8 @@ class Device {
     // The store refuses the index, but a full one may still let the score go.
     if (!this.#isPrivate(key)) {
       const stored = await this.#withdraw(key);
-      if (!this.#isPrivate(key)) return stored;
+      if (stored || !this.#unstored.has(key)) return stored;
+      if (!this.#isPrivate(key)) throw new StoreBusyError("The score is staged, and waits for the database.");
     }
 
     // A write that gets its turn later will find the item with its index.
@@ -1948,21 +1983,41 @@ class Device {
   }
 
   /**
+   * A crash can bring back a staged copy that was cleared. Only the page that has added a score knows that there never was one.
+   * @param {string} key
+   */
+  #mayWithdraw(key) {
+    return !this.#store.stage || this.#neverStaged.has(key);
+  }
+
+  /**
    * Takes an unsent score out of the store, which makes it private again.
    * @param {string} key
    * @returns {Promise<StoredItem | undefined>} What the store keeps, because another tab has sent or settled the score.
    */
   async #withdraw(key) {
-    /** @type {StoredItem | undefined} */
-    let found;
-    const kept = await this.#store.update(key, (stored) => {
-      found = stored;
-      return isUnsent(stored) ? undefined : stored;
-    });
-    if (kept) return kept;
+    /** @type {Unstored | undefined} */
+    let taken;
+    try {
+      const kept = await this.#store.update(key, (stored) => {
+        if (!isUnsent(stored)) return stored;
 
-    if (found && !this.#unstored.has(key)) this.#keep(key, found, { copies: 0 }).hasFailed = true;
-    return undefined;
+        // The page may stop before it learns of the commit, so it takes its copy first.
+        if (!this.#unstored.has(key)) taken = this.#keep(key, stored, { copies: 1 });
+        return undefined;
+      });
+
+      if (taken) {
+        taken.copies--;
+        taken.hasFailed = true;
+        taken.wasRefused = true;
+      }
+      return kept;
+    } catch (error) {
+      // The store still has the score. An outcome that has come meanwhile has its own write.
+      if (isUnsent(taken?.item)) this.#forget(key);
+      throw error;
+    }
   }
 
   /** @param {string} key */
@@ -1978,12 +2033,15 @@ class Device {
    */
   #keep(key, item, { copies }) {
     /** @type {Unstored} */
-    const unstored = { item, copies, isStaged: false, hasFailed: false, forgotten: new AbortController() };
+    const unstored = { item, copies, isStaged: false, hasFailed: false, wasRefused: false, forgotten: new AbortController() };
     this.#unstored.set(key, unstored);
 
-    this.#store.onStop?.(() => {
-      // Only once: another tab may have settled it since, and dropped the outcome.
-      if (!unstored.isStaged) this.#stage(key, unstored);
+    this.#store.onStop?.((event) => {
+      // A frozen page usually resumes. It can then send a private score, while a staged one would wait for a store that refuses it.
+      const wouldBeStuck = unstored.wasRefused && isUnsent(unstored.item) && !unstored.isStaged;
+      if (event?.type === "freeze" && wouldBeStuck) return;
+
+      this.#stage(key, unstored);
     }, unstored.forgotten.signal);
     return unstored;
   }
@@ -1993,7 +2051,11 @@ class Device {
    * @param {Unstored} unstored
    */
   #stage(key, unstored) {
-    if (this.#store.stage?.(key, unstored.item)) unstored.isStaged = true;
+    const hasWorked = this.#store.stage?.(key, (staged) => mergeCopies(staged, unstored));
+    if (!hasWorked) return;
+
+    unstored.isStaged = true;
+    this.#neverStaged.delete(key);
   }
 
   /** @param {string} key */
@@ -2029,9 +2091,7 @@ class Device {
 
         written = unstored.item;
         unstored.copies++;
-        // The staged copy has vanished, as it does long after another tab has sent or dismissed the score.
-        if (unstored.isStaged && !stored && isUnsent(written)) return change(toOutcome("gone"));
-        return change(furthest(stored, written));
+        return change(mergeCopies(stored, unstored));
       });
 
       // An outcome that has come meanwhile has its own write.
@@ -2040,9 +2100,24 @@ class Device {
     } catch (error) {
       if (written) unstored.copies--;
       unstored.hasFailed = true;
+      if (!(error instanceof StoreBusyError)) unstored.wasRefused = true;
       throw error;
     }
   }
+}
+
+/**
+ * What a page writes over the item that it finds, in the store or among the staged ones.
+ * @param {StoredItem | undefined} found
+ * @param {Unstored} unstored
+ * @returns {StoredItem}
+ */
+function mergeCopies(found, { item, isStaged }) {
+  // The staged copy has vanished. Either it was cleared, or another tab has sent the score, and the page cannot tell which.
+  // The index 0 precedes every attempt, so the cluster decides: it counts the score only if it cannot have counted before.
+  if (isStaged && !found && isUnsent(item)) return { ...item, since: 0 };
+
+  return furthest(found, item);
 }
 
 // What a device keeps of a score: an item, whose name ends with the score's key, and whose value is JSON.
@@ -2074,8 +2149,10 @@ class Device {
  * @property {(onOutcome: () => void, signal: AbortSignal | undefined) => void} [watch]
  * @property {() => boolean} [isStalled] Only a store that takes its time has this and the following.
  * @property {(work: Promise<unknown>) => Promise<void>} [waitUnlessStalled]
- * @property {(listener: () => void, signal: AbortSignal) => void} [onStop] Tells when the page runs its last code.
- * @property {(key: string, item: StoredItem) => boolean} [stage] Leaves a write to any tab, at once. Returns whether that has worked.
+ * @property {(listener: (event?: Event) => void, signal: AbortSignal) => void} [onStop] Tells when the page runs its last code.
+ * @property {(key: string, change: (staged: StoredItem | undefined) => StoredItem) => boolean} [stage] Leaves a write to any tab, at once.
+ *   Returns whether that has worked.
+ * @property {() => Map<string, StoredItem>} [readStaged] Works even while the other calls fail.
  */
 
 /** A store has neither done a call nor refused it, so it may do it later. */
@@ -2207,7 +2284,7 @@ function isStopping() {
 }
 
 /**
- * @param {() => void} listener Called when the page is left or frozen, and at once if that is happening now.
+ * @param {(event?: Event) => void} listener Called when the page is left or frozen. If that is happening now, also at once, without an event.
  * @param {AbortSignal} signal Removes the listener.
  */
 function onStop(listener, signal) {
@@ -2217,13 +2294,13 @@ function onStop(listener, signal) {
 
 /**
  * @param {string[]} types
- * @param {() => void} listener
+ * @param {(event: Event) => void} listener
  * @param {AbortSignal} [signal]
  */
 function listenTo(types, listener, signal) {
   /** @param {Event} event */
   const onEvent = (event) => {
-    if (isPageEvent(event, types)) listener();
+    if (isPageEvent(event, types)) listener(event);
   };
   // `freeze` and `resume` go to the document and do not bubble, so the window gets them only by capture.
   for (const type of types) globalThis.addEventListener(type, onEvent, { capture: true, signal });
@@ -2256,17 +2333,10 @@ const TURN_WAIT_MAX_MS = 2000;
 
 /** @type {Promise<IDBDatabase> | undefined} All outboxes of a page share it, so their transactions run in the order of the calls. */
 let connection;
-/** @type {boolean | undefined} Undefined until the first verdict. It stays true if the connection is lost later. */
-let hasOpened;
 /** Whether a wait has reached the limit, and no transaction has had its turn since. */
 let hasStalled = false;
 /** @type {Set<() => void>} Each ends a wait for the database. */
 const waits = new Set();
-
-/** Whether the browser has refused to open the database, and has never opened it for this page. */
-function isDatabaseDenied() {
-  return hasOpened === false;
-}
 
 function isDatabaseStalled() {
   return hasStalled;
@@ -2377,7 +2447,6 @@ async function withConnection(use) {
   try {
     use(await opening);
   } catch (error) {
-    hasOpened ??= false;
     if (connection === opening) connection = undefined;
     throw error;
   }
@@ -2399,7 +2468,6 @@ function openDatabase() {
     };
     request.onsuccess = () => {
       opened.abort();
-      hasOpened = true;
       const database = request.result;
       database.onversionchange = database.onclose = () => {
         database.close();
@@ -2426,7 +2494,7 @@ const STAGED = "staged ";
 const COPIED = "copied ";
 /** Ten times the delay of `localStorage`. */
 const OUTCOME_AGE_MIN_MS = 600_000;
-/** So many stay for longer, for tabs that sleep. A tab that misses an outcome reports `gone`. */
+/** So many stay for longer, for tabs that sleep. A tab that misses an outcome may report `gone` or `unknown`. */
 const OUTCOMES_KEPT = 100;
 
 /** @implements {ItemStore} */
@@ -2463,20 +2531,27 @@ class DatabaseStore {
 
   /**
    * @param {string} key
-   * @param {StoredItem} item
+   * @param {(staged: StoredItem | undefined) => StoredItem} change
    */
-  stage(key, item) {
-    // Only the database can take a staged score in. If the page keeps it, it can still send it when it returns.
-    if (isDatabaseDenied() && !isOutcome(item)) return false;
-
+  stage(key, change) {
     const name = this.#prefix + STAGED + key;
     try {
-      // Another tab may have staged the score's outcome.
-      globalThis.localStorage.setItem(name, JSON.stringify(furthest(parseItem(readLocal(name)), item)));
+      globalThis.localStorage.setItem(name, JSON.stringify(change(parseItem(readLocal(name)))));
       return true;
     } catch {
       return false;
     }
+  }
+
+  readStaged() {
+    /** @type {Map<string, StoredItem>} */
+    const items = new Map();
+    for (const name of localNames()) {
+      const [key] = keyIn(this.#prefix + STAGED, name);
+      const item = key && parseItem(readLocal(name));
+      if (item) items.set(key, item);
+    }
+    return items;
   }
 
   /**
@@ -2533,7 +2608,7 @@ class DatabaseStore {
     }
 
     // This comes second, so that an outcome stays while `localStorage` has an item of its score.
-    for (const name of unlessThrown(() => Object.keys(globalThis.localStorage)) ?? []) {
+    for (const name of localNames()) {
       const [key] = ["", STAGED, COPIED].flatMap((kind) => keyIn(this.#prefix + kind, name));
       if (key) plan.set(key, (item) => item);
     }
@@ -2588,6 +2663,10 @@ class DatabaseStore {
       if (isChanged) unlessThrown(() => this.#announce());
     };
   }
+}
+
+function localNames() {
+  return unlessThrown(() => Object.keys(globalThis.localStorage)) ?? [];
 }
 
 /** @param {string} name */

@@ -9,7 +9,7 @@
 //
 // `localStorage` reaches the disk up to a minute late, so a crash can undo any write or removal there.
 // Invariant: the database overrules these items, and keeps a score's item until their removal is on disk.
-import { isDatabaseDenied, isDatabaseStalled, readAndWrite, waitUnlessStalled } from "./database.js";
+import { isDatabaseStalled, readAndWrite, waitUnlessStalled } from "./database.js";
 import { furthest, isOutcome, isUnsent, keyIn, parseItem, StoreBusyError, toOutcome, unlessThrown } from "./items.js";
 import { onStop } from "./lifecycle.js";
 /** @import { Change, ItemStore, StoredItem } from "./items.js" */
@@ -18,7 +18,7 @@ const STAGED = "staged ";
 const COPIED = "copied ";
 /** Ten times the delay of `localStorage`. */
 const OUTCOME_AGE_MIN_MS = 600_000;
-/** So many stay for longer, for tabs that sleep. A tab that misses an outcome reports `gone`. */
+/** So many stay for longer, for tabs that sleep. A tab that misses an outcome may report `gone` or `unknown`. */
 const OUTCOMES_KEPT = 100;
 
 /** @implements {ItemStore} */
@@ -55,20 +55,27 @@ class DatabaseStore {
 
   /**
    * @param {string} key
-   * @param {StoredItem} item
+   * @param {(staged: StoredItem | undefined) => StoredItem} change
    */
-  stage(key, item) {
-    // Only the database can take a staged score in. If the page keeps it, it can still send it when it returns.
-    if (isDatabaseDenied() && !isOutcome(item)) return false;
-
+  stage(key, change) {
     const name = this.#prefix + STAGED + key;
     try {
-      // Another tab may have staged the score's outcome.
-      globalThis.localStorage.setItem(name, JSON.stringify(furthest(parseItem(readLocal(name)), item)));
+      globalThis.localStorage.setItem(name, JSON.stringify(change(parseItem(readLocal(name)))));
       return true;
     } catch {
       return false;
     }
+  }
+
+  readStaged() {
+    /** @type {Map<string, StoredItem>} */
+    const items = new Map();
+    for (const name of localNames()) {
+      const [key] = keyIn(this.#prefix + STAGED, name);
+      const item = key && parseItem(readLocal(name));
+      if (item) items.set(key, item);
+    }
+    return items;
   }
 
   /**
@@ -125,7 +132,7 @@ class DatabaseStore {
     }
 
     // This comes second, so that an outcome stays while `localStorage` has an item of its score.
-    for (const name of unlessThrown(() => Object.keys(globalThis.localStorage)) ?? []) {
+    for (const name of localNames()) {
       const [key] = ["", STAGED, COPIED].flatMap((kind) => keyIn(this.#prefix + kind, name));
       if (key) plan.set(key, (item) => item);
     }
@@ -180,6 +187,10 @@ class DatabaseStore {
       if (isChanged) unlessThrown(() => this.#announce());
     };
   }
+}
+
+function localNames() {
+  return unlessThrown(() => Object.keys(globalThis.localStorage)) ?? [];
 }
 
 /** @param {string} name */

@@ -17,17 +17,10 @@ const TURN_WAIT_MAX_MS = 2000;
 
 /** @type {Promise<IDBDatabase> | undefined} All outboxes of a page share it, so their transactions run in the order of the calls. */
 let connection;
-/** @type {boolean | undefined} Undefined until the first verdict. It stays true if the connection is lost later. */
-let hasOpened;
 /** Whether a wait has reached the limit, and no transaction has had its turn since. */
 let hasStalled = false;
 /** @type {Set<() => void>} Each ends a wait for the database. */
 const waits = new Set();
-
-/** Whether the browser has refused to open the database, and has never opened it for this page. */
-function isDatabaseDenied() {
-  return hasOpened === false;
-}
 
 function isDatabaseStalled() {
   return hasStalled;
@@ -138,7 +131,6 @@ async function withConnection(use) {
   try {
     use(await opening);
   } catch (error) {
-    hasOpened ??= false;
     if (connection === opening) connection = undefined;
     throw error;
   }
@@ -160,7 +152,6 @@ function openDatabase() {
     };
     request.onsuccess = () => {
       opened.abort();
-      hasOpened = true;
       const database = request.result;
       database.onversionchange = database.onclose = () => {
         database.close();
@@ -171,4 +162,4 @@ function openDatabase() {
   });
 }
 
-export { isDatabaseDenied, isDatabaseStalled, readAndWrite, waitUnlessStalled };
+export { isDatabaseStalled, readAndWrite, waitUnlessStalled };

@@ -11,7 +11,10 @@
 //
 // So a score is staged only when its page stops, and not when it is added or the page is hidden: staged without an index,
 // it waits for the store, and the player's later scores wait behind it.
-import { furthest, isUnsent, StoreBusyError, toOutcome } from "./items.js";
+//
+// Against loss, there is one rule: a page keeps its own copy of a score until the store has confirmed the score or its outcome,
+// and stages that copy whenever it is left. A staged copy confirms nothing, because a game may clear `localStorage`.
+import { furthest, isOutcome, isUnsent, StoreBusyError } from "./items.js";
 /** @import { Change, ItemStore, StoredItem, StoredOutcome, StoredScore } from "./items.js" */
 
 /**
@@ -20,6 +23,7 @@ import { furthest, isUnsent, StoreBusyError, toOutcome } from "./items.js";
  * @property {number} copies How many writes may have put the score into the store: they have had their turn, and have not failed.
  * @property {boolean} isStaged
  * @property {boolean} hasFailed Whether its write must be repeated.
+ * @property {boolean} wasRefused Whether a write has failed although the store was not busy.
  * @property {AbortController} forgotten
  */
 
@@ -30,6 +34,8 @@ class Device {
   #store;
   /** @type {Map<string, Unstored>} */
   #unstored;
+  /** @type {Set<string>} The keys of the unsent scores that were added here, and have never been staged. */
+  #neverStaged = new Set();
 
   /**
    * @param {string} prefix Of the names of its items.
@@ -47,20 +53,47 @@ class Device {
   }
 
   /**
-   * Calls `use` with all items. If the store fails, they are only those of the page, and `isComplete` is false.
+   * Calls `use` with all items. If the store fails, they are only the staged ones and those of the page, and `isComplete` is false.
    * @param {(items: Map<string, StoredItem>, isComplete: boolean) => void} use
    */
   async read(use) {
     /** @param {Map<string, StoredItem>} items */
     const withUnstored = (items) => {
+      this.#addStaged(items);
       for (const [key, { item }] of this.#unstored) items.set(key, furthest(items.get(key), item));
       return items;
     };
 
     try {
-      await this.#store.read((items) => use(withUnstored(items), true));
+      await this.#store.read((stored) => {
+        const items = withUnstored(stored);
+        for (const key of this.#neverStaged) {
+          if (!isUnsent(items.get(key))) this.#neverStaged.delete(key);
+        }
+        use(items, true);
+      });
     } catch {
       use(withUnstored(new Map()), false);
+    }
+  }
+
+  /**
+   * Adds the staged items that need not wait until the store takes them in: outcomes, and scores that got their index while private.
+   * @param {Map<string, StoredItem>} items
+   */
+  #addStaged(items) {
+    for (const [key, item] of this.#store.readStaged?.() ?? []) {
+      if (isOutcome(item)) {
+        items.set(key, furthest(items.get(key), item));
+        continue;
+      }
+
+      // The index 0 stands in for a copy without an index, which a crash could bring back.
+      const hasOwnIndex = item.since !== null && item.since > 0;
+      if (!hasOwnIndex || items.has(key) || this.#unstored.has(key)) continue;
+
+      const unstored = this.#keep(key, item, { copies: 1 });
+      unstored.hasFailed = true;
     }
   }
 
@@ -70,6 +103,7 @@ class Device {
    * @param {StoredScore} item
    */
   add(key, item) {
+    this.#neverStaged.add(key);
     this.#keep(key, item, { copies: 0 });
     return this.#write(key);
   }
@@ -112,7 +146,7 @@ class Device {
         return await this.#update(key, withIndex);
       } catch (error) {
         // The score's own write may have failed meanwhile, and left it private.
-        const mustWait = this.#unstored.has(key) ? !this.#isPrivate(key) : error instanceof StoreBusyError;
+        const mustWait = this.#unstored.has(key) ? !this.#isPrivate(key) : error instanceof StoreBusyError || !this.#mayWithdraw(key);
         if (mustWait) throw error;
       }
     }
@@ -120,7 +154,8 @@ class Device {
     // The store refuses the index, but a full one may still let the score go.
     if (!this.#isPrivate(key)) {
       const stored = await this.#withdraw(key);
-      if (!this.#isPrivate(key)) return stored;
+      if (stored || !this.#unstored.has(key)) return stored;
+      if (!this.#isPrivate(key)) throw new StoreBusyError("The score is staged, and waits for the database.");
     }
 
     // A write that gets its turn later will find the item with its index.
@@ -130,21 +165,41 @@ class Device {
   }
 
   /**
+   * A crash can bring back a staged copy that was cleared. Only the page that has added a score knows that there never was one.
+   * @param {string} key
+   */
+  #mayWithdraw(key) {
+    return !this.#store.stage || this.#neverStaged.has(key);
+  }
+
+  /**
    * Takes an unsent score out of the store, which makes it private again.
    * @param {string} key
    * @returns {Promise<StoredItem | undefined>} What the store keeps, because another tab has sent or settled the score.
    */
   async #withdraw(key) {
-    /** @type {StoredItem | undefined} */
-    let found;
-    const kept = await this.#store.update(key, (stored) => {
-      found = stored;
-      return isUnsent(stored) ? undefined : stored;
-    });
-    if (kept) return kept;
+    /** @type {Unstored | undefined} */
+    let taken;
+    try {
+      const kept = await this.#store.update(key, (stored) => {
+        if (!isUnsent(stored)) return stored;
 
-    if (found && !this.#unstored.has(key)) this.#keep(key, found, { copies: 0 }).hasFailed = true;
-    return undefined;
+        // The page may stop before it learns of the commit, so it takes its copy first.
+        if (!this.#unstored.has(key)) taken = this.#keep(key, stored, { copies: 1 });
+        return undefined;
+      });
+
+      if (taken) {
+        taken.copies--;
+        taken.hasFailed = true;
+        taken.wasRefused = true;
+      }
+      return kept;
+    } catch (error) {
+      // The store still has the score. An outcome that has come meanwhile has its own write.
+      if (isUnsent(taken?.item)) this.#forget(key);
+      throw error;
+    }
   }
 
   /** @param {string} key */
@@ -160,12 +215,15 @@ class Device {
    */
   #keep(key, item, { copies }) {
     /** @type {Unstored} */
-    const unstored = { item, copies, isStaged: false, hasFailed: false, forgotten: new AbortController() };
+    const unstored = { item, copies, isStaged: false, hasFailed: false, wasRefused: false, forgotten: new AbortController() };
     this.#unstored.set(key, unstored);
 
-    this.#store.onStop?.(() => {
-      // Only once: another tab may have settled it since, and dropped the outcome.
-      if (!unstored.isStaged) this.#stage(key, unstored);
+    this.#store.onStop?.((event) => {
+      // A frozen page usually resumes. It can then send a private score, while a staged one would wait for a store that refuses it.
+      const wouldBeStuck = unstored.wasRefused && isUnsent(unstored.item) && !unstored.isStaged;
+      if (event?.type === "freeze" && wouldBeStuck) return;
+
+      this.#stage(key, unstored);
     }, unstored.forgotten.signal);
     return unstored;
   }
@@ -175,7 +233,11 @@ class Device {
    * @param {Unstored} unstored
    */
   #stage(key, unstored) {
-    if (this.#store.stage?.(key, unstored.item)) unstored.isStaged = true;
+    const hasWorked = this.#store.stage?.(key, (staged) => mergeCopies(staged, unstored));
+    if (!hasWorked) return;
+
+    unstored.isStaged = true;
+    this.#neverStaged.delete(key);
   }
 
   /** @param {string} key */
@@ -211,9 +273,7 @@ class Device {
 
         written = unstored.item;
         unstored.copies++;
-        // The staged copy has vanished, as it does long after another tab has sent or dismissed the score.
-        if (unstored.isStaged && !stored && isUnsent(written)) return change(toOutcome("gone"));
-        return change(furthest(stored, written));
+        return change(mergeCopies(stored, unstored));
       });
 
       // An outcome that has come meanwhile has its own write.
@@ -222,9 +282,24 @@ class Device {
     } catch (error) {
       if (written) unstored.copies--;
       unstored.hasFailed = true;
+      if (!(error instanceof StoreBusyError)) unstored.wasRefused = true;
       throw error;
     }
   }
+}
+
+/**
+ * What a page writes over the item that it finds, in the store or among the staged ones.
+ * @param {StoredItem | undefined} found
+ * @param {Unstored} unstored
+ * @returns {StoredItem}
+ */
+function mergeCopies(found, { item, isStaged }) {
+  // The staged copy has vanished. Either it was cleared, or another tab has sent the score, and the page cannot tell which.
+  // The index 0 precedes every attempt, so the cluster decides: it counts the score only if it cannot have counted before.
+  if (isStaged && !found && isUnsent(item)) return { ...item, since: 0 };
+
+  return furthest(found, item);
 }
 
 export { Device };

@@ -30,8 +30,10 @@ import { expandRoute } from "./requests.js";
  * @property {(onOutcome: () => void, signal: AbortSignal | undefined) => void} [watch]
  * @property {() => boolean} [isStalled] Only a store that takes its time has this and the following.
  * @property {(work: Promise<unknown>) => Promise<void>} [waitUnlessStalled]
- * @property {(listener: () => void, signal: AbortSignal) => void} [onStop] Tells when the page runs its last code.
- * @property {(key: string, item: StoredItem) => boolean} [stage] Leaves a write to any tab, at once. Returns whether that has worked.
+ * @property {(listener: (event?: Event) => void, signal: AbortSignal) => void} [onStop] Tells when the page runs its last code.
+ * @property {(key: string, change: (staged: StoredItem | undefined) => StoredItem) => boolean} [stage] Leaves a write to any tab, at once.
+ *   Returns whether that has worked.
+ * @property {() => Map<string, StoredItem>} [readStaged] Works even while the other calls fail.
  */
 
 /** A store has neither done a call nor refused it, so it may do it later. */

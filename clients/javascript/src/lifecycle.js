@@ -25,7 +25,7 @@ function isStopping() {
 }
 
 /**
- * @param {() => void} listener Called when the page is left or frozen, and at once if that is happening now.
+ * @param {(event?: Event) => void} listener Called when the page is left or frozen. If that is happening now, also at once, without an event.
  * @param {AbortSignal} signal Removes the listener.
  */
 function onStop(listener, signal) {
@@ -35,13 +35,13 @@ function onStop(listener, signal) {
 
 /**
  * @param {string[]} types
- * @param {() => void} listener
+ * @param {(event: Event) => void} listener
  * @param {AbortSignal} [signal]
  */
 function listenTo(types, listener, signal) {
   /** @param {Event} event */
   const onEvent = (event) => {
-    if (isPageEvent(event, types)) listener();
+    if (isPageEvent(event, types)) listener(event);
   };
   // `freeze` and `resume` go to the document and do not bubble, so the window gets them only by capture.
   for (const type of types) globalThis.addEventListener(type, onEvent, { capture: true, signal });

@@ -162,20 +162,104 @@ for (const [name, fault] of Object.entries(FAULTS)) {
   });
 }
 
-test("outbox_database_denied_and_page_frozen_sends_score_after_return", async () => {
+for (const name of ["denied", "full"]) {
+  test(`outbox_database_${name}_and_page_frozen_sends_scores_after_return`, async () => {
+    const world = new World(1);
+    FAULTS[name](world);
+    world.service.network = "down";
+    const page = new Page(world, client);
+    const keys = [add(page)];
+    await world.run(1000);
+    await page.stop("freeze");
+
+    world.service.network = "up";
+    await page.resume();
+    keys.push(add(page));
+    await world.run(20_000);
+    assert.deepEqual([world.service.counted, Object.keys(world.local.storage)], [keys, []]);
+  });
+}
+
+for (const [name, fault] of Object.entries(FAULTS)) {
+  test(`outbox_database_${name}_sends_score_that_earlier_page_staged_with_index`, async () => {
+    const world = new World(1);
+    fault(world);
+    world.service.network = "loses answers";
+    const left = new Page(world, client);
+    add(left);
+    await world.run(3000);
+    await left.stop("pagehide");
+    left.kill();
+
+    world.service.network = "up";
+    const next = new Page(world, client);
+    await world.run(ATTEMPT_WITHIN_MS);
+    assert.deepEqual(summaries(next), ["waiting false", "counted false"]);
+    assert.equal(new Set(world.service.attempts.map(({ since }) => since)).size, 1);
+
+    const last = new Page(world, client);
+    await world.run(20_000);
+    assert.deepEqual(last.reports, []);
+  });
+}
+
+test("outbox_database_fails_to_open_until_page_is_left_counts_score_at_next_visit", async () => {
   const world = new World(1);
   world.database.isDenied = true;
-  world.service.network = "down";
-  const page = new Page(world, client);
-  const key = add(page);
+  const left = new Page(world, client);
   await world.run(1000);
-  await page.stop("freeze");
+  const key = add(left);
+  await left.stop("pagehide");
+  left.kill();
 
-  world.service.network = "up";
-  await page.resume();
-  await world.run(20_000);
-  assert.deepEqual([world.service.counted, Object.keys(world.local.storage)], [[key], []]);
+  world.database.isDenied = false;
+  new Page(world, client);
+  await world.run(1000);
+  assert.deepEqual(world.service.counted, [key]);
 });
+
+for (const returns of [false, true]) {
+  test(`outbox_page_left_while_taking_score_out_of_full_database_and_${returns ? "resumed" : "killed"}_counts_it`, async () => {
+    for (let ms = 35; ms < 70; ms++) {
+      const world = new World(1);
+      world.service.network = "down";
+      const left = new Page(world, client);
+      const key = add(left);
+      await world.run(1000);
+
+      world.database.isFull = true;
+      world.service.network = "up";
+      left.outbox.retry();
+      await world.run(ms);
+      await left.stop("pagehide");
+
+      world.database.isFull = false;
+      if (returns) await left.resume();
+      else left.kill();
+      const last = returns ? left : new Page(world, client);
+      await world.run(20_000);
+      assert.deepEqual([world.service.counted, last.reports.at(-1)?.state], [[key], "counted"], `after ${ms} ms`);
+    }
+  });
+}
+
+for (const leavesAgain of [false, true]) {
+  test(`outbox_staged_score_cleared_and_page_returns${leavesAgain ? "_briefly" : ""}_counts_it`, async () => {
+    const world = new World(1);
+    const page = new Page(world, client);
+    const key = add(page);
+    await page.stop("pagehide");
+    world.local.clear();
+
+    await page.resume();
+    if (leavesAgain) {
+      await page.stop("pagehide");
+      new Page(world, client);
+    }
+    await world.run(20_000);
+    assert.deepEqual(world.service.counted, [key]);
+  });
+}
 
 test("outbox_score_added_in_hidden_page_that_is_killed_soon_counts", async () => {
   const world = new World(1);
@@ -291,7 +375,7 @@ test("outbox_page_hidden_after_pagehide_stages_score_added_then", async () => {
   assert.equal(world.service.counted.length, 1);
 });
 
-test("outbox_page_sleeps_until_outcome_is_dropped_does_not_bring_score_back", async () => {
+test("outbox_page_sleeps_until_outcome_is_dropped_does_not_count_score_again", async () => {
   const world = new World(1);
   world.service.network = "down";
   const sleeper = new Page(world, client);
@@ -308,10 +392,10 @@ test("outbox_page_sleeps_until_outcome_is_dropped_does_not_bring_score_back", as
   await sleeper.stop("freeze");
   await sleeper.resume();
   await world.run(60_000);
-  assert.deepEqual([world.service.attempts.length, sleeper.reports.at(-1)?.state], [1, "gone"]);
+  assert.deepEqual([world.service.counted, sleeper.reports.at(-1)?.state], [[key], "unknown"]);
 });
 
-test("outbox_disk_full_after_staged_score_is_moved_in_sends_it_only_with_stored_index", async () => {
+test("outbox_disk_full_after_staged_score_is_moved_in_and_cleared_sends_it_only_with_stored_index", async () => {
   const world = new World(1);
   world.service.network = "down";
   const left = new Page(world, client);
@@ -320,6 +404,8 @@ test("outbox_disk_full_after_staged_score_is_moved_in_sends_it_only_with_stored_
   new Page(world, client);
   await world.run(1000);
 
+  // A crash could still bring the staged copy back.
+  world.local.clear();
   world.database.isFull = true;
   world.service.network = "up";
   await world.run(30_000);
@@ -333,8 +419,10 @@ test("outbox_disk_full_after_staged_score_is_moved_in_sends_it_only_with_stored_
 class History {
   /** @type {string[]} */
   trace = [];
-  /** @type {Map<string, { page: Page, isStored: boolean, leftAt?: number | undefined, isDismissed?: boolean }>} */
+  /** @type {Map<string, { page: Page, isStored: boolean, leftAt?: number | undefined, isDismissed?: boolean, wasCleared?: boolean }>} */
   #scores = new Map();
+  /** @type {Map<Page, number>} When a page was left, if it has not returned and `localStorage` still has what it staged. */
+  #departures = new Map();
   /** @type {{ abort: () => void }[]} */
   #blockers = [];
   /** @type {string[]} */
@@ -385,9 +473,12 @@ class History {
       hide: (page) => page.setHidden(true, maybeAdd(page)),
       leave: (page) => this.#stop(page, "pagehide", maybeAdd(page)),
       freeze: (page) => this.#stop(page, "freeze", maybeAdd(page)),
+      "fill the disk under a stored score, and leave": (page) => this.#hasFullDisk && this.#fillDiskAndLeave(page),
+      "clear localStorage": () => this.#clearLocal(),
       "stand still": (page) => (page.state = "still"),
       "resume another": () => {
         const page = world.pick(world.pages.filter(({ state }) => state === "still" || state === "away"));
+        this.#departures.delete(page);
         return page?.resume(world.pick(/** @type {const} */ (["pageshow", "visibilitychange"])));
       },
       "kill any": () => world.pick(world.pages.filter(({ state }) => state !== "dead")).kill(),
@@ -398,6 +489,7 @@ class History {
         database.commitMs = world.pick([1, 5, 5, 1999, 5000]);
         database.openMs = world.pick([1, 5, 5, 2500]);
         database.isFull = this.#hasFullDisk && world.random() < 0.5;
+        database.isDenied = this.#isDenied && world.random() < 0.7;
       },
       "change the network": () => (service.network = world.pick(/** @type {const} */ (["up", "up", "down", "loses answers", "slow"]))),
       "drop the keys": () => service.dropKeys(),
@@ -418,7 +510,7 @@ class History {
   /** It only sends the scores of other tabs. */
   #openLastRelease() {
     const page = this.#open(lastRelease);
-    page.outbox = { add: () => "", dismiss: page.outbox.dismiss.bind(page.outbox) };
+    page.outbox = { add: () => "", dismiss: page.outbox.dismiss.bind(page.outbox), retry: () => {} };
   }
 
   /** @param {Page} page */
@@ -444,7 +536,14 @@ class History {
     if (this.#world.random() < 0.3) this.#blockers.push(database.begin());
     const states = new Map(page.reports.map((report) => [report.key, report.state]));
     const reportCount = page.reports.length;
-    await this.#world.run(ATTEMPT_WITHIN_MS);
+
+    // Nor does a freeze, once the database has refused the score.
+    await this.#world.run(20);
+    if (database.refused.has(PREFIX + key) && this.#world.random() < 0.5) {
+      await this.#stop(page, "freeze");
+      await page.resume();
+    }
+    await this.#world.run(deadline - this.#world.now);
 
     const hasEarlier = [...states].some(([other, state]) => other !== key && state === "waiting")
       || page.reports.slice(reportCount).some((report) => report.key !== key);
@@ -466,13 +565,47 @@ class History {
   /**
    * @param {Page} page
    * @param {"pagehide" | "freeze"} type
-   * @param {() => void} last
+   * @param {() => void} [last]
    */
   async #stop(page, type, last) {
+    const { database, now } = this.#world;
     await page.stop(type, last);
-    for (const score of this.#scores.values()) {
-      if (score.page === page && !this.#isDenied) score.leftAt ??= this.#world.now;
+    if (type === "pagehide") this.#departures.set(page, now);
+
+    for (const [key, score] of this.#scores) {
+      // A frozen page keeps to itself a score that the database has refused.
+      const mayBeRefused = this.#isDenied || database.refused.has(PREFIX + key);
+      if (score.page === page && (type === "pagehide" || !mayBeRefused)) score.leftAt ??= now;
     }
+  }
+
+  /**
+   * Leaves at about the time when the page takes the score out of the database.
+   * @param {Page} page
+   */
+  async #fillDiskAndLeave(page) {
+    const world = this.#world;
+    world.database.isFull = false;
+    world.service.network = "down";
+    this.#add(page);
+    await world.run(1000);
+
+    world.database.isFull = true;
+    world.service.network = "up";
+    page.outbox.retry();
+    await world.run(50 + 12 * world.random());
+    await this.#stop(page, "pagehide");
+  }
+
+  #clearLocal() {
+    const { local } = this.#world;
+    for (const [key, score] of this.#scores) {
+      if (!(`${PREFIX}staged ${key}` in local.storage)) continue;
+      score.wasCleared = true;
+      score.leftAt = undefined;
+    }
+    this.#departures.clear();
+    local.clear();
   }
 
   #crash() {
@@ -480,6 +613,9 @@ class History {
     this.#world.crash();
     for (const score of this.#scores.values()) {
       if ((score.leftAt ?? 0) > this.#world.now - LOCAL_DELAY_MS) score.leftAt = undefined;
+    }
+    for (const [page, leftAt] of this.#departures) {
+      if (leftAt > this.#world.now - LOCAL_DELAY_MS) this.#departures.delete(page);
     }
   }
 
@@ -538,18 +674,19 @@ class History {
     const { database, service, local } = this.#world;
     assert.deepEqual(this.#violations, []);
 
-    for (const [key, { page, isStored, leftAt, isDismissed }] of this.#scores) {
+    for (const [key, { page, isStored, leftAt, isDismissed, wasCleared }] of this.#scores) {
       const count = service.counted.filter((other) => other === key).length;
       assert.ok(count <= 1, `${key} has counted ${count} times`);
 
       // A later index would count again as soon as the cluster drops the key, whether or not it has in this history.
       const attempts = service.attempts.filter((attempt) => attempt.key === key);
       assert.ok(attempts.every(({ since }) => since <= attempts[0].index), `${key} has an index after its first attempt`);
-      // With the index 0, a busy cluster would never count it.
-      assert.notEqual(attempts[0]?.since, 0, `${key} had no index of its own`);
+      // With the index 0, a busy cluster would never count it. Only a page whose staged copy was cleared knows no better one.
+      if (!wasCleared) assert.notEqual(attempts[0]?.since, 0, `${key} had no index of its own`);
 
-      // Any page may take a score out of a full database to send it. It then lasts as long as that page.
-      const isKept = database.withdrawn.has(PREFIX + key) ? this.#world.pages.every(({ state }) => state !== "dead") : isStored || leftAt !== undefined || page.state !== "dead";
+      // A page may take its score out of a full database to send it. That page must then live, or be left in good order.
+      const taker = database.withdrawn.get(PREFIX + key);
+      const isKept = taker ? taker.state !== "dead" || this.#departures.has(taker) : isStored || leftAt !== undefined || page.state !== "dead";
       if (isKept && !isDismissed) assert.ok(count === 1 || service.expired.has(key), `${key} is lost`);
     }
     assert.deepEqual(Object.keys(local.storage), []);

@@ -5,7 +5,7 @@ import { setImmediate as drainMicrotasks } from "node:timers/promises";
 
 /** @typedef {{ at: number, run: () => void, page: Page | undefined }} Task */
 /** @typedef {{ key: string, state: string, isStored: boolean, error?: Error }} Report */
-/** @typedef {{ add: (board: string, player: string, score: number) => string, dismiss: (key: string) => void }} Outbox */
+/** @typedef {{ add: (board: string, player: string, score: number) => string, dismiss: (key: string) => void, retry: () => void }} Outbox */
 
 const SERVICE = "http://localhost:8080";
 export const PREFIX = `leaderboard outbox ["${SERVICE}","owner"] `;
@@ -222,8 +222,10 @@ class Database {
   records = new Map();
   /** @type {Map<string, number>} By name, until when it may have held a record. A write counts until it is aborted. */
   heldUntil = new Map();
-  /** @type {Set<string>} The names of the scores that were deleted without an outcome. */
-  withdrawn = new Set();
+  /** @type {Map<string, Page | undefined>} By name, the last page that has deleted a score without an outcome. */
+  withdrawn = new Map();
+  /** @type {Set<string>} The names whose write has failed for lack of space, as far as its page has learned. */
+  refused = new Set();
   isDenied = false;
   isFull = false;
   openMs = 5;
@@ -325,9 +327,13 @@ class Transaction {
 
   #commit() {
     const { database } = this.#world;
-    if (database.isFull && [...this.#writes.values()].some(Boolean)) return this.#rollBack();
+    if (database.isFull && [...this.#writes.values()].some(Boolean)) {
+      this.#world.after(1, () => this.#writes.forEach((_, name) => database.refused.add(name)), this.page);
+      return this.#rollBack();
+    }
+
     for (const [name, text] of this.#writes) {
-      if (!text && database.records.get(name)?.includes('"since"')) database.withdrawn.add(name);
+      if (!text && database.records.get(name)?.includes('"since"')) database.withdrawn.set(name, this.page);
       if (text) database.records.set(name, text);
       else database.records.delete(name);
     }
@@ -372,6 +378,12 @@ class LocalStorage {
       setItem: (/** @type {string} */ name, /** @type {string} */ text) => (remember(), (this.storage[name] = text)),
       removeItem: (/** @type {string} */ name) => name in this.storage && (remember(), delete this.storage[name]),
     });
+  }
+
+  /** As a game may do. */
+  clear() {
+    this.#changes.push({ at: this.#world.now, before: { ...this.storage } });
+    for (const name of Object.keys(this.storage)) delete this.storage[name];
   }
 
   /** Goes back to any moment that may be the last on disk. */
