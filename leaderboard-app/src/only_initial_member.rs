@@ -28,6 +28,6 @@ pub(crate) fn explain(refusal: &OnlyInitialMember) -> String {
         "node {id} has only itself in --peers, so it cannot be in a cluster with other voters: after \
          the loss of its disk it would begin a second one. Restart it on its data directory with \
          `--id {id} --peers {peers}` in place of any --id and --peers that it has, and keep these \
-         options{to_fill_in}"
+         options. `leaderboard cluster` takes the list as --node-option=--peers=…{to_fill_in}"
     )
 }

@@ -25,7 +25,7 @@ fn like_creates_board_and_changes_none() {
 }
 
 #[test]
-fn like_with_other_decimals_keeps_range_of_bounds() {
+fn other_decimals_keep_range_of_bounds() {
     let node = start();
     node.run_as(
         "admin",
@@ -33,7 +33,7 @@ fn like_with_other_decimals_keeps_range_of_bounds() {
         0,
     );
     for (decimals, bounds, submission_bounds) in
-        [(3, "0.500..100.000", "(1.000..)"), (0, " 0..100\n", " 1..\n")]
+        [(3, "0.500..100.000", "(1.000..)"), (0, " 1..100\n", " 1..\n")]
     {
         node.run_as(
             "admin",
@@ -43,6 +43,9 @@ fn like_with_other_decimals_keeps_range_of_bounds() {
         let shown = node.run_as("admin", &format!("boards show new{decimals}"), 0);
         assert!(shown.contains(bounds) && shown.contains(submission_bounds), "{shown}");
     }
+    node.run_as("admin", "boards set old --decimals 2", 0);
+    let shown = node.run_as("admin", "boards show old", 0);
+    assert!(shown.contains("(0.50..100.00)"), "{shown}");
 }
 
 #[test]
@@ -54,7 +57,10 @@ fn change_of_rules_says_what_it_would_reinterpret_and_what_it_has_dropped() {
     }
     let refused = node.run_as("admin", "boards set cup --decimals 1", 1);
     assert!(refused.contains("120, would become 12.0"), "{refused}");
-    assert!(refused.contains("--reinterpret-scores"), "{refused}");
+    assert!(
+        refused.contains("a scale of 10 ") && refused.contains("--reinterpret-scores"),
+        "{refused}"
+    );
     node.run_as("admin", "boards set cup --decimals 1 --reinterpret-scores", 0);
 
     assert_eq!(

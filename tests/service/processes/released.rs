@@ -32,11 +32,11 @@
 //! season, one that reset other rules, a correction that kept its metadata, an id with `../`, and the
 //! erasure of a player whose ban kept its reason. The directories have `COMMITTED` and the stored times.
 //!
-//! **0.3.0** (commit 919f7392, version 10 of snapshots and commands) has the writes of 0.2.0, and the boards
-//! `fixes-a` and `many-a` in the snapshot, and `fixes-b` and `many-b` in the log. Each `fixes-…` had changes
-//! on a moderator's conditions, a switch of its ranking after a seal, other `decimals` for its scores, and
-//! a reset of `seasons_kept`. Each `many-…` has discarded its eleventh named season. The answers lack the
-//! tags of those conditions, which are no stored data.
+//! **0.3.0** (commit 919f7392, version 10 of snapshots and commands) has the writes of 0.2.0, but no id
+//! with `../`. It also has the boards `fixes-a` and `many-a` in the snapshot, and `fixes-b` and `many-b`
+//! in the log. Each `fixes-…` had changes on a moderator's conditions, a switch of its ranking after a
+//! seal, other `decimals` for its scores, and a reset of `seasons_kept`. Each `many-…` has discarded the
+//! first of eleven named seasons. The answers lack the tags of those conditions, which are no stored data.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -39,7 +39,13 @@ impl BoardSummary {
 
     fn changes_since(&self, before: &Self) -> Vec<String> {
         let old = |name| before.rules.get(name).unwrap_or(&Value::Null);
-        let rules = self.rules.iter().filter(|(name, new)| old(*name) != *new);
+        // A `named_seasons_kept` that equals `seasons_kept` throughout is no rule of its own.
+        let keeps_alike =
+            |rules: &Map<String, Value>| rules["named_seasons_kept"] == rules["seasons_kept"];
+        let has_one_number = keeps_alike(&before.rules) && keeps_alike(&self.rules);
+        let rules = self.rules.iter().filter(|(name, new)| {
+            old(*name) != *new && !(has_one_number && *name == "named_seasons_kept")
+        });
         let mut changes: Vec<_> = rules
             .map(|(name, new)| format!("changed {name} from {} to {new}", old(name)))
             .collect();

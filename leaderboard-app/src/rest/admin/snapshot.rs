@@ -24,7 +24,8 @@ use crate::tasks::erasure::jobs::{Job, Progress};
 /// How long a caller who accepts 202 waits for the end of the job. It may ask again at once.
 const POLL_TIME: Duration = Duration::from_secs(1);
 
-const GOES_ON: &str = "goes on: repeat the request, or let `leaderboard snapshot` wait for its end";
+const GOES_ON: &str = "goes on: let `leaderboard snapshot` wait for its end, or ask with \
+    `Prefer: respond-async`, and then with the `as_of` of that answer";
 
 #[derive(Serialize, JsonSchema)]
 struct Snapshot {
@@ -145,7 +146,7 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
         .with_description(
             "The node that gets the request takes a snapshot, and \
             [purges](/docs/protection.md#erase-a-person) removed players from its disk. That job \
-            goes on after the request's time limit, and a repetition waits for the same job.",
+            goes on after the request's time limit, and a request with its `as_of` waits for the same job.",
         )
         .header(
             "Prefer",

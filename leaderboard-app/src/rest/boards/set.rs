@@ -141,11 +141,20 @@ impl BoardChange {
         let old = board.rules();
         let new = self.rules.applied_to(old);
         let best = best_score(board)?;
+        // An export has stored units, so each further decimal is a factor of 10.
+        let more_precision = match new.decimals.checked_sub(old.decimals) {
+            Some(further) => format!(
+                "For more precision, export the board, and import the file into a new board with these \
+                 decimals, with a scale of {} and for all time only. ",
+                10_u64.pow(further.into())
+            ),
+            None => String::new(),
+        };
         let detail = format!(
             "The board has scores, and other `decimals` would change what they mean: the best, {}, \
-             would become {}, in sealed seasons too. For more precision, export the board, and import \
-             the file into a new board with these decimals. Only if the second reading is the right \
-             one, add `\"{}\": true`.",
+             would become {}, in sealed seasons too. {more_precision}\
+             Only if the second reading is the right \
+             one, add `\"{}\": true`, under a new idempotency key.",
             format_score_as(best, old.format, old.decimals),
             format_score_as(best, new.format, new.decimals),
             rules::REINTERPRET_SCORES,

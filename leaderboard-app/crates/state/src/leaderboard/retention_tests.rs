@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use super::test_cluster::{Cluster, id, patch_rules, submit};
+use crate::board::Season;
 use crate::log::command::{Action, Command, Presence};
 use crate::outcome::{Applied, Refusal};
 use crate::rules::{RulesChange, SeasonName};
@@ -74,7 +75,7 @@ fn named_seasons_and_days_are_kept_by_their_own_numbers() {
         cluster.apply(submit("ann", 1, None)).unwrap();
     }
     let ended = cluster.state.board(&id("b")).unwrap().seasons().filter(|season| !season.is_open());
-    let mut names: Vec<_> = ended.map(|season| season.name()).collect();
+    let mut names: Vec<_> = ended.map(Season::name).collect();
     names.sort_unstable();
     assert_eq!(names, ["1970-01-05", "1970-01-06", "s1", "s2", "s3", "s4"]);
 }

@@ -21,7 +21,7 @@ pub(crate) const SNAPSHOT_HELP: &str = "\
 Every member in turn takes a snapshot, and erases from its disk the players who
 were removed before the command. The command waits for that, however long it
 takes, and fails if a member has not done it. If it is interrupted, the node
-goes on, and a repetition waits for the same job.
+goes on, and you can repeat the command.
 
 It asks the given endpoints, and then the other members at the addresses that
 they advertise. Nodes also take a snapshot after every --snapshot-after-bytes of

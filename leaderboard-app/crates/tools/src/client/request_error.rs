@@ -193,8 +193,8 @@ fn advice_for_refusal(refusal: &Refusal) -> &'static str {
             "To change it, name the rules in `leaderboard boards set`, without --like."
         }
         "board_not_empty" if refusal.detail.contains("would become") => {
-            "In a command, that is --reinterpret-scores. docs/command-line.md of the manual shows the \
-             way to more precision."
+            "In commands, these are `import --scale N --all-time-only`, and --reinterpret-scores. \
+             `boards set NEW --like OLD --decimals N` creates the new board."
         }
         "nodes_differ" | "scope_required" if refusal.detail.contains("lock a display name") => {
             "With --no-lock, the command sets the name, but the game's server can replace it."

@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 
 use super::input::parse_name;
 use super::requests::{board_path, from_json, new_idempotency_key};
-use super::rules::{RulesArgs, inherit_rules, rules_table};
+use super::rules::{RulesArgs, inherit_rules, keep_range_of_bounds, rules_table};
 use super::seasons::{Effects, list_seasons};
 use super::style::ScoreStyle;
 use crate::client::Client;
@@ -210,11 +210,14 @@ async fn set(
     reinterprets_scores: bool,
 ) -> Result<(), Failure> {
     let mut rules = args.to_json()?;
-    if reinterprets_scores {
-        rules.insert("reinterpret_scores".to_owned(), true.into());
-    }
     let there: Boards = from_json(client.request(&Method::GET, "/v1/boards", None, None).await?)?;
     let current = there.boards.iter().find(|it| it.board == board);
+    if reinterprets_scores {
+        // The stored numbers stay, those of the bounds too.
+        rules.insert("reinterpret_scores".to_owned(), true.into());
+    } else if let Some(current) = current {
+        keep_range_of_bounds(&mut rules, &current.other_rules);
+    }
     let style = current.map(|it| ScoreStyle::default().with_rules(&it.other_rules));
     let rules = &args.resolve_bounds(rules, style.unwrap_or_default())?;
     if current.is_none() {

@@ -45,7 +45,7 @@ pub(super) struct RulesArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_grace_period)]
     seal_after: Option<Value>,
     /// Keep this many ended seasons of each kind (days, weeks, months, named seasons), and discard
-    /// older ones. Without this, a new board keeps 400 named seasons, and 10 of the others
+    /// older ones. Without this, a new board keeps 400 named seasons, and 10 of the others. A higher number than before discards none
     #[arg(long, value_name = "N")]
     seasons_kept: Option<u64>,
     /// Offset from UTC at which days, weeks and months begin, such as +09:00
@@ -145,16 +145,7 @@ pub(super) fn inherit_rules(rules: &mut Map<String, Value>, mut other: Map<Strin
     if rules.contains_key("utc_offset_minutes") {
         other.remove("time_zone");
     }
-    // Bounds are in stored units, so with other decimals they need other numbers for the same range.
-    let decimals_of =
-        |rules: &Map<String, Value>| rules.get("decimals").map(|it| it.as_u64().unwrap_or(0));
-    if let (Some(old), Some(new)) = (decimals_of(&other), decimals_of(rules)) {
-        for name in ["bounds", "submission_bounds"] {
-            for end in other.get_mut(name).and_then(Value::as_object_mut).into_iter().flatten() {
-                *end.1 = rescale_bound(end.1.as_i64().unwrap_or_default(), old, new).into();
-            }
-        }
-    }
+    keep_range_of_bounds(rules, &other);
     // `seasons_kept` is for all kinds of seasons.
     if rules.contains_key("seasons_kept") {
         other.remove("named_seasons_kept");
@@ -166,16 +157,35 @@ pub(super) fn inherit_rules(rules: &mut Map<String, Value>, mut other: Map<Strin
     }
 }
 
-/// An end of a range in the stored units of a board with `new` decimals in place of `old` ones. Digits
-/// that no longer fit are cut off, and an open end stays open.
-fn rescale_bound(bound: i64, old: u64, new: u64) -> i64 {
-    let (min, max) = (Score::MIN.get(), Score::MAX.get());
-    if bound == min || bound == max {
-        return bound;
+/// Bounds are in stored units. So if `rules` has other decimals than `board`, this adds the numbers
+/// for the same range as that board has, unless `rules` has bounds of its own.
+pub(super) fn keep_range_of_bounds(rules: &mut Map<String, Value>, board: &Map<String, Value>) {
+    // `null` resets the decimals to 0, and the nodes refuse more than `DECIMALS_MAX`.
+    let factor_of = |rules: &Map<String, Value>| {
+        let decimals = rules.get("decimals")?.as_u64().unwrap_or(0).min(DECIMALS_MAX as u64);
+        Some(10_i128.pow(decimals as u32))
+    };
+    let (Some(old), Some(new)) = (factor_of(board), factor_of(rules)) else { return };
+    if old == new {
+        return;
     }
-    // The nodes refuse more decimals than `DECIMALS_MAX`.
-    let factor = 10_i64.pow(old.abs_diff(new).min(DECIMALS_MAX as u64) as u32);
-    if new >= old { bound.saturating_mul(factor).clamp(min, max) } else { bound / factor }
+
+    let (lowest, highest) = (Score::MIN.get(), Score::MAX.get());
+    // Rounds down, and leaves an open end open. The limits of a score are symmetric.
+    let rescale_max = |max: i64| {
+        if max == highest {
+            return max;
+        }
+        let rescaled = (i128::from(max) * new).div_euclid(old);
+        rescaled.clamp(lowest.into(), highest.into()) as i64
+    };
+    for name in ["bounds", "submission_bounds"] {
+        let end = |end: &str| board.get(name)?[end].as_i64();
+        let (Some(min), Some(max)) = (end("min"), end("max")) else { continue };
+        // The lower end rounds up, so that the range never gets wider.
+        let bounds = json!({ "min": -rescale_max(min.saturating_neg()), "max": rescale_max(max) });
+        rules.entry(name).or_insert(bounds);
+    }
 }
 
 /// All that a node says about a board, so that newer nodes can say more.

@@ -17,7 +17,7 @@ use crate::correction::{RowChange, RowCorrection};
 use crate::leaderboard::Leaderboard;
 use crate::log::batch::EntryId;
 use crate::log::codec::Logged;
-use crate::log::command::{ALL_TIME_ONLY, Action};
+use crate::log::command::{ALL_TIME_ONLY, Action, Overrides};
 use crate::log::response::Response;
 use crate::outcome::{Applied, Outcome};
 use crate::ranking::names::Names;
@@ -107,11 +107,14 @@ impl Rerun {
             self.skip(first, entry);
             return Vec::new();
         };
+        let reinterpreted = self
+            .gets_other_unit(first, &action, command.overrides)
+            .then(|| Conflict::of_action(Harm::Reinterpreted, &action));
         if let Action::CorrectRows { player, rows, .. } = &action {
             let parts = rows.iter().zip(response.outcomes.as_slice());
             let conflicts =
                 parts.filter_map(|(row, it)| self.follow_row(player, row, *it, *version, by));
-            let conflicts = conflicts.collect();
+            let conflicts = conflicts.chain(reinterpreted).collect();
             self.pass_time(first, entry);
             return conflicts;
         }
@@ -122,7 +125,6 @@ impl Rerun {
             // Before version 8 of commands, the ban stays with the old id, and would not find the rows later.
             self.state.execute(&Action::plain_ban(player), *version, by);
         }
-        let reinterprets = self.gets_other_unit(first, &action);
         // The client's condition has held in the first run. For a correction, the scores are compared below.
         let condition_fails = self.merges
             && action.board().is_some()
@@ -130,9 +132,7 @@ impl Rerun {
             && !self.state.condition_holds(command);
         let (outcome, mut conflicts) = self.redo(&action, *version, by);
         self.pass_time(first, entry);
-        if reinterprets {
-            conflicts.push(Conflict::of_action(Harm::Reinterpreted, &action));
-        }
+        conflicts.extend(reinterpreted);
         if condition_fails {
             conflicts.push(Conflict::of_action(Harm::Conditional, &action));
         }
@@ -188,15 +188,28 @@ impl Rerun {
     }
 
     /// Whether following this action would give scores a unit that nobody has chosen for them.
-    fn gets_other_unit(&self, first: &Leaderboard, action: &Action<'_>) -> bool {
+    fn gets_other_unit(
+        &self,
+        first: &Leaderboard,
+        action: &Action<'_>,
+        overrides: Overrides,
+    ) -> bool {
         let (Some(own), Some(live)) = (self.board(), first.board(&self.id)) else { return false };
+        // New scores are meant for the decimals of the cluster's board.
+        let has_other_decimals = own.rules().decimals != live.rules().decimals;
         match action {
-            // The author of the change saw an empty board, but this one has scores.
             Action::SetBoard { rules, .. } => {
-                !live.has_rows() && own.would_reinterpret_scores(rules)
+                // Before version 11 no request could agree, so a change of a board with scores counts as meant.
+                let has_agreed = overrides.reinterprets_scores || !first.version.has_overrides();
+                let is_meant = has_agreed && live.has_rows();
+                !is_meant && own.would_reinterpret_scores(rules)
             }
-            // The scores were meant for the decimals of the cluster's board.
-            _ => !action.scores().is_empty() && own.rules().decimals != live.rules().decimals,
+            // A board of the past gets only the removals of a correction.
+            Action::CorrectRows { rows, .. } => {
+                let sets_score = rows.iter().any(|row| row.change != RowChange::Remove);
+                self.merges && sets_score && has_other_decimals
+            }
+            _ => !action.scores().is_empty() && has_other_decimals,
         }
     }
 

@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use futures_util::FutureExt as _;
 use leaderboard_app_state::board::{SeasonAction, Submission};
 use leaderboard_app_state::calendar::Window;
+use leaderboard_app_state::correction::{RowChange, RowCorrection};
 use leaderboard_app_state::log::command::{Action, Command, Presence};
 use leaderboard_app_state::rules::{Operator, RulesChange, SeasonName};
 use leaderboard_app_state::types::Score;
@@ -392,4 +393,27 @@ fn undo_of_other_decimals_is_refused_only_if_scores_came_since() {
     let mistake = append(&mut world, change);
     append(&mut world, submit("bea", 125));
     assert_refused(&mut world, &[mistake], "scores would get another unit");
+}
+
+#[test]
+fn undo_of_other_decimals_is_refused_after_correction_or_repeated_rule() {
+    let rules = RulesChange { decimals: Some(2), ..RulesChange::default() };
+    let change = Action::SetBoard { board: "b", presence: Presence::Present, rules };
+    let row = RowCorrection {
+        season: "all",
+        change: RowChange::Replace(Score::new(700).unwrap()),
+        expected: None,
+    };
+    for later in
+        [Action::CorrectRows { board: "b", player: "ann", rows: vec![row] }, change.clone()]
+    {
+        let mut world = World::scripted(best_scores());
+        append(&mut world, submit("ann", 9));
+        let mut command = Command::from(change.clone());
+        command.overrides.reinterprets_scores = true;
+        world.propose(command).unwrap();
+        let mistake = world.log.len() as u64;
+        append(&mut world, later);
+        assert_refused(&mut world, &[mistake], "scores would get another unit");
+    }
 }
