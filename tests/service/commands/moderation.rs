@@ -444,7 +444,7 @@ fn names_and_reasons_of_all_pages_are_escaped() {
             "player": "a", "display_name": text, "reason": text, "time_ms": 1, "banned": true,
             "hidden": true, "board": text, "season": text, "state": "ended", "format": "number",
             "decimals": 0, "score": 1, "rank": 1, "of": 1, "hidden_by": ["score"], "hiding": hiding,
-            "more": false, "percentile": 1,
+            "more": false, "percentile": 1, "etag": "1", "deletion_etag": "2",
         });
         let mut page = row.clone();
         for list in ["players", "scores", "rows", "hidden_in", "still_ranked_in"] {

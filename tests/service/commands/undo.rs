@@ -530,7 +530,8 @@ fn restore_through_empty_node_is_refused() {
     let [http, raft, peer] = &free_address_array().map(|free| free.to_string());
     let (data_dir, peers) = (&studio.node.path("empty"), &format!("1={peer}"));
     let mut command = NodeArguments { id: 2, data_dir, http, raft, peers }.command();
-    command.arg("--join");
+    // Without the second option, it would refuse the command's key before it says anything.
+    command.args(["--join", "--no-api-keys"]);
     let mut empty = ChildProcess::start(command);
     let endpoints = format!("{},{}", empty.http_address(), studio.node.at);
     let restore = format!("backup restore-board archive b --endpoints {endpoints}");
