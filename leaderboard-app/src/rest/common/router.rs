@@ -74,7 +74,11 @@ impl Routes {
         if path.fails_if_none_match(method, request.headers()) {
             let detail = "Only the PUT of a board or a score takes If-None-Match, and only as `*`. Read \
                 first, and send the ETag in If-Match.";
-            return Err(Problem::client_error(Code::ConditionFailed, detail));
+            // These two routes do take the header, so there it is its value that is wrong.
+            let takes_header = method == Method::PUT
+                && [routes::SET_BOARD.pattern, routes::SET_SCORE.pattern].contains(&path.pattern);
+            let code = if takes_header { Code::InvalidHeader } else { Code::ConditionFailed };
+            return Err(Problem::client_error(code, detail));
         }
         if path.fails_if_match_any(method, request.headers()) {
             let detail = "A PUT for a player does not take `If-Match: *`. Read the player with \

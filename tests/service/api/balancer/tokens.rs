@@ -500,7 +500,7 @@ async fn if_none_match_star_prevents_overwriting_and_deleting() {
 
         let tag = [("if-none-match", "\"tag\"")];
         let answer = at.send("PUT /v1/boards/cup/players/b", ADMIN, &tag, r#"{"score":0}"#).await;
-        answer.assert_problem(412, "condition_failed", "not_applied", "never");
+        answer.assert_problem(400, "invalid_header", "not_applied", "never");
     }
     assert_eq!(service.players("cup").await, ["a"]);
 }

@@ -299,8 +299,7 @@ async fn condition_that_change_cannot_honour_is_refused() {
         ("PUT", score, ("if-match", "*"), r#"{"score":5}"#),
         ("PUT", "/v1/bans/ann", ("if-match", "\"other\", *"), "{}"),
         ("PUT", "/v1/players/ann/name", ("if-match", "*"), r#"{"display_name":"Ann"}"#),
-        ("PUT", score, ("if-none-match", &current), r#"{"score":5}"#),
-        ("PUT", BOARD, ("if-none-match", &current), "{}"),
+        ("PATCH", BOARD, ("if-none-match", &current), "{}"),
         ("DELETE", BOARD, ("if-none-match", &current), ""),
     ] {
         let headers = [("content-type", "application/json"), condition];
