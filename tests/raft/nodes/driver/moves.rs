@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use node_tests::simulated::{Cluster, advance_time, id, simulate};
+use node_tests::simulated::{Cluster, Counter, advance_time, block_on, id, simulate};
+use raft_grpc::StartError;
 
 /// Three nodes that advertise their addresses, and have applied one command.
 fn advertising_cluster() -> Cluster {
@@ -30,7 +31,7 @@ fn set_peers(cluster: &mut Cluster, number: usize, peers: &[usize]) {
 /// The original is down, so the cluster would give its seat to the copy.
 #[test]
 fn copy_with_only_new_addresses_never_calls_original_cluster() {
-    for peers in test_size::sample([&[1, 2, 3][..], &[1, 3], &[3]]) {
+    for peers in test_size::sample([&[1, 2, 3][..], &[1, 3]]) {
         simulate(move || {
             let mut cluster = advertising_cluster();
             let (original, staging) = (cluster.address(3), Cluster::new(3));
@@ -48,6 +49,21 @@ fn copy_with_only_new_addresses_never_calls_original_cluster() {
             }
         });
     }
+}
+
+#[test]
+fn copy_with_only_itself_as_peer_does_not_start() {
+    simulate(|| {
+        let mut cluster = advertising_cluster();
+        let original = cluster.address(3);
+        move_node(&mut cluster, 3);
+        set_peers(&mut cluster, 3, &[3]);
+        let start = raft_grpc::start(cluster.configs[2].clone(), Counter::default());
+        let error = block_on(cluster.machine(3).spawn(start)).map(drop).unwrap_err();
+        assert!(matches!(error, StartError::OnlyInitialMember(_)), "{error}");
+        advance_time(Duration::from_secs(20));
+        assert_eq!(cluster.node(1).handle.addresses()[&id(3)].0, original);
+    });
 }
 
 /// For the last node, every peer's address differs from the one that it remembers.
