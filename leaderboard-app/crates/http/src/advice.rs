@@ -50,7 +50,7 @@ pub fn remove_member(id: u64) -> String {
     command("leaderboard members remove", &[Argument::Positional(&id)])
 }
 
-/// What to do about an empty node whose number a member with another data directory has. `add` is
+/// The advice for an empty node whose number a member with another data directory has. `add` is
 /// the [command](add_member) that adds the empty node.
 pub fn replace_member(id: u64, add: &str) -> String {
     format!(

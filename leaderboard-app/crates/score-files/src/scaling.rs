@@ -11,7 +11,7 @@ use super::number::{self, DecimalMark, NumberError, Rounding, Scale};
 use super::options::Options;
 use super::{BadRow, RowError, fatal_error, quoted};
 
-/// What is advised for a score that no board can hold without rounding.
+/// The advice for a score that no board can hold without rounding.
 const THOUSANDTHS: Scale = Scale(3);
 
 /// The score of a row. A fraction stops the file: if only the whole numbers counted, the

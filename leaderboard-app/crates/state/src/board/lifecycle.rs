@@ -311,7 +311,7 @@ impl BoardState {
         by: ApplyContext,
         change: impl FnOnce(&mut Self) -> Result<Vec<Arc<str>>, Refusal>,
     ) -> Result<(), Refusal> {
-        // What time alone ends is no effect of this change.
+        // A season that time alone ends is no effect of this change.
         self.roll_over_seasons(by);
         let were_open = self.open_season_names();
         let mut rows_before = self.row_counts_by_name();
