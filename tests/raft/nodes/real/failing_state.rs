@@ -211,7 +211,9 @@ async fn rescue_returns_panic_of_state_machine_as_error() {
     let cluster = cluster.await.unwrap();
     let node = cluster.node(id(1));
     node.watch_status().wait_for(|it| it.raft.membership.cluster().is_some()).await.unwrap();
-    node.propose_within(Bytes::new(), TEST_TIMEOUT).await.unwrap();
+    let first = node.propose_within(Bytes::new(), TEST_TIMEOUT).await.unwrap().position;
+    // A follower can have the leader's response before it applies the entry, which the snapshot must have.
+    node.read_within(Consistency::AtLeast(first.index), TEST_TIMEOUT).await.unwrap();
     node.snapshot(TEST_TIMEOUT).await.unwrap();
     let last = node.propose_within(Bytes::new(), TEST_TIMEOUT).await.unwrap().position;
     node.watch_status().wait_for(|it| it.raft.durable >= last.index).await.unwrap();
