@@ -94,6 +94,7 @@ routes! {
     LIST_SEASONS: GET "/v1/boards/{board}/seasons" Read [Read, Moderate] + Reading;
     CHANGE_SEASON: POST "/v1/boards/{board}/seasons/{season}" Write [Admin];
     SUBMIT_SCORES: POST "/v1/boards/{board}/scores" Write [Submit] + Submitting;
+    OVERWRITE_SCORES: POST "/v1/boards/{board}/scores:overwrite" Write [Moderate];
     IMPORT: POST "/v1/boards/{board}/import" Upload [Submit];
     EXPORT: GET "/v1/boards/{board}/export" Stream [Read];
     TOP: GET "/v1/boards/{board}/top" Read [Read, Moderate] + Reading;
@@ -124,6 +125,7 @@ routes! {
     HIDE_SCORES: PUT "/v1/boards/{board}/hidden/{player}" Write [Moderate];
     UNHIDE_SCORES: DELETE "/v1/boards/{board}/hidden/{player}" Write [Moderate];
     REVIEW: GET "/v1/boards/{board}/review" Read [Moderate];
+    REVIEW_PLAYERS: POST "/v1/boards/{board}/review:batchGet" Read [Moderate];
 
     CLUSTER: GET "/v1/cluster" Read [Read];
     CLUSTER_EVENTS: GET "/v1/cluster/events" Stream [Read];

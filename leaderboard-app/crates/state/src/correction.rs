@@ -1,7 +1,8 @@
-//! The parts of a correction that takes one false score out of several rankings.
+//! The parts of corrections: of one false score in several rankings, and of many scores in one.
 
 use std::collections::BTreeSet;
 
+use crate::board::Submission;
 use crate::encoding::digest::Digest;
 use crate::types::Score;
 
@@ -29,8 +30,17 @@ pub struct RowCorrection<'a> {
     pub season: &'a str,
     /// The change.
     pub change: RowChange,
-    /// The digest of the score that the moderator saw, or of the facts of a subtraction.
+    /// The digest of the row that the moderator saw. In version 10, perhaps of the facts of a subtraction.
     pub expected: Option<Digest>,
+}
+
+/// A row of an overwrite.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Replacement<'a> {
+    /// The new score. Without metadata, the row keeps its own.
+    pub score: Submission<'a>,
+    /// The score that the player must have; `None` if the player must have no row.
+    pub previous: Option<Score>,
 }
 
 /// A ranking that is named twice.

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use serde_json::{Map, Value, json};
 
-use crate::board::{Board, SeasonAction};
+use crate::board::{Board, SeasonAction, Submission};
 use crate::correction::{RowChange, RowCorrection};
 use crate::leaderboard::Leaderboard;
 use crate::log::command::{ALL_TIME_ONLY, Action, Command, RestoreStep};
@@ -138,6 +138,12 @@ pub fn describe(
                 Vec::from_iter(parts).join(", ")
             )
         }
+        (Action::Overwrite { season, .. }, _) => {
+            match response.outcomes.as_slice().iter().flatten().count() {
+                0 => return None,
+                scores => describe_overwrite(&pluralize(scores as u64, "score"), season),
+            }
+        }
         (action, outcome) => describe_moderation(board, action, outcome)?,
     };
     let discarded = response.effects.iter().flat_map(|it| &it.discarded);
@@ -145,6 +151,22 @@ pub fn describe(
     let changes: Vec<_> =
         [change].into_iter().filter(|it| !it.is_empty()).chain(discarded).collect();
     (!changes.is_empty()).then(|| changes.join(", "))
+}
+
+/// The words for an overwrite of so many `scores`, such as "2 scores".
+pub fn describe_overwrite(scores: &str, season: &str) -> String {
+    format!("overwrote {scores}{}", within(Some(season)))
+}
+
+/// The words for what an overwrite has made of one player's score, if that row has counted.
+pub fn describe_overwritten_row(
+    board: Option<Board<'_>>,
+    season: &str,
+    score: Submission<'_>,
+    outcome: Outcome,
+) -> Option<String> {
+    let action = Action::SetScore { board: "", season: Some(season), score, keeps_metadata: true };
+    describe_moderation(board, &action, outcome)
 }
 
 /// The words for a seal that a board's rules have made.

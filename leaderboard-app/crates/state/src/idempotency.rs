@@ -327,6 +327,18 @@ impl IdempotencyTable {
         self.find(hash, key).is_some() || self.batches.find(hash, key).is_some()
     }
 
+    /// The entry that decided the request with this key, if a score of it has counted.
+    pub fn counted_at(&self, key: &IdempotencyKey) -> Option<LogIndex> {
+        let (hash, key) = (self.hasher.hash_one(key.as_str()), key.as_str());
+        let has_counted =
+            |outcome: &Outcome| matches!(outcome, Outcome::Added(_) | Outcome::NotImproved(_));
+        if let Some(batch) = self.batches.find(hash, key) {
+            return batch.outcomes().iter().any(has_counted).then_some(batch.position().index);
+        }
+        let decision = self.find(hash, key)?.decision;
+        has_counted(&decision.outcome).then_some(decision.position.index)
+    }
+
     /// Looks up the record of a request with several scores.
     pub(crate) fn look_up_batch(&self, asked: Asked<'_>) -> Option<&Batch> {
         let batch = self.batches.find(self.hasher.hash_one(asked.key), asked.key)?;

@@ -13,6 +13,7 @@ use raft_state_machine::{
     AppliedEntry, Capture, LogIndex, LogPosition, RestoreError, StateMachine, Timestamp,
 };
 
+use self::condition::revisions::Revisions;
 use crate::agreement::Agreement;
 use crate::bans::Bans;
 use crate::board::{Board, BoardState};
@@ -28,18 +29,19 @@ use crate::log::command::{Action, Command};
 use crate::log::response::Response;
 use crate::ranking::names::Names;
 use crate::ranking::recent_changes::RecentChanges;
-use crate::revisions::Revisions;
+use crate::staff_changes::StaffChanges;
 use crate::staging::Stagings;
 use crate::types::BoardId;
 use crate::version::Version;
 
 pub mod audit;
+pub mod condition;
 mod decide;
 mod execute;
-pub mod facts;
 mod moderate;
 mod players;
 pub mod restore;
+mod staff;
 
 /// All boards of one Raft group, and the idempotency keys of the commands that changed them.
 #[derive(Clone, Debug)]
@@ -58,8 +60,10 @@ pub struct Leaderboard {
     raised_at: LogIndex,
     /// The default before version 9.
     pub(crate) erasure_mark: ErasureMark,
-    /// Empty before version 10.
+    /// Empty except in version 10.
     pub(crate) revisions: Revisions,
+    /// Empty before version 11.
+    pub(crate) staff_changes: StaffChanges,
     agreement: Agreement,
     /// The latest changes, for clients that follow a board and reconnect.
     recent: Arc<RecentChanges>,
@@ -136,6 +140,7 @@ impl Leaderboard {
             raised_at,
             erasure_mark: ErasureMark::default(),
             revisions: Revisions::default(),
+            staff_changes: StaffChanges::default(),
             agreement,
             recent,
             latest,
@@ -209,7 +214,8 @@ impl Leaderboard {
             rest.add(&bytes);
         }
         self.stagings.iter().for_each(|(name, it)| it.add_to_digest(name, &mut rest));
-        rest.and(self.revisions.digest()).and(self.boards.digest())
+        rest = rest.and(self.revisions.digest()).and(self.staff_changes.digest());
+        rest.and(self.boards.digest())
     }
 
     /// The banned players in the order of their names, after this one.
@@ -330,8 +336,6 @@ impl StateMachine for Leaderboard {
 #[cfg(test)]
 mod admin_tests;
 #[cfg(test)]
-mod condition_tests;
-#[cfg(test)]
 mod correction_tests;
 #[cfg(test)]
 mod footprint_tests;
@@ -347,6 +351,8 @@ mod old_version_tests;
 mod omission_tests;
 #[cfg(test)]
 mod override_tests;
+#[cfg(test)]
+mod overwrite_tests;
 #[cfg(test)]
 mod player_index_tests;
 #[cfg(test)]

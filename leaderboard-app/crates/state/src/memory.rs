@@ -5,7 +5,7 @@ use crate::board::{BoardState, SeasonState, Submission};
 use crate::boards::Memory;
 use crate::calendar::Window;
 use crate::leaderboard::Leaderboard;
-use crate::log::command::{Action, Command, Presence, RestoreStep};
+use crate::log::command::{ALL_TIME_ONLY, Action, Command, Presence, RestoreStep};
 use crate::ranking::arc_allocation_size;
 use crate::ranking::standings::Standings;
 use crate::rules::Rules;
@@ -55,6 +55,7 @@ impl Leaderboard {
             + boards
             + self.stagings.values().map(Staging::memory_bytes).sum::<usize>()
             + self.revisions.memory_bytes()
+            + self.staff_changes.memory_bytes()
             + self.sanctions_bytes();
         let large_keys = self.keys().batches().large_batch_bytes() as u64;
         Footprint {
@@ -181,6 +182,13 @@ impl Action<'_> {
             Self::SetScore { season: Some(name), score, .. } => {
                 let season = board.seasons().find(|it| it.matches_name_or_alias(name));
                 season.map(|season| growth(&season.standings, score))
+            }
+            Self::Overwrite { season, .. } => {
+                let ranking = match *season {
+                    ALL_TIME_ONLY => Some(&board.all_time),
+                    name => board.seasons().find(|it| it.has_name(name)).map(|it| &it.standings),
+                };
+                ranking.and_then(|ranking| scores.iter().map(|score| growth(ranking, score)).max())
             }
             Self::SetBoard { .. } if self.calendar_growth(state) > 0 => Some(Growth::Update),
             _ => None,

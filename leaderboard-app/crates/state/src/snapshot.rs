@@ -120,6 +120,8 @@
 //! | 8 | *board*, after the discarded seasons: how many rankings have lost rows by that entry, ascending |
 //! | text, 8 | *ranking*: the name of its season or `all`, and the number of these rows |
 //! | 1 | *display name*: 2 in place of the 1 for a claim, if it is locked |
+//! | 8, 8 | in place of the slots: the entry after which `staff_changes.rs` has all changes, and how many follow, ascending |
+//! | 8, 8, 8 | *change*: the hash of its subject, its index, its time |
 //!
 //! Version 1 had no rules, no seasons and no metadata: a board had its name and one ranking.
 //!
@@ -145,11 +147,12 @@ use crate::erasure_mark::ErasureMark;
 use crate::hiding::HiddenPlayers;
 use crate::idempotency::{BatchRecords, Limits, Records, Timeline, Watermark};
 use crate::leaderboard::Leaderboard;
+use crate::leaderboard::condition::revisions::{self, Revisions};
 use crate::ranking::names::NameStore;
 use crate::ranking::ordered_index::OrderedIndex;
 use crate::ranking::standings::Standings;
-use crate::revisions::{self, Revisions};
 use crate::rules::RulesChange;
+use crate::staff_changes::{self, StaffChanges};
 use crate::staging::Stagings;
 use crate::version::Version;
 use crate::zone::Zone;
@@ -178,7 +181,8 @@ const VERSION_8: u8 = 8;
 const VERSION_9: u8 = 9;
 /// The version with revisions, and with a sealed season's own ranking.
 const VERSION_10: u8 = 10;
-/// The version with locked names, counts of dropped rows, and a separate number of named seasons.
+/// The version with locked names, counts of dropped rows, a separate number of named seasons, and
+/// the changes by staff.
 const VERSION_11: u8 = 11;
 /// The first version, which is still readable.
 const VERSION_1: u8 = 1;
@@ -210,6 +214,7 @@ pub struct Captured {
     erasure_mark: Option<ErasureMark>,
     stagings: Stagings,
     revisions: Revisions,
+    staff_changes: StaffChanges,
     digest: Digest,
 }
 
@@ -235,6 +240,7 @@ impl Leaderboard {
             erasure_mark: self.erasure_mark(),
             stagings: self.stagings.clone(),
             revisions: self.revisions.clone(),
+            staff_changes: self.staff_changes.clone(),
             digest: self.digest(),
         }
     }
@@ -317,7 +323,9 @@ impl Captured {
         if version >= VERSION_7 {
             self.write_stagings(version, &mut out)?;
         }
-        if version >= VERSION_10 {
+        if version >= VERSION_11 {
+            self.write_staff_changes(&mut out)?;
+        } else if version == VERSION_10 {
             put_element_count(out.buffer()?, self.revisions.iter().len());
             for (slot, index) in self.revisions.iter() {
                 revisions::put_slot(out.buffer()?, slot, index);
@@ -360,6 +368,15 @@ impl Captured {
         put_element_count(out.buffer()?, names.len());
         for (player, name) in names {
             name.encode_into(player, out.buffer()?);
+        }
+        Ok(())
+    }
+
+    fn write_staff_changes(&self, out: &mut HashingWriter<'_>) -> io::Result<()> {
+        out.buffer()?.put_u64_le(self.staff_changes.complete_after().0);
+        put_element_count(out.buffer()?, self.staff_changes.iter().len());
+        for (subject, change) in self.staff_changes.iter() {
+            staff_changes::put_change(out.buffer()?, subject, change);
         }
         Ok(())
     }

@@ -25,7 +25,7 @@ impl Version {
     pub(crate) const V9: Self = Self(9);
     /// The first version in which an erasure clears the reason of a ban.
     pub const V10: Self = Self(10);
-    /// The first version that guards the unit of scores, and locks display names.
+    /// The first version that guards the unit of scores, locks display names, and has one tag for a player.
     pub const V11: Self = Self(11);
 
     /// The version of a cluster whose log has raised none.
@@ -126,9 +126,20 @@ impl Version {
         self >= Self::V9
     }
 
-    /// Whether a condition can name [facts](crate::leaderboard::facts), and a correction several rows.
+    /// Whether a condition can name the digest of facts, and a correction several rows.
     pub(crate) fn has_facts(self) -> bool {
         self >= Self::V10
+    }
+
+    /// Whether the state notes the changes by staff, so that a player's tag can be a
+    /// [condition](crate::leaderboard::condition).
+    pub(crate) fn has_player_tags(self) -> bool {
+        self >= Self::V11
+    }
+
+    /// Whether a subtraction keeps the row's metadata, and no correction makes a time zero or less.
+    pub(crate) fn guards_corrections(self) -> bool {
+        self >= Self::V11
     }
 
     /// Whether a board with scores can switch between ordinal and competition ranks.

@@ -49,6 +49,11 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
             "Give `if_score` or a condition in a header, not both.",
         ));
     }
+    // A command has one condition, and each of these needs it.
+    if only_new && writing.player_tag.is_some() {
+        let detail = "Give If-None-Match or the player's tag, not both.";
+        return Err(Problem::client_error(Code::ConflictingParameters, detail));
+    }
     if only_new || if_score.is_some() {
         // A change just before this must count, also on a node that lags.
         let state =

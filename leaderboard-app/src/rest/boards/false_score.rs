@@ -11,7 +11,7 @@ use leaderboard_app_state::describe::format_score;
 use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::log::command::Action;
 use leaderboard_app_state::outcome::{Applied, Outcome, Refusal};
-use leaderboard_app_state::rules::Bounds;
+use leaderboard_app_state::rules::{Bounds, ScoreFormat};
 use leaderboard_app_state::types::{self, BoardId, Score};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -24,7 +24,7 @@ use crate::rest::common::params::Params;
 use crate::rest::common::path;
 use crate::rest::common::problem::{Code, Problem};
 use crate::rest::common::refusal::{not_understood, refusal_to_problem};
-use crate::rest::common::write::{WriteOptions, WriteResult};
+use crate::rest::common::write::{Veto, WriteOptions, WriteResult};
 
 /// An item of `rankings`.
 struct ParsedRow {
@@ -116,9 +116,16 @@ pub(super) async fn correct_score(
     let player = names::normalize_name(&api, writing.deadline, player).await?;
     let (player, writing) = (player.as_str(), writing.for_batch(rows.len()));
     let action = Action::CorrectRows { board: board.as_str(), player, rows: rows.clone() };
-    let decided = writing.propose(&api, action).await?;
+    let decided = writing.propose_with_veto(&api, action, veto_of_addition(&rows)).await?;
     if let Err(refusal) = decided.response.outcome() {
-        let problem = decided.add_position_to_problem(explain(refusal, &board));
+        let mut problem = decided.add_position_to_problem(explain(refusal, &board));
+        let lacks_row_tag =
+            rows.iter().any(|row| subtracted(row).is_some() && row.expected.is_none());
+        if refusal == Refusal::ConditionFailed && lacks_row_tag {
+            problem = problem.append_detail(
+                "On a board with a `capacity`, a subtraction also needs the row's `etag`.",
+            );
+        }
         return Err(explain_bounds(&api, &writing, &decided, &board, problem).await);
     }
     let outcomes = rows.iter().zip(decided.response.outcomes.as_slice());
@@ -131,6 +138,19 @@ fn parse_rankings(params: &mut Params) -> Result<Vec<ParsedRow>, Problem> {
     let (fields, read) = (ParsedRow::FIELDS, ParsedRow::from_params);
     let rows = params.map_objects("rankings", RANKINGS_MAX, fields, |_| None, read, |it, _| it)?;
     rows.ok_or_else(|| params.missing_error("rankings"))?.into_iter().collect()
+}
+
+const fn subtracted(row: &RowCorrection<'_>) -> Option<Score> {
+    if let RowChange::Subtract(points) = row.change { Some(points) } else { None }
+}
+
+/// A moderator who types the false points with a minus would add them once more.
+fn veto_of_addition(rows: &[RowCorrection<'_>]) -> Option<Veto> {
+    let points = rows.iter().filter_map(subtracted).find(|points| points.get() < 0)?;
+    let detail =
+        format!("`subtract` is {points}, which would add points. To raise a total, give `score`.");
+    let problem = Problem::client_error(Code::OutOfRange, detail);
+    Some(Veto { refusal: Refusal::InvalidRules, problem })
 }
 
 fn explain(refusal: Refusal, board: &BoardId) -> Problem {
@@ -160,7 +180,11 @@ pub(super) async fn explain_bounds(
     let state = writing.read_after(api, decided).await;
     let Some(board) = state.as_ref().and_then(|it| it.board(board)) else { return problem };
     let (Bounds { min, max }, show) = (board.rules().bounds, |it| format_score(Some(board), it));
+    let is_time = board.rules().format == ScoreFormat::Time;
     let range = match (min == Score::MIN, max == Score::MAX) {
+        _ if is_time && wanted.get() <= 0 && (min..=max).contains(&wanted) => {
+            "only times of more than zero".to_owned()
+        }
         (true, false) => format!("at most {}", show(max)),
         (false, true) => format!("at least {}", show(min)),
         _ => format!("{} to {}", show(min), show(max)),
@@ -176,9 +200,9 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         "properties": {
             "season": { "$ref": "#/components/schemas/Name", "description": "The season's own name, or `all`." },
             "score": score("Replace the score by this one."),
-            "subtract": score("Subtract these points. Only on a board that sums."),
+            "subtract": { "type": "integer", "minimum": 0, "maximum": Score::MAX, "description": "Subtract these points, and keep the metadata. Only on a board that sums." },
             "remove": { "type": "boolean", "description": "Remove the row, so that the next score counts." },
-            "etag": { "type": "string", "description": "The row's `etag`, or for `subtract` its `subtraction_etag`: 412 if it is out of date." },
+            "etag": { "type": "string", "description": "The row's `etag`: 412 if it is out of date. `subtract` needs it only on a board with a `capacity`." },
         },
     });
     let body = json!({
@@ -193,13 +217,14 @@ pub(super) fn add_to_openapi(document: &mut Document) {
     document
         .operation(&routes::CORRECT_SCORE, "correctScore", "Correct a false score in several rankings")
         .with_description(
-            "Each ranking needs one of `score`, `subtract` and `remove`. All rows change, or none. They \
-             lose their metadata. The player may be banned or hidden, and stays so.",
+            "Each ranking needs one of `score`, `subtract` and `remove`. All rows change, or none. A \
+             replaced score loses its metadata. The player may be banned or hidden, and stays so. Send \
+             the player's `etag` as `If-Match`.",
         )
         .json_body(true, &body, &example)
         .conditional_write()
         .problem_codes(&[Code::CrossOrigin, Code::InvalidName, Code::ConflictingParameters])
-        .problem_codes(&[Code::ScoreOutOfBounds, Code::InvalidRules])
+        .problem_codes(&[Code::ScoreOutOfBounds, Code::InvalidRules, Code::OutOfRange])
         .problem_codes(&[Code::UnknownSeason, Code::SeasonSealed])
         .json_response(StatusCode::OK, "Corrected", &Corrected { player: "alice", rankings: vec![row] })
         .finish();

@@ -10,6 +10,7 @@ use leaderboard_app_state::rules::ScoreFormat;
 use leaderboard_app_state::types::{BoardId, Player};
 use raft_grpc::Consistency;
 use tokio::task::yield_now;
+use xxhash_rust::xxh3::xxh3_128;
 
 use super::names;
 use super::scores::target_season;
@@ -23,6 +24,7 @@ use crate::rest::common::{path, request};
 
 mod adding;
 mod changes;
+mod file_key;
 mod imported;
 mod openapi;
 mod packed_rows;
@@ -78,14 +80,15 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
     options.board_name = Some(board.as_str().to_owned());
     let condition = read_board(&api, &board, &writing, may_add, &mut options).await?;
+    let file_hash = shows_changes.then(|| xxh3_128(&file));
     let ((rows, bad, survey), _slot) = parse_in_slot(&api, file, options).await?;
     let (rows, refused) = normalize_player_names(&api, writing.deadline, rows).await?;
     let unreadable = bad.count;
     let bad = bad.merge(refused);
-    if shows_changes {
+    if let Some(file_hash) = file_hash {
         let ranking = (&board, season.as_deref());
         let (changes, refused) =
-            changes::compare(&api, writing.deadline, ranking, &rows, unreadable).await?;
+            changes::compare(&api, writing.deadline, ranking, &rows, unreadable, file_hash).await?;
         let imported = Imported::new(rows.len() - refused.count, bad.merge(refused), &survey);
         return Ok(json_response(&Imported { changes: Some(changes), ..imported }));
     }
@@ -98,12 +101,12 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     }
     let has_key = request::idempotency_key(&head.headers)?.is_some();
     let target = Target { board: &board, season: season.as_deref(), condition, has_key };
-    let Submitted { counted, unchanged, refused, last } =
+    let Submitted { counted, unchanged, refused, index, last } =
         submit_parts(&api, writing, target, &rows).await?;
     let refused = bad.merge(refused);
     let checked = refused.check(counted, is_strict);
     let imported =
-        Imported { unchanged: Some(unchanged), ..Imported::new(counted, refused, &survey) };
+        Imported { unchanged: Some(unchanged), index, ..Imported::new(counted, refused, &survey) };
     let Some(last) = last else {
         return Ok(mark_idempotency_unrecorded(json_response(&imported)));
     };

@@ -26,7 +26,7 @@ use crate::rest::common::response::json;
 use crate::rest::common::write::read_object;
 
 /// Maximum number of players in one request.
-const PLAYERS_MAX: usize = 1000;
+pub(super) const PLAYERS_MAX: usize = 1000;
 
 /// A player's rank and score.
 #[derive(Serialize, JsonSchema)]
@@ -103,10 +103,9 @@ pub(super) async fn batch_get_players(
     let (mut params, in_body) =
         Params::of_query_and_body(request.uri().query(), &["season", PARAMETER], &["players"])?;
     let query = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
-    let body = std::mem::take(request.body_mut());
-    let deadline = Deadline::from_headers(request.headers(), api.request_timeout)?;
-    let params = read_object(request.headers(), body, deadline, in_body, false).await?;
-    let players = read_players(params)?;
+    let mut players = read_players(&api, &mut request, in_body).await?;
+    let mut seen = HashSet::new();
+    players.retain(|player| seen.insert(player.clone()));
     let group = |view: RankingView<'_>| {
         let mut seen = HashSet::new();
         let found = players
@@ -122,13 +121,18 @@ pub(super) async fn batch_get_players(
     query.read_ranking(&api, &board, group).await
 }
 
-fn read_players(mut params: Params) -> Result<Vec<Player>, Problem> {
+/// Reads the list `players` from the body, which `in_body` must allow.
+pub(super) async fn read_players(
+    api: &Api,
+    request: &mut Request,
+    in_body: Params,
+) -> Result<Vec<Player>, Problem> {
+    let body = std::mem::take(request.body_mut());
+    let deadline = Deadline::from_headers(request.headers(), api.request_timeout)?;
+    let mut params = read_object(request.headers(), body, deadline, in_body, false).await?;
     let names = params.string_list("players", 0..=PLAYERS_MAX)?;
     let names = names.ok_or_else(|| params.missing_error("players"))?;
-    let players = names.iter().map(|(called, name)| parse_player(called, name));
-    let (mut players, mut seen) = (players.collect::<Result<Vec<_>, _>>()?, HashSet::new());
-    players.retain(|player| seen.insert(player.clone()));
-    Ok(players)
+    names.iter().map(|(called, name)| parse_player(called, name)).collect()
 }
 
 /// The rows in order, each with its rank within the group, by the rules of the board.

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use leaderboard_app_http::body::{Request, Response};
-use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::openapi::{Document, name_schema};
 use leaderboard_app_http::routes;
-use leaderboard_app_state::board::Season;
+use leaderboard_app_state::board::{Board, RankingOf, Season};
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::leaderboard::facts::RankingOf;
 use leaderboard_app_state::outcome::Refusal;
 use leaderboard_app_state::ranking::standings::Row;
 use leaderboard_app_state::rules::ScoreFormat;
+use leaderboard_app_state::types::BoardId;
 use percent_encoding::utf8_percent_encode;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -23,7 +23,7 @@ use super::names;
 use super::ranges::PLAIN;
 use super::view::{ALL, Head, RowJson, find_season, with_season_param};
 use crate::rest::common::api::Api;
-use crate::rest::common::etag::{facts_etag, score_etag};
+use crate::rest::common::etag::{PlayerTag, score_etag, seal_etag};
 use crate::rest::common::params::Params;
 use crate::rest::common::path;
 use crate::rest::common::problem::{Code, Problem};
@@ -51,6 +51,12 @@ struct RankingJson<'a> {
     #[serde(flatten)]
     head: Head<'a>,
     state: RankingState,
+    /// When the season began.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    from_ms: Option<u64>,
+    /// When it has ended or will end, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    until_ms: Option<u64>,
     /// When the rules will seal the season, which has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     seal_at_ms: Option<u64>,
@@ -62,12 +68,14 @@ impl<'a> RankingJson<'a> {
     fn new(ranking @ RankingOf { board, season }: RankingOf<'a>) -> Self {
         let of = ranking.scores().len();
         Self {
-            head: Head { board: board.id().as_str(), season: season.map_or(ALL, Season::name), of },
+            head: Head { board: board.id().as_str(), season: ranking.name(), of },
             state: match season {
                 Some(season) if season.seal().is_some() => RankingState::Sealed,
                 Some(season) if !season.is_open() => RankingState::Ended,
                 _ => RankingState::Open,
             },
+            from_ms: season.map(|it| it.from().0),
+            until_ms: season.and_then(Season::until).map(|it| it.0),
             seal_at_ms: season.and_then(|it| board.seal_time(it)).map(|it| it.0),
             format: board.rules().format,
             decimals: board.rules().decimals,
@@ -107,15 +115,10 @@ struct ModeratedRow<'a> {
     would_drop: Option<DroppedScore<'a>>,
     /// The condition for a correction. It changes only with this score.
     etag: String,
-    /// The condition for hiding or unhiding this row.
-    hiding_etag: String,
-    /// On a board that sums, the condition for a subtraction. The player's new points leave it as it is.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    subtraction_etag: Option<String>,
 }
 
 impl<'a> ModeratedRow<'a> {
-    fn new(state: &Leaderboard, ranking: RankingOf<'a>, record: Row<'a>) -> Self {
+    fn new(ranking: RankingOf<'a>, record: Row<'a>) -> Self {
         let (by, player) = (&record.hidden_by, record.player);
         let causes = [
             (by.player, HiddenBy::Player),
@@ -136,8 +139,6 @@ impl<'a> ModeratedRow<'a> {
                 }
             }),
             etag: score_etag(ranking.scores().score_digest(player)),
-            hiding_etag: facts_etag(state.facts().score_hiding(ranking, player)),
-            subtraction_etag: state.facts().subtraction(ranking, player).map(facts_etag),
             row: record.into(),
         }
     }
@@ -149,32 +150,6 @@ struct ProfileScore<'a> {
     ranking: RankingJson<'a>,
     #[serde(flatten)]
     row: ModeratedRow<'a>,
-}
-
-/// The conditions for decisions about a player. Of several pages, take those of the first.
-#[derive(Serialize, JsonSchema)]
-#[expect(clippy::struct_field_names, reason = "they stand among the fields of a profile")]
-struct PlayerTags {
-    /// For a ban that keeps the scores, and for lifting a ban.
-    ban_etag: String,
-    /// For a ban that deletes the scores.
-    deletion_etag: String,
-    /// For hiding or unhiding the player.
-    hiding_etag: String,
-    /// For setting or removing the display name.
-    name_etag: String,
-}
-
-impl PlayerTags {
-    fn new(state: &Leaderboard, player: &str) -> Self {
-        let facts = state.facts();
-        Self {
-            ban_etag: facts_etag(facts.ban(player)),
-            deletion_etag: facts_etag(facts.deletion(player)),
-            hiding_etag: facts_etag(facts.hiding(player)),
-            name_etag: facts_etag(facts.name(player)),
-        }
-    }
 }
 
 /// A player on all boards.
@@ -190,8 +165,12 @@ struct Profile<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     ban: Option<BanJson<'a>>,
     hidden: Option<HidingJson>,
-    #[serde(flatten)]
-    tags: PlayerTags,
+    /// The condition for any change of the player: it fails once staff has changed the player. Of
+    /// several pages, take that of the first.
+    etag: String,
+    /// When staff last changed the player, in milliseconds since 1970, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    staff_changed_ms: Option<u64>,
     /// By board: all time, the open seasons, then the ended ones, the most recent first.
     scores: Vec<ProfileScore<'a>>,
     /// The address of the next page, relative to that of this one; `null` on the last page.
@@ -201,22 +180,26 @@ struct Profile<'a> {
 /// `GET /v1/players/{player}`
 pub(super) async fn get_profile(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
     let player = path::player(&mut request)?;
-    let mut params = Params::from_query(request.uri().query(), &["cursor", PARAMETER])?;
+    let mut params = Params::from_query(request.uri().query(), &["board", "cursor", PARAMETER])?;
     let reading = ReadOptions::from_request(&request, &mut params, api.request_timeout)?;
     let (from, in_link) =
         (params.text("cursor")?.unwrap_or_default(), reading.consistency_query_param());
+    let only_board = params.text("board")?.map(|name| BoardId::new(&name)).transpose();
+    let only_board = only_board
+        .map_err(|error| Problem::client_error(Code::InvalidName, format!("`board` {error}.")))?;
     let look = |state: &Leaderboard| {
         let unknown = || Problem::client_error(Code::UnknownPlayer, "No player has this id.");
         let id = names::normalize_name_if_new(state, player).map_err(|_| unknown())?;
         let (player, mut scores) = (id.as_str(), Vec::new());
         let finder = state.record_finder(player);
-        let mut boards = state.boards_of(player).skip_while(|board| *board.id().as_str() < *from);
+        let boards = boards_to_list(state, player, only_board.as_ref())?;
+        let mut boards = boards.into_iter().skip_while(|board| *board.id().as_str() < *from);
         while scores.len() < ROWS_MAX
             && let Some(board) = boards.next()
         {
             scores.extend(board.rankings().filter_map(|(season, scores)| {
                 let ranking = RankingOf { board, season };
-                let row = ModeratedRow::new(state, ranking, finder.find(scores)?);
+                let row = ModeratedRow::new(ranking, finder.find(scores)?);
                 Some(ProfileScore { ranking: RankingJson::new(ranking), row })
             }));
         }
@@ -237,12 +220,22 @@ pub(super) async fn get_profile(api: Arc<Api>, mut request: Request) -> Result<R
             banned,
             ban: state.ban_of(player).map(BanJson::from),
             hidden,
-            tags: PlayerTags::new(state, player),
+            etag: PlayerTag::read(&api, state, player).to_etag(),
+            staff_changed_ms: state.staff_change_time(player).map(|it| it.0),
             scores,
             next,
         }))
     };
     reading.read_all(&api, look).await
+}
+
+fn boards_to_list<'a>(
+    state: &'a Leaderboard,
+    player: &str,
+    only: Option<&BoardId>,
+) -> Result<Vec<Board<'a>>, Problem> {
+    let Some(id) = only else { return Ok(state.boards_of(player).collect()) };
+    Ok(vec![state.board(id).ok_or_else(|| refusal_to_problem(Refusal::UnknownBoard, id))?])
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -252,6 +245,11 @@ struct ReviewedRow<'a> {
     banned: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     ban: Option<BanJson<'a>>,
+    /// The `etag` of the row's player.
+    player_etag: String,
+    /// When staff last changed that player, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    staff_changed_ms: Option<u64>,
 }
 
 /// The top of a ranking as a seal would fix it, and the best rows that it would leave out.
@@ -277,10 +275,10 @@ pub(super) async fn review(api: Arc<Api>, request: Request) -> Result<Response, 
             state.board(&id).ok_or_else(|| refusal_to_problem(Refusal::UnknownBoard, &id))?;
         let season = season.map(|name| find_season(board, &name)).transpose()?;
         let ranking = RankingOf { board, season };
-        let reviewed = |row| reviewed_row(state, ranking, row);
+        let reviewed = |row| reviewed_row(&api, state, ranking, row);
         Ok(json(&Review {
             ranking: RankingJson::new(ranking),
-            seal_etag: facts_etag(state.facts().seal(ranking)),
+            seal_etag: seal_etag(state.seal_digest(ranking)),
             rows: ranking.scores().rows_at(0).take(count).map(reviewed).collect(),
             hidden: ranking.scores().hidden_rows().take(count).map(reviewed).collect(),
         }))
@@ -289,21 +287,26 @@ pub(super) async fn review(api: Arc<Api>, request: Request) -> Result<Response, 
 }
 
 fn reviewed_row<'a>(
+    api: &Api,
     state: &'a Leaderboard,
     ranking: RankingOf<'a>,
     record: Row<'a>,
 ) -> ReviewedRow<'a> {
     let of_player = state.hiding_of(record.player).filter(|_| record.hidden_by.player);
     let ban = state.ban_of(record.player).map(BanJson::from);
-    let mut row = ModeratedRow::new(state, ranking, record);
+    let player_etag = PlayerTag::read(api, state, record.player).to_etag();
+    let staff_changed_ms = state.staff_change_time(record.player).map(|it| it.0);
+    let mut row = ModeratedRow::new(ranking, record);
     row.hiding = row.hiding.or(of_player.map(HidingJson::from));
-    ReviewedRow { row, banned: ban.is_some(), ban }
+    ReviewedRow { row, banned: ban.is_some(), ban, player_etag, staff_changed_ms }
 }
 
 pub(super) fn add_to_openapi(document: &mut Document) {
     let ranking = || RankingJson {
         head: Head::EXAMPLE,
         state: RankingState::Ended,
+        from_ms: Some(1_765_756_800_000),
+        until_ms: Some(1_766_361_600_000),
         seal_at_ms: Some(1_766_365_200_000),
         format: ScoreFormat::Number,
         decimals: 0,
@@ -314,8 +317,6 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         hiding: None,
         would_drop: None,
         etag: score_etag(Default::default()),
-        hiding_etag: facts_etag(Default::default()),
-        subtraction_etag: None,
     };
     let scores = vec![ProfileScore { ranking: ranking(), row: row() }];
     let profile = Profile {
@@ -325,20 +326,29 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         banned: false,
         ban: None,
         hidden: None,
-        tags: PlayerTags::new(&Leaderboard::default(), "alice"),
+        etag: PlayerTag::EXAMPLE.to_etag(),
+        staff_changed_ms: None,
         scores,
         next: None,
     };
     document
         .operation(&routes::GET_PROFILE, "getProfile", "Get a player's scores on all boards")
+        .query("board", "List only the scores on this board.", &name_schema())
         .query("cursor", "From the previous page's `next`.", &json!({ "type": "string" }))
         .board_read()
+        .problem_codes(&[Code::InvalidName, Code::UnknownBoard])
         .json_response(StatusCode::OK, "The player", &profile)
         .finish();
     let review = Review {
         ranking: ranking(),
-        seal_etag: facts_etag(Default::default()),
-        rows: vec![ReviewedRow { row: row(), banned: false, ban: None }],
+        seal_etag: seal_etag(Default::default()),
+        rows: vec![ReviewedRow {
+            row: row(),
+            banned: false,
+            ban: None,
+            player_etag: PlayerTag::EXAMPLE.to_etag(),
+            staff_changed_ms: None,
+        }],
         hidden: Vec::new(),
     };
     with_season_param(document.operation(

@@ -85,7 +85,7 @@ struct Refused<'a> {
 
 /// The reason for refusing a score, with the fields of `Problem`.
 #[derive(Serialize, JsonSchema)]
-struct Reason {
+pub(super) struct Reason {
     /// The kind of problem as a word that never changes, for programs.
     code: &'static str,
     /// The kind of problem in a few words.
@@ -155,7 +155,7 @@ impl InvalidScore {
 impl ParsedScore {
     const NAMES: &'static [&'static str] = &["player", "score", "metadata"];
 
-    fn from_params(params: &mut Params) -> Result<Self, Problem> {
+    pub(super) fn from_params(params: &mut Params) -> Result<Self, Problem> {
         let player = params.player("player")?;
         Self::from_params_for_player(player, params)
     }
@@ -172,6 +172,10 @@ impl ParsedScore {
         // serde would take an array too.
         let PlainScore { player, score } =
             serde_json::from_str(json).ok().filter(|_| json.starts_with('{'))?;
+        Self::without_metadata(player, score)
+    }
+
+    pub(super) fn without_metadata(player: &str, score: i64) -> Option<Self> {
         Some(Self { player: Player::new(player).ok()?, score: Score::new(score)?, metadata: None })
     }
 
@@ -292,7 +296,10 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
     Ok(decided.respond(&Told::One(receipt)))
 }
 
-async fn enter_slice_for_list(api: &Api, deadline: Deadline) -> Result<SliceGuard<'_>, Problem> {
+pub(super) async fn enter_slice_for_list(
+    api: &Api,
+    deadline: Deadline,
+) -> Result<SliceGuard<'_>, Problem> {
     let detail = "Too many lists of scores are waiting at this node; try again in a second.";
     let slice = Box::pin(api.slicer.enter(Work::List, deadline.remaining())).await;
     slice.ok_or_else(|| Problem::retryable(Code::Overloaded, detail))
@@ -371,7 +378,7 @@ fn batch_response(
 }
 
 impl Reason {
-    fn from_problem(problem: &Problem) -> Self {
+    pub(super) fn from_problem(problem: &Problem) -> Self {
         let (code, detail) = problem.code_and_detail();
         let (_, code, title) = code.describe();
         Self { code, title, detail: detail.to_owned() }

@@ -41,7 +41,7 @@ impl Audit {
         let hash = |header| headers.get(header).map(|it| xxh3_64(it.as_bytes()));
         let import = match route.pattern {
             it if it == routes::SUBMIT_SCORES.pattern => hash(IMPORT_ID),
-            it if it == routes::IMPORT.pattern => Some(
+            it if it == routes::IMPORT.pattern || it == routes::OVERWRITE_SCORES.pattern => Some(
                 hash(IMPORT_ID).or_else(|| hash(IDEMPOTENCY_KEY)).unwrap_or_else(raft_env::random),
             ),
             _ => None,

@@ -1,4 +1,4 @@
-//! The entity tags of boards and of a moderator's facts, and the conditions of changes that name them.
+//! The entity tags of boards, rows, players and seals, and the conditions of changes that name them.
 
 use http::header::IF_MATCH;
 use http::{HeaderMap, HeaderValue};
@@ -8,12 +8,15 @@ use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::condition::{Condition, DIGESTS_MAX};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use raft_grpc::LogIndex;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::api::Api;
 use super::problem::{Code, Problem};
 
-/// The part of a tag before the digest of facts. A node that does not know it finds no match.
+/// The beginning of a seal's tag, and of a player's. A node that does not know one finds no match.
 const FACTS_FORM: &str = "f-";
+const PLAYER_FORM: &str = "p-";
 
 /// All that a response depends on besides its request. It is the same on all nodes, and both the
 /// `ETag` and the version of a cached page.
@@ -69,32 +72,90 @@ pub(crate) fn score_etag(digest: Digest) -> String {
     format!("\"{FORM}{digest}\"")
 }
 
-/// The tag of the facts on which a decision rests.
-pub(crate) fn facts_etag(digest: Digest) -> String {
+/// The tag of the facts on which a seal rests.
+pub(crate) fn seal_etag(digest: Digest) -> String {
     format!("\"{FACTS_FORM}{digest}\"")
 }
 
-/// The digest in the tag of a score, or of facts.
+/// The digest in the `etag` of a row of a correction. The idempotency key covers it, so the retry of a
+/// subtraction that was recorded with the digest of its facts must give that digest again.
 pub(crate) fn parse_row_etag(tag: &str) -> Option<Digest> {
     parse_digest(tag).or_else(|| parse_facts(tag))
 }
 
+/// A player's tag: how far its reader has seen the changes by staff, and whom the reader has looked at.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PlayerTag {
+    seen: LogIndex,
+    /// The hash of the cluster's id and the player's. An index says nothing in another cluster's log,
+    /// and a look at one player nothing about another.
+    subject: u64,
+}
+
+impl PlayerTag {
+    pub(crate) const EXAMPLE: Self = Self { seen: LogIndex(7), subject: 0x5f3a_90c4_1be2_d768 };
+
+    pub(crate) fn read(api: &Api, state: &Leaderboard, player: &str) -> Self {
+        Self { seen: state.newest_staff_change(), subject: Self::hash_subject(api, player) }
+    }
+
+    fn hash_subject(api: &Api, player: &str) -> u64 {
+        let cluster = api.cluster_id().map_or_default(HeaderValue::as_bytes);
+        xxh3_64(&[cluster, player.as_bytes()].concat())
+    }
+
+    /// The condition for a change of this player.
+    pub(crate) fn condition_for(self, api: &Api, player: Option<&str>) -> Condition {
+        if player.is_some_and(|player| Self::hash_subject(api, player) == self.subject) {
+            Condition::Unchanged(self.seen)
+        } else {
+            // The log must record the refusal under the key, and no index beyond it holds.
+            Condition::Unchanged(LogIndex(u64::MAX))
+        }
+    }
+
+    /// The player's tag in `If-Match`, if that has one.
+    pub(crate) fn from_headers(headers: &HeaderMap) -> Option<Self> {
+        if_match_tags(headers).find_map(Self::parse)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (seen, subject) =
+            text.strip_circumfix('"', '"')?.strip_prefix(PLAYER_FORM)?.split_once('-')?;
+        Some(Self {
+            seen: LogIndex(seen.parse().ok()?),
+            subject: u64::from_str_radix(subject, 16).ok()?,
+        })
+    }
+
+    pub(crate) fn to_etag(self) -> String {
+        format!("\"{PLAYER_FORM}{}-{:016x}\"", self.seen.0, self.subject)
+    }
+}
+
+fn if_match_tags(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let lists = headers.get_all(IF_MATCH).iter().filter_map(|list| list.to_str().ok());
+    lists.flat_map(|list| list.split(',')).map(str::trim)
+}
+
 /// The state in which the client wants a change, from the tags in `If-Match`. Weak tags, and those
-/// that no node has made, match no state (RFC 9110 §13.1.1).
+/// that no node has made, match no state (RFC 9110 §13.1.1). Nor does a player's tag here:
+/// [`PlayerTag::condition_for`] gives its condition once the player is known.
 pub(crate) fn parse_if_match(headers: &HeaderMap) -> Result<Condition, Problem> {
     if !headers.contains_key(IF_MATCH) {
         return Ok(Condition::Always);
     }
-    let lists = headers.get_all(IF_MATCH).iter().filter_map(|list| list.to_str().ok());
-    let tags: Vec<&str> = lists.flat_map(|list| list.split(',')).map(str::trim).collect();
+    let tags = Vec::from_iter(if_match_tags(headers));
+    let facts = tags.iter().copied().find_map(parse_facts);
+    if tags.len() > 1 && (facts.is_some() || PlayerTag::from_headers(headers).is_some()) {
+        let detail = "The tag of a player or of a seal must be the only one in If-Match.";
+        return Err(Problem::client_error(Code::InvalidHeader, detail));
+    }
     if tags.contains(&"*") {
         return Ok(Condition::Exists);
     }
-    if let Some(digest) = tags.iter().copied().find_map(parse_facts) {
-        let detail =
-            "The tag of a ban, a hiding, a name or a seal must be the only one in If-Match.";
-        let error = || Problem::client_error(Code::InvalidHeader, detail);
-        return (tags.len() == 1).then_some(Condition::Facts(digest)).ok_or_else(error);
+    if let Some(digest) = facts {
+        return Ok(Condition::Facts(digest));
     }
     let digests: Vec<_> = tags.into_iter().filter_map(parse_digest).collect();
     if digests.len() > DIGESTS_MAX {
@@ -143,11 +204,12 @@ mod tests {
         let both = Condition::OneOf(vec![one, two]);
         assert_eq!(condition(&[&format!("{first} , {second}")]), both);
         assert_eq!(condition(&[&first, &second]), both);
-        assert_eq!(condition(&[&facts_etag(two)]), Condition::Facts(two));
+        assert_eq!(condition(&[&seal_etag(two)]), Condition::Facts(two));
         for other in [
-            &format!("W/{}", facts_etag(two)),
+            &format!("W/{}", seal_etag(two)),
             "",
             "\"wrong\"",
+            &PlayerTag::EXAMPLE.to_etag(),
             &format!("W/{first}"),
             &format!("\"{}1\"", FORM),
             &second.to_uppercase(),

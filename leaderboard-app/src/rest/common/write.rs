@@ -24,6 +24,7 @@ use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::api::Api;
 use super::audit::Audit;
+use super::etag::PlayerTag;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::refusal::{not_understood, refusal_to_problem};
@@ -41,6 +42,8 @@ pub(crate) struct WriteOptions {
     pub(crate) key: Option<IdempotencyKey>,
     since: Option<Since>,
     pub(crate) condition: Condition,
+    /// If the request has one, it gives the condition.
+    pub(crate) player_tag: Option<PlayerTag>,
     pub(crate) overrides: Overrides,
     pub(crate) deadline: Deadline,
     token: Option<Arc<PlayerToken>>,
@@ -115,7 +118,8 @@ impl WriteOptions {
         let audit = head.extensions.get().cloned().unwrap_or_default();
         let condition = etag::parse_if_match(headers)?;
         let overrides = Overrides::default();
-        Ok(Self { key, since, condition, overrides, deadline, token, audit })
+        let player_tag = PlayerTag::from_headers(headers);
+        Ok(Self { key, since, condition, player_tag, overrides, deadline, token, audit })
     }
 
     /// The options for a request with up to so many scores.
@@ -129,7 +133,7 @@ impl WriteOptions {
         let (Some(&first), Some(&previous)) = (earlier.first(), earlier.last()) else {
             return Ok(self.clone());
         };
-        let mut later = Self { condition: Condition::Always, ..self.clone() };
+        let mut later = Self { condition: Condition::Always, player_tag: None, ..self.clone() };
         // No copy proposes this part before the previous one is decided. So the keys that the earlier
         // parts have pushed out do not expire it.
         later.since.iter_mut().for_each(|it| it.index = it.index.max(previous));
@@ -188,11 +192,14 @@ impl WriteOptions {
 
     /// Makes sure that the command will be written in a version that carries all of it, or refuses it.
     async fn check_version(&self, api: &Api, action: &Action<'_>) -> Result<(), Problem> {
-        if action.version_needed() <= self.cluster_version(api).await? {
+        let needed = if self.player_tag.is_some() { Version::V11 } else { action.version_needed() };
+        if needed <= self.cluster_version(api).await? {
             return Ok(());
         }
         let feature = match action {
+            _ if self.player_tag.is_some() => "check a player's `etag`, so nothing was changed",
             Action::SetDisplayName { .. } => "lock a display name",
+            Action::Overwrite { .. } => "overwrite a list of scores",
             _ => "keep another number of named seasons than `seasons_kept`",
         };
         let detail = format!(
@@ -269,8 +276,12 @@ impl WriteOptions {
         // A node that lags would write an older version than the cluster has, and so drop an override.
         if command.action.version_needed() > Version::OLDEST_WRITTEN
             || command.overrides != Overrides::default()
+            || self.player_tag.is_some()
         {
             Box::pin(self.check_version(api, &command.action)).await?;
+        }
+        if let Some(tag) = self.player_tag {
+            command.condition = tag.condition_for(api, command.action.player());
         }
         let _reservation = match (&veto, self.key.as_ref()) {
             (Some(_), None) => None,

@@ -7,12 +7,13 @@ use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::names::Names;
 use crate::ranking::standings::Standings;
 use crate::reply::Receipt;
-use crate::rules::Operator;
+use crate::rules::{Operator, ScoreFormat};
 use crate::types::Score;
 
 impl BoardState {
-    /// Changes rows that exist, and clears their metadata. What hides a row stays, so a banned player
-    /// gains no rank. Returns a receipt for each ranking; that of a removed row has the rank 0.
+    /// Changes rows that exist. A replaced score loses its metadata, which was that of the false one.
+    /// What hides a row stays, so a banned player gains no rank.
+    /// Returns a receipt for each ranking; that of a removed row has the rank 0.
     pub(crate) fn correct_rows(
         &mut self,
         names: &mut Names,
@@ -21,21 +22,25 @@ impl BoardState {
         by: ApplyContext,
     ) -> Result<Vec<Outcome>, Refusal> {
         let number = names.number_of(player);
-        let checked = rows.iter().map(|row| self.old_and_new_score(number, row));
+        let checked = rows.iter().map(|row| self.old_and_new_score(number, row, by));
         let checked = checked.collect::<Result<Vec<_>, _>>()?;
         let number = number.ok_or(Refusal::UnknownPlayer)?;
-        let mut correct = |season, (old, new): (Score, Option<Score>)| {
+        let mut correct = |row: &RowCorrection<'_>, (old, new): (Score, Option<Score>)| {
             let Some(score) = new else {
-                let of = self.remove_row(season, (number, player), by)?;
+                let of = self.remove_row(row.season, (number, player), by)?;
                 let receipt = Receipt { previous: Some(old), score: Score::default(), rank: 0, of };
                 return Ok(Applied::NotImproved(receipt));
             };
+            let season = Some(row.season).filter(|it| *it != ALL_TIME);
+            let submission = Submission { player, score, metadata: None };
+            if matches!(row.change, RowChange::Subtract(_)) && by.cluster.guards_corrections() {
+                return self.set_score_keeping_metadata(names, season, &submission, by);
+            }
             // A row that keeps its score would keep its metadata too.
-            self.unsealed_ranking_mut(season)?.0.set_metadata(number, player, None);
-            let season = Some(season).filter(|it| *it != ALL_TIME);
-            self.set_score(names, season, &Submission { player, score, metadata: None }, by)
+            self.unsealed_ranking_mut(row.season)?.0.set_metadata(number, player, None);
+            self.set_score(names, season, &submission, by)
         };
-        Ok(rows.iter().zip(checked).map(|(row, scores)| correct(row.season, scores)).collect())
+        Ok(rows.iter().zip(checked).map(|(row, scores)| correct(row, scores)).collect())
     }
 
     /// Makes every check that could refuse the change of this row.
@@ -43,6 +48,7 @@ impl BoardState {
         &mut self,
         player: Option<u32>,
         row: &RowCorrection<'_>,
+        by: ApplyContext,
     ) -> Result<(Score, Option<Score>), Refusal> {
         let (standings, _) = self.unsealed_ranking_mut(row.season)?;
         let old = player_place(standings, player).ok_or(Refusal::UnknownPlayer)?.score;
@@ -54,8 +60,12 @@ impl BoardState {
             }
             RowChange::Subtract(_) => return Err(Refusal::InvalidRules),
         };
+        // No honest lap could beat such a time.
+        let is_impossible = self.rules.format == ScoreFormat::Time
+            && wanted <= 0
+            && by.cluster.guards_corrections();
         match Score::new(wanted) {
-            Some(new) if self.rules.bounds.hold(new) => Ok((old, Some(new))),
+            Some(new) if self.rules.bounds.hold(new) && !is_impossible => Ok((old, Some(new))),
             new => {
                 let nearest = if wanted < 0 { Score::MIN } else { Score::MAX };
                 Err(Refusal::OutOfBounds { score: old, delta: new.unwrap_or(nearest) })
@@ -77,7 +87,10 @@ impl BoardState {
     }
 
     /// A ranking by its own name, and whether it is open.
-    fn unsealed_ranking_mut(&mut self, name: &str) -> Result<(&mut Standings, bool), Refusal> {
+    pub(crate) fn unsealed_ranking_mut(
+        &mut self,
+        name: &str,
+    ) -> Result<(&mut Standings, bool), Refusal> {
         if name == ALL_TIME {
             return Ok((&mut self.all_time, true));
         }

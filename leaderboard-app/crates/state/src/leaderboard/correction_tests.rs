@@ -5,10 +5,10 @@ use std::num::NonZeroU64;
 use raft_state_machine::{AppliedEntry, LogIndex, LogPosition, Term, Timestamp};
 
 use super::Leaderboard;
-use super::facts::RankingOf;
 use super::restore::conflict::Harm;
 use super::restore::v7::rerun::Rerun;
 use super::test_cluster::*;
+use crate::board::RankingOf;
 use crate::correction::{RowChange, RowCorrection};
 use crate::describe::describe;
 use crate::encoding::digest::Digest;
@@ -18,7 +18,7 @@ use crate::log::command::{Action, Command};
 use crate::log::condition::Condition;
 use crate::log::response::Response;
 use crate::outcome::Refusal;
-use crate::rules::{Bounds, RulesChange};
+use crate::rules::{Bounds, RulesChange, ScoreFormat};
 use crate::types::Score;
 use crate::version::Version;
 
@@ -42,20 +42,21 @@ fn scores(state: &Leaderboard) -> [Option<i64>; 2] {
     ["all", "summer"].map(|it| ranking(state, it).scores().score_of("ann").map(Score::get))
 }
 
-/// The correction of these rows, on the condition that they are as they are now.
-fn correct(cluster: &Cluster, changes: &[(&'static str, RowChange)]) -> Action<'static> {
+/// The correction of these rows, with the tags that the support page sends.
+fn correct(cluster: &Cluster, changes: &[(&'static str, RowChange)]) -> Command<'static> {
     let row = |&(season, change): &(&'static str, RowChange)| {
-        let ranking = ranking(&cluster.state, season);
         let expected = match change {
-            RowChange::Subtract(_) => cluster.state.facts().subtraction(ranking, "ann"),
-            _ => Some(ranking.scores().score_digest("ann")),
+            RowChange::Subtract(_) => None,
+            _ => Some(ranking(&cluster.state, season).scores().score_digest("ann")),
         };
         RowCorrection { season, change, expected }
     };
-    Action::CorrectRows { board: "b", player: "ann", rows: changes.iter().map(row).collect() }
+    let rows = changes.iter().map(row).collect();
+    let condition = Condition::Unchanged(cluster.state.newest_staff_change());
+    Command { condition, ..Action::CorrectRows { board: "b", player: "ann", rows }.into() }
 }
 
-fn subtract(cluster: &Cluster) -> Action<'static> {
+fn subtract(cluster: &Cluster) -> Command<'static> {
     correct(cluster, &["all", "summer"].map(|it| (it, RowChange::Subtract(score(1000)))))
 }
 
@@ -73,7 +74,7 @@ fn respond(cluster: &mut Cluster, command: &[u8]) -> Response {
 fn subtraction_keeps_honest_points_and_counts_once() {
     let mut cluster = with_false_points();
     let (mine, colleagues) = (subtract(&cluster), subtract(&cluster));
-    let mine = Command { key: Some("k"), ..mine.into() }.encode(Version::NEWEST);
+    let mine = Command { key: Some("k"), ..mine }.encode(Version::NEWEST);
     cluster.apply(submit("ann", 7, None)).unwrap();
     let first = respond(&mut cluster, &mine);
     assert_eq!(cluster.apply(colleagues), Err(Refusal::ConditionFailed));
@@ -86,14 +87,57 @@ fn subtraction_from_row_that_began_again_is_refused() {
     let capacity = RulesChange { capacity: Some(NonZeroU64::new(1)), ..RulesChange::default() };
     let deletion = [Action::plain_ban("ann"), Action::Unban { player: "ann" }];
     let removal = [Action::RemovePlayer { board: Some("b"), player: "ann" }];
-    let eviction = [patch_rules(capacity), submit("dan", 2000, None)];
-    for meanwhile in [&deletion[..], &removal, &eviction] {
+    let no_capacity = patch_rules(RulesChange { capacity: Some(None), ..RulesChange::default() });
+    let eviction = [patch_rules(capacity), submit("dan", 2000, None), no_capacity];
+    for meanwhile in [&deletion[..], &removal, &eviction[..2], &eviction] {
         let mut cluster = with_false_points();
         let late = subtract(&cluster);
         cluster.apply_all(meanwhile);
         cluster.apply(submit("ann", 3000, None)).unwrap();
         assert_eq!(cluster.apply(late), Err(Refusal::ConditionFailed));
     }
+}
+
+#[test]
+fn subtraction_with_capacity_needs_tag_of_row() {
+    let mut cluster = with_false_points();
+    let capacity = RulesChange { capacity: Some(NonZeroU64::new(9)), ..RulesChange::default() };
+    cluster.apply(patch_rules(capacity)).unwrap();
+    let mut command = subtract(&cluster);
+    assert_eq!(cluster.apply(command.clone()), Err(Refusal::ConditionFailed));
+
+    let Action::CorrectRows { rows, .. } = &mut command.action else { unreachable!() };
+    for row in rows {
+        row.expected = Some(ranking(&cluster.state, row.season).scores().score_digest("ann"));
+    }
+    cluster.apply(command).unwrap();
+    assert_eq!(scores(&cluster.state), [Some(10), Some(5)]);
+}
+
+#[test]
+fn subtraction_keeps_metadata_from_version_11_on() {
+    for (version, metadata) in [(Version::V10, None), (Version::V11, Some("1"))] {
+        let mut cluster = Cluster::in_version(version);
+        cluster.apply(subtract(&cluster).action).unwrap();
+        let row = ranking(&cluster.state, "all").scores().any_row_of("ann").unwrap();
+        assert_eq!((row.place.score, row.metadata), (score(-990), metadata));
+    }
+}
+
+#[test]
+fn correction_to_time_of_zero_or_less_is_refused() {
+    let mut cluster = Cluster::new();
+    let format = Some(ScoreFormat::Time);
+    cluster.apply(patch_rules(RulesChange { format, ..RulesChange::default() })).unwrap();
+    for (change, wanted) in [
+        (RowChange::Replace(score(0)), 0),
+        (RowChange::Replace(score(-72)), -72),
+        (RowChange::Subtract(score(10)), 0),
+    ] {
+        let refusal = Refusal::OutOfBounds { score: score(10), delta: score(wanted) };
+        assert_eq!(cluster.apply(correct(&cluster, &[("all", change)])), Err(refusal));
+    }
+    cluster.apply(correct(&cluster, &[("all", RowChange::Replace(score(1)))])).unwrap();
 }
 
 #[test]
@@ -126,8 +170,8 @@ fn refusal_of_one_row_changes_none_and_is_replayed() {
     ] {
         let mut cluster = with_false_points();
         cluster.apply(patch_rules(RulesChange { bounds, ..RulesChange::default() })).unwrap();
-        let action = correct(&cluster, &[("all", RowChange::Remove), (season, change)]);
-        let (command, before) = (Command { key: Some("k"), ..action.into() }, cluster.list("b"));
+        let command = correct(&cluster, &[("all", RowChange::Remove), (season, change)]);
+        let (command, before) = (Command { key: Some("k"), ..command }, cluster.list("b"));
         for _ in 0..2 {
             assert_eq!(cluster.apply(command.clone()), Err(refusal));
         }
@@ -148,7 +192,7 @@ fn replacement_or_removal_of_newer_score_is_refused() {
 #[test]
 fn correction_is_unreadable_before_version_10_or_with_ranking_twice() {
     let mut old = Cluster::in_version(Version::V9);
-    assert_eq!(old.apply(subtract(&old)), Err(Refusal::Unreadable));
+    assert_eq!(old.apply(subtract(&old).action), Err(Refusal::Unreadable));
     let mut cluster = with_false_points();
     let twice = correct(&cluster, &[("all", RowChange::Subtract(score(1))); 2]);
     assert_eq!(cluster.apply(twice), Err(Refusal::Unreadable));
@@ -191,7 +235,7 @@ fn correction_ends_restore_of_its_board() {
 fn audit_line_has_each_old_and_new_score() {
     let mut cluster = with_false_points();
     let changes = [("all", RowChange::Subtract(score(1000))), ("summer", RowChange::Remove)];
-    let action = correct(&cluster, &changes);
+    let action = correct(&cluster, &changes).action;
     let response = respond(&mut cluster, &Command::from(action.clone()).encode(Version::NEWEST));
     assert_eq!(
         describe(None, &cluster.state, &action, &response).unwrap(),
@@ -215,7 +259,7 @@ fn follow(
     mut second: Rerun,
     changes: &[(&'static str, RowChange)],
 ) -> ([Option<i64>; 2], Vec<Harm>) {
-    let command = Command::from(correct(&cluster, changes)).encode(Version::NEWEST);
+    let command = correct(&cluster, changes).encode(Version::NEWEST);
     let response = respond(&mut cluster, &command);
     let entry = EntryId { index: cluster.index, time_ms: cluster.now, ..EntryId::default() };
     let conflicts =
@@ -242,4 +286,16 @@ fn board_of_past_loses_removed_score_and_keeps_earlier_one() {
     let cluster = with_false_points();
     let second = Rerun::fork(&cluster.state, &id("b"), false);
     assert_eq!(follow(cluster, second, &changes), ([Some(1010), None], vec![]));
+}
+
+#[test]
+fn undo_follows_subtraction_with_its_metadata() {
+    let mut cluster = with_false_points();
+    let mut second = Rerun::fork(&cluster.state, &id("b"), true);
+    let command = subtract(&cluster).encode(Version::NEWEST);
+    let response = respond(&mut cluster, &command);
+    let entry = EntryId { index: cluster.index, time_ms: cluster.now, ..EntryId::default() };
+    second.follow(&cluster.state, entry, &Logged::decode(&command).unwrap(), &response);
+    let row = ranking(second.state(), "all").scores().any_row_of("ann").unwrap();
+    assert_eq!((row.place.score, row.metadata), (score(10), Some("1")));
 }

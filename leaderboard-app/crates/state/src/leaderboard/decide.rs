@@ -7,12 +7,11 @@
 use raft_state_machine::{LogPosition, Timestamp};
 
 use super::Leaderboard;
-use crate::board::{ApplyContext, BoardState, Season};
+use crate::board::ApplyContext;
 use crate::discard;
 use crate::idempotency::{Asked, Decision, Known, derive_per_score_key};
 use crate::log::codec::Logged;
 use crate::log::command::{Action, Command, Presence};
-use crate::log::condition::Condition;
 use crate::log::response::{Outcomes, Response};
 use crate::outcome::{Refusal, to_stored};
 
@@ -71,7 +70,7 @@ impl Leaderboard {
         let replay =
             |position, outcomes| Response { replayed: true, ..Response::new(position, outcomes) };
         let scores = if let Action::Submit { scores, .. } = action { scores.len() } else { 0 };
-        if (scores > 0 || matches!(action, Action::CorrectRows { .. }))
+        if (scores > 0 || matches!(action, Action::CorrectRows { .. } | Action::Overwrite { .. }))
             && let Some(batch) = self.keys.look_up_batch(asked)
         {
             let outcomes = batch.outcomes().into_iter().map(|it| action.outcome(it));
@@ -120,9 +119,10 @@ impl Leaderboard {
         if let Some(refusal) = command.veto.or_else(|| self.refusal(logged, by)) {
             return Outcomes::Single(Err(refusal));
         }
+        let board_before = self.board_before(&command.action);
         let mut outcomes = self.execute(&command.action, *version, by);
         self.update_display_names(command, &mut outcomes, by);
-        self.note_revisions(&command.action, outcomes.as_slice()[0], by);
+        self.note_staff_changes(command, &outcomes, board_before, by);
         self.update_stagings(command, &outcomes, by);
         self.audit_seals(&command.action, by.index, timestamp);
         outcomes
@@ -134,13 +134,10 @@ impl Leaderboard {
         Logged { command, omitted, .. }: &Logged<'_>,
         by: ApplyContext,
     ) -> Option<Refusal> {
-        if let Err(refusal) = self.check_facts(&command.action, command.condition.facts(), by) {
+        if let Err(refusal) = self.check_condition(command, by) {
             return Some(refusal);
         }
         match command.action {
-            _ if !self.condition_holds(command) && !self.score_matches(command, by) => {
-                Some(Refusal::ConditionFailed)
-            }
             Action::Vote { .. } | Action::Submit { .. } | Action::Restore { .. } => None,
             // Snapshots of such a state have no place for it.
             ref action if action.version_needed() > self.version => Some(Refusal::Unreadable),
@@ -176,37 +173,6 @@ impl Leaderboard {
             }
             _ => None,
         }
-    }
-
-    /// Whether the command is a correction whose condition names the score that it would replace.
-    fn score_matches(&self, command: &Command<'_>, by: ApplyContext) -> bool {
-        let Action::SetScore { board, season, score, .. } = command.action else { return false };
-        let scores =
-            self.boards.get(board).map(|it| it.view(&self.names)).and_then(|board| match season {
-                None => Some(board.all_time()),
-                Some(name) => {
-                    // The alias of a season that is about to end would come to mean the next one.
-                    let stays = |it: &Season<'_>| {
-                        it.name() == name || it.until().is_none_or(|end| end > by.now)
-                    };
-                    board.season(name).filter(stays).map(Season::scores)
-                }
-            });
-        by.cluster.has_moderation()
-            && command.condition.matches_digest(scores.map(|it| it.score_digest(score.player)))
-    }
-
-    /// Whether the condition holds for the board that the action is about, or for all of them. What
-    /// does not exist is refused without it, unless the action would create it.
-    pub(super) fn condition_holds(&self, Command { action, condition, .. }: &Command<'_>) -> bool {
-        if matches!(condition, Condition::Always | Condition::Facts(_)) {
-            return true;
-        }
-        let Some(name) = action.board() else {
-            return condition.matches_digest(Some(self.boards_digest()));
-        };
-        let digest = self.boards.get(name).map(BoardState::digest);
-        digest.is_none() && !action.creates_board() || condition.matches_digest(digest)
     }
 
     /// Records the outcomes of a new request under its key.

@@ -3,8 +3,10 @@
 use raft_state_machine::LogIndex;
 
 use super::Leaderboard;
+use super::condition::revisions::Revisions;
 use crate::bans::Bans;
 use crate::board::{ApplyContext, BoardState, SeasonAction, Submission};
+use crate::correction::Replacement;
 use crate::discard::drop_in_background;
 use crate::encoding::digest::Mark;
 use crate::erasure_mark::ErasureMark;
@@ -15,6 +17,7 @@ use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::names::Names;
 use crate::ranking::standings::Standings;
 use crate::rules::{Rules, RulesChange};
+use crate::staff_changes::StaffChanges;
 use crate::types::BoardId;
 use crate::version::Version;
 use crate::zone::Zone;
@@ -71,6 +74,9 @@ impl Leaderboard {
             }
             Action::CorrectRows { board, player, ref rows } => {
                 return self.correct_rows(board, player, rows, by);
+            }
+            Action::Overwrite { board, season, ref rows } => {
+                return self.overwrite(board, season, rows, by);
             }
             Action::RemoveFromSeason { board, season, player } => {
                 self.write_board(board, by, |board, names, _| {
@@ -348,6 +354,27 @@ impl Leaderboard {
         })
     }
 
+    fn overwrite(
+        &mut self,
+        board: &str,
+        season: &str,
+        rows: &[Replacement<'_>],
+        by: ApplyContext,
+    ) -> Outcomes {
+        let outcomes = self.write_board(board, by, |board, names, sanctions| {
+            // A missing or sealed ranking refuses the whole list.
+            board.unsealed_ranking_mut(season)?;
+            let overwrite_row = |row: &Replacement<'_>| {
+                board.overwrite_row(names, season, row, sanctions.admit(row.score.player, by)?)
+            };
+            Ok(rows.iter().map(overwrite_row).collect())
+        });
+        match outcomes {
+            Ok(outcomes) => Outcomes::of_rows(outcomes),
+            Err(refusal) => Outcomes::Single(Err(refusal)),
+        }
+    }
+
     fn remove_player(
         &mut self,
         board: Option<&str>,
@@ -424,6 +451,10 @@ impl Leaderboard {
             self.keys.derive_history(self.raised_at);
         }
         let may_have_unmarked_erasures = !is_new && !self.version.marks_erasures();
+        if version.has_player_tags() && !self.version.has_player_tags() {
+            self.staff_changes = StaffChanges::beginning_after(by.index);
+            self.revisions = Revisions::default();
+        }
         self.version = self.version.max(version);
         // The board `default` exists before any version does. Until a cluster has data, it is a new board.
         if is_new && self.version.keeps_named_seasons_apart() {

@@ -124,11 +124,7 @@ impl Leaderboard {
             self.last_removal = by.index;
             self.collector.on_player_removed();
         }
-        match *outcomes {
-            // As its record gives it back.
-            [outcome] => Outcomes::Single(outcome),
-            _ => Outcomes::PerScore(outcomes),
-        }
+        Outcomes::of_rows(outcomes)
     }
 
     /// Changes a player's rows on all boards. Returns the number of boards that have any.

@@ -93,6 +93,13 @@ impl Leaderboard {
         self.hidden.iter_after(player)
     }
 
+    /// Another player who is shown under this id as display name. A file that has names in place of ids
+    /// may mean that one. Hidden and banned players are left out, because any importer may ask.
+    pub fn namesake_of(&self, player: &str) -> Option<&str> {
+        let is_shown = |other: &str| !self.is_banned(other) && !self.hidden.contains(other);
+        self.names.namesakes(player).into_iter().find(|other| *other != player && is_shown(other))
+    }
+
     /// The players with this id, or with a display name that begins so.
     pub fn find_players<'a>(&'a self, text: &'a str) -> Matches<'a> {
         // Whether an id is interned says nothing about its player.

@@ -200,8 +200,10 @@ impl Leaderboard {
             let live = self.boards.get(name);
             let goes_on = match staging.terms {
                 // As any correction, it is meant for the live board as its author has read it.
-                _ if let Action::CorrectRows { board, .. } = *action => {
-                    board != name.as_str() || outcomes.as_slice()[0].is_err()
+                _ if let Action::CorrectRows { board, .. } | Action::Overwrite { board, .. } =
+                    *action =>
+                {
+                    board != name.as_str() || outcomes.as_slice().iter().all(Result::is_err)
                 }
                 // A backlog runs by the rules of version 6, which would refuse the whole change.
                 _ if by.cluster.switches_ranking()

@@ -51,6 +51,8 @@
 //! | text | 26, *note* | |
 //! | text, text, 1 | from version 7: 27, *ban on terms*: the player, the reason or an empty text, 1 if it keeps the scores | |
 //! | text, text, rows | from version 10: 28, *correct rows*: the board, the player, the rows as in `correction.rs` | |
+//! | text, text, number | from version 11: 29, *overwrite*: the board, the season or `all`, how many rows follow | |
+//! | score, 1, 8 | of each row: a score as in *submit*; 0, or 1 and the score that it replaces | |
 //!
 //! No bytes follow. [`Version`] says how the versions differ in meaning.
 
@@ -113,6 +115,7 @@ pub(crate) mod kind {
     pub(crate) const NOTE: u8 = 26;
     pub(crate) const BAN_ON_TERMS: u8 = 27;
     pub(crate) const CORRECT_ROWS: u8 = 28;
+    pub(crate) const OVERWRITE: u8 = 29;
 }
 
 pub(crate) const PRESENCES: [Presence; 3] = [Presence::Present, Presence::Either, Presence::Absent];
@@ -131,7 +134,8 @@ pub(crate) const fn has_kind(version: u8, kind: u8) -> bool {
             | (5, SET_BOARD | END_SEASON..=UNBAN)
             | (6, VOTE..=NOTE)
             | (7..=9, VOTE..=BAN_ON_TERMS)
-            | (10..=11, VOTE..=CORRECT_ROWS)
+            | (10, VOTE..=CORRECT_ROWS)
+            | (11, VOTE..=OVERWRITE)
     )
 }
 

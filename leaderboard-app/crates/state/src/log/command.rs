@@ -9,7 +9,7 @@ use raft_state_machine::{LogIndex, Timestamp};
 use super::condition::Condition;
 use super::undo::UndoRecord;
 use crate::board::{SeasonAction, Submission};
-use crate::correction::{ALL_TIME, RowCorrection};
+use crate::correction::{ALL_TIME, Replacement, RowCorrection};
 use crate::encoding::digest::Mark;
 use crate::idempotency::watermarks::Since;
 use crate::outcome::Refusal;
@@ -111,6 +111,9 @@ pub enum Action<'a> {
     },
     /// Takes one false score out of these rankings, even for a banned player: out of all, or of none.
     CorrectRows { board: &'a str, player: &'a str, rows: Vec<RowCorrection<'a>> },
+    /// Sets the scores of several players in one ranking, each on its own condition. `season` is a
+    /// season's own name, or [`ALL_TIME_ONLY`].
+    Overwrite { board: &'a str, season: &'a str, rows: Vec<Replacement<'a>> },
     /// Removes a player from one board or from all.
     RemovePlayer { board: Option<&'a str>, player: &'a str },
     /// Removes a player from one season only.
@@ -200,6 +203,7 @@ impl<'a> Action<'a> {
             | Self::Restore { board, .. }
             | Self::SetScore { board, .. }
             | Self::CorrectRows { board, .. }
+            | Self::Overwrite { board, .. }
             | Self::HideScores { board, .. }
             | Self::UnhideScores { board, .. }
             | Self::RemoveFromSeason { board, .. } => Some(board),
@@ -245,7 +249,8 @@ impl<'a> Action<'a> {
     pub fn version_needed(&self) -> Version {
         match self {
             Self::SetBoard { rules: RulesChange { named_seasons_kept: Some(_), .. }, .. }
-            | Self::SetDisplayName { locks: true, .. } => Version::V11,
+            | Self::SetDisplayName { locks: true, .. }
+            | Self::Overwrite { .. } => Version::V11,
             Self::CorrectRows { .. } => Version::V10,
             Self::SetScore { keeps_metadata: true, .. } => Version::V9,
             Self::Restore { step: RestoreStep::Finish { undo: Some(_), .. }, .. }
@@ -279,6 +284,7 @@ impl<'a> Action<'a> {
             }
             Self::SetScore { score, .. } => std::slice::from_ref(score).into(),
             Self::Submit { scores, .. } => scores.into(),
+            Self::Overwrite { rows, .. } => rows.iter().map(|row| row.score).collect(),
             _ => Cow::Borrowed(&[]),
         }
     }

@@ -43,6 +43,14 @@ pub enum Outcomes {
 }
 
 impl Outcomes {
+    /// The outcomes of a list of rows. That of a list with one row is single, as its record gives it back.
+    pub(crate) fn of_rows(outcomes: Vec<Outcome>) -> Self {
+        match *outcomes {
+            [outcome] => Self::Single(outcome),
+            _ => Self::PerScore(outcomes),
+        }
+    }
+
     /// The outcome of each score, or the single one.
     pub fn as_slice(&self) -> &[Outcome] {
         match self {
@@ -155,6 +163,7 @@ impl Action<'_> {
                 Code::SeasonOver,
                 Self::SetScore { .. }
                 | Self::CorrectRows { .. }
+                | Self::Overwrite { .. }
                 | Self::RemoveFromSeason { .. }
                 | Self::HideScores { .. }
                 | Self::UnhideScores { .. },
@@ -168,7 +177,10 @@ impl Action<'_> {
             (Code::BoardExists, _) => Refusal::BoardExists,
             (
                 Code::UnknownPlayer,
-                Self::Vote { .. } | Self::Submit { .. } | Self::SetScore { .. },
+                Self::Vote { .. }
+                | Self::Submit { .. }
+                | Self::SetScore { .. }
+                | Self::Overwrite { .. },
             ) => Refusal::PlayerBanned,
             (Code::UnknownPlayer, Self::Unban { .. }) => Refusal::NotBanned,
             (Code::UnknownPlayer, Self::UnhidePlayer { .. } | Self::UnhideScores { .. }) => {

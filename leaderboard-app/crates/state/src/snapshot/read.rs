@@ -26,11 +26,12 @@ use crate::idempotency::{
     Asked, Batch, Decision, IdempotencyKey, IdempotencyTable, Limits, Timeline, Watermark,
 };
 use crate::leaderboard::Leaderboard;
+use crate::leaderboard::condition::revisions::{self, Revisions};
 use crate::ranking::names::{DisplayName, DisplayNameLoader, Names};
 use crate::ranking::standings::{RankingScope, Row, Standings, StandingsBuilder};
 use crate::reply::Outcome;
-use crate::revisions::{self, Revisions};
 use crate::rules::{Rules, RulesChange, SeasonName};
+use crate::staff_changes::{self, StaffChanges};
 use crate::staging::{Staging, Stagings, Terms};
 use crate::types::{self, BoardId};
 use crate::version::Version;
@@ -180,12 +181,30 @@ impl<'a> Decoder<'a> {
             Leaderboard::from_parts(names, boards, keys, BoardTime { behind_ms }, bans, commands);
         (state.stagings, state.hidden, state.erasure_mark) = (stagings, hidden, erasure_mark);
         state.revisions = self.decode_revisions()?;
+        state.staff_changes = self.decode_staff_changes()?;
         Ok(state)
+    }
+
+    fn decode_staff_changes(&mut self) -> Result<StaffChanges, DecodeError> {
+        if self.version < VERSION_11 {
+            return Ok(StaffChanges::default());
+        }
+        let complete_after = LogIndex(self.source.read_record(Reader::u64)?);
+        let mut changes = StaffChanges::beginning_after(complete_after);
+        let mut last = None;
+        for _ in 0..self.source.read_record(Reader::u64)? {
+            let (subject, change) = self.source.read_record(staff_changes::read_change)?;
+            if last.replace(subject) >= Some(subject) || change.index < complete_after {
+                return Err(DecodeError::Damaged("the changes by staff are not in order"));
+            }
+            changes.insert(subject, change);
+        }
+        Ok(changes)
     }
 
     fn decode_revisions(&mut self) -> Result<Revisions, DecodeError> {
         let (mut revisions, mut last) = (Revisions::default(), None);
-        if self.version < VERSION_10 {
+        if self.version != VERSION_10 {
             return Ok(revisions);
         }
         for _ in 0..self.source.read_record(Reader::u64)? {

@@ -13,8 +13,8 @@ use std::time::Duration;
 use clap::Args;
 use leaderboard_app_state::board::{Board, Submission};
 use leaderboard_app_state::describe::{
-    BoardSummary, board_of, describe, describe_automatic_seal, format_score, is_routine,
-    undo_record,
+    BoardSummary, board_of, describe, describe_automatic_seal, describe_overwrite,
+    describe_overwritten_row, format_score, is_routine, undo_record,
 };
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::batch::EntryId;
@@ -201,7 +201,11 @@ impl Observer for History<'_> {
             details,
         };
         let (outcomes, player) = (response.outcomes.as_slice(), self.args.player.as_deref());
-        if !matches!(action, Action::Vote { .. } | Action::Submit { .. }) {
+        let is_overwrite = matches!(action, Action::Overwrite { .. });
+        if is_overwrite && (self.args.scores || player.is_some()) {
+            let change = self.describe_overwrite_of_player(state, action, outcomes);
+            self.lines.extend(change.map(|change| line(change, Details::None)));
+        } else if !is_overwrite && !matches!(action, Action::Vote { .. } | Action::Submit { .. }) {
             if !self.args.scores
                 && player.map_or(!is_routine(&logged.command), |it| names_player(action, it))
                 && let Some(change) = describe(self.before.as_ref(), state, action, response)
@@ -232,13 +236,8 @@ impl Observer for History<'_> {
                 (self.lines.len() - 1, 0)
             });
             *scores += outcomes.iter().flatten().count() as u64;
-            let only = if let Action::Submit { season: Some(ALL_TIME_ONLY), .. } = action {
-                " for all time only"
-            } else {
-                ""
-            };
             let what = if import.is_continued { "more score" } else { "score" };
-            self.lines[*at].change = format!("imported {}{only}", pluralize(*scores, what));
+            self.lines[*at].change = describe_import(action, &pluralize(*scores, what));
         }
         if player.is_none() && !self.args.scores {
             self.add_automatic_seals(state, entry, action);
@@ -285,6 +284,20 @@ impl History<'_> {
         replay.run_through(source, resolve(self.args.until).unwrap_or(u64::MAX), self)
     }
 
+    /// What an overwrite has made of the score of `--player`. It is no submission, so `--scores` lacks it.
+    fn describe_overwrite_of_player(
+        &self,
+        state: &Leaderboard,
+        action: &Action<'_>,
+        outcomes: &[Outcome],
+    ) -> Option<String> {
+        let Action::Overwrite { season, rows, .. } = action else { return None };
+        let player = self.args.player.as_deref().filter(|_| !self.args.scores)?;
+        let (row, outcome) =
+            rows.iter().zip(outcomes).find(|(row, _)| row.score.player == player)?;
+        describe_overwritten_row(board_of(state, action), season, row.score, *outcome)
+    }
+
     fn print_block(&mut self, is_last: bool) {
         self.lines.retain(|it| self.args.includes(it.entry));
         if !self.lines.is_empty() {
@@ -307,6 +320,16 @@ impl History<'_> {
                 self.lines.push(Line { entry, key: None, board, change, details });
             }
         }
+    }
+}
+
+fn describe_import(part: &Action<'_>, scores: &str) -> String {
+    match part {
+        Action::Overwrite { season, .. } => describe_overwrite(scores, season),
+        Action::Submit { season: Some(ALL_TIME_ONLY), .. } => {
+            format!("imported {scores} for all time only")
+        }
+        _ => format!("imported {scores}"),
     }
 }
 

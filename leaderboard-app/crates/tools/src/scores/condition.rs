@@ -1,4 +1,4 @@
-//! The option `--if-match`: a change is made only if the facts are still those that were read.
+//! The option `--if-match`: a change is made only if no colleague has made another since the read.
 
 use clap::Args;
 
@@ -6,8 +6,8 @@ use crate::client::Client;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ConditionArgs {
-    /// Fail unless the facts still have this tag, from `players show -o json` or
-    /// `seasons review -o json`
+    /// Fail if this tag is out of date: the player's `etag` from `players show -o json`, or the
+    /// `seal_etag` from `seasons review -o json`
     #[arg(long, value_name = "ETAG", value_parser = parse_etag)]
     if_match: Option<String>,
 }
@@ -23,7 +23,7 @@ impl ConditionArgs {
 fn parse_etag(text: &str) -> Result<String, &'static str> {
     let tag = text.trim_matches('"');
     if tag.is_empty() || !tag.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'-') {
-        return Err("give one tag, such as `ban_etag` of `players show -o json`");
+        return Err("give one tag, such as `etag` of `players show -o json`");
     }
     Ok(format!("\"{tag}\""))
 }

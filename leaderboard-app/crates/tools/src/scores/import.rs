@@ -46,17 +46,19 @@ refused.
 An import into a board that sums and has scores needs --add. After an interruption,
 run the same command again: it continues, and no row counts twice.
 
-For a corrected file, use --overwrite. It shows the scores that differ from the file,
-asks, and then sets them as `players set` does. It lists its refused rows on the
-screen, and fails if a score has changed since it was shown. It writes nothing if a
-row cannot be read, and adds no player to a board with a capacity.
+To correct a file that has counted, undo its import with the command that it has
+printed, and import the corrected file. For a file of totals, or without a continuous
+backup, use --overwrite. It shows the scores that differ from the file, asks, and then
+sets them in one ranking, whatever other files have brought. It lists its refused rows
+on the screen, and fails if a score has changed since it was shown. It writes nothing
+if a row cannot be read, and adds no player to a board with a capacity.
 
 Exit codes: 0 done, 1 failed, 2 bad usage, 5 every row had counted in an earlier
 import of the same file.
 
 Examples:
   leaderboard import race scores.csv --dry-run
-  leaderboard import race corrected.csv --overwrite
+  leaderboard import race totals.csv --overwrite
   leaderboard import race laps.xlsx --sheet Final
   leaderboard import race export.csv --encoding windows-1252 \\
       --score-column Punkte

@@ -35,7 +35,7 @@ pub(super) fn condition_without_add(
     match &writing.condition {
         Condition::Always | Condition::Exists => {}
         Condition::OneOf(wanted) => digests.retain(|it| wanted.contains(it)),
-        Condition::Facts(_) => digests.clear(), // They hold for no import.
+        Condition::Facts(_) | Condition::Unchanged(_) => digests.clear(), // They hold for no import.
     }
     Ok(Some(Condition::OneOf(digests)))
 }

@@ -15,6 +15,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::task::yield_now;
 
+use super::file_key::FileKey;
 use super::packed_rows::PackedRows;
 use super::refused_rows::RefusedRows;
 use crate::rest::boards::view::find_season;
@@ -26,11 +27,11 @@ use crate::rest::common::request::Deadline;
 /// The most players in the list.
 const PLAYERS_MAX: usize = 10_000;
 
-/// How many rows are compared before other tasks run. Each may search display names.
-const ROWS_AT_ONCE: usize = 50;
+/// How many rows are compared before other tasks run.
+const ROWS_AT_ONCE: usize = 500;
 
-/// How many of the best matches of a name are looked at for a namesake.
-const MATCHES_MAX: usize = 8;
+/// How many of the players who are not in the file are named.
+const ABSENT_NAMED_MAX: usize = 5;
 
 /// The score of a player of the file, before and after.
 #[derive(Serialize, JsonSchema)]
@@ -70,6 +71,20 @@ pub(super) struct Changes {
     /// The number of rows that cannot be read or summed up. Overwrite only if it is 0, because such
     /// a row may be part of any player's score.
     unreadable: usize,
+    /// The ranked players who are not in the file, and so keep their scores. Missing with `more`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    absent: Option<Absent>,
+    #[serde(flatten)]
+    file: FileKey,
+}
+
+/// The players of a ranking whom a file does not have.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "AbsentPlayers")]
+struct Absent {
+    count: u64,
+    /// The best five.
+    first: Vec<String>,
 }
 
 struct Comparison {
@@ -77,6 +92,8 @@ struct Comparison {
     file: PlayerScores,
     listed: BTreeMap<String, Change>,
     more: bool,
+    /// How many of the listed players the ranking shows.
+    ranked: u64,
     unchanged: usize,
     unreadable: usize,
     refused: RefusedRows,
@@ -89,6 +106,7 @@ pub(super) async fn compare(
     (id, season): (&BoardId, Option<&str>),
     rows: &PackedRows,
     unreadable: usize,
+    file_hash: u128,
 ) -> Result<(Changes, RefusedRows), Problem> {
     let read = || api.raft.read_within(Consistency::Stale, deadline.remaining());
     let mut comparison = {
@@ -109,7 +127,12 @@ pub(super) async fn compare(
         }
         yield_now().await;
     }
-    Ok(comparison.finish())
+    let state = read().await.map_err(Problem::from_read_error)?;
+    let (board, scores) = find_ranking(&state, id, season)?;
+    let absent = comparison.absent_players(scores);
+    let file = FileKey::find(&state, board, file_hash);
+    drop(state);
+    Ok(comparison.finish(absent, file))
 }
 
 fn find_ranking<'a>(
@@ -130,6 +153,7 @@ impl Comparison {
             rules,
             listed: BTreeMap::new(),
             more: false,
+            ranked: 0,
             unchanged: 0,
             unreadable,
             refused: RefusedRows::default(),
@@ -143,6 +167,7 @@ impl Comparison {
         }
         if self.listed.len() < PLAYERS_MAX && !self.listed.contains_key(&row.player) {
             self.listed.insert(row.player.clone(), Change::before(state, scores, &row.player));
+            self.ranked += u64::from(scores.ranks(&row.player));
         }
         let Some(change) = self.listed.get_mut(&row.player) else {
             self.more = true;
@@ -161,8 +186,21 @@ impl Comparison {
         self.unreadable += usize::from(self.file.add(row).is_err());
     }
 
-    fn finish(self) -> (Changes, RefusedRows) {
-        let Self { rules, file, mut listed, more, unchanged, unreadable, refused } = self;
+    /// `None` if the file has players who are not listed.
+    fn absent_players(&self, scores: Scores<'_>) -> Option<Absent> {
+        if self.more {
+            return None;
+        }
+        let players = scores.rows_at(0).filter_map(|row| row.name());
+        let absent = players.filter(|player| !self.listed.contains_key(*player));
+        Some(Absent {
+            count: scores.len().saturating_sub(self.ranked),
+            first: absent.take(ABSENT_NAMED_MAX).map(str::to_owned).collect(),
+        })
+    }
+
+    fn finish(self, absent: Option<Absent>, key: FileKey) -> (Changes, RefusedRows) {
+        let Self { rules, file, mut listed, more, unchanged, unreadable, refused, .. } = self;
         let complete = |row: Row| {
             let change = listed.remove(&row.player)?;
             let is_kept = change.previous == Some(row.score.get());
@@ -175,7 +213,7 @@ impl Comparison {
             })
         };
         let players = file.into_rows().into_iter().filter_map(complete).collect();
-        (Changes { players, more, unchanged, unreadable }, refused)
+        (Changes { players, more, unchanged, unreadable, absent, file: key }, refused)
     }
 }
 
@@ -206,7 +244,11 @@ impl Change {
         Self {
             player: player.to_owned(),
             display_name: state.display_name(player).map(str::to_owned),
-            namesake: if row.is_none() { find_namesake(state, player) } else { None },
+            namesake: if row.is_none() {
+                state.namesake_of(player).map(str::to_owned)
+            } else {
+                None
+            },
             previous,
             time_ms: row.and_then(|it| it.time).map(|it| it.0),
             added: previous,
@@ -214,16 +256,4 @@ impl Change {
             metadata: None,
         }
     }
-}
-
-/// Only a moderator may find the players who are hidden or banned.
-fn find_namesake(state: &Leaderboard, player: &str) -> Option<String> {
-    let name = player.to_lowercase();
-    let has_name = |other: &&str| {
-        let is_shown = !state.is_banned(other) && state.hiding_of(other).is_none();
-        let shown_as = state.display_name(other).filter(|_| is_shown);
-        *other != player && shown_as.is_some_and(|it| it.to_lowercase() == name)
-    };
-    let matches = state.find_players(player).players;
-    matches.into_iter().take(MATCHES_MAX).find(has_name).map(str::to_owned)
 }

@@ -15,6 +15,9 @@ pub(super) struct Imported {
     /// Not with `dry_run`: how many of those changed nothing in the ranking of `season`, or of all time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) unchanged: Option<usize>,
+    /// If a row has counted: the log index that `leaderboard backup restore-board --undo` takes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) index: Option<u64>,
     /// The number of rows that were refused. The others count.
     pub(super) refused: usize,
     /// The number of different players in the rows that could be read. Rows with one name are one player.
@@ -39,6 +42,7 @@ impl Imported {
         Self {
             counted,
             unchanged: None,
+            index: None,
             refused: refused.count,
             players: survey.players,
             namesakes: survey.namesakes.as_deref().map(with_parameter_names),

@@ -33,6 +33,7 @@ pub(in crate::rest::boards) fn add_to_openapi(document: &mut Document) {
     let example = Imported {
         counted: 3,
         unchanged: Some(0),
+        index: Some(7),
         refused: 1,
         players: 3,
         namesakes: None,

@@ -30,6 +30,8 @@ pub(super) struct Submitted {
     pub(super) counted: usize,
     pub(super) unchanged: usize,
     pub(super) refused: RefusedRows,
+    /// The index of the first part of which a row has counted.
+    pub(super) index: Option<u64>,
     /// The decision of the last part.
     pub(super) last: Option<WriteResult>,
 }
@@ -44,6 +46,7 @@ pub(super) async fn submit_parts(
     let mut refused = RefusedRows::default();
     let (mut counted, mut unchanged) = (0, 0);
     let (mut last, mut indexes) = (None::<WriteResult>, Vec::new());
+    let mut index = None;
     let _importing = api.pacing.begin_import();
     let part_rows = sim::cluster_knob("rows in a part of an import", SCORES_MAX, 2);
     let part_count = rows.len().div_ceil(part_rows);
@@ -75,12 +78,15 @@ pub(super) async fn submit_parts(
                 }
             }
         }
+        if counted > 0 {
+            index.get_or_insert(decided.position().index.0);
+        }
         unchanged += outcomes.iter().flatten().filter(|it| is_unchanged(it)).count();
         writing.audit.advance_import(outcomes.iter().flatten().count());
         indexes.push(decided.position().index);
         last = Some(decided);
     }
-    Ok(Submitted { counted, unchanged, refused, last })
+    Ok(Submitted { counted, unchanged, refused, index, last })
 }
 
 /// Whether a row has left the ranking as it was. The rank 0 is that of a player without room.

@@ -192,6 +192,7 @@ fn later_changes<'a>(
         | Action::SetTime { .. } => first.is_ok(),
         Action::DeleteBoard { .. }
         | Action::CorrectRows { .. }
+        | Action::Overwrite { .. }
         | Action::Restore { .. }
         | Action::SetDisplayName { .. }
         | Action::Note { .. }

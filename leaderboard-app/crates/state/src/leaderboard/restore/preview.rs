@@ -22,7 +22,7 @@ use crate::log::response::Response;
 use crate::outcome::{Applied, Outcome};
 use crate::ranking::names::Names;
 use crate::staging;
-use crate::types::BoardId;
+use crate::types::{BoardId, Score};
 use crate::version::Version;
 
 impl Rerun {
@@ -100,6 +100,11 @@ impl Rerun {
         response: &Response,
     ) -> Vec<Conflict> {
         let by = self.context(first, entry);
+        if let Action::Overwrite { .. } = command.action {
+            let conflicts = self.follow_overwrite(first, &command.action, *version, response, by);
+            self.pass_time(first, entry);
+            return conflicts;
+        }
         let live = first.boards.get(&self.id);
         let counted =
             counted_part(&self.id, self.merges, live, &command.action, &response.outcomes);
@@ -129,7 +134,7 @@ impl Rerun {
         let condition_fails = self.merges
             && action.board().is_some()
             && !matches!(action, Action::SetScore { .. })
-            && !self.state.condition_holds(command);
+            && !self.state.digest_condition_holds(command, by);
         let (outcome, mut conflicts) = self.redo(&action, *version, by);
         self.pass_time(first, entry);
         conflicts.extend(reinterpreted);
@@ -140,6 +145,39 @@ impl Rerun {
             && corrects_another_row(response.outcome(), outcome)
         {
             conflicts.push(Conflict::of_action(Harm::Corrected, &action));
+        }
+        conflicts
+    }
+
+    /// Follows each row of an overwrite that has counted, as the new score that it was in the first run.
+    fn follow_overwrite(
+        &mut self,
+        first: &Leaderboard,
+        overwrite: &Action<'_>,
+        version: Version,
+        response: &Response,
+        by: ApplyContext,
+    ) -> Vec<Conflict> {
+        let mut conflicts = Vec::new();
+        let Action::Overwrite { board, season, ref rows } = *overwrite else { return conflicts };
+        if board != self.id.as_str() || !self.should_follow(overwrite, response) {
+            return conflicts;
+        }
+        let season = Some(season).filter(|name| *name != ALL_TIME_ONLY);
+        for (row, &first_outcome) in rows.iter().zip(response.outcomes.as_slice()) {
+            if first_outcome.is_err() {
+                continue;
+            }
+            let keeps_metadata = row.score.metadata.is_none();
+            let action = Action::SetScore { board, season, score: row.score, keeps_metadata };
+            if self.gets_other_unit(first, &action, Overrides::default()) {
+                conflicts.push(Conflict::of_action(Harm::Reinterpreted, &action));
+            }
+            let (outcome, refused) = self.redo(&action, version, by);
+            conflicts.extend(refused);
+            if corrects_another_row(first_outcome, outcome) {
+                conflicts.push(Conflict::of_action(Harm::Corrected, &action));
+            }
         }
         conflicts
     }
@@ -174,8 +212,13 @@ impl Rerun {
                 let score = Submission { player, score, metadata: None };
                 Action::SetScore { board, season, score, keeps_metadata: false }
             }
-            (Some(_), _) => {
-                let change = wanted.map_or(RowChange::Remove, RowChange::Replace);
+            (Some(found), _) => {
+                let difference = wanted.and_then(|wanted| Score::new(found.get() - wanted.get()));
+                let change = match (row.change, difference) {
+                    // Only a subtraction keeps the metadata.
+                    (RowChange::Subtract(_), Some(points)) => RowChange::Subtract(points),
+                    _ => wanted.map_or(RowChange::Remove, RowChange::Replace),
+                };
                 Action::CorrectRows { board, player, rows: vec![RowCorrection { change, ..*row }] }
             }
         };

@@ -5,6 +5,7 @@ use raft_state_machine::{LogIndex, Timestamp};
 
 use super::{PRESENCES, correction, kind, restore};
 use crate::board::{SeasonAction, Submission};
+use crate::correction::Replacement;
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::{Digest, Mark};
 use crate::hiding::REASON_BYTES_MAX;
@@ -31,6 +32,7 @@ impl<'a> Action<'a> {
             Self::SetTime { .. } => kind::SET_TIME,
             Self::SetScore { .. } => kind::SET_SCORE,
             Self::CorrectRows { .. } => kind::CORRECT_ROWS,
+            Self::Overwrite { .. } => kind::OVERWRITE,
             Self::RenamePlayer { .. } => kind::RENAME_PLAYER,
             Self::RemoveFromSeason { .. } => kind::REMOVE_FROM_SEASON,
             Self::TrimKeys { .. } => kind::TRIM_KEYS,
@@ -85,6 +87,10 @@ impl<'a> Action<'a> {
                 put_names(bytes, [board, player]);
                 correction::put_rows(bytes, rows);
             }
+            Self::Overwrite { board, season, ref rows } => {
+                put_names(bytes, [board, season]);
+                put_replacements(bytes, rows);
+            }
             Self::RenamePlayer { player, to } => put_names(bytes, [player, to]),
             Self::RemoveFromSeason { board, season, player } => {
                 put_names(bytes, [board, season, player]);
@@ -94,6 +100,24 @@ impl<'a> Action<'a> {
                 bytes.put_u64_le(count);
             }
             Self::ChangeSeason { board, season, .. } => put_names(bytes, [board, season]),
+            Self::Ban { .. }
+            | Self::Unban { .. }
+            | Self::HidePlayer { .. }
+            | Self::UnhidePlayer { .. }
+            | Self::HideScores { .. }
+            | Self::UnhideScores { .. }
+            | Self::SetDisplayName { .. } => self.encode_moderation_into(bytes),
+            Self::RenewZone { ref zone } => Zone::encode_into(Some(zone), bytes),
+            Self::Note { text } => put_names(bytes, [text]),
+            Self::Restore { board, step } => {
+                put_names(bytes, [board]);
+                restore::put_step(bytes, step, version);
+            }
+        }
+    }
+
+    fn encode_moderation_into(&self, bytes: &mut Vec<u8>) {
+        match *self {
             Self::Ban { player, reason: None, keeps_scores: false }
             | Self::Unban { player }
             | Self::UnhidePlayer { player } => put_names(bytes, [player]),
@@ -112,12 +136,7 @@ impl<'a> Action<'a> {
                 put_names(bytes, [player, name.unwrap_or_default()]);
                 bytes.extend(locks.then_some(LOCKS_NAME));
             }
-            Self::RenewZone { ref zone } => Zone::encode_into(Some(zone), bytes),
-            Self::Note { text } => put_names(bytes, [text]),
-            Self::Restore { board, step } => {
-                put_names(bytes, [board]);
-                restore::put_step(bytes, step, version);
-            }
+            _ => unreachable!("the caller encodes all other actions"),
         }
     }
 
@@ -214,6 +233,11 @@ impl<'a> Action<'a> {
                 player: read_name(reader)?,
                 rows: correction::read_rows(reader)?,
             },
+            kind::OVERWRITE => Self::Overwrite {
+                board: read_name(reader)?,
+                season: read_name(reader)?,
+                rows: read_list(reader, read_replacement)?,
+            },
             kind => return Err(DecodeError::UnknownKind(kind)),
         })
     }
@@ -222,10 +246,34 @@ impl<'a> Action<'a> {
 fn read_submit<'a>(reader: &mut Reader<'a>) -> Result<Action<'a>, DecodeError> {
     let board = read_name(reader)?;
     let season = read_optional_name(reader)?;
+    Ok(Action::Submit { board, season, scores: read_list(reader, read_submission)? })
+}
+
+/// A number from 1 to [`SCORES_MAX`], and so many items.
+fn read_list<'a, T>(
+    reader: &mut Reader<'a>,
+    read_item: impl Fn(&mut Reader<'a>) -> Result<T, DecodeError>,
+) -> Result<Vec<T>, DecodeError> {
     let count = usize::try_from(reader.varint()?).ok().filter(|n| (1..=SCORES_MAX).contains(n));
     let count = count.ok_or(DecodeError::Damaged("too few scores, or too many"))?;
-    let scores = (0..count).map(|_| read_submission(reader)).collect::<Result<_, _>>()?;
-    Ok(Action::Submit { board, season, scores })
+    (0..count).map(|_| read_item(reader)).collect()
+}
+
+fn put_replacements(bytes: &mut Vec<u8>, rows: &[Replacement<'_>]) {
+    codec::put_varint(bytes, rows.len() as u64);
+    for Replacement { score, previous } in rows {
+        put_submission(bytes, score);
+        bytes.put_u8(previous.is_some().into());
+        if let Some(previous) = previous {
+            bytes.put_i64_le(previous.get());
+        }
+    }
+}
+
+fn read_replacement<'a>(reader: &mut Reader<'a>) -> Result<Replacement<'a>, DecodeError> {
+    let score = read_submission(reader)?;
+    let previous = if reader.read_bool()? { Some(reader.score()?) } else { None };
+    Ok(Replacement { score, previous })
 }
 
 fn read_set_score<'a>(

@@ -24,6 +24,9 @@ const LATER_WORDS_MAX: usize = 7;
 /// How many names a search looks at, by their beginning and by a word each. Anybody may search.
 const CANDIDATES_MAX: usize = 2000;
 
+/// How many players with one name are looked at.
+const NAMESAKES_MAX: usize = 8;
+
 /// The tags of the first bytes of a name, and of a later word. All others are hashes.
 const FIRST: u32 = 0;
 const WORD: u32 = 1;
@@ -90,6 +93,23 @@ impl Names {
         let mut found: Vec<_> = candidates.into_iter().filter_map(judge).collect();
         found.sort_unstable();
         Matches { players: found.into_iter().map(|it| self.texts.get(it.2)).collect(), is_partial }
+    }
+
+    /// Some of the players whose display name is this text, in any case. O(log n).
+    pub(crate) fn namesakes(&self, text: &str) -> Vec<&str> {
+        let folded = fold_name(text);
+        let Some((tag, rest)) = chunks(&folded).last() else { return Vec::new() };
+        // A name sorts before all longer ones that begin with it.
+        let first = self.display_index.count_before(key(tag, rest, 0, 0));
+        let last = key(tag, rest, 0, u32::MAX);
+        let count = (self.display_index.count_before(last) - first).min(NAMESAKES_MAX);
+
+        let wanted = text.to_lowercase();
+        let has_name = |player: &u32| {
+            self.texts.display_name(*player).is_some_and(|name| name.text.to_lowercase() == wanted)
+        };
+        let players = self.display_index.iter_from(first).take(count).map(|key| key.player);
+        players.filter(has_name).map(|player| self.texts.get(player)).collect()
     }
 }
 

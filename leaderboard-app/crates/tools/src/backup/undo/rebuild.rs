@@ -91,6 +91,8 @@ pub(super) struct Rebuild {
     undone: Mistake,
     /// The named entries that have not turned out to be changes of the board.
     unmatched: BTreeSet<u64>,
+    /// Whether any of the named entries has had an effect.
+    names_change: bool,
     /// How many changes within the ranges are no scores, and stay.
     spared: u64,
 
@@ -165,6 +167,7 @@ impl Rebuild {
             is_outdated: false,
             mistake: Mistake::default(),
             undone: Mistake::default(),
+            names_change: false,
             spared: 0,
             seals: Seals::default(),
             conflicts: Conflicts::default(),

@@ -2,7 +2,7 @@
 
 use leaderboard_app_http::hex;
 use leaderboard_app_state::board::{SeasonAction, Submission};
-use leaderboard_app_state::correction::{RowChange, RowCorrection};
+use leaderboard_app_state::correction::{Replacement, RowChange, RowCorrection};
 use leaderboard_app_state::encoding::codec::DecodeError;
 use leaderboard_app_state::log::codec::Logged;
 use leaderboard_app_state::log::command::{Action, Presence, RestoreStep};
@@ -221,6 +221,13 @@ impl CommandField {
             Action::CorrectRows { ref rows, .. } => {
                 corrected = Vec::from_iter(rows.iter().map(format_correction)).join(", ");
                 ("correct_rows", vec![board, player, ("rows", Some(&*corrected))])
+            }
+            Action::Overwrite { season, ref rows, .. } => {
+                let format_row = |row: &Replacement<'_>| {
+                    format!("{} {}", quote_if_needed(row.score.player), row.score.score)
+                };
+                corrected = Vec::from_iter(rows.iter().map(format_row)).join(", ");
+                ("overwrite", vec![board, ("season", Some(season)), ("rows", Some(&*corrected))])
             }
             Action::DeleteBoard { .. } => ("delete_board", vec![board]),
             Action::HidePlayer { reason, .. } => {

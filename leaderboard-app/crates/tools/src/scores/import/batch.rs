@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 use super::checkpoint::Checkpoint;
 
 /// Maximum bytes of a batch, unless a single row is longer; a node accepts twice as much.
-const BATCH_BYTES_MAX: usize = 512 << 10;
+pub(super) const BATCH_BYTES_MAX: usize = 512 << 10;
 
 /// Consecutive rows that are submitted together.
 pub(super) struct Batch {

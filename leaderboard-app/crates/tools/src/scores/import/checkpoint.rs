@@ -38,6 +38,9 @@ pub(super) struct ImportProgress {
     /// Counted rows that have changed no score. The notes of older releases lack it.
     #[serde(default)]
     pub(super) unchanged: u64,
+    /// The log index of the first batch of which a row has counted. The notes of older releases lack it.
+    #[serde(default)]
+    pub(super) first_index: Option<u64>,
     pub(super) refused: u64,
     /// The length of the file with the bad rows.
     pub(super) refused_bytes: u64,

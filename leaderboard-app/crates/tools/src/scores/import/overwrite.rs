@@ -1,21 +1,19 @@
 //! `leaderboard import --overwrite`: gives the players of a file its scores, in one ranking.
 //!
-//! It shows a `plan`, and then makes each of its changes on the condition that the player still has
-//! the score that was shown. So a run needs no note of its progress: the next one plans what is left.
+//! It shows a `plan`, and then sends its changes in lists, each change on the condition that the player
+//! still has the score that was shown.
+//! So a run needs no note of its progress: the next one plans what is left.
 
 mod plan;
 mod ranking;
 
-use std::collections::BTreeMap;
-
-use futures_util::future::join_all;
 use leaderboard_app_score_files::BadRow;
-use leaderboard_app_state::text::{format_timestamp, list_some};
+use leaderboard_app_state::text::{format_timestamp, list_some, pluralize, quote_if_needed};
 
-use self::plan::{Change, Plan};
-use self::ranking::{REQUESTS_AT_ONCE, Ranking, SCORE_HAS_CHANGED};
+use self::plan::Plan;
+use self::ranking::{Change, Ranking, SCORE_HAS_CHANGED, next_list};
 use super::ImportArgs;
-use super::preview::{check_refusals, print_players};
+use super::preview::{check_refusals, print_players, print_undo_command};
 use super::source::Source;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 use crate::output::escape::sanitize;
@@ -23,12 +21,13 @@ use crate::output::progress::count_progress_bar;
 use crate::output::table::{format_table, or_dash};
 use crate::output::{print_progress as tell, try_print_line};
 use crate::scores::input::{ask_to_type, is_interactive};
+use crate::scores::requests::new_idempotency_key;
 
 /// A table is in memory as a whole, so a long one is printed in parts.
 const TABLE_ROWS_MAX: usize = 10_000;
 
 pub(super) async fn overwrite(args: &ImportArgs) -> Result<(), Failure> {
-    let client = args.endpoints.client()?.with_pool_size(REQUESTS_AT_ONCE);
+    let client = args.endpoints.client()?.with_pool_size(1);
     let ranking = Ranking::fetch(&client, &args.board, args.season.as_deref()).await?;
     let source = Source::open(&args.file, &args.reading, &ranking.board, drop)?;
     print_players(&source.survey);
@@ -53,11 +52,13 @@ pub(super) async fn overwrite(args: &ImportArgs) -> Result<(), Failure> {
     }
     let mut done = Done::default();
     let ended = write(&ranking, &plan.changes, &mut done).await;
-    done.refused.sort_by_key(|row| row.line);
     print_refused(&done.refused);
-    let Done { changed, refused: missed } = done;
+    let Done { changed, refused: missed, first_index } = done;
     let refused = refused + missed.len() as u64;
     try_print_line(&format!("{file}: {changed} changed, {equal} equal, {refused} refused"));
+    if let Some(index) = first_index {
+        print_undo_command(&args.board, index);
+    }
     let message = match ended {
         Ok(()) if missed.is_empty() => return Ok(()),
         Ok(()) => {
@@ -93,6 +94,14 @@ fn show(plan: &Plan, ranking: &Ranking<'_>) {
     if unlisted > 0 {
         tell(&format!("and {unlisted} more refused rows"));
     }
+    if plan.absent > 0 {
+        let first = plan.first_absent.iter().map(|player| quote_if_needed(player));
+        tell(&sanitize(&format!(
+            "not in the file, and so unchanged: {} of the ranking ({})",
+            pluralize(plan.absent, "player"),
+            list_some(first, plan.absent as usize)
+        )));
+    }
     if plan.changes.is_empty() {
         return;
     }
@@ -101,7 +110,10 @@ fn show(plan: &Plan, ranking: &Ranking<'_>) {
         0 => String::new(),
         count => format!(". These open rankings keep their scores: {}", list_some(others, count)),
     };
-    tell(&sanitize(&format!("this changes only {}{others}", ranking.title())));
+    tell(&sanitize(&format!(
+        "this replaces these players' points from other files too, and changes only {}{others}",
+        ranking.title()
+    )));
 }
 
 fn print_refused(rows: &[BadRow]) {
@@ -130,44 +142,27 @@ fn confirm(board: &str) -> Result<(), Failure> {
 struct Done {
     changed: u64,
     refused: Vec<BadRow>,
+    /// The log index of the first list that has changed a score.
+    first_index: Option<u64>,
 }
 
 /// Stops at the first failure that is not about one row.
 async fn write(ranking: &Ranking<'_>, changes: &[Change], done: &mut Done) -> Result<(), Failure> {
     let bar = count_progress_bar("overwriting", changes.len() as u64);
-    for round in rounds(changes) {
-        for together in round.chunks(REQUESTS_AT_ONCE) {
-            let mut writes = Vec::new();
-            for Change { row, old, .. } in together {
-                writes.push(ranking.set_score(row, old.map(|it| it.score)));
-            }
-            let mut ended = Ok(());
-            for outcome in join_all(writes).await {
-                match outcome {
-                    Ok(None) => done.changed += 1,
-                    Ok(Some(refused)) => done.refused.push(refused),
-                    Err(failure) => ended = Err(failure),
-                }
-            }
-            ended?;
-            bar.inc(together.len() as u64);
+    // One list after the other, so that equal scores rank in the order of the file.
+    let import_id = new_idempotency_key();
+    let mut rest = changes;
+    while !rest.is_empty() {
+        let (list, body) = next_list(rest);
+        let written = ranking.overwrite(list, body, &import_id, done.changed).await?;
+        let changed = (list.len() - written.refused.len()) as u64;
+        if changed > 0 {
+            done.first_index.get_or_insert(written.index);
         }
+        done.changed += changed;
+        done.refused.extend(written.refused);
+        rest = &rest[list.len()..];
+        bar.inc(list.len() as u64);
     }
     Ok(())
-}
-
-/// The changes of a round have different scores, so they can go at once, and equal scores still
-/// rank in the order of the file.
-fn rounds(changes: &[Change]) -> Vec<Vec<&Change>> {
-    let mut rounds: Vec<Vec<&Change>> = Vec::new();
-    let mut next_round = BTreeMap::new();
-    for change in changes {
-        let round = next_round.entry(change.row.score).or_insert(0_usize);
-        if *round == rounds.len() {
-            rounds.push(Vec::new());
-        }
-        rounds[*round].push(change);
-        *round += 1;
-    }
-    rounds
 }

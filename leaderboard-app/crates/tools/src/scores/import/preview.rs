@@ -1,6 +1,8 @@
 //! The evidence that a file was read right: its number of players, and its best and worst rows. A misread
 //! row is most often among those.
 
+use leaderboard_app_http::advice;
+use leaderboard_app_http::advice::Argument::{Flag, Named, Positional};
 use leaderboard_app_score_files::{Row, Survey, is_failure};
 use leaderboard_app_state::rules::Order;
 use leaderboard_app_state::text::pluralize;
@@ -64,4 +66,14 @@ impl Extremes {
             }
         }
     }
+}
+
+/// Ends an import with its index, which takes back all its rows and nothing else.
+pub(super) fn print_undo_command(board: &str, index: u64) {
+    let arguments =
+        [Positional(&"ARCHIVE"), Positional(&board), Named("--undo", &index), Flag("--replace")];
+    let undo = advice::command("leaderboard backup restore-board", &arguments);
+    print_progress(&format!(
+        "The import is entry {index}. To undo it from a continuous backup, run `{undo}`."
+    ));
 }

@@ -1,6 +1,5 @@
 //! The patience of an import, which outlasts a restart of the cluster.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -17,28 +16,17 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Repeats a request until a node has decided it. `ask` gets an address and a time limit.
 pub(super) async fn until_answered<'a, T, F>(
     client: &'a Client,
-    ask: impl FnMut(&'a str, Duration) -> F,
-) -> Result<T, RequestError>
-where
-    F: Future<Output = Result<T, RequestError>>,
-{
-    until_answered_together(client, &AtomicBool::new(false), ask).await
-}
-
-/// The same for requests that share `is_waiting`, so that only one of them says that it waits.
-pub(super) async fn until_answered_together<'a, T, F>(
-    client: &'a Client,
-    is_waiting: &AtomicBool,
     mut ask: impl FnMut(&'a str, Duration) -> F,
 ) -> Result<T, RequestError>
 where
     F: Future<Output = Result<T, RequestError>>,
 {
     let (policy, begin) = (RetryPolicy::UntilAnswered, Instant::now());
+    let mut is_waiting = false;
     loop {
         match client.try_endpoints(policy, &mut ask).await {
             Err(error) if policy.should_retry(&error) && begin.elapsed() < RETRY_TIMEOUT => {
-                if !is_waiting.swap(true, Relaxed) {
+                if !std::mem::replace(&mut is_waiting, true) {
                     let (limit, why) = (RETRY_TIMEOUT.as_secs(), error.reason());
                     tell(&format!("waiting up to {limit} s for the cluster: {why}"));
                 }

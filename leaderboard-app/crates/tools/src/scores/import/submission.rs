@@ -22,7 +22,7 @@ pub(super) use self::decision::needs_add_failure;
 use super::batch::Batch;
 use super::board::{Board, HASH_CHARACTERS};
 use super::checkpoint::{BadRowsFile, Checkpoint, ImportProgress};
-use super::preview::{Extremes, print_players};
+use super::preview::{Extremes, print_players, print_undo_command};
 use super::retry::until_answered;
 use super::source::{Source, reading_failure};
 use crate::client::Client;
@@ -230,6 +230,9 @@ impl Import<'_> {
             if let Some(Reason { detail }) = settled.error {
                 self.bad.add(&row.refuse(&detail), &mut self.done)?;
             } else {
+                if self.done.counted == 0 {
+                    self.done.first_index = settled.index;
+                }
                 self.done.counted += 1;
                 self.extremes.add(row);
                 let is_unchanged = settled.previous == settled.score || settled.rank.is_none();
@@ -356,7 +359,7 @@ impl Import<'_> {
         };
         if unchanged > 0 {
             tell(&sanitize(&format!(
-                "{unchanged} of {} changed nothing in {ranking}; to correct scores, use --overwrite",
+                "{unchanged} of {} changed nothing in {ranking}; to correct scores, undo the earlier import or use --overwrite",
                 pluralize(counted, "counted row")
             )));
         }
@@ -442,6 +445,9 @@ impl Import<'_> {
                 "{earlier} of the rows had counted in an earlier import, and did not count again; \
                  with --again, they do"
             ));
+        }
+        if let Some(index) = self.done.first_index.filter(|_| !self.is_repetition()) {
+            print_undo_command(&self.board.name, index);
         }
         Ok(())
     }

@@ -101,9 +101,9 @@ async fn confirm_ban(client: &Client, player: &str) -> Result<Option<String>, Fa
     let profile: Option<Profile> = fetch_optional(client, &player_path(player)).await?;
     let label = player_label(player, profile.as_ref().and_then(|it| it.display_name.as_deref()));
     print_progress(&format!(
-        "This bans {label}, and deletes the player's scores of all time and of open seasons. Only a backup brings them back."
+        "This bans {label}, and deletes the player's scores of all time and of open seasons, also those that arrive until you confirm. Only a backup brings them back."
     ));
-    let shown = profile.as_ref().map(|it| it.deletion_etag.clone());
+    let shown = profile.as_ref().map(|it| it.etag.clone());
     if let Some(Profile { mut scores, next, .. }) = profile {
         scores.retain(|it| it.state == "open");
         if !scores.is_empty() {

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::change::{report, row_path, send};
-use super::profile::{Profile, ProfileScore, player_path, scores_table};
+use super::profile::{Profile, ProfileScore, player_on_board_path, player_path, scores_table};
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::table::{format_table, or_dash};
@@ -150,12 +150,15 @@ impl TargetArgs {
     /// The rows after the change, since a seal may have come just before it. The change has been
     /// made, so a failed read does not fail the command.
     async fn fetch_scores(&self, client: &Client) -> Vec<ProfileScore> {
-        let answer = fetch_all_pages(client, &player_path(&self.player), "scores").await;
-        let Ok(Profile { mut scores, .. }) = answer.and_then(|it| from_raw_json(&it)) else {
+        let path = match &self.board {
+            Some(board) => player_on_board_path(&self.player, board),
+            None => player_path(&self.player),
+        };
+        let answer = fetch_all_pages(client, &path, "scores").await;
+        let Ok(Profile { scores, .. }) = answer.and_then(|it| from_raw_json(&it)) else {
             print_progress("sealed seasons do not change: check them with `players show`");
             return Vec::new();
         };
-        scores.retain(|it| self.board.as_ref().is_none_or(|board| it.is_on(board)));
         scores
     }
 

@@ -9,7 +9,8 @@ use crate::exit::Failure;
 use crate::output::table::{format_table, or_dash};
 use crate::output::{Output, print_json, print_line};
 use crate::scores::requests::{
-    check_answer_names_player, fetch_all_pages, from_raw_json, player_query, to_json_line,
+    check_answer_names_player, fetch_all_pages, from_raw_json, percent_encode, player_query,
+    to_json_line,
 };
 use crate::scores::standing::{Hiding, player_label, row_standing};
 use crate::scores::style::ScoreStyle;
@@ -25,7 +26,14 @@ pub(super) struct Profile {
     hidden: Option<Hiding>,
     pub(super) scores: Vec<ProfileScore>,
     pub(super) next: Option<String>,
-    pub(super) deletion_etag: String,
+    /// A node of an older release gives none, and no node lets an empty tag hold.
+    #[serde(default = "empty_etag")]
+    pub(super) etag: String,
+    staff_changed_ms: Option<u64>,
+}
+
+fn empty_etag() -> String {
+    "\"\"".to_owned()
 }
 
 impl Profile {
@@ -70,11 +78,17 @@ pub(super) struct ProfileScore {
     hidden_by: Vec<String>,
     hiding: Option<Hiding>,
     pub(super) etag: String,
-    pub(super) subtraction_etag: Option<String>,
+    from_ms: Option<u64>,
+    until_ms: Option<u64>,
 }
 
 pub(super) fn player_path(player: &str) -> String {
     format!("/v1/players/-?{}", player_query(player))
+}
+
+/// The path of a profile that has only the rows of one board, in one page.
+pub(super) fn player_on_board_path(player: &str, board: &str) -> String {
+    format!("{}&board={}", player_path(player), percent_encode(board))
 }
 
 pub(super) async fn show(client: &Client, player: &str, output: Output) -> Result<(), Failure> {
@@ -96,6 +110,9 @@ pub(super) async fn show(client: &Client, player: &str, output: Output) -> Resul
         print_line("the display name is locked");
     }
     profile.ban.as_ref().and_then(Ban::describe).iter().for_each(|line| print_line(line));
+    if let Some(time) = profile.staff_changed_ms {
+        print_line(&format!("last changed by staff at {}", format_timestamp(time)));
+    }
     match &*profile.scores {
         [] => print_line("no scores"),
         scores => print_line(&scores_table(scores)),
@@ -128,6 +145,11 @@ impl ProfileScore {
         !self.hidden_by.is_empty()
     }
 
+    /// Whether this row is hidden by itself, and not only with its player.
+    pub(super) const fn has_own_hiding(&self) -> bool {
+        self.hiding.is_some()
+    }
+
     pub(super) fn is_sealed(&self) -> bool {
         self.state == "sealed"
     }
@@ -137,7 +159,11 @@ impl ProfileScore {
         (self.state == "open").then_some(&self.board)
     }
 
-    pub(super) fn is_on(&self, board: &str) -> bool {
-        self.board == board
+    /// Whether each score that counted in the `other` ranking of this board also counted in this one.
+    pub(super) fn contains(&self, other: &Self) -> bool {
+        // All time has neither end, and a season that is open until further notice has no last one.
+        let span = |row: &Self| (row.from_ms.unwrap_or(0), row.until_ms.unwrap_or(u64::MAX));
+        let ((from, until), (other_from, other_until)) = (span(self), span(other));
+        from <= other_from && other_until <= until
     }
 }

@@ -108,6 +108,8 @@ impl Rebuild {
 
     fn add_to_mistake(&mut self, first: &Leaderboard, action: &Action<'_>, response: &Response) {
         let live = first.board(&self.id);
+        // A second run would follow even a removal that was refused because the board was gone.
+        self.names_change |= has_counted(response) || matches!(action, Action::RemovePlayer { .. });
         if has_counted(response) {
             self.mistake.add(action, counted_scores(action, response), live);
         }

@@ -44,6 +44,14 @@ impl Rebuild {
                  Take the indexes from `leaderboard backup history`. An erasure or a new id cannot be undone."
             )));
         }
+        if matches!(self.goal, Goal::Undo(_)) && !self.names_change {
+            let mut lines = vec![format!(
+                "nothing that these indexes name has counted on {id}, so there is nothing to undo. \
+                 Take the indexes from `leaderboard backup history`"
+            )];
+            lines.extend(self.notes());
+            return Err(failure(lines.join("\n")));
+        }
         if let Some(entry) = self.obstacle {
             return Err(failure(format!(
                 "{id} was deleted or restored later, at {}. To go on as if that had not happened, add {} to --undo. \

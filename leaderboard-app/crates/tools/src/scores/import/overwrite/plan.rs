@@ -3,11 +3,12 @@
 //! A hidden player gets the score, and stays hidden. A player is refused who is banned, or would
 //! leave the board's `bounds`. `submission_bounds` don't apply.
 
-use futures_util::future::try_join_all;
-use leaderboard_app_score_files::{BadRow, PlayerScores, Row, RowError};
-use leaderboard_app_state::spelling::{confusable_reason, to_nfc};
+use std::collections::HashSet;
 
-use super::ranking::{OldScore, PLAYERS_AT_ONCE, REQUESTS_AT_ONCE, Ranking, Unranked};
+use leaderboard_app_score_files::{BadRow, PlayerScores, Row, RowError};
+use leaderboard_app_state::spelling::to_nfc;
+
+use super::ranking::{Change, OldScore, PLAYERS_AT_ONCE, Ranking, Reviewed};
 use crate::exit::{FAILED, Failure};
 use crate::output::progress::count_progress_bar;
 use crate::scores::import::source::{Source, reading_failure};
@@ -30,14 +31,11 @@ pub(super) struct Plan {
     pub(super) equal: u64,
     pub(super) refused: u64,
     pub(super) first_refused: Vec<BadRow>,
+    /// The number of ranked players who are not in the file, and the best of them.
+    pub(super) absent: u64,
+    pub(super) first_absent: Vec<String>,
     /// Such a row may be part of any player's score, so the plan has no changes then.
     pub(super) has_unreadable_row: bool,
-}
-
-pub(super) struct Change {
-    pub(super) row: Row,
-    pub(super) old: Option<OldScore>,
-    pub(super) remark: String,
 }
 
 impl Plan {
@@ -48,9 +46,20 @@ impl Plan {
             return Ok(Self { has_unreadable_row: true, ..plan });
         }
         let bar = count_progress_bar("comparing", rows.len() as u64);
+        let (mut ranked_in_file, mut ranked) = (0, 0);
         for rows in rows.chunks(PLAYERS_AT_ONCE) {
-            plan.compare(ranking, rows).await?;
+            let review = ranking.fetch_players(rows).await?;
+            ranked = review.of;
+            for (row, found) in rows.iter().zip(review.players) {
+                ranked_in_file += u64::from(found.score.is_some() && !found.hidden);
+                plan.compare(ranking, row, found);
+            }
             bar.inc(rows.len() as u64);
+        }
+        plan.absent = ranked.saturating_sub(ranked_in_file);
+        if plan.absent > 0 {
+            let in_file: HashSet<_> = rows.iter().map(|row| row.player.as_str()).collect();
+            plan.first_absent = ranking.fetch_first_except(&in_file, plan.absent).await?;
         }
         plan.first_refused.sort_by_key(|row| row.line);
         Ok(plan)
@@ -59,21 +68,27 @@ impl Plan {
     /// A row for each player, with the id that the cluster gives the name.
     async fn read(&mut self, ranking: &Ranking<'_>, source: &Source) -> Result<Vec<Row>, Failure> {
         let mut scores = PlayerScores::new(ranking.board.operator, ranking.board.order);
-        let (rows, _bar) = source.rows("reading")?;
-        for row in rows {
-            let added = match row {
-                Ok(mut row) => {
-                    if let Some(composed) = to_nfc(&row.player) {
-                        let id = ranking.fetch_id(&row.player).await?;
-                        row.player = id.unwrap_or_else(|| composed.as_str().to_owned());
-                    }
-                    scores.add(row)
+        let (mut rows, _bar) = source.rows("reading")?;
+        loop {
+            let mut some = Vec::new();
+            for row in rows.by_ref() {
+                match row {
+                    Ok(row) => some.push(row),
+                    Err(RowError::Row(row)) => self.refuse(row),
+                    Err(stop) => return Err(reading_failure(&stop)),
                 }
-                Err(RowError::Row(row)) => Err(row),
-                Err(stop) => return Err(reading_failure(&stop)),
-            };
-            if let Err(row) = added {
-                self.refuse(row);
+                if some.len() == PLAYERS_AT_ONCE {
+                    break;
+                }
+            }
+            if some.is_empty() {
+                break;
+            }
+            resolve_ids(ranking, &mut some).await?;
+            for row in some {
+                if let Err(row) = scores.add(row) {
+                    self.refuse(row);
+                }
             }
             if scores.players() > PLAYERS_MAX {
                 let message = format!(
@@ -87,37 +102,28 @@ impl Plan {
         Ok(scores.into_rows())
     }
 
-    async fn compare(&mut self, ranking: &Ranking<'_>, rows: &[Row]) -> Result<(), Failure> {
-        let ranked = ranking.fetch_ranked(rows).await?;
-        let mut unranked = Vec::new();
-        for together in rows.chunks(REQUESTS_AT_ONCE) {
-            let mut reads = Vec::new();
-            for row in together {
-                if !ranked.contains_key(&row.player) {
-                    reads.push(ranking.fetch_unranked(&row.player));
-                }
-            }
-            unranked.extend(try_join_all(reads).await?);
-        }
-        let mut unranked = unranked.into_iter();
-        for row in rows {
-            let found = match ranked.get(&row.player) {
-                Some(old) => Ok((Some(*old), String::new())),
-                None => judge(unranked.next().expect("each was fetched above"), &row.player),
+    fn compare(&mut self, ranking: &Ranking<'_>, row: &Row, found: Reviewed) {
+        let Reviewed { score, time_ms, hidden, banned, namesake, invalid, .. } = found;
+        if let Some(why) = invalid {
+            self.refuse(row.refuse(&why));
+        } else if banned {
+            self.refuse(row.refuse("the player is banned"));
+        } else if score == Some(row.score.get()) {
+            self.equal += 1;
+        } else if !ranking.board.holds(row.score.get()) {
+            self.refuse(row.refuse("the score is outside of the bounds"));
+        } else if score.is_none() && ranking.board.capacity.is_some() {
+            self.refuse(row.refuse(NO_NEW_PLAYER));
+        } else {
+            let remark = match (score, namesake) {
+                _ if hidden => "stays hidden".to_owned(),
+                (Some(_), _) => String::new(),
+                (None, Some(id)) => format!("new, beside {id} with this display name"),
+                (None, None) => "new".to_owned(),
             };
-            match found {
-                Err(why) => self.refuse(row.refuse(&why)),
-                Ok((Some(old), _)) if old.score == row.score.get() => self.equal += 1,
-                Ok(_) if !ranking.board.holds(row.score.get()) => {
-                    self.refuse(row.refuse("the score is outside of the bounds"));
-                }
-                Ok((None, _)) if ranking.board.capacity.is_some() => {
-                    self.refuse(row.refuse(NO_NEW_PLAYER));
-                }
-                Ok((old, remark)) => self.changes.push(Change { row: row.clone(), old, remark }),
-            }
+            let old = score.map(|score| OldScore { score, time_ms });
+            self.changes.push(Change { row: row.clone(), old, remark });
         }
-        Ok(())
     }
 
     fn refuse(&mut self, row: BadRow) {
@@ -128,17 +134,14 @@ impl Plan {
     }
 }
 
-/// The old score and a remark, or why the player can get no score.
-fn judge(found: Unranked, player: &str) -> Result<(Option<OldScore>, String), String> {
-    match found {
-        Unranked::Banned => Err("the player is banned".to_owned()),
-        Unranked::Known { old, is_hidden: true } => Ok((old, "stays hidden".to_owned())),
-        Unranked::Known { old: Some(old), .. } => Ok((Some(old), String::new())),
-        Unranked::Known { old: None, .. } => Ok((None, "new".to_owned())),
-        Unranked::Unknown { namesake } => match (confusable_reason(player), namesake) {
-            (Some(why), _) => Err(format!("the name {why}")),
-            (None, Some(id)) => Ok((None, format!("new, beside {id} with this display name"))),
-            (None, None) => Ok((None, "new".to_owned())),
-        },
+/// Gives each row the id that the cluster has for its name, so that two spellings are one player.
+async fn resolve_ids(ranking: &Ranking<'_>, rows: &mut [Row]) -> Result<(), Failure> {
+    if rows.iter().all(|row| to_nfc(&row.player).is_none()) {
+        return Ok(());
     }
+    let review = ranking.fetch_players(rows).await?;
+    for (row, found) in rows.iter_mut().zip(review.players) {
+        row.player = found.player;
+    }
+    Ok(())
 }

@@ -1,52 +1,42 @@
 //! The requests about the ranking that is overwritten. The scope `moderate` allows them all.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
+use std::collections::HashSet;
 
 use bytes::Bytes;
 use http::Method;
 use leaderboard_app_score_files::{BadRow, Row};
+use leaderboard_app_state::log::command::SCORES_MAX;
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::client::Client;
 use crate::client::keyed_write::KeyedWrite;
-use crate::client::request_error::RequestError;
 use crate::exit::{FAILED, Failure};
 use crate::output::escape::sanitize;
+use crate::scores::import::batch::BATCH_BYTES_MAX;
 use crate::scores::import::board::Board;
-use crate::scores::import::retry::until_answered_together;
-use crate::scores::requests::{
-    check_answer_names_player, new_idempotency_key, percent_encode, player_query,
-    unexpected_response,
-};
+use crate::scores::import::retry::until_answered;
+use crate::scores::requests::{new_idempotency_key, percent_encode, unexpected_response};
 
-pub(super) const REQUESTS_AT_ONCE: usize = 32;
+/// The players of one read.
+pub(super) const PLAYERS_AT_ONCE: usize = 1000;
 
-/// The players of one read. With the longest metadata, their rows still fit into an answer.
-pub(super) const PLAYERS_AT_ONCE: usize = 500;
+/// The rows of a page of the ranking. With the longest metadata, they still fit into an answer.
+const PAGE_ROWS: usize = 500;
+
+/// How many of the players who are not in the file are named.
+const ABSENT_NAMED_MAX: u64 = 5;
 
 const ALL_TIME: &str = "all";
 
 pub(super) const SCORE_HAS_CHANGED: &str = "the player's score has changed since it was shown";
-
-/// The refusals that concern only one row, besides `condition_failed`.
-const OF_ONE_ROW: [&str; 6] = [
-    "player_banned",
-    "score_out_of_bounds",
-    "invalid_name",
-    "malformed_json",
-    "metadata_too_long",
-    "too_many_players",
-];
 
 pub(super) struct Ranking<'a> {
     client: &'a Client,
     pub(super) board: Board,
     /// The season's own name: an alias could mean another season by the time of the changes.
     season: String,
-    is_waiting: AtomicBool,
 }
 
 #[derive(Clone, Copy)]
@@ -55,35 +45,55 @@ pub(super) struct OldScore {
     pub(super) time_ms: Option<u64>,
 }
 
-/// A player whom the ranking does not show.
-pub(super) enum Unranked {
-    Banned,
-    Known {
-        old: Option<OldScore>,
-        is_hidden: bool,
-    },
-    /// No player has this id. The namesake has it as display name.
-    Unknown {
-        namesake: Option<String>,
-    },
+pub(super) struct Change {
+    pub(super) row: Row,
+    pub(super) old: Option<OldScore>,
+    pub(super) remark: String,
 }
 
 #[derive(Deserialize)]
-struct Profile {
-    player: String,
-    banned: bool,
-    hidden: Option<IgnoredAny>,
-    scores: Vec<ProfileScore>,
-    next: Option<String>,
+pub(super) struct ReviewedPlayers {
+    /// The number of ranked players.
+    pub(super) of: u64,
+    pub(super) players: Vec<Reviewed>,
 }
 
-#[derive(Deserialize)]
-struct ProfileScore {
-    board: String,
-    season: String,
-    score: i64,
-    time_ms: Option<u64>,
-    hidden_by: Vec<IgnoredAny>,
+/// What the cluster knows about a name of the file.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Reviewed {
+    pub(super) player: String,
+    pub(super) score: Option<i64>,
+    pub(super) time_ms: Option<u64>,
+    pub(super) hidden: bool,
+    pub(super) banned: bool,
+    pub(super) namesake: Option<String>,
+    pub(super) invalid: Option<String>,
+}
+
+/// The result of one list.
+pub(super) struct Written {
+    pub(super) index: u64,
+    pub(super) refused: Vec<BadRow>,
+}
+
+/// The first changes that fit into one request, and its body.
+pub(super) fn next_list(changes: &[Change]) -> (&[Change], String) {
+    let mut items = Vec::new();
+    let mut bytes = 0;
+    for Change { row, old, .. } in changes.iter().take(SCORES_MAX) {
+        let condition = old.map_or_default(|old| format!(",\"if_score\":{}", old.score));
+        // As text, so that its numbers keep their digits.
+        let metadata = row.metadata.as_ref().map_or_default(|json| format!(",\"metadata\":{json}"));
+        let (player, score) = (json!(row.player), row.score.get());
+        let item = format!("{{\"player\":{player},\"score\":{score}{condition}{metadata}}}");
+        bytes += item.len();
+        items.push(item);
+        if bytes >= BATCH_BYTES_MAX {
+            break;
+        }
+    }
+    (&changes[..items.len()], format!("{{\"scores\":[{}]}}", items.join(",")))
 }
 
 impl<'a> Ranking<'a> {
@@ -107,7 +117,7 @@ impl<'a> Ranking<'a> {
             let message = format!("the season {season} is sealed, so its scores cannot change");
             return Err(Failure { exit_code: FAILED, message: sanitize(&message) });
         }
-        Ok(Self { client, board, season, is_waiting: AtomicBool::new(false) })
+        Ok(Self { client, board, season })
     }
 
     pub(super) fn title(&self) -> String {
@@ -123,138 +133,106 @@ impl<'a> Ranking<'a> {
         all_time.into_iter().chain(seasons.map(|it| it.name.clone())).collect()
     }
 
-    /// The scores that the ranking shows for the players of these rows.
-    pub(super) async fn fetch_ranked(
+    /// The path of a route of the board, for this ranking.
+    fn path(&self, route: &str) -> String {
+        format!("{}/{route}?season={}", self.board.path(), percent_encode(&self.season))
+    }
+
+    /// One item for each of these rows.
+    pub(super) async fn fetch_players(&self, rows: &[Row]) -> Result<ReviewedPlayers, Failure> {
+        let body = json!({ "players": Vec::from_iter(rows.iter().map(|row| &row.player)) });
+        let path = self.path("review:batchGet");
+        let review: ReviewedPlayers =
+            self.send(&Method::POST, &path, Some(body.to_string()), None).await?;
+        if review.players.len() == rows.len() { Ok(review) } else { Err(unexpected_response()) }
+    }
+
+    /// The best few of the `count` ranked players who are not among these.
+    pub(super) async fn fetch_first_except(
         &self,
-        rows: &[Row],
-    ) -> Result<BTreeMap<String, OldScore>, Failure> {
+        players: &HashSet<&str>,
+        count: u64,
+    ) -> Result<Vec<String>, Failure> {
         #[derive(Deserialize)]
-        struct Group {
-            players: Vec<Ranked>,
+        struct Page {
+            rows: Vec<Ranked>,
+            next: Option<String>,
         }
         #[derive(Deserialize)]
         struct Ranked {
-            player: String,
-            score: i64,
-            time_ms: Option<u64>,
+            player: Option<String>,
         }
-        let season = percent_encode(&self.season);
-        let path = format!("{}/players:batchGet?season={season}", self.board.path());
-        let body = json!({ "players": Vec::from_iter(rows.iter().map(|row| &row.player)) });
-        let said = self.send(self.client, &Method::POST, &path, Some(body.to_string()), None).await;
-        let Group { players } = self.parse(said)?;
-        let entry = |Ranked { player, score, time_ms }| (player, OldScore { score, time_ms });
-        Ok(players.into_iter().map(entry).collect())
+        let wanted = count.min(ABSENT_NAMED_MAX) as usize;
+        let mut found = Vec::new();
+        let mut next = Some(format!("{}&n={PAGE_ROWS}", self.path("top")));
+        while found.len() < wanted
+            && let Some(link) = next
+        {
+            let (_, query) = link.split_once('?').ok_or_else(unexpected_response)?;
+            let path = format!("{}/top?{query}", self.board.path());
+            let page: Page = self.send(&Method::GET, &path, None, None).await?;
+            let ranked = page.rows.into_iter().filter_map(|row| row.player);
+            found.extend(ranked.filter(|player| !players.contains(player.as_str())));
+            next = page.next;
+        }
+        found.truncate(wanted);
+        Ok(found)
     }
 
-    /// The id of the player whom the cluster knows by this spelling.
-    pub(super) async fn fetch_id(&self, name: &str) -> Result<Option<String>, Failure> {
-        Ok(self.fetch_profile(&player_query(name)).await?.map(|it| it.player))
-    }
-
-    pub(super) async fn fetch_unranked(&self, player: &str) -> Result<Unranked, Failure> {
-        let mut query = player_query(player);
-        while let Some(profile) = self.fetch_profile(&query).await? {
-            let is_here =
-                |it: &&ProfileScore| it.board == self.board.name && it.season == self.season;
-            match (profile.scores.iter().find(is_here), &profile.next) {
-                _ if profile.banned => return Ok(Unranked::Banned),
-                (Some(row), _) => {
-                    let old = Some(OldScore { score: row.score, time_ms: row.time_ms });
-                    return Ok(Unranked::Known { old, is_hidden: !row.hidden_by.is_empty() });
-                }
-                (None, None) => {
-                    return Ok(Unranked::Known { old: None, is_hidden: profile.hidden.is_some() });
-                }
-                (None, Some(next)) => {
-                    next.split_once('?').ok_or_else(unexpected_response)?.1.clone_into(&mut query);
-                }
-            }
-        }
-        Ok(Unranked::Unknown { namesake: self.fetch_namesake(player).await? })
-    }
-
-    async fn fetch_profile(&self, query: &str) -> Result<Option<Profile>, Failure> {
-        let path = format!("/v1/players/-?{query}");
-        match self.send(self.client, &Method::GET, &path, None, None).await {
-            Err(error) if error.is_unknown_player() => Ok(None),
-            said => self.parse(said).map(Some),
-        }
-    }
-
-    async fn fetch_namesake(&self, name: &str) -> Result<Option<String>, Failure> {
-        #[derive(Deserialize)]
-        struct Found {
-            players: Vec<Named>,
-        }
-        #[derive(Deserialize)]
-        struct Named {
-            player: String,
-            display_name: Option<String>,
-        }
-        let path = format!("/v1/players?n=8&name={}", percent_encode(name));
-        let said = self.send(self.client, &Method::GET, &path, None, None).await;
-        let Found { players } = self.parse(said)?;
-        let name = Some(name.to_lowercase());
-        let has_name = |it: &Named| it.display_name.as_deref().map(str::to_lowercase) == name;
-        Ok(players.into_iter().find(has_name).map(|it| it.player))
-    }
-
-    /// Sets the score if the player still has the `old` one. Returns the row if it is refused.
-    pub(super) async fn set_score(
+    /// Sends a list of the import, of which `offset` scores have counted before.
+    pub(super) async fn overwrite(
         &self,
-        row: &Row,
-        old: Option<i64>,
-    ) -> Result<Option<BadRow>, Failure> {
+        list: &[Change],
+        body: String,
+        import_id: &str,
+        offset: u64,
+    ) -> Result<Written, Failure> {
         #[derive(Deserialize)]
-        struct Receipt {
-            player: String,
-            rank: Option<u64>,
+        struct Overwritten {
+            index: u64,
+            refused: Vec<Kept>,
         }
-        let (player, season) = (player_query(&row.player), percent_encode(&self.season));
-        let path = format!("{}/players/-?{player}&season={season}", self.board.path());
-        let condition = old.map_or_default(|old| format!(",\"if_score\":{old}"));
-        // As text, so that its numbers keep their digits.
-        let metadata = row.metadata.as_ref().map(|json| format!(",\"metadata\":{json}"));
-        let body =
-            format!("{{\"score\":{}{condition}{}}}", row.score.get(), metadata.unwrap_or_default());
-        let client = if old.is_some() { self.client.clone() } else { self.client.create_only() };
+        #[derive(Deserialize)]
+        struct Kept {
+            position: usize,
+            error: Reason,
+        }
+        #[derive(Deserialize)]
+        struct Reason {
+            code: String,
+            detail: String,
+        }
         let key = new_idempotency_key();
-        let write = KeyedWrite::new(&key);
-        let why = match self.send(&client, &Method::PUT, &path, Some(body), Some(&write)).await {
-            Err(RequestError::Refused(it)) if it.code == "condition_failed" => {
-                SCORE_HAS_CHANGED.to_owned()
-            }
-            Err(RequestError::Refused(it)) if OF_ONE_ROW.contains(&&*it.code) => it.detail,
-            said => {
-                let Receipt { player, rank } = self.parse(said)?;
-                check_answer_names_player([&*player], &row.player)?;
-                if rank.is_some() {
-                    return Ok(None);
-                }
-                "the board is full of better scores".to_owned()
-            }
-        };
-        Ok(Some(row.refuse(&why)))
+        let write = KeyedWrite::new(&key).of_import(import_id, offset);
+        let path = self.path("scores:overwrite");
+        let Overwritten { index, refused: kept } =
+            self.send(&Method::POST, &path, Some(body), Some(&write)).await?;
+
+        let mut refused = Vec::new();
+        for Kept { position, error } in kept {
+            let change = list.get(position).ok_or_else(unexpected_response)?;
+            let is_stale = error.code == "condition_failed";
+            refused.push(change.row.refuse(if is_stale {
+                SCORE_HAS_CHANGED
+            } else {
+                &error.detail
+            }));
+        }
+        Ok(Written { index, refused })
     }
 
-    async fn send(
+    async fn send<T: DeserializeOwned>(
         &self,
-        client: &Client,
         method: &Method,
         path: &str,
         body: Option<String>,
         write: Option<&KeyedWrite<'_>>,
-    ) -> Result<Bytes, RequestError> {
+    ) -> Result<T, Failure> {
         let body = body.map(Bytes::from);
-        until_answered_together(client, &self.is_waiting, |endpoint, limit| {
-            client.request_raw(endpoint, method, path, body.clone(), write, limit)
-        })
-        .await
-    }
-
-    fn parse<T: DeserializeOwned>(&self, said: Result<Bytes, RequestError>) -> Result<T, Failure> {
-        let said = said.map_err(|error| error.into_failure(self.client.guessing))?;
+        let said = until_answered(self.client, |endpoint, limit| {
+            self.client.request_raw(endpoint, method, path, body.clone(), write, limit)
+        });
+        let said = said.await.map_err(|error| error.into_failure(self.client.guessing))?;
         serde_json::from_slice(&said).map_err(|_| unexpected_response())
     }
 }

@@ -23,7 +23,8 @@ use crate::scores::import::batch::Batch;
 use crate::scores::import::checkpoint::Checkpoint;
 
 const WITH_ADD: &str = "With --add, each row is added to its player's score, also a row that was in \
-                        an earlier file. To correct scores, use --overwrite instead";
+                        an earlier file. To correct that file, undo its import first; for a file of \
+                        totals, use --overwrite instead";
 
 /// The terms on which a batch is sent.
 pub(super) enum Terms {

@@ -1,58 +1,26 @@
-//! The facts on which a moderator's decision rests. A read gives their digest as an entity tag, and
-//! `apply` makes the change only if they still have that digest.
+//! The conditions of a cluster up to version 10 of commands. **What this file decides must never
+//! change**: stored logs have such conditions, and every node must reach the same state from them.
 //!
-//! Each digest covers what its decision depends on, and no more: no submission changes that of a ban.
-//! `apply` compares them, so what they cover is frozen with version 10 of commands.
-//!
-//! A submission changes the digest of a ban that deletes the scores only if the player enters or
-//! leaves a ranking. A moderator ends that by first banning with the scores kept.
-//!
-//! The digest for lifting a ban or a hiding covers whether a returning row would drop a score from
-//! a full ranking, but not who is last.
-//!
-//! `docs/support.md` lists what each tag covers. A row's `etag` also fails if its score has changed and
-//! come back. A player's tags also fail once the id is renamed or erased, and in rare cases without
-//! any change.
+//! In version 10, each kind of a moderator's decision has its own entity tag: the digest of the facts
+//! on which that decision rests. `apply` makes the change only if they still have that digest.
 
 use bytes::BufMut as _;
 use raft_state_machine::{LogIndex, Timestamp};
 
-use super::Leaderboard;
-use super::players::WINNERS;
-use crate::board::{ApplyContext, Board, Season, SeasonAction};
+use super::revisions::Topic;
+use crate::board::{ApplyContext, Board, RankingOf, Season, SeasonAction};
 use crate::correction::{RowChange, RowCorrection};
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
-use crate::log::command::{ALL_TIME_ONLY, Action};
+use crate::leaderboard::Leaderboard;
+use crate::log::command::{ALL_TIME_ONLY, Action, Command};
+use crate::log::condition::Condition;
 use crate::outcome::{Applied, Outcome, Refusal};
-use crate::ranking::standings::Scores;
-use crate::revisions::Topic;
 use crate::rules::Operator;
-
-/// One ranking of a board.
-#[derive(Clone, Copy, Debug)]
-pub struct RankingOf<'a> {
-    /// The board.
-    pub board: Board<'a>,
-    /// `None` for all time.
-    pub season: Option<Season<'a>>,
-}
-
-impl<'a> RankingOf<'a> {
-    /// Its rows.
-    #[must_use]
-    pub fn scores(self) -> Scores<'a> {
-        self.season.map_or(self.board.all_time(), Season::scores)
-    }
-
-    fn is_sealed(self) -> bool {
-        self.season.is_some_and(|season| season.seal().is_some())
-    }
-}
 
 /// The digests of the facts in one state.
 #[derive(Clone, Copy, Debug)]
-pub struct Facts<'a> {
+pub(super) struct Facts<'a> {
     state: &'a Leaderboard,
     /// The time of the entry that compares them. It may end or seal a season before its own change.
     now: Option<Timestamp>,
@@ -60,8 +28,7 @@ pub struct Facts<'a> {
 
 impl<'a> Facts<'a> {
     /// For a ban that keeps the scores, and for lifting a ban: the ban, and what would return.
-    #[must_use]
-    pub fn ban(self, player: &str) -> Digest {
+    pub(super) fn ban(self, player: &str) -> Digest {
         let mut bytes = self.about(b'b', player);
         if let Some(ban) = self.state.ban_of(player) {
             ban.encode_into(&mut bytes);
@@ -71,8 +38,7 @@ impl<'a> Facts<'a> {
     }
 
     /// For a ban that deletes the scores: the ban, the rankings, and what staff have made of the rows.
-    #[must_use]
-    pub fn deletion(self, player: &str) -> Digest {
+    pub(super) fn deletion(self, player: &str) -> Digest {
         let mut bytes = self.about(b'd', player);
         bytes.put_u8(self.state.is_banned(player).into());
         self.state.ban_of(player).iter().for_each(|ban| ban.encode_into(&mut bytes));
@@ -88,8 +54,7 @@ impl<'a> Facts<'a> {
     }
 
     /// For hiding and unhiding a player: the hiding, and what would return.
-    #[must_use]
-    pub fn hiding(self, player: &str) -> Digest {
+    pub(super) fn hiding(self, player: &str) -> Digest {
         let mut bytes = self.about(b'h', player);
         if let Some(hiding) = self.state.hiding_of(player) {
             hiding.encode_into(&mut bytes);
@@ -99,16 +64,14 @@ impl<'a> Facts<'a> {
     }
 
     /// For setting and removing a display name.
-    #[must_use]
-    pub fn name(self, player: &str) -> Digest {
+    pub(super) fn name(self, player: &str) -> Digest {
         let mut bytes = self.about(b'n', player);
         codec::put_short_string(&mut bytes, self.state.display_name(player).unwrap_or_default());
         digest_of(&bytes)
     }
 
     /// For hiding and unhiding one row.
-    #[must_use]
-    pub fn score_hiding(self, ranking: RankingOf<'_>, player: &str) -> Digest {
+    pub(super) fn score_hiding(self, ranking: RankingOf<'_>, player: &str) -> Digest {
         // Unhiding also overrules a ban, unless that keeps the scores.
         let mut bytes = vec![b'r', self.state.bans.keeps_scores_of(player).into()];
         self.put_row(&mut bytes, ranking, player);
@@ -117,8 +80,7 @@ impl<'a> Facts<'a> {
 
     /// For subtracting from a row of a board that sums: what staff have made of it. New points leave
     /// the false ones in the row, unless a `capacity` has dropped it in between.
-    #[must_use]
-    pub fn subtraction(self, ranking: RankingOf<'_>, player: &str) -> Option<Digest> {
+    pub(super) fn subtraction(self, ranking: RankingOf<'_>, player: &str) -> Option<Digest> {
         let rules = ranking.board.rules();
         if rules.operator != Operator::Sum {
             return None;
@@ -131,21 +93,6 @@ impl<'a> Facts<'a> {
             bytes.put_u128_le(ranking.scores().score_digest(player).get());
         }
         Some(digest_of(&bytes))
-    }
-
-    /// For a seal: the first ranks, the bans among them, and the best rows that stay hidden.
-    #[must_use]
-    pub fn seal(self, ranking: RankingOf<'_>) -> Digest {
-        let (mut bytes, scores) = (vec![b'z'], ranking.scores());
-        put_ranking(&mut bytes, ranking);
-        for row in scores.rows_at(0).take(WINNERS).chain(scores.hidden_rows().take(WINNERS)) {
-            let is_hidden = row.hidden_by.any();
-            codec::put_short_string(&mut bytes, row.player);
-            bytes.put_i64_le(row.place.score.get());
-            bytes.put_u64_le(if is_hidden { 0 } else { row.rank });
-            bytes.put_u8((!is_hidden && self.state.is_banned(row.player)).into());
-        }
-        digest_of(&bytes)
     }
 
     /// The start of the facts about whoever has this id.
@@ -200,10 +147,10 @@ impl<'a> Facts<'a> {
             Action::SetDisplayName { player, .. } => self.name(player),
             Action::HideScores { board, season: Some(season), player, .. }
             | Action::UnhideScores { board, season: Some(season), player } => {
-                self.score_hiding(self.unsealed_ranking(board, season)?, player)
+                self.score_hiding(self.state.find_unsealed_ranking(board, season)?, player)
             }
             Action::ChangeSeason { board, season, action: SeasonAction::Seal } => {
-                self.seal(self.ranking(board, season)?)
+                self.state.seal_digest(self.state.find_ranking(board, season)?)
             }
             _ => return Err(Refusal::ConditionFailed),
         };
@@ -212,25 +159,12 @@ impl<'a> Facts<'a> {
 
     fn check_row(self, board: &str, player: &str, row: &RowCorrection<'_>) -> Result<(), Refusal> {
         let Some(expected) = row.expected else { return Ok(()) };
-        let ranking = self.unsealed_ranking(board, row.season)?;
+        let ranking = self.state.find_unsealed_ranking(board, row.season)?;
         let subtracts = matches!(row.change, RowChange::Subtract(_));
         let holds = ranking.scores().score_of(player).is_some()
             && (ranking.scores().score_digest(player) == expected
                 || subtracts && self.subtraction(ranking, player) == Some(expected));
         holds.ok_or(Refusal::ConditionFailed)
-    }
-
-    fn ranking(self, board: &str, season: &str) -> Result<RankingOf<'a>, Refusal> {
-        let board = self.state.boards.get(board).ok_or(Refusal::UnknownBoard)?;
-        let board = board.view(&self.state.names);
-        let season = (season != ALL_TIME_ONLY).then(|| board.season(season));
-        let season = season.map(|it| it.ok_or(Refusal::UnknownSeason)).transpose()?;
-        Ok(RankingOf { board, season })
-    }
-
-    /// A seal says more than a failed condition, so it is named first.
-    fn unsealed_ranking(self, board: &str, season: &str) -> Result<RankingOf<'a>, Refusal> {
-        Some(self.ranking(board, season)?).filter(|it| !it.is_sealed()).ok_or(Refusal::SeasonSealed)
     }
 }
 
@@ -246,32 +180,53 @@ fn digest_of(bytes: &[u8]) -> Digest {
 }
 
 impl Leaderboard {
-    /// The facts as a reader finds them.
-    #[must_use]
-    pub const fn facts(&self) -> Facts<'_> {
+    /// The facts as a node of release 0.3.0 gives them to a reader.
+    #[cfg(test)]
+    pub(super) const fn facts(&self) -> Facts<'_> {
         Facts { state: self, now: None }
     }
 
-    /// Checks the facts that a command expects: as its condition, and for the rows of a correction.
-    pub(super) fn check_facts(
+    pub(super) fn check_condition_of_version_10(
         &self,
-        action: &Action<'_>,
-        expected: Option<Digest>,
+        command: &Command<'_>,
         by: ApplyContext,
     ) -> Result<(), Refusal> {
         let facts = Facts { state: self, now: Some(by.now) };
-        if let Some(expected) = expected {
-            if !by.cluster.has_facts() {
-                return Err(Refusal::ConditionFailed);
+        match command.condition {
+            Condition::Facts(expected) if by.cluster.has_facts() => {
+                facts.check(&command.action, expected)?;
             }
-            facts.check(action, expected)?;
+            // This state has not noted the changes that such a condition is about.
+            Condition::Facts(_) | Condition::Unchanged(_) => return Err(Refusal::ConditionFailed),
+            Condition::Always | Condition::Exists | Condition::OneOf(_) => {}
         }
-        let Action::CorrectRows { board, player, rows } = action else { return Ok(()) };
-        rows.iter().try_for_each(|row| facts.check_row(board, player, row))
+        if let Action::CorrectRows { board, player, rows } = &command.action {
+            rows.iter().try_for_each(|row| facts.check_row(board, player, row))?;
+        }
+        let holds = self.board_digest_matches(command) || self.score_matches(command, by);
+        holds.ok_or(Refusal::ConditionFailed)
+    }
+
+    /// Whether the command sets a score, and its condition names the row that it would replace.
+    fn score_matches(&self, command: &Command<'_>, by: ApplyContext) -> bool {
+        let Action::SetScore { board, season, score, .. } = command.action else { return false };
+        let scores =
+            self.boards.get(board).map(|it| it.view(&self.names)).and_then(|board| match season {
+                None => Some(board.all_time()),
+                Some(name) => {
+                    // The alias of a season that is about to end would come to mean the next one.
+                    let stays = |it: &Season<'_>| {
+                        it.name() == name || it.until().is_none_or(|end| end > by.now)
+                    };
+                    board.season(name).filter(stays).map(Season::scores)
+                }
+            });
+        by.cluster.has_moderation()
+            && command.condition.matches_digest(scores.map(|it| it.score_digest(score.player)))
     }
 
     /// Notes whose scores or id an action has changed, other than by a submission.
-    pub(super) fn note_revisions(
+    pub(in crate::leaderboard) fn note_revisions(
         &mut self,
         action: &Action<'_>,
         outcome: Outcome,

@@ -1,11 +1,11 @@
-//! A moderator reads the facts, a colleague or the player acts, and then the decision is applied.
+//! The frozen conditions of version 10. A moderator reads the facts, a colleague or the player acts, and then the decision is applied.
 
 use std::num::NonZeroU64;
 
-use super::facts::RankingOf;
-use super::test_cluster::*;
-use crate::board::{SeasonAction, Submission};
+use crate::board::{RankingOf, SeasonAction, Submission};
+use crate::correction::{RowChange, RowCorrection};
 use crate::encoding::digest::Digest;
+use crate::leaderboard::test_cluster::*;
 use crate::log::command::{Action, Command};
 use crate::log::condition::Condition;
 use crate::outcome::{Outcome, Refusal};
@@ -44,7 +44,7 @@ fn read_facts(cluster: &Cluster, decision: &Action<'_>) -> Digest {
         Action::Ban { .. } | Action::Unban { .. } => facts.ban("ann"),
         Action::HidePlayer { .. } | Action::UnhidePlayer { .. } => facts.hiding("ann"),
         Action::SetDisplayName { .. } => facts.name("ann"),
-        Action::ChangeSeason { .. } => facts.seal(summer),
+        Action::ChangeSeason { .. } => cluster.state.seal_digest(summer),
         _ => facts.score_hiding(summer, "ann"),
     }
 }
@@ -55,7 +55,7 @@ fn on_facts(cluster: &Cluster, decision: Action<'static>) -> Command<'static> {
 
 /// The outcome of a decision whose facts were read between `before` and `meanwhile`.
 fn decide(before: &[Action<'_>], meanwhile: &[Action<'_>], decision: Action<'static>) -> Outcome {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::in_version(Version::V10);
     cluster.apply_all(before);
     let command = on_facts(&cluster, decision);
     cluster.apply_all(meanwhile);
@@ -108,7 +108,7 @@ fn corrected_score_is_neither_hidden_nor_deleted_unseen() {
 #[test]
 fn deleting_ban_is_refused_if_season_has_ended_or_board_was_restored() {
     assert_eq!(decide(&[], &[change_season("summer", SeasonAction::End)], DELETE), FAILED);
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::in_version(Version::V10);
     let (command, parts) = (on_facts(&cluster, DELETE), cluster.parts("b"));
     let finish = cluster.stage("b", &parts, true).unwrap();
     cluster.step("b", finish).unwrap();
@@ -144,7 +144,7 @@ fn return_to_ranking_that_has_filled_up_is_refused() {
 fn row_dropped_by_return_is_the_one_that_goes() {
     for (newcomer, dropped) in [(1, "dan"), (99, "bea")] {
         for player in ["ann", "bea"] {
-            let mut cluster = Cluster::new();
+            let mut cluster = Cluster::in_version(Version::V10);
             let foreseen = |cluster: &Cluster| {
                 let board = cluster.state.board(&id("b")).unwrap();
                 board.dropped_by_return(None, player).map(|it| it.player.to_owned())
@@ -173,7 +173,7 @@ fn seal_is_refused_if_ranks_or_their_bans_have_changed() {
 
 #[test]
 fn late_retry_gets_first_result_and_leaves_newer_ban() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::in_version(Version::V10);
     cluster.apply(BAN).unwrap();
     let lifting = Command { key: Some("k"), ..on_facts(&cluster, UNBAN) };
     let first = cluster.apply(lifting.clone());
@@ -188,7 +188,7 @@ fn facts_never_hold_before_version_10_or_for_another_action() {
     let command = on_facts(&cluster, BAN);
     assert_eq!(cluster.apply(command.clone()), FAILED);
     assert_eq!(cluster.apply_in(Version::V9, command.clone()), Err(Refusal::Unreadable));
-    cluster.apply(Action::RaiseVersion).unwrap();
+    cluster.apply_in(Version::V10, Action::RaiseVersion).unwrap();
     assert_eq!(cluster.apply(command), FAILED, "a rename may have left no trace");
     let condition = on_facts(&cluster, BAN).condition;
     for other in [DELETE, RENAME, submit("ann", 1, None)] {
@@ -199,7 +199,7 @@ fn facts_never_hold_before_version_10_or_for_another_action() {
 /// Logs have these digests as conditions, so what they cover must never change.
 #[test]
 fn digests_of_facts_are_stable() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::in_version(Version::V10);
     cluster.apply_all(&[
         capacity(3),
         NAME,
@@ -222,7 +222,7 @@ fn digests_of_facts_are_stable() {
 
 #[test]
 fn conditional_hiding_during_restore_reaches_restored_board() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::in_version(Version::V10);
     let parts = cluster.parts("b");
     let finish = cluster.stage("b", &parts, true).unwrap();
     cluster.apply(on_facts(&cluster, HIDE_ROW)).unwrap();
@@ -230,4 +230,26 @@ fn conditional_hiding_during_restore_reaches_restored_board() {
     assert!(
         !cluster.state.board(&id("b")).unwrap().season("summer").unwrap().scores().ranks("ann")
     );
+}
+
+#[test]
+fn subtraction_is_refused_after_correction_but_not_after_new_points() {
+    for (meanwhile, holds) in [(submit("ann", 7, None), true), (correct("ann"), false)] {
+        let mut cluster = Cluster::in_version(Version::V10);
+        let all_time = RankingOf { board: cluster.state.board(&id("b")).unwrap(), season: None };
+        let expected = cluster.state.facts().subtraction(all_time, "ann");
+        let change = RowChange::Subtract(Score::new(1).unwrap());
+        let rows = vec![RowCorrection { season: "all", change, expected }];
+        cluster.apply(meanwhile).unwrap();
+        let outcome = cluster.apply(Action::CorrectRows { board: "b", player: "ann", rows });
+        assert_eq!(outcome.is_ok(), holds);
+    }
+}
+
+#[test]
+fn facts_of_decision_never_hold_once_version_is_11() {
+    let mut cluster = Cluster::in_version(Version::V10);
+    let command = on_facts(&cluster, BAN);
+    cluster.apply(Action::RaiseVersion).unwrap();
+    assert_eq!(cluster.apply_in(Version::V10, command), FAILED);
 }

@@ -1,5 +1,5 @@
-//! When staff last changed a player's scores or id. A row cannot tell that from the player's own
-//! submissions, and a [condition](crate::leaderboard::facts) may have to notice only the former.
+//! When staff last changed a player's scores or id, as a cluster notes it in version 10 of commands.
+//! It is frozen, like the conditions in `v10.rs` that read it.
 //!
 //! Topics share a fixed number of slots by their hash, so the table is bounded and has no names.
 //! Another topic in the same slot can make a condition fail without need, but never hold.
@@ -39,7 +39,7 @@ impl Topic<'_> {
     }
 }
 
-/// The last entry about each topic, from version 10 of commands on. A clone takes O(1).
+/// The last entry about each topic, in version 10 of commands. A clone takes O(1).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Revisions {
     slots: Arc<BTreeMap<u16, LogIndex>>,

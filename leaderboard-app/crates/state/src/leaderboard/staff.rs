@@ -1,0 +1,103 @@
+//! Which entries are changes by staff, and so make the tags of players fail. The
+//! [conditions](super::condition) read what this file notes, so it is frozen with them.
+
+use std::sync::Arc;
+
+use super::Leaderboard;
+use crate::board::ApplyContext;
+use crate::log::command::{Action, Command};
+use crate::log::response::Outcomes;
+use crate::outcome::Applied;
+use crate::rules::Rules;
+use crate::staff_changes::{StaffChange, StaffChanges, Subject};
+
+/// A board before a change of its rules.
+pub(super) struct BoardBefore {
+    rules: Rules,
+    seasons: Vec<Arc<str>>,
+}
+
+impl Leaderboard {
+    /// The board whose rules the action is about to change.
+    pub(super) fn board_before(&self, action: &Action<'_>) -> Option<BoardBefore> {
+        let Action::SetBoard { board, .. } = *action else { return None };
+        let board = self.boards.get(board)?;
+        let seasons = board.seasons().map(|season| Arc::clone(&season.name)).collect();
+        Some(BoardBefore { rules: board.rules.clone(), seasons })
+    }
+
+    /// Notes the players, boards and seasons that a command has just changed, other than by a submission.
+    pub(super) fn note_staff_changes(
+        &mut self,
+        command: &Command<'_>,
+        outcomes: &Outcomes,
+        before: Option<BoardBefore>,
+        by: ApplyContext,
+    ) {
+        let action = &command.action;
+        if !by.cluster.has_player_tags() {
+            return self.note_revisions(action, outcomes.as_slice()[0], by);
+        }
+        // An erasure is final even if it finds no score.
+        let is_erasure = matches!(action, Action::RemovePlayer { board: None, .. });
+        if !is_erasure && !outcomes.as_slice().iter().any(Result::is_ok) {
+            return;
+        }
+        match *action {
+            Action::RenamePlayer { player, to } => {
+                self.note_staff_change(Subject::Player(player), by);
+                self.note_staff_change(Subject::Player(to), by);
+            }
+            // Only a moderator has this override. The game's server sets names too.
+            Action::SetDisplayName { .. } if !command.overrides.replaces_locked_name => {}
+            Action::DeleteBoard { board } | Action::Overwrite { board, .. } => {
+                self.note_staff_change(Subject::Board(board), by);
+            }
+            Action::Restore { board, .. } if outcomes.as_slice() == [Ok(Applied::BoardCreated)] => {
+                self.note_staff_change(Subject::Board(board), by);
+            }
+            Action::SetBoard { board, .. } | Action::ChangeSeason { board, .. } => {
+                self.note_cut(board, before, by);
+            }
+            // These can begin a day of any board a second time, under the same name.
+            Action::SetTime { back: true, .. } | Action::RenewZone { .. } => {
+                self.staff_changes = StaffChanges::beginning_after(by.index);
+            }
+            _ => {
+                if let Some(player) = action.player() {
+                    self.note_staff_change(Subject::Player(player), by);
+                }
+            }
+        }
+    }
+
+    /// Notes a change of rules or seasons after which a row may not be the one that a moderator saw.
+    fn note_cut(&mut self, name: &str, before: Option<BoardBefore>, by: ApplyContext) {
+        let Some(board) = self.boards.get(name) else { return };
+        let effects = board.season_changes_at(by.index);
+        let mut is_cut = effects.is_some_and(|effects| !effects.dropped.is_empty());
+        let mut begun = Vec::new();
+        if let Some(BoardBefore { rules, seasons }) = before {
+            // While it had a capacity, submissions may have dropped rows. From now on, a subtraction
+            // no longer needs the row's tag, which would notice that.
+            is_cut |= rules.capacity.is_some() && board.rules.capacity.is_none();
+            // The same number now means another score.
+            is_cut |= rules.decimals != board.rules.decimals;
+            // A new calendar can move rows into another day.
+            is_cut |= !rules.has_same_calendar(&board.rules);
+            begun.extend(board.open.iter().map(|season| Arc::clone(&season.name)));
+            begun.retain(|season| !seasons.contains(season));
+        }
+
+        if is_cut {
+            self.note_staff_change(Subject::Board(name), by);
+        }
+        for season in &begun {
+            self.note_staff_change(Subject::Season { board: name, season }, by);
+        }
+    }
+
+    fn note_staff_change(&mut self, subject: Subject<'_>, by: ApplyContext) {
+        self.staff_changes.note(subject, StaffChange { index: by.index, time: by.now });
+    }
+}
