@@ -231,11 +231,15 @@ impl Rest {
         }
         let required = route.requires(method, request.uri().path());
         let caller = self.guard.check(peer, headers, required).await;
-        let Caller { token, key_name, scope, .. } = caller.map_err(Problem::denied)?;
+        let Caller { token, reads_own_boards, key_name, scope, .. } =
+            caller.map_err(Problem::denied)?;
         let is_moderator =
             route.changes_display_name(method) && Box::pin(self.guard.may_moderate(headers)).await;
         if let Some(token) = &token {
             request.extensions_mut().insert(Arc::clone(token));
+            if !reads_own_boards {
+                request.extensions_mut().insert(boards::ReadsAllBoards);
+            }
         } else if route.records_key_name(method, headers, scope) {
             let audit = Audit::new(
                 key_name.or_else(|| self.guard.forwarded_key_name(headers)),

@@ -40,7 +40,11 @@ fn route_without_overload_row_needs_key_of_staff() {
             let scopes: Vec<_> = scopes.least().map(|it| it.to_string()).collect();
             assert_eq!(scopes, [*scope], "{route:?}");
             let required = routes::find(route.pattern).requires(&route.method, route.pattern);
-            assert!(!required.reads_rankings && required.board.is_none(), "players call {route:?}");
+            assert!(
+                !required.reads_rankings
+                    && required.board == leaderboard_app_http::protection::TokenBoard::None,
+                "players call {route:?}"
+            );
         }
     }
 }

@@ -15,7 +15,8 @@ use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::connector::Connector;
 use leaderboard_app_http::headers::{
-    API_KEY_NAME, API_KEY_REQUIRED, API_KEY_UNKNOWN, PLAYER_TOKEN_REQUIRED, RAFT_NODE, REQUEST_ID,
+    API_KEY_NAME, API_KEY_REQUIRED, API_KEY_UNKNOWN, OWN_BOARDS, PLAYER_TOKEN_REQUIRED, RAFT_NODE,
+    REQUEST_ID,
 };
 use leaderboard_app_http::mux::is_mux_upgrade;
 use leaderboard_app_http::protection::{
@@ -287,7 +288,7 @@ async fn forward(
     route: &routes::Path,
     origin: &ClientOrigin,
     is_relayed: bool,
-    Caller { token, key_name, has_unchecked_key, .. }: Caller,
+    Caller { token, reads_own_boards, key_name, has_unchecked_key, .. }: Caller,
     scopes: Option<Scopes>,
 ) -> Result<Response<ReplyBody>, Problem> {
     let (Shared { config, keys, .. }, bodies) = (shared, shared.forwarder.bodies());
@@ -306,7 +307,8 @@ async fn forward(
         request.headers.insert(API_KEY_NAME, name);
     }
     if token.is_some() {
-        request.headers.insert(PLAYER_TOKEN_REQUIRED, HeaderValue::from_static("true"));
+        let value = if reads_own_boards { OWN_BOARDS } else { "true" };
+        request.headers.insert(PLAYER_TOKEN_REQUIRED, HeaderValue::from_static(value));
     }
     // Open nodes take every client for a moderator, who could replace a locked name.
     let lacks_moderate = route.changes_display_name(&request.method)

@@ -96,3 +96,6 @@ pub fn via_entries(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
     let lines = headers.get_all(VIA).into_iter();
     lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
 }
+
+/// The value of [`PLAYER_TOKEN_REQUIRED`] if the token may read only its own boards.
+pub const OWN_BOARDS: &str = "own-boards";

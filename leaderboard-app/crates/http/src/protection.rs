@@ -37,7 +37,7 @@ pub use keys::bearer_header;
 pub use local_key::{LocalKeyError, LocalKeyFile};
 pub use new_key::{KeyArgs, run as run_key_command};
 pub use options::ProtectionOptions;
-pub use permissions::Requirement;
+pub use permissions::{Requirement, TokenBoard};
 pub use proxies::{Network, NetworkError, Proxies};
 pub use quota::{QuotaExceeded, QuotaKind, QuotaShare};
 pub(crate) use raft_env::reload::FileError;

@@ -12,7 +12,7 @@ use http::{HeaderMap, Method};
 use hyper::body::SizeHint;
 
 use crate::headers::IMPORT_ID;
-use crate::protection::permissions::Requirement;
+use crate::protection::permissions::{Requirement, TokenBoard};
 use crate::protection::scope::{Scope, Scopes};
 
 /// Whether a request may be sent again.
@@ -86,6 +86,7 @@ routes! {
     PLAYER_RANKINGS: GET "/player_rankings" Read [Read, Moderate] + Reading;
 
     LIST_BOARDS: GET "/v1/boards" Read [Read, Moderate] + Reading;
+    STANDINGS: GET "/v1/standings" Read [Read, Moderate] + Reading;
     GET_BOARD: GET "/v1/boards/{board}" Read [Read, Moderate] + Reading;
     SET_BOARD: PUT "/v1/boards/{board}" Write [Admin];
     CHANGE_BOARD: PATCH "/v1/boards/{board}" Write [Admin];
@@ -118,6 +119,7 @@ routes! {
     FIND_ROWS: GET "/v1/boards/{board}/players" Read [Read, Moderate] + Reading;
     GET_PROFILE: GET "/v1/players/{player}" Read [Moderate];
     SET_DISPLAY_NAME: PUT "/v1/players/{player}/name" Write [Submit, Moderate];
+    SET_DISPLAY_NAMES: POST "/v1/players:setNames" Write [Submit, Moderate];
     REMOVE_DISPLAY_NAME: DELETE "/v1/players/{player}/name" Write [Submit, Moderate];
     LIST_HIDDEN: GET "/v1/hidden" Read [Moderate];
     HIDE_PLAYER: PUT "/v1/hidden/{player}" Write [Moderate];
@@ -368,9 +370,10 @@ impl Path {
     pub fn requires<'a>(&self, method: &Method, path: &'a str) -> Requirement<'a> {
         let players = self.route(method).and_then(|route| route.players);
         let board = match players {
-            Some(_) if self.is_among(method, OF_DEFAULT_BOARD) => Some("default"),
-            Some(_) => segment(path, "board"),
-            None => None,
+            Some(_) if self.pattern == STANDINGS.pattern => TokenBoard::ChosenByHandler,
+            Some(_) if self.is_among(method, OF_DEFAULT_BOARD) => TokenBoard::Named("default"),
+            Some(_) => segment(path, "board").map_or(TokenBoard::None, TokenBoard::Named),
+            None => TokenBoard::None,
         };
         let reads_rankings = players == Some(Players::Reading);
         Requirement { scopes: self.scopes(method), reads_rankings, board }

@@ -22,6 +22,9 @@ pub const ROWS_PER_WEIGHT: usize = 250;
 /// The most rows of a page.
 const ROWS_MAX: usize = 1000;
 
+/// The most boards in a page of standings, which is also the default.
+pub const STANDINGS_BOARDS_MAX: usize = 100;
+
 /// A row with metadata takes up to as much memory as so many without.
 const ROWS_PER_METADATA: usize = 10;
 
@@ -83,6 +86,9 @@ impl Cost {
 fn shape_of_read(route: &Path, (path, query): (&str, Option<&str>), rows: usize) -> ReadShape {
     let below = path.strip_prefix("/v1/boards/").unwrap_or_default();
     let board = below.split_once('/').map_or(below, |(board, _)| board);
+    let is_of_many = route.pattern == routes::STANDINGS.pattern;
+    let prefix = is_of_many.then(|| query_value(query, "prefix")).flatten();
+    let board = prefix.as_deref().unwrap_or(board);
     let season = query_value(query, "season").unwrap_or_default();
     // A few ranks have many rows only where many players share them.
     let has_few_ranks = rows <= FEW_RANKS && route.pattern == routes::RANKS.pattern;
@@ -111,6 +117,11 @@ fn rows_asked(path: &Path, query: Option<&str>) -> usize {
         it if it == routes::OPENAPI.pattern => ROWS_MAX,
         // A search returns few rows, but looks at many.
         it if it == routes::FIND_ROWS.pattern => 2 * ROWS_PER_WEIGHT,
+        it if it == routes::STANDINGS.pattern => {
+            // The first rows of each board, and the player's.
+            let boards = number("limit").unwrap_or(STANDINGS_BOARDS_MAX);
+            boards.saturating_mul(number("n").unwrap_or(1).saturating_add(1))
+        }
         _ if query.is_none() => 0,
         it if it == routes::FOLLOW_BOARD.pattern => of_list_in_query(query),
         it if it == routes::PLAYER_RANKINGS.pattern => number("limit").unwrap_or(0),

@@ -28,6 +28,7 @@ mod lifecycle;
 mod overwrite;
 mod ranking;
 mod ranking_of;
+mod sanctioned;
 mod season;
 mod set_time;
 mod shared;
@@ -307,6 +308,11 @@ impl BoardState {
     pub(crate) fn row_counts(&self) -> impl Iterator<Item = u64> {
         let ended = self.ended.iter().map(EndedSeason::row_count);
         self.open_rankings().map(Standings::row_count).chain(ended)
+    }
+
+    /// The number of rows in all rankings together.
+    pub(crate) fn row_count(&self) -> u64 {
+        self.row_counts().sum()
     }
 
     /// All rankings, each with whether it is sealed.

@@ -125,6 +125,15 @@ impl Boards {
         self.entries.board(*self.numbers.range::<BoardId, _>(later).next()?.1)
     }
 
+    /// The boards from this name on, in order.
+    pub(crate) fn values_from(
+        &self,
+        name: Bound<&str>,
+    ) -> impl Iterator<Item = &BoardState> + use<'_> {
+        let later = self.numbers.range::<str, _>((name, Bound::Unbounded));
+        later.filter_map(|(_, number)| self.entries.board(*number))
+    }
+
     pub(crate) fn values(&self) -> impl ExactSizeIterator<Item = &BoardState> {
         self.numbers.values().map(|number| self.entries.board(*number).expect(NUMBER_IS_TAKEN))
     }
@@ -149,6 +158,15 @@ impl Boards {
     pub(crate) fn sealed_by(&self, index: LogIndex) -> impl Iterator<Item = &BoardState> {
         let (last, numbers) = &self.sealed;
         self.in_order(numbers.iter().copied().take_while(move |_| *last == index))
+    }
+
+    /// The boards on which a season ends or is sealed by this time, the earliest first.
+    pub(crate) fn due_by(&self, now: Timestamp) -> impl Iterator<Item = &BoardState> {
+        self.numbers_due_by(now).filter_map(|number| self.entries.board(number))
+    }
+
+    fn numbers_due_by(&self, now: Timestamp) -> impl Iterator<Item = u32> {
+        self.deadlines.range(..=(now, u32::MAX)).map(|(_, number)| *number)
     }
 
     fn numbers_of(&self, player: u32) -> impl Iterator<Item = u32> {
@@ -197,15 +215,15 @@ impl Boards {
         Some(self.change_numbered(number, names, change))
     }
 
-    /// Changes the boards that [`BoardState::is_affected`] accepts, in the order of their names.
+    /// Changes the boards of this player, and those whose time is due by then, in the order of their names.
     pub(crate) fn change_affected(
         &mut self,
         player: Option<u32>,
-        now: Timestamp,
+        due_by: Option<Timestamp>,
         names: &mut Names,
         mut change: impl FnMut(&mut BoardState, &mut Names),
     ) {
-        let due = self.deadlines.range(..=(now, u32::MAX)).map(|(_, number)| *number);
+        let due = due_by.into_iter().flat_map(|now| self.numbers_due_by(now));
         let of_player = player.into_iter().flat_map(|player| self.numbers_of(player));
         for number in self.entries.sorted(due.chain(of_player)) {
             self.change_numbered(number, names, &mut change);

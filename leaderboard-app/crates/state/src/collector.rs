@@ -20,8 +20,8 @@ const TURNOVER_MIN: u64 = 1 << 14;
 const WORK: usize = 8;
 /// The places in a unit of work.
 const PLACES_PER_UNIT: usize = 64;
-/// The work for an entry that may have removed many players.
-const WORK_AFTER_MANY: usize = 1 << 16;
+/// The most work for the rows that one entry has dropped. Later entries do the rest.
+const WORK_FOR_DROPPED_MAX: usize = 1 << 16;
 
 /// The progress of collections.
 #[derive(Clone, Debug)]
@@ -64,9 +64,14 @@ impl NameCollector {
         self.turnover_left = self.turnover_left.saturating_sub(1);
     }
 
-    /// Asks for a collection as soon as possible.
-    pub(crate) const fn request_collection(&mut self) {
-        (self.turnover_left, self.extra_work) = (0, WORK_AFTER_MANY);
+    /// Notes that so many rows are gone at once, with a board, a season or a cut. Their names may be free
+    /// now, so a collection begins, but this entry works only in proportion to them.
+    pub(crate) fn on_rows_dropped(&mut self, rows: u64) {
+        if rows > 0 {
+            self.turnover_left = 0;
+            let work = self.extra_work.saturating_add(WORK.saturating_mul(rows as usize));
+            self.extra_work = work.min(WORK_FOR_DROPPED_MAX);
+        }
     }
 
     /// Does the share of one entry.

@@ -90,7 +90,8 @@ pub fn format_score(board: Option<Board<'_>>, score: Score) -> String {
 
 /// Whether the game, and not its staff, has named a player.
 pub const fn is_routine(command: &Command<'_>) -> bool {
-    matches!(command.action, Action::SetDisplayName { .. }) && command.provenance.key_name.is_none()
+    matches!(command.action, Action::SetDisplayName { .. } | Action::SetDisplayNames { .. })
+        && command.provenance.key_name.is_none()
 }
 
 /// The change that an administrator's command made, if any. `state` is as it is afterwards.
@@ -142,6 +143,13 @@ pub fn describe(
             match response.outcomes.as_slice().iter().flatten().count() {
                 0 => return None,
                 scores => describe_overwrite(&pluralize(scores as u64, "score"), season),
+            }
+        }
+        (Action::SetDisplayNames { .. }, _) => {
+            let outcomes = response.outcomes.as_slice().iter();
+            match outcomes.filter(|it| **it == Ok(Applied::DisplayNameSet(true))).count() {
+                0 => return None,
+                names => format!("set {}", pluralize(names as u64, "display name")),
             }
         }
         (action, outcome) => describe_moderation(board, action, outcome)?,

@@ -5,10 +5,12 @@
 //! is the leader's, from the entry.
 
 use std::io;
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use raft_env::sim;
 use raft_state_machine::{
     AppliedEntry, Capture, LogIndex, LogPosition, RestoreError, StateMachine, Timestamp,
 };
@@ -42,6 +44,9 @@ mod moderate;
 mod players;
 pub mod restore;
 mod staff;
+
+/// So many boards take a few milliseconds to end their days.
+const ROLLOVER_BOARDS_MAX: usize = 200;
 
 /// All boards of one Raft group, and the idempotency keys of the commands that changed them.
 #[derive(Clone, Debug)]
@@ -187,6 +192,18 @@ impl Leaderboard {
         self.boards.values().map(|board| board.view(&self.names))
     }
 
+    /// The boards whose names begin with `prefix` and come `after` this one, in order.
+    pub fn boards_with_prefix<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &str,
+    ) -> impl Iterator<Item = Board<'a>> + use<'a> {
+        let first = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
+        let boards = self.boards.values_from(first);
+        let boards = boards.take_while(move |board| board.id.as_str().starts_with(prefix));
+        boards.map(|board| board.view(&self.names))
+    }
+
     /// The board with this name.
     #[must_use]
     pub fn board(&self, id: &BoardId) -> Option<Board<'_>> {
@@ -241,8 +258,16 @@ impl Leaderboard {
     }
 
     /// The action that the leader should propose now; `now` is the clock of the cluster.
-    pub fn due_action(&self, now: Timestamp) -> Option<Action<'static>> {
-        self.time.due_time_command(now, self.latest, self.next_rollover())
+    pub fn due_action(&self, now: Timestamp) -> Option<Action<'_>> {
+        match self.time.due_time_command(now, self.latest, self.next_rollover())? {
+            // All other writes wait for an entry, so each gets only some of the boards.
+            Action::RollOver if self.version.rolls_over_in_parts() => {
+                let boards_max = sim::knob("boards in a part of midnight", ROLLOVER_BOARDS_MAX, 1);
+                let due = self.boards.due_by(now).take(boards_max);
+                Some(Action::RollOverBoards { boards: due.map(|it| it.id.as_str()).collect() })
+            }
+            action => Some(action),
+        }
     }
 
     /// The newest timestamp of the entries that this node has applied since it restored a snapshot.
@@ -284,7 +309,7 @@ impl Leaderboard {
     /// When the next season ends or is sealed.
     #[must_use]
     pub fn next_rollover(&self) -> Option<Timestamp> {
-        let next = self.boards.values().map(BoardState::next_season_deadline).min()?;
+        let next = self.boards.due_by(Timestamp(u64::MAX)).next()?.next_season_deadline();
         (next.0 < u64::MAX).then_some(next)
     }
 
@@ -343,6 +368,8 @@ mod footprint_tests;
 mod late_copy_tests;
 #[cfg(test)]
 mod memory_tests;
+#[cfg(test)]
+mod midnight_tests;
 #[cfg(test)]
 mod moderation_tests;
 #[cfg(test)]

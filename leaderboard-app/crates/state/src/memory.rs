@@ -156,6 +156,10 @@ impl Action<'_> {
             Self::SetDisplayName { player, name: Some(name), .. } => {
                 return name_growth(state, player, name);
             }
+            Self::SetDisplayNames { ref names } => {
+                let growths = names.iter().map(|it| name_growth(state, it.player, it.name));
+                return growths.max().unwrap_or(Growth::None);
+            }
             Self::Ban { .. } | Self::HidePlayer { .. } | Self::HideScores { .. } => {
                 return Growth::Update;
             }

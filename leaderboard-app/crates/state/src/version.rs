@@ -142,6 +142,12 @@ impl Version {
         self >= Self::V11
     }
 
+    /// Whether the leader names the boards whose seasons an entry ends, and a change of a player ends
+    /// only those of that player's boards.
+    pub(crate) fn rolls_over_in_parts(self) -> bool {
+        self >= Self::V11
+    }
+
     /// Whether a board with scores can switch between ordinal and competition ranks.
     pub(crate) fn switches_ranking(self) -> bool {
         self >= Self::V10

@@ -69,7 +69,12 @@ pub(super) async fn set_or_remove(
 
 fn display_name_param(params: &mut Params) -> Result<String, Problem> {
     let text = params.text("display_name")?.ok_or_else(|| params.missing_error("display_name"))?;
-    spelling::display_name(&text)
+    check_display_name(&text)
+}
+
+/// The name as it is stored.
+pub(super) fn check_display_name(text: &str) -> Result<String, Problem> {
+    spelling::display_name(text)
         .map_err(|why| Problem::client_error(Code::InvalidName, format!("`display_name` {why}.")))
 }
 

@@ -10,10 +10,10 @@ use leaderboard_app_state::correction::Replacement;
 use leaderboard_app_state::log::command::{Action, SCORES_MAX};
 use leaderboard_app_state::outcome::Refusal;
 use leaderboard_app_state::types::{BoardId, Score};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::json;
 
+use super::list_result::{ListResult, RefusedItem};
 use super::names;
 use super::scores::{ParsedScore, Reason, enter_slice_for_list};
 use super::view::ALL;
@@ -61,25 +61,6 @@ impl ParsedRow {
     }
 }
 
-/// A score that stays as it was.
-#[derive(Serialize, JsonSchema)]
-struct KeptScore<'a> {
-    /// Its place in `scores`, from 0.
-    position: usize,
-    player: &'a str,
-    error: Reason,
-}
-
-/// What an overwrite has changed.
-#[derive(Serialize, JsonSchema)]
-struct Overwritten<'a> {
-    /// The log index of the entry that decided it.
-    index: u64,
-    /// The number of scores that were set.
-    changed: usize,
-    refused: Vec<KeptScore<'a>>,
-}
-
 /// `POST /v1/boards/{board}/scores:overwrite`
 pub(super) async fn overwrite_scores(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
@@ -103,7 +84,7 @@ pub(super) async fn overwrite_scores(api: Arc<Api>, request: Request) -> Result<
     let decided = writing.for_batch(rows.len()).propose(&api, action).await?;
     let refused = refused_rows(&decided, &rows, &board)?;
     let changed = rows.len() - refused.len();
-    Ok(decided.respond(&Overwritten { index: decided.position().index.0, changed, refused }))
+    Ok(decided.respond(&ListResult { index: Some(decided.position().index.0), changed, refused }))
 }
 
 fn parse_rows(params: &mut Params) -> Result<Vec<ParsedRow>, Problem> {
@@ -123,7 +104,7 @@ fn refused_rows<'a>(
     decided: &WriteResult,
     rows: &'a [ParsedRow],
     board: &BoardId,
-) -> Result<Vec<KeptScore<'a>>, Problem> {
+) -> Result<Vec<RefusedItem<'a>>, Problem> {
     let outcomes = decided.response.outcomes.as_slice();
     let mut refused = Vec::new();
     for (position, (row, outcome)) in rows.iter().zip(outcomes).enumerate() {
@@ -134,7 +115,7 @@ fn refused_rows<'a>(
             return Err(decided.add_position_to_problem(refusal_to_problem(refusal, board)));
         };
         let player = row.score.player.as_str();
-        refused.push(KeptScore { position, player, error: Reason::from_problem(&problem) });
+        refused.push(RefusedItem { position, player, error: Reason::from_problem(&problem) });
     }
     Ok(refused)
 }
@@ -175,7 +156,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         },
     });
     let scores = json!([{ "player": "alice", "score": 12, "if_score": 10 }]);
-    let overwritten = Overwritten { index: 7, changed: 1, refused: Vec::new() };
+    let overwritten = ListResult { index: Some(7), changed: 1, refused: Vec::new() };
     document
         .operation(&routes::OVERWRITE_SCORES, "overwriteScores", "Set the scores of many players")
         .with_description(

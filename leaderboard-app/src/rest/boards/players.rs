@@ -7,7 +7,7 @@ use http::StatusCode;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_state::ranking::standings::Row;
+use leaderboard_app_state::ranking::standings::{Row, Scores};
 use leaderboard_app_state::rules::{Order, Ranking};
 use leaderboard_app_state::types::{Player, Score};
 use schemars::JsonSchema;
@@ -46,11 +46,11 @@ impl<'a> RankingView<'a> {
             Problem::client_error(Code::UnknownPlayer, format!("{player} has no score here."))
         })
     }
+}
 
-    fn percentile_of(self, score: Score) -> f64 {
-        let of = self.scores.len();
-        percent(of - self.scores.count_better_than(score), of)
-    }
+/// The percentage of the ranking's players who have this score, which one of them has, or a worse one.
+pub(super) fn percentile_of(scores: Scores<'_>, score: Score) -> f64 {
+    percent(scores.len() - scores.count_better_than(score), scores.len())
 }
 
 /// Rounds down to two decimal places, so that only the first player has 100.
@@ -67,7 +67,7 @@ pub(super) async fn get_player(api: Arc<Api>, mut request: Request) -> Result<Re
     let query = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let line = |view: RankingView<'_>| {
         let row = view.row_of(&player)?;
-        let percentile = view.percentile_of(row.place.score);
+        let percentile = percentile_of(view.scores, row.place.score);
         Ok(json(&PlayerJson { head: view.common_response_fields(), row: row.into(), percentile }))
     };
     query.read_ranking(&api, &board, line).await

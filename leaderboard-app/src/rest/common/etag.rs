@@ -48,6 +48,12 @@ impl Validator {
         Self { state: leaderboard.boards_digest(), rest: None }
     }
 
+    /// For a response whose tag is only [the hash](Self::covering) of its body. So the tag tells nothing
+    /// of a board that the caller may not read.
+    pub(crate) fn for_body() -> Self {
+        Self { state: Digest::default(), rest: None }
+    }
+
     /// The same, for a response that also depends on these bytes.
     pub(crate) fn covering(self, bytes: &[u8]) -> Self {
         Self { rest: Some(xxh3_64_with_seed(bytes, self.rest.unwrap_or_default())), ..self }

@@ -96,6 +96,24 @@ impl Params {
         Ok(params)
     }
 
+    /// The same, and the values of the one parameter that may be repeated.
+    pub(crate) fn from_query_with_list(
+        query: Option<&str>,
+        allowed: &'static [&'static str],
+        repeated: &str,
+    ) -> Result<(Self, Vec<String>), Problem> {
+        let (mut params, mut values) = (Self::new(allowed), Vec::new());
+        for pair in query.unwrap_or_default().split('&') {
+            match pair.split_once('=').unwrap_or((pair, "")) {
+                (name, value) if name == repeated => {
+                    values.push(percent_decode(value, "query")?.into_owned());
+                }
+                _ => params.add_urlencoded(pair, "query")?,
+            }
+        }
+        Ok((params, values))
+    }
+
     /// The parameters of the query, and none yet of a JSON body that takes other names. The refusal
     /// of a name in the wrong part says where it belongs.
     pub(crate) fn of_query_and_body(

@@ -259,6 +259,18 @@ impl ReadOptions {
         this.read_with_etag(api, |_| usize::MAX, look).await
     }
 
+    /// Responds with the result of `look` for the boards that the caller may read. No such response is
+    /// cached, and its tag covers exactly what it shows.
+    pub(crate) async fn read_some_boards(
+        self,
+        api: &Api,
+        look: impl FnOnce(&Leaderboard) -> Result<Response, Problem>,
+    ) -> Result<Response, Problem> {
+        let this = self.with_body_in_etag();
+        let look = |state: &Leaderboard, _| this.render(api, Validator::for_body(), || look(state));
+        this.read_with_etag(api, |_| usize::MAX, look).await
+    }
+
     /// The response, from the cache if it is a page, and its tag.
     fn render(
         &self,

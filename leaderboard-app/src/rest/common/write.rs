@@ -199,6 +199,7 @@ impl WriteOptions {
         let feature = match action {
             _ if self.player_tag.is_some() => "check a player's `etag`, so nothing was changed",
             Action::SetDisplayName { .. } => "lock a display name",
+            Action::SetDisplayNames { .. } => "set a list of display names",
             Action::Overwrite { .. } => "overwrite a list of scores",
             _ => "keep another number of named seasons than `seasons_kept`",
         };

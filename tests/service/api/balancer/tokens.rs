@@ -479,7 +479,7 @@ async fn token_travels_on_multiplexed_connection() {
     let seen = &node.requests()[0];
     assert!(seen.mux.is_some());
     assert_eq!(seen.header("authorization"), Some(&*format!("Bearer {alice}")));
-    assert_eq!(seen.header("player-token-required"), Some("true"));
+    assert_eq!(seen.header("player-token-required"), Some("own-boards"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -28,7 +28,9 @@ use super::scope::{Scope, Scopes};
 use super::tls::{self, Stream, Tls};
 use super::tokens::{PlayerToken, SigningKeys, is_jwt};
 use super::{Access, Protection, ProtectionError, csrf, reload_logger};
-use crate::headers::{API_KEY_NAME, API_KEY_REQUIRED, API_KEY_UNKNOWN, PLAYER_TOKEN_REQUIRED};
+use crate::headers::{
+    API_KEY_NAME, API_KEY_REQUIRED, API_KEY_UNKNOWN, OWN_BOARDS, PLAYER_TOKEN_REQUIRED,
+};
 use crate::health::{Credential, CredentialTrouble};
 
 mod moderation;
@@ -64,6 +66,8 @@ enum Principal<'a> {
 pub struct Caller {
     /// Its player token.
     pub token: Option<Arc<PlayerToken>>,
+    /// Whether that token limits which boards it reads. Where rankings are public, it does not.
+    pub reads_own_boards: bool,
     /// The name of its API key.
     pub key_name: Option<Arc<str>>,
     /// The scope of that key.
@@ -293,7 +297,10 @@ impl Guard {
             .map_err(Denial::rate_limited)?;
         let Some(scopes) = required.scopes else { return Ok(Caller::default()) };
         let is_public = self.public_rankings && required.reads_rankings;
-        let player = |token| Caller { token: Some(token), ..Caller::default() };
+        // A balancer whose rankings are not public cannot check the boards of a read of many.
+        let reads_own_boards =
+            !is_public || headers.get(PLAYER_TOKEN_REQUIRED).is_some_and(|it| it == OWN_BOARDS);
+        let player = |token| Caller { token: Some(token), reads_own_boards, ..Caller::default() };
         match principal {
             // A client can have the balancer drop the token as a hop-by-hop header.
             Err(denial) if needs_token => Err(denial),
@@ -305,7 +312,7 @@ impl Guard {
                 scope: Some(key.scope),
                 ..Caller::default()
             }),
-            Ok(Principal::Player(token)) if is_public => Ok(player(token)),
+            Ok(Principal::Player(token)) if !reads_own_boards => Ok(player(token)),
             Ok(Principal::Player(token)) => token.authorize_route(required).map(|()| player(token)),
             Err(Denial::NoKey) if is_public => Ok(Caller::default()),
             Err(Denial::NoKey | Denial::UnknownKey) if ring.is_none() => {

@@ -14,32 +14,60 @@ pub struct Requirement<'a> {
     pub scopes: Option<Scopes>,
     /// Whether it needs no credentials where rankings are public.
     pub reads_rankings: bool,
-    /// The board that a player token must name, percent-encoded. `None`: no token allows it.
-    pub board: Option<&'a str>,
+    pub board: TokenBoard<'a>,
+}
+
+/// The board that a player token must have for a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenBoard<'a> {
+    /// No token allows the request.
+    None,
+    /// This one, percent-encoded.
+    Named(&'a str),
+    /// The request reads many boards, and its handler shows only those of the token.
+    ChosenByHandler,
 }
 
 impl Requirement<'_> {
     /// For a request that only an API key allows.
     pub const fn api_key(scopes: Scopes) -> Self {
-        Self { scopes: Some(scopes), reads_rankings: false, board: None }
+        Self { scopes: Some(scopes), reads_rankings: false, board: TokenBoard::None }
     }
 }
+
+const LACKS_BOARD: Denial =
+    Denial::TokenForbids("does not have this board in `boards` or `board_prefixes`");
 
 impl PlayerToken {
     /// Checks the route and the board of a request.
     pub(super) fn authorize_route(&self, required: Requirement<'_>) -> Result<(), Denial> {
-        match required.board.map(|board| percent_decode_str(board).collect::<Vec<_>>()) {
-            Some(_) if self.is_read_only() && !required.reads_rankings => {
-                Err(Denial::TokenForbids("only reads: it has `read_only`"))
+        let board: Vec<u8> = match required.board {
+            TokenBoard::Named(board) => percent_decode_str(board).collect(),
+            TokenBoard::ChosenByHandler => return Ok(()),
+            TokenBoard::None => {
+                return Err(Denial::TokenForbids(
+                    "only submits scores and reads the rankings of its boards; this needs an API key",
+                ));
             }
-            Some(board) if self.has_board(&board) => Ok(()),
-            Some(_) => Err(Denial::TokenForbids(
-                "does not have this board in `boards` or `board_prefixes`",
-            )),
-            None => Err(Denial::TokenForbids(
-                "only submits scores and reads the rankings of its boards; this needs an API key",
-            )),
+        };
+        if required.reads_rankings {
+            self.check_reading(&board)
+        } else if self.is_read_only() {
+            Err(Denial::TokenForbids("only reads: it has `read_only`"))
+        } else if self.may_write(&board) {
+            Ok(())
+        } else if self.may_read(&board) {
+            Err(Denial::TokenForbids(
+                "only reads this board: it is not in `boards` or `board_prefixes`",
+            ))
+        } else {
+            Err(LACKS_BOARD)
         }
+    }
+
+    /// Checks a read of the board with this name.
+    pub fn check_reading(&self, board: &[u8]) -> Result<(), Denial> {
+        self.may_read(board).ok_or(LACKS_BOARD)
     }
 
     /// Checks the players of a submission, by the names under which their scores would be stored.

@@ -79,6 +79,11 @@ struct Claims {
     /// A claim of its own, because a board may have `*` in its name.
     #[serde(default, deserialize_with = "present")]
     board_prefixes: Option<Vec<String>>,
+    /// Further boards, only for reading. A node that does not know these claims grants less, never more.
+    #[serde(default, deserialize_with = "present")]
+    read_boards: Option<Vec<String>>,
+    #[serde(default, deserialize_with = "present")]
+    read_board_prefixes: Option<Vec<String>>,
     #[serde(default)]
     read_only: bool,
     /// Of any type: an unusable name must not cost the player a score.
@@ -131,7 +136,8 @@ impl SigningKeys {
             .ok_or("is not signed with a secret of --token-keys and the algorithm of that line")?;
         let claims = parse_object(payload).ok_or(
             "needs `sub` (a string), `boards` (an array of strings) and `exp` (a number). If it \
-            has them, `read_only` must be true or false, `board_prefixes` an array of strings, \
+            has them, `read_only` must be true or false, `board_prefixes`, `read_boards` and \
+            `read_board_prefixes` arrays of strings, \
             `nbf` must be a number, and `aud` a string or an array of strings",
         )?;
         PlayerToken::new(claims, Arc::clone(key))
@@ -175,6 +181,8 @@ impl PlayerToken {
             Err("is not valid yet (`nbf`)")
         } else if claims.board_prefixes.iter().flatten().any(String::is_empty) {
             Err("has an empty string in `board_prefixes`, which would match every board")
+        } else if claims.read_board_prefixes.iter().flatten().any(String::is_empty) {
+            Err("has an empty string in `read_board_prefixes`, which would match every board")
         } else {
             Ok(Self { claims, key })
         }
@@ -184,10 +192,27 @@ impl PlayerToken {
         &self.claims.sub
     }
 
-    pub(super) fn has_board(&self, board: &[u8]) -> bool {
+    /// Whether it has this board for submissions, unless it is read-only.
+    pub(super) fn may_write(&self, board: &[u8]) -> bool {
         let Claims { boards, board_prefixes, .. } = &self.claims;
         boards.iter().flatten().any(|own| own.as_bytes() == board)
             || board_prefixes.iter().flatten().any(|prefix| board.starts_with(prefix.as_bytes()))
+    }
+
+    pub(super) fn may_read(&self, board: &[u8]) -> bool {
+        self.readable_boards().any(|own| own.as_bytes() == board)
+            || self.readable_prefixes().any(|prefix| board.starts_with(prefix.as_bytes()))
+    }
+
+    /// The boards that it may read by their whole names.
+    pub fn readable_boards(&self) -> impl Iterator<Item = &str> {
+        self.claims.boards.iter().chain(&self.claims.read_boards).flatten().map(String::as_str)
+    }
+
+    /// It may also read every board whose name begins with one of these.
+    pub fn readable_prefixes(&self) -> impl Iterator<Item = &str> {
+        let Claims { board_prefixes, read_board_prefixes, .. } = &self.claims;
+        board_prefixes.iter().chain(read_board_prefixes).flatten().map(String::as_str)
     }
 
     pub(super) const fn is_read_only(&self) -> bool {

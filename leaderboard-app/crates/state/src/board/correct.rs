@@ -1,6 +1,5 @@
 //! Corrections by an administrator: each affects one ranking or one player, and nothing else.
 
-use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::ops::DerefMut;
 
@@ -193,21 +192,7 @@ impl BoardState {
         if !std::mem::take(&mut self.has_reopened) {
             return;
         }
-        // One entry may reopen seasons of all boards, so the smaller side is searched.
-        let rows: u64 = self.row_counts().sum();
-        if rows < bans.len() as u64 {
-            self.carry_out_bans(names, self.banned_players(names, bans), by);
-        } else {
-            self.carry_out_bans(names, bans.iter(), by);
-        }
-    }
-
-    /// The bans of the players of any ranking, in the order of their names.
-    fn banned_players<'a>(&self, names: &'a Names, bans: &'a Bans) -> BTreeMap<&'a str, &'a Ban> {
-        let numbers =
-            self.all_rankings().flat_map(|it| it.player_places().numbers_from(0, usize::MAX));
-        let players = numbers.map(|number| names.name_store().get(number));
-        players.filter_map(|player| Some((player, bans.get(player)?))).collect()
+        self.carry_out_bans(names, self.bans_of_players(names, bans), by);
     }
 
     fn carry_out_bans<'a>(
@@ -343,7 +328,8 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(test_size::share(64)))]
 
         #[test]
-        fn reopened_board_with_fewer_rows_than_bans_matches_visit_of_all_bans(
+        fn reopened_board_beside_few_or_many_bans_matches_visit_of_all_bans(
+            others in prop::sample::select(vec![0, 40]),
             own in prop::array::uniform3(prop::option::of(any::<bool>())),
         ) {
             let (mut board, mut names) = sample_board(Rules::default());
@@ -353,7 +339,7 @@ mod tests {
                     bans.insert(player, Ban { keeps_scores, ..Ban::default() });
                 }
             }
-            for number in 0..20 {
+            for number in 0..others {
                 let other = format!("b{number}");
                 names.intern(&other);
                 bans.insert(&other, Ban { keeps_scores: number % 2 == 0, ..Ban::default() });

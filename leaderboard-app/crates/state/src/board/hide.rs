@@ -64,7 +64,7 @@ impl BoardState {
         let keys = self.all_rankings().flat_map(Standings::hidden_keys);
         let were_hidden: BTreeSet<_> = keys.map(|key| names.name_store().get(key.player)).collect();
         // Those who leave the ranks come first, so that those who return evict as few as possible.
-        for player in hidden.iter_after("").map(|it| it.0).chain(were_hidden) {
+        for player in self.hidden_players(names, hidden).into_iter().chain(were_hidden) {
             self.change_hiding(names, (names.number_of(player), player), Rankings::All, by, |it| {
                 also(player, it);
                 it.player = hidden.contains(player);

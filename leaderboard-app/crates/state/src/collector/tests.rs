@@ -76,6 +76,24 @@ fn deleting_board_or_season_frees_player_names() {
     assert_eq!(state.names_and_boards().0.len(), 1);
 }
 
+#[test]
+fn deleting_small_board_beside_large_one_works_in_proportion_to_its_rows() {
+    let mut state = Leaderboard::default().in_newest_version();
+    apply(&mut state, 1, &set_board_action("large", 0, None));
+    for round in 2..6 {
+        apply(&mut state, round, &submit_action("large", &players_for_round(round), 1));
+    }
+    apply(&mut state, 6, &set_board_action("empty", 0, None));
+    apply(&mut state, 7, &set_board_action("small", 0, None));
+    apply(&mut state, 8, &submit_action("small", &[player_name(0)], 1));
+
+    apply(&mut state, 9, &Action::DeleteBoard { board: "empty" });
+    assert!(matches!(state.name_gc_parts().0.phase, Phase::Idle));
+    // The walk over the large board is left to later entries.
+    apply(&mut state, 10, &Action::DeleteBoard { board: "small" });
+    assert!(matches!(state.name_gc_parts().0.phase, Phase::Marking(_)));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
 

@@ -79,7 +79,8 @@ impl Game {
     /// Lets time pass, and proposes what a leader would.
     fn advance_clock(&mut self, ms: u64) {
         self.now += ms;
-        if let Some(due) = self.state.due_action(Timestamp(self.now)) {
+        let state = self.state.clone();
+        if let Some(due) = state.due_action(Timestamp(self.now)) {
             self.run(due).unwrap();
         }
     }

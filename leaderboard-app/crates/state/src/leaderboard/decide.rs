@@ -70,7 +70,7 @@ impl Leaderboard {
         let replay =
             |position, outcomes| Response { replayed: true, ..Response::new(position, outcomes) };
         let scores = if let Action::Submit { scores, .. } = action { scores.len() } else { 0 };
-        if (scores > 0 || matches!(action, Action::CorrectRows { .. } | Action::Overwrite { .. }))
+        if (scores > 0 || action.has_rows())
             && let Some(batch) = self.keys.look_up_batch(asked)
         {
             let outcomes = batch.outcomes().into_iter().map(|it| action.outcome(it));

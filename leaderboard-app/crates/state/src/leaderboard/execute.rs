@@ -15,7 +15,6 @@ use crate::log::command::{ALL_TIME_ONLY, Action, Presence};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::names::Names;
-use crate::ranking::standings::Standings;
 use crate::rules::{Rules, RulesChange};
 use crate::staff_changes::StaffChanges;
 use crate::types::BoardId;
@@ -99,7 +98,9 @@ impl Leaderboard {
             Action::SetDisplayName { player, name, locks } => {
                 Ok(self.name_player(player, name, locks, by))
             }
-            Action::RollOver => self.roll_over(by),
+            Action::SetDisplayNames { ref names } => return self.import_names(names, by),
+            Action::RollOver => self.roll_over(None, by),
+            Action::RollOverBoards { ref boards } => self.roll_over(Some(boards), by),
             Action::SetTime { .. } => {
                 self.move_seasons(by, |board, names| board.set_time(names, by))
             }
@@ -152,9 +153,11 @@ impl Leaderboard {
         written.unwrap_or(Err(Refusal::UnknownBoard))
     }
 
-    /// The same for the boards of a player, and for those whose time is due. That holds for an unknown
-    /// name too: nodes differ in the unused names that they still have. Returns how often `write` has
-    /// returned true.
+    /// The same for the boards of a player. Each first gets the ends and seals that are due, so the change
+    /// misses none. Returns how often `write` has returned true.
+    ///
+    /// Before version 11, all other boards whose time is due are written too. That holds for an unknown
+    /// name as well: nodes differ in the unused names that they still have.
     pub(super) fn write_boards_of(
         &mut self,
         player: Option<u32>,
@@ -162,7 +165,8 @@ impl Leaderboard {
         mut write: impl FnMut(&mut BoardState, &mut Names) -> bool,
     ) -> u64 {
         let mut count = 0;
-        self.boards.change_affected(player, by.now, &mut self.names, |board, names| {
+        let also_due_by = (!by.cluster.rolls_over_in_parts()).then_some(by.now);
+        self.boards.change_affected(player, also_due_by, &mut self.names, |board, names| {
             board.roll_seasons_and_attach_history(&self.recent, names, &self.bans, by);
             count += u64::from(write(board, names));
         });
@@ -238,18 +242,14 @@ impl Leaderboard {
             if presence == Presence::Absent {
                 return Err(Refusal::BoardExists);
             }
-            let players =
-                |board: &BoardState| board.all_rankings().map(Standings::len).sum::<u64>();
-            let before = players(board);
+            let rows_before = board.row_count();
             let mut change = |board: &mut BoardState| board.change_rules(names, rules, version, by);
             let changed = match version.extends_boards() {
                 true => board.track_season_changes(by, change),
                 false => change(board).map(drop),
             };
             board.remove_banned(names, &self.bans, by);
-            if players(board) < before {
-                self.collector.request_collection();
-            }
+            self.collector.on_rows_dropped(rows_before.saturating_sub(board.row_count()));
             changed.map(|()| Applied::BoardChanged)
         });
         if let Some(outcome) = changed {
@@ -277,8 +277,9 @@ impl Leaderboard {
         if name == BoardId::default().as_str() {
             return Err(Refusal::BoardOfVotes);
         }
-        drop_in_background(self.boards.remove(name).ok_or(Refusal::UnknownBoard)?);
-        self.collector.request_collection();
+        let board = self.boards.remove(name).ok_or(Refusal::UnknownBoard)?;
+        self.collector.on_rows_dropped(board.row_count());
+        drop_in_background(board);
         Ok(Applied::BoardDeleted)
     }
 
@@ -289,23 +290,35 @@ impl Leaderboard {
         action: SeasonAction,
         by: ApplyContext,
     ) -> Outcome {
-        self.write_board(board, by, |board, names, sanctions| {
+        let dropped = self.write_board(board, by, |board, names, sanctions| {
+            let rows_before = board.row_count();
             board.track_season_changes(by, |board| {
                 board.change_season(season, action, by).map(|()| Vec::new())
             })?;
             board.remove_banned(names, sanctions.0, by);
-            Ok(())
+            Ok(rows_before.saturating_sub(board.row_count()))
         })?;
-        self.collector.request_collection();
+        self.collector.on_rows_dropped(dropped);
         Ok(Applied::SeasonChanged)
     }
 
-    fn roll_over(&mut self, by: ApplyContext) -> Outcome {
-        self.collector.request_collection();
-        self.boards.change_affected(None, by.now, &mut self.names, |board, names| {
+    /// Ends the seasons that are over, on these boards or on all.
+    fn roll_over(&mut self, boards: Option<&[&str]>, by: ApplyContext) -> Outcome {
+        let mut roll_over = |board: &mut BoardState, names: &mut Names| {
+            let rows_before = board.row_count();
             board.roll_over_seasons(by);
             board.remove_banned(names, &self.bans, by);
-        });
+            self.collector.on_rows_dropped(rows_before.saturating_sub(board.row_count()));
+        };
+        match boards {
+            None => self.boards.change_affected(None, Some(by.now), &mut self.names, roll_over),
+            Some(boards) => {
+                // A board may be gone since the leader has named it.
+                for board in boards {
+                    self.boards.change(*board, &mut self.names, &mut roll_over);
+                }
+            }
+        }
         Ok(Applied::Done)
     }
 

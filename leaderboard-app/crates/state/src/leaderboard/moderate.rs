@@ -5,7 +5,7 @@ use crate::bans::Ban;
 use crate::board::{ApplyContext, Rankings};
 use crate::correction::{RowChange, RowCorrection};
 use crate::hiding::{HiddenBy, Hiding};
-use crate::log::command::ALL_TIME_ONLY;
+use crate::log::command::{ALL_TIME_ONLY, PlayerName};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::names::{DisplayName, NameSource};
@@ -105,6 +105,17 @@ impl Leaderboard {
         let source = if locks { NameSource::Locked } else { NameSource::Request };
         let name = name.map(|text| DisplayName { text, source });
         Applied::DisplayNameSet(self.set_display_name(player, name, by))
+    }
+
+    /// A file from the game has the very names that moderators have replaced, so their locks hold.
+    pub(super) fn import_names(&mut self, names: &[PlayerName<'_>], by: ApplyContext) -> Outcomes {
+        let set_name = |&PlayerName { player, name }: &PlayerName<'_>| {
+            if self.has_locked_name(player) {
+                return Err(Refusal::NameLocked);
+            }
+            Ok(self.name_player(player, Some(name), false, by))
+        };
+        Outcomes::of_rows(names.iter().map(set_name).collect())
     }
 
     pub(super) fn correct_rows(

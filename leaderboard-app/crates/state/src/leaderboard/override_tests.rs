@@ -183,3 +183,28 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn list_of_names_neither_locks_name_nor_replaces_locked_one_and_is_replayed() {
+    let mut cluster = Cluster::new();
+    cluster
+        .apply(Action::SetDisplayName { player: "ann", name: Some("Kept"), locks: true })
+        .unwrap();
+    let names =
+        ["ann", "bea"].map(|player| crate::log::command::PlayerName { player, name: "New" });
+    let overrides = Overrides { replaces_locked_name: true, ..Overrides::default() };
+    let action = Action::SetDisplayNames { names: names.to_vec() };
+    let command = Command { key: Some("k"), overrides, ..action.into() };
+    assert_eq!(cluster.apply(command.clone()), Err(Refusal::NameLocked));
+    assert_eq!(
+        ["ann", "bea"].map(|it| cluster.state.display_name(it)),
+        [Some("Kept"), Some("New")]
+    );
+
+    // Without an override, so a lock would refuse it.
+    cluster
+        .apply(Action::SetDisplayName { player: "bea", name: Some("Own"), locks: false })
+        .unwrap();
+    assert_eq!(cluster.apply(command), Err(Refusal::NameLocked));
+    assert_eq!(cluster.state.display_name("bea"), Some("Own"));
+}

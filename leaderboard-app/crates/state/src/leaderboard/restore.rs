@@ -142,6 +142,7 @@ impl Leaderboard {
             ranking.start_history_at(by.index);
         }
         if let Some(replaced) = self.boards.insert(board) {
+            self.collector.on_rows_dropped(replaced.row_count());
             drop_in_background(replaced);
         }
         Ok(Applied::BoardCreated)
@@ -175,8 +176,8 @@ impl Leaderboard {
         if !staging.backlog().is_empty() {
             self.last_removal = by.index;
         }
-        // Some names may have been in use only on the staged board, or on the one that it replaces.
-        self.collector.request_collection();
+        // Some names may have been in use only on the staged board.
+        self.collector.on_rows_dropped(staging.board.as_ref().map_or(0, BoardState::row_count));
         Some(staging)
     }
 
@@ -193,7 +194,14 @@ impl Leaderboard {
         outcomes: &Outcomes,
         by: ApplyContext,
     ) {
+        if self.stagings.is_empty() {
+            return;
+        }
         let action = &command.action;
+        // A backlog has commands of version 7. It runs on one board, so there the two do the same.
+        let roll_over = Command::from(Action::RollOver);
+        let deferred =
+            if let Action::RollOverBoards { .. } = action { &roll_over } else { command };
         let sanctions = (&self.bans, &self.hidden);
         let mut ended = Vec::new();
         for (name, staging) in &mut self.stagings {
@@ -219,8 +227,17 @@ impl Leaderboard {
                 {
                     false
                 }
-                Some(_) => v7::defer(name, staging, live, command, outcomes, by),
-                None => legacy::defer((name, staging), sanctions, live, (action, outcomes), by),
+                // Most parts of a midnight are about other boards, and must not fill the backlog.
+                _ if let Action::RollOverBoards { boards } = action
+                    && !boards.contains(&name.as_str()) =>
+                {
+                    true
+                }
+                Some(_) => v7::defer(name, staging, live, deferred, outcomes, by),
+                None => {
+                    let entry = (&deferred.action, outcomes);
+                    legacy::defer((name, staging), sanctions, live, entry, by)
+                }
             };
             // The restore counts as of its first step, so it must not take back a later deletion.
             let is_deleted = outcomes.as_slice() == [Ok(Applied::BoardDeleted)]

@@ -53,6 +53,8 @@
 //! | text, text, rows | from version 10: 28, *correct rows*: the board, the player, the rows as in `correction.rs` | |
 //! | text, text, number | from version 11: 29, *overwrite*: the board, the season or `all`, how many rows follow | |
 //! | score, 1, 8 | of each row: a score as in *submit*; 0, or 1 and the score that it replaces | |
+//! | number, texts | from version 11: 30, *roll over some boards*: how many, their names | |
+//! | number, texts | from version 11: 31, *set display names*: how many; of each, the player and the name | |
 //!
 //! No bytes follow. [`Version`] says how the versions differ in meaning.
 
@@ -116,6 +118,8 @@ pub(crate) mod kind {
     pub(crate) const BAN_ON_TERMS: u8 = 27;
     pub(crate) const CORRECT_ROWS: u8 = 28;
     pub(crate) const OVERWRITE: u8 = 29;
+    pub(crate) const ROLL_OVER_BOARDS: u8 = 30;
+    pub(crate) const SET_DISPLAY_NAMES: u8 = 31;
 }
 
 pub(crate) const PRESENCES: [Presence; 3] = [Presence::Present, Presence::Either, Presence::Absent];
@@ -135,7 +139,7 @@ pub(crate) const fn has_kind(version: u8, kind: u8) -> bool {
             | (6, VOTE..=NOTE)
             | (7..=9, VOTE..=BAN_ON_TERMS)
             | (10, VOTE..=CORRECT_ROWS)
-            | (11, VOTE..=OVERWRITE)
+            | (11, VOTE..=SET_DISPLAY_NAMES)
     )
 }
 

@@ -128,6 +128,8 @@ pub enum Action<'a> {
     Unban { player: &'a str },
     /// Ends the seasons that are over, and begins the next ones.
     RollOver,
+    /// The same, on these boards only.
+    RollOverBoards { boards: Vec<&'a str> },
     /// Lets each node compare its state with the leader's, right after the previous comparison.
     Compare { before: Option<Mark> },
     /// Sets the time of the boards; only with `back` may it go back.
@@ -150,10 +152,22 @@ pub enum Action<'a> {
     /// Sets or removes a player's display name. If it locks the name, which needs one, only a command
     /// with the [override](Overrides::replaces_locked_name) can change it again.
     SetDisplayName { player: &'a str, name: Option<&'a str>, locks: bool },
+    /// Sets the display names of several players, each decided on its own. It neither locks a name, nor
+    /// replaces a locked one.
+    SetDisplayNames { names: Vec<PlayerName<'a>> },
     /// Gives these offsets to all boards that have a time zone of that name.
     RenewZone { zone: Zone },
     /// Changes nothing: it records a change of the members or of the leader, with its provenance.
     Note { text: &'a str },
+}
+
+/// A display name for a player.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PlayerName<'a> {
+    /// The player's id.
+    pub player: &'a str,
+    /// One line of text.
+    pub name: &'a str,
 }
 
 /// A step of the restore of a board. The `id` of a restore is the index of its first step.
@@ -216,7 +230,9 @@ impl<'a> Action<'a> {
             | Self::SetDisplayName { .. }
             | Self::RenewZone { .. }
             | Self::Note { .. }
+            | Self::SetDisplayNames { .. }
             | Self::RollOver
+            | Self::RollOverBoards { .. }
             | Self::Compare { .. }
             | Self::SetTime { .. }
             | Self::TrimKeys { .. }
@@ -250,7 +266,9 @@ impl<'a> Action<'a> {
         match self {
             Self::SetBoard { rules: RulesChange { named_seasons_kept: Some(_), .. }, .. }
             | Self::SetDisplayName { locks: true, .. }
-            | Self::Overwrite { .. } => Version::V11,
+            | Self::Overwrite { .. }
+            | Self::RollOverBoards { .. }
+            | Self::SetDisplayNames { .. } => Version::V11,
             Self::CorrectRows { .. } => Version::V10,
             Self::SetScore { keeps_metadata: true, .. } => Version::V9,
             Self::Restore { step: RestoreStep::Finish { undo: Some(_), .. }, .. }
@@ -268,6 +286,14 @@ impl<'a> Action<'a> {
             | Self::Note { .. } => Version::V6,
             _ => Version::BASE,
         }
+    }
+
+    /// Whether the action has a list of rows or names, each with an outcome of its own.
+    pub(crate) const fn has_rows(&self) -> bool {
+        matches!(
+            self,
+            Self::CorrectRows { .. } | Self::Overwrite { .. } | Self::SetDisplayNames { .. }
+        )
     }
 
     /// Whether the action creates its board if that is missing.

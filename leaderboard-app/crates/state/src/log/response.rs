@@ -137,9 +137,10 @@ impl Action<'_> {
                 | Self::UnhideScores { .. },
             ) => Ok(Applied::HidingChanged(boards)),
             (Stored::PlayerRemoved { boards }, _) => Ok(Applied::PlayerRemoved(boards)),
-            (Stored::PlayerRenamed { boards }, Self::SetDisplayName { .. }) => {
-                Ok(Applied::DisplayNameSet(boards > 0))
-            }
+            (
+                Stored::PlayerRenamed { boards },
+                Self::SetDisplayName { .. } | Self::SetDisplayNames { .. },
+            ) => Ok(Applied::DisplayNameSet(boards > 0)),
             (Stored::PlayerRenamed { boards }, _) => Ok(Applied::PlayerRenamed(boards)),
             (Stored::OutOfBounds { score, delta }, _) => Err(Refusal::OutOfBounds { score, delta }),
             (Stored::UnknownBoard, _) => Err(Refusal::UnknownBoard),
@@ -190,7 +191,9 @@ impl Action<'_> {
             (Code::ConditionFailed, Self::Restore { .. }) => Refusal::RestoreEnded,
             (Code::ConditionFailed, _) => Refusal::ConditionFailed,
             (Code::UnknownSeason, _) => Refusal::UnknownSeason,
-            (Code::PlayerExists, Self::SetDisplayName { .. }) => Refusal::NameLocked,
+            (Code::PlayerExists, Self::SetDisplayName { .. } | Self::SetDisplayNames { .. }) => {
+                Refusal::NameLocked
+            }
             (Code::PlayerExists, _) => Refusal::NameTaken,
         }
     }

@@ -416,7 +416,7 @@ fn clock_rewind_reopens_season_from_legacy_snapshot() {
     // The day ends at midnight, though the time of the log stands still.
     let midnight = run.leaderboard.next_rollover().unwrap();
     assert_eq!(run.leaderboard.due_action(NOW), None);
-    let due = run.leaderboard.due_action(midnight).unwrap();
-    run.apply(&(0, Command::from(due).encode(Version::NEWEST)));
+    let due = Command::from(run.leaderboard.due_action(midnight).unwrap()).encode(Version::NEWEST);
+    run.apply(&(0, due));
     assert_eq!(days(&run.leaderboard)[0], ("2026-12-24".to_owned(), true, 0));
 }

@@ -6,6 +6,7 @@ use http::header::WWW_AUTHENTICATE;
 use super::*;
 use crate::headers::FORWARDED_FOR;
 use crate::protection::keys::format_key_line;
+use crate::protection::permissions::TokenBoard;
 
 const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
@@ -42,7 +43,7 @@ async fn admission_requires_one_valid_key_with_scope() {
         for key in keys {
             headers.append(AUTHORIZATION, key.parse().unwrap());
         }
-        let required = Requirement { scopes, reads_rankings: false, board: None };
+        let required = Requirement { scopes, reads_rankings: false, board: TokenBoard::None };
         guard.check_without_local_key(CLIENT, &headers, required).map(drop)
     };
     let (look, votes) = (Some(Scope::Read.and_above()), Some(Scope::Submit.and_above()));
@@ -247,7 +248,11 @@ fn build_token_guard(change: impl FnOnce(&mut Protection)) -> (Guard, tempfile::
 }
 
 fn reading(board: &str) -> Requirement<'_> {
-    Requirement { scopes: Some(Scope::Read.and_above()), reads_rankings: true, board: Some(board) }
+    Requirement {
+        scopes: Some(Scope::Read.and_above()),
+        reads_rankings: true,
+        board: TokenBoard::Named(board),
+    }
 }
 
 fn bearing(secret: &str) -> HeaderMap {

@@ -195,6 +195,8 @@ fn later_changes<'a>(
         | Action::Overwrite { .. }
         | Action::Restore { .. }
         | Action::SetDisplayName { .. }
+        | Action::SetDisplayNames { .. }
+        | Action::RollOverBoards { .. }
         | Action::Note { .. }
         | Action::Compare { .. }
         | Action::TrimKeys { .. }

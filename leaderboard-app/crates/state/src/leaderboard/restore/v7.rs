@@ -106,6 +106,7 @@ pub(super) fn counted_part<'a>(
             Action::DeleteBoard { .. }
             | Action::Restore { .. }
             | Action::SetDisplayName { .. }
+            | Action::SetDisplayNames { .. }
             | Action::Note { .. }
             | Action::Compare { .. }
             | Action::TrimKeys { .. }

@@ -9,7 +9,7 @@ use crate::correction::Replacement;
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::{Digest, Mark};
 use crate::hiding::REASON_BYTES_MAX;
-use crate::log::command::{Action, SCORES_MAX};
+use crate::log::command::{Action, PlayerName, SCORES_MAX};
 use crate::ranking::names::DISPLAY_NAME_BYTES_MAX;
 use crate::rules::{METADATA_BYTES_MAX, RulesChange};
 use crate::types;
@@ -28,6 +28,8 @@ impl<'a> Action<'a> {
             Self::DeleteBoard { .. } => kind::DELETE_BOARD,
             Self::RemovePlayer { .. } => kind::REMOVE_PLAYER,
             Self::RollOver => kind::ROLL_OVER,
+            Self::RollOverBoards { .. } => kind::ROLL_OVER_BOARDS,
+            Self::SetDisplayNames { .. } => kind::SET_DISPLAY_NAMES,
             Self::Compare { .. } => kind::COMPARE,
             Self::SetTime { .. } => kind::SET_TIME,
             Self::SetScore { .. } => kind::SET_SCORE,
@@ -60,8 +62,7 @@ impl<'a> Action<'a> {
             }
             Self::Submit { board, season, ref scores } => {
                 put_names(bytes, [board, season.unwrap_or_default()]);
-                codec::put_varint(bytes, scores.len() as u64);
-                scores.iter().for_each(|score| put_submission(bytes, score));
+                put_list(bytes, scores, put_submission);
             }
             Self::SetBoard { board, presence, ref rules } => {
                 put_names(bytes, [board]);
@@ -73,6 +74,12 @@ impl<'a> Action<'a> {
                 put_names(bytes, [board.unwrap_or_default(), player]);
             }
             Self::RollOver | Self::RaiseVersion => {}
+            Self::RollOverBoards { ref boards } => {
+                put_list(bytes, boards, |bytes, board| put_names(bytes, [board]));
+            }
+            Self::SetDisplayNames { ref names } => {
+                put_list(bytes, names, |bytes, it| put_names(bytes, [it.player, it.name]));
+            }
             Self::Compare { before } => put_mark(bytes, before),
             Self::SetTime { now, back } => {
                 bytes.put_u64_le(now.0);
@@ -89,7 +96,7 @@ impl<'a> Action<'a> {
             }
             Self::Overwrite { board, season, ref rows } => {
                 put_names(bytes, [board, season]);
-                put_replacements(bytes, rows);
+                put_list(bytes, rows, put_replacement);
             }
             Self::RenamePlayer { player, to } => put_names(bytes, [player, to]),
             Self::RemoveFromSeason { board, season, player } => {
@@ -238,6 +245,12 @@ impl<'a> Action<'a> {
                 season: read_name(reader)?,
                 rows: read_list(reader, read_replacement)?,
             },
+            kind::ROLL_OVER_BOARDS => {
+                Self::RollOverBoards { boards: read_list(reader, read_name)? }
+            }
+            kind::SET_DISPLAY_NAMES => {
+                Self::SetDisplayNames { names: read_list(reader, read_player_name)? }
+            }
             kind => return Err(DecodeError::UnknownKind(kind)),
         })
     }
@@ -259,14 +272,20 @@ fn read_list<'a, T>(
     (0..count).map(|_| read_item(reader)).collect()
 }
 
-fn put_replacements(bytes: &mut Vec<u8>, rows: &[Replacement<'_>]) {
-    codec::put_varint(bytes, rows.len() as u64);
-    for Replacement { score, previous } in rows {
-        put_submission(bytes, score);
-        bytes.put_u8(previous.is_some().into());
-        if let Some(previous) = previous {
-            bytes.put_i64_le(previous.get());
-        }
+fn put_list<T>(bytes: &mut Vec<u8>, items: &[T], put_item: impl Fn(&mut Vec<u8>, &T)) {
+    codec::put_varint(bytes, items.len() as u64);
+    items.iter().for_each(|item| put_item(bytes, item));
+}
+
+fn read_player_name<'a>(reader: &mut Reader<'a>) -> Result<PlayerName<'a>, DecodeError> {
+    Ok(PlayerName { player: read_name(reader)?, name: reader.read_line(DISPLAY_NAME_BYTES_MAX)? })
+}
+
+fn put_replacement(bytes: &mut Vec<u8>, Replacement { score, previous }: &Replacement<'_>) {
+    put_submission(bytes, score);
+    bytes.put_u8(previous.is_some().into());
+    if let Some(previous) = previous {
+        bytes.put_i64_le(previous.get());
     }
 }
 

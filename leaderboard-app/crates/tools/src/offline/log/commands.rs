@@ -5,7 +5,7 @@ use leaderboard_app_state::board::{SeasonAction, Submission};
 use leaderboard_app_state::correction::{Replacement, RowChange, RowCorrection};
 use leaderboard_app_state::encoding::codec::DecodeError;
 use leaderboard_app_state::log::codec::Logged;
-use leaderboard_app_state::log::command::{Action, Presence, RestoreStep};
+use leaderboard_app_state::log::command::{Action, PlayerName, Presence, RestoreStep};
 use leaderboard_app_state::rules::{Rules, RulesChange};
 use leaderboard_app_state::text::{format_timestamp, pluralize, quote_if_needed};
 use leaderboard_app_state::version::Version;
@@ -216,18 +216,28 @@ impl CommandField {
 
     fn plain(action: &Action<'_>, key: Option<String>) -> Option<Self> {
         let (board, player) = (("board", action.board()), ("player", action.player()));
-        let corrected;
+        let list;
         let (kind, fields) = match *action {
             Action::CorrectRows { ref rows, .. } => {
-                corrected = Vec::from_iter(rows.iter().map(format_correction)).join(", ");
-                ("correct_rows", vec![board, player, ("rows", Some(&*corrected))])
+                list = Vec::from_iter(rows.iter().map(format_correction)).join(", ");
+                ("correct_rows", vec![board, player, ("rows", Some(&*list))])
             }
             Action::Overwrite { season, ref rows, .. } => {
                 let format_row = |row: &Replacement<'_>| {
                     format!("{} {}", quote_if_needed(row.score.player), row.score.score)
                 };
-                corrected = Vec::from_iter(rows.iter().map(format_row)).join(", ");
-                ("overwrite", vec![board, ("season", Some(season)), ("rows", Some(&*corrected))])
+                list = Vec::from_iter(rows.iter().map(format_row)).join(", ");
+                ("overwrite", vec![board, ("season", Some(season)), ("rows", Some(&*list))])
+            }
+            Action::RollOverBoards { ref boards } => {
+                list = Vec::from_iter(boards.iter().map(|it| quote_if_needed(it))).join(", ");
+                ("turn_boards", vec![("boards", Some(&*list))])
+            }
+            Action::SetDisplayNames { ref names } => {
+                let format_name =
+                    |it: &PlayerName<'_>| format!("{} {:?}", quote_if_needed(it.player), it.name);
+                list = Vec::from_iter(names.iter().map(format_name)).join(", ");
+                ("set_display_names", vec![("names", Some(&*list))])
             }
             Action::DeleteBoard { .. } => ("delete_board", vec![board]),
             Action::HidePlayer { reason, .. } => {

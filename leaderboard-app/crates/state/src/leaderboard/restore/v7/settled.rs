@@ -49,7 +49,7 @@ impl<'a> Settled<'a> {
         by: ApplyContext,
     ) {
         let Self { board, names, conflicts } = self;
-        for (player, ban) in bans.iter() {
+        for (player, ban) in board.bans_of_players(names, bans) {
             if followed.get(player).is_none_or(|it| it.keeps_scores != ban.keeps_scores) {
                 board.ban(names, (names.number_of(player), player), ban.keeps_scores, by);
             }
@@ -110,12 +110,11 @@ impl<'a> Settled<'a> {
         let board = self.board();
         let mut shown = Vec::new();
         // A ban may have removed the live row, so the hidden rows alone would miss its player.
-        let is_known = |player: &&str| self.names.number_of(player).is_some();
-        let banned: Vec<_> = cluster.bans.iter_after("").filter(is_known).collect();
+        let banned = self.board.bans_of_players(self.names, &cluster.bans);
         for (season, own) in board.rankings() {
             let Some(live_scores) = live.counterpart(season) else { continue };
             let hidden = live_scores.hidden_rows().map(|record| record.player);
-            for player in hidden.chain(banned.iter().copied()) {
+            for player in hidden.chain(banned.iter().map(|(player, _)| *player)) {
                 if own.ranks(player) && !live_scores.ranks(player) {
                     shown.push(Conflict::new(Harm::Shown, Some(player), season.map(Season::name)));
                 }
