@@ -24,6 +24,7 @@ METHODS = [
     ("friends", f"POST {BOARD}/players:batchGet", "Ranks up to 1,000 players among each other."),
     ("search", f"GET {BOARD}/players", "Finds rows by an id, or by a word of a display name."),
     ("distribution", f"GET {BOARD}/distribution", "Reads a histogram of the scores."),
+    ("standings", "GET /v1/standings", "Reads the first rows and one player's row on up to 100 boards."),
     ("boards", "GET /v1/boards", "Lists the boards."),
     ("board", f"GET {BOARD}", "Reads a board's rules, and its `etag` for conditional writes."),
     ("create_board", f"PUT {BOARD}", "Creates a board, or fails with `board_exists`."),
@@ -34,11 +35,14 @@ METHODS = [
     ("reopen_season", f"POST {SEASON}:reopen", "Reopens a named season that is not sealed."),
     ("seal_season", f"POST {SEASON}:seal", "Makes the ranks of an ended season final."),
     ("review", f"GET {BOARD}/review", "Reads the top of a season, with bans and hidden rows."),
+    ("review_players", f"POST {BOARD}/review:batchGet", "Reads up to 1,000 scores, hidden ones too."),
     ("set_display_name", f"PUT {PLAYER}/name", "Sets the name that all rankings show."),
+    ("set_display_names", "POST /v1/players:setNames", "Sets up to 1,000 names, or lists them as `refused`."),
     ("remove_display_name", f"DELETE {PLAYER}/name", "Removes a player's display name."),
     ("find_players", "GET /v1/players", "Finds players of all boards by id or display name."),
     ("profile", f"GET {PLAYER}", "Reads a player's standing, and scores on all boards."),
     ("set_score", f"PUT {ROW}", "Corrects a score in one ranking."),
+    ("overwrite_scores", f"POST {BOARD}/scores:overwrite", "Sets up to 1,000 scores, each on its condition."),
     ("correct_score", f"POST {ROW}/corrections", "Takes one false score out of several rankings."),
     ("remove_score", f"DELETE {ROW}", "Removes a player from a board, or from one season."),
     ("hide_score", f"PUT {BOARD}/hidden/{{player}}", "Hides a player's rows on a board, or in one season."),
@@ -52,7 +56,18 @@ METHODS = [
     ("rename_player", f"PATCH {PLAYER}", "Gives a player another id on all boards."),
     ("erase_player", f"DELETE {PLAYER}", "Removes a player from all boards and seasons."),
 ]
-RENAMED = {"PlayerOnBoard": "Standing", "RefusedScore": "Refusal", "Window2": "Around"}
+RENAMED = {
+    "PlayerOnBoard": "Standing",
+    "RefusedScore": "Refusal",
+    "Standing": "BoardStanding",
+    "Window2": "Around",
+}
+# The items of lists in requests, which have no name in the service's document.
+ITEMS = [
+    ("RowCorrection", f"{ROW}/corrections", "rankings"),
+    ("ScoreOverwrite", f"{BOARD}/scores:overwrite", "scores"),
+    ("PlayerName", "/v1/players:setNames", "names"),
+]
 CLIENT_CODES = ["no_answer", "untrusted_certificate", "unexpected_response", "no_token", "aborted"]
 STRING, INTEGER = {"type": "string"}, {"type": "integer"}
 SCALARS = {
@@ -167,11 +182,12 @@ def read_schemas(api: Schema) -> dict[str, Schema]:
     )
     # Programs also build pages of their own, such as an empty page for an outage, and empty profiles.
     schemas["Page"]["optional"] = ["next"]
-    schemas["Profile"]["optional"] = ["ban_etag", "deletion_etag", "hiding_etag", "name_etag"]
+    schemas["Profile"]["optional"] = ["etag"]
     rules = schemas["Rules"]
     rules["properties"]["windows"] = {"anyOf": [rules["properties"]["windows"], {"type": "null"}]}
-    correction = content(api["paths"][f"{ROW}/corrections"]["post"]["requestBody"])["properties"]["rankings"]
-    schemas["RowCorrection"], correction["items"] = correction["items"], ref("RowCorrection")
+    for name, route, field in ITEMS:
+        listed = content(api["paths"][route]["post"]["requestBody"])["properties"][field]
+        schemas[name], listed["items"] = listed["items"], ref(name)
     board = schemas["Board"]
     schemas["TaggedBoard"] = {
         "properties": {**board["properties"], "etag": STRING},

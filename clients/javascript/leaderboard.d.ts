@@ -118,6 +118,22 @@ declare class Methods {
         buckets?: number;
     }, ...surplus: never[]): Promise<Distribution>;
     /**
+     * Reads the first rows and one player's row on up to 100 boards.
+     * @param {QueryOptions & { season?: string, prefix?: string, board?: Array<string>, player?: string, n?: number, limit?:
+     *   number, cursor?: string }} [options]
+     * @param {never[]} surplus
+     * @returns {Promise<Standings>}
+     */
+    standings(options?: QueryOptions & {
+        season?: string;
+        prefix?: string;
+        board?: Array<string>;
+        player?: string;
+        n?: number;
+        limit?: number;
+        cursor?: string;
+    }, ...surplus: never[]): Promise<Standings>;
+    /**
      * Lists the boards.
      * @param {QueryOptions & { n?: number, cursor?: string }} [options]
      * @param {never[]} surplus
@@ -208,6 +224,17 @@ declare class Methods {
         n?: number;
     }, ...surplus: never[]): Promise<Review>;
     /**
+     * Reads up to 1,000 scores, hidden ones too.
+     * @param {string} board
+     * @param {Array<string>} players
+     * @param {QueryOptions & { season?: string }} [options]
+     * @param {never[]} surplus
+     * @returns {Promise<ReviewedPlayers>}
+     */
+    reviewPlayers(board: string, players: Array<string>, options?: QueryOptions & {
+        season?: string;
+    }, ...surplus: never[]): Promise<ReviewedPlayers>;
+    /**
      * Sets the name that all rankings show.
      * @param {string} player
      * @param {string} displayName
@@ -218,6 +245,14 @@ declare class Methods {
     setDisplayName(player: string, displayName: string, options?: WriteOptions & Condition & {
         lock?: boolean;
     }, ...surplus: never[]): Promise<NamedPlayer>;
+    /**
+     * Sets up to 1,000 names, or lists them as `refused`.
+     * @param {Array<PlayerName>} names
+     * @param {WriteOptions & Condition} [options]
+     * @param {never[]} surplus
+     * @returns {Promise<ListResult>}
+     */
+    setDisplayNames(names: Array<PlayerName>, options?: WriteOptions & Condition, ...surplus: never[]): Promise<ListResult>;
     /**
      * Removes a player's display name.
      * @param {string} player
@@ -239,11 +274,12 @@ declare class Methods {
     /**
      * Reads a player's standing, and scores on all boards.
      * @param {string} player
-     * @param {QueryOptions & { cursor?: string }} [options]
+     * @param {QueryOptions & { board?: string, cursor?: string }} [options]
      * @param {never[]} surplus
      * @returns {Promise<Profile>}
      */
     profile(player: string, options?: QueryOptions & {
+        board?: string;
         cursor?: string;
     }, ...surplus: never[]): Promise<Profile>;
     /**
@@ -261,6 +297,17 @@ declare class Methods {
         metadata?: any;
         ifNoneMatch?: "*";
     }, ...surplus: never[]): Promise<Receipt>;
+    /**
+     * Sets up to 1,000 scores, each on its condition.
+     * @param {string} board
+     * @param {Array<ScoreOverwrite>} scores
+     * @param {WriteOptions & Condition & { season?: string }} [options]
+     * @param {never[]} surplus
+     * @returns {Promise<ListResult>}
+     */
+    overwriteScores(board: string, scores: Array<ScoreOverwrite>, options?: WriteOptions & Condition & {
+        season?: string;
+    }, ...surplus: never[]): Promise<ListResult>;
     /**
      * Takes one false score out of several rankings.
      * @param {string} board
@@ -528,7 +575,7 @@ export type RequestOptions = WriteOptions & QueryOptions & Condition & {
     ifNoneMatch?: string;
     withEtag?: boolean;
 };
-export type Params = Record<string, string | number | boolean | undefined>;
+export type Params = Record<string, string | string[] | number | boolean | undefined>;
 export type List = {
     rows: Row[];
     /**
@@ -861,6 +908,27 @@ export type Distribution = {
     buckets: Array<Bucket>;
     percentiles: Array<Percentile>;
 };
+export type OwnRow = {
+    rank: number;
+    player: string | null;
+    score: number;
+    percentile: number;
+    display_name?: string;
+    metadata?: any;
+    time_ms?: number;
+};
+export type BoardStanding = {
+    board: string;
+    season: string;
+    of: number;
+    rows: Array<Row>;
+    player: OwnRow | null;
+};
+export type Standings = {
+    boards: Array<BoardStanding>;
+    missing: Array<string>;
+    next: string | null;
+};
 export type Bounds = {
     min: number;
     max: number;
@@ -998,13 +1066,13 @@ export type ReviewedRow = {
     score: number;
     hidden_by: Array<"player" | "score" | "ban">;
     etag: string;
-    hiding_etag: string;
     banned: boolean;
+    player_etag: string;
     ban?: Ban;
     display_name?: string;
     hiding?: Hiding;
     metadata?: any;
-    subtraction_etag?: string;
+    staff_changed_ms?: number;
     time_ms?: number;
     would_drop?: DroppedScore;
 };
@@ -1018,11 +1086,42 @@ export type Review = {
     seal_etag: string;
     rows: Array<ReviewedRow>;
     hidden: Array<ReviewedRow>;
+    from_ms?: number;
     seal_at_ms?: number;
+    until_ms?: number;
+};
+export type ReviewedPlayer = {
+    player: string;
+    banned?: boolean;
+    hidden?: boolean;
+    invalid?: string;
+    namesake?: string;
+    score?: number;
+    time_ms?: number;
+};
+export type ReviewedPlayers = {
+    board: string;
+    season: string;
+    of: number;
+    players: Array<ReviewedPlayer>;
 };
 export type NamedPlayer = {
     player: string;
     display_name: string | null;
+};
+export type PlayerName = {
+    player: string;
+    display_name: string;
+};
+export type RefusedItem = {
+    position: number;
+    player: string;
+    error: Reason;
+};
+export type ListResult = {
+    changed: number;
+    refused: Array<RefusedItem>;
+    index?: number;
 };
 export type FoundPlayer = {
     player: string;
@@ -1046,13 +1145,13 @@ export type ProfileScore = {
     score: number;
     hidden_by: Array<"player" | "score" | "ban">;
     etag: string;
-    hiding_etag: string;
     display_name?: string;
+    from_ms?: number;
     hiding?: Hiding;
     metadata?: any;
     seal_at_ms?: number;
-    subtraction_etag?: string;
     time_ms?: number;
+    until_ms?: number;
     would_drop?: DroppedScore;
 };
 export type Profile = {
@@ -1064,10 +1163,14 @@ export type Profile = {
     ban?: Ban;
     display_name?: string;
     name_locked?: boolean;
-    ban_etag?: string;
-    deletion_etag?: string;
-    hiding_etag?: string;
-    name_etag?: string;
+    staff_changed_ms?: number;
+    etag?: string;
+};
+export type ScoreOverwrite = {
+    player: string;
+    score: number;
+    if_score?: number;
+    metadata?: any;
 };
 export type RowCorrection = {
     season: string;
@@ -1179,6 +1282,12 @@ export {};
  * @typedef {{ board: string, season: string, of: number, buckets: Array<Bucket>, percentiles: Array<Percentile> }}
  *   Distribution
  */
+/**
+ * @typedef {{ rank: number, player: string | null, score: number, percentile: number, display_name?: string, metadata?: any,
+ *   time_ms?: number }} OwnRow
+ */
+/** @typedef {{ board: string, season: string, of: number, rows: Array<Row>, player: OwnRow | null }} BoardStanding */
+/** @typedef {{ boards: Array<BoardStanding>, missing: Array<string>, next: string | null }} Standings */
 /** @typedef {{ min: number, max: number }} Bounds */
 /**
  * @typedef {{ board: string, operator: "best" | "latest" | "sum" | "min" | "max" | "first", order: "desc" | "asc", ranking:
@@ -1227,27 +1336,36 @@ export {};
 /** @typedef {{ player: string, score: number, display_name?: string }} DroppedScore */
 /**
  * @typedef {{ rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag: string,
- *   hiding_etag: string, banned: boolean, ban?: Ban, display_name?: string, hiding?: Hiding, metadata?: any,
- *   subtraction_etag?: string, time_ms?: number, would_drop?: DroppedScore }} ReviewedRow
+ *   banned: boolean, player_etag: string, ban?: Ban, display_name?: string, hiding?: Hiding, metadata?: any,
+ *   staff_changed_ms?: number, time_ms?: number, would_drop?: DroppedScore }} ReviewedRow
  */
 /**
  * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
- *   decimals: number, seal_etag: string, rows: Array<ReviewedRow>, hidden: Array<ReviewedRow>, seal_at_ms?: number }} Review
+ *   decimals: number, seal_etag: string, rows: Array<ReviewedRow>, hidden: Array<ReviewedRow>, from_ms?: number, seal_at_ms?:
+ *   number, until_ms?: number }} Review
  */
+/**
+ * @typedef {{ player: string, banned?: boolean, hidden?: boolean, invalid?: string, namesake?: string, score?: number,
+ *   time_ms?: number }} ReviewedPlayer
+ */
+/** @typedef {{ board: string, season: string, of: number, players: Array<ReviewedPlayer> }} ReviewedPlayers */
 /** @typedef {{ player: string, display_name: string | null }} NamedPlayer */
+/** @typedef {{ player: string, display_name: string }} PlayerName */
+/** @typedef {{ position: number, player: string, error: Reason }} RefusedItem */
+/** @typedef {{ changed: number, refused: Array<RefusedItem>, index?: number }} ListResult */
 /** @typedef {{ player: string, banned: boolean, hidden: boolean, display_name?: string }} FoundPlayer */
 /** @typedef {{ players: Array<FoundPlayer>, more: boolean }} FoundPlayers */
 /**
  * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
  *   decimals: number, rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag:
- *   string, hiding_etag: string, display_name?: string, hiding?: Hiding, metadata?: any, seal_at_ms?: number,
- *   subtraction_etag?: string, time_ms?: number, would_drop?: DroppedScore }} ProfileScore
+ *   string, display_name?: string, from_ms?: number, hiding?: Hiding, metadata?: any, seal_at_ms?: number, time_ms?: number,
+ *   until_ms?: number, would_drop?: DroppedScore }} ProfileScore
  */
 /**
  * @typedef {{ player: string, banned: boolean, hidden: Hiding | null, scores: Array<ProfileScore>, next: string | null, ban?:
- *   Ban, display_name?: string, name_locked?: boolean, ban_etag?: string, deletion_etag?: string, hiding_etag?: string,
- *   name_etag?: string }} Profile
+ *   Ban, display_name?: string, name_locked?: boolean, staff_changed_ms?: number, etag?: string }} Profile
  */
+/** @typedef {{ player: string, score: number, if_score?: number, metadata?: any }} ScoreOverwrite */
 /** @typedef {{ season: string, etag?: string, remove?: boolean, score?: number, subtract?: number }} RowCorrection */
 /** @typedef {{ season: string, previous: number, score: number | null, rank: number | null }} CorrectedRow */
 /** @typedef {{ player: string, rankings: Array<CorrectedRow> }} Corrected */

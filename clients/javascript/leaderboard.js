@@ -181,6 +181,18 @@ class Methods {
   }
 
   /**
+   * Reads the first rows and one player's row on up to 100 boards.
+   * @param {QueryOptions & { season?: string, prefix?: string, board?: Array<string>, player?: string, n?: number, limit?:
+   *   number, cursor?: string }} [options]
+   * @param {never[]} surplus
+   * @returns {Promise<Standings>}
+   */
+  async standings(options = {}, ...surplus) {
+    const { season, prefix, board, player, n, limit, cursor, ...common } = takeOptions("standings", options, surplus, ["season", "prefix", "board", "player", "n", "limit", "cursor", "consistency", "minIndex", "signal"]);
+    return this.#request("GET", "/v1/standings", { ...common, params: { season, prefix, board, player, n, limit, cursor } });
+  }
+
+  /**
    * Lists the boards.
    * @param {QueryOptions & { n?: number, cursor?: string }} [options]
    * @param {never[]} surplus
@@ -305,6 +317,19 @@ class Methods {
   }
 
   /**
+   * Reads up to 1,000 scores, hidden ones too.
+   * @param {string} board
+   * @param {Array<string>} players
+   * @param {QueryOptions & { season?: string }} [options]
+   * @param {never[]} surplus
+   * @returns {Promise<ReviewedPlayers>}
+   */
+  async reviewPlayers(board, players, options = {}, ...surplus) {
+    const { season, ...common } = takeOptions("reviewPlayers", options, surplus, ["season", "consistency", "minIndex", "signal"]);
+    return this.#request("POST", "/v1/boards/{board}/review:batchGet", { ...common, params: { board, season }, body: { players } });
+  }
+
+  /**
    * Sets the name that all rankings show.
    * @param {string} player
    * @param {string} displayName
@@ -315,6 +340,18 @@ class Methods {
   async setDisplayName(player, displayName, options = {}, ...surplus) {
     const { lock, ...common } = takeOptions("setDisplayName", options, surplus, ["lock", "key", "since", "ifMatch", "signal"]);
     return this.#request("PUT", "/v1/players/{player}/name", { ...common, params: { player }, body: { display_name: displayName, lock } });
+  }
+
+  /**
+   * Sets up to 1,000 names, or lists them as `refused`.
+   * @param {Array<PlayerName>} names
+   * @param {WriteOptions & Condition} [options]
+   * @param {never[]} surplus
+   * @returns {Promise<ListResult>}
+   */
+  async setDisplayNames(names, options = {}, ...surplus) {
+    const common = takeOptions("setDisplayNames", options, surplus, ["key", "since", "ifMatch", "signal"]);
+    return this.#request("POST", "/v1/players:setNames", { ...common, body: { names } });
   }
 
   /**
@@ -344,13 +381,13 @@ class Methods {
   /**
    * Reads a player's standing, and scores on all boards.
    * @param {string} player
-   * @param {QueryOptions & { cursor?: string }} [options]
+   * @param {QueryOptions & { board?: string, cursor?: string }} [options]
    * @param {never[]} surplus
    * @returns {Promise<Profile>}
    */
   async profile(player, options = {}, ...surplus) {
-    const { cursor, ...common } = takeOptions("profile", options, surplus, ["cursor", "consistency", "minIndex", "signal"]);
-    return this.#request("GET", "/v1/players/{player}", { ...common, params: { player, cursor } });
+    const { board, cursor, ...common } = takeOptions("profile", options, surplus, ["board", "cursor", "consistency", "minIndex", "signal"]);
+    return this.#request("GET", "/v1/players/{player}", { ...common, params: { player, board, cursor } });
   }
 
   /**
@@ -365,6 +402,19 @@ class Methods {
   async setScore(board, player, score, options = {}, ...surplus) {
     const { season, ifScore, metadata, ...common } = takeOptions("setScore", options, surplus, ["season", "ifScore", "metadata", "key", "since", "ifMatch", "ifNoneMatch", "signal"]);
     return this.#request("PUT", "/v1/boards/{board}/players/{player}", { ...common, params: { board, player, season }, body: { if_score: ifScore, metadata, score: exactScore(score) } });
+  }
+
+  /**
+   * Sets up to 1,000 scores, each on its condition.
+   * @param {string} board
+   * @param {Array<ScoreOverwrite>} scores
+   * @param {WriteOptions & Condition & { season?: string }} [options]
+   * @param {never[]} surplus
+   * @returns {Promise<ListResult>}
+   */
+  async overwriteScores(board, scores, options = {}, ...surplus) {
+    const { season, ...common } = takeOptions("overwriteScores", options, surplus, ["season", "key", "since", "ifMatch", "signal"]);
+    return this.#request("POST", "/v1/boards/{board}/scores:overwrite", { ...common, params: { board, season }, body: { scores } });
   }
 
   /**
@@ -1110,7 +1160,7 @@ function isRecord(value) {
  * @property {string} [ifMatch] An `etag`. If it is out of date, the write fails with `condition_failed`.
  */
 /** @typedef {WriteOptions & QueryOptions & Condition & { body?: unknown, ifNoneMatch?: string, withEtag?: boolean }} RequestOptions */
-/** @typedef {Record<string, string | number | boolean | undefined>} Params */
+/** @typedef {Record<string, string | string[] | number | boolean | undefined>} Params A list repeats its parameter. */
 
 /** Browsers enforce CORS, have few connections, and silently send a request again if a reused connection breaks. */
 const IS_BROWSER = "location" in globalThis;
@@ -1189,6 +1239,7 @@ function expandRoute(route, params) {
   if (typeof query.cursor === "string") query.cursor = new URLSearchParams(query.cursor.split("?")[1]).get("cursor") ?? query.cursor;
   const path = route.replace(/\{(\w+)\}/g, (_, name) => {
     if (isRecord(params[name])) throw new TypeError(`The ${name} is a string, not an object. Options come last.`);
+    if (Array.isArray(params[name])) throw new TypeError(`The ${name} is a string, not a list.`);
     const value = String(params[name] ?? "");
     if (value === "") throw new TypeError(`The ${name} cannot be empty.`);
     // Proxies decode `%2F` and resolve `..`, so a name in the path could choose another route.
@@ -1199,9 +1250,20 @@ function expandRoute(route, params) {
     delete query[name];
     return encodeURIComponent(value);
   });
-  const pairs = Object.entries(query).flatMap(([name, value]) =>
-    value === undefined ? [] : `${encodeURIComponent(name)}=${encodeURIComponent(value)}`);
+  const pairs = Object.entries(query).flatMap(([name, value]) => queryPairs(name, value));
   return pairs.length > 0 ? `${path}${path.includes("?") ? "&" : "?"}${pairs.join("&")}` : path;
+}
+
+/**
+ * @param {string} name
+ * @param {Params[string]} value
+ */
+function queryPairs(name, value) {
+  if (value === undefined) return [];
+  const items = Array.isArray(value) ? value : [value];
+  // Without the parameter, the service would choose all.
+  if (items.length === 0) throw new TypeError(`The list \`${name}\` cannot be empty.`);
+  return items.map((item) => `${encodeURIComponent(name)}=${encodeURIComponent(item)}`);
 }
 
 /**
@@ -2787,6 +2849,12 @@ class StorageStore {
  * @typedef {{ board: string, season: string, of: number, buckets: Array<Bucket>, percentiles: Array<Percentile> }}
  *   Distribution
  */
+/**
+ * @typedef {{ rank: number, player: string | null, score: number, percentile: number, display_name?: string, metadata?: any,
+ *   time_ms?: number }} OwnRow
+ */
+/** @typedef {{ board: string, season: string, of: number, rows: Array<Row>, player: OwnRow | null }} BoardStanding */
+/** @typedef {{ boards: Array<BoardStanding>, missing: Array<string>, next: string | null }} Standings */
 /** @typedef {{ min: number, max: number }} Bounds */
 /**
  * @typedef {{ board: string, operator: "best" | "latest" | "sum" | "min" | "max" | "first", order: "desc" | "asc", ranking:
@@ -2835,27 +2903,36 @@ class StorageStore {
 /** @typedef {{ player: string, score: number, display_name?: string }} DroppedScore */
 /**
  * @typedef {{ rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag: string,
- *   hiding_etag: string, banned: boolean, ban?: Ban, display_name?: string, hiding?: Hiding, metadata?: any,
- *   subtraction_etag?: string, time_ms?: number, would_drop?: DroppedScore }} ReviewedRow
+ *   banned: boolean, player_etag: string, ban?: Ban, display_name?: string, hiding?: Hiding, metadata?: any,
+ *   staff_changed_ms?: number, time_ms?: number, would_drop?: DroppedScore }} ReviewedRow
  */
 /**
  * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
- *   decimals: number, seal_etag: string, rows: Array<ReviewedRow>, hidden: Array<ReviewedRow>, seal_at_ms?: number }} Review
+ *   decimals: number, seal_etag: string, rows: Array<ReviewedRow>, hidden: Array<ReviewedRow>, from_ms?: number, seal_at_ms?:
+ *   number, until_ms?: number }} Review
  */
+/**
+ * @typedef {{ player: string, banned?: boolean, hidden?: boolean, invalid?: string, namesake?: string, score?: number,
+ *   time_ms?: number }} ReviewedPlayer
+ */
+/** @typedef {{ board: string, season: string, of: number, players: Array<ReviewedPlayer> }} ReviewedPlayers */
 /** @typedef {{ player: string, display_name: string | null }} NamedPlayer */
+/** @typedef {{ player: string, display_name: string }} PlayerName */
+/** @typedef {{ position: number, player: string, error: Reason }} RefusedItem */
+/** @typedef {{ changed: number, refused: Array<RefusedItem>, index?: number }} ListResult */
 /** @typedef {{ player: string, banned: boolean, hidden: boolean, display_name?: string }} FoundPlayer */
 /** @typedef {{ players: Array<FoundPlayer>, more: boolean }} FoundPlayers */
 /**
  * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
  *   decimals: number, rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag:
- *   string, hiding_etag: string, display_name?: string, hiding?: Hiding, metadata?: any, seal_at_ms?: number,
- *   subtraction_etag?: string, time_ms?: number, would_drop?: DroppedScore }} ProfileScore
+ *   string, display_name?: string, from_ms?: number, hiding?: Hiding, metadata?: any, seal_at_ms?: number, time_ms?: number,
+ *   until_ms?: number, would_drop?: DroppedScore }} ProfileScore
  */
 /**
  * @typedef {{ player: string, banned: boolean, hidden: Hiding | null, scores: Array<ProfileScore>, next: string | null, ban?:
- *   Ban, display_name?: string, name_locked?: boolean, ban_etag?: string, deletion_etag?: string, hiding_etag?: string,
- *   name_etag?: string }} Profile
+ *   Ban, display_name?: string, name_locked?: boolean, staff_changed_ms?: number, etag?: string }} Profile
  */
+/** @typedef {{ player: string, score: number, if_score?: number, metadata?: any }} ScoreOverwrite */
 /** @typedef {{ season: string, etag?: string, remove?: boolean, score?: number, subtract?: number }} RowCorrection */
 /** @typedef {{ season: string, previous: number, score: number | null, rank: number | null }} CorrectedRow */
 /** @typedef {{ player: string, rankings: Array<CorrectedRow> }} Corrected */

@@ -31,6 +31,8 @@ const NEEDS = {
   unhidePlayer: ["hidePlayer"],
   unban: ["ban"],
   removePlayerEverywhere: ["submitScores"],
+  reviewPlayers: ["setScore"],
+  overwriteScores: ["setScore"],
 };
 
 /** @param {string} text */

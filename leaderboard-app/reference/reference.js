@@ -17,7 +17,7 @@ const TASKS = [
     description: "The examples run in the order of this page, on a new `leaderboard cluster`. They change data: the first one creates the board `sprint`, which most others need. "
       + "If the cluster has [API keys](/docs/protection.md#api-keys), send `-H 'Authorization: Bearer KEY'` with each, in place of the local admin key. "
       + "[Guarantees](/docs/guarantees.md#idempotency-keys) explains how to retry a write safely, and how long its key is kept.",
-    ids: ["submitScores", "top", "getPlayer", "around", "getPlayers", "ranks", "distribution", "followBoard"],
+    ids: ["submitScores", "top", "getPlayer", "around", "getPlayers", "getStandings", "ranks", "distribution", "followBoard"],
   },
   {
     name: "Count votes",
@@ -37,7 +37,7 @@ const TASKS = [
   {
     name: "Find and name players",
     description: "A player has one id and one display name on all boards.",
-    ids: ["findPlayers", "findRows", "getProfile", "setDisplayName", "removeDisplayName", "renamePlayer"],
+    ids: ["findPlayers", "findRows", "getProfile", "setDisplayName", "setDisplayNames", "removeDisplayName", "renamePlayer"],
   },
   {
     name: "Moderate",
@@ -48,7 +48,7 @@ const TASKS = [
   {
     name: "Import, export and back up",
     description: "Many scores at once.",
-    ids: ["importScores", "exportBoard", "takeBackup", "readLog", "restoreBoard"],
+    ids: ["importScores", "reviewPlayers", "overwriteScores", "exportBoard", "takeBackup", "readLog", "restoreBoard"],
   },
   {
     name: "Watch the cluster",

@@ -20,7 +20,7 @@ import { isRecord } from "./options.js";
  * @property {string} [ifMatch] An `etag`. If it is out of date, the write fails with `condition_failed`.
  */
 /** @typedef {WriteOptions & QueryOptions & Condition & { body?: unknown, ifNoneMatch?: string, withEtag?: boolean }} RequestOptions */
-/** @typedef {Record<string, string | number | boolean | undefined>} Params */
+/** @typedef {Record<string, string | string[] | number | boolean | undefined>} Params A list repeats its parameter. */
 
 /** Browsers enforce CORS, have few connections, and silently send a request again if a reused connection breaks. */
 const IS_BROWSER = "location" in globalThis;
@@ -99,6 +99,7 @@ function expandRoute(route, params) {
   if (typeof query.cursor === "string") query.cursor = new URLSearchParams(query.cursor.split("?")[1]).get("cursor") ?? query.cursor;
   const path = route.replace(/\{(\w+)\}/g, (_, name) => {
     if (isRecord(params[name])) throw new TypeError(`The ${name} is a string, not an object. Options come last.`);
+    if (Array.isArray(params[name])) throw new TypeError(`The ${name} is a string, not a list.`);
     const value = String(params[name] ?? "");
     if (value === "") throw new TypeError(`The ${name} cannot be empty.`);
     // Proxies decode `%2F` and resolve `..`, so a name in the path could choose another route.
@@ -109,9 +110,20 @@ function expandRoute(route, params) {
     delete query[name];
     return encodeURIComponent(value);
   });
-  const pairs = Object.entries(query).flatMap(([name, value]) =>
-    value === undefined ? [] : `${encodeURIComponent(name)}=${encodeURIComponent(value)}`);
+  const pairs = Object.entries(query).flatMap(([name, value]) => queryPairs(name, value));
   return pairs.length > 0 ? `${path}${path.includes("?") ? "&" : "?"}${pairs.join("&")}` : path;
+}
+
+/**
+ * @param {string} name
+ * @param {Params[string]} value
+ */
+function queryPairs(name, value) {
+  if (value === undefined) return [];
+  const items = Array.isArray(value) ? value : [value];
+  // Without the parameter, the service would choose all.
+  if (items.length === 0) throw new TypeError(`The list \`${name}\` cannot be empty.`);
+  return items.map((item) => `${encodeURIComponent(name)}=${encodeURIComponent(item)}`);
 }
 
 /**

@@ -46,6 +46,12 @@
  * @typedef {{ board: string, season: string, of: number, buckets: Array<Bucket>, percentiles: Array<Percentile> }}
  *   Distribution
  */
+/**
+ * @typedef {{ rank: number, player: string | null, score: number, percentile: number, display_name?: string, metadata?: any,
+ *   time_ms?: number }} OwnRow
+ */
+/** @typedef {{ board: string, season: string, of: number, rows: Array<Row>, player: OwnRow | null }} BoardStanding */
+/** @typedef {{ boards: Array<BoardStanding>, missing: Array<string>, next: string | null }} Standings */
 /** @typedef {{ min: number, max: number }} Bounds */
 /**
  * @typedef {{ board: string, operator: "best" | "latest" | "sum" | "min" | "max" | "first", order: "desc" | "asc", ranking:
@@ -94,27 +100,36 @@
 /** @typedef {{ player: string, score: number, display_name?: string }} DroppedScore */
 /**
  * @typedef {{ rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag: string,
- *   hiding_etag: string, banned: boolean, ban?: Ban, display_name?: string, hiding?: Hiding, metadata?: any,
- *   subtraction_etag?: string, time_ms?: number, would_drop?: DroppedScore }} ReviewedRow
+ *   banned: boolean, player_etag: string, ban?: Ban, display_name?: string, hiding?: Hiding, metadata?: any,
+ *   staff_changed_ms?: number, time_ms?: number, would_drop?: DroppedScore }} ReviewedRow
  */
 /**
  * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
- *   decimals: number, seal_etag: string, rows: Array<ReviewedRow>, hidden: Array<ReviewedRow>, seal_at_ms?: number }} Review
+ *   decimals: number, seal_etag: string, rows: Array<ReviewedRow>, hidden: Array<ReviewedRow>, from_ms?: number, seal_at_ms?:
+ *   number, until_ms?: number }} Review
  */
+/**
+ * @typedef {{ player: string, banned?: boolean, hidden?: boolean, invalid?: string, namesake?: string, score?: number,
+ *   time_ms?: number }} ReviewedPlayer
+ */
+/** @typedef {{ board: string, season: string, of: number, players: Array<ReviewedPlayer> }} ReviewedPlayers */
 /** @typedef {{ player: string, display_name: string | null }} NamedPlayer */
+/** @typedef {{ player: string, display_name: string }} PlayerName */
+/** @typedef {{ position: number, player: string, error: Reason }} RefusedItem */
+/** @typedef {{ changed: number, refused: Array<RefusedItem>, index?: number }} ListResult */
 /** @typedef {{ player: string, banned: boolean, hidden: boolean, display_name?: string }} FoundPlayer */
 /** @typedef {{ players: Array<FoundPlayer>, more: boolean }} FoundPlayers */
 /**
  * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
  *   decimals: number, rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag:
- *   string, hiding_etag: string, display_name?: string, hiding?: Hiding, metadata?: any, seal_at_ms?: number,
- *   subtraction_etag?: string, time_ms?: number, would_drop?: DroppedScore }} ProfileScore
+ *   string, display_name?: string, from_ms?: number, hiding?: Hiding, metadata?: any, seal_at_ms?: number, time_ms?: number,
+ *   until_ms?: number, would_drop?: DroppedScore }} ProfileScore
  */
 /**
  * @typedef {{ player: string, banned: boolean, hidden: Hiding | null, scores: Array<ProfileScore>, next: string | null, ban?:
- *   Ban, display_name?: string, name_locked?: boolean, ban_etag?: string, deletion_etag?: string, hiding_etag?: string,
- *   name_etag?: string }} Profile
+ *   Ban, display_name?: string, name_locked?: boolean, staff_changed_ms?: number, etag?: string }} Profile
  */
+/** @typedef {{ player: string, score: number, if_score?: number, metadata?: any }} ScoreOverwrite */
 /** @typedef {{ season: string, etag?: string, remove?: boolean, score?: number, subtract?: number }} RowCorrection */
 /** @typedef {{ season: string, previous: number, score: number | null, rank: number | null }} CorrectedRow */
 /** @typedef {{ player: string, rankings: Array<CorrectedRow> }} Corrected */

@@ -297,7 +297,7 @@ test("arguments_invalid_are_refused_before_sending", async () => {
 test("every_method_passes_an_option_on_or_refuses_it_before_sending", async (t) => {
   const methods = await describeMethods(t, await admin.request("GET", "/openapi.json"));
   const allOptions = new Map(methods.flatMap((method) => method.parameters).map((it) => [it.option, it.value]));
-  assert.ok(methods.length >= 38 && allOptions.has("allTimeOnly"));
+  assert.ok(methods.length >= 42 && allOptions.has("allTimeOnly") && allOptions.has("board"));
 
   for (const { name, parameters, send } of methods) {
     for (const { option, value, isIn } of parameters) {
@@ -310,7 +310,7 @@ test("every_method_passes_an_option_on_or_refuses_it_before_sending", async (t) 
     assert.ok(await send(null), `${name} refuses null for no options`);
 
     const foreign = [...allOptions].filter(([option]) => !parameters.some((it) => it.option === option));
-    const misspelt = [["idempotencyKey", "k"], ["all_time_only", true], ["board", "other"], ["body", {}]];
+    const misspelt = [["idempotencyKey", "k"], ["all_time_only", true], ["body", {}]];
     for (const [option, value] of [...foreign, ...misspelt]) {
       await assert.rejects(send({ [option]: value }), { name: "TypeError", message: new RegExp(`^.${name}. has no option .${option}.`) });
     }
@@ -582,6 +582,52 @@ test("typed_methods_through_a_season_reach_their_routes", async () => {
   await admin.erasePlayer("w");
   await admin.deleteBoard("cup");
   assert.ok((await admin.boards()).boards.every((it) => it.board !== "cup"));
+});
+
+test("standings_of_listed_or_prefixed_boards_come_in_pages", async () => {
+  const boards = ["track a&b", "track c,d", "track e?cursor=f"];
+  for (const board of [...boards, "tracks"]) {
+    await admin.createBoard(board, {});
+    await admin.submitMany(board, [{ player: "fast", score: 2 }, { player: "slow", score: 1 }]);
+  }
+
+  for (const selection of [{ board: boards }, { prefix: "track " }]) {
+    const options = { ...selection, player: "slow", limit: 2 };
+    const first = await admin.standings(options);
+    const second = await admin.standings({ ...options, cursor: first.next });
+    const found = [...first.boards, ...second.boards].map((it) => [it.board, it.rows[0].player, it.player.rank]);
+    assert.deepEqual(found, boards.map((board) => [board, "fast", 2]));
+    assert.equal(second.next, null);
+  }
+
+  assert.deepEqual((await admin.standings({ board: ["tracks", "unbuilt"] })).missing, ["unbuilt"]);
+  await assert.rejects(admin.standings({ board: [] }), { name: "TypeError", message: /cannot be empty/ });
+  await assert.rejects(admin.top(boards), { name: "TypeError", message: /not a list/ });
+});
+
+test("lists_of_scores_and_names_name_their_refused_items", async () => {
+  const refusals = ({ changed, refused }) => [changed, refused.map((it) => [it.position, it.error.code])];
+  await admin.createBoard("league", {});
+  await admin.submitMany("league", [{ player: "ida", score: 3 }, { player: "jon", score: 2 }]);
+
+  const scores = [{ player: "ida", score: 1, if_score: 3 }, { player: "jon", score: 1, if_score: 9 }];
+  assert.deepEqual(refusals(await admin.overwriteScores("league", scores)), [1, [[1, "condition_failed"]]]);
+  const { players } = await admin.reviewPlayers("league", ["ida", "jon", "kim"]);
+  assert.deepEqual(players.map((it) => it.score), [1, 2, undefined]);
+
+  await admin.setDisplayName("ida", "Ida", { lock: true });
+  const names = [{ player: "ida", display_name: "Other" }, { player: "jon", display_name: "Jon" }];
+  assert.deepEqual(refusals(await admin.setDisplayNames(names)), [1, [[0, "name_locked"]]]);
+  assert.deepEqual((await admin.top("league")).rows.map((it) => it.display_name), ["Jon", "Ida"]);
+});
+
+test("tag_of_player_holds_until_staff_changes_that_player", async () => {
+  await admin.submit("default", "suspect", 1);
+  const { etag } = await admin.profile("suspect", { board: "default" });
+  await admin.submit("default", "suspect", 1);
+  await admin.hidePlayer("suspect", "odd", { ifMatch: etag });
+  await assert.rejects(admin.ban("suspect", { ifMatch: etag }), { code: "condition_failed" });
+  await admin.erasePlayer("suspect");
 });
 
 test("session_read_after_write_asks_for_its_index", async (t) => {

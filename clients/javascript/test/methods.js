@@ -15,7 +15,7 @@ import { Leaderboard, LeaderboardError } from "raft-leaderboard-client";
 /** These belong to no one route. */
 const WITHOUT_ROUTE = ["constructor", "request", "outbox"];
 /** The required arguments that are not strings. */
-const ARGUMENTS = { score: 1, scores: [{ player: "a", score: 1 }], players: ["a"], rankings: [], rules: {} };
+const ARGUMENTS = { score: 1, scores: [{ player: "a", score: 1 }], players: ["a"], names: [], rankings: [], rules: {} };
 /** The option for a header, a value, and how the header spells it. */
 const HEADERS = {
   "Idempotency-Key": ["key", "own", "own"],
@@ -119,8 +119,8 @@ function describeParameter(api, { name, in: place, schema }) {
 
   const option = name.replace(/_(\w)/g, (_, letter) => letter.toUpperCase());
   const { type, enum: words, default: usual } = resolve(api, schema);
-  const value = words?.at(-1) ?? { integer: 3, boolean: !usual }[type] ?? "text";
-  if (place === "query") return { option, value, isIn: (sent) => sent.url.searchParams.get(name) === String(value) };
+  const value = words?.at(-1) ?? { integer: 3, boolean: !usual, array: ["one", "two"] }[type] ?? "text";
+  if (place === "query") return { option, value, isIn: (sent) => isDeepStrictEqual(sent.url.searchParams.getAll(name), [value].flat().map(String)) };
   return { option, value, isIn: (sent) => isDeepStrictEqual(sent.body[name], value) };
 }
 

@@ -14,6 +14,9 @@ await client.submit("race", "alice", "1");
 const { etag } = await client.board("race");
 await client.updateBoard("race", { windows: ["week"], bounds: { min: 0 } }, { ifMatch: etag });
 for await (const page of client.pages("race", { consistency: "session" })) page.next satisfies string | null | undefined;
+(await client.standings({ board: ["race", "cup"], player: "alice" })).boards[0].player?.percentile satisfies number | undefined;
+// @ts-expect-error A misspelt field of a list's item.
+await client.overwriteScores("race", [{ player: "alice", score: 2, ifScore: 1 }]);
 export const isUnranked = (error: LeaderboardError) => error.code === "unknown_player";
 // @ts-expect-error A misspelt error code.
 export const isMisspelt = (error: LeaderboardError) => error.code === "unknown_plyer";

@@ -18,20 +18,25 @@ from ._schema import (
     FoundRows,
     Group,
     HiddenPlayers,
+    ListResult,
     NamedPlayer,
     Page,
     PlayerHidden,
+    PlayerName,
     Profile,
     Receipt,
     RemovedPlayer,
     RenamedPlayer,
     Review,
+    ReviewedPlayers,
     RowCorrection,
     Rules,
+    ScoreOverwrite,
     ScoresHidden,
     SeasonChanged,
     Seasons,
     Standing,
+    Standings,
     TaggedBoard,
     Unbanned,
 )
@@ -181,6 +186,37 @@ class Methods:
             min_index=min_index,
         )
         return cast(Distribution, answer)
+
+    def standings(
+        self,
+        *,
+        season: str | None = None,
+        prefix: str | None = None,
+        board: list[str] | None = None,
+        player: str | None = None,
+        n: int | None = None,
+        limit: int | None = None,
+        cursor: str | None = None,
+        consistency: Consistency | None = None,
+        min_index: int | None = None,
+    ) -> Standings:
+        """Reads the first rows and one player's row on up to 100 boards."""
+        answer = self.request(
+            "GET",
+            "/v1/standings",
+            {
+                "season": season,
+                "prefix": prefix,
+                "board": board,
+                "player": player,
+                "n": n,
+                "limit": limit,
+                "cursor": cursor,
+            },
+            consistency=consistency,
+            min_index=min_index,
+        )
+        return cast(Standings, answer)
 
     def boards(
         self,
@@ -335,6 +371,26 @@ class Methods:
         )
         return cast(Review, answer)
 
+    def review_players(
+        self,
+        board: str,
+        players: list[str],
+        *,
+        season: str | None = None,
+        consistency: Consistency | None = None,
+        min_index: int | None = None,
+    ) -> ReviewedPlayers:
+        """Reads up to 1,000 scores, hidden ones too."""
+        answer = self.request(
+            "POST",
+            "/v1/boards/{board}/review:batchGet",
+            {"board": board, "season": season},
+            without_none({"players": players}),
+            consistency=consistency,
+            min_index=min_index,
+        )
+        return cast(ReviewedPlayers, answer)
+
     def set_display_name(
         self,
         player: str,
@@ -356,6 +412,26 @@ class Methods:
             if_match=if_match,
         )
         return cast(NamedPlayer, answer)
+
+    def set_display_names(
+        self,
+        names: list[PlayerName],
+        *,
+        key: str | None = None,
+        since: int | None = None,
+        if_match: str | None = None,
+    ) -> ListResult:
+        """Sets up to 1,000 names, or lists them as `refused`."""
+        answer = self.request(
+            "POST",
+            "/v1/players:setNames",
+            {},
+            without_none({"names": names}),
+            key=key,
+            since=since,
+            if_match=if_match,
+        )
+        return cast(ListResult, answer)
 
     def remove_display_name(
         self, player: str, *, key: str | None = None, since: int | None = None, if_match: str | None = None
@@ -384,6 +460,7 @@ class Methods:
         self,
         player: str,
         *,
+        board: str | None = None,
         cursor: str | None = None,
         consistency: Consistency | None = None,
         min_index: int | None = None,
@@ -392,7 +469,7 @@ class Methods:
         answer = self.request(
             "GET",
             "/v1/players/{player}",
-            {"player": player, "cursor": cursor},
+            {"player": player, "board": board, "cursor": cursor},
             consistency=consistency,
             min_index=min_index,
         )
@@ -425,6 +502,28 @@ class Methods:
             if_none_match=if_none_match,
         )
         return cast(Receipt, answer)
+
+    def overwrite_scores(
+        self,
+        board: str,
+        scores: list[ScoreOverwrite],
+        *,
+        season: str | None = None,
+        key: str | None = None,
+        since: int | None = None,
+        if_match: str | None = None,
+    ) -> ListResult:
+        """Sets up to 1,000 scores, each on its condition."""
+        answer = self.request(
+            "POST",
+            "/v1/boards/{board}/scores:overwrite",
+            {"board": board, "season": season},
+            without_none({"scores": scores}),
+            key=key,
+            since=since,
+            if_match=if_match,
+        )
+        return cast(ListResult, answer)
 
     def correct_score(
         self,
@@ -776,6 +875,37 @@ class AsyncMethods:
         )
         return cast(Distribution, answer)
 
+    async def standings(
+        self,
+        *,
+        season: str | None = None,
+        prefix: str | None = None,
+        board: list[str] | None = None,
+        player: str | None = None,
+        n: int | None = None,
+        limit: int | None = None,
+        cursor: str | None = None,
+        consistency: Consistency | None = None,
+        min_index: int | None = None,
+    ) -> Standings:
+        """Reads the first rows and one player's row on up to 100 boards."""
+        answer = await self.request(
+            "GET",
+            "/v1/standings",
+            {
+                "season": season,
+                "prefix": prefix,
+                "board": board,
+                "player": player,
+                "n": n,
+                "limit": limit,
+                "cursor": cursor,
+            },
+            consistency=consistency,
+            min_index=min_index,
+        )
+        return cast(Standings, answer)
+
     async def boards(
         self,
         *,
@@ -929,6 +1059,26 @@ class AsyncMethods:
         )
         return cast(Review, answer)
 
+    async def review_players(
+        self,
+        board: str,
+        players: list[str],
+        *,
+        season: str | None = None,
+        consistency: Consistency | None = None,
+        min_index: int | None = None,
+    ) -> ReviewedPlayers:
+        """Reads up to 1,000 scores, hidden ones too."""
+        answer = await self.request(
+            "POST",
+            "/v1/boards/{board}/review:batchGet",
+            {"board": board, "season": season},
+            without_none({"players": players}),
+            consistency=consistency,
+            min_index=min_index,
+        )
+        return cast(ReviewedPlayers, answer)
+
     async def set_display_name(
         self,
         player: str,
@@ -950,6 +1100,26 @@ class AsyncMethods:
             if_match=if_match,
         )
         return cast(NamedPlayer, answer)
+
+    async def set_display_names(
+        self,
+        names: list[PlayerName],
+        *,
+        key: str | None = None,
+        since: int | None = None,
+        if_match: str | None = None,
+    ) -> ListResult:
+        """Sets up to 1,000 names, or lists them as `refused`."""
+        answer = await self.request(
+            "POST",
+            "/v1/players:setNames",
+            {},
+            without_none({"names": names}),
+            key=key,
+            since=since,
+            if_match=if_match,
+        )
+        return cast(ListResult, answer)
 
     async def remove_display_name(
         self, player: str, *, key: str | None = None, since: int | None = None, if_match: str | None = None
@@ -978,6 +1148,7 @@ class AsyncMethods:
         self,
         player: str,
         *,
+        board: str | None = None,
         cursor: str | None = None,
         consistency: Consistency | None = None,
         min_index: int | None = None,
@@ -986,7 +1157,7 @@ class AsyncMethods:
         answer = await self.request(
             "GET",
             "/v1/players/{player}",
-            {"player": player, "cursor": cursor},
+            {"player": player, "board": board, "cursor": cursor},
             consistency=consistency,
             min_index=min_index,
         )
@@ -1019,6 +1190,28 @@ class AsyncMethods:
             if_none_match=if_none_match,
         )
         return cast(Receipt, answer)
+
+    async def overwrite_scores(
+        self,
+        board: str,
+        scores: list[ScoreOverwrite],
+        *,
+        season: str | None = None,
+        key: str | None = None,
+        since: int | None = None,
+        if_match: str | None = None,
+    ) -> ListResult:
+        """Sets up to 1,000 scores, each on its condition."""
+        answer = await self.request(
+            "POST",
+            "/v1/boards/{board}/scores:overwrite",
+            {"board": board, "season": season},
+            without_none({"scores": scores}),
+            key=key,
+            since=since,
+            if_match=if_match,
+        )
+        return cast(ListResult, answer)
 
     async def correct_score(
         self,

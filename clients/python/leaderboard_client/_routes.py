@@ -3,12 +3,13 @@
 import json
 import re
 import unicodedata
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from functools import lru_cache
 from typing import Any
 from urllib.parse import parse_qs, quote
 
-Params = Mapping[str, str | int | bool | None]
+# A list repeats its parameter.
+Params = Mapping[str, str | list[str] | int | bool | None]
 
 
 def without_none(fields: Mapping[str, object]) -> dict[str, object]:
@@ -16,7 +17,14 @@ def without_none(fields: Mapping[str, object]) -> dict[str, object]:
 
 
 def expand_route(route: str, params: Params) -> str:
-    query = {name: _spell(value) for name, value in params.items() if value is not None}
+    query: dict[str, str] = {}
+    repeated: list[tuple[str, str]] = []
+    for name, value in params.items():
+        if isinstance(value, (list, tuple, set, frozenset)):
+            repeated += _repeat(route, name, value)
+        elif value is not None:
+            query[name] = _spell(value)
+
     # The `next` of a page is a URL. Only its cursor is used, so that no answer chooses the route.
     if cursor := query.get("cursor"):
         query["cursor"] = parse_qs(cursor.partition("?")[2]).get("cursor", [cursor])[0]
@@ -27,9 +35,18 @@ def expand_route(route: str, params: Params) -> str:
         # Proxies decode `%2F` and resolve `..`, so a name in the path could choose another route.
         step = "-" if name == "player" else _quote_step(name, query.pop(name))
         target = target.replace(f"{{{name}}}", step, 1)
-    for name, value in query.items():
-        target += f"{'&' if '?' in target else '?'}{_quote(name)}={_quote(value)}"
+    for name, text in (*query.items(), *repeated):
+        target += f"{'&' if '?' in target else '?'}{_quote(name)}={_quote(text)}"
     return target
+
+
+def _repeat(route: str, name: str, items: Collection[str]) -> list[tuple[str, str]]:
+    if name in _placeholders(route):
+        raise TypeError(f"The {name} is a string, not a list.")
+    # Without the parameter, the service would choose all.
+    if not items:
+        raise ValueError(f"The list `{name}` cannot be empty.")
+    return [(name, _spell(item)) for item in items]
 
 
 def _spell(value: str | int | bool) -> str:

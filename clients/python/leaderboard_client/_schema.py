@@ -13,6 +13,7 @@ __all__ = [
     "Board",
     "BoardDeleted",
     "BoardSet",
+    "BoardStanding",
     "Boards",
     "Bounds",
     "Bucket",
@@ -31,22 +32,29 @@ __all__ = [
     "HiddenPlayers",
     "Hiding",
     "Limits",
+    "ListResult",
     "NamedPlayer",
+    "OwnRow",
     "Page",
     "Percentile",
     "PlayerHidden",
+    "PlayerName",
     "Profile",
     "ProfileScore",
     "Reason",
     "Receipt",
     "Refusal",
+    "RefusedItem",
     "RemovedPlayer",
     "RenamedPlayer",
     "Review",
+    "ReviewedPlayer",
+    "ReviewedPlayers",
     "ReviewedRow",
     "Row",
     "RowCorrection",
     "Rules",
+    "ScoreOverwrite",
     "ScoresHidden",
     "Seal",
     "Season",
@@ -54,6 +62,7 @@ __all__ = [
     "SeasonRank",
     "Seasons",
     "Standing",
+    "Standings",
     "TaggedBoard",
     "Unbanned",
 ]
@@ -266,6 +275,33 @@ class Distribution(TypedDict):
     percentiles: list[Percentile]
 
 
+class _OwnRow(TypedDict, total=False):
+    display_name: str
+    metadata: Any
+    time_ms: int
+
+
+class OwnRow(_OwnRow):
+    rank: int
+    player: str | None
+    score: int
+    percentile: float
+
+
+class BoardStanding(TypedDict):
+    board: str
+    season: str
+    of: int
+    rows: list[Row]
+    player: OwnRow | None
+
+
+class Standings(TypedDict):
+    boards: list[BoardStanding]
+    missing: list[str]
+    next: str | None
+
+
 class Bounds(TypedDict):
     min: int
     max: int
@@ -438,7 +474,7 @@ class _ReviewedRow(TypedDict, total=False):
     display_name: str
     hiding: Hiding
     metadata: Any
-    subtraction_etag: str
+    staff_changed_ms: int
     time_ms: int
     would_drop: DroppedScore
 
@@ -449,12 +485,14 @@ class ReviewedRow(_ReviewedRow):
     score: int
     hidden_by: list[Literal["player", "score", "ban"]]
     etag: str
-    hiding_etag: str
     banned: bool
+    player_etag: str
 
 
 class _Review(TypedDict, total=False):
+    from_ms: int
     seal_at_ms: int
+    until_ms: int
 
 
 class Review(_Review):
@@ -469,9 +507,49 @@ class Review(_Review):
     hidden: list[ReviewedRow]
 
 
+class _ReviewedPlayer(TypedDict, total=False):
+    banned: bool
+    hidden: bool
+    invalid: str
+    namesake: str
+    score: int
+    time_ms: int
+
+
+class ReviewedPlayer(_ReviewedPlayer):
+    player: str
+
+
+class ReviewedPlayers(TypedDict):
+    board: str
+    season: str
+    of: int
+    players: list[ReviewedPlayer]
+
+
 class NamedPlayer(TypedDict):
     player: str
     display_name: str | None
+
+
+class PlayerName(TypedDict):
+    player: str
+    display_name: str
+
+
+class RefusedItem(TypedDict):
+    position: int
+    player: str
+    error: Reason
+
+
+class _ListResult(TypedDict, total=False):
+    index: int
+
+
+class ListResult(_ListResult):
+    changed: int
+    refused: list[RefusedItem]
 
 
 class _FoundPlayer(TypedDict, total=False):
@@ -491,11 +569,12 @@ class FoundPlayers(TypedDict):
 
 class _ProfileScore(TypedDict, total=False):
     display_name: str
+    from_ms: int
     hiding: Hiding
     metadata: Any
     seal_at_ms: int
-    subtraction_etag: str
     time_ms: int
+    until_ms: int
     would_drop: DroppedScore
 
 
@@ -511,17 +590,14 @@ class ProfileScore(_ProfileScore):
     score: int
     hidden_by: list[Literal["player", "score", "ban"]]
     etag: str
-    hiding_etag: str
 
 
 class _Profile(TypedDict, total=False):
     ban: Ban
     display_name: str
     name_locked: bool
-    ban_etag: str
-    deletion_etag: str
-    hiding_etag: str
-    name_etag: str
+    staff_changed_ms: int
+    etag: str
 
 
 class Profile(_Profile):
@@ -530,6 +606,16 @@ class Profile(_Profile):
     hidden: Hiding | None
     scores: list[ProfileScore]
     next: str | None
+
+
+class _ScoreOverwrite(TypedDict, total=False):
+    if_score: int
+    metadata: Any
+
+
+class ScoreOverwrite(_ScoreOverwrite):
+    player: str
+    score: int
 
 
 class _RowCorrection(TypedDict, total=False):

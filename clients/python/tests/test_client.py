@@ -392,6 +392,36 @@ class ClientTest(unittest.TestCase):
         self.assertEqual(ADMIN.friends("cup", ["w", "x", "y"])["unknown"], ["x", "y"])
         self.assertEqual(ADMIN.end_season("cup", "spring")["ended"], ["spring"])
 
+    def test_standings_of_listed_or_prefixed_boards_come_in_pages(self) -> None:
+        boards = ["track a&b", "track c,d", "track e?cursor=f"]
+        for board in (*boards, "tracks"):
+            ADMIN.create_board(board, {})
+            ADMIN.submit_many(board, [{"player": "fast", "score": 2}, {"player": "slow", "score": 1}])
+
+        for selection in ({"board": boards}, {"prefix": "track "}):
+            first = ADMIN.standings(**selection, player="slow", limit=2)
+            second = ADMIN.standings(**selection, player="slow", limit=2, cursor=first["next"])
+            found = [(it["board"], it["player"]["rank"]) for it in first["boards"] + second["boards"]]
+            self.assertEqual(found, [(board, 2) for board in boards])
+            self.assertIsNone(second["next"])
+
+        self.assertEqual(ADMIN.standings(board=["tracks", "unbuilt"])["missing"], ["unbuilt"])
+        self.assertRaises(ValueError, ADMIN.standings, board=[])
+        self.assertRaises(TypeError, ADMIN.top, boards)
+
+    def test_lists_of_scores_and_names_name_their_refused_items(self) -> None:
+        ADMIN.create_board("league", {})
+        ADMIN.submit_many("league", [{"player": "ida", "score": 3}, {"player": "jon", "score": 2}])
+
+        scores = [{"player": it, "score": 1, "if_score": 3} for it in ("ida", "jon")]
+        [refused] = ADMIN.overwrite_scores("league", scores)["refused"]
+        self.assertEqual((refused["player"], refused["error"]["code"]), ("jon", "condition_failed"))
+        players = ADMIN.review_players("league", ["ida", "jon", "kim"])["players"]
+        self.assertEqual([it.get("score") for it in players], [1, 2, None])
+
+        self.assertEqual(ADMIN.set_display_names([{"player": "jon", "display_name": "Jon"}])["changed"], 1)
+        self.assertEqual(ADMIN.player("league", "jon")["display_name"], "Jon")
+
     def test_submit_for_all_time_only_counts_in_no_season(self) -> None:
         CLUSTER.create_board("history", windows=["week"])
         ADMIN.submit("history", "old", 1, all_time_only=True)

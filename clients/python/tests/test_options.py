@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import parse_qs, urlsplit
 
 from cluster import CLUSTER
 from leaderboard_client import AsyncLeaderboard, Leaderboard, LeaderboardError
@@ -23,6 +23,7 @@ ARGUMENTS = {
     "score": 1,
     "scores": [{"player": "a", "score": 1}],
     "players": ["a"],
+    "names": [],
     "rankings": [],
     "rules": {},
 }
@@ -62,7 +63,7 @@ class OptionsTest(unittest.TestCase):
     def record(self, exchange: Exchange) -> None:
         url = urlsplit(exchange.path)
         values = {
-            "query": dict(parse_qsl(url.query)),
+            "query": {name: " and ".join(texts) for name, texts in parse_qs(url.query).items()},
             "header": dict(exchange.headers),
             "body": json.loads(exchange.body or "{}"),
         }
@@ -82,7 +83,7 @@ class OptionsTest(unittest.TestCase):
     def test_every_method_passes_an_option_on_or_refuses_it_before_sending(self) -> None:
         for client in (Leaderboard(self.proxy.url), AsyncLeaderboard(self.proxy.url)):
             names = {it for it in dir(Leaderboard) if not it.startswith("_")} - WITHOUT_ROUTE
-            self.assertGreaterEqual(len(names), 38)
+            self.assertGreaterEqual(len(names), 42)
             for name in sorted(names):
                 with self.subTest(client=type(client).__name__, method=name):
                     self.check_method(name, getattr(client, name))
@@ -156,6 +157,8 @@ def example(parameter: dict[str, Any]) -> tuple[str, object, object]:
     name, schema = parameter["name"], resolve(parameter["schema"])
     if parameter["in"] == "header":
         return HEADERS[name]
+    if schema.get("type") == "array":
+        return name, ["one", "two"], "one and two"
 
     by_type = {"integer": 3, "boolean": not schema.get("default")}
     value = schema["enum"][-1] if "enum" in schema else by_type.get(str(schema.get("type")), "text")

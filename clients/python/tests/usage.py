@@ -30,6 +30,7 @@ def misspelt(client: Leaderboard, error: LeaderboardError) -> bool:
         result["eror"]  # type: ignore[call-overload]
         result["error"]["cod"]  # type: ignore[call-overload]
         result["score"].upper()  # type: ignore[union-attr]
+    client.standings(board=["race"])["boards"][0]["rws"]  # type: ignore[typeddict-item]
     client.around("race", "ann", abov=1)  # type: ignore[call-arg]
     client.create_board("race", {"window": ["week"]})  # type: ignore[typeddict-unknown-key]
     client.create_board("race", {"windows": ["weak"]})  # type: ignore[list-item]

@@ -86,6 +86,9 @@ def before_call(ctx, case, kwargs):
         query.pop("cursor", None)
         if "player" in query:
             query.pop("limit", None)
+    if "prefix" in query:
+        # Standings are of the boards with a prefix, or of listed ones.
+        query.pop("board", None)
     if query.get("format") in ("json", "jsonl"):
         # It is only for tables.
         query.pop("spreadsheet", None)
