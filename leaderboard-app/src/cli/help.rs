@@ -17,8 +17,8 @@ Example: start three nodes, then use them from a second terminal.
 LEADERBOARD_… variables, then the file of --config.
 
 Exit codes: 0 done, 1 failed, 2 bad usage, 3 refused for safety (foreign data
-directory, damaged log), 4 disk failure, 5 an import had counted before. After 1, the
-outcome of a change may be unknown.";
+directory, damaged log), 4 disk failure, 5 an import had counted before, 6 all rows of
+an import are refused. After 1, the outcome of a change may be unknown.";
 
 /// The end of the help of each command that changes a cluster.
 const UNKNOWN_OUTCOME: &str = "\
@@ -128,7 +128,7 @@ const IMPORT: &[Section] = &[
     Section { heading: "Format of the file", names: "format encoding separator list sheet" },
     Section {
         heading: "Rows and columns",
-        names: "player-column score-column header-lines totals hidden",
+        names: "player-column score-column name-column header-lines totals hidden",
     },
     Section { heading: "Numbers and times", names: "decimal-mark scale round times gaps" },
 ];

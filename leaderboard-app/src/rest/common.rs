@@ -22,5 +22,4 @@ pub(crate) mod request;
 pub(crate) mod response;
 pub(crate) mod router;
 pub(crate) mod slots;
-pub(crate) mod spelling;
 pub(crate) mod write;

@@ -78,6 +78,23 @@ fn import_lists_bad_rows_for_correction() {
     );
 }
 
+#[test]
+fn import_with_only_refused_rows_exits_6_each_time() {
+    let node = SingleNode::start();
+    run_cli_ok("boards set laps --bounds 10..99", &node.at);
+    for (rows, options, exit_code) in [
+        ("ann,5\n", "", 6),
+        ("ann,5\n", "", 6),
+        ("ann,5\n", " --dry-run", 6),
+        ("ann,5\nbob,slow\n", "", 6),
+        ("ann,5\nbob,50\n", " --strict", 1),
+    ] {
+        fs::write(node.path("a.csv"), format!("player,score\n{rows}")).unwrap();
+        let (code, stderr) = run(node.command(&format!("import laps a.csv{options}")));
+        assert_eq!(code, Some(exit_code), "{rows}{options}: {stderr}");
+    }
+}
+
 /// On this board scores add up, so a row that counts twice shows.
 #[test]
 #[ignore = "slow: left to the gate"]
@@ -113,7 +130,7 @@ fn reimport_of_corrected_file_applies_no_row_twice() {
     fs::write(path("c.csv"), "Name;Points\nc;one\nd;two\n").unwrap();
     let (code, stdout, _) =
         run_cli(&format!("import sums {}", path("c.csv")), std::slice::from_ref(&at));
-    assert!(code == Some(1) && stdout.ends_with("0 counted, 2 refused\n"), "{stdout}");
+    assert!(code == Some(6) && stdout.ends_with("0 counted, 2 refused\n"), "{stdout}");
     let list = path("c.csv.refused.csv");
     for (word, number) in [("one", "1"), ("two", "2")] {
         let corrected = fs::read_to_string(&list)

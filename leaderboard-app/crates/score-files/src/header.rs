@@ -14,6 +14,9 @@ use super::{RowError, fatal_error, quoted};
 /// The columns of a file with bad rows.
 pub(crate) const BAD_ROWS_COLUMNS: [&str; 5] = ["line", "reason", "player", "score", "metadata"];
 
+/// The heading of display names in the files that we write.
+pub const DISPLAY_NAME_COLUMN: &str = "display_name";
+
 /// The text after `score` in that header, before the scale that the scores still need.
 pub(crate) const SCALED: &str = " to scale by ";
 
@@ -311,6 +314,10 @@ fn subdivides(upper: &Record, lower: &Record, below: &[Record]) -> bool {
 
 /// If this is the header of a list of refused rows, their scale.
 fn refused_list(names: &[String]) -> Option<Option<Scale>> {
+    let names = match names {
+        [others @ .., last] if last == DISPLAY_NAME_COLUMN => others,
+        all => all,
+    };
     let [line, reason, player, score, metadata] = names else { return None };
     let (score, scale) = match score.split_once(SCALED) {
         Some((score, scale)) => (score, Some(scale.parse().ok()?)),

@@ -8,6 +8,7 @@ use serde_json::value::RawValue;
 
 use super::census::question_without_rows;
 use super::columns::{ColumnError, ColumnSelection, Columns, list_names, split_joined};
+use super::display_name::{DisplayName, NameColumn};
 use super::headings::{KEY, is_player_name};
 use super::number::{DecimalMark, is_number};
 use super::options::Options;
@@ -35,6 +36,9 @@ pub(crate) struct Json {
     chosen: ColumnSelection,
     /// The columns of the first row.
     pub(crate) columns: Option<Columns>,
+    pub(crate) name_column: Option<NameColumn>,
+    /// Whether any row so far has the key of the display names.
+    has_name_key: bool,
     /// The line and the fields of the first value without the columns.
     unknown: Option<(u64, Vec<String>)>,
 }
@@ -78,7 +82,6 @@ struct Fields<'a> {
 impl<'a> Fields<'a> {
     /// `key` is the key of the value, as JSON.
     fn parse(value: &'a str, key: Option<&'a str>, options: &Options) -> serde_json::Result<Self> {
-        let object = serde_json::from_str::<BTreeMap<String, &'a RawValue>>;
         let is_list = value.starts_with('[') && key.is_none();
         let mut fields: Vec<(String, &str)> = if is_list {
             let values: Vec<&RawValue> = serde_json::from_str(value)?;
@@ -86,16 +89,11 @@ impl<'a> Fields<'a> {
         } else if key.is_some() && !value.starts_with('{') {
             vec![("score".to_owned(), value.trim())]
         } else {
-            object(value)?.into_iter().map(|(name, value)| (name, value.get())).collect()
+            parse_object(value)?.into_iter().map(|(name, value)| (name, value.get())).collect()
         };
         let players = options.player_column.iter().flat_map(|it| split_joined(it));
         for path in players.chain(options.score_column.as_deref()) {
-            let member = |value, name| Some(object(value).ok()?.get(name)?.get());
-            let nested = || path.splitn(PARTS_MAX, '.').try_fold(value, member);
-            // The length first: the path comes from the user, and this runs for each row.
-            if let Some(nested) = (path.len() < value.len() && path.contains('.')).then(nested) {
-                fields.splice(..0, nested.map(|nested| (path.to_owned(), nested)));
-            }
+            fields.splice(..0, nested_value(value, path).map(|nested| (path.to_owned(), nested)));
         }
         if fields.iter().all(|(name, _)| name != KEY) {
             fields.extend(key.map(|key| (KEY.to_owned(), key)));
@@ -103,6 +101,20 @@ impl<'a> Fields<'a> {
         let (names, values) = fields.into_iter().unzip();
         Ok(Self { names, values, is_list })
     }
+}
+
+fn parse_object(value: &str) -> serde_json::Result<BTreeMap<String, &RawValue>> {
+    serde_json::from_str(value)
+}
+
+/// The value at a path of several keys, such as `user.name`.
+fn nested_value<'a>(value: &'a str, path: &str) -> Option<&'a str> {
+    // The length first: the path comes from the user, and this runs for each row.
+    if path.len() >= value.len() || !path.contains('.') {
+        return None;
+    }
+    let member = |value, name| Some(parse_object(value).ok()?.get(name)?.get());
+    path.splitn(PARTS_MAX, '.').try_fold(value, member)
 }
 
 fn is_container(value: &str) -> bool {
@@ -135,7 +147,15 @@ impl Json {
         options: &Options,
     ) -> Result<Self, RowError> {
         let (cursor, chosen) = (JsonCursor::default(), ColumnSelection::from_options(options));
-        let mut json = Self { cursor, path: None, chosen, columns: None, unknown: None };
+        let mut json = Self {
+            cursor,
+            path: None,
+            chosen,
+            columns: None,
+            name_column: None,
+            has_name_key: false,
+            unknown: None,
+        };
         let first =
             skip_comments(text.buffered()).split(|byte| matches!(byte, b'\r' | b'\n')).next();
         let first = String::from_utf8_lossy(first.unwrap_or_default());
@@ -301,10 +321,7 @@ impl Json {
         options: &Options,
     ) -> Result<Option<Cells>, RowError> {
         let Some((line, key, value)) = self.next_value(text)? else {
-            return match self.unknown.as_ref().filter(|_| self.columns.is_none()) {
-                Some((line, names)) => fatal_error(*line, list_names(names, options)),
-                None => Ok(None),
-            };
+            return self.check_columns_found(options).map(|()| None);
         };
         let whole = || BadRow { line, player: value.clone(), ..BadRow::default() };
         let key = key.map(|key| serde_json::Value::from(key).to_string());
@@ -316,12 +333,13 @@ impl Json {
             self.unknown.get_or_insert((line, fields.names));
             return whole().reject("it lacks the player or the score");
         };
+        let display_name = self.display_name(line, &value, &fields, &columns, options)?;
         let Fields { names, values, .. } = fields;
         let trims = !columns.are_of_export() && !options.is_legacy;
         let (player, score) =
             (columns.join_player(trims, |at| text_of(values[at])), text_of(values[columns.score]));
         let metadata = columns.metadata.map(|at| values[at].to_owned());
-        let row = BadRow { line, player, score, metadata, why: String::new() };
+        let row = BadRow { line, player, score, metadata, display_name, why: String::new() };
         // A number that is no text has a point, if anything.
         let is_text = values[columns.score].starts_with('"');
         let mark = if is_text { options.decimal_mark } else { Some(DecimalMark::Point) };
@@ -355,6 +373,37 @@ impl Json {
             record: Record { line, cells, ..Record::default() },
             ..Cells::default()
         }))
+    }
+
+    /// At the end of the file, fails if no row had a column that is needed.
+    fn check_columns_found(&self, options: &Options) -> Result<(), RowError> {
+        match (&self.columns, &self.unknown, &self.name_column) {
+            (None, Some((line, names)), _) => fatal_error(*line, list_names(names, options)),
+            (Some(first), _, Some(column)) if !self.has_name_key => column.missing(1, &first.names),
+            _ => Ok(()),
+        }
+    }
+
+    fn display_name(
+        &mut self,
+        line: u64,
+        row: &str,
+        fields: &Fields<'_>,
+        columns: &Columns,
+        options: &Options,
+    ) -> Result<Option<Box<DisplayName>>, RowError> {
+        let Some(column) = &self.name_column else { return Ok(None) };
+        let value = match nested_value(row, column.wanted()) {
+            Some(nested) => nested,
+            None => {
+                let width = if fields.is_list { fields.values.len() } else { 0 };
+                let Some(at) = column.find(&fields.names, width) else { return Ok(None) };
+                NameColumn::check_free(at, line, columns, options)?;
+                fields.values[at]
+            }
+        };
+        self.has_name_key = true;
+        Ok(DisplayName::from_json(value))
     }
 
     /// The columns of a row. No field takes the place of one that the first row had, unless the

@@ -18,6 +18,8 @@ pub struct Options {
     pub player_column: Option<String>,
     /// The column with the score.
     pub score_column: Option<String>,
+    /// The column with the players' display names. It has no say in how players and scores are read.
+    pub name_column: Option<String>,
     pub scale: Option<Scale>,
     /// The scale that the board's rules imply: [`Scale::of_board`].
     pub board_scale: Option<Scale>,

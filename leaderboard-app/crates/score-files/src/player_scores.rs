@@ -58,7 +58,7 @@ mod tests {
 
     fn row(line: u64, player: &str, score: i64) -> Row {
         let (player, score) = (player.to_owned(), Score::new(score).unwrap());
-        Row { line, player, score, unscaled: None, metadata: None }
+        Row { line, player, score, unscaled: None, metadata: None, display_name: None }
     }
 
     #[test]

@@ -33,9 +33,12 @@ pub struct Reader<R> {
 
 impl<R: Read + Seek> Reader<R> {
     pub(crate) fn with_plan(input: Input<R>, plan: ReadingPlan) -> Result<Self, RowError> {
-        let rows = Rows::open(input, &plan.options)?;
+        let mut rows = Rows::open(input, &plan.options)?;
         if let Some(Header { columns, line, .. }) = rows.header().filter(|it| it.is_open()) {
             return fatal_error((*line).max(1), question_without_rows(columns));
+        }
+        if let Some(wanted) = &plan.options.name_column {
+            rows.choose_name_column(wanted, &plan.options)?;
         }
         Ok(Self { rows, plan, is_over: false, skipped_totals: 0, skipped_names: Vec::new() })
     }
@@ -96,6 +99,7 @@ impl<R> Reader<R> {
         let has_times = self.plan.notation.as_ref().is_some_and(|it| it.has_times);
         let parts = [
             Some(self.rows.reading()),
+            options.name_column.as_ref().map(|name| format!("names in column {}", quoted(name))),
             has_times.then(|| "times in seconds".to_owned()),
             options.scale.map(|scale| format!("scores multiplied by {scale}")),
             options.round.then(|| "rounded".to_owned()),
@@ -170,6 +174,7 @@ impl<R> Reader<R> {
             },
         };
         let unscaled = self.scale().map(|_| row.score.into());
-        Ok(Row { line: row.line, player: row.player, score, unscaled, metadata })
+        let BadRow { line, player, display_name, .. } = row;
+        Ok(Row { line, player, score, unscaled, metadata, display_name })
     }
 }

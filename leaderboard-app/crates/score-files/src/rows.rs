@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::columns::Columns;
 use super::diagnosis::{first_line, no_columns, why_no_layout};
+use super::display_name::NameColumn;
 use super::header::{Header, heading, join_header_rows};
 use super::json::{self, Json};
 use super::lines::Lines;
@@ -78,6 +79,27 @@ impl<R> Rows<R> {
             Self::Text(text, Layout::Redis(redis)) => redis.next_row(text),
             Self::Text(text, Layout::Lines(lines)) => lines.next_row(text, options),
         }
+    }
+
+    /// Lets the rows have display names. The columns of players and scores must be settled.
+    pub(crate) fn choose_name_column(
+        &mut self,
+        wanted: &str,
+        options: &Options,
+    ) -> Result<(), RowError> {
+        let column = NameColumn::new(wanted);
+        match self {
+            Self::Sheet(.., table) | Self::Text(_, Layout::Table(_, table)) => {
+                table.name_column = Some(column.find_in_header(&table.header, options)?);
+            }
+            Self::Text(_, Layout::Json(json)) => json.name_column = Some(column),
+            Self::Text(_, Layout::Redis(_) | Layout::Lines(_)) => {
+                let why =
+                    "the file has only players and scores: --name-column needs a table or JSON";
+                return fatal_error(1, why);
+            }
+        }
+        Ok(())
     }
 
     pub(crate) const fn header(&self) -> Option<&Header> {

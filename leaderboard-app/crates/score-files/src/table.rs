@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::columns::split_joined;
+use super::display_name::DisplayName;
 use super::formula::unescape;
 use super::header::Header;
 use super::headings::{
@@ -20,7 +21,7 @@ pub(crate) fn is_rounded_id(name: &str) -> bool {
 }
 
 /// Whether a text is what CSV keeps of an error, such as `#N/A`, `#REF!` or `#BEZUG!`.
-fn is_error_text(text: &str) -> bool {
+pub(crate) fn is_error_text(text: &str) -> bool {
     text.strip_prefix('#').is_some_and(|it| !it.starts_with(char::is_numeric))
         && !text.contains(char::is_lowercase)
         && (text.ends_with(['!', '?']) || text.chars().nth(2) == Some('/') || text == "#NV")
@@ -29,6 +30,8 @@ fn is_error_text(text: &str) -> bool {
 #[derive(Debug)]
 pub(crate) struct Table {
     pub header: Header,
+    /// The column with display names.
+    pub name_column: Option<usize>,
     /// The number of cells of a row, with the empty ones that follow the columns in all rows.
     padded_width: usize,
     /// In our own files, a space at the end belongs to a name from before it was refused.
@@ -61,7 +64,7 @@ impl Table {
             .filter(|it| it.has_number(header.columns.score) && !options.is_legacy)
             .map(Record::texts);
         let trims_names = !is_ours && !options.is_legacy;
-        Ok(Self { header, padded_width, trims_names, numbered_header })
+        Ok(Self { header, name_column: None, padded_width, trims_names, numbered_header })
     }
 
     /// Whether the heading of the players may be among the rows: what is above them could be a title.
@@ -140,6 +143,7 @@ impl Table {
                 .metadata
                 .map(|at| unescape(record.text(at)))
                 .filter(|it| !it.is_empty()),
+            display_name: self.name_column.and_then(|at| DisplayName::from_cell(name_cell(at))),
             why: String::new(),
         };
         if self.numbered_header.as_ref().is_some_and(|it| cells.iter().map(|it| &it.text).eq(it)) {
@@ -154,7 +158,7 @@ impl Table {
             let score = record.texts().get(columns.score..).unwrap_or_default().join(" / ");
             let why = "it has more cells than the table has columns: put quotes around a name or \
                        a number that contains the separator, or correct the header";
-            return BadRow { score, metadata: None, ..row }.reject(why);
+            return BadRow { score, metadata: None, display_name: None, ..row }.reject(why);
         }
         let is_total = options.totals != Some(Inclusion::Keep)
             && (score.is_aggregate || refused_list.is_some() && record.text(1) == TOTAL);

@@ -2,11 +2,13 @@
 
 use std::io::Cursor;
 
+use leaderboard_app_state::ranking::standings::Line;
 use proptest::prelude::*;
 
 use super::*;
 
 mod advice;
+mod display_names;
 mod inference;
 
 fn open<R: io::Read + io::Seek>(from: R, options: Options) -> Result<Reader<R>, RowError> {
@@ -566,7 +568,7 @@ fn scaled_file_never_mixes_units() {
     assert!(stop("name,time\nada,1:23.456\nbo,85010\n").contains("another unit"));
     assert!(stop("name,time\nada,1:23.456\nbo,-85010.5\n").contains("another unit"));
     assert!(stop("name,time\nada,61.2555\n").contains("too many decimals"));
-    let list = bad_rows_header("1000".parse().ok()) + "2,why,bo,69,\n";
+    let list = bad_rows_header("1000".parse().ok(), false) + "2,why,bo,69,\n";
     assert_eq!(outcome(&list, "").unwrap(), "bo=69000");
     assert!(outcome(&list, "scale=10").unwrap_err().contains("another --scale"));
 }
@@ -574,9 +576,16 @@ fn scaled_file_never_mixes_units() {
 #[test]
 fn written_cell_is_no_formula_with_any_separator() {
     let mut file = Vec::new();
-    let mut writer = Writer::new(Format::Csv, true, &mut file);
-    writer.write_row("x;=1+1;", Score::default(), Some(r#"{"a":"|@b, +c =d"}"#), &mut file);
-    BadRow { score: "=1+1".to_owned(), ..BadRow::default() }.write_csv(&mut file);
+    let columns = ExtraColumns { rank: true, display_name: true, metadata: true };
+    let mut writer = Writer::new(Format::Csv, columns, &mut file);
+    let metadata = Some(r#"{"a":"|@b, +c =d"}"#);
+    for name in ["x;=1+1;", "#A;=B!"] {
+        let line = Line { player: name, display_name: Some(name), metadata, ..Line::default() };
+        writer.write_row(&line, &mut file);
+    }
+    let display_name = DisplayName::from_json(r#""=1+1""#);
+    BadRow { score: "=1+1".to_owned(), display_name, ..BadRow::default() }
+        .write_csv(true, &mut file);
     let file = String::from_utf8(file).unwrap();
     for cell in file.split([',', ';', '|', ' ']) {
         assert!(!cell.trim_start_matches('"').starts_with(['=', '+', '@']), "{file}");
@@ -622,10 +631,11 @@ proptest! {
             let mut file = Vec::new();
             let is_table = matches!(format, Format::Csv | Format::Tsv);
             let begin = if for_spreadsheet && is_table { Writer::for_spreadsheet } else { Writer::new };
-            let mut writer = begin(format, true, &mut file);
+            let mut writer = begin(format, ExtraColumns { metadata: true, ..ExtraColumns::default() }, &mut file);
             for (player, score, metadata) in &rows {
                 let score = Score::new(*score).unwrap();
-                writer.write_row(player, score, metadata.as_deref(), &mut file);
+                let metadata = metadata.as_deref();
+                writer.write_row(&Line { player, score, metadata, ..Line::default() }, &mut file);
             }
             writer.finish(&mut file);
             if file.is_empty() {

@@ -1,86 +1,123 @@
 //! Rows as they are exported. [`Reader`](super::Reader) reads the same rows from them.
 
-use std::io::Write as _;
+use std::io::{self, Write as _};
 
-use leaderboard_app_state::types::Score;
+use leaderboard_app_state::ranking::standings::Line;
 use serde_json::json;
 
 use super::formula::escape;
-use super::header::{BAD_ROWS_COLUMNS, SCALED};
-use super::table::is_rounded_id;
+use super::header::{BAD_ROWS_COLUMNS, DISPLAY_NAME_COLUMN, SCALED};
+use super::table::{is_error_text, is_rounded_id};
 use super::totals::is_total_label;
 use super::{BadRow, Format, Scale};
 
 /// Tells a spreadsheet that a file is UTF-8: otherwise it would read other letters, and save those.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
+/// What a file has besides players and scores.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ExtraColumns {
+    pub rank: bool,
+    pub display_name: bool,
+    /// Only for a table. An object of JSON has metadata if its row has any.
+    pub metadata: bool,
+}
+
 /// Writes the rows of one file into buffers.
 #[derive(Clone)]
 pub struct Writer {
     format: Format,
-    /// Whether the table has a column with metadata.
-    has_metadata: bool,
+    columns: ExtraColumns,
     is_for_spreadsheet: bool,
     rows: u64,
 }
 
 impl Writer {
     /// Begins a file.
-    pub fn new(format: Format, has_metadata: bool, to: &mut Vec<u8>) -> Self {
+    pub fn new(format: Format, columns: ExtraColumns, to: &mut Vec<u8>) -> Self {
         match format {
             Format::Csv | Format::Tsv | Format::Redis => {
-                let mut names = vec!["player", "score"];
-                names.extend(has_metadata.then_some("metadata"));
+                let mut names = Vec::from_iter(columns.rank.then_some("rank"));
+                names.push("player");
+                names.extend(columns.display_name.then_some(DISPLAY_NAME_COLUMN));
+                names.push("score");
+                names.extend(columns.metadata.then_some("metadata"));
                 to.extend_from_slice(names.join(separator(format)).as_bytes());
                 to.push(b'\n');
             }
             Format::Json => to.push(b'['),
             Format::Jsonl => {}
         }
-        Self { format, has_metadata, is_for_spreadsheet: false, rows: 0 }
+        Self { format, columns, is_for_spreadsheet: false, rows: 0 }
     }
 
     /// Begins a table in which a spreadsheet keeps accents, and names such as `007`.
-    pub fn for_spreadsheet(format: Format, has_metadata: bool, to: &mut Vec<u8>) -> Self {
+    pub fn for_spreadsheet(format: Format, columns: ExtraColumns, to: &mut Vec<u8>) -> Self {
         to.extend_from_slice(BYTE_ORDER_MARK.as_bytes());
-        Self { is_for_spreadsheet: true, ..Self::new(format, has_metadata, to) }
+        Self { is_for_spreadsheet: true, ..Self::new(format, columns, to) }
     }
 
-    pub fn write_row(
-        &mut self,
-        player: &str,
-        score: Score,
-        metadata: Option<&str>,
-        to: &mut Vec<u8>,
-    ) {
+    pub fn write_row(&mut self, line: &Line<'_>, to: &mut Vec<u8>) {
         match self.format {
             Format::Csv | Format::Tsv | Format::Redis => {
-                let separator = separator(self.format);
-                put_name(player, self.is_for_spreadsheet, to);
-                to.extend_from_slice(format!("{separator}{score}").as_bytes());
-                if self.has_metadata {
-                    to.extend_from_slice(separator.as_bytes());
-                    put_value(metadata.unwrap_or_default(), to);
-                }
+                self.put_cells(line, to);
+                to.push(b'\n');
             }
-            Format::Json | Format::Jsonl => {
-                if self.format == Format::Json {
-                    to.extend_from_slice(if self.rows == 0 { b"\n" } else { b",\n" });
-                }
-                write!(to, r#"{{"player":{},"score":{score}"#, json!(player))
-                    .expect("memory takes everything");
-                if let Some(metadata) = metadata {
-                    // It stays one line: between the parts of JSON, line breaks are spaces.
-                    to.extend_from_slice(b",\"metadata\":");
-                    to.extend_from_slice(metadata.replace(['\r', '\n'], " ").as_bytes());
-                }
-                to.push(b'}');
+            Format::Json => {
+                to.extend_from_slice(if self.rows == 0 { b"\n" } else { b",\n" });
+                self.put_object(line, to).expect("memory takes everything");
             }
-        }
-        if self.format != Format::Json {
-            to.push(b'\n');
+            Format::Jsonl => {
+                self.put_object(line, to).expect("memory takes everything");
+                to.push(b'\n');
+            }
         }
         self.rows += 1;
+    }
+
+    fn put_cells(&self, line: &Line<'_>, to: &mut Vec<u8>) {
+        let separator = separator(self.format);
+        if self.columns.rank {
+            to.extend_from_slice(format!("{}{separator}", line.rank).as_bytes());
+        }
+        self.put_name(line.player, to);
+        if self.columns.display_name {
+            to.extend_from_slice(separator.as_bytes());
+            self.put_name(line.display_name.unwrap_or_default(), to);
+        }
+        to.extend_from_slice(format!("{separator}{}", line.score).as_bytes());
+        if self.columns.metadata {
+            to.extend_from_slice(separator.as_bytes());
+            put_value(line.metadata.unwrap_or_default(), to);
+        }
+    }
+
+    fn put_name(&self, name: &str, to: &mut Vec<u8>) {
+        // An import knows only the plain header as ours. Below another, a bare `#N/A` is an error.
+        let has_plain_header = !self.columns.rank && !self.columns.display_name;
+        if !has_plain_header && is_error_text(name) {
+            put_cell(&escape(name), true, to);
+        } else {
+            put_name(name, self.is_for_spreadsheet, to);
+        }
+    }
+
+    fn put_object(&self, line: &Line<'_>, to: &mut Vec<u8>) -> io::Result<()> {
+        to.push(b'{');
+        if self.columns.rank {
+            write!(to, r#""rank":{},"#, line.rank)?;
+        }
+        write!(to, r#""player":{}"#, json!(line.player))?;
+        if self.columns.display_name {
+            write!(to, r#","{DISPLAY_NAME_COLUMN}":{}"#, json!(line.display_name))?;
+        }
+        write!(to, r#","score":{}"#, line.score)?;
+        if let Some(metadata) = line.metadata {
+            // It stays one line: between the parts of JSON, line breaks are spaces.
+            write!(to, r#","metadata":{}"#, metadata.replace(['\r', '\n'], " "))?;
+        }
+        to.push(b'}');
+        Ok(())
     }
 
     /// Ends the file.
@@ -124,15 +161,16 @@ impl RowCounter {
 }
 
 /// The header of a file with bad rows. It has the scale, so that they come in the unit of the others.
-pub fn bad_rows_header(scale: Option<Scale>) -> String {
+pub fn bad_rows_header(scale: Option<Scale>, has_names: bool) -> String {
     let [line, reason, player, score, metadata] = BAD_ROWS_COLUMNS;
     let scale = scale.map_or_default(|scale| format!("{SCALED}{scale}"));
-    format!("{BYTE_ORDER_MARK}{line},{reason},{player},{score}{scale},{metadata}\n")
+    let names = if has_names { format!(",{DISPLAY_NAME_COLUMN}") } else { String::new() };
+    format!("{BYTE_ORDER_MARK}{line},{reason},{player},{score}{scale},{metadata}{names}\n")
 }
 
 impl BadRow {
     /// The row for a file that can be corrected and imported.
-    pub fn write_csv(&self, to: &mut Vec<u8>) {
+    pub fn write_csv(&self, has_names: bool, to: &mut Vec<u8>) {
         to.extend_from_slice(format!("{},", self.line).as_bytes());
         put_value(&self.why, to);
         to.push(b',');
@@ -140,6 +178,10 @@ impl BadRow {
         for cell in [&*self.score, self.metadata.as_deref().unwrap_or_default()] {
             to.push(b',');
             put_value(cell, to);
+        }
+        if has_names {
+            to.push(b',');
+            put_name(self.display_name.as_ref().map_or("", |name| &name.text), true, to);
         }
         to.push(b'\n');
     }

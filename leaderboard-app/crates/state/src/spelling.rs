@@ -4,7 +4,8 @@
 use unicode_normalization::char::canonical_combining_class;
 use unicode_normalization::{IsNormalized, UnicodeNormalization as _, is_nfc_quick};
 
-use crate::types::{Player, checked};
+use crate::ranking::names::DISPLAY_NAME_BYTES_MAX;
+use crate::types::{Player, checked, is_line};
 
 /// The combining class of the signs that silence a vowel in Indian scripts.
 const VIRAMA: u8 = 9;
@@ -53,6 +54,25 @@ pub fn to_nfc(name: &str) -> Option<Player> {
     let composed: String = name.nfc().collect();
     let player = checked(&composed).ok().filter(|composed| *composed != name)?;
     Player::new(player).ok()
+}
+
+/// The text as a display name would have it.
+#[must_use]
+pub fn normalize(text: &str) -> String {
+    text.trim().nfc().collect()
+}
+
+/// The display name for this text, as people type it.
+///
+/// # Errors
+/// Why there is none, as the end of a sentence about the name.
+pub fn display_name(text: &str) -> Result<String, String> {
+    // Composing shortens a text to a third at most.
+    let name = (text.len() <= 4 * DISPLAY_NAME_BYTES_MAX).then(|| normalize(text));
+    let Some(name) = name.filter(|name| is_line(name, DISPLAY_NAME_BYTES_MAX)) else {
+        return Err(format!("must be one line of 1 to {DISPLAY_NAME_BYTES_MAX} bytes of UTF-8"));
+    };
+    lookalike_reason(&name).map_or(Ok(name), Err)
 }
 
 /// Whether fonts draw nothing for the character: Default_Ignorable_Code_Point of Unicode 16, the

@@ -7,3 +7,7 @@ pub use raft_grpc::cli::exit::{
 
 /// An import has changed nothing, because an earlier one has counted all its rows.
 pub const ALREADY_COUNTED: u8 = 5;
+
+/// An import has changed nothing, because all its rows are refused. The same command gets the same
+/// refusals, so a script must not wait for it to succeed.
+pub const ALL_REFUSED: u8 = 6;

@@ -9,6 +9,7 @@ use leaderboard_app_http::routes;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::command::Action;
 use leaderboard_app_state::ranking::names::{DISPLAY_NAME_BYTES_MAX, Matches};
+use leaderboard_app_state::spelling;
 use leaderboard_app_state::types::BoardId;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -22,7 +23,6 @@ use crate::rest::common::path;
 use crate::rest::common::problem::{Code, Problem};
 use crate::rest::common::read::{PARAMETER, ReadOptions};
 use crate::rest::common::response::json;
-use crate::rest::common::spelling;
 use crate::rest::common::write::WriteOptions;
 
 /// The maximum number of results in a ranking, which anybody may search.

@@ -10,7 +10,7 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::headers::EXPORT_ROWS;
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_score_files::{Format, Writer};
+use leaderboard_app_score_files::{ExtraColumns, Format, Writer};
 use leaderboard_app_state::ranking::standings::Lines;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use raft_env::sim;
@@ -33,11 +33,12 @@ const PIECE_BYTES: usize = 64 << 10;
 /// Sends the ranking as it is now. Later changes do not affect the file, and do not wait for it.
 pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let allowed = &["format", "spreadsheet", "season", PARAMETER];
+    let allowed = &["format", "spreadsheet", "ranks", "names", "season", PARAMETER];
     let mut params = Params::from_query(request.uri().query(), allowed)?;
     let query = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let format = enum_param(&mut params, "format")?.unwrap_or(Format::Csv);
     let for_spreadsheet = params.flag("spreadsheet")?;
+    let (rank, display_name) = (params.flag("ranks")?, params.flag("names")?);
     let (media_type, extension) = match format {
         Format::Json | Format::Jsonl if for_spreadsheet => {
             return Err(Problem::client_error(
@@ -58,8 +59,12 @@ pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, 
     let slot = slot.yielding_to(&api.exports);
     let file = |view: RankingView<'_>| {
         let scores = view.scores.capture();
-        let body = slot
-            .stream_body(move |to| write_export(&scores.into_lines(), format, for_spreadsheet, to));
+        let body = slot.stream_body(move |to| {
+            let lines = scores.into_lines();
+            let metadata = lines.iter().any(|line| line.metadata.is_some());
+            let columns = ExtraColumns { rank, display_name, metadata };
+            write_export(&lines, format, columns, for_spreadsheet, to)
+        });
         let name = view.season.map_or_default(|season| format!("-{season}"));
         let name = format!("{}{name}.{extension}", view.board.id());
         // `curl -OJ` knows only the plain name.
@@ -80,15 +85,15 @@ pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, 
 fn write_export(
     lines: &Lines,
     format: Format,
+    columns: ExtraColumns,
     for_spreadsheet: bool,
     to: &mut dyn Write,
 ) -> io::Result<()> {
     let mut piece = Vec::with_capacity(PIECE_BYTES + 1024);
-    let has_metadata = lines.iter().any(|(.., metadata)| metadata.is_some());
     let begin = if for_spreadsheet { Writer::for_spreadsheet } else { Writer::new };
-    let mut writer = begin(format, has_metadata, &mut piece);
-    for (player, score, metadata) in lines.iter() {
-        writer.write_row(player, score, metadata, &mut piece);
+    let mut writer = begin(format, columns, &mut piece);
+    for line in lines.iter() {
+        writer.write_row(&line, &mut piece);
         if piece.len() >= sim::knob("bytes in a piece of an export", PIECE_BYTES, 32) {
             to.write_all(&piece)?;
             piece.clear();
@@ -123,6 +128,8 @@ pub(super) fn add_to_openapi(document: &mut Document) {
             "Write a table in which a spreadsheet keeps accents and long ids.",
             &json!({ "type": "boolean" }),
         )
+        .query("ranks", "Add the column `rank`.", &json!({ "type": "boolean" }))
+        .query("names", "Add the column `display_name`.", &json!({ "type": "boolean" }))
         .board_read()
         .with_rows_header()
         .media_response("text/csv", "The file")

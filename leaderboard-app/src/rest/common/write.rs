@@ -16,6 +16,7 @@ use leaderboard_app_state::log::command::{Action, Command, Overrides};
 use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::log::response::{self, Outcomes};
 use leaderboard_app_state::outcome::{Applied, Outcome, Refusal};
+use leaderboard_app_state::spelling;
 use leaderboard_app_state::types::{self, BoardId};
 use leaderboard_app_state::version::Version;
 use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard};
@@ -30,7 +31,7 @@ use super::problem::{Code, Problem};
 use super::refusal::{not_understood, refusal_to_problem};
 use super::request::{Deadline, MediaType};
 use super::response::{json, mark_replayed, set_position_headers};
-use super::{etag, request, spelling};
+use super::{etag, request};
 use crate::time_slice::{StateInSlice, Work};
 
 /// XXH3 folds its seed into a shorter input, so that other inputs give the same hash with other seeds.

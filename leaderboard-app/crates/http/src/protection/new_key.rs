@@ -57,7 +57,7 @@ enum KeyCommand {
         /// The player for whom the token submits
         #[arg(long, value_name = "NAME")]
         player: String,
-        /// A board that the token may use; can be repeated
+        /// A board that the token may read and submit to; can be repeated
         #[arg(
             long = "board",
             value_name = "NAME",
@@ -68,6 +68,12 @@ enum KeyCommand {
         /// Allow all boards whose names begin like this; can be repeated
         #[arg(long = "board-prefix", value_name = "PREFIX", value_parser = parse_prefix)]
         board_prefixes: Vec<String>,
+        /// A further board that the token may only read; can be repeated
+        #[arg(long = "read-board", value_name = "NAME")]
+        read_boards: Vec<String>,
+        /// Let the token read all boards whose names begin like this; can be repeated
+        #[arg(long = "read-board-prefix", value_name = "PREFIX", value_parser = parse_prefix)]
+        read_board_prefixes: Vec<String>,
         /// Allow no scores
         #[arg(long)]
         read_only: bool,
@@ -115,11 +121,16 @@ pub fn run(args: &KeyArgs) -> Result<(String, String), String> {
             player,
             boards,
             board_prefixes,
+            read_boards,
+            read_board_prefixes,
             read_only,
             display_name,
         } => {
+            let list = |names: &[String]| (!names.is_empty()).then(|| json!(names));
             let optional = [
-                ("board_prefixes", (!board_prefixes.is_empty()).then(|| json!(board_prefixes))),
+                ("board_prefixes", list(board_prefixes)),
+                ("read_boards", list(read_boards)),
+                ("read_board_prefixes", list(read_board_prefixes)),
                 ("read_only", read_only.then_some(json!(true))),
                 ("display_name", display_name.as_ref().map(|name| json!(name))),
             ];

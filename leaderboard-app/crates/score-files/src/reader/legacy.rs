@@ -18,6 +18,7 @@ impl<R: Read + Seek> Reader<R> {
         totals: Inclusion,
     ) -> Result<Self, RowError> {
         let options = Options {
+            name_column: None,
             expects_times: false,
             round: false,
             times: None,

@@ -153,8 +153,11 @@ fn sum_by_chance_is_no_question() {
 
 #[test]
 fn total_in_list_of_refused_rows_counts_only_without_its_reason() {
-    let list =
-        format!("{}5,\"{}\",Ergebnis,90,\n6,,Summer,9,\n", bad_rows_header(None), totals::TOTAL);
+    let list = format!(
+        "{}5,\"{}\",Ergebnis,90,\n6,,Summer,9,\n",
+        bad_rows_header(None, false),
+        totals::TOTAL
+    );
     assert_eq!(outcome(&list, "").unwrap(), "!2 Summer=9");
 }
 
@@ -325,10 +328,10 @@ fn repeated_header_with_numbers_is_refused() {
 #[test]
 fn repeated_header_in_list_of_refused_rows_is_refused_again() {
     let pages = "Drivers,2024,2025\na,210,190\nDrivers,2024,2025\nb,180,240";
-    let mut list = bad_rows_header(None).into_bytes();
+    let mut list = bad_rows_header(None, false).into_bytes();
     Survey::read(Input::Text(Cursor::new(pages)), options("score=3 header=1"), |row| {
         if let Err(bad) = row {
-            bad.write_csv(&mut list);
+            bad.write_csv(false, &mut list);
         }
     })
     .unwrap();

@@ -28,7 +28,7 @@ mod view;
 pub(crate) use builder::StandingsBuilder;
 pub use row::Row;
 pub(crate) use row::erased_player_name;
-pub use view::{CapturedScores, Lines, Scores};
+pub use view::{CapturedScores, Line, Lines, Scores};
 
 /// The index of this many players, 7 MB, mostly stays in the processor's cache: a second descent to
 /// prefetch its leaves costs more than it saves.

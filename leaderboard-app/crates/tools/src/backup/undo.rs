@@ -138,7 +138,8 @@ impl RestoreBoardArgs {
 pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
     let request = args.request()?;
     let client = args.endpoints.client()?.with_pool_size(1);
-    let mut cluster = Cluster::connect(client, &args.source, &request.name).await?;
+    let accepts_erased = args.with_erased || args.force;
+    let mut cluster = Cluster::connect(client, &args.source, &request.name, accepts_erased).await?;
     // Before the replay, which may take minutes.
     let replaces = cluster.has_board().await?;
     if replaces {

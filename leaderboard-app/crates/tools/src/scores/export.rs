@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum as _};
-use leaderboard_app_score_files::{Format, Input, Options, Survey};
+use leaderboard_app_score_files::{Format, Inclusion, Input, Options, Survey};
 
 use super::input::parse_name;
 use super::requests::percent_encode;
@@ -23,6 +23,7 @@ decimals the import needs --scale 1.
 Examples:
   leaderboard export race race.csv
   leaderboard export race spring.json --season spring
+  leaderboard export race prizes.csv --season spring --ranks --names
   leaderboard export race | head -11";
 
 /// Options of `leaderboard export`.
@@ -45,6 +46,12 @@ pub(crate) struct ExportArgs {
     /// numeric names
     #[arg(long)]
     spreadsheet: bool,
+    /// Add the column `rank`
+    #[arg(long)]
+    ranks: bool,
+    /// Add the column `display_name`
+    #[arg(long)]
+    names: bool,
     /// How much of the output may wait in memory, for tests
     #[arg(long, value_name = "BYTES", default_value_t = BUFFER_BYTES, hide = true)]
     buffer_bytes: usize,
@@ -75,11 +82,13 @@ pub(crate) async fn export(args: &ExportArgs) -> Result<(), Failure> {
     }
     let season = args.season.as_deref().map(|season| format!("&season={}", percent_encode(season)));
     let path = format!(
-        "/v1/boards/{}/export?format={}{}{}",
+        "/v1/boards/{}/export?format={}{}{}{}{}",
         percent_encode(&args.board),
         format.to_possible_value().expect("none is hidden").get_name(),
         season.unwrap_or_default(),
         if args.spreadsheet { "&spreadsheet=true" } else { "" },
+        if args.ranks { "&ranks=true" } else { "" },
+        if args.names { "&names=true" } else { "" },
     );
     let is_to_stdout = args.file == Path::new("-");
     let exported = if is_to_stdout {
@@ -109,6 +118,8 @@ fn verify_export(file: &Path, format: Format) -> Result<String, Failure> {
     if opened.metadata().is_ok_and(|file| file.len() > 0) {
         let mut options = Options::default();
         options.format = Some(format);
+        // Every row is a player, even one whose score happens to be the sum of the others.
+        options.totals = Some(Inclusion::Keep);
         let mut bad = None;
         let survey = Survey::read(Input::Text(opened), options, |row| {
             // A sealed season has a row without a name for each erased player.

@@ -24,6 +24,7 @@ mod batch;
 mod board;
 mod checkpoint;
 mod dry_run;
+mod names;
 mod overwrite;
 mod preview;
 mod retry;
@@ -31,6 +32,7 @@ mod source;
 mod submission;
 use board::Board;
 use checkpoint::{BadRowsFile, ImportProgress, NOTE, file_failure, path_with_suffix};
+use names::NameCounts;
 use preview::{Extremes, check_refusals};
 use source::{ReadingArgs, Source};
 use submission::{Import, REFUSED};
@@ -40,8 +42,11 @@ The file is CSV, TSV, .xlsx, JSON, JSON lines, `name: score` lines, or what `red
 zrange KEY 0 -1 withscores` prints. If it can be read in two ways, nothing counts, and
 the message names the option that decides. Scores count by the rules of the board, in
 the order of the file. Rows that cannot count are listed in FILE.refused.csv; correct
-them there, and run the command that is printed. An import fails if all rows are
-refused.
+them there, and run the command that is printed.
+
+With --name-column, each row that counts also sets its player's display name, unless
+the cell is empty or a moderator has locked the name. A refused name is printed, and
+its score counts.
 
 An import into a board that sums and has scores needs --add. After an interruption,
 run the same command again: it continues, and no row counts twice.
@@ -54,11 +59,12 @@ on the screen, and fails if a score has changed since it was shown. It writes no
 if a row cannot be read, and adds no player to a board with a capacity.
 
 Exit codes: 0 done, 1 failed, 2 bad usage, 5 every row had counted in an earlier
-import of the same file.
+import of the same file, 6 all rows are refused.
 
 Examples:
   leaderboard import race scores.csv --dry-run
   leaderboard import race totals.csv --overwrite
+  leaderboard import race players.csv --player-column id --name-column nickname
   leaderboard import race laps.xlsx --sheet Final
   leaderboard import race export.csv --encoding windows-1252 \\
       --score-column Punkte
@@ -90,7 +96,7 @@ pub(crate) struct ImportArgs {
     /// refused. Uses the rules of the board if the cluster answers
     #[arg(long)]
     dry_run: bool,
-    /// Fail if any row is refused. If a row cannot be read, nothing is submitted, except with
+    /// Fail if any row or display name is refused. If a row cannot be read, nothing is submitted, except with
     /// --from-line. If the board refuses a row, the other rows still count
     #[arg(long)]
     strict: bool,
@@ -153,7 +159,12 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
         earlier_season: None,
         begun,
         note: size.map(|_| path_with_suffix(&args.file, NOTE)),
-        done: ImportProgress { target, from_line, ..ImportProgress::default() },
+        done: ImportProgress {
+            target,
+            from_line,
+            name_column: args.reading.name_column.clone(),
+            ..ImportProgress::default()
+        },
         noting: None,
         may_add: args.add,
         counts_anyway,
@@ -175,7 +186,8 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
         tell("the same input gets the same refusals: after a change of rules or bans, add --again");
     }
     check_refusals(counted, refused, args.strict)?;
-    if import.is_repetition() { Err(repetition_failure(&board)) } else { Ok(()) }
+    import.done.names.check_refusals(args.strict)?;
+    if import.has_changed_nothing() { Err(repetition_failure(&board)) } else { Ok(()) }
 }
 
 fn repetition_failure(board: &Board) -> Failure {
@@ -189,8 +201,13 @@ fn repetition_failure(board: &Board) -> Failure {
 
 /// Reads the whole file before anything counts.
 fn survey_file(args: &ImportArgs, board: &Board) -> Result<Source, Failure> {
-    let source = Source::open(&args.file, &args.reading, board, drop)?;
     let is_strict = args.strict && args.from_line.is_none();
+    let mut names = NameCounts::default();
+    let source = Source::open(&args.file, &args.reading, board, |row| {
+        if is_strict && let Ok(row) = row {
+            names.foresee(&row);
+        }
+    })?;
     if let Some(row) = source.survey.first_refused.clone().filter(|_| is_strict) {
         let (why, all) = (RowError::Row(row), source.survey.refused);
         let message = format!(
@@ -198,6 +215,10 @@ fn survey_file(args: &ImportArgs, board: &Board) -> Result<Source, Failure> {
         );
         return Err(Failure { exit_code: FAILED, message });
     }
+    names.check_refusals(is_strict).map_err(|failure| Failure {
+        message: format!("nothing has counted, because {}", failure.message),
+        ..failure
+    })?;
     Ok(source)
 }
 

@@ -49,6 +49,7 @@ fn unpack(bytes: &mut &[u8]) -> Option<Row> {
         player: player.to_owned(),
         score: Score::new(score).expect("it was a score"),
         unscaled: unscaled.map(Box::from),
+        display_name: None,
         metadata: metadata.map(str::to_owned),
     })
 }

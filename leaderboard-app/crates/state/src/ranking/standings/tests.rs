@@ -71,7 +71,8 @@ fn ranking_snapshot_ignores_later_writes() {
     let captured = Scores::new(&standings, &names).capture();
     standings.set_score(numbers[1], "b", score(9), None, LogIndex(2));
     standings.set_score(numbers[0], "a", score(7), None, LogIndex(3));
-    assert!(captured.into_lines().iter().eq([("a", score(5), None)]));
+    let line = Line { rank: 1, player: "a", score: score(5), ..Line::default() };
+    assert!(captured.into_lines().iter().eq([line]));
 }
 
 fn all_time_scope() -> RankingScope {

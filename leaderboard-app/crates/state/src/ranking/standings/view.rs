@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raft_state_machine::LogIndex;
 
 use super::row::ERASED;
-use super::{Place, Row, Standings};
+use super::{Place, RankCounter, Row, Standings};
 use crate::encoding::digest::Digest;
 use crate::ranking::names::{Matches, NameStore, Names};
 use crate::ranking::ordered_index::Key;
@@ -206,12 +206,12 @@ impl CapturedScores {
     /// The lines alone. O(n).
     #[must_use]
     pub fn into_lines(self) -> Lines {
-        let Standings { index, order, metadata, .. } = self.standings;
+        let Standings { index, order, ranking, metadata, .. } = self.standings;
         let mut lines = (Vec::with_capacity(index.len()), Vec::with_capacity(index.len()));
         lines.extend(
             index.iter_from(0).map(|key| (key.player, Place::from_index_key(key, order).score)),
         );
-        Lines { players: lines.0, scores: lines.1, metadata, names: self.names }
+        Lines { players: lines.0, scores: lines.1, ranking, metadata, names: self.names }
     }
 }
 
@@ -221,20 +221,39 @@ impl CapturedScores {
 pub struct Lines {
     players: Vec<u32>,
     scores: Vec<Score>,
+    ranking: Ranking,
     metadata: SparseArray<Option<Arc<str>>>,
     names: NameStore,
 }
 
+/// One of the [`Lines`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Line<'a> {
+    /// 1 is the best.
+    pub rank: u64,
+    /// Empty for an erased player.
+    pub player: &'a str,
+    /// The name to show.
+    pub display_name: Option<&'a str>,
+    /// In stored units.
+    pub score: Score,
+    /// JSON.
+    pub metadata: Option<&'a str>,
+}
+
 impl Lines {
-    /// Player, score and metadata, in order. An erased player has an empty name.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, Score, Option<&str>)> {
-        self.players.iter().zip(&self.scores).map(|(player, score)| {
-            let name = Some(self.names.get(*player)).filter(|name| !name.starts_with(ERASED));
-            (
-                name.unwrap_or_default(),
-                *score,
-                self.metadata.get(*player).and_then(Option::as_deref),
-            )
+    /// The lines, best first.
+    pub fn iter(&self) -> impl Iterator<Item = Line<'_>> {
+        let mut ranks = RankCounter { ranking: self.ranking, last: None };
+        self.players.iter().zip(&self.scores).zip(0..).map(move |((&player, &score), position)| {
+            let name = Some(self.names.get(player)).filter(|name| !name.starts_with(ERASED));
+            Line {
+                rank: ranks.next_rank(position, score, || 1),
+                player: name.unwrap_or_default(),
+                display_name: self.names.display_name(player).map(|name| name.text),
+                score,
+                metadata: self.metadata.get(player).and_then(Option::as_deref),
+            }
         })
     }
 }

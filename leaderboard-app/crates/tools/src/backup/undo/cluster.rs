@@ -26,7 +26,7 @@ use crate::client::keyed_write::KeyedWrite;
 use crate::client::request_error::RequestError;
 use crate::client::{Client, next_frame, parse_response};
 use crate::exit::Failure;
-use crate::output::progress;
+use crate::output::{print_progress, progress};
 use crate::scores::requests::{board_path, new_idempotency_key, unexpected_response};
 
 /// For how long a step is repeated, as through an election.
@@ -45,6 +45,8 @@ pub(super) struct Cluster<'a> {
     own: Option<u128>,
     /// The index of the last erasure in the downloaded state. No log tells the command of a later one.
     last_erasure: Option<u64>,
+    /// The user accepts that the board may bring an erased player back.
+    accepts_erased: bool,
 }
 
 impl<'a> Cluster<'a> {
@@ -53,6 +55,7 @@ impl<'a> Cluster<'a> {
         client: Client,
         path: &'a Path,
         name: &'a BoardId,
+        accepts_erased: bool,
     ) -> Result<Self, Failure> {
         let mut source = Source::open(path)?;
         let view = client.with_purpose(&routes::RESTORE_BOARD).fetch_any_view().await?.0;
@@ -81,6 +84,7 @@ impl<'a> Cluster<'a> {
             name,
             own,
             last_erasure: None,
+            accepts_erased,
         })
     }
 
@@ -129,10 +133,16 @@ impl<'a> Cluster<'a> {
         if self.last_erasure.is_none_or(|known| begun["last_erasure"] == known) {
             return Ok(());
         }
+        if self.accepts_erased {
+            print_progress(
+                "a person may have been erased just now: erase that player again after the restore",
+            );
+            return Ok(());
+        }
         let cancel = json!({ "step": "cancel", "id": id }).to_string().into();
         // If this fails, the nodes drop the restore after a while.
         let _ = self.request(&Method::POST, "/restore", Some(cancel), self.client.timeout).await;
-        let message = "a person may have been erased just now, so nothing was restored: run the command again";
+        let message = "a person may have been erased just now, so nothing was restored: run the command again, or accept that with --with-erased";
         Err(failure(message.to_owned()))
     }
 

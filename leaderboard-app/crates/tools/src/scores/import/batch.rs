@@ -1,8 +1,9 @@
 //! The requests of an import. Idempotency keys are derived from their bytes, which must not change.
 
 use bytes::Bytes;
-use leaderboard_app_score_files::{Format, Row, Writer};
+use leaderboard_app_score_files::{ExtraColumns, Format, Row, Writer};
 use leaderboard_app_state::log::command::{ALL_TIME_ONLY, SCORES_MAX};
+use leaderboard_app_state::ranking::standings::Line;
 use raft_env::sim;
 use serde_json::json;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
@@ -22,7 +23,7 @@ pub(super) struct Batch {
 impl Batch {
     pub(super) fn new() -> Self {
         let mut json = b"{\"scores\":".to_vec();
-        let writer = Writer::new(Format::Json, true, &mut json);
+        let writer = Writer::new(Format::Json, ExtraColumns::default(), &mut json);
         Self { rows: Vec::new(), json, writer }
     }
 
@@ -40,7 +41,8 @@ impl Batch {
 
     pub(super) fn push(&mut self, row: Row) {
         let metadata = row.metadata.as_deref();
-        self.writer.write_row(&row.player, row.score, metadata, &mut self.json);
+        let line = Line { player: &row.player, score: row.score, metadata, ..Line::default() };
+        self.writer.write_row(&line, &mut self.json);
         self.rows.push(row);
     }
 

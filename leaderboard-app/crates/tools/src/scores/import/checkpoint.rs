@@ -8,6 +8,7 @@ use leaderboard_app_score_files::{BadRow, Scale, bad_rows_header};
 use raft_env::durable::{self, Draft};
 use serde::{Deserialize, Serialize};
 
+use super::names::NameCounts;
 use crate::client::download::ORDINARY;
 use crate::exit::{FAILED, Failure};
 
@@ -44,6 +45,12 @@ pub(super) struct ImportProgress {
     pub(super) refused: u64,
     /// The length of the file with the bad rows.
     pub(super) refused_bytes: u64,
+    /// The value of `--name-column`, and what has become of the names. The notes of older releases
+    /// lack both.
+    #[serde(default)]
+    pub(super) name_column: Option<String>,
+    #[serde(default)]
+    pub(super) names: NameCounts,
 }
 
 /// The name of a file beside another one.
@@ -122,11 +129,12 @@ impl BadRowsFile {
 
     /// Adds a row, after the ones that `so_far` knows of.
     pub(super) fn add(&mut self, row: &BadRow, so_far: &mut ImportProgress) -> Result<(), Failure> {
+        let has_names = so_far.name_column.is_some();
         let mut bytes = Vec::new();
         if so_far.refused_bytes == 0 {
-            bytes.extend_from_slice(bad_rows_header(self.scale).as_bytes());
+            bytes.extend_from_slice(bad_rows_header(self.scale, has_names).as_bytes());
         }
-        row.write_csv(&mut bytes);
+        row.write_csv(has_names, &mut bytes);
         let written = self.open(so_far.refused_bytes).and_then(|file| file.write_all(&bytes));
         written.map_err(|error| {
             let why = format!(
@@ -218,6 +226,6 @@ mod tests {
         }
         let read = |end| fs::read_to_string(path_with_suffix(&path, end)).unwrap();
         assert_eq!((read(".1"), read(".2")), ("first".into(), "second".into()));
-        assert!(read("").starts_with(&bad_rows_header(None)));
+        assert!(read("").starts_with(&bad_rows_header(None, false)));
     }
 }

@@ -7,7 +7,7 @@ use leaderboard_app_score_files::{Row, Survey, is_failure};
 use leaderboard_app_state::rules::Order;
 use leaderboard_app_state::text::pluralize;
 
-use crate::exit::{FAILED, Failure};
+use crate::exit::{ALL_REFUSED, FAILED, Failure};
 use crate::output::escape::sanitize;
 use crate::output::print_progress;
 use crate::scores::style::ScoreStyle;
@@ -27,8 +27,11 @@ pub(super) fn check_refusals(counted: u64, refused: u64, is_strict: bool) -> Res
     if !is_failure(counted, refused, is_strict) {
         return Ok(());
     }
-    let why = if counted == 0 { "all rows are refused" } else { "--strict allows no refused row" };
-    Err(Failure { exit_code: FAILED, message: why.to_owned() })
+    let (exit_code, why) = match counted {
+        0 => (ALL_REFUSED, "all rows are refused"),
+        _ => (FAILED, "--strict allows no refused row"),
+    };
+    Err(Failure { exit_code, message: why.to_owned() })
 }
 
 pub(super) struct Extremes {

@@ -11,8 +11,8 @@ use std::time::SystemTime;
 use clap::{Args, ValueEnum};
 use indicatif::ProgressBar;
 use leaderboard_app_score_files::{
-    BadRow, DecimalMark, Format, Gaps, Inclusion, Input, Options, Quoting, Reader, Row, RowError,
-    Scale, Separator, Sheet, Survey, Times,
+    BadRow, DISPLAY_NAME_COLUMN, DecimalMark, Format, Gaps, Inclusion, Input, Options, Quoting,
+    Reader, Row, RowError, Scale, Separator, Sheet, Survey, Times,
 };
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
@@ -53,6 +53,9 @@ pub(super) struct ReadingArgs {
     /// The column with the score: its name, or its number from 1
     #[arg(long, value_name = "COLUMN")]
     score_column: Option<String>,
+    /// Also set the players' display names from this column: its name, or its number from 1
+    #[arg(long, value_name = "COLUMN", conflicts_with = "overwrite")]
+    pub(super) name_column: Option<String>,
     /// Separator between the cells of a line. Colon, equals, dash and space cut a line only in two:
     /// a player and a score. A dash needs a space on each side [default: detected from the content]
     #[arg(long, value_name = "NAME")]
@@ -92,6 +95,7 @@ impl ReadingArgs {
         (options.encoding, options.list) = (self.encoding.clone(), self.list.clone());
         options.player_column.clone_from(&self.player_column);
         options.score_column.clone_from(&self.score_column);
+        options.name_column.clone_from(&self.name_column);
         (options.decimal_mark, options.scale) = (self.decimal_mark, self.scale);
         options.board_scale = board.style.scale();
         // A dry run may not have reached the board.
@@ -184,7 +188,16 @@ impl Source {
             ("--gaps", gaps.and_then(|gaps| gaps.to_possible_value())),
         ];
         let given = named.into_iter().filter_map(|(name, value)| Some((name, value?)));
-        given.map(|(name, value)| (name, value.get_name().to_owned())).collect()
+        let mut options: Vec<_> =
+            given.map(|(name, value)| (name, value.get_name().to_owned())).collect();
+        if self.has_names() {
+            options.push(("--name-column", DISPLAY_NAME_COLUMN.to_owned()));
+        }
+        options
+    }
+
+    pub(super) const fn has_names(&self) -> bool {
+        self.options.name_column.is_some()
     }
 
     pub(super) const fn rounds(&self) -> bool {

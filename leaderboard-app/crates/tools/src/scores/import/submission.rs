@@ -11,7 +11,7 @@ use leaderboard_app_http::advice;
 use leaderboard_app_http::advice::Argument::{Flag, Named, Positional};
 use leaderboard_app_score_files::{Row, RowError};
 use leaderboard_app_state::log::command::{ALL_TIME_ONLY, SCORES_MAX};
-use leaderboard_app_state::text::pluralize;
+use leaderboard_app_state::text::{pluralize, quote_if_needed};
 use raft_env::durable;
 use serde::Deserialize;
 use serde_json::json;
@@ -109,6 +109,15 @@ fn reading_key(target: &str, rows: u64) -> String {
     format!("import-of-{:032x}", xxh3_128(format!("{target}{rows}").as_bytes()))
 }
 
+fn other_name_column_failure(before: Option<&str>) -> Failure {
+    let way = match before {
+        Some(column) => format!("with --name-column {}", quote_if_needed(column)),
+        None => "without --name-column".to_owned(),
+    };
+    let message = format!("this import was interrupted, and has begun {way}: finish it that way");
+    Failure { exit_code: BAD_USAGE, message: sanitize(&message) }
+}
+
 fn other_reading_failure() -> Failure {
     let message = "the file was imported to this board before, with other options, or by \
                    an older program that read it differently. Rows that counted \
@@ -128,6 +137,10 @@ impl Import<'_> {
         let Some(note) = &self.note else { return Ok(None) };
         match ImportProgress::read(note, from_line)? {
             Some(before) => {
+                // The batches that the note covers are not sent again, and so neither are their names.
+                if before.place.rows > 0 && before.name_column != self.done.name_column {
+                    return Err(other_name_column_failure(before.name_column.as_deref()));
+                }
                 let season = self.board.season_in(&before.target);
                 let season = season.ok_or_else(|| self.mismatched_import_failure())?;
                 self.season_in_keys = season.or(self.season_in_keys);
@@ -226,6 +239,7 @@ impl Import<'_> {
         let said = self.decide(batch, &place, terms).await?;
         let Results { results } =
             serde_json::from_slice(&said).map_err(|_| unexpected_response())?;
+        let mut counted = Vec::new();
         for (row, settled) in batch.rows.iter().zip(results) {
             if let Some(Reason { detail }) = settled.error {
                 self.bad.add(&row.refuse(&detail), &mut self.done)?;
@@ -233,6 +247,7 @@ impl Import<'_> {
                 if self.done.counted == 0 {
                     self.done.first_index = settled.index;
                 }
+                counted.push(row);
                 self.done.counted += 1;
                 self.extremes.add(row);
                 let is_unchanged = settled.previous == settled.score || settled.rank.is_none();
@@ -241,6 +256,8 @@ impl Import<'_> {
                 self.done.repeated += u64::from(is_old);
             }
         }
+        // Before the note, so that an interrupted import comes back to these names.
+        self.done.names.submit(self.client, &counted, &place, self.begun).await?;
         self.done.place = place;
         if let Some(note) = self.note.clone() {
             self.bad.sync()?;
@@ -351,6 +368,11 @@ impl Import<'_> {
         !self.counts_anyway && self.done.counted > 0 && self.done.repeated == self.done.counted
     }
 
+    /// Whether it is a repetition that has set no display name either.
+    pub(super) const fn has_changed_nothing(&self) -> bool {
+        self.is_repetition() && !self.done.names.has_new()
+    }
+
     fn print_unchanged(&self) {
         let ImportProgress { counted, unchanged, .. } = self.done;
         let ranking = match self.season.filter(|it| *it != ALL_TIME_ONLY) {
@@ -420,6 +442,9 @@ impl Import<'_> {
         let earlier = if self.is_continued && !self.is_repetition() { 0 } else { repeated };
         let counted = counted - earlier;
         try_print_line(&format!("{}: {counted} counted, {refused} refused", file.display()));
+        if self.source.has_names() {
+            self.done.names.print();
+        }
         // The note outlasts the result, because a user who has seen none repeats the command.
         if let Some(note) = &self.note {
             // If a crash brought it back, the next --again would count nothing.
@@ -440,7 +465,7 @@ impl Import<'_> {
         if let Some(renamed) = renamed {
             tell(&format!("the imported list is now {}", renamed.display()));
         }
-        if earlier > 0 && !self.is_repetition() {
+        if earlier > 0 && !self.has_changed_nothing() {
             tell(&format!(
                 "{earlier} of the rows had counted in an earlier import, and did not count again; \
                  with --again, they do"
