@@ -112,6 +112,13 @@ fn corrected_file_changes_one_ranking_and_keeps_ties() {
 }
 
 #[test]
+fn overwrite_names_what_it_replaces_and_whom_file_lacks() {
+    let site = Site::start("");
+    let told = site.overwrite("player,score\nben,18\n", "--yes", 0);
+    assert_has(&told, &["2 players of the ranking (ann, cy)", "from other files too", "--undo"]);
+}
+
+#[test]
 fn overwrite_without_consent_or_scope_writes_nothing() {
     let site = Site::start("");
     assert_has(&site.overwrite(CORRECTED, "", 2), &["ben 81 18", "add --yes"]);

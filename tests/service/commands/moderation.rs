@@ -135,9 +135,13 @@ fn false_score_goes_from_rankings_that_show_it() {
     desk.moderator("players ban u1");
     let correct = "players correct laps u1 --from 0:09.000";
     if !terminal::is_missing() {
-        let asked = desk.on_terminal(&format!("{correct} --to 1:15.000"), "no\n", 1);
-        assert_in_order(&asked, &["all", "0:09.000", "1:15.000", "spring", "u1 stays as it is"]);
+        let each = "--season all --to 1:15.000 --season spring --to 1:16.000";
+        let asked = desk.on_terminal(&format!("{correct} {each}"), "no\n", 1);
+        let table = ["all", "0:09.000", "1:15.000", "spring", "1:16.000", "u1 stays as it is"];
+        assert_in_order(&asked, &table);
     }
+    let unnamed = desk.node.run_as("moderate", &format!("{correct} --to 1:15.000"), 2);
+    assert_in_order(&unnamed, &["2 rankings", "--season all --to SCORE --season spring"]);
     let removed = desk.moderator(&format!("{correct} --remove --season current"));
     assert_in_order(&removed, &["spring", "0:09.000", "removed"]);
     assert_eq!(
@@ -180,8 +184,8 @@ fn correction_of_all_time_names_better_score_of_season() {
     desk.admin("boards set laps --season summer");
     desk.admin("submit laps u2 0:08.000");
     for (change, is_named) in [
-        ("--from 0:08.000 --to 1:20.000", true),
-        ("--from 1:20.000 --to 1:12.350", false),
+        ("--from 0:08.000 --to 1:20.000 --season all --season summer", true),
+        ("--from 1:20.000 --to 1:12.350 --season all --season summer", false),
         ("--from 1:12.350 --to 0:08.000 --season all --season summer", false),
         ("--from 0:08.000 --remove --season all", true),
     ] {
@@ -191,17 +195,20 @@ fn correction_of_all_time_names_better_score_of_season() {
 }
 
 #[test]
-fn change_with_if_match_fails_once_facts_have_changed() {
+fn removal_of_hidden_row_says_that_hiding_ends() {
     let desk = Desk::start();
-    for (change, tag) in [
-        ("name u1 Ken", "name_etag"),
-        ("hide u1 --reason why", "hiding_etag"),
-        ("unhide u1", "hiding_etag"),
-        ("ban u1", "ban_etag"),
-        ("unban u1", "ban_etag"),
-    ] {
+    desk.moderator("players hide u1 --board laps --season all --reason why");
+    let told = desk.moderator("players correct laps u1 --from 0:09.000 --remove");
+    assert!(told.contains("ends the hiding in all time") && !told.contains("in spring"), "{told}");
+}
+
+#[test]
+fn change_with_if_match_fails_once_staff_has_changed_player() {
+    let desk = Desk::start();
+    assert!(desk.moderator("players show u1").contains("last changed by staff at"));
+    for change in ["name u1 Ken", "hide u1 --reason why", "unhide u1", "ban u1", "unban u1"] {
         let profile = desk.json("players show u1");
-        let words = format!("players {change} --if-match {}", profile[tag].as_str().unwrap());
+        let words = format!("players {change} --if-match {}", profile["etag"].as_str().unwrap());
         desk.moderator(&words);
         assert_in_order(&desk.refused(&words), &["nothing was changed", "players show"]);
     }

@@ -24,7 +24,7 @@ async fn import_is_idempotent_and_lists_bad_rows() {
             "line": 2502, "player": "bad", "score": "x", "reason": "the score is not a number",
         });
         let reading = r#"CSV with ';', player in column "Name", score in column "Points""#;
-        let expected = json!({ "counted": 2500, "unchanged": 0, "refused": 1, "players": 2500, "rows": [bad], "reading": reading });
+        let expected = json!({ "counted": 2500, "index": answer.json()["index"].as_u64().unwrap(), "unchanged": 0, "refused": 1, "players": 2500, "rows": [bad], "reading": reading });
         assert_eq!(answer.json(), expected);
         assert_eq!(answer.header("idempotency-replayed"), replayed);
     }
@@ -145,7 +145,11 @@ async fn dry_run_with_changes_foresees_the_import() {
     ]);
     assert_eq!(
         said["changes"],
-        json!({ "players": players, "more": false, "unchanged": 2, "unreadable": 1 })
+        json!({
+            "players": players, "more": false, "unchanged": 2, "unreadable": 1,
+            "absent": { "count": 1, "first": ["u17"] },
+            "idempotency_key": said["changes"]["idempotency_key"].as_str().unwrap(),
+        })
     );
     let done = import(client, "/v1/boards/b/import", file).await.json();
     assert_eq!(done["unchanged"], 2);

@@ -166,8 +166,19 @@ async fn cluster_of_version_10_guards_unit_and_refuses_newer_features_until_upgr
     let client = ready_client(&cluster, 1).await;
     client.vote("a", 5).await;
     let board = "/v1/boards/default";
+    let tag =
+        async || client.get("/v1/players/a").await.json()["etag"].as_str().unwrap().to_owned();
+    let ban_if = async |tag: &str| client.send("PUT", "/v1/bans/a", &[("if-match", tag)], "").await;
+    let early_tag = tag().await;
+    let (scores, names) = (
+        r#"{"scores":[{"player":"b","score":1}]}"#,
+        r#"{"names":[{"player":"b","display_name":"B"}]}"#,
+    );
     let attempts = async || {
         [
+            ban_if(&tag().await).await,
+            client.post_json("/v1/boards/default/scores:overwrite", scores).await,
+            client.post_json("/v1/players:setNames", names).await,
             client.put("/v1/players/a/name", &json!({ "display_name": "A", "lock": true })).await,
             client.put(board, &json!({ "named_seasons_kept": 20 })).await,
         ]
@@ -175,6 +186,9 @@ async fn cluster_of_version_10_guards_unit_and_refuses_newer_features_until_upgr
     for refused in attempts().await {
         refused.assert_problem(501, "nodes_differ", "not_applied", "never");
     }
+    let set =
+        client.put("/v1/boards/default/players/a", &json!({ "score": 6, "if_score": 5 })).await;
+    assert_eq!(set.status, StatusCode::OK);
     let refused = client.put(board, &json!({ "decimals": 1 })).await;
     refused.assert_problem(409, "board_not_empty", "not_applied", "never");
     for rules in [
@@ -188,7 +202,8 @@ async fn cluster_of_version_10_guards_unit_and_refuses_newer_features_until_upgr
     old.shutdown().await;
     cluster.start_node(2).await;
     wait_for(client, "/command_version", json!(11)).await;
-    assert_eq!(attempts().await.map(|answer| answer.status), [StatusCode::OK; 2]);
+    assert_eq!(ban_if(&early_tag).await.status, StatusCode::PRECONDITION_FAILED);
+    assert_eq!(attempts().await.map(|answer| answer.status), [StatusCode::OK; 5]);
     cluster.stop_all().await;
 }
 

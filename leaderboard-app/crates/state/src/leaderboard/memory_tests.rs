@@ -102,12 +102,13 @@ fn footprint_counts_each_board_and_each_sanction() {
     let expected = before + board as u64;
     assert_eq!(cluster.state.footprint().boards, expected);
 
+    let earlier_changes = cluster.state.staff_changes.memory_bytes();
     cluster.apply(Action::plain_ban("stranger")).unwrap();
     let ban = cluster.state.sanctions_bytes();
     assert!(ban > "stranger".len(), "{ban}");
-    let revision = cluster.state.revisions.memory_bytes();
-    assert!(revision > 0);
-    assert_eq!(cluster.state.footprint().boards, expected + (ban + revision) as u64);
+    let change = cluster.state.staff_changes.memory_bytes() - earlier_changes;
+    assert!(change > 0);
+    assert_eq!(cluster.state.footprint().boards, expected + (ban + change) as u64);
 }
 
 #[test]

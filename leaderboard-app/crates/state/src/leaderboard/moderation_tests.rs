@@ -437,7 +437,7 @@ proptest! {
             for action in [first].into_iter().chain(scores).chain([last]) {
                 cluster.apply(action).unwrap();
             }
-            (cluster.list("b"), cluster.state.digest())
+            (cluster.list("b"), cluster.state.digest_without_staff_changes())
         });
         prop_assert_eq!(one, other);
     }

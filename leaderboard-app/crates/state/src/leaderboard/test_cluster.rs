@@ -7,6 +7,7 @@ use raft_state_machine::{AppliedEntry, LogIndex, LogPosition, Term, Timestamp};
 use super::Leaderboard;
 use crate::board::{Seal, SeasonAction, Submission};
 use crate::calendar::Window;
+use crate::encoding::digest::Digest;
 use crate::log::batch::EntryId;
 use crate::log::command::{ALL_TIME_ONLY, Action, Command, Presence, RestoreStep};
 use crate::outcome::{Outcome, Refusal};
@@ -206,4 +207,11 @@ pub(super) fn any_action() -> impl Strategy<Value = Action<'static>> {
             _ => submit(player, other as i64, None),
         }
     })
+}
+
+impl Leaderboard {
+    /// A change by staff that is taken back leaves a trace only in their table.
+    pub(super) fn digest_without_staff_changes(&self) -> Digest {
+        Self { staff_changes: Default::default(), ..self.clone() }.digest()
+    }
 }

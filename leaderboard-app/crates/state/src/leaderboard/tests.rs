@@ -267,7 +267,7 @@ fn score_batch_with_same_key_counts_once() {
 #[test]
 fn boards_are_created_changed_and_deleted() {
     for mut log in Log::newest_and(Version::V1) {
-        let start = log.state.digest();
+        let start = log.state.digest_without_staff_changes();
         for (action, outcome) in [
             (set_board(Presence::Present), Err(Refusal::UnknownBoard)),
             (set_board(Presence::Absent), Ok(Applied::BoardCreated)),
@@ -280,7 +280,7 @@ fn boards_are_created_changed_and_deleted() {
         ] {
             assert_eq!(log.apply(action).outcomes, Outcomes::Single(outcome));
         }
-        assert_eq!(log.state.digest(), start.and(log.state.revisions.digest()));
+        assert_eq!(log.state.digest_without_staff_changes(), start);
     }
 }
 

@@ -182,7 +182,12 @@ fn undo(world: &mut World, forces: bool) -> Result<String, String> {
     );
     plain
         .keep_seals(if is_restored { world.replaced.clone() } else { list(&world.state) }.as_ref());
+    let has_effect = mistake.iter().any(|index| world.log[*index as usize - 1].has_effect());
     let outcome = match ending {
+        Err(Failure { message, .. }) if !has_effect && message.contains("nothing to undo") => {
+            Ok("failed: nothing to undo".to_owned())
+        }
+        Ok(_) if !has_effect => Err("an undo of nothing is no success".to_owned()),
         Ok(Ending::Restored(restored)) if forces && !told(&restored).is_empty() => {
             check_named(world, &plain, &told(&restored), is_last).map(|()| "forced".to_owned())
         }

@@ -7,7 +7,7 @@ use leaderboard_app_state::leaderboard::restore::v7::rerun::Rerun;
 use leaderboard_app_state::log::codec::Logged;
 use leaderboard_app_state::log::command::Action;
 use leaderboard_app_state::log::response::Response;
-use leaderboard_app_state::outcome::Applied;
+use leaderboard_app_state::outcome::{Applied, Refusal};
 use leaderboard_app_state::text::{list_some, quote_if_needed as quote};
 use raft_grpc::LogIndex;
 
@@ -109,7 +109,9 @@ impl Rebuild {
     fn add_to_mistake(&mut self, first: &Leaderboard, action: &Action<'_>, response: &Response) {
         let live = first.board(&self.id);
         // A second run would follow even a removal that was refused because the board was gone.
-        self.names_change |= has_counted(response) || matches!(action, Action::RemovePlayer { .. });
+        let is_removal_without_board = matches!(action, Action::RemovePlayer { .. })
+            && response.outcome() == Err(Refusal::UnknownBoard);
+        self.names_change |= has_counted(response) || is_removal_without_board;
         if has_counted(response) {
             self.mistake.add(action, counted_scores(action, response), live);
         }

@@ -254,7 +254,7 @@ pub(super) fn replay_without(
             {
                 plain.found.insert(Kind::Harm(Harm::Conditional));
             }
-            plain.follow(entry, command.action);
+            plain.follow_in_version_7(entry, command.action);
         }
         if !entry.is_rollover_due {
             plain.run(entry, Action::RollOver);
@@ -338,8 +338,24 @@ impl Replayed {
         }
     }
 
-    fn follow(&mut self, entry: &Decided, mut action: Action<'_>) {
+    /// Follows an action of a later version as the actions of version 7 that do the same.
+    fn follow_in_version_7(&mut self, entry: &Decided, action: Action<'_>) {
         let first = entry.response.outcomes.as_slice();
+        match action {
+            Action::RollOverBoards { .. } => self.follow(entry, Action::RollOver, first),
+            Action::Overwrite { board, season, rows } => {
+                let season = Some(season).filter(|name| *name != "all");
+                for (row, outcome) in rows.iter().zip(first) {
+                    let score = row.score;
+                    let action = Action::SetScore { board, season, score, keeps_metadata: false };
+                    self.follow(entry, action, &[*outcome]);
+                }
+            }
+            action => self.follow(entry, action, first),
+        }
+    }
+
+    fn follow(&mut self, entry: &Decided, mut action: Action<'_>, first: &[Outcome]) {
         let counts = match (&mut action, first[0]) {
             (action, _) if action.board() == Some("other") => false,
             (Action::Submit { scores, .. }, _) => {

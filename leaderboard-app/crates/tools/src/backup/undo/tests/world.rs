@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use leaderboard_app_state::board::{Board, SeasonAction, Submission};
+use leaderboard_app_state::board::{Board, RankingOf, SeasonAction, Submission};
 use leaderboard_app_state::calendar::Window;
+use leaderboard_app_state::correction::Replacement;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::batch::{EntryId, LogBatch};
 use leaderboard_app_state::log::codec::Logged;
@@ -75,6 +76,12 @@ impl Decided {
 
     pub(super) fn outcome_counts(&self) -> bool {
         !self.response.replayed && self.response.outcomes.as_slice().iter().any(Result::is_ok)
+    }
+
+    /// A removal holds even if it was refused because the board was gone.
+    pub(super) fn has_effect(&self) -> bool {
+        let is_removal = matches!(self.logged().command.action, Action::RemovePlayer { .. });
+        self.outcome_counts() || is_removal && self.outcome() == Err(Refusal::UnknownBoard)
     }
 
     pub(super) fn is_own(&self) -> bool {
@@ -275,7 +282,11 @@ impl World {
 
     fn roll_over_if_due(&mut self) {
         if self.is_rollover_due() {
-            self.propose(Action::RollOver).unwrap();
+            let action = match self.version {
+                Version::NEWEST => Action::RollOverBoards { boards: vec!["b"] },
+                _ => Action::RollOver,
+            };
+            self.propose(action).unwrap();
         }
     }
 
@@ -360,6 +371,9 @@ impl World {
                     .unwrap();
                 Action::ChangeSeason { board, season: name, action }
             }
+            10 if self.version == Version::NEWEST && score.score.get() % 2 == 1 => {
+                self.overwrite(some_season.map_or(ALL_TIME_ONLY, |_| name), [score, second])
+            }
             10 => Action::SetScore { board, season: some_season, score, keeps_metadata: false },
             11 => Action::RemovePlayer { board: rng.bool().then_some(board), player },
             12 => Action::RemoveFromSeason { board, season, player },
@@ -385,6 +399,17 @@ impl World {
                 .unwrap(),
             _ => Action::Submit { board, season: None, scores: vec![score] },
         }
+    }
+
+    /// An overwrite of the scores as they are now. A player's second row finds another, and is refused.
+    fn overwrite(&self, season: &'static str, scores: [Submission<'static>; 2]) -> Action<'static> {
+        let ranking = self.state.board(&board()).and_then(|board| RankingOf::find(board, season));
+        let row = |score: Submission<'static>| Replacement {
+            // The oracle replays in version 7, in which a score that is set cannot keep its metadata.
+            score: Submission { metadata: score.metadata.or(Some("2")), ..score },
+            previous: ranking.and_then(|ranking| ranking.scores().score_of(score.player)),
+        };
+        Action::Overwrite { board: "b", season, rows: scores.map(row).to_vec() }
     }
 
     /// Writes an archive with two bases, which ends anywhere.
