@@ -3,6 +3,7 @@
 
 pub mod client;
 pub mod cluster;
+pub mod fill;
 pub mod load;
 pub mod ours;
 pub mod process;

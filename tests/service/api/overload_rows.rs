@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use leaderboard_app_http::protection::TokenBoard;
 use leaderboard_app_http::routes::{self, Route};
 
 #[allow(dead_code, unreachable_pub, reason = "the benchmark uses the rest")]
@@ -41,8 +42,7 @@ fn route_without_overload_row_needs_key_of_staff() {
             assert_eq!(scopes, [*scope], "{route:?}");
             let required = routes::find(route.pattern).requires(&route.method, route.pattern);
             assert!(
-                !required.reads_rankings
-                    && required.board == leaderboard_app_http::protection::TokenBoard::None,
+                !required.reads_rankings && required.board == TokenBoard::None,
                 "players call {route:?}"
             );
         }

@@ -45,8 +45,8 @@ impl Credentials {
 }
 
 fn bearer_token(key: &hmac::Key, player: usize) -> String {
-    let boards = r#"["default","game","cheap"]"#;
-    let claims = format!(r#"{{"sub":"p{player}","boards":{boards},"exp":{}}}"#, u32::MAX);
+    let boards = r#""boards":["default","game","cheap"],"read_board_prefixes":["track"]"#;
+    let claims = format!(r#"{{"sub":"p{player}",{boards},"exp":{}}}"#, u32::MAX);
     let signed = format!("{}.{}", BASE64.encode(r#"{"alg":"HS256"}"#), BASE64.encode(claims));
     format!("Bearer {signed}.{}", BASE64.encode(hmac::sign(key, signed.as_bytes())))
 }

@@ -26,6 +26,8 @@ use super::mux::Transport;
 
 mod matrix;
 mod quotas;
+mod read_claims;
+mod standings;
 
 const OLD: &str = "0f1e2d3c4b5a69788796a5b4c3d2e1f0";
 const NEW: &str = "9a8b7c6d5e4f30211203f4e5d6c7b8a9";
@@ -279,6 +281,8 @@ async fn expired_unsigned_or_foreign_token_is_rejected() {
         (token_with("sub", Value::Null), "needs"),
         (token_with("boards", Value::Null), "needs"),
         (token_with("board_prefixes", json!(["cu", ""])), "would match every board"),
+        (token_with("read_board_prefixes", json!([""])), "would match every board"),
+        (token_with("read_boards", json!("cup")), "arrays of strings"),
         (token_with("more", json!("x".repeat(8 << 10))), "8 KiB"),
         (unsigned, "not a signed JWT"),
         ("..".to_owned(), "not a signed JWT"),

@@ -1,9 +1,8 @@
 //! Fills a cluster with the data of a row.
 
-use futures_util::future::try_join_all;
 use service_bench::Failure;
-use service_bench::client::connection::{Connection, Proxy, Request};
-use service_bench::client::credentials::Sender;
+use service_bench::client::connection::Proxy;
+use service_bench::fill::send_all;
 
 use super::list::{Data, Script};
 use crate::overload::scores::PLAYERS;
@@ -19,8 +18,9 @@ const CROWD: usize = 20_000;
 const METADATA_BYTES_MAX: usize = 4096;
 const DISPLAY_NAME_BYTES_MAX: usize = 128;
 const SEASONS_MAX: usize = 400;
+const STANDINGS_BOARDS_MAX: usize = 100;
+const STANDINGS_ROWS_MAX: usize = 10;
 
-const CONNECTIONS: usize = 128;
 /// With the longest metadata, they fit into a body.
 const SCORES_AT_ONCE: usize = 200;
 
@@ -64,10 +64,8 @@ impl Data {
             Self::Texts(bytes) => {
                 fill_long(node, board, &format!(r#""{}""#, "x".repeat(bytes))).await
             }
-            Self::Longest => {
-                fill_long(node, board, &format!("[{}10]", "0,".repeat(METADATA_BYTES_MAX / 2 - 2)))
-                    .await
-            }
+            Self::Longest => fill_long(node, board, &longest_metadata()).await,
+            Self::Tracks => fill_tracks(node).await,
             Self::Crowd => create_board(node, board, "{}", CROWD, plain).await,
             Self::Names(script) => {
                 create_board(node, board, "{}", PLAYERS, plain).await?;
@@ -113,6 +111,24 @@ pub fn league_player(league: usize, at: usize) -> String {
     format!("l{league}-{at}")
 }
 
+fn longest_metadata() -> String {
+    format!("[{}10]", "0,".repeat(METADATA_BYTES_MAX / 2 - 2))
+}
+
+/// The player `p0` is the first beyond the longest top.
+async fn fill_tracks(node: &Proxy) -> Result<(), Failure> {
+    let rules = format!(r#"{{"metadata_bytes_max":{METADATA_BYTES_MAX}}}"#);
+    let board = |track| (format!("/v1/boards/track{track}"), rules.clone());
+    send_all(node, "PUT", STANDINGS_BOARDS_MAX, board).await?;
+
+    let metadata = longest_metadata();
+    let score = |at| format!(r#"{{"player":"p{at}","score":{at},"metadata":{metadata}}}"#);
+    let scores = Vec::from_iter((0..=STANDINGS_ROWS_MAX).map(score)).join(",");
+    let list =
+        |track| (format!("/v1/boards/track{track}/scores"), format!(r#"{{"scores":[{scores}]}}"#));
+    send_all(node, "POST", STANDINGS_BOARDS_MAX, list).await
+}
+
 async fn fill_long(node: &Proxy, board: &str, metadata: &str) -> Result<(), Failure> {
     let rules = format!(r#"{{"metadata_bytes_max":{METADATA_BYTES_MAX}}}"#);
     let score = |number| {
@@ -134,25 +150,4 @@ async fn create_board(
         (format!("/v1/boards/{board}/scores"), format!(r#"{{"scores":[{}]}}"#, scores.join(",")))
     };
     send_all(node, "POST", players / SCORES_AT_ONCE, list).await
-}
-
-/// Sends so many requests; `request` gives the target and the body of each.
-async fn send_all(
-    node: &Proxy,
-    method: &'static str,
-    count: usize,
-    request: impl Fn(usize) -> (String, String),
-) -> Result<(), Failure> {
-    let send_share = async |first: usize| {
-        let mut connection = Connection::default();
-        for number in (first..count).step_by(CONNECTIONS) {
-            let request = || {
-                let (target, body) = request(number);
-                Request::get(Sender::Operator, target).with_method(method).with_json(body)
-            };
-            connection.insist(node, request).await?;
-        }
-        Ok::<(), Failure>(())
-    };
-    try_join_all((0..CONNECTIONS).map(send_share)).await.map(drop)
 }

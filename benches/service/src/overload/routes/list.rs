@@ -42,6 +42,8 @@ pub enum Ask {
     File,
     /// The longest display name.
     Name,
+    /// The same for 1,000 players.
+    NameList,
 }
 
 /// The data of the cluster. Boards have the name `game`, unless the route names none.
@@ -62,6 +64,8 @@ pub enum Data {
     Seasons,
     /// So many boards with the longest names.
     Boards(usize),
+    /// A page of boards whose names begin with `track`. Each has eleven rows with the longest metadata.
+    Tracks,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -110,6 +114,7 @@ pub const ROWS: &[Row] = {
         row("top-n-scores", "GET /top_n_scores", Rows("n"), Names(Ligatures), Player, Long),
         row("player-rankings", "GET /player_rankings", Rows("limit"), Names(Ligatures), Player, Long),
         row("boards", "GET /v1/boards", Query(""), Boards(19_990), Game, Long),
+        row("standings", "GET /v1/standings", Query("prefix=track&n=10&player=p0"), Tracks, Player, Long),
         row("board", "GET /v1/boards/{board}", Query(""), ALL_SEASONS, Player, Small),
         row("seasons", "GET /v1/boards/{board}/seasons", Query(""), Seasons, Player, Small),
         row("scores", "POST /v1/boards/{board}/scores", Scores, WEEKLY, Game, Costly),
@@ -131,6 +136,7 @@ pub const ROWS: &[Row] = {
         row("search-ascii", "GET /v1/boards/{board}/players", Search, Names(Ascii), Player, Small),
         row("search-longest", "GET /v1/boards/{board}/players", Search, Names(Ligatures), Player, Costly),
         row("set-name", "PUT /v1/players/{player}/name", Name, Nothing, Game, Small),
+        row("set-names", "POST /v1/players:setNames", NameList, Nothing, Game, Costly),
         row("remove-name", "DELETE /v1/players/{player}/name", Query(""), Names(Ligatures), Game, Small),
         row("cluster", "GET /v1/cluster", Query(""), Boards(100), Game, Small),
         row("events", "GET /v1/cluster/events", Events, Nothing, Game, Small),
@@ -182,6 +188,8 @@ pub const ONLY_FOR_STAFF: &[(&str, &[&str])] = &[
             "PUT /v1/boards/{board}/hidden/{player}",
             "DELETE /v1/boards/{board}/hidden/{player}",
             "GET /v1/boards/{board}/review",
+            "POST /v1/boards/{board}/review:batchGet",
+            "POST /v1/boards/{board}/scores:overwrite",
         ],
     ),
     ("backup", &["GET /v1/backup", "GET /v1/log"]),

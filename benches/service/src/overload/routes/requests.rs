@@ -30,7 +30,7 @@ impl Requests {
     pub fn new(row: &'static Row) -> Self {
         let count = match row.ask {
             Ask::Scores => 200,
-            Ask::Players | Ask::LongestScores => 8,
+            Ask::Players | Ask::LongestScores | Ask::NameList => 8,
             _ => 1,
         };
         let bodies = (0..count).map(|_| shared_body(row.ask).into()).collect();
@@ -97,7 +97,7 @@ impl Requests {
                     Script::Ligatures.display_name(random.usize(..))
                 )
             }
-            Ask::Players => String::new(),
+            Ask::Players | Ask::NameList => String::new(),
             _ => return request,
         };
         let media_type = if self.row.ask == Ask::File { "text/csv" } else { "application/json" };
@@ -152,6 +152,13 @@ fn shared_body(ask: Ask) -> String {
         Ask::File => {
             let row = |at: usize| format!("{FILLER}{:04},1\n", at % 10_000);
             (0..SHARED_BYTES_MAX / row(0).len()).map(row).collect()
+        }
+        Ask::NameList => {
+            let item = |player: usize| {
+                let name = Script::Ligatures.display_name(fastrand::usize(..));
+                format!(r#"{{"player":"{}","display_name":"{name}"}}"#, long_name(player))
+            };
+            format!(r#"{{"names":[{}]}}"#, Vec::from_iter((0..ROWS_MAX).map(item)).join(","))
         }
         Ask::Players => {
             let mut players: Vec<_> = (0..LONG_PLAYERS).map(long_name).collect();

@@ -16,7 +16,8 @@ backup backup sha256:54d00d867758cef816bc4685f58e327b949712b07ebd17c3485f3ffc9e9
 moderate moderate sha256:dff22754ace5cbab4fbb2da37f8e9b377303c66d157e0b5262182108604ed637";
 
 /// The callers, besides `admin`, and the routes that they may use. `public` is anybody where
-/// rankings are public; `other` is a token for other boards.
+/// rankings are public; `other` is a token for other boards; `read-only` is also a token that has the
+/// board only in a claim for reading.
 const TABLE: &str = "
 none public other token prefix read-only read submit backup moderate:
     GET /livez
@@ -35,6 +36,8 @@ public token prefix read-only read submit backup moderate:
     GET /v1/boards/{board}/players/{player}
     GET /v1/boards/{board}/players/{player}/around
     POST /v1/boards/{board}/players:batchGet
+public other token prefix read-only read submit backup moderate:
+    GET /v1/standings
 public read submit backup moderate:
     GET /v1/boards
 read submit backup:
@@ -52,6 +55,7 @@ token prefix submit:
 submit:
     POST /v1/boards/{board}/import
 submit moderate:
+    POST /v1/players:setNames
     PUT /v1/players/{player}/name
     DELETE /v1/players/{player}/name
 backup:
@@ -61,6 +65,8 @@ moderate:
     GET /v1/players
     GET /v1/players/{player}
     GET /v1/boards/{board}/review
+    POST /v1/boards/{board}/review:batchGet
+    POST /v1/boards/{board}/scores:overwrite
     PUT /v1/boards/{board}/players/{player}
     POST /v1/boards/{board}/players/{player}/corrections
     PUT /v1/boards/{board}/hidden/{player}
@@ -125,12 +131,20 @@ async fn each_route_admits_exactly_its_callers() {
             &json!({ "sub": "alice", "board_prefixes": prefixes, "exp": now() + 3600.0 }),
         )
     };
+    let reading = |claim: &str, names: &[&str]| {
+        let claims = json!({ "sub": "alice", "boards": [], claim: names, "exp": now() + 3600.0 });
+        sign(HMAC_SHA256, OLD, &claims)
+    };
     let others = [
         ("none", String::new()),
         ("public", String::new()),
         ("admin", ADMIN.to_owned()),
         ("token", token("alice")),
         ("read-only", token_with("read_only", json!(true))),
+        ("read-only", reading("read_boards", &["cup", "default"])),
+        ("read-only", reading("read_board_prefixes", &["cu", "default"])),
+        ("other", reading("read_boards", &["cu", "cups"])),
+        ("other", reading("read_board_prefixes", &["cups", "up", "*"])),
         ("prefix", with_prefixes(&["cu", "default"])),
         ("other", with_prefixes(&["cups", "up", "*"])),
         ("other", token_with("boards", json!(["cu", "cu*", "*"]))),
