@@ -38,8 +38,9 @@
 //                                  became of it; #import-offer is hidden in a sealed season
 //   #import-dialog[data-step]      reading, question, preview, writing, done, failed; with a
 //                                  [data-option] for each answer, #import-refused, #import-twins,
-//                                  #import-changes [data-player] and #import-outcome; its buttons
-//                                  are #import-add, -overwrite, -sign, -back, -retry and -close
+//                                  #import-counted, #import-absent, #import-changes [data-player],
+//                                  #import-outcome and #import-undo; its buttons are #import-add,
+//                                  -complete, -again, -overwrite, -sign, -back, -retry and -close
 //   #key-form, #key                visible when the service wants an API key; where it is given;
 //                                  #key-error says that it is not valid
 //   #nodes-line[data-answer]       the link to /cluster; how many nodes answer

@@ -3,7 +3,7 @@
 
 import { pathOf, view } from "./boards.js";
 import { byId, element } from "./dom.js";
-import { button, openDialog, refusedRows } from "./import-dialog.js";
+import { button, openDialog, refusedRows, undoAdvice } from "./import-dialog.js";
 import { overwrite } from "./import-overwrite.js";
 import { corrections, drawPreview, rankingName } from "./import-preview.js";
 import { drawQuestions, otherReading } from "./import-questions.js";
@@ -12,7 +12,7 @@ import { reason } from "./reasons.js";
 import { ask, askWithKey, download, makeKey, Problem } from "./service.js";
 import { number, plural, setText } from "./words.js";
 
-/** @import { Dialog, RefusedRow } from "./import-dialog.js" */
+/** @import { Dialog } from "./import-dialog.js" */
 /** @import { DryRun, Target } from "./import-preview.js" */
 /** @import { Options } from "./import-questions.js" */
 
@@ -169,9 +169,15 @@ async function preview(upload, answers, notice = "") {
   }
   const { query, found } = read;
   const { parts, offers } = drawPreview(found, target, asking, other);
+  /** @param {string} key */
+  const addWith = (key) => add(upload, { key, triesInDoubt: 0, query, target }, answers);
+  // With the file's own key, it counts once, also from another tab. A node of an older release offers none.
+  const addOnce = () => addWith(found.changes.idempotency_key ?? makeKey());
   dialog.show("preview", [notice && element("p", { class: "warning" }, notice), ...parts], [
     ...leave,
-    offers.add && button("import-add", "Add", () => add(upload, { key: makeKey(), triesInDoubt: 0, query, target }, answers)),
+    offers.add && button("import-add", "Add", addOnce),
+    offers.complete && button("import-complete", "Complete it", addOnce),
+    offers.countAgain && button("import-again", "Count it again", () => addWith(makeKey())),
     offers.signIn && button("import-sign", "Sign in to overwrite", () => signIn(upload, answers)),
     offers.overwrite && button("import-overwrite", "Overwrite", () => correct(upload, target, found, answers)),
   ]);
@@ -210,9 +216,10 @@ async function add(upload, addition, answers = [{}]) {
   const answer = await askWithKey(addition, ...requestOf(upload, addition.query)).catch(asProblem);
   if (!(answer instanceof Problem)) {
     unanswered.delete(id);
-    const { counted, unchanged, refused, rows } = answer.body;
+    const { counted, unchanged, refused, rows, index } = answer.body;
     const idle = unchanged > 0 ? ` ${number(unchanged)} of them changed nothing in ${rankingName(addition.target)}.` : "";
-    return finish(upload, `${plural(counted, "row has", "rows have")} counted.${idle}`, refused, rows);
+    const left = refused > 0 ? ` ${plural(refused, "row was", "rows were")} refused.` : "";
+    return finish(upload, `${plural(counted, "row has", "rows have")} counted.${idle}${left}`, index, refusedRows(refused, rows));
   }
   // A refusal under the key holds for the earlier tries too.
   if (answer.recorded && answer.outcome === "not_applied") addition.triesInDoubt = 0;
@@ -241,7 +248,7 @@ async function correct(upload, target, found, answers) {
   const bar = element("progress", { max: changes.length, value: 0, "aria-label": "Scores that are done" });
   dialog.show("writing", [element("p", {}, "Overwriting the scores…"), bar], [button("import-stop", "Stop", () => stop.abort())]);
   const signal = AbortSignal.any([stop.signal, dialog.closed]);
-  const { changed, refused, inDoubt, problem } = await overwrite(target, changes, signal, () => { bar.value += 1; });
+  const { changed, index, refused, inDoubt, problem } = await overwrite(target, changes, signal, (count) => { bar.value += count; });
   const equal = found.changes.players.filter((it) => it.previous !== null && it.overwritten === it.previous).length;
   const leftOut = found.changes.players.filter((it) => it.overwritten === null).length;
   const left = changes.length - changed - refused.length - inDoubt;
@@ -255,21 +262,20 @@ async function correct(upload, target, found, answers) {
     left > 0 && `${plural(left, "is", "are")} still to do.`,
   ].filter(Boolean).join(" ");
   const again = changed < changes.length && button("import-retry", "Compare again", () => preview(upload, answers));
-  tell(`${upload.name}: ${words}`);
   // Not the refused rows of the preview: the limits of a submission don't apply to a correction.
-  dialog.show("done", [element("p", { id: "import-outcome" }, words), refusedRows(refused.length, refused)], [again, dialog.closer("Close")]);
+  finish(upload, words, index, refusedRows(refused.length, refused), again);
 }
 
 /**
  * @param {Upload} upload
- * @param {string} counted
- * @param {number} refused
- * @param {RefusedRow[]} rows
+ * @param {string} words
+ * @param {number | undefined} index The one that undoes what has counted.
+ * @param {HTMLElement | null} refusals
+ * @param {HTMLElement | false} [again]
  */
-function finish({ dialog, name }, counted, refused, rows) {
-  const words = refused > 0 ? `${counted} ${plural(refused, "row was", "rows were")} refused.` : counted;
-  tell(`${name}: ${words}`);
-  dialog.show("done", [element("p", { id: "import-outcome" }, words), refusedRows(refused, rows)], [dialog.closer("Close")]);
+function finish({ dialog, name, view: { board } }, words, index, refusals, again) {
+  tell(`${name}: ${words}${index === undefined ? "" : ` The import is entry ${index}.`}`);
+  dialog.show("done", [element("p", { id: "import-outcome" }, words), refusals, undoAdvice(board, index)], [again, dialog.closer("Close")]);
 }
 
 /**

@@ -90,3 +90,20 @@ export function refusedRows(count, rows, title = `${plural(count, "row does", "r
     element("ul", { tabindex: 0, "aria-label": "Refused rows" }, ...items),
     count > rows.length && element("p", {}, `These are the first ${number(rows.length)}.`));
 }
+
+/**
+ * The way to take an import back, with all its rows and nothing else.
+ * @param {string} board
+ * @param {number} [index] Missing if nothing has counted.
+ */
+export function undoAdvice(board, index) {
+  if (index === undefined) return null;
+  const options = `--undo ${index} --replace`;
+  // A shell must read the name as one word, and the program not as an option. Fish obeys a backslash within quotes.
+  const word = /^[\w.:@/+-]+$/.test(board) ? board : `'${board.replace(/['\\]/g, "'\\$&'")}'`;
+  const rest = board.startsWith("-") ? `${options} -- ARCHIVE ${word}` : `ARCHIVE ${word} ${options}`;
+  return element("section", { id: "import-undo" },
+    element("p", {}, `The import is entry ${index}. To take it back, for example before you add a corrected file, `,
+      "an administrator runs this, with the continuous backup as ARCHIVE:"),
+    element("code", {}, `leaderboard backup restore-board ${rest}`));
+}

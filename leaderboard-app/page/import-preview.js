@@ -4,7 +4,7 @@
 // rows can be read.
 
 import { element, paragraph } from "./dom.js";
-import { button, isTotal, refusedRows, table } from "./import-dialog.js";
+import { button, isTotal, refusedRows, table, undoAdvice } from "./import-dialog.js";
 import { drawQuestions } from "./import-questions.js";
 import { number, plural, scoreText, visible } from "./words.js";
 
@@ -41,7 +41,8 @@ import { number, plural, scoreText, visible } from "./words.js";
  * @property {number} players
  * @property {string} reading
  * @property {string} [namesakes]
- * @property {{ players: Change[], more: boolean, unchanged: number, unreadable: number }} changes
+ * @property {{ players: Change[], more: boolean, unchanged: number, unreadable: number,
+ *   absent?: { count: number, first: string[] }, idempotency_key?: string, counted_index?: number }} changes
  */
 
 /** @type {Record<string, string>} By the board's operator. */
@@ -53,6 +54,8 @@ const ADDING = {
   first: "keeps each player’s first score",
   latest: "keeps each player’s last score",
 };
+
+const PART_ROWS = 1000;
 
 const moment = new Intl.DateTimeFormat("en", { dateStyle: "medium", timeStyle: "short" });
 
@@ -79,7 +82,9 @@ export function drawPreview(found, target, asking, other) {
   const differs = corrections(found).some((it) => !isOpen || it.previous !== null) && !season?.seal;
   const shows = { add: isOpen && found.counted > 0, overwrite: differs && !found.changes.more && found.changes.unreadable === 0 };
   const [reading, ...notices] = found.reading.split("\n");
+  const hasCounted = found.changes.counted_index !== undefined;
   const parts = [
+    hasCounted && countedBefore(found, target),
     summary(found, target),
     shows.overwrite ? refusedByAdding(found, target) : refusedRows(found.refused, found.rows),
     found.rows.some(isTotal) && element("div", { class: "question" },
@@ -91,6 +96,7 @@ export function drawPreview(found, target, asking, other) {
     !isOpen && element("p", {}, "This season has ended, so nothing can be added to it."),
     shows.add && adding(found, target),
     shows.overwrite && overwriting(found, target),
+    shows.overwrite && absentPlayers(found),
     differs && found.changes.unreadable > 0 && element("p", { id: "import-unreadable" },
       "To overwrite scores, first correct or delete the rows that cannot be read. Such a row may be part of a player’s score."),
     differs && found.changes.more && element("p", {},
@@ -98,7 +104,28 @@ export function drawPreview(found, target, asking, other) {
     changeTable(found, target, shows),
   ];
   const { mayCorrect } = target;
-  return { parts, offers: { add: shows.add, overwrite: shows.overwrite && mayCorrect, signIn: shows.overwrite && !mayCorrect } };
+  const offers = {
+    add: shows.add && !hasCounted,
+    complete: shows.add && hasCounted && mayBeIncomplete(found),
+    countAgain: shows.add && hasCounted,
+    overwrite: shows.overwrite && mayCorrect,
+    signIn: shows.overwrite && !mayCorrect,
+  };
+  return { parts, offers };
+}
+
+/** @param {DryRun} found A long file counts in parts, and the service recognises it by the first. */
+const mayBeIncomplete = ({ counted, refused }) => counted + refused > PART_ROWS;
+
+/**
+ * @param {DryRun} found
+ * @param {Target} target
+ */
+function countedBefore(found, { board }) {
+  return element("section", { id: "import-counted", class: "warning" },
+    element("h3", {}, "This file has already counted on this board"),
+    mayBeIncomplete(found) && element("p", {}, "If that import was interrupted, complete it: no row will count twice."),
+    undoAdvice(board, found.changes.counted_index));
 }
 
 /**
@@ -109,7 +136,8 @@ function summary({ counted, refused, players, changes }, target) {
   const fresh = changes.players.filter((it) => it.previous === null).length;
   const among = changes.more ? ` Only the first ${number(changes.players.length)} are compared with the board.` : "";
   return element("p", { id: "import-summary" },
-    `Nothing counts yet. The file has ${plural(counted + refused, "row", "rows")}, with scores of ${plural(players, "player", "players")}.${among} `,
+    changes.counted_index === undefined && "Nothing counts yet. ",
+    `The file has ${plural(counted + refused, "row", "rows")}, with scores of ${plural(players, "player", "players")}.${among} `,
     `${fresh === 0 ? "No player is" : plural(fresh, "player is", "players are")} new in ${rankingName(target)} of “${visible(target.board)}”.`,
     fresh > 0 && element("small", {}, "Names must match exactly: another capital or accent makes another player. Check the new ones below."));
 }
@@ -158,7 +186,7 @@ function adding({ counted, refused, changes }, { rules, seasons }) {
   const idle = changes.unchanged > 0 ? ` ${number(changes.unchanged)} of ${plural(counted, "row", "rows")} would change nothing here.` : "";
   const isKnown = refused === 0 && changes.players.every((it) => it.previous !== null && it.overwritten === it.previous);
   const known = isKnown ? " The ranking has exactly the file’s scores already." : "";
-  const made = paragraph`${element("b", {}, "Add")} ${ADDING[rules.operator] ?? "follows the board’s rules"}${where}.${idle}${known}`;
+  const made = paragraph`${element("b", {}, changes.counted_index === undefined ? "Add" : "Count it again")} ${ADDING[rules.operator] ?? "follows the board’s rules"}${where}.${idle}${known}`;
   made.id = "import-adding";
   return made;
 }
@@ -175,10 +203,20 @@ function overwriting(found, target) {
   const isLeftOut = target.rules.capacity !== null && found.changes.players.some((it) => it.previous === null);
   const fresh = isLeftOut ? " It refuses new players, who could push out others: add them with a file of their own, or with “leaderboard players set”." : "";
   const players = plural(corrections(found).length, "player", "players");
-  const made = paragraph`${element("b", {}, "Overwrite")} gives ${players} the score in the file, only in ${rankingName(target)}.
-    It removes nobody.${fresh}${keep}${key}`;
-  made.id = "import-overwriting";
-  return made;
+  return element("section", { id: "import-overwriting", class: "warning" },
+    paragraph`${element("b", {}, "Overwrite")} gives ${players} the score in this file, ${element("b", {}, "in place of all points from other files")},
+      and changes only ${rankingName(target)}.${fresh}${keep}${key}`,
+    paragraph`To correct one of several files, undo its import instead, with the command that was shown at its end. Then add the corrected file.`);
+}
+
+/** @param {DryRun} found A misspelt name that the file has corrected is among them. */
+function absentPlayers({ changes: { absent } }) {
+  if (absent === undefined || absent.count === 0) return null;
+  const { count, first } = absent;
+  const names = first.flatMap((player, at) => [at > 0 && ", ", element("bdi", {}, visible(player))]);
+  return element("p", { id: "import-absent" },
+    `${plural(count, "player of the ranking is not in the file, and stays", "players of the ranking are not in the file, and stay")}: `,
+    ...names, count > first.length ? `, and ${number(count - first.length)} more.` : ".");
 }
 
 /**
@@ -205,7 +243,7 @@ function changeTable({ changes }, { rules }, shows) {
         : element("td", {}, scoreText(previous, rules), time !== undefined && element("small", {}, moment.format(time))),
       shows.add && after(added, previous),
       shows.overwrite && after(overwritten, previous)));
-  const headings = ["Player", "Now", ...(shows.add ? ["Add"] : []), ...(shows.overwrite ? ["Overwrite"] : [])];
+  const headings = ["Player", "Now", ...(shows.add ? [changes.counted_index === undefined ? "Add" : "Again"] : []), ...(shows.overwrite ? ["Overwrite"] : [])];
   if (rows.length === 0) return element("p", { id: "import-changes" }, "No score changes in this ranking.");
   return element("div", { id: "import-changes" }, table(headings, rows));
 }

@@ -7,16 +7,15 @@ import { ask, askWithKey, expired, makeKey, Problem, untilSettled } from "./serv
  * @typedef {{ keep_scores: boolean, reason?: string, time_ms?: number }} Ban
  * @typedef {{ player: string, display_name?: string }} Person
  * @typedef {{ board: string, season: string, state: "open" | "ended" | "sealed", of: number,
- *   seal_at_ms?: number, format: "number" | "time", decimals: number }} Ranking
+ *   from_ms?: number, until_ms?: number, seal_at_ms?: number, format: "number" | "time", decimals: number }} Ranking
  * @typedef {{ score: number, rank: number, time_ms?: number, hidden_by: ("player" | "score" | "ban")[],
- *   hiding?: Hiding, would_drop?: Person & { score: number },
- *   etag: string, hiding_etag: string, subtraction_etag?: string }} Entry
+ *   hiding?: Hiding, would_drop?: Person & { score: number }, etag: string }} Entry
  * @typedef {Ranking & Entry & { metadata?: string }} Score Its metadata is JSON text.
  * @typedef {Person & { banned: boolean, ban?: Ban, hidden: Hiding | null, scores: Score[],
- *   ban_etag?: string, deletion_etag?: string, hiding_etag?: string, name_etag?: string }} Profile
+ *   etag?: string, staff_changed_ms?: number }} Profile
  * @typedef {Record<string, string | undefined>} Params
  * @typedef {{ method: string, path: string, body?: object, headers?: Record<string, string> }} Request
- * @typedef {{ key: string, at: number, tries: number, triesInDoubt: number, problem?: Problem }} Write
+ * @typedef {{ key: string, at: number, tries: number, triesInDoubt: number, answer?: { headers: Headers }, problem?: Problem }} Write
  */
 
 const TRY_MS_MAX = 8000;
@@ -55,13 +54,23 @@ export class Overtaken extends Failure {
 }
 
 /**
- * The headers with which the cluster makes a change only if its facts are as they were read.
- * @param {string | undefined} etag The empty profile of an unknown id has none.
+ * The headers with which the cluster makes a change only on the condition of this tag.
+ * @param {string | undefined} etag A node of an older release gives a player none.
  */
 export function ifMatch(etag) {
-  if (etag === undefined) throw new Failure("Not done. No player has this id any more.");
+  if (etag === undefined) {
+    throw new Failure("Not done. Until all nodes are upgraded, the cluster cannot check that no colleague has changed this player.");
+  }
   return { "If-Match": etag };
 }
+
+/**
+ * A player's tag for the next write of a change that takes several. The previous write was a change
+ * by staff, so the old tag fails. A new read could pass over a colleague's change in between.
+ * @param {string | undefined} etag That of the previous write. Its number is how far the log was seen.
+ * @param {string | null} index That write's log index.
+ */
+export const tagAfter = (etag, index) => (index === null ? etag : etag?.replace(/^"p-\d+/, `"p-${index}`));
 
 /** @param {Params} params */
 export const query = (params) => new URLSearchParams(
@@ -90,19 +99,26 @@ export const cursorOf = (next) => new URLSearchParams(next?.split("?")[1]).get("
  * Reads all pages, because a ban must name every score that it deletes. An unknown id has an empty
  * profile: it may have had nothing but a ban that was lifted a moment ago.
  * @param {string} player
+ * @param {string} [board] Only its scores are needed.
  * @returns {Promise<Profile>}
  */
-export async function readProfile(player) {
+export async function readProfile(player, board) {
   const pages = [];
   for (let cursor; ;) {
-    const answer = await ask(route(["players", "-"], { player, cursor })).catch((problem) => {
-      if (problem.code !== "unknown_player") throw problem;
-    });
-    if (!answer) return { player, banned: false, hidden: null, scores: [] };
+    let answer;
+    try {
+      answer = await ask(route(["players", "-"], { player, board, cursor }));
+    } catch (problem) {
+      if (!(problem instanceof Problem)) throw problem;
+      if (problem.code === "unknown_player") return { player, banned: false, hidden: null, scores: [] };
+      // The board may have been deleted, and a node of an older release lacks the parameter.
+      if (board === undefined || !["unknown_board", "unknown_parameter"].includes(problem.code)) throw problem;
+      return readProfile(player);
+    }
     const page = JSON.parse(quoteMetadata(answer.text));
     pages.push(page);
     cursor = cursorOf(page.next);
-    // The first page's tags are older than all rows, so they vouch for nothing that was not read.
+    // The first page's tag is older than all rows, so it vouches for nothing that was not read.
     if (cursor === undefined) return { ...pages[0], scores: pages.flatMap((it) => it.scores) };
   }
 }
@@ -131,15 +147,16 @@ function quoteMetadata(json) {
  * When a change is tried again, a write that was made is left out, and one whose outcome is unknown
  * keeps its idempotency key.
  * @param {(problem: Problem) => void} retrying
- * @returns {(request: Request) => Promise<void>}
+ * @returns {(request: Request) => Promise<string | null>} That returns the log index of the write.
  */
 export function writer(retrying) {
   /** @type {Map<string, Write>} */
   const inDoubt = new Map();
-  const made = new Set(); // a change may take several writes
+  /** @type {Map<string, string | null>} A change may take several writes. */
+  const made = new Map();
   return async ({ method, path, body, headers }) => {
     const about = JSON.stringify([method, path, body, headers]);
-    if (made.has(about)) return;
+    if (made.has(about)) return made.get(about) ?? null;
     const write = inDoubt.get(about) ?? { key: makeKey(), at: Date.now(), tries: 0, triesInDoubt: 0 };
     const type = body !== undefined && { "Content-Type": "application/json" };
     const init = { method, body: JSON.stringify(body), headers: { ...type, ...headers }, timeout: TRY_MS_MAX, quiet: true };
@@ -147,8 +164,9 @@ export function writer(retrying) {
     const state = await untilSettled(write, () => askWithKey(write, path, init), progressed, PATIENCE_MS);
     inDoubt.delete(about);
     if (state === "committed") {
-      made.add(about);
-      return;
+      const index = write.answer?.headers.get("Raft-Index") ?? null;
+      made.set(about, index);
+      return index;
     }
     const hasWritten = made.size > 0;
     const { code = "", retry } = write.problem ?? {};

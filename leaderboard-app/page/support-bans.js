@@ -1,9 +1,9 @@
 // Banning and unbanning. A ban keeps the scores, unless staff choose the one that deletes them.
-// Each question names every score that it touches.
+// Each question names the scores that it touches at present.
 
-import { paragraph, phrase } from "./dom.js";
+import { element, paragraph, phrase } from "./dom.js";
 import { Failure, ifMatch, route } from "./support-api.js";
-import { anew, hidingRequest, RETURN_LIMITS } from "./support-changes.js";
+import { anew, hideEach, RETURN_LIMITS } from "./support-changes.js";
 import { checkField, insteadButton, reasonField } from "./support-dialog.js";
 import {
   badge, drops, effect, isHidden, isUnsealed, noScoreWords, note, reasonWords, returnEffects, whoExactly,
@@ -38,6 +38,7 @@ export function ban(profile) {
   const reason = reasonField();
   return {
     title: phrase`Ban ${whoExactly(profile)}?`,
+    profile,
     body: [
       paragraph`All new scores of this player will be refused. ${noScoreWords(profile)}`,
       effect("hides", "Hides in", scores.filter(isUnsealed)),
@@ -51,7 +52,7 @@ export function ban(profile) {
     again: anew(profile, ban),
     async run(write) {
       const body = { keep_scores: true, reason: reason.required() };
-      await write({ method: "PUT", path: route(["bans", "-"], { player }), body, headers: ifMatch(profile.ban_etag) });
+      await write({ method: "PUT", path: route(["bans", "-"], { player }), body, headers: ifMatch(profile.etag) });
     },
   };
 }
@@ -70,11 +71,14 @@ function banAndDelete(profile) {
   const [also, reason] = [checkField("also", "Hide the player there too"), reasonField()];
   return {
     title: phrase`Ban ${whoExactly(profile)}?`,
+    profile,
     body: [
       paragraph`All new scores of this player will be refused. ${noScoreWords(profile)}`,
       effect("deletes", `Deletes ${count}`, deleted),
-      note(deleted.length === 0 ? "No score is deleted."
-        : "What the player scores in these rankings meanwhile is deleted too. Lifting the ban brings no deleted score back: only an administrator can, from a backup. If you are not sure, cancel, and keep the scores."),
+      element("p", { id: "deletes-later" }, deleted.length === 0 && "There is no score to delete now. ",
+        "Scores that submissions, imports or restores bring into any open ranking until you confirm are deleted too."),
+      note("Lifting the ban brings no deleted score back: only an administrator can, from a backup. ",
+        "If you are not sure, cancel, and keep the scores."),
       effect("hides", "Hides in seasons that wait for their seal", having("hides")),
       effect("stays", "Stays ranked in ended seasons", staying),
       staying.length > 0 && also.node,
@@ -88,8 +92,8 @@ function banAndDelete(profile) {
     async run(write) {
       const body = { keep_scores: false, reason: also.input.checked ? reason.required() : reason.optional() };
       // Reversible steps come first, in case the rest fails.
-      for (const it of also.input.checked ? staying : []) await write(hidingRequest(profile, it, body.reason));
-      await write({ method: "PUT", path: route(["bans", "-"], { player }), body, headers: ifMatch(profile.deletion_etag) });
+      const etag = await hideEach(write, profile, also.input.checked ? staying : [], body.reason);
+      await write({ method: "PUT", path: route(["bans", "-"], { player }), body, headers: ifMatch(etag) });
     },
   };
 }
@@ -104,6 +108,7 @@ export function unban(profile) {
   const returning = scores.filter((it) => isUnsealed(it) && it.hidden_by.join() === "ban");
   return {
     title: phrase`Lift the ban of ${whoExactly(profile)}?`,
+    profile,
     body: [
       paragraph`${badge("Banned")} ${banWords(profile.ban)}`,
       paragraph`New scores will count again.${!profile.ban?.keep_scores && " Those that the ban deleted do not come back."}`,
@@ -114,6 +119,6 @@ export function unban(profile) {
     grave: returning.some(drops),
     subject: { about: "standing", player, places: returning },
     again: anew(profile, unban),
-    run: (write) => write({ method: "DELETE", path: route(["bans", "-"], { player }), headers: ifMatch(profile.ban_etag) }),
+    run: (write) => write({ method: "DELETE", path: route(["bans", "-"], { player }), headers: ifMatch(profile.etag) }),
   };
 }

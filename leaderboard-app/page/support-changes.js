@@ -1,18 +1,19 @@
 // Hiding, unhiding and display names, and the buttons that ask about a player or a score.
 
 import { element, paragraph, phrase } from "./dom.js";
-import { Failure, ifMatch, read, readProfile, route } from "./support-api.js";
+import { Failure, ifMatch, read, readProfile, route, tagAfter } from "./support-api.js";
 import { correct } from "./support-correction.js";
 import { actionButton, checkField, insteadButton, reasonField, textField } from "./support-dialog.js";
 import {
-  badge, drops, effect, isHidden, isHiddenItself, isKnown, isSum, isUnsealed, keepsLower, noScoreWords, note,
+  badge, drops, effect, isHidden, isHiddenItself, isKnown, isUnsealed, keepsLower, noScoreWords, note,
   reasonWords, returnEffects, scoreIn, seasonLabel, untilWords, whoExactly,
 } from "./support-parts.js";
 import { number, scoreText, visible } from "./words.js";
 
 /** @import { Child } from "./dom.js" */
-/** @import { Hiding, Person, Profile, Request, Score } from "./support-api.js" */
+/** @import { Hiding, Person, Profile, Score } from "./support-api.js" */
 /** @import { Question } from "./support-dialog.js" */
+/** @typedef {Person & { staff_changed_ms?: number }} Shown A player as a view shows it. */
 
 const NAME_BYTES_MAX = 128;
 export const RETURN_LIMITS = "except in a season that is sealed meanwhile, or a limited ranking that fills up with better scores";
@@ -46,28 +47,27 @@ export const playerButton = (action, label, person, question) =>
  * @param {string} action
  * @param {string} label
  * @param {(profile: Profile, score: Score) => Question | Promise<Question>} question
- * @returns {(person: Person & { scores?: Score[] }, score: Score) => HTMLElement}
+ * @returns {(person: Shown, score: Score) => HTMLElement}
  */
-const scoreButton = (action, label, question) => ({ player, scores = [] }, score) =>
-  actionButton(action, label, `${player}, ${score.board}, ${seasonLabel(score.season)}`, async () => {
-    const [profile, present] = await reread(player, score);
-    // A colleague may have subtracted the false points from another total only.
-    const shown = [score, ...scores.filter((it) => it.board === score.board && isSum(it))];
-    const news = shown.map((it) => changeWords(it, scoreIn(profile, it))).find(Boolean);
+const scoreButton = (action, label, question) => (person, score) =>
+  actionButton(action, label, `${person.player}, ${score.board}, ${seasonLabel(score.season)}`, async () => {
+    const [profile, present] = await reread(person.player, score);
+    const news = await readNews(score, present, profile.staff_changed_ms !== person.staff_changed_ms);
     return Object.assign(await question(profile, present), { news });
   });
 
 /**
- * Says that a score is no longer as it was shown. New points in a total are no news.
+ * Says that the player or the score is no longer as it was shown. New points in a total are no news.
  * @param {Score} shown
- * @param {Score} [present]
+ * @param {Score} present
+ * @param {boolean} isChangedByStaff
  */
-function changeWords(shown, present) {
-  const fact = isSum(shown) ? "subtraction_etag" : "score";
-  if (present === undefined || present[fact] === shown[fact]) return undefined;
+async function readNews(shown, present, isChangedByStaff) {
+  const byStaff = isChangedByStaff ? "Staff has just changed this player." : "";
+  if (present.score === shown.score) return byStaff;
+  if (!isChangedByStaff && (await read(["boards", shown.board])).operator === "sum") return "";
   const values = `from ${scoreText(shown.score, shown)} to ${scoreText(present.score, present)}`;
-  return `The score in ${visible(seasonLabel(shown.season))} has changed meanwhile, ${values}.${
-    isSum(shown) ? " A colleague may have corrected it." : ""}`;
+  return `The score in ${visible(seasonLabel(shown.season))} has changed meanwhile, ${values}. ${byStaff}`.trim();
 }
 
 export const correctButton = scoreButton("correct", "Correct", correct);
@@ -76,7 +76,7 @@ export const unhideButton = scoreButton("unhide-score", "Unhide", unhideScore);
 
 /**
  * The buttons of one score.
- * @param {Person} person
+ * @param {Shown} person
  * @param {Score} score
  * @param {Child} [more]
  */
@@ -92,7 +92,7 @@ export function scoreButtons(person, score, more) {
  * @returns {Promise<[Profile, Score]>}
  */
 async function reread(player, place) {
-  const profile = await readProfile(player);
+  const profile = await readProfile(player, place.board);
   const score = scoreIn(profile, place);
   if (score === undefined) throw new Failure("The score has been removed meanwhile, or its player has got a new id.");
   if (!isUnsealed(score)) throw new Failure("The season has been sealed meanwhile.");
@@ -126,6 +126,7 @@ async function hideScore(profile, score) {
   const later = await readLaterWords(profile, score);
   return {
     title: phrase`Hide a score of ${whoExactly(profile)}?`,
+    profile,
     body: [
       effect("hides", isHidden(score) ? "Stays hidden when the player returns" : "Leaves the ranking", [score]),
       note(HIDING, " The player’s later scores in this ranking are hidden too."),
@@ -139,20 +140,30 @@ async function hideScore(profile, score) {
     async run(write) {
       const reason = field.required();
       // One by one: a request for the whole board would also reach rows that the question left out.
-      for (const it of also.input.checked ? [score, ...others] : [score]) await write(hidingRequest(profile, it, reason));
+      await hideEach(write, profile, also.input.checked ? [score, ...others] : [score], reason);
     },
   };
 }
 
 /**
- * @param {Person} person
+ * @param {string} player
  * @param {Score} score
- * @param {string} [reason] Without one, the request unhides the score.
- * @returns {Request}
  */
-export function hidingRequest({ player }, { board, season, hiding_etag: etag }, reason) {
-  const target = { path: route(["boards", board, "hidden", "-"], { player, season }), headers: ifMatch(etag) };
-  return reason === undefined ? { method: "DELETE", ...target } : { method: "PUT", body: { reason }, ...target };
+const hidingPath = (player, { board, season }) => route(["boards", board, "hidden", "-"], { player, season });
+
+/**
+ * Returns the player's tag for a further write.
+ * @param {Parameters<Question["run"]>[0]} write
+ * @param {Profile} profile
+ * @param {Score[]} scores
+ * @param {string | undefined} reason
+ */
+export async function hideEach(write, { player, etag }, scores, reason) {
+  for (const score of scores) {
+    const index = await write({ method: "PUT", path: hidingPath(player, score), body: { reason }, headers: ifMatch(etag) });
+    etag = tagAfter(etag, index);
+  }
+  return etag;
 }
 
 /** @param {Hiding} [hiding] */
@@ -171,6 +182,7 @@ function unhideScore(profile, score) {
   const returns = causes.length === 0;
   return {
     title: phrase`Unhide a score of ${whoExactly(profile)}?`,
+    profile,
     body: [
       hidingLine(score.hiding),
       ...(returns ? returnEffects(profile, [score]) : [effect("stays", `Stays hidden ${untilWords(causes)}`, [score])]),
@@ -180,7 +192,7 @@ function unhideScore(profile, score) {
     grave: returns && drops(score),
     subject: { about: "scores", player, places: [score] },
     again: async () => unhideScore(...await reread(player, score)),
-    run: (write) => write(hidingRequest(profile, score)),
+    run: (write) => write({ method: "DELETE", path: hidingPath(player, score), headers: ifMatch(profile.etag) }),
   };
 }
 
@@ -195,6 +207,7 @@ export function hidePlayer(profile) {
   const ranked = profile.scores.filter((it) => !isHidden(it));
   return {
     title: phrase`Hide ${whoExactly(profile)}?`,
+    profile,
     body: [
       paragraph`The player leaves all rankings that are not sealed, and appears in no new one. ${noScoreWords(profile)}`,
       note(HIDING, " New scores count out of sight, but where a board keeps the best score, a hidden one ",
@@ -208,7 +221,7 @@ export function hidePlayer(profile) {
     again: anew(profile, hidePlayer),
     async run(write) {
       const body = { reason: field.required() };
-      await write({ method: "PUT", path: route(["hidden", "-"], { player }), body, headers: ifMatch(profile.hiding_etag) });
+      await write({ method: "PUT", path: route(["hidden", "-"], { player }), body, headers: ifMatch(profile.etag) });
     },
   };
 }
@@ -224,6 +237,7 @@ export function unhidePlayer(profile) {
   const returning = unsealed.filter((it) => it.hidden_by.every((cause) => cause === "player"));
   return {
     title: phrase`Unhide ${whoExactly(profile)} on all boards?`,
+    profile,
     body: [
       hidingLine(hidden),
       ...returnEffects(profile, returning),
@@ -235,7 +249,7 @@ export function unhidePlayer(profile) {
     grave: returning.some(drops),
     subject: { about: "standing", player, places: returning },
     again: anew(profile, unhidePlayer),
-    run: (write) => write({ method: "DELETE", path: route(["hidden", "-"], { player }), headers: ifMatch(profile.hiding_etag) }),
+    run: (write) => write({ method: "DELETE", path: route(["hidden", "-"], { player }), headers: ifMatch(profile.etag) }),
   };
 }
 
@@ -248,6 +262,7 @@ export function changeName(profile) {
   const field = textField("new-name", "Display name", profile.display_name);
   return {
     title: phrase`Change the name of ${whoExactly(profile)}`,
+    profile,
     body: [
       paragraph`The name shows in every ranking, sealed ones too. No score changes.`,
       field.node, note("The game cannot replace this name. An empty field removes the name, and the game may then set one again."),
@@ -257,7 +272,7 @@ export function changeName(profile) {
     again: anew(profile, changeName),
     async run(write) {
       const name = field.text(NAME_BYTES_MAX);
-      const target = { path: route(["players", "-", "name"], { player }), headers: ifMatch(profile.name_etag) };
+      const target = { path: route(["players", "-", "name"], { player }), headers: ifMatch(profile.etag) };
       await write(name === "" ? { method: "DELETE", ...target } : { method: "PUT", body: { display_name: name, lock: true }, ...target });
     },
   };

@@ -5,20 +5,23 @@ import { byId, element, fill } from "./dom.js";
 import { Problem } from "./service.js";
 import { Failure, messageOf, Overtaken, writer } from "./support-api.js";
 import { tell, untell } from "./support-message.js";
+import { staffChange } from "./support-parts.js";
 import { setText, typed } from "./words.js";
 
 /** @import { Child } from "./dom.js" */
+/** @import { Profile } from "./support-api.js" */
 /** @import { Subject } from "./support-outcome.js" */
 /**
  * @typedef {object} Question
  * @property {Child} title
+ * @property {Profile} [profile] The player whom it is about.
  * @property {Child[]} body
  * @property {string} verb The label of the button that says yes.
  * @property {boolean} [grave] Whether it cannot be undone.
  * @property {string} [news] What has changed since the page showed it.
  * @property {Subject} subject What is read back and told afterwards.
  * @property {(write: ReturnType<typeof writer>) => Promise<unknown>} run Makes the change, on the
- *   condition of the facts that the question shows, or throws.
+ *   condition of the tags that were read for the question, or throws.
  * @property {() => Promise<Question>} again The question about the present facts. It throws if they
  *   leave nothing to ask.
  */
@@ -69,7 +72,7 @@ function pose(question) {
   untell();
   const former = [...dialog.querySelectorAll("input")];
   fill(byId("confirm-title"), [question.title]);
-  fill(byId("confirm-body"), question.body);
+  fill(byId("confirm-body"), [question.profile && staffChange(question.profile), ...question.body]);
   former.forEach(carryOver);
   setText(byId("confirm-error"), "");
   setText(byId("go"), question.verb);

@@ -5,7 +5,7 @@ import { element, phrase } from "./dom.js";
 import { Problem } from "./service.js";
 import { messageOf, read, readProfile } from "./support-api.js";
 import { correctButton, readLaterWords, unhideButton } from "./support-changes.js";
-import { isHidden, isHiddenItself, isKnown, isolated, isSum, isUnsealed, scoreIn, untilWords, where, who } from "./support-parts.js";
+import { isHidden, isHiddenItself, isKnown, isolated, isUnsealed, scoreIn, seasonLabel, untilWords, where, who } from "./support-parts.js";
 import { number, scoreText } from "./words.js";
 
 /** @import { Child } from "./dom.js" */
@@ -15,7 +15,7 @@ import { number, scoreText } from "./words.js";
  * @typedef {{ about: "name", player: string }
  *   | { about: "standing", player: string, places?: Place[] }
  *   | { about: "scores", player: string, places: Place[] }
- *   | { about: "correction", player: string, places: Place[], falseScore: number }
+ *   | { about: "correction", player: string, places: Place[], falseScore: number, sums: boolean }
  *   | { about: "season" } & Place} Subject
  */
 
@@ -28,9 +28,10 @@ const LISTED_MAX = 3;
 export async function outcomeOf(subject) {
   try {
     if (subject.about === "season") return await seasonWords(subject);
-    const profile = await readProfile(subject.player);
+    const isOfOneBoard = subject.about === "scores" || subject.about === "correction";
+    const profile = await readProfile(subject.player, isOfOneBoard ? subject.places[0].board : undefined);
     if (subject.about === "scores") return await scoreWords(profile, subject.places);
-    if (subject.about === "correction") return correctionWords(profile, subject.places, subject.falseScore);
+    if (subject.about === "correction") return correctionWords(profile, subject);
     if (!isKnown(profile)) return phrase`The id ${who(profile)} has no score, name or ban.`;
     return subject.about === "name" ? nameWords(profile) : standingWords(profile, subject.places);
   } catch (problem) {
@@ -99,20 +100,24 @@ function rowWords(profile, place) {
 
 /**
  * @param {Profile} profile
- * @param {Place[]} places The rankings that were ticked.
- * @param {number} falseScore
+ * @param {Extract<Subject, { about: "correction" }>} correction Its places are the rankings that were ticked.
  */
-function correctionWords(profile, places, falseScore) {
+function correctionWords(profile, { places, falseScore, sums }) {
   const { board } = places[0];
   const rows = profile.scores.filter((it) => it.board === board);
   const others = rows.filter((it) => !places.some(({ season }) => season === it.season));
   // Any total may have the false points.
-  const suspects = others.filter((it) => (isSum(it) ? isUnsealed(it) : it.score === falseScore));
+  const suspects = others.filter((it) => (sums ? isUnsealed(it) : it.score === falseScore));
   const hidden = rows.find((it) => !others.includes(it) && isHiddenItself(it) && isUnsealed(it) && it.score !== falseScore);
-  const stated = places.slice(0, LISTED_MAX).map((it, at) => phrase`${at === 0 ? phrase`${who(profile)} has` : " Also"} ${rowWords(profile, it)}.`);
-  return element("span", {}, ...stated,
-    suspects.length > 0 && phrase` Unchanged by this correction: ${
-      listWords(suspects, (it) => phrase`${scoreText(it.score, it)} in ${where(it)}`)}.`,
+  /** @param {Place} place */
+  const briefly = (place) => {
+    const score = scoreIn(profile, place);
+    return phrase`${score ? scoreText(score.score, score) : "no score"} in ${isolated(seasonLabel(place.season))}`;
+  };
+  return element("span", {}, phrase`${who(profile)} has ${rowWords(profile, places[0])}.`,
+    element("span", { class: "aside" },
+      places.length > 1 && phrase` Also ${listWords(places.slice(1), briefly)}.`,
+      suspects.length > 0 && phrase` Unchanged: ${listWords(suspects, briefly)}.`),
     hidden && unhideButton(profile, hidden));
 }
 

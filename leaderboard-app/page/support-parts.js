@@ -64,10 +64,26 @@ const timeLeft = (ms) => (ms > Date.now() ? `in ${duration(ms - Date.now())}` : 
 /** @param {number} ms */
 export const countdown = (ms) => element("span", { "data-until": ms }, timeLeft(ms));
 
-export function updateCountdowns() {
+/** @param {number} ms */
+const timeSince = (ms) => `${duration(Date.now() - ms)} ago`;
+
+/** @param {number} ms */
+export const elapsed = (ms) => element("span", { "data-since": ms }, timeSince(ms));
+
+export function updateDurations() {
   for (const it of document.querySelectorAll("[data-until]")) {
     setText(it, timeLeft(Number(it.getAttribute("data-until"))));
   }
+  for (const it of document.querySelectorAll("[data-since]")) {
+    setText(it, timeSince(Number(it.getAttribute("data-since"))));
+  }
+}
+
+/** @param {{ staff_changed_ms?: number }} player The rows alone do not tell a colleague's change from the player's scores. */
+export function staffChange({ staff_changed_ms: at }) {
+  if (at === undefined) return element("p", { class: "staff sub" }, "No change by staff is known.");
+  return element("p", { class: "staff", "data-changed": at },
+    "Last changed by staff ", element("strong", {}, elapsed(at)), ", on ", moment(at));
 }
 
 /** @param {Ranking} ranking */
@@ -102,9 +118,6 @@ export const rankWords = (score) => `${isHidden(score) ? "would be rank" : "rank
 
 /** @param {Score} score */
 export const isUnsealed = (score) => score.state !== "sealed";
-
-/** @param {Score} score */
-export const isSum = (score) => score.subtraction_etag !== undefined;
 
 /** @param {{ operator: string, order: string }} rules */
 export const keepsLower = ({ operator, order }) => operator === "min" || (operator === "best" && order === "asc");
@@ -144,7 +157,7 @@ export function effect(name, heading, scores, label = where) {
 
 /**
  * What the return of hidden scores does. A full ranking drops its last score, which may be the one
- * that returns.
+ * that returns. Other players' scores fail no condition, so that may be another by the time of the write.
  * @param {Person} person
  * @param {Score[]} scores
  */
@@ -159,6 +172,9 @@ export function returnEffects({ player }, scores) {
     effect("shows", "Returns to", scores.filter((it) => it.would_drop?.player !== player)),
     items.length > 0 && element("div", { "data-effect": "deletes" },
       element("h3", {}, "Deletes, because the ranking is full"), element("ul", {}, ...items)),
+    scores.length > 0 && element("p", { id: "last-may-differ", class: "sub" }, items.length > 0
+      ? "If the ranking changes until you confirm, it loses the score that is last then, which may be another player’s."
+      : "If a ranking with a limit of players is full by the time you confirm, it loses its last score."),
   ];
 }
 

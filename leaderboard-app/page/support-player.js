@@ -6,7 +6,7 @@ import { ban, banWords, unban } from "./support-bans.js";
 import { changeName, hidePlayer, playerButton, scoreButtons, unhidePlayer } from "./support-changes.js";
 import {
   address, badge, hiddenNote, isHidden, isKnown, isolated, moment, note, rankWords, reasonWords,
-  seasonLabel, stateWords, title, who,
+  seasonLabel, staffChange, stateWords, title, who,
 } from "./support-parts.js";
 import { number, plural, scoreText } from "./words.js";
 
@@ -35,7 +35,8 @@ function head(profile) {
       title(who(profile)),
       note(phrase`Id ${element("code", {}, isolated(player))}`, !banned && !hidden && ` · ${standing}`),
       hidden && paragraph`${badge("Hidden")} ${reasonWords(hidden)}`,
-      banned && paragraph`${badge("Banned")} New scores are refused. ${banWords(profile.ban)}`),
+      banned && paragraph`${badge("Banned")} New scores are refused. ${banWords(profile.ban)}`,
+      staffChange(profile)),
     element("div", { class: "actions" },
       playerButton("name", "Change name", profile, changeName),
       hidden ? playerButton("unhide", "Unhide", profile, unhidePlayer) : playerButton("hide", "Hide", profile, hidePlayer),

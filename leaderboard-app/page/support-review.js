@@ -8,14 +8,14 @@ import { playerButton, scoreButtons, unhidePlayer } from "./support-changes.js";
 import { actionButton, textField } from "./support-dialog.js";
 import {
   address, badge, deadline, effect, hiddenNote, isHidden, isolated, moment, note, playerLink, seasonLabel,
-  stateWords, title, where, whoExactly,
+  staffChange, stateWords, title, where, whoExactly,
 } from "./support-parts.js";
 import { nameOf, number, plural, scoreText } from "./words.js";
 
 /** @import { Ban, Person, Ranking, Score } from "./support-api.js" */
 /** @import { Place } from "./support-outcome.js" */
 /**
- * @typedef {Person & Score & { banned: boolean, ban?: Ban }} Row
+ * @typedef {Person & Score & { banned: boolean, ban?: Ban, staff_changed_ms?: number }} Row
  * @typedef {Ranking & { seal_etag: string, rows: Row[], hidden: Row[] }} Review
  * @typedef {{ season: string, open: boolean, seal: object | null, players: number }} Season
  */
@@ -200,7 +200,8 @@ function reviewRow(row) {
     element("p", { class: "when sub" }, moment(row.time_ms)),
     scoreButtons(row, row, row.hidden_by.includes("player") && playerButton("unhide", "Unhide player", row, unhidePlayer)),
     hiddenNote(row),
-    row.ban && element("p", { class: "why sub" }, "Banned. ", banWords(row.ban)));
+    row.ban && element("p", { class: "why sub" }, "Banned. ", banWords(row.ban)),
+    row.staff_changed_ms !== undefined && staffChange(row));
 }
 
 /** @param {Row} row Without a display name, the players' page takes a name from the metadata. */

@@ -3,8 +3,8 @@
 // This module shows the view that the address names. The views are in support-player.js,
 // support-review.js and support-lists.js, made of support-parts.js. Each change is a question
 // (support-correction.js, support-changes.js, support-bans.js) that support-dialog.js asks, and that
-// support-api.js sends on the condition of the facts that it shows. support-outcome.js then reads the
-// state back, and support-message.js shows that.
+// support-api.js sends on the condition that staff has not changed the player since. support-outcome.js
+// then reads the state back, and support-message.js shows that.
 //
 // Names that tests and scripts may rely on (all else may change):
 //
@@ -17,8 +17,10 @@
 //                               [data-player] for each row, with data-rank and data-banned
 //   [data-action]               correct, hide-score, unhide-score, name, hide, unhide, ban, unban, seal
 //   #confirm                    asks first, with #reason, #new-name, #also, #admin-key, [data-effect]
-//                               lists and #confirm-error; #go says yes. A correction has #new-score,
-//                               #advice, #remove, and a [data-tick] with a .change for each ranking
+//                               lists and #confirm-error; #go says yes. A correction has #new-score
+//                               with its .advice, #remove, #each, #overlooked, #not-twice, and a
+//                               [data-tick] with a .change for each ranking
+//   .staff[data-changed]        when staff last changed the player, in a view or in #confirm
 //   #outcome                    the state after the last change; data-state is committed or refused;
 //                               #dismiss takes it away
 
@@ -29,7 +31,7 @@ import * as dialog from "./support-dialog.js";
 import { bannedView, hiddenView, searchView } from "./support-lists.js";
 import * as message from "./support-message.js";
 import { outcomeOf } from "./support-outcome.js";
-import { address, updateCountdowns } from "./support-parts.js";
+import { address, updateDurations } from "./support-parts.js";
 import { playerView } from "./support-player.js";
 import { reviewView } from "./support-review.js";
 import { setText, typed } from "./words.js";
@@ -129,7 +131,7 @@ byId("find").addEventListener("submit", (event) => {
   if (name !== "") location.hash = address({ name });
 });
 byId("sign").addEventListener("click", key.signOut);
-setInterval(updateCountdowns, 1000);
+setInterval(updateDurations, 1000);
 key.start(navigate);
 window.addEventListener("hashchange", navigate);
 dialog.start(refresh);

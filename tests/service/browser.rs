@@ -35,6 +35,7 @@ macro_rules! tests {
 mod axe;
 mod chrome;
 mod colleagues;
+mod conditions;
 mod corrections;
 mod files;
 mod large_board;
@@ -55,6 +56,7 @@ const TABLES: &[&[(&str, Test)]] = &[
     files::TESTS,
     support::TESTS,
     colleagues::TESTS,
+    conditions::TESTS,
     corrections::TESTS,
     outcomes::TESTS,
     outages::TESTS,

@@ -11,6 +11,8 @@ use super::support::{check_looks, confirm, open_desk};
 pub(super) const TESTS: &[(&str, Test)] = tests![
     Studio decision_about_player_after_colleague_is_refused,
     Studio decision_about_score_after_colleague_is_refused,
+    Studio change_in_several_writes_stops_only_for_colleague,
+    Studio change_without_tag_of_player_is_not_sent,
 ];
 
 async fn decision_about_player_after_colleague_is_refused(
@@ -60,7 +62,7 @@ async fn hide_and_unhide_player(page: &Page, studio: &Studio) -> Result<()> {
 
     page.click("[data-action=unhide]").await?;
     page.wait_for_text("[open] q", "Odd").await?;
-    studio.lap("monza", "u1", 1000).await?;
+    studio.send("PUT", "boards/monza/players/u1", &json!({ "score": 1000 })).await?;
     asks_again(page, "[data-effect=shows] li", "monza · All time\n0:01.000").await?;
     assert_eq!(studio.winners("monza").await?, ["u2", "u3", "u4"]);
     confirm(page).await
@@ -116,7 +118,7 @@ async fn hide_and_unhide_score(page: &Page, studio: &Studio) -> Result<()> {
 
     page.click("#unranked > [data-player=u1] [data-action=unhide-score]").await?;
     page.wait_for_text("[open] q", "Impossible").await?;
-    studio.lap("monza", "u1", 1000).await?;
+    studio.send("PUT", "boards/monza/players/u1?season=Spring", &json!({ "score": 1000 })).await?;
     asks_again(page, "[data-effect=shows] li", "monza · Spring\n0:01.000").await?;
     assert_eq!(studio.winners("monza").await?, ["u2", "u3", "u4"]);
 
@@ -141,6 +143,67 @@ async fn seal(page: &Page, studio: &Studio) -> Result<()> {
     confirm(page).await?;
     let told = "spa · Spring is sealed. Amara, Mika share the first rank.";
     page.wait_for_text("#outcome", told).await
+}
+
+async fn change_in_several_writes_stops_only_for_colleague(
+    page: &Page,
+    studio: &Studio,
+) -> Result<()> {
+    let hide_both = async |player: &str| {
+        page.open(&format!("{}support#player={player}", studio.launcher.url())).await?;
+        let view = format!("#view:has(#profile[data-player={player}])");
+        page.click(&format!("{view} [data-season=all] [data-action=hide-score]")).await?;
+        page.fill("#reason", "Impossible").await?;
+        page.click("#also").await
+    };
+    open_desk(page, studio, "").await?;
+    hide_both("u1").await?;
+    page.lose_next_write_response().await?;
+    confirm(page).await?;
+    assert_eq!(studio.winners("monza").await?, ["u2", "u3", "u4"]);
+
+    // The answer to the first write waits for the colleague.
+    hide_both("u2").await?;
+    let hold = "((send) => { window.fetch = async (path, how) => { \
+                  const answer = await send(path, how); \
+                  if (how?.method !== 'PUT') return answer; \
+                  window.fetch = send; \
+                  return new Promise((done) => { \
+                    window.release = () => done(answer); \
+                    document.body.dataset.held = ''; \
+                  }); \
+                }; })(window.fetch)";
+    page.evaluate(hold).await?;
+    page.click("[open] #go").await?;
+    page.wait_for("body[data-held]").await?;
+    studio.name("u2", "Ama").await?;
+    page.evaluate("window.release()").await?;
+    page.wait_for_text("#outcome[data-state=refused]", "Only partly done: something").await?;
+    assert_eq!(studio.winners("monza").await?, ["u2", "u3", "u4"]);
+    Ok(())
+}
+
+/// During an upgrade, a node of the last release may answer the page of a newer one.
+async fn change_without_tag_of_player_is_not_sent(page: &Page, studio: &Studio) -> Result<()> {
+    open_desk(page, studio, "player=u1").await?;
+    let as_last_release = "((send) => { window.fetch = async (url, how) => { \
+          if (!url.pathname.endsWith('/v1/players/-')) return send(url, how); \
+          if (url.searchParams.has('board')) return Response.json({ code: 'unknown_parameter' }, { status: 400 }); \
+          return Response.json({ ...await (await send(url, how)).json(), etag: undefined }); \
+        }; })(window.fetch)";
+    page.evaluate(as_last_release).await?;
+    let before = studio.get("players/u1").await?;
+
+    for (button, field) in [("ban", "#reason"), ("correct", "#new-score")] {
+        page.click(&format!("[data-action={button}]")).await?;
+        page.fill(field, "1:12.000").await?;
+        page.click("[open] #go").await?;
+        page.wait_for_text("#confirm-error", "Not done. Until all nodes are upgraded").await?;
+        page.click("#cancel").await?;
+        page.wait_for("#confirm-body:empty").await?;
+    }
+    assert_eq!(studio.get("players/u1").await?, before);
+    Ok(())
 }
 
 /// Confirms, is refused, and finds the new facts in the dialog.

@@ -17,6 +17,8 @@ pub(super) const TESTS: &[(&str, Test)] = tests![
     Cluster corrected_file_corrects_board_of_each_operator,
     Cluster file_overwrites_only_the_scores_that_it_showed,
     Cluster file_overwrites_as_its_dialog_says,
+    Cluster long_file_overwrites_in_lists_of_one_import,
+    Cluster file_that_has_counted_is_recognised_after_reload,
     Cluster file_shows_all_refused_rows_before_anything_counts,
     Cluster questions_about_file_are_answered_in_its_dialog,
     Cluster unanswered_file_counts_once_after_another_was_chosen,
@@ -94,7 +96,7 @@ async fn corrected_file_corrects_board_of_each_operator(
     choose(page, RESULTS).await?;
     page.wait_for_text_containing("#import-adding", "3 of 4 rows would change nothing").await?;
     page.check_screen_sizes("file-preview").await?;
-    press(page, "#import-add", "3 of them changed nothing").await
+    press(page, "#import-again", "3 of them changed nothing").await
 }
 
 async fn file_overwrites_only_the_scores_that_it_showed(
@@ -153,9 +155,79 @@ async fn file_overwrites_as_its_dialog_says(page: &Page, cluster: &mut Cluster) 
     page.wait_for_text_containing("#import-refused li", "the player has 900").await?;
     page.wait_for_text_containing("#import-overwriting", "It refuses new players").await?;
     page.wait_for_text("#import-changes [data-player=Dan] > :nth-child(4)", "refused").await?;
+    page.wait_for_text_containing("#import-overwriting", "all points from other files").await?;
+    let absent = "1 player of the ranking is not in the file, and stays: Cara.";
+    page.wait_for_text("#import-absent", absent).await?;
     page.check_screen_sizes("file-limits").await?;
     press(page, "#import-overwrite", "1 player was left out").await?;
     assert_eq!(ranking(cluster, "cup", "all").await?, "Ed 900, Cara 70, Ben 10");
+    Ok(())
+}
+
+async fn long_file_overwrites_in_lists_of_one_import(
+    page: &Page,
+    cluster: &mut Cluster,
+) -> Result<()> {
+    put(cluster, "boards/default/players/p0", json!({ "score": 1 })).await?;
+    page.open(&signed_link(&cluster.url(), "")).await?;
+    page.wait_for("#key-form[hidden]").await?;
+    let rows: String = (0..1002).map(|at| format!("p{at},7\n")).collect();
+    choose(page, format!("Name,Points\n{rows}")).await?;
+    page.wait_for("#import-overwrite").await?;
+    put(cluster, "boards/default/players/p0", json!({ "score": 2 })).await?;
+
+    let record = "((send) => { window.lists = []; window.fetch = async (url, how) => { \
+          const answer = await send(url, how); \
+          const [id, offset] = ['Import-Id', 'Import-Offset'].map((name) => how.headers[name]); \
+          if (id && answer.ok) window.lists.push([id, offset, answer.headers.get('Raft-Index')]); \
+          return answer; \
+        }; })(window.fetch)";
+    page.evaluate(record).await?;
+    press(page, "#import-overwrite", "1,001 scores were overwritten").await?;
+    let [[id, offset, index], [next_id, next_offset, _]]: [[String; 3]; 2] =
+        serde_json::from_value(page.evaluate("window.lists").await?)?;
+    assert_eq!((id, &*offset, &*next_offset), (next_id, "0", "999"));
+    let undo = format!("leaderboard backup restore-board ARCHIVE default --undo {index} --replace");
+    page.wait_for_text("#import-undo code", &undo).await?;
+
+    let last = "/v1/boards/default/players/p1001";
+    assert_eq!(Client::new().get(cluster.balancer_address(), last).await?["rank"], 1001);
+    Ok(())
+}
+
+async fn file_that_has_counted_is_recognised_after_reload(
+    page: &Page,
+    cluster: &mut Cluster,
+) -> Result<()> {
+    let board = "-Jo's%20cup";
+    put(cluster, &format!("boards/{board}"), json!({ "operator": "sum" })).await?;
+    page.open(&format!("{}?board={board}", cluster.url())).await?;
+    page.lose_next_write_response().await?;
+    let file = "player,score\nann,7\n";
+    choose(page, file).await?;
+    press(page, "#import-add", "The rows of this file may have counted.").await?;
+
+    page.reload().await?;
+    choose(page, file).await?;
+    page.wait_for_text("#import-counted", "This file has already counted").await?;
+    page.expect_invisible("#import-add, #import-complete").await?;
+    page.check_screen_sizes("file-counted").await?;
+    press(page, "#import-again", "1 row has counted.").await?;
+    let quoted = r"--replace -- ARCHIVE '-Jo'\''s cup'";
+    page.wait_for_text_containing("#import-undo code", quoted).await?;
+    page.check_screen_sizes("file-undo").await?;
+    assert_eq!(ranking(cluster, board, "all").await?, "ann 14");
+
+    // A file of several parts may have been interrupted.
+    let file = format!("player,score\n{}", "ben,1\n".repeat(1001));
+    put(cluster, "boards/long", json!({ "operator": "sum" })).await?;
+    page.open(&format!("{}?board=long", cluster.url())).await?;
+    for button in ["#import-add", "#import-complete"] {
+        choose(page, &file).await?;
+        press(page, button, "1,001 rows have counted.").await?;
+        page.click("#import-close").await?;
+    }
+    assert_eq!(ranking(cluster, "long", "all").await?, "ben 1001");
     Ok(())
 }
 

@@ -4,7 +4,6 @@ use serde_json::json;
 use service_tests::Result;
 
 use super::Test;
-use super::colleagues::asks_again;
 use super::page::Page;
 use super::studio::Studio;
 use super::support::{check_looks, confirm, hide, open_desk};
@@ -38,7 +37,6 @@ async fn ban_and_lifting_just_after_seal_name_what_stays(
     page.click("[data-action=unban]").await?;
     page.wait_for("[open] #go").await?;
     studio.send("POST", "boards/spa/seasons/Spring:seal", &json!({})).await?;
-    asks_again(page, "[data-effect=stays] li", "spa · Spring").await?;
     confirm(page).await?;
     let told = "Kenji is neither banned nor hidden. Hidden for good by a seal: spa · Spring.";
     page.wait_for_text("#outcome", told).await
@@ -57,9 +55,14 @@ async fn return_to_full_ranking_names_score_that_it_drops(
     page.click("#unranked a").await?;
     page.click("[data-action=unban]").await?;
     page.wait_for("[open]:not(:has([data-effect=deletes])) [data-effect=shows]").await?;
+    page.wait_for_text("#last-may-differ", "If a ranking with a limit of players is full").await?;
+    page.click("#cancel").await?;
+    page.wait_for("#confirm-body:empty").await?;
     studio.lap("podium", "u3", 10).await?;
+    page.click("[data-action=unban]").await?;
     let last = "podium · All time: the last score, now that of Mika (u3)";
-    asks_again(page, "[data-effect=deletes] li", last).await?;
+    page.wait_for_text("[data-effect=deletes] li", last).await?;
+    page.wait_for_text_containing("#last-may-differ", "which may be another player’s").await?;
     check_looks(page, "lift-ban-drops").await?;
     confirm(page).await?;
 
@@ -98,13 +101,16 @@ async fn hidden_score_names_its_causes_and_offers_next_step(
     page.wait_for_text("#outcome", &told).await?;
     check_looks(page, "score-hidden").await?;
     page.click("#outcome [data-action=correct]").await?;
+    page.click("#remove").await?;
+    page.wait_for_text("#overlooked", "The removal ends the hiding in All time, so").await?;
+    page.click("#remove").await?;
     page.fill("#new-score", "1:12.000").await?;
     page.click("[data-tick=Spring] input").await?;
     let advises = "document.getElementById('confirm').innerText.includes('hide it instead')";
     assert_eq!(page.evaluate(advises).await?, false);
     confirm(page).await?;
     let told = "Kenji has 1:12.000 in monza · All time. Hidden until the score is unhidden. \
-                Unchanged by this correction: 0:41.002 in monza · Spring.";
+                Unchanged: 0:41.002 in Spring.";
     page.wait_for_text("#outcome", told).await?;
     page.wait_for("#outcome:not(:has([data-action=correct])) [data-action=unhide-score]").await?;
 

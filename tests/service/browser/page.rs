@@ -193,13 +193,13 @@ impl Page {
         self.devtools("Page.addScriptToEvaluateOnNewDocument", json!({ "source": source })).await
     }
 
-    /// The next `PUT`, correction or import reaches the service, but its answer does not reach the page.
+    /// The next `PUT`, correction, import or overwrite reaches the service, but its answer is lost.
     pub(crate) async fn lose_next_write_response(&self) -> Result<()> {
         let lose = "const send = window.fetch; \
                     window.fetch = async (path, how) => { \
                       const answer = await send(path, how); \
                       const imports = /\\/import\\?/.test(path) && !/dry_run/.test(path); \
-                      if (how?.method !== 'PUT' && !imports && !/\\/corrections/.test(path)) return answer; \
+                      if (how?.method !== 'PUT' && !imports && !/corrections|:overwrite/.test(path)) return answer; \
                       window.fetch = send; \
                       throw new TypeError('lost'); \
                     }";
@@ -349,19 +349,21 @@ impl Page {
             if std::env::var_os("LEADERBOARD_PICTURES").is_some_and(|wanted| wanted == "1") {
                 self.screenshot(&format!("{name}-{look}")).await?;
             }
-            // Until the page has its new size, there is no answer.
-            let measure = "const page = document.documentElement; \
-                           return innerWidth === arguments[0] ? page.scrollWidth - page.clientWidth : null";
-            let deadline = Instant::now() + SEE_TIMEOUT;
-            let mut overhang = Value::Null;
-            while overhang.is_null() && Instant::now() < deadline {
-                overhang = self.session.execute_script(measure, json!([width])).await?;
-            }
-            if overhang != json!(0) {
-                return Err(format!("{name}-{look} is {overhang} pixels too wide").into());
-            }
+            self.check_screen_width(&format!("{name}-{look}"), width).await?;
         }
         Ok(())
+    }
+
+    /// Waits until the window has this width, and fails if the page is wider.
+    pub(crate) async fn check_screen_width(&self, name: &str, width: u32) -> Result<()> {
+        let measure = "const page = document.documentElement; \
+                       return innerWidth === arguments[0] ? page.scrollWidth - page.clientWidth : null";
+        let deadline = Instant::now() + SEE_TIMEOUT;
+        let mut overhang = Value::Null;
+        while overhang.is_null() && Instant::now() < deadline {
+            overhang = self.session.execute_script(measure, json!([width])).await?;
+        }
+        (overhang == json!(0)).ok_or_else(|| format!("{name} is {overhang} pixels too wide").into())
     }
 
     /// Sets the size of the screen and the color scheme, `light` or `dark`.

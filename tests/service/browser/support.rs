@@ -44,6 +44,7 @@ async fn cheater_hidden_in_grace_period_is_not_sealed(page: &Page, studio: &Stud
     confirm(page).await?;
     page.wait_for("#profile[data-hidden]").await?;
     check_looks(page, "player").await?;
+    check_targets_on_phone(page).await?;
 
     page.click("[data-season=Spring] a").await?;
     page.wait_for_text("#unranked > [data-player=u1] q", "Cut the chicane").await?;
@@ -131,10 +132,8 @@ async fn ban_names_its_effects_before_it_has_them(page: &Page, studio: &Studio) 
     page.wait_for_text("[data-effect=hides] li", "monza · Spring").await?;
     page.wait_for_text("[data-effect=stays] li", "spa · Spring").await?;
     check_looks(page, "ban").await?;
+    page.wait_for_text_containing("#deletes-later", "until you confirm are deleted too").await?;
     studio.lap("default", "u1", 1).await?;
-    page.click("#go").await?;
-    page.wait_for_text("#go", "Ban and delete 3 scores").await?;
-    assert_eq!(studio.get("players/u1").await?["banned"], false);
     page.click("#also").await?;
     page.fill("#reason", "A bot").await?;
     confirm(page).await?;
@@ -269,6 +268,16 @@ async fn ranking_shows_although_proxy_holds_events_back(
     page.silence_streams().await?;
     page.open(&studio.launcher.url()).await?;
     page.wait_for("#rows > [data-player=u1]").await
+}
+
+async fn check_targets_on_phone(page: &Page) -> Result<()> {
+    let small = "[...document.querySelectorAll('button, .plain, #views a')]\
+                 .filter((it) => it.checkVisibility() && Math.min(it.offsetWidth, it.offsetHeight) < 44)\
+                 .map((it) => it.outerHTML)";
+    page.emulate_screen(360, 780, "light").await?;
+    page.check_screen_width("targets", 360).await?;
+    assert_eq!(page.evaluate(small).await?, json!([]));
+    page.emulate_screen(1280, 900, "light").await
 }
 
 /// More drivers than the page shows, named in their metadata. The last one has a display name.
