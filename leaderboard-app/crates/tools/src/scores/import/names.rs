@@ -12,7 +12,6 @@ use leaderboard_app_state::text::{pluralize, quote_if_needed};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
-use super::checkpoint::Checkpoint;
 use super::retry::until_answered;
 use crate::client::Client;
 use crate::client::keyed_write::KeyedWrite;
@@ -73,13 +72,13 @@ impl NameCounts {
         }
     }
 
-    /// Sets the names of these rows of the batch that ends at `place`. `begun` is the log index of the
-    /// cluster when the command began.
+    /// Sets the names of these rows of a batch. `begun` is the log index of the cluster
+    /// when the command began.
     pub(super) async fn submit(
         &mut self,
         client: &Client,
         rows: &[&Row],
-        place: &Checkpoint,
+        batch_hash: &str,
         begun: u64,
     ) -> Result<(), Failure> {
         let mut list = List { names: Vec::new() };
@@ -96,7 +95,7 @@ impl NameCounts {
             return Ok(());
         }
 
-        let result = list.send(client, place).await?;
+        let result = list.send(client, batch_hash).await?;
         for RefusedItem { position, error } in &result.refused {
             let item = list.names.get(*position).ok_or_else(unexpected_response)?;
             self.refuse(item.line, item.player, &error.detail);
@@ -145,11 +144,11 @@ impl NameCounts {
 
 impl List<'_> {
     /// Ids and names are valid, and so short: those of one batch fit into one request.
-    async fn send(&self, client: &Client, place: &Checkpoint) -> Result<ListResult, Failure> {
+    async fn send(&self, client: &Client, batch_hash: &str) -> Result<ListResult, Failure> {
         let body = Bytes::from(serde_json::to_vec(self).expect("texts are JSON"));
         let mut hash = Xxh3::new();
         hash.update(PATH.as_bytes());
-        hash.update(place.hash.as_bytes());
+        hash.update(batch_hash.as_bytes());
         hash.update(&body);
         // The cluster keeps the keys of this form even when its memory is short.
         let key = format!("import-{:032x}", hash.digest128());

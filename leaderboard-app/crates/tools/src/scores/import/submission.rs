@@ -257,7 +257,7 @@ impl Import<'_> {
             }
         }
         // Before the note, so that an interrupted import comes back to these names.
-        self.done.names.submit(self.client, &counted, &place, self.begun).await?;
+        self.done.names.submit(self.client, &counted, &place.hash, self.begun).await?;
         self.done.place = place;
         if let Some(note) = self.note.clone() {
             self.bad.sync()?;
