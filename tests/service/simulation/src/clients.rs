@@ -4,8 +4,8 @@
 //! `workload` retries the operations of `choices`, `api` and `answers` translate them to and from
 //! HTTP, and `connection` sends them. `check` compares the history with `model`, by the
 //! linearizability checker of `raft-sim`, and `stamps` checks the times of the rows in it.
-//! `reads` and `stream` add reads to that history, and `undo` restores. `tally`, `desk`, `browse` and `manual` have oracles of their own,
-//! which also judge a `burst`.
+//! `reads` and `stream` add reads to that history, and `undo` restores. `tally`, `desk`, `leagues`, `browse` and `manual`
+//! have oracles of their own, which also judge a `burst`.
 
 mod answers;
 mod api;
@@ -16,6 +16,7 @@ mod choices;
 mod connection;
 mod desk;
 mod inspect;
+mod leagues;
 mod manual;
 mod model;
 mod reads;
@@ -40,6 +41,7 @@ pub(crate) use burst::Burst;
 pub(crate) use desk::run_desk;
 use http::Request;
 use http::request::Builder;
+pub(crate) use leagues::run_leagues;
 use model::{Action, Answer, Operation};
 use ring::hmac;
 use serde_json::Value;
@@ -92,7 +94,7 @@ struct HistoryState {
     /// The last answer to each read that has had an entity tag.
     cache: BTreeMap<(BoardId, Action), Observation>,
     tally: Tally,
-    decisions: Vec<desk::Decision>,
+    desk: Vec<desk::Write>,
     records: Vec<Record>,
     /// The highest `Raft-Index` of all answers.
     highest: u64,

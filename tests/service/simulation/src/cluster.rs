@@ -9,7 +9,7 @@ use raft_testkit::Task;
 
 use crate::clients::{
     ADMIN_KEY, AddressList, Endpoints, History, READER_KEY, run_browser, run_client, run_desk,
-    run_follower, run_tally,
+    run_follower, run_leagues, run_tally,
 };
 use crate::credentials;
 use crate::kinds::Kind;
@@ -254,6 +254,9 @@ impl Cluster {
         clients.push(site.office.spawn(run_tally(history(), seed(), self.endpoints())));
         clients.push(site.office.spawn(run_desk(history(), seed(), self.endpoints())));
         clients.push(site.office.spawn(run_browser(history(), seed(), self.endpoints())));
+        let balancers = self.addresses(|it| it.balancers.borrow().clone());
+        let backup = site.arguments(&format!("$FILES/leagues-{}", self.name)).remove(0);
+        clients.push(site.office.spawn(run_leagues(history(), seed(), balancers, backup)));
         for _ in 0..site.random_in(0..=2) {
             clients.push(site.office.spawn(run_follower(history(), seed(), self.endpoints())));
         }

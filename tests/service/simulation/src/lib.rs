@@ -11,6 +11,7 @@ mod drills;
 mod kinds;
 mod leadership;
 mod liveness;
+mod midnight;
 mod nemesis;
 mod operator;
 mod oracles;

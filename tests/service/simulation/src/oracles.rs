@@ -155,7 +155,19 @@ pub(crate) async fn check_final_state(
     check_convergence(site, &cluster.history, &members).await?;
     site.replicas.borrow().check_never_applied(&cluster.history.keys_never_applied())?;
     check_tally(site, cluster).await?;
+    check_leagues(site, cluster).await?;
+    let replicas = site.replicas.borrow();
+    cluster.history.check_desk(|key| replicas.counted_at(key), &replicas.tag_resets)?;
     check_history(&cluster.history)
+}
+
+/// No score may count in a day that should have ended, and no ban may miss a seal that was due.
+async fn check_leagues(site: &RunContext, cluster: &Cluster) -> Result<(), Violation> {
+    let node = site.pick(&cluster.members.borrow()).filter(|_| !site.had_wrong_clock());
+    let Some(node) = node else { return Ok(()) };
+    let (history, endpoint) = (cluster.history.clone(), node.http_ip_address());
+    let check = async move { history.check_leagues(&endpoint).await };
+    site.observer.spawn(check).await.unwrap_or(Ok(()))
 }
 
 /// Each score of the tally must count once, and in the day on which it was sent.

@@ -9,9 +9,12 @@ use bytes::Bytes;
 use leaderboard_app::WriteFact;
 use leaderboard_app::leaderboard::{BoardId, Digest, Leaderboard};
 use leaderboard_app_state::log::codec::Logged;
+use leaderboard_app_state::log::command::Action;
 use leaderboard_app_state::log::response::Response;
 use raft_core::{Entry, LogPosition, Payload, RoleKind, Status, Term, Timestamp};
 use raft_grpc::Fact;
+
+use crate::midnight::MidnightParts;
 
 /// An entry in any cluster of the run: the timestamp tells their logs apart.
 type EntryId = (LogPosition, Timestamp);
@@ -30,6 +33,9 @@ pub(crate) struct Replicas {
     copies: BTreeMap<String, i64>,
     /// The entry at which the request with a key has had an effect.
     effects: BTreeMap<String, LogPosition>,
+    /// The indexes of the entries after which no earlier tag of a player holds.
+    pub(crate) tag_resets: BTreeSet<u64>,
+    pub(crate) midnight: MidnightParts,
 }
 
 /// A step of a node at which a fault is most likely to do harm.
@@ -161,17 +167,35 @@ impl Replicas {
             ));
         }
         self.responses.insert((position, entry.timestamp), (machine.to_owned(), bytes.clone()));
+        let has_effect =
+            !response.replayed && response.outcomes.as_slice().iter().any(Result::is_ok);
+        if has_effect {
+            self.note_effect(&logged.action, entry);
+        }
         let Some(key) = logged.key else { return Ok(()) };
         self.use_up_copy(key)?;
-        if !response.replayed
-            && response.outcomes.as_slice().iter().any(Result::is_ok)
-            && let Some(first) = self.effects.insert(key.to_owned(), position)
-        {
+        if has_effect && let Some(first) = self.effects.insert(key.to_owned(), position) {
             return Err(format!(
                 "outcome: the key {key} counts at {first}, and again at {position}"
             ));
         }
         Ok(())
+    }
+
+    fn note_effect(&mut self, action: &Action<'_>, entry: &Entry) {
+        // An earlier version has no such tags. The other two can begin a day a second time.
+        if let Action::RaiseVersion
+        | Action::SetTime { back: true, .. }
+        | Action::RenewZone { .. } = action
+        {
+            self.tag_resets.insert(entry.position().index.0);
+        }
+        self.midnight.observe(action, entry.timestamp);
+    }
+
+    /// The index of the entry at which the request with this key has had an effect.
+    pub(crate) fn counted_at(&self, key: &str) -> Option<u64> {
+        self.effects.get(key).map(|position| position.index.0)
     }
 
     fn use_up_copy(&mut self, key: &str) -> Result<(), String> {

@@ -75,10 +75,12 @@ pub fn run(seed: u64, is_verbose: bool) -> Report {
         };
         let panic = world.take_panics().into_iter().next();
         tracing::info!("traffic: {:016x}", world.traffic_digest());
+        let rare_cases =
+            history.rare_cases().into_iter().chain(site.replicas.borrow().midnight.rare_cases());
         Report {
             violation: panic.or(outcome).map(|violation| explain(&site, violation)),
             trace: site.without_paths(&world.trace()),
-            probes: world.probes().into_iter().chain(history.rare_cases()).collect(),
+            probes: world.probes().into_iter().chain(rare_cases).collect(),
             outages: site.outages.take(),
             time: world.now(),
             kinds: site.counts.take(),
@@ -117,6 +119,10 @@ async fn run_scenario(site: &Rc<RunContext>, history: &History) -> Result<(), Vi
     if !site.one_in(5) && !site.drills.contains(&Kind::SnapshotDamaged) {
         site.count_event(Kind::Buggify);
         site.world.lower_knobs();
+    }
+    // The usual draw would seldom be less than the few boards that are due.
+    if !site.one_in(3) {
+        site.world.set_knob("boards in a part of midnight", site.random_in(1..=2));
     }
     let size = site.pick(&[1, 3, 3, 3, 4, 5]).unwrap_or_default();
     let cluster = Cluster::new(site, "game", &Vec::from_iter(1..=size), history.clone());

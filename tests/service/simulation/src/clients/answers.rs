@@ -5,12 +5,12 @@ use http::Response;
 use serde_json::Value;
 
 use super::model::{
-    Action, Answer, BOUND, ERASED, HiddenBy, OPERATORS, Player, Row, Rules, Standing,
+    Action, Answer, BOUND, ERASED, HiddenBy, OPERATORS, Player, Row, Rules, Season, Standing,
 };
 use super::stamps::Stamp;
 
 /// The codes of refusals that depend on the replicated state.
-const REFUSALS: [&str; 12] = [
+const REFUSALS: [&str; 13] = [
     "board_exists",
     "board_not_empty",
     "condition_failed",
@@ -20,6 +20,7 @@ const REFUSALS: [&str; 12] = [
     "season_over",
     "season_sealed",
     "season_state",
+    "too_many_players",
     "unknown_board",
     "unknown_player",
     "unknown_season",
@@ -87,6 +88,8 @@ pub(super) fn parse_answer(action: &Action, body: &Value) -> Option<Answer> {
             let rows = rows.map(|row| place(row).or_else(|| parse_refusal(&row["error"])));
             Answer::Each(rows.collect::<Option<_>>()?)
         }
+        Action::Overwrite(_, rows) => parse_list_result(rows.len(), body)?,
+        &Action::ReadStanding(season, player) => parse_standing(season, player, body)?,
         Action::Create(_) | Action::Put(_) if body["created"] == true => Answer::Created,
         Action::ReadTop(_) | Action::ReadView(..) => {
             let rows = body.get("rows").unwrap_or(body).as_array()?;
@@ -121,6 +124,32 @@ pub(super) fn parse_answer(action: &Action, body: &Value) -> Option<Answer> {
         }
         _ => parse_support_answer(action, body)?,
     })
+}
+
+/// The outcome of each of so many rows.
+fn parse_list_result(rows: usize, body: &Value) -> Option<Answer> {
+    let mut answers = vec![Answer::Done; rows];
+    let refused = body["refused"].as_array()?;
+    for item in refused {
+        *answers.get_mut(size(&item["position"])?)? = parse_refusal(&item["error"])?;
+    }
+    (size(&body["changed"])? + refused.len() == rows).then_some(Answer::Each(answers))
+}
+
+/// A page of standings that has one board.
+fn parse_standing(season: Option<Season>, player: Player, body: &Value) -> Option<Answer> {
+    let board = match (&body["boards"].as_array()?[..], &body["missing"].as_array()?[..]) {
+        ([board], []) => board,
+        ([], [_]) => return Some(Answer::Missing),
+        _ => return None,
+    };
+    let mut answers = vec![parse_answer(&Action::ReadTop(season), board)?];
+    if board["player"].is_object() {
+        let mut own = board["player"].clone();
+        own["of"] = board["of"].clone();
+        answers.push(parse_answer(&Action::ReadPlayer(season, player), &own)?);
+    }
+    Some(Answer::Each(answers))
 }
 
 fn parse_support_answer(action: &Action, body: &Value) -> Option<Answer> {

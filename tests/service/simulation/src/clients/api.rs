@@ -11,7 +11,8 @@ use super::answers::{parse_answer, parse_export, parse_refusal, parse_row, parse
 use super::connection::{Connection, Failure};
 use super::manual::broken_rule;
 use super::model::{
-    Action, Answer, BOUND, Condition, Extent, Name, Operation, Player, Rules, Season, View,
+    Action, Answer, BOUND, Condition, Extent, Name, Operation, Player, Replacement, Rules, Season,
+    View,
 };
 use super::{
     BoardId, History, MODERATOR_KEY, Observation, Record, TOKEN_SECRET, YEAR_SECONDS, sign_token,
@@ -176,6 +177,7 @@ impl History {
             A::Ban(_)
             | A::Unban(_)
             | A::Correct(..)
+            | A::Overwrite(..)
             | A::SetName(..)
             | A::Hide(..)
             | A::Unhide(..)
@@ -315,6 +317,16 @@ fn support_request(
         }
         Action::Hide(extent, it) => ("PUT", hidden(extent, it), json!({ "reason": "too fast" })),
         Action::Unhide(extent, it) => ("DELETE", hidden(extent, it), Value::Null),
+        Action::Overwrite(it, ref rows) => {
+            let rows =
+                Vec::from_iter(rows.iter().map(|row| replacement(*row, &player(row.player))));
+            let path = format!("/v1/boards/{board}/scores:overwrite?season={}", season(it));
+            ("POST", path, json!({ "scores": rows }))
+        }
+        Action::ReadStanding(it, number) => {
+            let query = format!("season={}&player={}&n=10", season(it), player(number));
+            get(format!("/v1/standings?board={board}&{query}"))
+        }
         Action::ReadProfile(it) => get(format!("/v1/players/{}", player(it))),
         Action::Review(it) => get(format!("/v1/boards/{board}/review?season={}", season(it))),
         Action::Search(name) => get(format!("/v1/{}", search(name))),
@@ -335,6 +347,14 @@ fn correction(call: &Call, score: i64) -> Value {
         Some(Condition::Score(before)) => json!({ "score": score, "if_score": before }),
         _ => json!({ "score": score }),
     }
+}
+
+fn replacement(row: Replacement, player: &str) -> Value {
+    let mut body = json!({ "player": player, "score": row.score });
+    if let Some(previous) = row.previous {
+        body["if_score"] = previous.into();
+    }
+    body
 }
 
 fn rules_body(rules: Rules, board: BoardId) -> Value {
@@ -384,6 +404,9 @@ fn classify_response(call: &Call, response: &Response<Bytes>, body: &Value) -> O
     } else if body["code"] == "idempotency_key_expired" {
         let renewal = header("idempotency-since").and_then(|it| it.parse().ok());
         return Some(Attempt::Expired { renewal });
+    } else if body["code"] == "nodes_differ" && matches!(action, Action::Overwrite(..)) {
+        // A new cluster has the newest commands only once all its members have spoken.
+        return Some(Attempt::NotApplied { may_retry, key: header("idempotency-key"), code: None });
     } else if body["code"] == "nodes_differ" || body["code"] == "internal" {
         return None; // All nodes run the same program.
     } else if body["outcome"] == "unknown" {

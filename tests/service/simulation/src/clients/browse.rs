@@ -87,7 +87,9 @@ pub(crate) async fn run_browser(history: History, seed: u64, endpoints: Endpoint
             }
             let Some((version, link)) = next else { break };
             // Only the pages of a ranking promise an order.
-            (before, path) = ((!link.starts_with("/v1/boards?")).then_some(version), link);
+            let lists_boards =
+                link.starts_with("/v1/boards?") || link.starts_with("/v1/standings?");
+            (before, path) = ((!lists_boards).then_some(version), link);
             history.increment_stat("next_page");
         }
         sleep(Duration::from_millis(rng.u64(..3000))).await;
@@ -220,6 +222,9 @@ impl History {
         let mut paths = Vec::from(rankings.map(|it| format!("{board}/{it}&season={season}")));
         paths.extend([
             format!("{board}/players:batchGet"),
+            format!("{board}/review:batchGet"),
+            format!("/v1/standings?prefix={}&season={season}&player={player}&limit=6", self.prefix),
+            format!("/v1/standings?board={name}&board=default&board=none&n={n}&limit=2"),
             format!("{board}/seasons"),
             board,
             format!("/v1/boards?n={n}"),

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use raft_sim::linearizability::{OperationOf, SearchResult, search};
 
-use super::desk::check_decisions;
 use super::model::{Action, Answer, Board, BoardModel, Rules, State};
 use super::stamps::check_stamps;
 use super::{BoardId, History, Observation, Outcome, Record};
@@ -64,7 +63,6 @@ impl History {
     pub fn check(&self) -> Result<(), String> {
         let shared = self.shared.borrow();
         shared.violation.clone().map_or(Ok(()), Err)?;
-        check_decisions(&shared.decisions)?;
         let (records, mut undecided) = (&shared.records[..], 0);
         let mut rare_cases = BTreeMap::new();
         for order in [Order::RealTime, Order::Log] {

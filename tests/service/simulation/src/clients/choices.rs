@@ -4,13 +4,15 @@ use std::ops::Range;
 
 use fastrand::Rng;
 
-use super::model::{Action, CAPACITY, Extent, OPERATORS, PLAYERS, Player, Rules, SEASONS, Season};
+use super::model::{
+    Action, CAPACITY, Extent, OPERATORS, PLAYERS, Player, Replacement, Rules, SEASONS, Season,
+};
 use super::reads::random_view;
 
 const NAMES: u8 = 3;
 /// The highest weight of each arm of [`random_actions`].
-pub(super) const WEIGHTS: [usize; 24] =
-    [12, 12, 5, 2, 1, 1, 2, 1, 3, 4, 2, 1, 3, 3, 2, 8, 5, 8, 3, 6, 3, 4, 8, 3];
+pub(super) const WEIGHTS: [usize; 25] =
+    [12, 12, 5, 2, 1, 1, 2, 1, 3, 4, 2, 1, 3, 3, 2, 8, 5, 8, 3, 6, 3, 4, 8, 3, 4];
 /// The arms that read.
 pub(super) const READS: Range<usize> = 15..20;
 
@@ -23,7 +25,7 @@ pub(super) fn random_actions(rng: &mut Rng, kind: usize, is_legacy: bool) -> Vec
     let season = (rng.u8(..4) == 0 && !is_legacy).then(|| rng.u8(..SEASONS));
     let rules = random_rules(rng);
     vec![match kind {
-        0..15 | 23 if is_legacy => Action::Vote(player, score),
+        0..15 | 23 | 24 if is_legacy => Action::Vote(player, score),
         0 | 1 => Action::Submit(season, player, score),
         2 => batch(rng, 1..6),
         3 => batch(rng, 14..80),
@@ -43,6 +45,7 @@ pub(super) fn random_actions(rng: &mut Rng, kind: usize, is_legacy: bool) -> Vec
         14 if rng.u8(..4) == 0 => Action::Ban(player),
         14 => Action::Unban(player),
         15 => Action::ReadTop(season),
+        16 if !is_legacy && rng.bool() => Action::ReadStanding(season, player),
         16 => Action::ReadPlayer(season, player),
         17 => Action::ReadView(season, random_view(rng, player)),
         18 if rng.bool() => Action::ReadRules,
@@ -52,6 +55,12 @@ pub(super) fn random_actions(rng: &mut Rng, kind: usize, is_legacy: bool) -> Vec
         20 if rng.bool() => Action::Hide(random_extent(rng, season), player),
         20 | 21 => Action::Unhide(random_extent(rng, season), player),
         22 => Action::SetName(player, rng.u8(..=NAMES).checked_sub(1)),
+        24 => {
+            let rows = (0..rng.usize(1..=4)).map(|_| row(rng));
+            let replacement =
+                |(player, score)| Replacement { player, score: score * 4, previous: None };
+            Action::Overwrite(season, rows.map(replacement).collect())
+        }
         _ if rng.u8(..3) == 0 => {
             return vec![Action::SetName(player, Some(0)), Action::Claim(player, score, 1)];
         }

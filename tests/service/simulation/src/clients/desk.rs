@@ -1,88 +1,29 @@
 //! The support desk: two moderators decide about one player, who keeps submitting. Each reads the
 //! player, hesitates, and sends the tag that was read. Both send late copies of their requests.
+//! Meanwhile an importer overwrites the player's board, and brings names from the game.
 //!
-//! Nobody else decides about this player, so the indexes of the answers tell the oracle what came
-//! between a read and its change. A decision must be refused if another of its kind came between,
-//! and a ban must not be refused otherwise.
+//! Nobody else writes about this player or board, so [`check`] knows all that came between a read and
+//! its change.
+
+mod check;
 
 use std::time::Duration;
 
 use fastrand::Rng;
-use futures_util::future::join3;
+use futures_util::future::join4;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+pub(super) use self::check::Write;
+use self::check::{Kind, Verdict};
 use super::connection::Connection;
 use super::{Endpoints, History, MODERATOR_KEY};
 
 const ATTEMPTS_MAX: u32 = 4;
 const TIMEOUT: Duration = Duration::from_secs(6);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Subject {
-    Ban,
-    Hiding,
-    Name,
-    Points,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    /// It may have been applied, or may still be.
-    Unknown,
-    Applied(u64),
-    ConditionFailed(u64),
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Decision {
-    subject: Subject,
-    /// The index of the state that the moderator has read.
-    read_at: u64,
-    /// Whether that state had no ban, hiding or name. Only such a state can come back.
-    saw_nothing: bool,
-    /// Whether it lifts or removes what was seen.
-    clears: bool,
-    verdict: Verdict,
-}
-
-impl Decision {
-    const fn is_applied_between(&self, after: u64, before: u64) -> bool {
-        matches!(self.verdict, Verdict::Applied(at) if after < at && at < before)
-    }
-
-    const fn may_be_applied_between(&self, after: u64, before: u64) -> bool {
-        self.is_applied_between(after, before)
-            || matches!(self.verdict, Verdict::Unknown) && self.read_at < before
-    }
-}
-
-/// Checks the promise of conditions against all decisions so far.
-pub(super) fn check_decisions(all: &[Decision]) -> Result<(), String> {
-    for own in all {
-        let rivals = || all.iter().filter(|it| it.subject == own.subject);
-        match own.verdict {
-            Verdict::Applied(at) => {
-                let may_be_back = own.saw_nothing
-                    && rivals().any(|it| it.clears && it.may_be_applied_between(own.read_at, at));
-                let overtaken = rivals().find(|it| it.is_applied_between(own.read_at, at));
-                if let Some(other) = overtaken.filter(|_| !may_be_back) {
-                    return Err(format!("desk: {own:?} has overruled {other:?} unseen"));
-                }
-            }
-            // A tag from before the cluster could check it never holds.
-            Verdict::ConditionFailed(at)
-                if own.saw_nothing
-                    && all.iter().any(|it| it.is_applied_between(0, own.read_at))
-                    && !rivals().any(|it| it.may_be_applied_between(own.read_at, at)) =>
-            {
-                return Err(format!("desk: {own:?} is refused, although its facts are the same"));
-            }
-            _ => {}
-        }
-    }
-    Ok(())
-}
+/// Each submission has it, and no write of the desk may drop it.
+const METADATA: &str = "lap";
 
 /// A request with all that stays the same when it is sent again.
 #[derive(Clone)]
@@ -113,7 +54,7 @@ struct Client<'a> {
     player: String,
 }
 
-/// Runs the player and the moderators until the history is stopped.
+/// Runs the player, the importer and the moderators until the history is stopped.
 pub(crate) async fn run_desk(history: History, seed: u64, endpoints: Endpoints) {
     let mut rng = Rng::with_seed(seed);
     let mut client = || Client {
@@ -123,7 +64,7 @@ pub(crate) async fn run_desk(history: History, seed: u64, endpoints: Endpoints) 
         board: format!("/v1/boards/{}desk", history.prefix),
         player: format!("{}suspect", history.prefix),
     };
-    join3(client().play(), client().moderate(), client().moderate()).await;
+    join4(client().play(), client().import(), client().moderate(), client().moderate()).await;
 }
 
 impl Client<'_> {
@@ -136,15 +77,56 @@ impl Client<'_> {
         let mut has_board = false;
         while !self.history.is_stopped() {
             if has_board {
-                let score = json!({ "player": self.player, "score": 100 });
-                self.send(&Request::new("POST", format!("{}/scores", self.board), score), None)
-                    .await;
+                let score = json!({ "player": self.player, "score": 100, "metadata": METADATA });
+                let mut request = Request::new("POST", format!("{}/scores", self.board), score);
+                self.history.begin_desk_write(
+                    Kind::Submission,
+                    self.history.highest(),
+                    &mut request,
+                );
+                self.send(&request, None).await;
             } else {
-                let rules = Request::new("PUT", self.board.clone(), json!({ "operator": "sum" }));
-                has_board = self.send(&rules, None).await.is_some_and(|it| it.status < 300);
+                let rules = json!({ "operator": "sum", "metadata_bytes_max": 16 });
+                let request = Request::new("PUT", self.board.clone(), rules);
+                has_board = self.send(&request, None).await.is_some_and(|it| it.status < 300);
             }
             self.pause().await;
         }
+    }
+
+    async fn import(mut self) {
+        while !self.history.is_stopped() {
+            if let Some((kind, read_at, mut request)) = self.read_and_list().await {
+                self.history.begin_desk_write(kind, read_at, &mut request);
+                self.send(&request, None).await;
+            }
+            self.pause().await;
+            self.pause().await;
+        }
+    }
+
+    /// A list with a row for the player, and one for a neighbour. Also the index of its read.
+    async fn read_and_list(&mut self) -> Option<(Kind, u64, Request)> {
+        let players = json!({ "players": [self.player, format!("{}-neighbour", self.player)] });
+        let read = Request::new("POST", format!("{}/review:batchGet", self.board), players);
+        let Answer { index, body, .. } = self.send(&read, None).await?;
+        let seen = body["players"].as_array().filter(|rows| rows[0]["score"].is_i64())?.iter();
+
+        if self.rng.bool() {
+            let name = |row: &Value| json!({ "player": row["player"], "display_name": "Imported" });
+            let names = json!({ "names": Vec::from_iter(seen.map(name)) });
+            let request = Request::new("POST", "/v1/players:setNames".to_owned(), names);
+            return Some((Kind::NameFromGame, index?, request));
+        }
+        let replacement = |row: &Value| match row["score"].as_i64() {
+            Some(score) => {
+                json!({ "player": row["player"], "score": score / 2, "if_score": score })
+            }
+            None => json!({ "player": row["player"], "score": 1000 }),
+        };
+        let scores = json!({ "scores": Vec::from_iter(seen.map(replacement)) });
+        let request = Request::new("POST", format!("{}/scores:overwrite", self.board), scores);
+        Some((Kind::Overwrite, index?, request))
     }
 
     async fn moderate(mut self) {
@@ -155,8 +137,8 @@ impl Client<'_> {
             if self.history.is_stopped() {
                 return;
             }
-            if let Some((decision, request)) = decision {
-                let number = self.history.add_decision(decision);
+            if let Some((kind, read_at, mut request)) = decision {
+                let number = self.history.begin_desk_write(kind, read_at, &mut request);
                 for _ in 0..self.rng.u32(1..=ATTEMPTS_MAX) {
                     if self.attempt(number, &request).await {
                         break;
@@ -172,48 +154,46 @@ impl Client<'_> {
         }
     }
 
-    async fn read_and_decide(&mut self) -> Option<(Decision, Request)> {
-        let (player, history) = (self.player.clone(), self.history);
-        let read = Request::new("GET", format!("/v1/players/{player}"), Value::Null);
+    /// A change with the player's tag, and the index of the state that the moderator has read.
+    async fn read_and_decide(&mut self) -> Option<(Kind, u64, Request)> {
+        let read = Request::new("GET", format!("/v1/players/{}", self.player), Value::Null);
         let Answer { index, body: seen, .. } =
             self.send(&read, None).await.filter(|it| it.status == 200)?;
-        // No two decisions have the same text, so what one has replaced never comes back.
-        let key = history.new_idempotency_key();
-        let subject =
-            self.rng.choice([Subject::Ban, Subject::Hiding, Subject::Name, Subject::Points])?;
-        let (path, body, fact, tag) = match subject {
-            Subject::Ban => {
-                (format!("/v1/bans/{player}"), json!({ "reason": key }), "ban", "ban_etag")
-            }
-            Subject::Hiding => {
-                (format!("/v1/hidden/{player}"), json!({ "reason": key }), "hidden", "hiding_etag")
-            }
-            Subject::Name => {
-                let name = json!({ "display_name": key });
-                (format!("/v1/players/{player}/name"), name, "display_name", "name_etag")
-            }
-            Subject::Points => {
-                let etag = seen["scores"][0]["subtraction_etag"].as_str()?;
-                let rows =
-                    json!({ "rankings": [{ "season": "all", "subtract": 1, "etag": etag }] });
-                (format!("{}/players/{player}/corrections", self.board), rows, "scores", "")
-            }
+        let row = &seen["scores"][0];
+        if row["metadata"] != METADATA {
+            self.history.fail(format!("desk: the row has lost its metadata: {seen}"));
+        }
+
+        let (kind, mut request) = match self.rng.u8(..5) {
+            0 => (Kind::Subtraction, self.subtraction(None)),
+            1 => (Kind::SubtractionFromRow, self.subtraction(Some(&row["etag"]))),
+            _ => (Kind::OfPlayer, self.change_of_player(&seen)?),
         };
-        let saw_nothing = seen[fact].is_null();
-        let clears = subject != Subject::Points && !saw_nothing && self.rng.u8(..3) > 0;
-        let mut request = match subject {
-            Subject::Points => Request::new("POST", path, body),
-            _ if clears => Request::new("DELETE", path, Value::Null),
-            _ => Request::new("PUT", path, body),
-        };
-        let read_at = index?;
-        request.headers =
-            vec![("idempotency-key", key), ("idempotency-since", read_at.to_string())];
-        request.headers.extend(seen[tag].as_str().map(|tag| ("if-match", tag.to_owned())));
-        Some((
-            Decision { subject, read_at, saw_nothing, clears, verdict: Verdict::Unknown },
-            request,
-        ))
+        request.headers.push(("if-match", seen["etag"].as_str()?.to_owned()));
+        Some((kind, index?, request))
+    }
+
+    fn subtraction(&self, row_tag: Option<&Value>) -> Request {
+        let mut row = json!({ "season": "all", "subtract": 1 });
+        if let Some(tag) = row_tag {
+            row["etag"] = tag.clone();
+        }
+        let path = format!("{}/players/{}/corrections", self.board, self.player);
+        Request::new("POST", path, json!({ "rankings": [row] }))
+    }
+
+    /// Sets or removes a ban, a hiding or a name.
+    fn change_of_player(&mut self, seen: &Value) -> Option<Request> {
+        let player = &self.player;
+        let (path, fact, field) = self.rng.choice([
+            (format!("/v1/bans/{player}"), "ban", "reason"),
+            (format!("/v1/hidden/{player}"), "hidden", "reason"),
+            (format!("/v1/players/{player}/name"), "display_name", "display_name"),
+        ])?;
+        if !seen[fact].is_null() && self.rng.u8(..4) > 0 {
+            return Some(Request::new("DELETE", path, Value::Null));
+        }
+        Some(Request::new("PUT", path, json!({ field: format!("case {}", self.history.tick()) })))
     }
 
     /// Sends one copy of a decision. Returns whether its verdict is known now.
@@ -225,7 +205,12 @@ impl Client<'_> {
         let verdict = match (status, index) {
             (200, Some(index)) => Verdict::Applied(index),
             (412, Some(index)) => Verdict::ConditionFailed(index),
-            _ => return false,
+            _ => {
+                if body["code"] == "nodes_differ" {
+                    self.history.shared.borrow_mut().desk[number].has_met_old_version = true;
+                }
+                return false;
+            }
         };
         let row = &body["rankings"][0];
         if row["previous"].as_i64().map(|it| it - 1) != row["score"].as_i64() {
@@ -260,52 +245,24 @@ impl Client<'_> {
 }
 
 impl History {
-    fn add_decision(&self, decision: Decision) -> usize {
-        let decisions = &mut self.shared.borrow_mut().decisions;
-        decisions.push(decision);
-        decisions.len() - 1
+    /// Gives the request its idempotency key, records it, and returns its number.
+    fn begin_desk_write(&self, kind: Kind, read_at: u64, request: &mut Request) -> usize {
+        let key = self.new_idempotency_key();
+        request.headers.push(("idempotency-key", key.clone()));
+        request.headers.push(("idempotency-since", read_at.to_string()));
+
+        let writes = &mut self.shared.borrow_mut().desk;
+        writes.push(Write { kind, key, read_at, verdict: None, has_met_old_version: false });
+        writes.len() - 1
     }
 
     fn settle_decision(&self, number: usize, verdict: Verdict) {
-        let first =
-            std::mem::replace(&mut self.shared.borrow_mut().decisions[number].verdict, verdict);
-        if ![Verdict::Unknown, verdict].contains(&first) {
+        let first = self.shared.borrow_mut().desk[number].verdict.replace(verdict);
+        if first.is_some_and(|first| first != verdict) {
             self.fail(format!("desk: a late copy gets {verdict:?} after {first:?}"));
         }
         let has_failed = matches!(verdict, Verdict::ConditionFailed(_));
         self.increment_stat(if has_failed { "decision_overtaken" } else { "decision" });
-        self.count_rare_case("a moderator's facts change before the decision", has_failed);
-        self.count_rare_case("a moderator's late copy gets its first result", first == verdict);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn oracle_refuses_overruled_and_needlessly_refused_decisions() {
-        let decision = |read_at, saw_nothing, clears, verdict| Decision {
-            subject: Subject::Ban,
-            read_at,
-            saw_nothing,
-            clears,
-            verdict,
-        };
-        let ban = |read_at, verdict| decision(read_at, true, false, verdict);
-        let lift = |read_at, verdict| decision(read_at, false, true, verdict);
-        let (applied, failed) = (Verdict::Applied, Verdict::ConditionFailed);
-        let (first, lifted) = (ban(1, applied(2)), lift(2, applied(3)));
-        for (later, is_right) in [
-            (vec![ban(1, failed(5))], true),
-            (vec![ban(1, applied(5))], false),
-            (vec![lifted, ban(1, applied(5))], true),
-            (vec![lift(2, Verdict::Unknown), ban(1, applied(5))], true),
-            (vec![lifted, ban(3, applied(4)), lift(2, applied(5))], false),
-            (vec![lifted, ban(3, failed(5))], false),
-        ] {
-            let all = [vec![first], later].concat();
-            assert_eq!(check_decisions(&all).is_ok(), is_right, "{all:?}");
-        }
+        self.count_rare_case("a moderator's late copy gets its first result", first.is_some());
     }
 }

@@ -36,6 +36,15 @@ pub(super) type Row = (Player, i64, Option<Name>);
 /// The best row is the first.
 pub(super) type Ranking = Vec<Row>;
 
+/// A row of an overwrite.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Replacement {
+    pub(super) player: Player,
+    pub(super) score: i64,
+    /// The score that the player must have. `None`: the player must have no row.
+    pub(super) previous: Option<i64>,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Rules {
     pub(super) operator: &'static str,
@@ -89,6 +98,7 @@ pub(super) enum Action {
     Ban(Player),
     Unban(Player),
     Correct(Option<Season>, Player, i64),
+    Overwrite(Option<Season>, Vec<Replacement>),
     Remove(Option<Season>, Player),
     RemoveEverywhere(Player),
     Rename(Player, Player),
@@ -101,6 +111,8 @@ pub(super) enum Action {
     },
     ReadTop(Option<Season>),
     ReadPlayer(Option<Season>, Player),
+    /// The top and a player's row, by the read of many boards.
+    ReadStanding(Option<Season>, Player),
     ReadView(Option<Season>, View),
     ReadRules,
     ReadSeasons,
@@ -169,6 +181,7 @@ impl Action {
             Self::End(_) | Self::Seal(_) | Self::Reopen(_) => "change_season",
             Self::Ban(_) | Self::Unban(_) => "ban",
             Self::Correct(..) => "correct",
+            Self::Overwrite(..) => "overwrite",
             Self::Remove(..) | Self::RemoveEverywhere(_) => "remove_player",
             Self::Rename(..) => "rename",
             Self::Claim(..) => "claim",
@@ -182,6 +195,7 @@ impl Action {
             Self::Search(_) | Self::SearchRanking(..) => "search",
             Self::ReadTop(_) => "read_top",
             Self::ReadPlayer(..) => "read_player",
+            Self::ReadStanding(..) => "read_standing",
             Self::ReadView(_, View::Stream(_)) => "stream_event",
             Self::ReadView(_, View::Export) => "export",
             Self::ReadView(..) => "read_rows",
@@ -215,6 +229,7 @@ impl Operation {
             self.action,
             A::ReadTop(_)
                 | A::ReadPlayer(..)
+                | A::ReadStanding(..)
                 | A::ReadView(..)
                 | A::ReadRules
                 | A::ReadSeasons
@@ -263,6 +278,8 @@ pub(super) enum Answer {
     },
     Each(Vec<Answer>),
     Top(Ranking),
+    /// The board, or its season, is not there.
+    Missing,
     /// The rank of the first row, and the rows.
     Rows(usize, Ranking),
     Rules(Rules, Option<Season>, usize),
@@ -396,6 +413,7 @@ impl State {
             Action::Unhide(Extent::Player, player) => return self.set_hidden(player, false),
             Action::ReadProfile(player) => return self.profile(player),
             Action::ReadSeasonRank(player) => return Ok(self.season_rank(player)),
+            Action::ReadStanding(season, player) => return Ok(self.standing(season, player)),
             Action::Search(name) => return Ok(self.players.search(name)),
             _ => {
                 return self
@@ -406,5 +424,12 @@ impl State {
             }
         }
         Ok(Answer::Done)
+    }
+
+    /// What the reads of the single board show.
+    fn standing(&mut self, season: Option<Season>, player: Player) -> Answer {
+        let Ok(top) = self.apply(&Action::ReadTop(season)) else { return Answer::Missing };
+        let own = self.apply(&Action::ReadPlayer(season, player)).ok();
+        Answer::Each([top].into_iter().chain(own).collect())
     }
 }

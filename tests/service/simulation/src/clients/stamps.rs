@@ -69,6 +69,7 @@ fn may_score(record: &Record, player: Player) -> bool {
         | Action::Rename(_, it) => it == player,
         Action::Undo { .. } => true,
         Action::Batch(ref rows) => rows.iter().any(|it| it.0 == player),
+        Action::Overwrite(_, ref rows) => rows.iter().any(|it| it.player == player),
         _ => false,
     }
 }

@@ -97,7 +97,7 @@ pub(super) async fn submit_in_burst(history: &History, endpoint: String, mut rng
     }
 }
 
-fn now() -> Duration {
+pub(super) fn now() -> Duration {
     raft_env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 

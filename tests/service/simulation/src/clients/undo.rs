@@ -77,6 +77,7 @@ fn index_of_change(Record { board, operation, outcome, .. }: &Record) -> Option<
             | A::Claim(..)
             | A::Batch(_)
             | A::Correct(..)
+            | A::Overwrite(..)
             | A::Remove(..)
             | A::Delete
             | A::Put(_)

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::api::{Attempt, Call};
 use super::choices::{READS, WEIGHTS, random_actions, random_story};
 use super::connection::Connection;
-use super::model::{Action, Answer, Condition, Operation, Player, Season};
+use super::model::{Action, Answer, Condition, Operation, Player, Replacement, Season};
 use super::{BoardId, Endpoints, History, Observation, Outcome, Record};
 
 /// A board with this many writes of unknown outcome gets none without a key: each slows the search.
@@ -77,6 +77,9 @@ impl Client {
             {
                 return self.correct_if_unchanged(board, (season, player), score).await;
             }
+            if let Action::Overwrite(season, rows) = action {
+                return self.overwrite_as_reviewed(board, season, rows).await;
+            }
             let mut operation = Operation::from(action);
             if operation.is_read() {
                 return drop(self.read(board, operation).await);
@@ -117,6 +120,23 @@ impl Client {
         if !self.history.is_stopped() {
             self.write(board, Operation { condition, ..action.into() }).await;
             self.read(board, review).await;
+        }
+    }
+
+    /// Gives each row the score of a review as its condition. A player who is listed twice fails it.
+    async fn overwrite_as_reviewed(
+        &mut self,
+        board: BoardId,
+        season: Option<Season>,
+        mut rows: Vec<Replacement>,
+    ) {
+        let Some(review) = self.read(board, Action::Review(season).into()).await else { return };
+        for row in &mut rows {
+            let seen = review.stamps.iter().find(|stamp| stamp.player == row.player);
+            row.previous = seen.map(|stamp| stamp.score);
+        }
+        if !self.history.is_stopped() {
+            self.write(board, Action::Overwrite(season, rows).into()).await;
         }
     }
 

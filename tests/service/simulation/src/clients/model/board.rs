@@ -6,7 +6,8 @@ use std::mem::take;
 use super::players::Players;
 use super::table::{Entry, Table};
 use super::{
-    Action, Answer, Condition, ERASED, Extent, HiddenBy, Player, Ranking, Rules, Season, View,
+    Action, Answer, Condition, ERASED, Extent, HiddenBy, Player, Ranking, Replacement, Rules,
+    Season, View,
 };
 
 type Outcome<T = Answer> = Result<T, &'static str>;
@@ -50,14 +51,12 @@ impl Board {
             }
             Action::StartSeason(season) => self.start_season(season)?,
             Action::Correct(season, player, score) => {
-                (!players.banned.contains(&player)).ok_or("player_banned")?;
-                let has_ended = ![None, self.open].contains(&season);
-                let (mut rules, table) = (self.rules, self.writable_table(season)?);
-                if has_ended {
-                    rules.capacity = table.lenient_capacity(rules);
-                }
-                rules.allows_score(score).ok_or("score_out_of_bounds")?;
-                table.set_score(rules, player, score, players.hidden.contains(&player))
+                self.correct(season, player, score, players)?
+            }
+            Action::Overwrite(season, ref rows) => {
+                self.writable_table(season)?;
+                let each = rows.iter().map(|row| self.overwrite_row(season, *row, players));
+                Answer::Each(each.map(|result| result.unwrap_or_else(Answer::Refused)).collect())
             }
             Action::Remove(None, player) => {
                 self.has_player(player).ok_or("unknown_player")?;
@@ -79,6 +78,38 @@ impl Board {
             }
             _ => self.read(action, players)?,
         })
+    }
+
+    fn correct(
+        &mut self,
+        season: Option<Season>,
+        player: Player,
+        score: i64,
+        players: &Players,
+    ) -> Outcome {
+        (!players.banned.contains(&player)).ok_or("player_banned")?;
+        let has_ended = ![None, self.open].contains(&season);
+        let (mut rules, table) = (self.rules, self.writable_table(season)?);
+        if has_ended {
+            rules.capacity = table.lenient_capacity(rules);
+        }
+        rules.allows_score(score).ok_or("score_out_of_bounds")?;
+        Ok(table.set_score(rules, player, score, players.hidden.contains(&player)))
+    }
+
+    /// A correction with a condition of its own, which pushes out no other player.
+    fn overwrite_row(
+        &mut self,
+        season: Option<Season>,
+        Replacement { player, score, previous }: Replacement,
+        players: &Players,
+    ) -> Outcome {
+        (!players.banned.contains(&player)).ok_or("player_banned")?;
+        let found = self.table(season)?.get(player).map(|entry| entry.score);
+        (found == previous).ok_or("condition_failed")?;
+        (found.is_some() || self.rules.capacity.is_none()).ok_or("too_many_players")?;
+        self.correct(season, player, score, players)?;
+        Ok(Answer::Done)
     }
 
     fn read(&self, action: &Action, players: &Players) -> Outcome {

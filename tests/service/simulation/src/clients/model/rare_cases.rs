@@ -8,7 +8,7 @@ pub(super) fn rare_cases(
     before: &State,
     Operation { action, condition, .. }: &Operation,
     after: &State,
-) -> [(&'static str, bool); 13] {
+) -> [(&'static str, bool); 14] {
     let any = |test: &dyn Fn(&Table, &Table) -> bool| {
         let [old, new] =
             [before, after].map(|it| it.board.iter().flat_map(|it| it.tables.values()));
@@ -16,6 +16,8 @@ pub(super) fn rare_cases(
     };
     let hides = |table: &Table, player| table.get(player).is_some_and(|it| !it.is_shown());
     let is_hidden = |player| any(&|old, _| hides(old, player));
+    let is_hidden_and_changes =
+        |player| any(&|old, new| hides(old, player) && old.get(player) != new.get(player));
     let returns = |player| any(&|old, new| hides(old, player) && !hides(new, player));
     let wins_tie = |player| {
         any(&|old, new| {
@@ -32,6 +34,10 @@ pub(super) fn rare_cases(
         ("a seal keeps a row hidden", matches!(*action, A::Unhide(_, it) if is_sealed_out(it))),
         ("a hidden row takes a score", matches!(*action, A::Submit(_, it, _) if is_hidden(it))),
         ("a hidden row is corrected", matches!(*action, A::Correct(_, it, _) if is_hidden(it))),
+        (
+            "a hidden row is overwritten",
+            matches!(action, A::Overwrite(_, rows) if rows.iter().any(|it| is_hidden_and_changes(it.player))),
+        ),
         ("a hidden row is renamed", matches!(*action, A::Rename(it, _) if returns(it))),
         ("a hidden row is erased", matches!(*action, A::RemoveEverywhere(it) if is_hidden(it))),
         ("a lifted ban shows a row", matches!(*action, A::Unban(it) if returns(it))),

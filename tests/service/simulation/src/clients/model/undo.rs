@@ -38,6 +38,11 @@ impl State {
                     scores.iter().zip(answers).filter(|it| !matches!(it.1, Answer::Refused(_)));
                 let _ = board.apply(&Action::Batch(counted.map(|it| *it.0).collect()), players);
             }
+            (Action::Overwrite(season, rows), Answer::Each(answers)) => {
+                for (row, _) in rows.iter().zip(answers).filter(|it| *it.1 == Answer::Done) {
+                    let _ = board.apply(&Action::Correct(*season, row.player, row.score), players);
+                }
+            }
             (&Action::Submit(season, player, score), _) => {
                 let season = season.filter(|it| board.open == Some(*it));
                 let _ = board.apply(&Action::Submit(season, player, score), players);
