@@ -9,8 +9,7 @@ use super::formula::unescape;
 use super::header::Header;
 use super::headings::normalize_name;
 use super::options::Options;
-use super::record::{Cell, CellKind};
-use super::table::{is_error_text, is_rounded_id};
+use super::record::{Cell, CellKind, is_error_text, is_rounded_id};
 use super::{RowError, fatal_error, quoted};
 
 /// The display name in a row.

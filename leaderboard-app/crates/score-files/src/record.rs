@@ -87,6 +87,18 @@ pub(crate) fn first_of_table(
     first
 }
 
+/// Whether a name is what a spreadsheet leaves of a long id, such as `7.65E+16`.
+pub(crate) fn is_rounded_id(name: &str) -> bool {
+    name.contains('+') && name.contains("E+") && is_number(name)
+}
+
+/// Whether a text is what CSV keeps of an error, such as `#N/A`, `#REF!` or `#BEZUG!`.
+pub(crate) fn is_error_text(text: &str) -> bool {
+    text.strip_prefix('#').is_some_and(|it| !it.starts_with(char::is_numeric))
+        && !text.contains(char::is_lowercase)
+        && (text.ends_with(['!', '?']) || text.chars().nth(2) == Some('/') || text == "#NV")
+}
+
 impl Cell {
     pub(crate) fn as_name(&self) -> &str {
         match &self.kind {

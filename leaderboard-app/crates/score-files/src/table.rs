@@ -9,23 +9,11 @@ use super::header::Header;
 use super::headings::{
     is_attribute, is_known_column, is_part_of_name, may_name_players, normalize_name,
 };
-use super::number::{self, DecimalMark};
+use super::number::DecimalMark;
 use super::options::{Inclusion, Options};
-use super::record::{Cell, CellKind, Record};
+use super::record::{Cell, CellKind, Record, is_error_text, is_rounded_id};
 use super::totals::{TOTAL, is_total_label};
 use super::{BadRow, Cells, RowError, fatal_error, quoted};
-
-/// Whether a name is what a spreadsheet leaves of a long id, such as `7.65E+16`.
-pub(crate) fn is_rounded_id(name: &str) -> bool {
-    name.contains('+') && name.contains("E+") && number::is_number(name)
-}
-
-/// Whether a text is what CSV keeps of an error, such as `#N/A`, `#REF!` or `#BEZUG!`.
-pub(crate) fn is_error_text(text: &str) -> bool {
-    text.strip_prefix('#').is_some_and(|it| !it.starts_with(char::is_numeric))
-        && !text.contains(char::is_lowercase)
-        && (text.ends_with(['!', '?']) || text.chars().nth(2) == Some('/') || text == "#NV")
-}
 
 #[derive(Debug)]
 pub(crate) struct Table {

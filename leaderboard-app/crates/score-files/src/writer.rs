@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::formula::escape;
 use super::header::{BAD_ROWS_COLUMNS, DISPLAY_NAME_COLUMN, SCALED};
-use super::table::{is_error_text, is_rounded_id};
+use super::record::{is_error_text, is_rounded_id};
 use super::totals::is_total_label;
 use super::{BadRow, Format, Scale};
 
