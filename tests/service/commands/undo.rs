@@ -124,6 +124,28 @@ fn deleted_board_comes_back_from_archive_file_and_stopped_node() {
 
 #[test]
 #[ignore = "slow: left to the gate"]
+fn overwrite_in_several_lists_has_one_line_whose_printed_index_undoes_it() {
+    let studio = Studio::open();
+    let before = studio.ok("export b -");
+    let (exit_code, told) = run(studio.command("import b wrong.csv --overwrite --yes", 0));
+    let index = &studio.change("overwrote 2501 scores in the ranking of all time")["index"];
+    let undo = format!("backup restore-board --undo {index} --replace ARCHIVE b");
+    assert!(exit_code == Some(0) && told.contains(&undo), "{told}");
+    let own = studio.ok("backup history archive --player ann");
+    assert!(own.contains("set the score of ann from 6 to 900"), "{own}");
+
+    studio.ok(&format!("{} --yes", undo.replace("ARCHIVE", "archive")));
+    assert_eq!(studio.ok("export b -"), before);
+    // A range takes only submissions.
+    let range = format!(
+        "backup restore-board archive b --undo {index}..{} --replace",
+        index.as_u64().unwrap() + 1
+    );
+    studio.fails(&range, 0, 1, "nothing to undo");
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
 fn undone_import_keeps_later_scores_that_only_the_cluster_has() {
     let mut studio = Studio::open();
     studio.ok("import b wrong.csv --add; submit b ann 10");

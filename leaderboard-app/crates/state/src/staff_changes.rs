@@ -27,6 +27,8 @@ pub(crate) enum Subject<'a> {
     Player(&'a str),
     /// The rows of any players on this board.
     Board(&'a str),
+    /// The rows of any players on any board.
+    AllBoards,
     /// The season with this name, which has begun. An earlier one may have had the same name.
     Season { board: &'a str, season: &'a str },
 }
@@ -37,6 +39,7 @@ impl Subject<'_> {
         let (kind, first, second) = match self {
             Self::Player(player) => (b'p', player, ""),
             Self::Board(board) => (b'b', board, ""),
+            Self::AllBoards => (b'a', "", ""),
             Self::Season { board, season } => (b's', board, season),
         };
         let mut bytes = vec![kind];

@@ -137,7 +137,7 @@ impl Version {
         self >= Self::V11
     }
 
-    /// Whether a subtraction keeps the row's metadata, and no correction makes a time zero or less.
+    /// Whether a subtraction keeps the row's metadata, and staff can set no time of zero or less.
     pub(crate) fn guards_corrections(self) -> bool {
         self >= Self::V11
     }

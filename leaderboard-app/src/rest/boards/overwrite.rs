@@ -131,7 +131,11 @@ fn explain_row(refusal: Refusal, board: &BoardId) -> Option<Problem> {
             Code::TooManyPlayers,
             "The board has a `capacity`, so a new player could push out another.",
         )),
-        Refusal::PlayerBanned | Refusal::OutOfBounds { .. } | Refusal::MetadataTooLong => {
+        Refusal::OutOfBounds { .. } => Some(Problem::client_error(
+            Code::ScoreOutOfBounds,
+            "The score is outside the board's `bounds`, or is a time of zero or less.",
+        )),
+        Refusal::PlayerBanned | Refusal::MetadataTooLong => {
             Some(refusal_to_problem(refusal, board))
         }
         _ => None,

@@ -332,7 +332,10 @@ impl MemoryBudget {
                 .map_err(Problem::from_read_error)
         };
         // Deletions go on under a key for longer than scores.
-        let scores = command.action.scores().len();
+        let scores = match &command.action {
+            Action::SetDisplayNames { names } => names.len(),
+            action => action.scores().len(),
+        };
         let (adds_key, is_large) = (key.is_some() && scores > 0, scores > SMALL_MAX);
         let lacks_room_for_key = || {
             adds_key && self.idempotency_keys_over_budget(is_large)
@@ -477,6 +480,9 @@ fn max_growth_bytes(Command { action, claimed_name, .. }: &Command<'_>) -> usize
             | Action::HideScores { .. }
             | Action::RenamePlayer { .. }
             | Action::SetDisplayName { name: Some(_), .. } => DECISION_BYTES,
+            Action::SetDisplayNames { ref names } => {
+                names.iter().map(|it| LINE_BYTES + it.player.len() + it.name.len()).sum()
+            }
             Action::SetBoard { .. } => BOARD_BYTES,
             // A row has about twenty bytes or more.
             Action::Restore { step: RestoreStep::Part { bytes, .. }, .. } => {

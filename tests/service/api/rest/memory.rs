@@ -84,6 +84,13 @@ async fn memory_limit_rejects_only_writes_that_grow_state() {
         assert_eq!(answer.header("idempotency-recorded"), None, "it speaks for this try only");
     }
     for request in [
+        r#"POST /v1/players:setNames {"names":[{"player":"new","display_name":"New"}]}"#,
+        r#"POST /v1/boards/b/scores:overwrite {"scores":[{"player":"new","score":1}]}"#,
+    ] {
+        let answer = send(client, request, None).await;
+        assert_eq!(answer.status, StatusCode::INSUFFICIENT_STORAGE, "{request}: {answer:?}");
+    }
+    for request in [
         r#"POST /add_vote {"player":"voter"}"#,
         r#"POST /v1/boards/b/scores {"player":"p0-0","score":2,"metadata":"longer"}"#,
         r#"POST /v1/boards/top/scores {"player":"successor","score":2}"#,

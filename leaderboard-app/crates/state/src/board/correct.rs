@@ -12,7 +12,8 @@ use crate::bans::{Ban, Bans};
 use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::names::Names;
 use crate::ranking::standings::{Scores, Standings, erased_player_name};
-use crate::rules::{Operator, Rules};
+use crate::rules::{Operator, Rules, ScoreFormat};
+use crate::types::Score;
 
 impl BoardState {
     /// Sets the score of a player in one season, or in the ranking of all time, whatever the
@@ -61,6 +62,7 @@ impl BoardState {
         by: ApplyContext,
     ) -> Outcome {
         let Submission { player, score, .. } = *submission;
+        let is_allowed = self.allows_corrected_score(score, by);
         let mut rules = Rules { operator: Operator::Latest, ..self.rules.clone() };
         let (standings, is_open) = match season {
             None => (&mut self.all_time, true),
@@ -76,13 +78,20 @@ impl BoardState {
                 rules.capacity.and_then(|it| NonZeroU64::new(it.get().max(standings.len())));
         }
         let mut found = names.look_up(player);
-        if !rules.bounds.hold(score) {
+        if !is_allowed {
             let before = player_place(standings, found.number).map(|place| place.score);
             return Err(Refusal::OutOfBounds { score: before.unwrap_or_default(), delta: score });
         }
         let applied = apply_score(standings, &rules, names, submission, &mut found, by);
         drop_history_if_ended(standings, is_open);
         Ok(applied)
+    }
+
+    /// Whether staff may give a row this score.
+    pub(super) fn allows_corrected_score(&self, score: Score, by: ApplyContext) -> bool {
+        // A moderator may type 0 to void a lap, but no honest lap could beat that.
+        let is_impossible_time = self.rules.format == ScoreFormat::Time && score.get() <= 0;
+        self.rules.bounds.hold(score) && !(is_impossible_time && by.cluster.guards_corrections())
     }
 
     /// Removes a player from one season only.
@@ -249,7 +258,7 @@ mod tests {
     use super::*;
     use crate::calendar::Window;
     use crate::rules::{ORDERS, RANKINGS, Ranking, RulesChange};
-    use crate::types::{BoardId, Score};
+    use crate::types::BoardId;
     use crate::version::Version;
 
     const DAY: u64 = 86_400_000;

@@ -7,7 +7,7 @@ use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::names::Names;
 use crate::ranking::standings::Standings;
 use crate::reply::Receipt;
-use crate::rules::{Operator, ScoreFormat};
+use crate::rules::Operator;
 use crate::types::Score;
 
 impl BoardState {
@@ -60,12 +60,8 @@ impl BoardState {
             }
             RowChange::Subtract(_) => return Err(Refusal::InvalidRules),
         };
-        // No honest lap could beat such a time.
-        let is_impossible = self.rules.format == ScoreFormat::Time
-            && wanted <= 0
-            && by.cluster.guards_corrections();
         match Score::new(wanted) {
-            Some(new) if self.rules.bounds.hold(new) && !is_impossible => Ok((old, Some(new))),
+            Some(new) if self.allows_corrected_score(new, by) => Ok((old, Some(new))),
             new => {
                 let nearest = if wanted < 0 { Score::MIN } else { Score::MAX };
                 Err(Refusal::OutOfBounds { score: old, delta: new.unwrap_or(nearest) })

@@ -54,7 +54,7 @@ impl Leaderboard {
         let action = &command.action;
         let holds = match command.condition {
             Condition::Always => true,
-            Condition::Unchanged(seen) => self.player_tag_holds(action, seen),
+            Condition::Unchanged(seen) => self.player_tag_holds(action, seen, by.now),
             Condition::Facts(expected) => match *action {
                 Action::ChangeSeason { board, season, action: SeasonAction::Seal } => {
                     self.seal_digest(self.find_ranking(board, season)?) == expected
@@ -74,16 +74,23 @@ impl Leaderboard {
         Ok(())
     }
 
-    fn player_tag_holds(&self, action: &Action<'_>, seen: LogIndex) -> bool {
+    fn player_tag_holds(&self, action: &Action<'_>, seen: LogIndex, now: Timestamp) -> bool {
         let is_unchanged = |subject| self.staff_changes.is_unchanged_since(subject, seen);
         let Some(player) = action.player() else { return false };
         if !is_unchanged(Subject::Player(player)) {
             return false;
         }
         let Some(board) = action.board() else { return true };
-        let mut seasons = named_rankings(action).into_iter();
-        is_unchanged(Subject::Board(board))
-            && seasons.all(|season| is_unchanged(Subject::Season { board, season }))
+        // The change itself refuses a ranking that does not exist.
+        let is_known_season = |name| {
+            self.find_ranking(board, name).ok().is_none_or(|ranking| {
+                let season = ranking.name();
+                keeps_meaning(name, ranking, now) && is_unchanged(Subject::Season { board, season })
+            })
+        };
+        is_unchanged(Subject::AllBoards)
+            && is_unchanged(Subject::Board(board))
+            && named_rankings(action).into_iter().all(is_known_season)
     }
 
     fn check_corrected_row(

@@ -8,7 +8,7 @@ use super::Leaderboard;
 use super::restore::conflict::Harm;
 use super::restore::v7::rerun::Rerun;
 use super::test_cluster::*;
-use crate::board::RankingOf;
+use crate::board::{RankingOf, Submission};
 use crate::correction::{RowChange, RowCorrection};
 use crate::describe::describe;
 use crate::encoding::digest::Digest;
@@ -137,6 +137,9 @@ fn correction_to_time_of_zero_or_less_is_refused() {
         let refusal = Refusal::OutOfBounds { score: score(10), delta: score(wanted) };
         assert_eq!(cluster.apply(correct(&cluster, &[("all", change)])), Err(refusal));
     }
+    let zero = Submission { player: "ann", score: score(0), metadata: None };
+    let set = Action::SetScore { board: "b", season: None, score: zero, keeps_metadata: true };
+    assert_eq!(cluster.apply(set), Err(Refusal::OutOfBounds { score: score(10), delta: score(0) }));
     cluster.apply(correct(&cluster, &[("all", RowChange::Replace(score(1)))])).unwrap();
 }
 

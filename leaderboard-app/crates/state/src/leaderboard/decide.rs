@@ -119,7 +119,7 @@ impl Leaderboard {
         if let Some(refusal) = command.veto.or_else(|| self.refusal(logged, by)) {
             return Outcomes::Single(Err(refusal));
         }
-        let board_before = self.board_before(&command.action);
+        let board_before = self.board_before(&command.action, by);
         let mut outcomes = self.execute(&command.action, *version, by);
         self.update_display_names(command, &mut outcomes, by);
         self.note_staff_changes(command, &outcomes, board_before, by);

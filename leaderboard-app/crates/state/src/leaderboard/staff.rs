@@ -4,26 +4,34 @@
 use std::sync::Arc;
 
 use super::Leaderboard;
-use crate::board::ApplyContext;
+use crate::board::{ApplyContext, SeasonEnd};
 use crate::log::command::{Action, Command};
 use crate::log::response::Outcomes;
 use crate::outcome::Applied;
 use crate::rules::Rules;
-use crate::staff_changes::{StaffChange, StaffChanges, Subject};
+use crate::staff_changes::{StaffChange, Subject};
 
 /// A board before a change of its rules.
 pub(super) struct BoardBefore {
     rules: Rules,
-    seasons: Vec<Arc<str>>,
+    /// Those that are open, and whose time is not over. The same entry may discard the others, and
+    /// begin a new season under such a name.
+    lasting_seasons: Vec<Arc<str>>,
 }
 
 impl Leaderboard {
     /// The board whose rules the action is about to change.
-    pub(super) fn board_before(&self, action: &Action<'_>) -> Option<BoardBefore> {
+    pub(super) fn board_before(
+        &self,
+        action: &Action<'_>,
+        by: ApplyContext,
+    ) -> Option<BoardBefore> {
         let Action::SetBoard { board, .. } = *action else { return None };
         let board = self.boards.get(board)?;
-        let seasons = board.seasons().map(|season| Arc::clone(&season.name)).collect();
-        Some(BoardBefore { rules: board.rules.clone(), seasons })
+        let is_over = |end| matches!(end, SeasonEnd::Planned(time) if time <= by.now);
+        let lasting = board.open.iter().filter(|season| !is_over(season.until));
+        let lasting_seasons = lasting.map(|season| Arc::clone(&season.name)).collect();
+        Some(BoardBefore { rules: board.rules.clone(), lasting_seasons })
     }
 
     /// Notes the players, boards and seasons that a command has just changed, other than by a submission.
@@ -50,6 +58,9 @@ impl Leaderboard {
             }
             // Only a moderator has this override. The game's server sets names too.
             Action::SetDisplayName { .. } if !command.overrides.replaces_locked_name => {}
+            // A game's server with an administrator's key may send the same name at each login.
+            Action::SetDisplayName { .. }
+                if outcomes.as_slice() == [Ok(Applied::DisplayNameSet(false))] => {}
             Action::DeleteBoard { board } | Action::Overwrite { board, .. } => {
                 self.note_staff_change(Subject::Board(board), by);
             }
@@ -61,7 +72,7 @@ impl Leaderboard {
             }
             // These can begin a day of any board a second time, under the same name.
             Action::SetTime { back: true, .. } | Action::RenewZone { .. } => {
-                self.staff_changes = StaffChanges::beginning_after(by.index);
+                self.note_staff_change(Subject::AllBoards, by);
             }
             _ => {
                 if let Some(player) = action.player() {
@@ -77,7 +88,7 @@ impl Leaderboard {
         let effects = board.season_changes_at(by.index);
         let mut is_cut = effects.is_some_and(|effects| !effects.dropped.is_empty());
         let mut begun = Vec::new();
-        if let Some(BoardBefore { rules, seasons }) = before {
+        if let Some(BoardBefore { rules, lasting_seasons }) = before {
             // While it had a capacity, submissions may have dropped rows. From now on, a subtraction
             // no longer needs the row's tag, which would notice that.
             is_cut |= rules.capacity.is_some() && board.rules.capacity.is_none();
@@ -86,7 +97,7 @@ impl Leaderboard {
             // A new calendar can move rows into another day.
             is_cut |= !rules.has_same_calendar(&board.rules);
             begun.extend(board.open.iter().map(|season| Arc::clone(&season.name)));
-            begun.retain(|season| !seasons.contains(season));
+            begun.retain(|season| !lasting_seasons.contains(season));
         }
 
         if is_cut {

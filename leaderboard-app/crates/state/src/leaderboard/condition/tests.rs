@@ -11,8 +11,8 @@ use crate::leaderboard::test_cluster::*;
 use crate::log::codec::Logged;
 use crate::log::command::{Action, Command, Overrides};
 use crate::log::condition::Condition;
-use crate::outcome::{Outcome, Refusal};
-use crate::rules::RulesChange;
+use crate::outcome::{Applied, Outcome, Refusal};
+use crate::rules::{RulesChange, SeasonName};
 use crate::types::Score;
 use crate::version::Version;
 
@@ -45,7 +45,6 @@ fn staff_changes(player: &'static str) -> Vec<Command<'static>> {
         Action::HidePlayer { player, reason: "why" },
         Action::HideScores { board, season, player, reason: "why" },
         Action::SetDisplayName { player, name: Some("Name"), locks: false },
-        Action::SetDisplayName { player, name: None, locks: false },
         Action::SetScore { board, season, score: score(player, 3), keeps_metadata: true },
         subtraction(player, "all"),
         correction(player, "summer", RowChange::Remove),
@@ -168,24 +167,48 @@ fn change_of_rules_that_cuts_nothing_refuses_no_decision() {
 
 #[test]
 fn subtraction_never_reaches_later_season_of_same_name() {
-    let mut cluster = Cluster::new();
-    let until = cluster.now + 5000;
-    cluster.apply_all(&[rules(|it| {
-        (it.seasons_kept, it.named_seasons_kept) = (Some(0), Some(0));
-        it.season_until_ms = Some(Some(until));
-    })]);
-    let late = on_tag(&cluster, subtraction("ann", "summer"));
+    // Time alone discards the season: in an entry of its own, or in the one that begins the next.
+    for rollover in [&[Action::RollOver][..], &[]] {
+        let mut cluster = Cluster::new();
+        let until = cluster.now + 5000;
+        cluster.apply_all(&[rules(|it| {
+            (it.seasons_kept, it.named_seasons_kept) = (Some(0), Some(0));
+            it.season_until_ms = Some(Some(until));
+        })]);
+        let late = on_tag(&cluster, subtraction("ann", "summer"));
 
-    // Time alone discards the season.
-    cluster.now = until;
-    cluster.apply_all(&[Action::RollOver, set_season("summer"), submit("ann", 30, None)]);
-    assert_eq!(cluster.apply(late), FAILED);
+        cluster.now = until;
+        cluster.apply_all(rollover);
+        let again = rules(|it| it.season = Some(SeasonName::new("summer").ok()));
+        cluster.apply_all(&[again, submit("ann", 30, None)]);
+        assert_eq!(cluster.apply(late), FAILED);
+    }
 }
 
 #[test]
-fn tag_from_before_time_was_set_back_fails() {
-    let back = Action::SetTime { now: Timestamp(5), back: true };
-    assert_eq!(decide(BAN, |cluster| cluster.apply_all(&[back])), FAILED);
+fn alias_never_reaches_season_that_operator_began_after_read() {
+    let removal = Action::RemoveFromSeason { board: "b", season: "current", player: "ann" };
+    decide(removal.clone(), |_| {}).unwrap();
+    let next = [set_season("autumn"), submit("ann", 1, None)];
+    assert_eq!(decide(removal, |cluster| cluster.apply_all(&next)), FAILED);
+}
+
+#[test]
+fn time_that_was_set_back_refuses_only_decisions_that_name_board() {
+    let back = |cluster: &mut Cluster| {
+        cluster.apply(Action::SetTime { now: Timestamp(5), back: true }).unwrap();
+    };
+    assert_eq!(decide(HIDE_ROW, back), FAILED);
+    decide(BAN, back).unwrap();
+}
+
+#[test]
+fn name_that_staff_sets_again_refuses_no_decision() {
+    let mut cluster = Cluster::new();
+    cluster.apply(by_moderator(NAME)).unwrap();
+    let ban = on_tag(&cluster, BAN);
+    cluster.apply(by_moderator(NAME)).unwrap();
+    cluster.apply(ban).unwrap();
 }
 
 #[test]
@@ -292,7 +315,8 @@ proptest! {
             for action in history {
                 let is_about_ann = action.player() == Some("ann");
                 let is_erasure = matches!(action, Action::RemovePlayer { board: None, .. });
-                let has_counted = cluster.apply(by_moderator(action)).is_ok() || is_erasure;
+                let outcome = cluster.apply(by_moderator(action));
+                let has_counted = is_erasure || outcome.is_ok_and(|it| it != Applied::DisplayNameSet(false));
                 is_changed |= is_about_ann && has_counted;
             }
         });
