@@ -1,6 +1,8 @@
 //! What Linux tells of a process: its state, processor time and memory.
 
-use std::fs;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::{self, DirEntry};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -43,6 +45,17 @@ impl Process {
 
     pub fn processor_time(&self) -> Duration {
         processor_time(&self.id.to_string()).unwrap_or_default()
+    }
+
+    /// The name and the exact processor time of each living thread, by its id.
+    pub fn thread_times(&self) -> Result<BTreeMap<OsString, (String, Duration)>, Failure> {
+        let read = |thread: DirEntry| {
+            let name = fs::read_to_string(thread.path().join("comm")).ok()?;
+            let times = fs::read_to_string(thread.path().join("schedstat")).ok()?;
+            let time = Duration::from_nanos(times.split(' ').next()?.parse().ok()?);
+            Some((thread.file_name(), (name, time)))
+        };
+        Ok(fs::read_dir(format!("/proc/{}/task", self.id))?.flatten().filter_map(read).collect())
     }
 
     /// `None` once it has ended.
