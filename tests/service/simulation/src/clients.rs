@@ -38,7 +38,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 pub(crate) use browse::run_browser;
 pub(crate) use burst::Burst;
-pub(crate) use desk::run_desk;
+pub(crate) use desk::{TagResets, run_desk};
 use http::Request;
 use http::request::Builder;
 pub(crate) use leagues::run_leagues;

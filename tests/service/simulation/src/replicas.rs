@@ -14,6 +14,7 @@ use leaderboard_app_state::log::response::Response;
 use raft_core::{Entry, LogPosition, Payload, RoleKind, Status, Term, Timestamp};
 use raft_grpc::Fact;
 
+use crate::clients::TagResets;
 use crate::midnight::MidnightParts;
 
 /// An entry in any cluster of the run: the timestamp tells their logs apart.
@@ -33,8 +34,7 @@ pub(crate) struct Replicas {
     copies: BTreeMap<String, i64>,
     /// The entry at which the request with a key has had an effect.
     effects: BTreeMap<String, LogPosition>,
-    /// The indexes of the entries after which no earlier tag of a player holds.
-    pub(crate) tag_resets: BTreeSet<u64>,
+    pub(crate) tag_resets: TagResets,
     pub(crate) midnight: MidnightParts,
 }
 
@@ -183,14 +183,14 @@ impl Replicas {
     }
 
     fn note_effect(&mut self, action: &Action<'_>, entry: &Entry) {
-        // An earlier version has no such tags. The other two can begin a day a second time.
-        if let Action::RaiseVersion
-        | Action::SetTime { back: true, .. }
-        | Action::RenewZone { .. } = action
-        {
-            self.tag_resets.insert(entry.position().index.0);
+        let index = entry.position().index.0;
+        match action {
+            Action::RaiseVersion => self.tag_resets.new_versions.extend([index]),
+            Action::SetTime { back: true, .. } | Action::RenewZone { .. } => {
+                self.tag_resets.new_calendars.insert(index);
+            }
+            _ => self.midnight.observe(action, entry.timestamp),
         }
-        self.midnight.observe(action, entry.timestamp);
     }
 
     /// The index of the entry at which the request with this key has had an effect.

@@ -14,6 +14,7 @@ use futures_util::future::join4;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+pub(crate) use self::check::TagResets;
 pub(super) use self::check::Write;
 use self::check::{Kind, Verdict};
 use super::connection::Connection;

@@ -60,6 +60,23 @@ pub(in crate::clients) struct Write {
     pub(super) has_met_old_version: bool,
 }
 
+/// The indexes of the entries, besides the desk's writes, after which an earlier tag fails.
+#[derive(Default)]
+pub(crate) struct TagResets {
+    /// A tag from an earlier version of commands never holds.
+    pub(crate) new_versions: BTreeSet<u64>,
+    /// These may begin a day a second time, which concerns only a change that names a board.
+    pub(crate) new_calendars: BTreeSet<u64>,
+}
+
+impl TagResets {
+    fn refuse(&self, decision: &Write, decided_at: u64) -> bool {
+        let is_unseen = |at| (decision.read_at + 1..decided_at).contains(at);
+        self.new_versions.iter().any(is_unseen)
+            || decision.kind != Kind::OfPlayer && self.new_calendars.iter().any(is_unseen)
+    }
+}
+
 /// The writes that have counted, each with the index of its entry.
 struct Counted<'a>(Vec<(u64, &'a Write)>);
 
@@ -70,8 +87,7 @@ impl Counted<'_> {
         self.0.iter().filter(move |(at, _)| between.contains(at)).map(|(_, write)| write.kind)
     }
 
-    /// `tag_resets` are the entries after which no earlier tag holds.
-    fn check(&self, decision: &Write, tag_resets: &BTreeSet<u64>) -> Result<(), String> {
+    fn check(&self, decision: &Write, tag_resets: &TagResets) -> Result<(), String> {
         let applied_at = self.0.iter().find(|(_, it)| it.key == decision.key).map(|(at, _)| *at);
         let cause = |at| self.unseen_by(decision, at).find(|kind| kind.refuses(decision.kind));
 
@@ -89,8 +105,8 @@ impl Counted<'_> {
             None => Ok(()),
             Some(Verdict::Applied(at)) if applied_at == Some(at) => Ok(()),
             Some(Verdict::ConditionFailed(at)) if applied_at.is_none() => {
-                let is_reset = tag_resets.iter().any(|it| (decision.read_at + 1..at).contains(it));
-                (is_reset || cause(at).is_some()).ok_or("is refused without a cause".to_owned())
+                let has_cause = cause(at).is_some() || tag_resets.refuse(decision, at);
+                has_cause.ok_or("is refused without a cause".to_owned())
             }
             Some(_) => Err(format!("has counted at {applied_at:?} in the log")),
         }
@@ -105,7 +121,7 @@ impl History {
     pub(crate) fn check_desk(
         &self,
         counted_at: impl Fn(&str) -> Option<u64>,
-        tag_resets: &BTreeSet<u64>,
+        tag_resets: &TagResets,
     ) -> Result<(), String> {
         let writes = self.shared.borrow().desk.clone();
         let counted = writes.iter().filter_map(|write| Some((counted_at(&write.key)?, write)));
@@ -148,7 +164,7 @@ mod tests {
     use super::*;
 
     /// Checks a decision that is read at 1 and answered at 5, beside another write.
-    fn passes(kind: Kind, is_applied: bool, other: (Kind, u64), tag_resets: &[u64]) -> bool {
+    fn passes(kind: Kind, is_applied: bool, other: (Kind, u64), new_calendars: &[u64]) -> bool {
         let write = |kind, key: &str, read_at, verdict| Write {
             kind,
             key: key.to_owned(),
@@ -166,7 +182,8 @@ mod tests {
 
         let counted_at =
             |key: &str| if key == "own" { is_applied.then_some(5) } else { Some(other_at) };
-        history.check_desk(counted_at, &tag_resets.iter().copied().collect()).is_ok()
+        let new_calendars = new_calendars.iter().copied().collect();
+        history.check_desk(counted_at, &TagResets { new_calendars, ..TagResets::default() }).is_ok()
     }
 
     #[test]
@@ -188,8 +205,9 @@ mod tests {
     #[test]
     fn oracle_takes_only_unseen_entry_for_cause_of_refusal() {
         let seen = (Kind::OfPlayer, 1);
-        assert!(!passes(Kind::OfPlayer, false, seen, &[1, 6]));
+        assert!(!passes(Kind::Subtraction, false, seen, &[1, 6]));
         assert!(!passes(Kind::OfPlayer, false, (Kind::OfPlayer, 6), &[]));
-        assert!(passes(Kind::OfPlayer, false, seen, &[2]));
+        assert!(!passes(Kind::OfPlayer, false, seen, &[2]));
+        assert!(passes(Kind::Subtraction, false, seen, &[2]));
     }
 }
