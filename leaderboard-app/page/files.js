@@ -25,7 +25,7 @@ import { number, plural, setText } from "./words.js";
  * @property {Dialog} dialog
  */
 
-/** @typedef {{ key: string, triesInDoubt: number, query: Options, target: Target }} Addition */
+/** @typedef {{ key: string, since?: number, triesInDoubt: number, query: Options, target: Target }} Addition */
 
 const IMPORT_MS_MAX = 60_000;
 const FILE_BYTES_MAX = 1 << 20;
@@ -169,15 +169,16 @@ async function preview(upload, answers, notice = "") {
   }
   const { query, found } = read;
   const { parts, offers } = drawPreview(found, target, asking, other);
-  /** @param {string} key */
-  const addWith = (key) => add(upload, { key, triesInDoubt: 0, query, target }, answers);
+  const { idempotency_key: ownKey, counted_key: countedKey = "", counted_index: countedIndex = 0 } = found.changes;
   // With the file's own key, it counts once, also from another tab. A node of an older release offers none.
-  const addOnce = () => addWith(found.changes.idempotency_key ?? makeKey());
+  const addOnce = () => add(upload, { key: ownKey ?? makeKey(), triesInDoubt: 0, query, target }, answers);
+  // The earlier import is a try in doubt: if the cluster has dropped the key of a part since, it must refuse.
+  const complete = () => add(upload, { key: countedKey, since: countedIndex - 1, triesInDoubt: 1, query, target }, answers);
   dialog.show("preview", [notice && element("p", { class: "warning" }, notice), ...parts], [
     ...leave,
     offers.add && button("import-add", "Add", addOnce),
-    offers.complete && button("import-complete", "Complete it", addOnce),
-    offers.countAgain && button("import-again", "Count it again", () => addWith(makeKey())),
+    offers.complete && button("import-complete", "Complete it", complete),
+    offers.countAgain && button("import-again", "Count it again", addOnce),
     offers.signIn && button("import-sign", "Sign in to overwrite", () => signIn(upload, answers)),
     offers.overwrite && button("import-overwrite", "Overwrite", () => correct(upload, target, found, answers)),
   ]);

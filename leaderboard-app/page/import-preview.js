@@ -42,7 +42,7 @@ import { number, plural, scoreText, visible } from "./words.js";
  * @property {string} reading
  * @property {string} [namesakes]
  * @property {{ players: Change[], more: boolean, unchanged: number, unreadable: number,
- *   absent?: { count: number, first: string[] }, idempotency_key?: string, counted_index?: number }} changes
+ *   absent?: { count: number, first: string[] }, idempotency_key?: string, counted_index?: number, counted_key?: string }} changes
  */
 
 /** @type {Record<string, string>} By the board's operator. */

@@ -12,7 +12,7 @@ import { ask, askWithKey, expired, makeKey, Problem, untilSettled } from "./serv
  *   hiding?: Hiding, would_drop?: Person & { score: number }, etag: string }} Entry
  * @typedef {Ranking & Entry & { metadata?: string }} Score Its metadata is JSON text.
  * @typedef {Person & { banned: boolean, ban?: Ban, hidden: Hiding | null, scores: Score[],
- *   etag?: string, staff_changed_ms?: number }} Profile
+ *   etag?: string, staff_changed_ms?: number, board_changed_ms?: number }} Profile
  * @typedef {Record<string, string | undefined>} Params
  * @typedef {{ method: string, path: string, body?: object, headers?: Record<string, string> }} Request
  * @typedef {{ key: string, at: number, tries: number, triesInDoubt: number, answer?: { headers: Headers }, problem?: Problem }} Write

@@ -7,9 +7,7 @@
 import { element, paragraph, phrase } from "./dom.js";
 import { Failure, ifMatch, read, readProfile, route } from "./support-api.js";
 import { checkField, textField } from "./support-dialog.js";
-import {
-  badge, effect, elapsed, isHidden, isHiddenItself, isolated, isUnsealed, keepsLower, note, scoreIn, seasonLabel, whoExactly,
-} from "./support-parts.js";
+import { badge, effect, elapsed, isHidden, isHiddenItself, isolated, isUnsealed, keepsLower, lastStaffChange, note, scoreIn, seasonLabel, whoExactly } from "./support-parts.js";
 import { howToWrite, parseScore, scoreText, setLines, setText, visible } from "./words.js";
 
 /** @import { Profile, Score } from "./support-api.js" */
@@ -62,7 +60,7 @@ export async function correct(profile, wrong) {
     async again() {
       const present = await readProfile(player, board);
       // Points that the player has earned meanwhile leave the false ones in the total.
-      const hasOnlyPlayed = sums && present.staff_changed_ms === profile.staff_changed_ms;
+      const hasOnlyPlayed = sums && lastStaffChange(present) === lastStaffChange(profile);
       return correct(present, (hasOnlyPlayed && scoreIn(present, wrong)) || wrong);
     },
     async run(write) {
@@ -219,7 +217,8 @@ function plan(rules, wrong, rows, own, common) {
  * @param {Score[]} rows The player's on this board.
  * @param {Score[]} affected Those that are ticked at first.
  */
-function correctionForm({ staff_changed_ms: changedAt }, rules, wrong, rows, affected) {
+function correctionForm(profile, rules, wrong, rows, affected) {
+  const changedAt = lastStaffChange(profile);
   const sums = rules.operator === "sum";
   const noun = wrong.format === "time" ? "time" : "score";
   const common = scoreField("new-score", sums ? "False points, to be subtracted" : `Correct ${noun}`, wrong, sums);
@@ -228,7 +227,7 @@ function correctionForm({ staff_changed_ms: changedAt }, rules, wrong, rows, aff
   // With the time in its id, the tick does not pass to a question that follows a newer change.
   const checked = sums && changedAt !== undefined
     && checkField(`checked-${changedAt}`, phrase`These points were not subtracted by the change ${elapsed(changedAt)}, or an earlier one`);
-  const ticks = rows.filter(isUnsealed).map((it) => tickField(it, affected.includes(it)));
+  const ticks = rows.filter(isUnsealed).map((it) => tickField(it, affected.includes(it), sums));
   const warningList = element("ul", { id: "overlooked", "aria-live": "polite" });
   const node = element("div", { class: "fields" }, common.node, remove.node,
     element("fieldset", {}, element("legend", {}, "In these rankings of ", isolated(wrong.board)), ...ticks.map((it) => it.node)),
@@ -310,15 +309,17 @@ function scoreField(id, label, row, subtracts = false) {
  * A ranking that can be ticked, with its old and its new score.
  * @param {Score} row
  * @param {boolean} isTicked
+ * @param {boolean} sums
  */
-function tickField(row, isTicked) {
+function tickField(row, isTicked, sums) {
   const values = element("span", { class: "change" });
   const origin = element("span", { class: "origin sub" });
   const name = seasonLabel(row.season);
   const label = phrase`${isolated(name)} ${isHidden(row) && badge("Hidden")} ${values}${origin}`;
   // With the score in its id, an entry passes to a repeated question only if its row is as it was.
   const id = `${encodeURIComponent(row.season)}-${row.score}`;
-  const { input, node } = checkField(`tick-${id}`, label, isTicked);
+  // A total moves with each honest point, and that must not undo the moderator's choice of rankings.
+  const { input, node } = checkField(`tick-${sums ? encodeURIComponent(row.season) : id}`, label, isTicked);
   const own = scoreField(`own-${id}`, `Only in ${visible(name)}`, row);
 
   /** @param {Step} [step] */

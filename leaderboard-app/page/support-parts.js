@@ -79,11 +79,23 @@ export function updateDurations() {
   }
 }
 
-/** @param {{ staff_changed_ms?: number }} player The rows alone do not tell a colleague's change from the player's scores. */
-export function staffChange({ staff_changed_ms: at }) {
+/** @typedef {{ staff_changed_ms?: number, board_changed_ms?: number }} Changed */
+
+/**
+ * When staff last changed the player, or the rows of the whole board for which the profile was read.
+ * @param {Changed} player
+ */
+export function lastStaffChange({ staff_changed_ms: ofPlayer, board_changed_ms: ofBoard }) {
+  return ofBoard === undefined ? ofPlayer : Math.max(ofPlayer ?? 0, ofBoard);
+}
+
+/** @param {Changed} player The rows alone do not tell a colleague's change from the player's scores. */
+export function staffChange(player) {
+  const at = lastStaffChange(player);
   if (at === undefined) return element("p", { class: "staff sub" }, "No change by staff is known.");
+  const what = at === player.staff_changed_ms ? "Last changed by staff " : "This board was overwritten, restored or cut ";
   return element("p", { class: "staff", "data-changed": at },
-    "Last changed by staff ", element("strong", {}, elapsed(at)), ", on ", moment(at));
+    what, element("strong", {}, elapsed(at)), ", on ", moment(at));
 }
 
 /** @param {Ranking} ranking */

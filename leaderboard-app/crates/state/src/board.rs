@@ -36,6 +36,7 @@ mod shared;
 pub(crate) use ended::EndedSeason;
 pub(crate) use hide::Rankings;
 pub use lifecycle::{Effects, SeasonAction};
+pub use overwrite::Replacement;
 pub use ranking_of::RankingOf;
 pub use season::{Seal, Season, SeasonKind};
 pub(crate) use season::{SeasonEnd, SeasonState};

@@ -1,8 +1,7 @@
-//! The parts of corrections: of one false score in several rankings, and of many scores in one.
+//! The parts of a correction that takes one false score out of several rankings.
 
 use std::collections::BTreeSet;
 
-use crate::board::Submission;
 use crate::encoding::digest::Digest;
 use crate::types::Score;
 
@@ -32,15 +31,6 @@ pub struct RowCorrection<'a> {
     pub change: RowChange,
     /// The digest of the row that the moderator saw. In version 10, perhaps of the facts of a subtraction.
     pub expected: Option<Digest>,
-}
-
-/// A row of an overwrite.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Replacement<'a> {
-    /// The new score. Without metadata, the row keeps its own.
-    pub score: Submission<'a>,
-    /// The score that the player must have; `None` if the player must have no row.
-    pub previous: Option<Score>,
 }
 
 /// A ranking that is named twice.

@@ -4,8 +4,10 @@
 use unicode_normalization::char::canonical_combining_class;
 use unicode_normalization::{IsNormalized, UnicodeNormalization as _, is_nfc_quick};
 
-use crate::ranking::names::DISPLAY_NAME_BYTES_MAX;
 use crate::types::{Player, checked, is_line};
+
+/// The longest display name: 32 characters of any script.
+pub const DISPLAY_NAME_BYTES_MAX: usize = 128;
 
 /// The combining class of the signs that silence a vowel in Indian scripts.
 const VIRAMA: u8 = 9;

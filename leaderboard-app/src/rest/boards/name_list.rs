@@ -98,14 +98,21 @@ pub(super) async fn set_names(api: Arc<Api>, request: Request) -> Result<Respons
     let decided = writing.propose(&api, Action::SetDisplayNames { names }).await?;
     for (position, outcome) in positions.into_iter().zip(decided.response.outcomes.as_slice()) {
         let Err(refusal) = *outcome else { continue };
-        if refusal != Refusal::NameLocked {
-            let problem = refusal_to_problem(refusal, &BoardId::default());
-            return Err(decided.add_position_to_problem(problem));
-        }
-        let detail = "A moderator has set and locked this player's display name, so it stays.";
-        refused.push(
-            items[position].refused(position, &Problem::client_error(Code::NameLocked, detail)),
-        );
+        let problem = match refusal {
+            Refusal::NameLocked => Problem::client_error(
+                Code::NameLocked,
+                "A moderator has set and locked this player's display name, so it stays.",
+            ),
+            Refusal::UnknownPlayer => Problem::client_error(
+                Code::UnknownPlayer,
+                "The player has no score, and may have been erased or renamed.",
+            ),
+            _ => {
+                let problem = refusal_to_problem(refusal, &BoardId::default());
+                return Err(decided.add_position_to_problem(problem));
+            }
+        };
+        refused.push(items[position].refused(position, &problem));
     }
     refused.sort_by_key(|item| item.position);
     let index = Some(decided.position().index.0);
@@ -140,7 +147,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
     document
         .operation(&routes::SET_DISPLAY_NAMES, "setDisplayNames", "Set many players' display names")
         .with_description(
-            "Each is set or refused on its own. It locks no name, and replaces no locked one, whatever \
+            "Each is set or refused on its own, and needs a player with a score. It locks no name, and replaces no locked one, whatever \
              the scope.",
         )
         .json_body(true, &body, &json!({ "names": { "value": { "names": names } } }))

@@ -6,7 +6,7 @@ use http::StatusCode;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::{Document, name_schema};
 use leaderboard_app_http::routes;
-use leaderboard_app_state::correction::Replacement;
+use leaderboard_app_state::board::Replacement;
 use leaderboard_app_state::log::command::{Action, SCORES_MAX};
 use leaderboard_app_state::outcome::Refusal;
 use leaderboard_app_state::types::{BoardId, Score};

@@ -171,6 +171,10 @@ struct Profile<'a> {
     /// When staff last changed the player, in milliseconds since 1970, if that is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     staff_changed_ms: Option<u64>,
+    /// Only with `board`: when staff last restored that board, overwrote its scores or cut its rows.
+    /// That may have changed the player's rows too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    board_changed_ms: Option<u64>,
     /// By board: all time, the open seasons, then the ended ones, the most recent first.
     scores: Vec<ProfileScore<'a>>,
     /// The address of the next page, relative to that of this one; `null` on the last page.
@@ -222,6 +226,10 @@ pub(super) async fn get_profile(api: Arc<Api>, mut request: Request) -> Result<R
             hidden,
             etag: PlayerTag::read(&api, state, player).to_etag(),
             staff_changed_ms: state.staff_change_time(player).map(|it| it.0),
+            board_changed_ms: only_board
+                .as_ref()
+                .and_then(|id| state.board_change_time(id.as_str()))
+                .map(|it| it.0),
             scores,
             next,
         }))
@@ -328,6 +336,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         hidden: None,
         etag: PlayerTag::EXAMPLE.to_etag(),
         staff_changed_ms: None,
+        board_changed_ms: None,
         scores,
         next: None,
     };

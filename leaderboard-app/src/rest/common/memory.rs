@@ -332,10 +332,7 @@ impl MemoryBudget {
                 .map_err(Problem::from_read_error)
         };
         // Deletions go on under a key for longer than scores.
-        let scores = match &command.action {
-            Action::SetDisplayNames { names } => names.len(),
-            action => action.scores().len(),
-        };
+        let scores = listed_items(&command.action);
         let (adds_key, is_large) = (key.is_some() && scores > 0, scores > SMALL_MAX);
         let lacks_room_for_key = || {
             adds_key && self.idempotency_keys_over_budget(is_large)
@@ -465,6 +462,14 @@ fn memory_full(usage: MemoryUsage, what: &str, advice: &str) -> Problem {
 
 fn format_bytes(bytes: u64) -> String {
     if bytes < 1 << 20 { format!("{} KiB", bytes >> 10) } else { format!("{} MiB", bytes >> 20) }
+}
+
+/// The number of scores or names that the record of a command's idempotency key has.
+fn listed_items(action: &Action<'_>) -> usize {
+    match action {
+        Action::SetDisplayNames { names } => names.len(),
+        _ => action.scores().len(),
+    }
 }
 
 /// The memory that a command takes if all that it names is new.

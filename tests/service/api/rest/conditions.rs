@@ -228,6 +228,8 @@ async fn overwrite_decides_each_row_and_its_retry_gets_first_result() {
     );
     assert_eq!(send(client, &request, &[("idempotency-key", "k")]).await.json(), first);
 
+    assert!(client.get("/v1/players/ann?board=b").await.json()["board_changed_ms"].is_u64());
+
     let one = r#"{"scores":[{"player":"ann","score":1}]}"#;
     let alone = client.post_json("/v1/boards/b/scores:overwrite", one).await.json();
     assert_eq!(alone["refused"][0]["error"]["code"], "condition_failed");
@@ -302,7 +304,8 @@ async fn preview_knows_file_that_has_counted_but_not_one_that_was_refused() {
         let path = format!("/v1/boards/b/import?{query}");
         client.send("POST", &path, &headers, "player,score\nann,5\nbea,6\n".to_owned()).await.json()
     };
-    let preview = async || import("dry_run=true&changes=true&add=true", None).await["changes"].take();
+    let preview =
+        async || import("dry_run=true&changes=true&add=true", None).await["changes"].take();
 
     let first = preview().await;
     assert_eq!(import("season=w9", Some(&first["idempotency_key"])).await["code"], "season_over");
@@ -312,8 +315,11 @@ async fn preview_knows_file_that_has_counted_but_not_one_that_was_refused() {
         import("add=true", Some(&second["idempotency_key"])).await["index"].as_u64().unwrap();
     let third = preview().await;
     assert_eq!(
-        (&third["counted_index"], &third["idempotency_key"]),
-        (&json!(index), &second["idempotency_key"])
+        json!([third["counted_index"], third["counted_key"]]),
+        json!([index, second["idempotency_key"]])
     );
+
+    let again = import("add=true", Some(&third["idempotency_key"])).await["index"].take();
+    assert!(again.as_u64() > Some(index) && preview().await["counted_index"] == again, "{again}");
     server.stop().await;
 }

@@ -84,7 +84,7 @@ async fn memory_limit_rejects_only_writes_that_grow_state() {
         assert_eq!(answer.header("idempotency-recorded"), None, "it speaks for this try only");
     }
     for request in [
-        r#"POST /v1/players:setNames {"names":[{"player":"new","display_name":"New"}]}"#,
+        r#"POST /v1/players:setNames {"names":[{"player":"voter","display_name":"New"}]}"#,
         r#"POST /v1/boards/b/scores:overwrite {"scores":[{"player":"new","score":1}]}"#,
     ] {
         let answer = send(client, request, None).await;

@@ -14,6 +14,15 @@ async fn set_names(client: Endpoint, key: &str, names: &[(&str, &str)]) -> TestR
     client.send("POST", TARGET, &headers, body.to_string()).await
 }
 
+/// A node at which these players have a score.
+async fn start_with_players(players: &[&str]) -> Server {
+    let server = Server::start().await;
+    for player in players {
+        server.client.vote(player, 1).await;
+    }
+    server
+}
+
 async fn profile(client: Endpoint, player: &str) -> Value {
     client.get(&format!("/v1/players/{player}")).await.json()
 }
@@ -26,9 +35,8 @@ fn refusals(answer: &TestResponse) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn list_sets_names_as_single_requests_do_and_locks_none() {
-    let server = Server::start().await;
+    let server = start_with_players(&["ann", "zoë"]).await;
     let client = server.client;
-    client.vote("ann", 1).await;
 
     let names = [("ann", "First"), ("zoe\u{308}", " Zoe\u{308} "), ("ann", "Ann \"A\"")];
     let answer = set_names(client, "k", &names).await;
@@ -43,7 +51,7 @@ async fn list_sets_names_as_single_requests_do_and_locks_none() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_or_locked_name_refuses_only_its_item_also_for_an_admin() {
-    let server = Server::start().await;
+    let server = start_with_players(&["bea", "cat"]).await;
     let client = server.client;
     client.put("/v1/players/bea/name", &json!({ "display_name": "Player 7", "lock": true })).await;
 
@@ -65,12 +73,16 @@ async fn invalid_or_locked_name_refuses_only_its_item_also_for_an_admin() {
 
     let alone = set_names(client, "alone", &[("bea", "Rude")]).await;
     assert_eq!(refusals(&alone), json!([[0, "bea", "name_locked"]]));
+
+    client.delete("/v1/players/cat").await;
+    let erased = set_names(client, "erased", &[("cat", "Cat")]).await;
+    assert_eq!(refusals(&erased), json!([[0, "cat", "unknown_player"]]));
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn list_without_valid_name_writes_no_entry() {
-    let server = Server::start().await;
+    let server = start_with_players(&["ann"]).await;
     let answer = set_names(server.client, "k", &[("ann", "")]).await;
 
     assert_eq!(refusals(&answer), json!([[0, "ann", "invalid_name"]]));
@@ -81,7 +93,7 @@ async fn list_without_valid_name_writes_no_entry() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retry_after_restart_gets_first_result_and_keeps_newer_name() {
-    let server = Server::start().await;
+    let server = start_with_players(&["ann"]).await;
     let client = server.client;
     client.put("/v1/players/bea/name", &json!({ "display_name": "Player 7", "lock": true })).await;
     let names = [("ann", "Old"), ("bea", "Rude")];
@@ -102,7 +114,7 @@ async fn retry_after_restart_gets_first_result_and_keeps_newer_name() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_list_is_refused_whole() {
-    let server = Server::start().await;
+    let server = start_with_players(&["ann"]).await;
     let client = server.client;
     let ann = json!({ "player": "ann", "display_name": "Ann" });
     for body in [
@@ -117,7 +129,7 @@ async fn malformed_list_is_refused_whole() {
         let answer = client.post_json(TARGET, &body.to_string()).await;
         assert!(answer.status.is_client_error(), "{body}: {answer:?}");
     }
-    assert_eq!(profile(client, "ann").await["code"], "unknown_player");
+    assert_eq!(profile(client, "ann").await.get("display_name"), None);
 
     let longest = json!({ "names": vec![&ann; 1000] }).to_string();
     assert_eq!(client.post_json(TARGET, &longest).await.json()["changed"], 1000);

@@ -1,9 +1,19 @@
 //! Gives a player the score that a corrected file has, in one ranking.
 
-use super::{ApplyContext, BoardState, player_place};
-use crate::correction::{ALL_TIME, Replacement};
+use super::{ApplyContext, BoardState, Submission, player_place};
+use crate::correction::ALL_TIME;
 use crate::outcome::{Outcome, Refusal};
 use crate::ranking::names::Names;
+use crate::types::Score;
+
+/// A row of an overwrite.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Replacement<'a> {
+    /// The new score. Without metadata, the row keeps its own.
+    pub score: Submission<'a>,
+    /// The score that the player must have; `None` if the player must have no row.
+    pub previous: Option<Score>,
+}
 
 impl BoardState {
     /// Sets the score if the player still has the previous one. No other player's row changes.

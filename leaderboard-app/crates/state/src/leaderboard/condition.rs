@@ -42,6 +42,12 @@ impl Leaderboard {
         self.staff_changes.last(Subject::Player(player)).map(|change| change.time)
     }
 
+    /// When staff last restored the board, overwrote its scores or cut its rows, if the state still knows that.
+    #[must_use]
+    pub fn board_change_time(&self, board: &str) -> Option<Timestamp> {
+        self.staff_changes.last(Subject::Board(board)).map(|change| change.time)
+    }
+
     /// Checks the condition of a command, and those of the rows of a correction.
     pub(super) fn check_condition(
         &self,

@@ -113,6 +113,10 @@ impl Leaderboard {
             if self.has_locked_name(player) {
                 return Err(Refusal::NameLocked);
             }
+            // The file may also have a person who was erased since its scores counted.
+            if !self.names.number_of(player).is_some_and(|number| self.boards.has_player(number)) {
+                return Err(Refusal::UnknownPlayer);
+            }
             Ok(self.name_player(player, Some(name), false, by))
         };
         Outcomes::of_rows(names.iter().map(set_name).collect())

@@ -208,3 +208,12 @@ fn list_of_names_neither_locks_name_nor_replaces_locked_one_and_is_replayed() {
     assert_eq!(cluster.apply(command), Err(Refusal::NameLocked));
     assert_eq!(cluster.state.display_name("bea"), Some("Own"));
 }
+
+#[test]
+fn list_of_names_brings_no_erased_player_back() {
+    let mut cluster = Cluster::new();
+    cluster.apply(Action::RemovePlayer { board: None, player: "ann" }).unwrap();
+    let names = vec![crate::log::command::PlayerName { player: "ann", name: "Ann" }];
+    assert_eq!(cluster.apply(Action::SetDisplayNames { names }), Err(Refusal::UnknownPlayer));
+    assert_eq!(cluster.state.display_name("ann"), None);
+}

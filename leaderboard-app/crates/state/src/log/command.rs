@@ -8,8 +8,8 @@ use raft_state_machine::{LogIndex, Timestamp};
 
 use super::condition::Condition;
 use super::undo::UndoRecord;
-use crate::board::{SeasonAction, Submission};
-use crate::correction::{ALL_TIME, Replacement, RowCorrection};
+use crate::board::{Replacement, SeasonAction, Submission};
+use crate::correction::{ALL_TIME, RowCorrection};
 use crate::encoding::digest::Mark;
 use crate::idempotency::watermarks::Since;
 use crate::outcome::Refusal;
@@ -152,7 +152,7 @@ pub enum Action<'a> {
     /// Sets or removes a player's display name. If it locks the name, which needs one, only a command
     /// with the [override](Overrides::replaces_locked_name) can change it again.
     SetDisplayName { player: &'a str, name: Option<&'a str>, locks: bool },
-    /// Sets the display names of several players, each decided on its own. It neither locks a name, nor
+    /// Sets the display names of several players who have rows, each decided on its own. It neither locks a name, nor
     /// replaces a locked one.
     SetDisplayNames { names: Vec<PlayerName<'a>> },
     /// Gives these offsets to all boards that have a time zone of that name.

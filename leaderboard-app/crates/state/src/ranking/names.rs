@@ -20,7 +20,7 @@ mod display;
 mod fold;
 mod search;
 
-pub use display::DISPLAY_NAME_BYTES_MAX;
+pub use crate::spelling::DISPLAY_NAME_BYTES_MAX;
 pub(crate) use display::{DisplayName, DisplayNameLoader, NameSource};
 pub use fold::fold_name;
 pub use search::Matches;

@@ -8,31 +8,38 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// How many refused imports of one file are passed over.
+/// How many imports of one file into one board can be told apart.
 const ATTEMPTS_MAX: u8 = 100;
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct FileKey {
-    /// The `Idempotency-Key` with which this file counts once on this board.
-    idempotency_key: String,
-    /// If the file has counted with that key, the index of its import. To count it again, use a new key.
+    /// An `Idempotency-Key` for this file and board, with which a later preview knows that the file has
+    /// counted. Missing after a hundred imports of it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    idempotency_key: Option<String>,
+    /// If the file has counted with such a key, the index of its latest import.
     #[serde(skip_serializing_if = "Option::is_none")]
     counted_index: Option<u64>,
+    /// The key of that import. With it, and with `Idempotency-Since` just below `counted_index`, an
+    /// interrupted import goes on, and no row counts twice.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    counted_key: Option<String>,
 }
 
 impl FileKey {
     pub(super) fn find(state: &Leaderboard, board: Board<'_>, file_hash: u128) -> Self {
-        let keys = state.keys();
-        let mut attempt = 0;
-        loop {
-            let key = derive_key(board, file_hash, attempt);
-            let counted_index = keys.counted_at(&key).map(|index| index.0);
-            // A refusal is recorded too, and its key would get it again after the cause is gone.
-            let is_spent = keys.knows(&key) && counted_index.is_none();
-            if !is_spent || attempt == ATTEMPTS_MAX {
-                return Self { idempotency_key: key.as_str().to_owned(), counted_index };
-            }
-            attempt += 1;
+        let table = state.keys();
+        // All of them, because the cluster drops the keys of the first attempts first.
+        let keys =
+            Vec::from_iter((0..ATTEMPTS_MAX).map(|attempt| derive_key(board, file_hash, attempt)));
+        // A refusal is recorded too, and its key would get it again after the cause is gone.
+        let unused = keys.iter().find(|key| !table.knows(key));
+        let counted = keys.iter().filter_map(|key| Some((table.counted_at(key)?, key)));
+        let latest = counted.max_by_key(|(index, _)| *index);
+        Self {
+            idempotency_key: unused.map(|key| key.as_str().to_owned()),
+            counted_index: latest.map(|(index, _)| index.0),
+            counted_key: latest.map(|(_, key)| key.as_str().to_owned()),
         }
     }
 }

@@ -5,8 +5,8 @@ use std::num::NonZeroU64;
 use proptest::prelude::*;
 use raft_state_machine::{LogIndex, Timestamp};
 
-use crate::board::{RankingOf, SeasonAction, Submission};
-use crate::correction::{Replacement, RowChange, RowCorrection};
+use crate::board::{RankingOf, Replacement, SeasonAction, Submission};
+use crate::correction::{RowChange, RowCorrection};
 use crate::leaderboard::test_cluster::*;
 use crate::log::codec::Logged;
 use crate::log::command::{Action, Command, Overrides};

@@ -4,8 +4,7 @@ use bytes::BufMut as _;
 use raft_state_machine::{LogIndex, Timestamp};
 
 use super::{PRESENCES, correction, kind, restore};
-use crate::board::{SeasonAction, Submission};
-use crate::correction::Replacement;
+use crate::board::{Replacement, SeasonAction, Submission};
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::{Digest, Mark};
 use crate::hiding::REASON_BYTES_MAX;

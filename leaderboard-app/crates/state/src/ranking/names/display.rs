@@ -10,9 +10,7 @@ use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::Digest;
 use crate::ranking::is_worth_storing;
 use crate::ranking::ordered_index::{Key, OrderedIndex};
-
-/// The longest display name: 32 characters of any script.
-pub const DISPLAY_NAME_BYTES_MAX: usize = 128;
+use crate::spelling::DISPLAY_NAME_BYTES_MAX;
 
 /// A display name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Commands in the log, decoded for people and for programs.
 
 use leaderboard_app_http::hex;
-use leaderboard_app_state::board::{SeasonAction, Submission};
-use leaderboard_app_state::correction::{Replacement, RowChange, RowCorrection};
+use leaderboard_app_state::board::{Replacement, SeasonAction, Submission};
+use leaderboard_app_state::correction::{RowChange, RowCorrection};
 use leaderboard_app_state::encoding::codec::DecodeError;
 use leaderboard_app_state::log::codec::Logged;
 use leaderboard_app_state::log::command::{Action, PlayerName, Presence, RestoreStep};

@@ -247,7 +247,8 @@ impl Import<'_> {
                 if self.done.counted == 0 {
                     self.done.first_index = settled.index;
                 }
-                counted.push(row);
+                // A player for whom a full board has no room leaves nothing behind, not even a name.
+                counted.extend(settled.rank.map(|_| row));
                 self.done.counted += 1;
                 self.extremes.add(row);
                 let is_unchanged = settled.previous == settled.score || settled.rank.is_none();

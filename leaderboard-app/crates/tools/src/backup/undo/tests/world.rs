@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use leaderboard_app_state::board::{Board, RankingOf, SeasonAction, Submission};
+use leaderboard_app_state::board::{Board, RankingOf, Replacement, SeasonAction, Submission};
 use leaderboard_app_state::calendar::Window;
-use leaderboard_app_state::correction::Replacement;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::batch::{EntryId, LogBatch};
 use leaderboard_app_state::log::codec::Logged;
