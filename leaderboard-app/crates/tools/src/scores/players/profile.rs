@@ -161,8 +161,11 @@ impl ProfileScore {
 
     /// Whether each score that counted in the `other` ranking of this board also counted in this one.
     pub(super) fn contains(&self, other: &Self) -> bool {
-        // All time has neither end, and a season that is open until further notice has no last one.
-        let span = |row: &Self| (row.from_ms.unwrap_or(0), row.until_ms.unwrap_or(u64::MAX));
+        // All time has no beginning. Every open ranking has the scores up to now, whenever it will end.
+        let span = |row: &Self| {
+            let end = row.until_ms.filter(|_| row.state != "open");
+            (row.from_ms.unwrap_or(0), end.unwrap_or(u64::MAX))
+        };
         let ((from, until), (other_from, other_until)) = (span(self), span(other));
         from <= other_from && other_until <= until
     }
