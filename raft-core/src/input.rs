@@ -18,6 +18,10 @@ pub enum Input {
     /// a node that is configured for [leases](crate::Config::lease_clock_drift_ppm), which rely on
     /// that timeout.
     PeerGone(NodeId),
+    /// The link to a peer has come up. A pre-vote that has left before may be lost, so a node that
+    /// still waits for that peer's answer asks again within a heartbeat interval. This is a hint
+    /// like [`PeerGone`](Self::PeerGone): it shortens no wait for a leader or for an election.
+    PeerConnected(NodeId),
     /// A write became durable.
     Written(Receipt),
     /// The state machine has applied all entries up to this index, or restored a snapshot that contains

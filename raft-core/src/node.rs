@@ -229,6 +229,7 @@ impl Node {
         match input {
             Input::Timer => self.on_timer(),
             Input::PeerGone(peer) => self.on_peer_gone(peer),
+            Input::PeerConnected(peer) => self.on_peer_connected(peer),
             Input::Written(receipt) => self.on_written(&receipt),
             Input::Applied(index) => self.on_applied(index),
             Input::SnapshotCut(snapshot) => self.on_snapshot_taken(snapshot),

@@ -434,6 +434,7 @@ impl Driver {
         }
         match notice {
             Notice::PeerGone(peer) => self.node.step(now, Input::PeerGone(peer)),
+            Notice::PeerConnected(peer) => self.node.step(now, Input::PeerConnected(peer)),
             Notice::Unreached(bytes) => self.probe_voters(now, bytes),
             Notice::Wake => self.state.sweep_due = now,
             Notice::Resigned(..) | Notice::LeaderSuspected => {}

@@ -96,6 +96,8 @@ pub(crate) struct MessageBatch {
 pub(crate) enum Notice {
     /// The process of a peer has ended.
     PeerGone(NodeId),
+    /// The link to a peer has come up.
+    PeerConnected(NodeId),
     /// A peer has stopped the group, or its leadership: it does not lead up to this term.
     Resigned(NodeId, Term),
     /// A request has not reached the leader.

@@ -18,7 +18,7 @@ use crate::message::{Ballot, BallotKind};
 use crate::status::RoleKind;
 use crate::types::{Instant, LogPosition, NodeId};
 
-/// How many ballots a node remembers. They are an election timeout apart or more.
+/// How many ballots a node remembers. They are an election timeout apart, unless a link comes up.
 const BALLOTS_MAX: usize = 32;
 
 /// The latencies that a node has measured since it last knew a leader.

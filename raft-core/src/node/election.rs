@@ -43,6 +43,20 @@ impl Node {
         self.sticky_until = self.now;
     }
 
+    /// Repeats a pre-vote that could not reach a voter, as after a start that has outlasted the
+    /// election timeout. A pre-candidate has had its wait for a leader, and a pre-vote deposes none
+    /// (thesis §9.6). Both ends of a link see it come up at once, so jitter separates them (§5.2).
+    pub(super) fn on_peer_connected(&mut self, peer: NodeId) {
+        let Role::PreCandidate(campaign) = &self.role else { return };
+        let awaits_answer = self.membership().is_voter(peer) && !campaign.granted.contains(&peer);
+
+        // A node that still loads its state would give way at its timer, and not ask again.
+        if awaits_answer && self.is_state_machine_caught_up() {
+            let jitter = self.random.duration_below(self.config.heartbeat_interval);
+            self.election_deadline = self.election_deadline.min(self.now.after(jitter));
+        }
+    }
+
     pub(super) fn request_votes(&mut self) {
         let (Role::PreCandidate(campaign) | Role::Candidate(campaign)) = &self.role else {
             return;

@@ -124,7 +124,7 @@ impl Quiescence {
             Notice::PeerGone(peer) => self.disturb(now, peer),
             Notice::LeaderSuspected => return self.suspect_leader(),
             Notice::Unreached(_) => self.disturbed_at = self.disturbed_at.max(now),
-            Notice::Wake => {}
+            Notice::PeerConnected(_) | Notice::Wake => {}
         }
         false
     }

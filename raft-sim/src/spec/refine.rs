@@ -51,8 +51,9 @@ impl Cause {
         match input {
             Input::Timer => Self::Timer,
             Input::SnapshotHeld { snapshot, bytes } => Self::SnapshotHeld(*snapshot, *bytes),
-            // It may be wrong, so it explains nothing.
+            // A hint may be wrong, so it explains nothing.
             Input::PeerGone(_)
+            | Input::PeerConnected(_)
             | Input::Written(_)
             | Input::Applied(_)
             | Input::SnapshotCut(_)

@@ -1,6 +1,6 @@
 //! Thesis §9.6: pre-votes, which are always enabled here.
 
-use raft_core::{BallotKind, Event, Ignored, Message, RoleKind, VoteRefusal};
+use raft_core::{BallotKind, Event, Ignored, Input, Message, RoleKind, VoteRefusal};
 use raft_tests::builders::{append, at, entries, heartbeat, n, pre_vote_request, vote_request};
 use raft_tests::cluster::Cluster;
 use raft_tests::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
@@ -197,4 +197,35 @@ fn leaderless_cluster_elects_leader_with_pre_vote() {
     let later = room.leaders();
     assert_eq!(later.len(), 1, "{later:?}");
     assert!(later[0].0 > leaders[0].0 && later[0].1 != leaders[0].1);
+}
+
+/// A pre-vote that has left before a link was up is lost, and is worth no further timeout.
+#[test]
+fn pre_vote_is_repeated_soon_when_link_to_silent_voter_comes_up() {
+    let mut stand = TestNode::new(&[1, 2, 3, 4, 5]);
+    stand.fire_timer();
+    stand.receive_vote(2, true);
+    for answered_or_no_voter in [2, 9] {
+        stand.step(Input::PeerConnected(n(answered_or_no_voter)));
+        assert!(stand.millis_until_timer() >= ELECTION_TIMEOUT);
+    }
+
+    stand.clear_output();
+    stand.step(Input::PeerConnected(n(3)));
+    stand.advance(HEARTBEAT);
+    assert!(stand.take_vote_requests().contains(&(BallotKind::PreVote, 3)));
+    assert_eq!(stand.role_and_term(), (RoleKind::PreCandidate, 0));
+}
+
+#[test]
+fn new_link_shortens_no_wait_for_leader_or_election() {
+    let follower = TestNode::new(&[1, 2, 3]);
+    let mut candidate = TestNode::new(&[1, 2, 3]);
+    candidate.become_candidate();
+
+    for mut stand in [follower, candidate] {
+        let wait = stand.millis_until_timer();
+        stand.step(Input::PeerConnected(n(3)));
+        assert_eq!(stand.millis_until_timer(), wait);
+    }
 }

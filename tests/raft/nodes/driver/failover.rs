@@ -3,8 +3,11 @@
 use std::assert_matches;
 use std::time::Duration;
 
-use node_tests::simulated::{Cluster, id, simulate, wait_for, wait_until, world};
+use node_tests::simulated::{
+    Cluster, SECOND, advance_time, id, simulate, wait_for, wait_until, world,
+};
 use raft_grpc::{Consistency, NotApplied, ProposeError, ReadError};
+use raft_testkit::Work;
 
 /// With their own election timeouts the other nodes would wait for `LONG_ELECTION_TIMEOUT`.
 #[test]
@@ -27,6 +30,54 @@ fn leader_process_exit_triggers_election_before_timeout() {
         cluster.leader();
         assert!(world().now() - killed < LONG_ELECTION_TIMEOUT, "they have waited");
         assert_eq!(cluster.propose(3, 2), Ok(3));
+    });
+}
+
+/// Nodes whose restarts outlast their election timers, so that their first pre-votes find no link.
+fn cluster_with_slow_restarts() -> Cluster {
+    let cluster = Cluster::new(3).with_config(|it| it.election_timeout = SECOND).start_all();
+    assert_eq!(cluster.propose(1, 1), Ok(1));
+    cluster.wait_for_convergence();
+
+    for number in 1..=3 {
+        let snapshot =
+            cluster.node(number).call(async |node, timeout| node.snapshot(timeout).await);
+        snapshot.expect("nothing is broken");
+        cluster.machine(number).slow_down(Work::Restore, 2 * SECOND..=2 * SECOND);
+    }
+    cluster
+}
+
+#[test]
+fn slow_restart_of_majority_elects_leader_when_links_come_up() {
+    simulate(|| {
+        let mut cluster = cluster_with_slow_restarts();
+        (1..=3).for_each(|number| cluster.kill(number));
+        cluster.start(1);
+
+        for _ in 0..3 {
+            cluster.start(2);
+            let started = world().now();
+            let leader = cluster.leader();
+            let idle = world().now() - started;
+            assert!(idle < SECOND / 5, "node {leader} leads only after {idle:?}");
+            cluster.kill(2);
+            advance_time(2 * SECOND);
+        }
+    });
+}
+
+#[test]
+fn slow_restart_of_follower_keeps_leader_and_term() {
+    simulate(|| {
+        let mut cluster = cluster_with_slow_restarts();
+        let (leader, follower) = (cluster.leader(), cluster.follower());
+        let term = cluster.node(leader).status().raft.term;
+
+        cluster.kill(follower);
+        cluster.start(follower);
+        advance_time(SECOND);
+        assert_eq!((cluster.leader(), cluster.node(follower).status().raft.term), (leader, term));
     });
 }
 
